@@ -12,7 +12,7 @@ import (
 var ErrNotAlone = errors.New("this broker is already in a cluster: others join it with mirrormq serve --join")
 
 // Alone reports whether this broker is standalone: it has no backbone yet, so no other broker can
-// reach it. A nil Cluster is standalone.
+// reach it.
 func (c *Cluster) Alone() bool { return c.StartsAlone && c.started.Load() == nil }
 
 // Mirrored reports whether every group with a copy on this broker has at least two voters.

@@ -176,7 +176,7 @@ func New(config Config) (*Cluster, error) {
 	c.missed.mu.links = make(map[cutLink]heardOf)
 	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c})
 	var err error
-	if c.peers, err = newPeers(c.Layout, filepath.Join(c.Data, peersFile), c.Logger, time.Now); err != nil {
+	if c.peers, err = newPeers(c.Layout, filepath.Join(c.Data, peersFile), c.Logger); err != nil {
 		return nil, err
 	}
 	for _, name := range c.Layout.Names() {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -49,12 +50,8 @@ func (c *Cluster) UntilMinority(ctx context.Context, groups ...entry.GroupID) (c
 		return ctx, cancel
 	}
 	c.Spawn(func() {
-		ticker := time.NewTicker(raftgroup.TickInterval)
-		defer ticker.Stop()
 		for !slices.ContainsFunc(groups, c.LacksMajority) {
-			select {
-			case <-ticker.C:
-			case <-ctx.Done():
+			if base.Sleep(ctx, raftgroup.TickInterval) != nil {
 				return
 			}
 		}
@@ -65,13 +62,8 @@ func (c *Cluster) UntilMinority(ctx context.Context, groups ...entry.GroupID) (c
 
 // LacksMajority reports whether a group has no reachable majority of voters.
 func (c *Cluster) LacksMajority(g entry.GroupID) bool {
-	reachable, living, voters := 0, c.Living(), c.votersOf(g)
-	for _, name := range voters {
-		if slices.Contains(living, name) {
-			reachable++
-		}
-	}
-	return g < entry.Volatile && reachable <= len(voters)/2
+	living := c.Living()
+	return g < entry.Volatile && !IsMajority(c.votersOf(g), func(name string) bool { return slices.Contains(living, name) })
 }
 
 // votersOf returns a group's voters. It uses raft's list if the local copy is a voter and will stay

@@ -194,8 +194,8 @@ func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Membe
 // member returns the current member list and the broker with the given name. The broker is nil if no
 // member has that name.
 func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
-	v := c.Layout.at.Load()
-	return v.members, v.members.Member(v.number[name])
+	m := c.Layout.Members()
+	return m, m.Named(name)
 }
 
 // backboneSlot returns a broker's slot, the number that identifies it in the backbone. A broker that

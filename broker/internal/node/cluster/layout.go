@@ -167,8 +167,7 @@ func (m *Layout) incarnation() uint64 {
 // joinedIncarnation returns the incarnation of a broker that joined the cluster and has not been
 // replaced since. It returns 0 for other brokers.
 func (m *Layout) joinedIncarnation(name string) uint64 {
-	v := m.at.Load()
-	if b := v.members.Member(v.number[name]); b != nil && b.RaftID()&joinedBits == joinedBits {
+	if b := m.Members().Named(name); b != nil && b.RaftID()&joinedBits == joinedBits {
 		return b.RaftID() & identityMask
 	}
 	return 0
@@ -264,8 +263,7 @@ func (m *Layout) drains(name string) bool {
 }
 
 func (m *Layout) stateOf(name string) topology.MemberState {
-	v := m.at.Load()
-	if b := v.members.Member(v.number[name]); b != nil {
+	if b := m.Members().Named(name); b != nil {
 		return b.State
 	}
 	return topology.Removed

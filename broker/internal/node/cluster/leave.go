@@ -30,26 +30,14 @@ func HasRemovedMember(m *topology.Members, raft replicate.Members) bool {
 
 // wasRemoved reports whether the most recent broker with this name was removed.
 func wasRemoved(m *topology.Members, name string) bool {
-	last := -1
-	for i := range m.Brokers {
-		if m.Brokers[i].Name == name {
-			last = i
-		}
-	}
-	return last >= 0 && m.Brokers[last].State == topology.Removed
+	return m.Named(name) == nil && slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Name == name })
 }
 
 // Drain returns the member list with the named broker marked as draining, or nil if nothing changes.
 // If leaves is set, the broker is removed once it is drained.
 func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
-		others := 0
-		for i := range m.Brokers {
-			if m.Brokers[i].State == topology.Active && m.Brokers[i].Name != name {
-				others++
-			}
-		}
-		if others == 0 {
+		if !slices.ContainsFunc(m.Brokers, func(o topology.Member) bool { return o.State == topology.Active && o.Name != name }) {
 			return fmt.Errorf("%s is the only broker that is active: no other broker can take over", name)
 		}
 		if b.State == topology.Joining && !leaves {
@@ -73,11 +61,10 @@ func Undrain(m *topology.Members, name string) (*topology.Members, error) {
 
 func withMember(m *topology.Members, name string, change func(*topology.Member) error) (*topology.Members, error) {
 	next := m.NextVersion()
-	i := slices.IndexFunc(next.Brokers, func(b topology.Member) bool { return b.Name == name && b.State != topology.Removed })
-	if i < 0 {
+	b := next.Named(name)
+	if b == nil {
 		return nil, ErrNoMember
 	}
-	b := &next.Brokers[i]
 	state, leaves := b.State, b.Leaves
 	if err := change(b); err != nil {
 		return nil, err

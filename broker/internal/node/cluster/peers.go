@@ -47,7 +47,6 @@ type peer struct {
 // peers knows which other brokers can be reached, and which of them are trusted.
 type peers struct {
 	layout *Layout
-	now    func() time.Time
 	logger *slog.Logger
 
 	// The saving mutex is held while the incarnations are written to their file. The saved map holds
@@ -65,8 +64,8 @@ type peers struct {
 	}
 }
 
-func newPeers(layout *Layout, path string, logger *slog.Logger, now func() time.Time) (*peers, error) {
-	p := &peers{layout: layout, path: path, logger: logger, now: now}
+func newPeers(layout *Layout, path string, logger *slog.Logger) (*peers, error) {
+	p := &peers{layout: layout, path: path, logger: logger}
 	p.mu.byName = make(map[string]*peer)
 	var err error
 	p.mu.incarnations, err = readIncarnations(path)
@@ -103,7 +102,7 @@ func (p *peers) up(name string, incarnation uint64) (trusted bool, known uint64)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.mu.byName[name]
-	peer.state, peer.incarnation, peer.joined, peer.since = peerTrusted, incarnation, false, p.now()
+	peer.state, peer.incarnation, peer.joined, peer.since = peerTrusted, incarnation, false, time.Now()
 	if !first && known != incarnation {
 		peer.state = peerWiped
 	}
@@ -115,7 +114,7 @@ func (p *peers) down(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.mu.byName[name]
-	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, p.now(), 0
+	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, time.Now(), 0
 }
 
 // admit marks as trusted the wiped brokers that have become members again, and returns their names.
@@ -124,7 +123,7 @@ func (p *peers) admit(m replicate.Members) (admitted []string) {
 	defer p.mu.Unlock()
 	for _, name := range p.layout.Names() {
 		if peer := p.mu.byName[name]; peer.state == peerWiped && (m.Has(peer.incarnation) || peer.incarnation == p.layout.joinedIncarnation(name)) {
-			peer.state, peer.since = peerTrusted, p.now()
+			peer.state, peer.since = peerTrusted, time.Now()
 			p.mu.incarnations[name] = peer.incarnation
 			admitted = append(admitted, name)
 		}
@@ -240,12 +239,8 @@ func (c *Cluster) ReachableCopies(g entry.GroupID) []string {
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return !c.Trusted(name) })
 }
 
-// Reaches reports whether the given broker is this one or a trusted peer. It always returns true
-// for a nil Cluster.
+// Reaches reports whether the given broker is this one or a trusted peer.
 func (c *Cluster) Reaches(number uint64) bool {
-	if c == nil {
-		return true
-	}
 	b := c.Layout.Members().Member(number)
 	return b != nil && (b.Name == c.Layout.self || c.Trusted(b.Name))
 }

@@ -50,18 +50,18 @@ func placeable(m *topology.Members, names []string, up func(uint64) bool) (numbe
 		return nil, fmt.Errorf("%d brokers are named, and each queue group is on %d", len(names), copies)
 	}
 	for _, name := range names {
-		i := slices.IndexFunc(m.Brokers, func(b topology.Member) bool { return b.Name == name && b.State != topology.Removed })
+		b := m.Named(name)
 		switch {
-		case i < 0:
+		case b == nil:
 			return nil, fmt.Errorf("there is no broker %q", name)
-		case m.Brokers[i].State != topology.Active:
-			return nil, fmt.Errorf("%s is %s", name, m.Brokers[i].State)
-		case !up(m.Brokers[i].Number):
+		case b.State != topology.Active:
+			return nil, fmt.Errorf("%s is %s", name, b.State)
+		case !up(b.Number):
 			return nil, fmt.Errorf("%s can't be reached", name)
-		case slices.Contains(numbers, m.Brokers[i].Number):
+		case slices.Contains(numbers, b.Number):
 			return nil, fmt.Errorf("%s is named twice", name)
 		}
-		numbers = append(numbers, m.Brokers[i].Number)
+		numbers = append(numbers, b.Number)
 	}
 	return numbers, nil
 }

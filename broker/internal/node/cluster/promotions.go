@@ -34,12 +34,9 @@ func (c *Cluster) Promotions() (last []elect.Promotion, total, unclean uint64) {
 
 // formatStandings formats the log positions that were compared in an election, best first.
 func formatStandings(list []elect.MirrorPosition) string {
-	var b strings.Builder
-	for i, s := range list {
-		if i > 0 {
-			b.WriteString(", ")
-		}
-		fmt.Fprintf(&b, "%s %v", s.Broker, s.Position)
+	var parts []string
+	for _, s := range list {
+		parts = append(parts, fmt.Sprintf("%s %v", s.Broker, s.Position))
 	}
-	return b.String()
+	return strings.Join(parts, ", ")
 }

@@ -198,17 +198,17 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	default:
 		return nil
 	}
-	if !isMajority(wanted, up) {
+	if !IsMajority(wanted, up) {
 		return nil // Without a reachable majority, the new placement could not confirm anything.
 	}
 	return wanted
 }
 
-// isMajority reports whether a majority of the given brokers is reachable.
-func isMajority(brokers []uint64, up func(uint64) bool) bool {
+// IsMajority reports whether a majority of the given brokers is reachable.
+func IsMajority[T any](brokers []T, up func(T) bool) bool {
 	there := 0
-	for _, number := range brokers {
-		if up(number) {
+	for _, b := range brokers {
+		if up(b) {
 			there++
 		}
 	}
@@ -230,7 +230,7 @@ func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members 
 		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
 		// A joining broker has no vote yet.
 		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == topology.Joining })
-		if isMajority(voters, up) {
+		if IsMajority(voters, up) {
 			return next
 		}
 	}

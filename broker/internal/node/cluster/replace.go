@@ -57,7 +57,7 @@ func (p *peers) toNotify() map[string]uint64 {
 	incarnations := make(map[string]uint64)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.now()
+	now := time.Now()
 	for name, peer := range p.mu.byName {
 		if peer.state == peerWiped && !IsReplacement(peer.incarnation) && !peer.joined && now.Sub(peer.notified) >= notifyInterval {
 			peer.notified = now
@@ -125,7 +125,7 @@ func (p *peers) replace(name string, replacement uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peer := p.mu.byName[name]; peer != nil {
-		peer.replacement, peer.replacementUntil = replacement, p.now().Add(replaceTimeout)
+		peer.replacement, peer.replacementUntil = replacement, time.Now().Add(replaceTimeout)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
@@ -82,8 +81,9 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 // end stops this broker with the fatal error cluster.ErrRemoved. It persists the new member list, so
 // that the broker knows about the removal at its next start.
 func (m *Member) end(members *topology.Members) {
-	another := members != nil && slices.ContainsFunc(members.Brokers, func(o topology.Member) bool { return o.Name == m.name && o.State != topology.Removed })
-	if members != nil && !another { // If a new broker has reused the name, don't store the list: at its next start, this broker would mistake itself for the new one.
+	// If a new broker has reused the name, don't store the list: at its next start, this
+	// broker would mistake itself for the new one.
+	if members != nil && members.Named(m.name) == nil {
 		if err := m.KeepMembers(members); err != nil {
 			m.Logger.Warn("can't record that this broker was removed", "err", err) // At its next start the broker asks the others.
 		}

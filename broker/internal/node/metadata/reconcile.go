@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -72,10 +73,10 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	ops := raftgroup.TakeOps()
 	left = make(map[entry.QueueID]bool)
 	for _, id := range there {
-		switch {
+		switch _, settled := numbers[id]; {
 		case registered[id] != nil:
 			delete(registered, id)
-		case !has(numbers, id): // The queue is being relocated into or out of this group.
+		case !settled: // The queue is being relocated into or out of this group.
 		case elsewhere[id] && (removable == nil || removable[id]):
 			ops = queue.AppendAbandon(ops, id, numbers[id])
 			m.Logger.Info("removing what is left of a queue that another group has", "id", id, "group", g.ID())
@@ -106,26 +107,14 @@ func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []b
 	return queue.AppendRecreate(ops, q.ID, m.Settings(q), now)
 }
 
-func has[K comparable, V any](m map[K]V, key K) bool {
-	_, ok := m[key]
-	return ok
-}
-
 // sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its
 // group but not in the registry is therefore an orphan.
 const sweepInterval = 2 * gateway.CallTimeout
 
 // Sweep periodically reconciles the groups that this broker leads, until the broker stops.
 func (m *Store) Sweep() {
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
 	unregistered := make(map[entry.GroupID]map[entry.QueueID]bool)
-	for {
-		select {
-		case <-ticker.C:
-		case <-m.Context.Done():
-			return
-		}
+	for base.Sleep(m.Context, sweepInterval) == nil {
 		for id, g := range m.Groups.All() {
 			if led, _ := raftgroup.AskReadOnly(m.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
 				delete(unregistered, id)

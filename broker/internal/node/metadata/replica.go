@@ -140,11 +140,7 @@ func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 
 // await waits until the entry at index is applied here.
 func (r *replica) await(ctx context.Context, index uint64) error {
-	defer context.AfterFunc(ctx, func() {
-		r.mu.Lock()
-		r.applied.Broadcast()
-		r.mu.Unlock()
-	})()
+	defer context.AfterFunc(ctx, r.wakeWaiters)()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for r.mu.state.Applied() < index {
@@ -269,7 +265,9 @@ func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Relocating()) == 0)
 }
 
-func (r *replica) LoopEnded(error) {
+func (r *replica) LoopEnded(error) { r.wakeWaiters() }
+
+func (r *replica) wakeWaiters() {
 	r.mu.Lock() // Under the lock, no caller of await can miss the wakeup.
 	r.applied.Broadcast()
 	r.mu.Unlock()
