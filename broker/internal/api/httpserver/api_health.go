@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -18,9 +19,8 @@ import (
 func (s *Server) healthRoutes() []route {
 	var routes []route
 	add := func(path string, check func(args []string) object) {
-		routes = append(routes, route{path, managing, map[string]handler{http.MethodGet: func(w http.ResponseWriter, _ *http.Request, args []string) {
-			writeCheck(w, check(args))
-		}}})
+		serve := func(w http.ResponseWriter, _ *http.Request, args []string) { writeCheck(w, check(args)) }
+		routes = append(routes, route{path, managing, onGet(serve)})
 	}
 	ready := func([]string) object {
 		if err := s.config.Source.Ready(); err != nil {
@@ -104,10 +104,7 @@ func (s *Server) checkLocalAlarms([]string) object {
 
 func (s *Server) checkPort(args []string) object {
 	wanted, err := strconv.Atoi(args[0])
-	ports := []int{}
-	for _, l := range s.config.Source.Node().Listeners {
-		ports = append(ports, l.Port)
-	}
+	ports := views(s.config.Source.Node().Listeners, func(l *apitypes.Listener) int { return l.Port })
 	if err != nil {
 		return wrongParameter("the port must be a number")
 	}
@@ -121,16 +118,10 @@ func (s *Server) checkPort(args []string) object {
 // RabbitMQ's aliases.
 func (s *Server) checkProtocol(args []string) object {
 	names := map[string]string{"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
-	protocols := []string{}
-	for _, l := range s.config.Source.Node().Listeners {
-		protocols = append(protocols, l.Protocol)
-	}
+	protocols := views(s.config.Source.Node().Listeners, func(l *apitypes.Listener) string { return l.Protocol })
 	for wanted := range strings.SplitSeq(args[0], ",") {
-		name := strings.ToLower(wanted)
-		if known, ok := names[name]; ok {
-			name = known
-		}
-		if slices.Contains(protocols, name) {
+		wanted = strings.ToLower(wanted)
+		if name := cmp.Or(names[wanted], wanted); slices.Contains(protocols, name) {
 			return object{"protocol": name}
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -52,11 +51,8 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) 
 func historyWindow(r *http.Request) (window, error) {
 	read := func(name string, otherwise int) (time.Duration, error) {
 		text := r.URL.Query().Get(name)
-		if text == "" {
-			return time.Duration(otherwise) * time.Second, nil
-		}
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 || n > maxHistoryAge {
+		n, err := positive(text, otherwise)
+		if err != nil || n > maxHistoryAge {
 			return 0, fmt.Errorf("%s must be a number of seconds from 1 to %d, not %q", name, maxHistoryAge, text)
 		}
 		return time.Duration(n) * time.Second, nil

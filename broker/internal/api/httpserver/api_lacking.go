@@ -8,6 +8,9 @@ import (
 // lackingRoutes returns routes that serve empty lists for RabbitMQ features that MirrorMQ lacks.
 // Tools request these lists, and would treat a 404 as a failure.
 func (s *Server) lackingRoutes() []route {
+	empty := onGet(func(w http.ResponseWriter, r *http.Request, _ []string) {
+		writeList(w, r, nil, func(*string) string { return "" }, itself)
+	})
 	var routes []route
 	for _, list := range []struct {
 		need  right
@@ -18,11 +21,7 @@ func (s *Server) lackingRoutes() []route {
 		{administrating, "users/N/queues"},
 	} {
 		for path := range strings.FieldsSeq(list.paths) {
-			routes = append(routes, route{strings.ReplaceAll(path, "N", "*"), list.need, map[string]handler{
-				http.MethodGet: func(w http.ResponseWriter, r *http.Request, _ []string) {
-					writeList(w, r, nil, func(*string) string { return "" }, func(*string) any { return nil })
-				},
-			}})
+			routes = append(routes, route{strings.ReplaceAll(path, "N", "*"), list.need, empty})
 		}
 	}
 	return routes

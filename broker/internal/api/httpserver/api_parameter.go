@@ -266,7 +266,7 @@ func newGlobalParameterView(p *topology.Parameter) apitypes.GlobalParameter {
 }
 
 // These two global parameters always exist, as in RabbitMQ.
-const clusterNameParameter, clusterIDParameter = "cluster_name", "internal_cluster_id"
+const clusterNameParameter, clusterIDParameter = topology.ClusterNameParameter, "internal_cluster_id"
 
 // keptGlobalParameters returns the global parameters that were set explicitly.
 func (s *Server) keptGlobalParameters() []topology.Parameter {

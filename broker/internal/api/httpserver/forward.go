@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/tidwall/gjson"
 )
 
@@ -129,7 +130,13 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	path := pathAndQueryOf(r)
 	ctx, cancel := context.WithCancel(r.Context())
 	var watching sync.WaitGroup
-	watching.Go(func() { s.watchLeader(ctx, cancel, q.Node) })
+	watching.Go(func() { // An unreachable broker will send no reply, and another broker will soon be the leader.
+		for base.Sleep(ctx, leaderCheckInterval) == nil {
+			if !slices.Contains(s.config.Source.Others(), q.Node) {
+				cancel()
+			}
+		}
+	})
 	replies := s.ask(w, r.WithContext(ctx), inquiry{method: r.Method, path: path, to: []string{q.Node}, all: true, body: body, time: leaderTime})
 	cancel()
 	watching.Wait()
@@ -139,22 +146,4 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	}
 	writeRaw(w, replies[0].status, replies[0].body)
 	return true
-}
-
-// watchLeader calls the callback when the given broker becomes unreachable. An unreachable broker
-// will send no reply, and another broker will soon be the leader.
-func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
-	ticker := time.NewTicker(leaderCheckInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			if !slices.Contains(s.config.Source.Others(), broker) {
-				lost()
-				return
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
 }

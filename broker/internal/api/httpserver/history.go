@@ -171,7 +171,7 @@ func (r *rates) recentOf(s *sampled[queueSample], w windows) recent {
 
 // length returns the rate of change and the history of a queue length.
 func (r *recent) length(get func(*queueSample) uint64) apitypes.Details {
-	d := detailed(r.change(get).Rate, r.lengths, false, get)
+	d := detailed(r.change(get), r.lengths, false, get)
 	if r.after.known == noRates {
 		d.Rate = apitypes.UnknownRate()
 	}
@@ -206,7 +206,7 @@ func (r *recent) capacity(now *apitypes.Queue) float64 {
 
 // stats returns the given current counters together with their rates and history.
 func (r *recent) stats(now *figures.Counters) *apitypes.MessageStats {
-	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) figures.Counters { return q.Counters }), r.counted)
+	stats := newMessageStats(now, rate[figures.Counters]{r.before.Counters, r.after.Counters, r.seconds}, r.counted)
 	for _, c := range messageCounters {
 		if r.after.known == noRates || r.after.known == replicatedRates && c.name != "publish" && c.name != "confirm" {
 			c.in(stats).Rate = apitypes.UnknownRate()

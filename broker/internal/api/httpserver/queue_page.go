@@ -78,7 +78,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 // sampleKey is a sort key for queues: either a number from a queue's samples, or the queue's name.
 type sampleKey struct {
 	number func(*rate[queueSample]) float64
-	text   func(*apitypes.QueueName) string
+	byName bool
 }
 
 // queueOrder returns the sort key for a field's path, or nil if samples don't have the field.
@@ -87,7 +87,7 @@ func queueOrder(path []string) *sampleKey {
 		return &sampleKey{number: func(r *rate[queueSample]) float64 { return float64(get(&r.after)) }}
 	}
 	change := func(get func(*queueSample) uint64) *sampleKey {
-		return &sampleKey{number: func(r *rate[queueSample]) float64 { return float64(r.change(get).Rate) }}
+		return &sampleKey{number: func(r *rate[queueSample]) float64 { return float64(r.change(get)) }}
 	}
 	lengths := map[string]func(*queueSample) uint64{
 		"messages": (*queueSample).messages, "messages_delayed": func(q *queueSample) uint64 { return q.delayed },
@@ -98,7 +98,7 @@ func queueOrder(path []string) *sampleKey {
 	case field == "", field == "vhost":
 		return &sampleKey{} // The names are already in this order.
 	case field == "name":
-		return &sampleKey{text: func(q *apitypes.QueueName) string { return q.Name }}
+		return &sampleKey{byName: true}
 	case field == "attention":
 		return &sampleKey{number: func(r *rate[queueSample]) float64 { return r.after.order() }}
 	case field == "oldest_message_age":
@@ -145,8 +145,8 @@ func (r *rates) needingAttention(queues []apitypes.QueueName) []apitypes.QueueNa
 
 // sort sorts queues by the key. REQUIRES: queues is sorted by vhost and name.
 func (r *rates) sort(queues []apitypes.QueueName, by *sampleKey) {
-	if by.text != nil {
-		slices.SortStableFunc(queues, func(a, b apitypes.QueueName) int { return cmp.Compare(by.text(&a), by.text(&b)) })
+	if by.byName {
+		slices.SortStableFunc(queues, func(a, b apitypes.QueueName) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	if by.number == nil {
 		return

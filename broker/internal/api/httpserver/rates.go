@@ -2,10 +2,12 @@ package httpserver
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -13,12 +15,10 @@ import (
 
 // newMessageStats returns the counters with their rates.
 func newMessageStats(now *figures.Counters, r rate[figures.Counters], points []point) *apitypes.MessageStats {
-	counter := func(get func(*figures.Counters) uint64) apitypes.Counter {
-		return apitypes.Counter{Total: get(now), Details: detailed(r.of(get), points, true, func(s *queueSample) uint64 { return get(&s.Counters) })}
-	}
 	var stats apitypes.MessageStats
 	for _, c := range messageCounters {
-		*c.in(&stats) = counter(c.get)
+		details := detailed(r.of(c.get), points, true, func(s *queueSample) uint64 { return c.get(&s.Counters) })
+		*c.in(&stats) = apitypes.Counter{Total: c.get(now), Details: details}
 	}
 	return &stats
 }
@@ -137,12 +137,8 @@ func (r *rates) run(ctx context.Context) {
 		} else if wait <= 0 { // Pause after a slow round.
 			wait = r.interval
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if base.Sleep(ctx, wait) != nil {
 			return
-		case <-timer.C:
 		}
 	}
 }
@@ -309,16 +305,11 @@ func newQueueSample(q *apitypes.Queue) queueSample {
 }
 
 // change returns the per-second change of one of T's numbers, which may be negative.
-func (r *rate[T]) change(get func(*T) uint64) apitypes.Details {
+func (r *rate[T]) change(get func(*T) uint64) apitypes.Rate {
 	if r.seconds <= 0 {
-		return apitypes.Details{}
+		return 0
 	}
-	return apitypes.Details{Rate: apitypes.Rate(float64(int64(get(&r.after)-get(&r.before))) / r.seconds)}
-}
-
-// partOf returns the rate of a part of T.
-func partOf[T, P any](r *rate[T], get func(*T) P) rate[P] {
-	return rate[P]{get(&r.before), get(&r.after), r.seconds}
+	return apitypes.Rate(float64(int64(get(&r.after)-get(&r.before))) / r.seconds)
 }
 
 // sampleInto records a sample under the given key. A new key has no rate yet, because the period
@@ -336,11 +327,7 @@ func sampleInto[K comparable, T any](m map[K]*sampled[T], key K, now T, seconds 
 }
 
 func forget[K comparable, T any](m map[K]*sampled[T], round uint64) {
-	for key, s := range m {
-		if s.round != round {
-			delete(m, key)
-		}
-	}
+	maps.DeleteFunc(m, func(_ K, s *sampled[T]) bool { return s.round != round })
 }
 
 func (r *rates) total() rate[figures.Totals] {

@@ -224,9 +224,8 @@ func (t *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // find returns a request's route and the variable segments of its path, or nil if no route matches.
 func (t *router) find(r *http.Request) (*route, []string) {
-	path := strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix)
 	// A trailing slash is ignored: "/api/connections/" returns the list, as in RabbitMQ.
-	segments := strings.Split(strings.TrimSuffix(path, "/"), "/")
+	segments := strings.Split(strings.TrimSuffix(pathOf(r), "/"), "/")
 	for i, pattern := range t.segments {
 		if args, ok := match(pattern, segments); ok {
 			return &t.routes[i], args
@@ -318,10 +317,7 @@ func writeJSON(w http.ResponseWriter, v any) {
 
 // writeError answers with RabbitMQ's error object.
 func writeError(w http.ResponseWriter, status int, kind, reason string) {
-	body, _ := json.Marshal(map[string]string{"error": kind, "reason": reason})
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_, _ = w.Write(body)
+	writeRaw(w, status, marshal(map[string]string{"error": kind, "reason": reason}))
 }
 
 func notFound(w http.ResponseWriter) {

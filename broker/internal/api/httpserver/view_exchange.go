@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"hash/crc32"
 	"net/url"
@@ -38,8 +39,7 @@ func propertiesKey(key string, arguments map[string]any) string {
 		return name
 	}
 	body, _ := json.Marshal(arguments) // Marshal sorts the keys, and can't fail on values from jsonTable.
-	sum := crc32.ChecksumIEEE(body)
-	hash := []byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)}
+	hash := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(body))
 	return name + "~" + base64.RawURLEncoding.EncodeToString(hash)
 }
 

@@ -136,12 +136,8 @@ func (s *Source) addressOf(name string) string {
 
 // memberOf returns a broker's number, its membership state, and whether it will be removed.
 func memberOf(members *topology.Members, name string) (number uint64, state string, leaves bool) {
-	if members != nil {
-		for _, m := range members.Brokers {
-			if m.Name == name && m.State != topology.Removed {
-				return m.Number, string(m.State), m.Leaves
-			}
-		}
+	if m := members.Named(name); m != nil {
+		return m.Number, string(m.State), m.Leaves
 	}
 	return 0, "", false
 }

@@ -133,7 +133,7 @@ func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 			groups = append(groups, group)
 		}
 	}
-	if len(groups) == 0 || !slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Name == name && b.State != topology.Removed }) {
+	if len(groups) == 0 || m.Named(name) == nil {
 		return nil
 	}
 	var queues []string

@@ -1,18 +1,16 @@
 package operations
 
-import "context"
+import (
+	"context"
+	"slices"
+)
 
 // Others implements httpserver.Others.
-func (s *Source) Others() (names []string) {
+func (s *Source) Others() []string {
 	if !s.isOpen.Load() {
 		return nil
 	}
-	for _, name := range s.Membership.Living() {
-		if name != s.Name {
-			names = append(names, name)
-		}
-	}
-	return names
+	return slices.DeleteFunc(s.Membership.Living(), func(name string) bool { return name == s.Name })
 }
 
 // Ask implements httpserver.Others.

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -258,16 +259,11 @@ func (s *Source) home(id entry.GroupID) (leader string, members []string) {
 // stateOf returns a queue's state in RabbitMQ's words. It checks the majority first, because a leader
 // without a majority confirms nothing.
 func stateOf(leader string, members, living []string) string {
-	alive := 0
-	for _, name := range members {
-		if slices.Contains(living, name) {
-			alive++
-		}
-	}
+	lives := func(name string) bool { return slices.Contains(living, name) }
 	switch {
-	case len(members) > 1 && alive <= len(members)/2:
+	case len(members) > 1 && !cluster.IsMajority(members, lives):
 		return "minority"
-	case slices.Contains(living, leader):
+	case lives(leader):
 		return "running"
 	}
 	return "down"
