@@ -353,10 +353,13 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 // for the consumer's channel.
 func Decode(text []byte, v any) error {
 	err := json.Unmarshal(text, v) // After a type error, Unmarshal still decodes the other fields.
-	if mistyped, is := errors.AsType[*json.UnmarshalTypeError](err); is && mistyped.Field != "" {
-		return nil
+	switch mistyped, is := errors.AsType[*json.UnmarshalTypeError](err); {
+	case !is:
+		return err
+	case mistyped.Field == "":
+		return errors.New("unexpected JSON " + mistyped.Value)
 	}
-	return err
+	return nil
 }
 
 // StatusError returns the error for a response with an unexpected status.

@@ -100,6 +100,9 @@ func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivo
 		other := new(broker.Survivor)
 		err = json.NewDecoder(file).Decode(other)
 		_ = file.Close()
+		if mistyped, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+			err = errors.New("unexpected JSON " + mistyped.Value)
+		}
 		if err != nil {
 			return nil, exit.Usagef("%s is not the output of mirrormq recover --json: %w", path, err)
 		}

@@ -169,7 +169,7 @@ func parseParameter(p topology.Parameter) (parsed parsedParameter, problem strin
 	case operatorPolicies:
 		var body policyRequest
 		if err := json.Unmarshal([]byte(p.Value), &body); err != nil {
-			return parsed, err.Error()
+			return parsed, describeJSONError(err)
 		}
 		parsed.policy, problem = body.policy()
 		parsed.policy.Vhost, parsed.policy.Name, parsed.policy.Operator = p.Vhost, p.Name, true
@@ -206,7 +206,7 @@ func noLimits(vhost string) definitions.Limits {
 func upstreamProblem(p *topology.Parameter) string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {
-		return invalid(err.Error())
+		return invalid(describeJSONError(err))
 	}
 	list, isList := value.URI.([]any)
 	if !isList {

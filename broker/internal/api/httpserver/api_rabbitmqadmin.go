@@ -37,7 +37,7 @@ func runCommand(w http.ResponseWriter, r *http.Request, api http.Handler) {
 	var command rabbitmqadmin.Command
 	// The input is in base64, which is a third longer.
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, most/3*4+maxRequest)).Decode(&command); err != nil {
-		badRequest(w, "can't read the command: "+err.Error())
+		badRequest(w, "can't read the command: "+describeJSONError(err))
 		return
 	}
 	writeJSON(w, rabbitmqadmin.Run(command, func(method, path string, body []byte) (int, []byte, error) {

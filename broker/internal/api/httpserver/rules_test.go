@@ -42,6 +42,10 @@ func TestLimitAndParameterRoutesCheckUserRights(t *testing.T) {
 		{"GET", "user-limits/looker", "", 200, "[]"},
 	})
 	play(t, s, "guest", []exchange{
+		{"PUT", "parameters/operator_policy/%2f/p", `{"value":[1]}`, 400, `"reason":"want an object"`},
+		{"PUT", "parameters/operator_policy/%2f/p", `{"value":{"apply-to":1}}`, 400, `"reason":"apply-to: want text, not number"`},
+		{"POST", "definitions/%2f", `{"parameters":[{"component":"federation-upstream","name":"u","value":[1]}]}`, 400, "want an object"},
+		{"POST", "rabbitmqadmin", `[1]`, 400, "command: want an object"},
 		{"PUT", "parameters/operator_policy/%2f/p", `{"value":{"pattern":"x","definition":{"max-length":5}}}`, 201, ""},
 		{"GET", "operator-policies/%2f/p", "", 200, `"definition":{"max-length":5}`},
 		{"DELETE", "parameters/operator_policy/%2f/p", "", 204, ""},
