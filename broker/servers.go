@@ -27,7 +27,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 	return operations.New(operations.Config{
 		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
 		Life: b.life, Listeners: set, Alarms: monitor, Store: store, MaxConnections: limits.Connections,
-		OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
+		FrameMax: b.config.FrameMax, OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
 	})
 }
 

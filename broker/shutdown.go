@@ -76,6 +76,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	b.cluster.HandOver(ctx)
 	if b.server != nil {
 		b.server.Stop(ctx, stopReason)
+		b.messaging.AwaitEnded(ctx) // The HTTP API has connections too.
 	}
 	if served {
 		b.awaitCommits(ctx)

@@ -1,11 +1,14 @@
 package messaging
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -169,6 +172,15 @@ func (s *Service) CloseAll(reason string) {
 	s.connections.mu.Unlock()
 	for _, c := range s.connections.list() {
 		c.forceClosed(e)
+	}
+}
+
+// AwaitEnded waits until no connection is open, or until ctx ends. Call it after CloseAll.
+func (s *Service) AwaitEnded(ctx context.Context) {
+	for {
+		if open, _ := s.Connections(); open == 0 || base.Sleep(ctx, time.Millisecond) != nil {
+			return
+		}
 	}
 }
 

@@ -21,6 +21,9 @@
 //	}
 //	c.End(…)
 //
+// The protocol checks that names and routing keys have at most 255 bytes, and that amqp.AppendTable accepts
+// each table. Package direct is the shortest example.
+//
 // The files of the requests:
 //
 //	queues, exchanges, bindings   queues.go, exchanges.go

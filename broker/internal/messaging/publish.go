@@ -87,17 +87,6 @@ func (ch *Channel) Expects() (next Part, got, size uint64) {
 	return ch.incoming.expects, ch.incoming.got, ch.incoming.size
 }
 
-// Publish publishes a whole message. See BeginPublish and SetProperties.
-func (ch *Channel) Publish(exchange, key []byte, mandatory bool, properties, body []byte) error {
-	if err := ch.BeginPublish(exchange, key, mandatory); err != nil {
-		return err
-	}
-	if err := ch.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
-		return err
-	}
-	return ch.AddBody(body)
-}
-
 // BeginPublish looks up the route at once, so that a bad publish is refused before its body is read. A
 // mandatory message is returned if it reaches no queue. The methods of a publish keep none of their
 // arguments. After an error in one of them, the channel must fail. REQUIRES: the channel expects NoPart.

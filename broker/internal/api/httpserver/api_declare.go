@@ -1,14 +1,15 @@
 package httpserver
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"net/url"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
@@ -29,10 +30,10 @@ func (s *Server) putQueue(w http.ResponseWriter, r *http.Request, args []string)
 	if !decode(w, r, &d) {
 		return
 	}
+	table := amqp.Table(d.Arguments)
 	_, _, missing := s.config.Source.Queue(args[0], args[1])
-	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
-		_, err := ch.QueueDeclare(args[1], d.durable(), bool(d.AutoDelete), false, false, amqp.Table(d.Arguments))
-		return err
+	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+		return c.DeclareQueue(messaging.QueueSpec{Name: args[1], Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Arguments: table})
 	}) {
 		created(w, missing == nil)
 	}
@@ -48,9 +49,8 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 		})
 		return
 	}
-	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
-		_, err := ch.QueueDelete(args[1], isSet(r, "if-unused"), isSet(r, "if-empty"), false)
-		return err
+	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+		return c.DeleteQueue(args[1], isSet(r, "if-unused"), isSet(r, "if-empty"))
 	}) {
 		w.WriteHeader(http.StatusNoContent)
 	}
@@ -77,10 +77,7 @@ func (s *Server) purgeQueue(w http.ResponseWriter, r *http.Request, args []strin
 		})
 		return
 	}
-	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
-		_, err := ch.QueuePurge(args[1], false)
-		return err
-	}) {
+	if s.asClient(w, r, args[0], func(c *direct.Client) error { return c.PurgeQueue(args[1]) }) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
@@ -91,8 +88,11 @@ func (s *Server) putExchange(w http.ResponseWriter, r *http.Request, args []stri
 		return
 	}
 	_, existed := s.findExchange(args[0], args[1])
-	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
-		return ch.ExchangeDeclare(exchangeIn(args[1]), d.Type, d.durable(), bool(d.AutoDelete), bool(d.Internal), false, amqp.Table(d.Arguments))
+	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+		return c.DeclareExchange(messaging.ExchangeSpec{
+			Name: exchangeIn(args[1]), Type: d.Type, Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal),
+			Arguments: amqp.Table(d.Arguments),
+		})
 	}) {
 		created(w, existed)
 	}
@@ -102,8 +102,8 @@ func (s *Server) deleteExchange(w http.ResponseWriter, r *http.Request, args []s
 	if _, ok := s.shownExchange(w, r, args); !ok {
 		return
 	}
-	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
-		return ch.ExchangeDelete(exchangeIn(args[1]), isSet(r, "if-unused"), false)
+	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+		return c.DeleteExchange(exchangeIn(args[1]), isSet(r, "if-unused"))
 	}) {
 		w.WriteHeader(http.StatusNoContent)
 	}
@@ -124,6 +124,10 @@ func endsOf(args []string, toExchange bool) ends {
 		e.key = args[3]
 	}
 	return e
+}
+
+func (e ends) binding(key string, table amqp.Table) topology.Binding {
+	return topology.Binding{Source: e.source, Destination: e.destination, ToExchange: e.toExchange, RoutingKey: key, Arguments: table}
 }
 
 // between returns all bindings from e's source to e's destination.
@@ -173,12 +177,7 @@ func (s *Server) bind(w http.ResponseWriter, r *http.Request, e ends) {
 		return
 	}
 	table := amqp.Table(d.Arguments)
-	if s.asClient(w, r, e.vhost, func(_ context.Context, ch *amqp.Channel) error {
-		if e.toExchange {
-			return ch.ExchangeBind(e.destination, d.RoutingKey, e.source, false, table)
-		}
-		return ch.QueueBind(e.destination, d.RoutingKey, e.source, false, table)
-	}) {
+	if s.asClient(w, r, e.vhost, func(c *direct.Client) error { return c.Bind(e.binding(d.RoutingKey, table)) }) {
 		w.Header().Set("Location", url.PathEscape(e.destination)+"/"+url.PathEscape(propertiesKey(d.RoutingKey, jsonTable(table))))
 		w.WriteHeader(http.StatusCreated)
 	}
@@ -190,12 +189,7 @@ func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 		return
 	}
 	table := tables.Convert[amqp.Table](b.Arguments)
-	if s.asClient(w, r, e.vhost, func(_ context.Context, ch *amqp.Channel) error {
-		if e.toExchange {
-			return ch.ExchangeUnbind(e.destination, b.RoutingKey, e.source, false, table)
-		}
-		return ch.QueueUnbind(e.destination, b.RoutingKey, e.source, table)
-	}) {
+	if s.asClient(w, r, e.vhost, func(c *direct.Client) error { return c.Unbind(e.binding(b.RoutingKey, table)) }) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

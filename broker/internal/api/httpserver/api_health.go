@@ -2,16 +2,16 @@ package httpserver
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // healthRoutes returns the routes of RabbitMQ's health checks. Load balancers, monitoring systems
@@ -210,23 +210,14 @@ func (s *Server) checkLeaders([]string) object {
 const aliveQueue = "aliveness-test"
 
 func (s *Server) alive(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.asClient(w, r, args[0], func(ctx context.Context, ch *amqp.Channel) error {
-		if _, err := ch.QueueDeclare(aliveQueue, true, false, false, false, nil); err != nil {
+	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+		if err := c.DeclareQueue(messaging.QueueSpec{Name: aliveQueue, Durable: true}); err != nil {
 			return err
 		}
-		if err := ch.Confirm(false); err != nil {
-			return err
+		if stored, err := c.Publish("", aliveQueue, amqp.Properties{}, []byte("test")); !stored {
+			return cmp.Or[error](err, amqp.InternalError("the test message was not confirmed"))
 		}
-		confirm, err := ch.PublishWithDeferredConfirm("", aliveQueue, false, false, amqp.Publishing{Body: []byte("test")})
-		if err != nil {
-			return err
-		}
-		if confirmed, err := confirm.WaitContext(ctx); err != nil {
-			return err
-		} else if !confirmed {
-			return &amqp.Error{Code: amqp.InternalError, Reason: "the test message was not confirmed"}
-		}
-		_, _, err = ch.Get(aliveQueue, true)
+		_, err := c.Get(aliveQueue, true)
 		return err
 	}) {
 		writeCheck(w, nil)

@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -9,9 +8,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // maxGetBytes limits the response to one get request, in bytes. Further messages stay in the queue.
@@ -53,31 +53,30 @@ func (p *properties) UnmarshalJSON(text []byte) error {
 }
 
 // message validates the request and returns the message to publish.
-func (p *publication) message() (amqp.Publishing, error) {
+func (p *publication) message() (_ amqp.Properties, body []byte, err error) {
 	if p.Properties == nil || p.RoutingKey == nil || p.Payload == nil {
-		return amqp.Publishing{}, errors.New("properties, routing_key, payload and payload_encoding are required")
+		return amqp.Properties{}, nil, errors.New("properties, routing_key, payload and payload_encoding are required")
 	}
-	body := []byte(*p.Payload)
+	body = []byte(*p.Payload)
 	switch p.Encoding {
 	case "string":
 	case "base64":
-		var err error
 		if body, err = base64.StdEncoding.DecodeString(*p.Payload); err != nil {
-			return amqp.Publishing{}, errors.New("payload is not valid base64")
+			return amqp.Properties{}, nil, errors.New("payload is not valid base64")
 		}
 	default:
-		return amqp.Publishing{}, errors.New("payload_encoding: want string or base64")
+		return amqp.Properties{}, nil, errors.New("payload_encoding: want string or base64")
 	}
 	m := p.Properties
-	publishing := amqp.Publishing{
+	publishing := amqp.Properties{
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Headers: amqp.Table(m.Headers), DeliveryMode: m.DeliveryMode,
-		Priority: m.Priority, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo, Expiration: m.Expiration, MessageId: m.MessageID,
-		Type: m.Type, UserId: m.UserID, AppId: m.AppID, Body: body,
+		Priority: m.Priority, CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo, Expiration: m.Expiration, MessageID: m.MessageID,
+		Type: m.Type, UserID: m.UserID, AppID: m.AppID,
 	}
 	if m.Timestamp != 0 {
 		publishing.Timestamp = time.Unix(m.Timestamp, 0)
 	}
-	return publishing, nil
+	return publishing, body, nil
 }
 
 // publish publishes a message. The response says whether it was routed to a queue.
@@ -86,7 +85,7 @@ func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) 
 	if !decodeUpTo(w, r, maxPublication, &p) {
 		return
 	}
-	message, err := p.message()
+	given, body, err := p.message()
 	if err != nil {
 		badRequest(w, err.Error())
 		return
@@ -95,24 +94,9 @@ func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) 
 		return
 	}
 	var routed bool
-	if s.asClient(w, r, args[0], func(ctx context.Context, ch *amqp.Channel) error {
-		if err := ch.Confirm(false); err != nil {
-			return err
-		}
-		returned, closed := ch.NotifyReturn(make(chan amqp.Return, 1)), ch.NotifyClose(make(chan *amqp.Error, 1))
-		confirm, err := ch.PublishWithDeferredConfirm(exchangeIn(args[1]), *p.RoutingKey, true, false, message)
-		if err != nil {
-			return err
-		}
-		select {
-		case <-confirm.Done():
-		case err := <-closed:
-			return err
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		routed = confirm.Acked() && len(returned) == 0 // A basic.return arrives before the confirm.
-		return nil
+	if s.asClient(w, r, args[0], func(c *direct.Client) (err error) {
+		routed, err = c.Publish(exchangeIn(args[1]), *p.RoutingKey, given, body)
+		return err
 	}) {
 		writeJSON(w, apitypes.Routed{Routed: routed})
 	}
@@ -146,6 +130,12 @@ type getRequest struct {
 	Truncate *number `json:"truncate"`
 }
 
+// ackModes says how each mode of a get request settles the messages.
+var ackModes = map[string]messaging.Outcome{
+	"ack_requeue_true": messaging.Nacked, "ack_requeue_false": messaging.Acked,
+	"reject_requeue_true": messaging.Nacked, "reject_requeue_false": messaging.Rejected,
+}
+
 // problem returns why the request is invalid, or "" if it is valid.
 func (g *getRequest) problem() string {
 	switch {
@@ -156,8 +146,7 @@ func (g *getRequest) problem() string {
 	case g.Truncate != nil && *g.Truncate < 0:
 		return "truncate: want a number of bytes"
 	}
-	switch g.Mode {
-	case "ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false":
+	if _, known := ackModes[g.Mode]; known {
 		return ""
 	}
 	return "ackmode: want ack_requeue_true, ack_requeue_false, reject_requeue_true or reject_requeue_false"
@@ -174,45 +163,40 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 		return
 	}
 	got := []json.RawMessage{}
-	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
-		var last uint64
+	if s.asClient(w, r, args[0], func(c *direct.Client) error {
 		for size := 0; len(got) < int(*g.Count) && size < maxGetBytes; {
-			d, ok, err := ch.Get(args[1], false)
+			d, err := c.Get(args[1], false)
 			if err != nil {
 				return err
 			}
-			if !ok {
+			if d == nil {
 				break
 			}
-			text := marshal(g.view(&d)) // The size limit applies to the whole JSON, because headers may be larger than the body.
-			last, size = d.DeliveryTag, size+len(text)
-			got = append(got, text)
+			var p amqp.Properties
+			if err := p.Parse(d.Properties); err != nil {
+				return err
+			}
+			text := marshal(g.view(d, &p)) // The size limit applies to the whole JSON, because headers may be larger than the body.
+			got, size = append(got, text), size+len(text)
 		}
-		switch {
-		case last == 0:
-			return nil
-		case g.Mode == "ack_requeue_false":
-			return ch.Ack(last, true)
-		default:
-			return ch.Nack(last, true, g.Mode != "reject_requeue_false")
-		}
+		return c.SettleAll(ackModes[g.Mode])
 	}) {
 		writeJSON(w, got)
 	}
 }
 
-func (g *getRequest) view(d *amqp.Delivery) apitypes.Message {
+func (g *getRequest) view(d *messaging.Delivery, from *amqp.Properties) apitypes.Message {
 	m := apitypes.Message{
-		Size: len(d.Body), Redelivered: d.Redelivered, Exchange: d.Exchange, RoutingKey: d.RoutingKey, Remaining: d.MessageCount,
-		Encoding: "string",
+		Size: len(d.Body), Redelivered: d.Redelivered, Exchange: string(d.Exchange), RoutingKey: string(d.RoutingKey),
+		Remaining: d.Remaining, Encoding: "string",
 	}
 	p := properties{
-		ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, Headers: jsonTable(d.Headers), DeliveryMode: d.DeliveryMode,
-		Priority: d.Priority, CorrelationID: d.CorrelationId, ReplyTo: d.ReplyTo, Expiration: d.Expiration, MessageID: d.MessageId,
-		Type: d.Type, UserID: d.UserId, AppID: d.AppId,
+		ContentType: from.ContentType, ContentEncoding: from.ContentEncoding, Headers: jsonTable(from.Headers),
+		DeliveryMode: from.DeliveryMode, Priority: from.Priority, CorrelationID: from.CorrelationID, ReplyTo: from.ReplyTo,
+		Expiration: from.Expiration, MessageID: from.MessageID, Type: from.Type, UserID: from.UserID, AppID: from.AppID,
 	}
-	if !d.Timestamp.IsZero() {
-		p.Timestamp = d.Timestamp.Unix()
+	if !from.Timestamp.IsZero() {
+		p.Timestamp = from.Timestamp.Unix()
 	}
 	if m.Properties = json.RawMessage(marshal(p)); string(marshal(p)) == "{}" {
 		m.Properties = []any{} // RabbitMQ prints empty properties as [].

@@ -22,7 +22,7 @@
 //	api_*.go    one file for each family of resources
 //	api_move_messages.go  the web page's "move messages" action, and retrying dead letters
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
-//	amqp_client.go  requests that run over AMQP, as the requesting user
+//	as_client.go    requests that run as a client of the broker, for the requesting user
 //	view_*.go   add rates and derived fields to objects
 //	forward.go  asks other brokers about their clients; forwards requests to a queue's leader
 //	limiter.go  limits concurrent requests and unread responses

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -93,8 +94,8 @@ func (f *fakeSource) OpenCluster(_ context.Context, o apitypes.Opening) error {
 }
 func (f *fakeSource) ClusterWithShares() apitypes.Cluster { return f.Cluster() }
 
-func (f *fakeSource) Connect(net.Addr, string) (net.Conn, error) {
-	return nil, errors.New("no AMQP here")
+func (f *fakeSource) AsClient(context.Context, direct.Login, func(*direct.Client) error) error {
+	return errors.New("no AMQP here")
 }
 
 func (f *fakeSource) Exchanges() []apitypes.Exchange { return slices.Clone(f.exchangeList) }

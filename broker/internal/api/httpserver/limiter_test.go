@@ -15,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -83,7 +84,7 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	}
 }
 
-// stuckSource blocks calls of Connect and Import until the test ends. Each blocked call takes a slot
+// stuckSource blocks calls of AsClient and Import until the test ends. Each blocked call takes a slot
 // in a buffered channel. Once that channel is full, further calls fail immediately.
 type stuckSource struct {
 	*fakeSource
@@ -99,9 +100,9 @@ func (s *stuckSource) wait() {
 	}
 }
 
-func (s *stuckSource) Connect(addr net.Addr, user string) (net.Conn, error) {
+func (s *stuckSource) AsClient(ctx context.Context, login direct.Login, do func(*direct.Client) error) error {
 	s.wait()
-	return s.fakeSource.Connect(addr, user)
+	return s.fakeSource.AsClient(ctx, login, do)
 }
 
 func (s *stuckSource) Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error) {

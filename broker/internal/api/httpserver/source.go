@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -90,8 +91,8 @@ type Source interface {
 	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
 	// BindingsTo returns the bindings to one queue or exchange, in any order.
 	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
-	// Connect opens an AMQP connection to the broker for an already authenticated HTTP client.
-	Connect(client net.Addr, user string) (net.Conn, error)
+	// AsClient calls direct.Run, if the broker takes clients.
+	AsClient(ctx context.Context, login direct.Login, do func(*direct.Client) error) error
 
 	// CloseConnection closes the named connection with 320 CONNECTION_FORCED and the reason as its
 	// text. It returns ErrNotFound if there is no such connection.

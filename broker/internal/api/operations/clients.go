@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"context"
 	"maps"
 	"net"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -99,14 +101,32 @@ func (s *Source) Consumers() []apitypes.Consumer {
 	return s.messaging.ListConsumers()
 }
 
-func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
+// takesClients returns why the broker takes no new client, or nil.
+func (s *Source) takesClients() error {
 	if err := s.notServing(); err != nil {
-		return nil, err
+		return err
 	}
 	if s.Clients() == apitypes.ClientsStopped {
-		return nil, errClientsStopped
+		return errClientsStopped
+	}
+	return nil
+}
+
+// Connect opens an in-process AMQP connection for a link.
+func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
+	if err := s.takesClients(); err != nil {
+		return nil, err
 	}
 	return s.server.Connect(client, user), nil
+}
+
+func (s *Source) AsClient(ctx context.Context, login direct.Login, do func(*direct.Client) error) error {
+	if err := s.takesClients(); err != nil {
+		return err
+	}
+	const contentHead = 12 // the bytes before the properties in a content header frame
+	login.MaxProperties = s.FrameMax - contentHead
+	return direct.Run(ctx, s.messaging, login, do)
 }
 
 func (s *Source) CloseConnection(name, reason string) error {

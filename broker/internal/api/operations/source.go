@@ -50,6 +50,7 @@ type Config struct {
 	Started   time.Time
 	// MaxConnections limits client connections; 0 means no limit.
 	MaxConnections int
+	FrameMax       int // in bytes
 	Life           *lifecycle.State
 	Listeners      *listeners.Set
 	Alarms         *alarms.Monitor

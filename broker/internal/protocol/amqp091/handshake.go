@@ -246,7 +246,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	return nil
 }
 
-// admit authenticates the user, unless the HTTP API has already done so.
+// admit authenticates the user, unless the connection is in-process.
 func (c *connection) admit(ctx context.Context, user, password string) error {
 	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == user {
 		return nil

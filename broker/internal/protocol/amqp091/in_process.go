@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Connect opens an in-process connection for a client of the HTTP API. The API has already
-// authenticated the user, so no password is checked.
+// Connect opens an in-process connection for a link's local end. The user is the link's owner, so no
+// password is checked.
 func (s *Server) Connect(client net.Addr, user string) net.Conn {
 	ours, theirs := net.Pipe()
 	s.start(context.Background(), inProcessConn{theirs, client, user})

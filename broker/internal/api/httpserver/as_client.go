@@ -1,0 +1,113 @@
+package httpserver
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
+)
+
+// As in RabbitMQ, some HTTP requests run over a connection of the requesting user:
+// those that change queues, exchanges or bindings, and those that publish or get messages. They
+// therefore get the same permissions, limits and error texts as any AMQP client.
+
+// asClient connects to the vhost as the requesting user, and passes the client to the callback.
+// On failure it writes the error response and returns false. On success the caller must respond.
+func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(*direct.Client) error) bool {
+	if !s.checkVhost(w, r, vhost) {
+		return false
+	}
+	login := direct.Login{User: viewerOf(r).name, Vhost: vhost, Address: remoteAddr(r), Log: s.config.Logger}
+	if login.User == "" {
+		refuse(w, "this needs a user with permissions in the virtual host: the data directory's token has no such permissions")
+		return false
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	var refusal *amqp.Error
+	if err := s.config.Source.AsClient(ctx, login, do); errors.As(err, &refusal) && ctx.Err() == nil {
+		answerRefusal(w, refusal)
+		return false
+	} else if err != nil {
+		s.answerFailure(ctx, w, err)
+		return false
+	}
+	if r.Method == http.MethodDelete {
+		s.config.Logger.Info("deleted over http", "path", r.URL.Path, "by", viewerOf(r).name)
+	}
+	return true
+}
+
+// answerFailure writes the error response for an operation that ran under ctx.
+func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err error) {
+	if ctx.Err() == nil {
+		writeFailure(w, err)
+		return
+	}
+	reason := "the broker took too long: the request may still have taken effect"
+	if alarm := s.alarm(); alarm != "" {
+		reason += "; publishers have to wait: " + alarm
+	}
+	writeError(w, http.StatusServiceUnavailable, "not_done", reason)
+}
+
+// answerRefusal writes the response for an error that would close an AMQP client's channel or connection.
+func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
+	// Strip the name of the reply code, such as "PRECONDITION_FAILED - ".
+	_, reason, _ := strings.Cut(refusal.Text, " - ")
+	reason = cmp.Or(reason, refusal.Text)
+	switch refusal.Code {
+	case amqp.CodeNotFound:
+		writeError(w, http.StatusNotFound, "Object Not Found", reason)
+	case amqp.CodeAccessRefused, amqp.CodeNotAllowed:
+		refuse(w, reason)
+	case amqp.CodeInternalError, amqp.CodeResourceError, amqp.CodeConnectionForced: // The request itself is valid.
+		writeError(w, http.StatusServiceUnavailable, "not_done", reason)
+	default:
+		badRequest(w, reason)
+	}
+}
+
+// alarm describes an active alarm of any broker, or returns "".
+func (s *Server) alarm() string {
+	for _, b := range s.config.Source.Cluster().Brokers {
+		if b.Alarm != "" {
+			return b.Name + " is " + b.Alarm
+		}
+	}
+	return ""
+}
+
+// created responds with 201, or with 204 if the object already existed.
+func created(w http.ResponseWriter, existed bool) {
+	if existed {
+		w.WriteHeader(http.StatusNoContent)
+	} else {
+		w.WriteHeader(http.StatusCreated)
+	}
+}
+
+// arguments is an AMQP table decoded from JSON. Whole numbers become integers.
+type arguments amqp.Table
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (a *arguments) UnmarshalJSON(text []byte) error {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	var table map[string]any
+	if err := decoder.Decode(&table); err != nil {
+		if string(text) == "[]" { // PHP and Erlang print an empty table as [].
+			return nil
+		}
+		return errors.New("arguments, headers and definitions: want an object")
+	}
+	*a = arguments(tables.Convert[amqp.Table](table))
+	return nil
+}
