@@ -1,4 +1,4 @@
-// Package figures defines the counters of a broker. The AMQP server updates them, and the HTTP API and
+// Package figures defines the counters of a broker. Package messaging updates them, and the HTTP API and
 // the metrics show them.
 package figures
 

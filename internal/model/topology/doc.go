@@ -6,7 +6,7 @@
 // randomness. Apply takes the payload of a log entry and returns the results as Effects. Route
 // finds the queues for a publish. The Check functions and the constructors in refusals.go return
 // RabbitMQ's exact errors (docs/compatibility.md). Every broker applies the topology group's log to
-// its own State. The package amqp091 reads that State.
+// its own State. The package messaging reads that State.
 //
 // policy.go describes how a policy changes a queue's arguments. home.go describes how a queue is
 // relocated to another group. link.go records which broker runs each shovel, federation link and move.

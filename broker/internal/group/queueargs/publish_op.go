@@ -57,7 +57,7 @@ func AppendPriority(ops []byte, properties amqp.RawProperties) []byte {
 	return queue.AppendPriority(ops, properties.Priority())
 }
 
-// expiration returns the TTL from a message's properties. Package amqp091 has already refused
+// expiration returns the TTL from a message's properties. Package messaging has already refused
 // publishes with an invalid expiration.
 func expiration(properties amqp.RawProperties) (ttl time.Duration, expires bool) {
 	text, ok := properties.Expiration()
