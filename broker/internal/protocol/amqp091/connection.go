@@ -31,11 +31,11 @@ type connection struct {
 	// channels holds the channels by number. After releaseAll it holds those that take late publishes.
 	channels  map[uint16]*channel
 	last      *channel  // the channel of the last frame
-	closed    int       // the number of channels for which channel.closed is set
 	released  time.Time // when the closing connection released the client's resources
 	lateBytes int       // see maxLateBytes
 	heartbeat heartbeat
 
+	closed     uint16      // the number of channels for which channel.closed is set
 	closeAsked bool        // the client has sent connection.close and waits for close-ok
 	evicted    atomic.Bool // the client has left; the broker drops the publishes that it has not read
 }

@@ -19,13 +19,12 @@ var errHeartbeat = errors.New("missed heartbeats from client")
 type heartbeat struct {
 	mu struct {
 		sync.Mutex
-		timer   *time.Timer
-		stopped bool
+		timer *time.Timer // nil unless the heartbeats run
 	}
 	period         time.Duration // half an interval
-	isLapin        bool          // see pausesHeartbeats
 	received, sent uint64        // the connection's traffic counters at the last beat; owned by the timer
-	quiet          int           // beats since something was received; owned by the timer
+	quiet          uint8         // beats since something was received; owned by the timer
+	isLapin        bool          // see pausesHeartbeats
 }
 
 // start starts the heartbeats, unless the handshake disabled them.
@@ -64,7 +63,7 @@ func (h *heartbeat) beat(c *connection) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.mu.stopped {
+	if h.mu.timer != nil {
 		h.mu.timer.Reset(pulse.Within(h.period))
 	}
 }
@@ -109,8 +108,8 @@ func (c *connection) pausesHeartbeats() bool {
 func (h *heartbeat) stop() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.stopped = true
 	if h.mu.timer != nil {
 		h.mu.timer.Stop()
+		h.mu.timer = nil
 	}
 }

@@ -147,13 +147,20 @@ func (s *Server) noRoom() {
 // ServeConn serves one connection until it has ended.
 func (s *Server) ServeConn(ctx context.Context, socket net.Conn) {
 	s.service.CountOpened()
-	defer s.service.CountClosed()
-	name := messaging.ConnectionName(socket.LocalAddr(), socket.RemoteAddr())
-	c := &connection{server: s, socket: socket, log: s.log.With("connection", name), reader: amqp.NewReader(socket, handshakeFrameMax)}
+	c, name := s.newConnection(socket)
+	c.serve(ctx, name)
+	s.service.CountClosed()
+}
+
+// newConnection is a function of its own, so that its variables don't stay on the reader's stack. That
+// stack has 4 KiB only while the reader's calls stay small.
+func (s *Server) newConnection(socket net.Conn) (c *connection, name string) {
+	name = messaging.ConnectionName(socket.LocalAddr(), socket.RemoteAddr())
+	c = &connection{server: s, socket: socket, log: s.log.With("connection", name), reader: amqp.NewReader(socket, handshakeFrameMax)}
 	if isLocalLink(socket) {
 		c.log = slog.New(quietHandler{c.log.Handler()})
 	}
-	c.serve(ctx, name)
+	return c, name
 }
 
 // opened records that a connection has passed its handshake.
