@@ -20,7 +20,6 @@ type events struct{ *Broker }
 
 // catchUp handles the events that were dropped before the broker became ready.
 func (b events) catchUp() {
-	b.metadata.Loop().Call(func() { b.messaging.SetCopies(b.layout.PresentCopies()) })
 	b.cluster.ApplyAlarms()
 	for _, p := range b.cluster.Peers() {
 		if !p.Up { // The cluster sends no OnPeerDown for a peer that never connected.
@@ -83,7 +82,7 @@ func (b events) OnPolicies(queues []*topology.Queue) {
 func (b events) OnMembers(m *topology.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	b.member.SetMembers(m)
-	if b.life.Ready() {
+	if b.messaging != nil { // The topology's lock guards the field: see serve.
 		b.messaging.SetCopies(b.layout.PresentCopies())
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Start opens the data directory, applies its log, and starts the listeners. It returns when
@@ -127,7 +128,12 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	if err := set.ResumeAMQP(); err != nil {
 		return err
 	}
-	b.messaging = messaging.New(b.metadata, b.messagingConfig(limits))
+	service := messaging.New(b.metadata, b.messagingConfig(limits))
+	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of copies.
+	b.metadata.View(func(*topology.State) {
+		b.messaging = service
+		service.SetCopies(b.layout.PresentCopies())
+	})
 	b.server = amqp091.New(b.messaging, b.amqpConfig(limits))
 	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
 		b.life.Spawn(func() {
