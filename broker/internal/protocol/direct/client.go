@@ -34,6 +34,7 @@ type Client struct {
 	conn     *messaging.Connection
 	channel  *messaging.Channel
 	requests context.Context // its cause says why no more requests are possible
+	gone     func() error    // the Err of the caller's context, which ends the requests only a moment later
 	out      *output
 	login    Login
 }
@@ -42,7 +43,7 @@ type Client struct {
 // applied, or soon after ctx has ended.
 func Run(ctx context.Context, service *messaging.Service, login Login, do func(*Client) error) error {
 	open, stop := context.WithCancelCause(context.WithoutCancel(ctx))
-	c := &Client{login: login, out: &output{remote: login.Address, stop: stop, answers: make(chan byte, 1)}}
+	c := &Client{login: login, gone: ctx.Err, out: &output{remote: login.Address, stop: stop, answers: make(chan byte, 1)}}
 	name := messaging.ConnectionName(c.out.Addresses())
 	log := login.Log.With("connection", name)
 	service.CountOpened()
@@ -58,12 +59,18 @@ func Run(ctx context.Context, service *messaging.Service, login Login, do func(*
 	}
 	c.requests = c.conn.Start(open)
 	defer context.AfterFunc(ctx, func() { c.conn.GiveUp(ctx.Err()) })()
+	defer c.end(ctx, service) // The HTTP server survives a panic, so the messages must be requeued even then.
 	var err error
-	if c.channel, err = c.conn.OpenChannel(1, sink{c.out, c}); err == nil {
-		err = do(c)
+	if c.channel, err = c.conn.OpenChannel(1, sink{c.out, c}); err != nil {
+		return err
 	}
+	return do(c)
+}
+
+// end ends the connection. A group without a leader delays that, so end waits only until ctx ends.
+func (c *Client) end(ctx context.Context, service *messaging.Service) {
 	ended := make(chan struct{})
-	go func() { // A group without a leader delays the end, but must not delay the answer.
+	go func() {
 		defer close(ended)
 		c.conn.End(ctx.Err(), func() {})
 		service.CountClosed()
@@ -72,7 +79,6 @@ func Run(ctx context.Context, service *messaging.Service, login Login, do func(*
 	case <-ended:
 	case <-ctx.Done():
 	}
-	return err
 }
 
 // check returns an error unless AMQP can encode the table, and the names as short strings.
@@ -90,7 +96,7 @@ func check(table amqp.Table, names ...string) error {
 
 // do makes a request and waits until it is done, unless the first argument is an error.
 func (c *Client) do(invalid error, request func() error) error {
-	if err := cmp.Or(invalid, context.Cause(c.requests)); err != nil {
+	if err := cmp.Or(invalid, c.gone(), context.Cause(c.requests)); err != nil {
 		return err
 	}
 	c.conn.Turn().Begin()
@@ -199,7 +205,7 @@ func (c *Client) Get(queue string, noAck bool) (*messaging.Delivery, error) {
 
 // SettleAll settles all messages that Get has returned. If it returns an error, they are requeued instead.
 func (c *Client) SettleAll(how messaging.Outcome) error {
-	if err := context.Cause(c.requests); err != nil {
+	if err := cmp.Or(c.gone(), context.Cause(c.requests)); err != nil {
 		return err
 	}
 	return c.channel.Settle(0, true, how) // The end of the connection submits the settlements.

@@ -111,3 +111,48 @@ func TestAPublishThatAnAlarmBlocksEndsWithoutEffect(t *testing.T) {
 		})
 	}
 }
+
+func TestNothingIsAckedOrPublishedAfterTheCallerHasLeft(t *testing.T) {
+	for name, request := range map[string]func(*Client) error{
+		"ack": func(c *Client) error { return c.SettleAll(messaging.Acked) },
+		"publish": func(c *Client) error {
+			_, err := c.Publish("", "q", amqp.Properties{}, []byte("m"))
+			return err
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &gettingGroup{}
+			ctx, leave := context.WithCancel(t.Context())
+			defer leave()
+			err := Run(ctx, newService(t, g), guest, func(c *Client) error {
+				_, err := c.Get("q", false)
+				testsupport.Must(t, err)
+				leave()
+				return request(c)
+			})
+			if synctest.Wait(); err == nil || len(g.Ops()) > 0 {
+				t.Errorf("%s: got %v and %d submissions, want an error and none", name, err, len(g.Ops()))
+			}
+		})
+	}
+}
+
+func TestAPanicEndsTheConnection(t *testing.T) {
+	s := newService(t, &gettingGroup{})
+	defer func() {
+		if open, _ := s.Connections(); recover() == nil || open > 0 {
+			t.Errorf("%d connections are open, want a panic and none", open)
+		}
+	}()
+	Run(t.Context(), s, guest, func(*Client) error { panic("a bug in a handler") })
+}
+
+func TestTheConnectionIsListedAsAnAMQPClient(t *testing.T) {
+	s := newService(t, &gettingGroup{})
+	testsupport.Must(t, Run(t.Context(), s, guest, func(*Client) error {
+		if c := s.ListConnections()[0]; c.Protocol != "AMQP 0-9-1" || c.AuthMechanism != "PLAIN" {
+			t.Errorf("got %q and %q, want AMQP 0-9-1 and PLAIN", c.Protocol, c.AuthMechanism)
+		}
+		return nil
+	}))
+}

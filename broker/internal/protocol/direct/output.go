@@ -43,7 +43,10 @@ func (o *output) Close()        { o.stop(net.ErrClosed) }
 
 func (o *output) Addresses() (local, remote net.Addr) { return inProcess, o.remote }
 func (*output) Traffic() (received, sent uint64)      { return 0, 0 }
-func (*output) Describe(d *apitypes.Connection)       { d.Protocol = "HTTP" }
+
+// Describe gives the values of an AMQP client. Tools take any other protocol for the client of a plugin:
+// for example, the report before a migration says that such clients are left out.
+func (*output) Describe(d *apitypes.Connection) { d.Protocol, d.AuthMechanism = "AMQP 0-9-1", "PLAIN" }
 
 func (*output) AppendHeartbeat(dst []byte) []byte             { return dst }
 func (*output) AppendBlocked(dst []byte, _ string) []byte     { return dst }
