@@ -166,13 +166,10 @@ func (s *Service) RecheckStale() {
 // CloseAll closes every connection with the code 320 (CONNECTION_FORCED) and the given reason. The
 // service then refuses new connections.
 func (s *Service) CloseAll(reason string) {
-	e := amqp.ConnectionForced("%s", reason)
 	s.connections.mu.Lock()
-	s.connections.mu.closing = e
+	s.connections.mu.closing = amqp.ConnectionForced("%s", reason)
 	s.connections.mu.Unlock()
-	for _, c := range s.connections.list() {
-		c.forceClosed(e)
-	}
+	s.Disconnect(reason)
 }
 
 // AwaitEnded waits until no connection is open, or until ctx ends. Call it after CloseAll.

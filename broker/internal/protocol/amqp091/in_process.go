@@ -4,8 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Connect opens an in-process connection for a link's local end. The user is the link's owner, so no
@@ -25,12 +23,6 @@ type inProcessConn struct {
 
 // RemoteAddr implements net.Conn.
 func (c inProcessConn) RemoteAddr() net.Addr { return c.client }
-
-// isLocalLink reports whether a socket belongs to a link that runs on this broker.
-func isLocalLink(socket net.Conn) bool {
-	conn, is := socket.(inProcessConn)
-	return is && conn.client.Network() == entry.LinkNetwork
-}
 
 // quietHandler logs records below Warn only if debug logging is on. It is used for the local ends of
 // links, because a failing link reconnects every few seconds. The link logs its own error, once.

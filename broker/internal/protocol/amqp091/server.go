@@ -157,7 +157,7 @@ func (s *Server) ServeConn(ctx context.Context, socket net.Conn) {
 func (s *Server) newConnection(socket net.Conn) (c *connection, name string) {
 	name = messaging.ConnectionName(socket.LocalAddr(), socket.RemoteAddr())
 	c = &connection{server: s, socket: socket, log: s.log.With("connection", name), reader: amqp.NewReader(socket, handshakeFrameMax)}
-	if isLocalLink(socket) {
+	if _, isLink := socket.(inProcessConn); isLink {
 		c.log = slog.New(quietHandler{c.log.Handler()})
 	}
 	return c, name
