@@ -21,8 +21,9 @@
 //	}
 //	c.End(…)
 //
-// The protocol checks that names and routing keys have at most 255 bytes, and that amqp.AppendTable accepts
-// each table. Package direct is the shortest example.
+// The protocol checks that names and routing keys have at most 255 bytes, that amqp.AppendTable accepts
+// each table, and that a message's properties fit into one frame of AMQP 0-9-1. Package direct is the
+// shortest example, but it reads no socket. Package amqp091 has the whole loop, in connection.read.
 //
 // The files of the requests:
 //
