@@ -168,7 +168,7 @@ func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, rep
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel(nil)
-	watching.Go(func() { cancel(c.watch(ctx, nil)) })
+	watching.Go(func() { cancel(c.watch(ctx)) })
 	first, stopWaiting := context.WithTimeout(ctx, r.Drain)
 	defer stopWaiting()
 	if err := until(first, func() bool { return c.received.Load() > 0 }); err != nil {

@@ -68,15 +68,13 @@ func (c *consumer) ack() {
 	}
 }
 
-// watch returns the consumer's first error. It returns nil once the given channel is closed or ctx ends.
-func (c *consumer) watch(ctx context.Context, done <-chan struct{}) error {
+// watch returns the consumer's first error. It returns nil once ctx ends.
+func (c *consumer) watch(ctx context.Context) error {
 	select {
 	case err := <-c.in.Failed():
 		return err
 	case err := <-c.fault:
 		return err
-	case <-done:
-		return nil
 	case <-ctx.Done():
 		return nil
 	}

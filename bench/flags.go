@@ -109,23 +109,19 @@ func apply(c *cli.Context, s *Scenario) error {
 // named returns the scenarios in a comma-separated list of names, in order.
 func named(list string) ([]Named, error) {
 	all := Scenarios()
+	var names []string
+	for _, n := range all {
+		names = append(names, n.Name)
+	}
 	var chosen []Named
 	for name := range strings.SplitSeq(list, ",") {
-		at := slices.IndexFunc(all, func(n Named) bool { return n.Name == name })
+		at := slices.Index(names, name)
 		if at < 0 {
-			return nil, fmt.Errorf("bench: unknown scenario %q: use one of %s", name, strings.Join(scenarioNames(), ", "))
+			return nil, fmt.Errorf("bench: unknown scenario %q: use one of %s", name, strings.Join(names, ", "))
 		}
 		chosen = append(chosen, all[at])
 	}
 	return chosen, nil
-}
-
-func scenarioNames() []string {
-	var names []string
-	for _, n := range Scenarios() {
-		names = append(names, n.Name)
-	}
-	return names
 }
 
 // bodySizeFlag returns the --size flag for commands that take a single size.

@@ -131,7 +131,7 @@ func closeClients[C io.Closer](clients []C) error {
 // watchIdle lets the brokers settle for the scenario's warm-up time, and then measures their CPU
 // time and memory.
 func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error) {
-	if err := r.wait(ctx, r.WarmUp, 0); err != nil {
+	if err := base.Sleep(ctx, r.WarmUp); err != nil {
 		return report.Idle{}, err
 	}
 	start := now()
@@ -139,7 +139,7 @@ func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error)
 	if err != nil {
 		return report.Idle{}, err
 	}
-	if err := r.wait(ctx, r.Duration, 0); err != nil {
+	if err := base.Sleep(ctx, r.Duration); err != nil {
 		return report.Idle{}, err
 	}
 	after, err := procstat.Of(target.PIDs...)
@@ -154,7 +154,7 @@ func (r *run) rest(ctx context.Context, target Target, result *report.Report) er
 	if r.Rest <= 0 || len(target.PIDs) == 0 {
 		return nil
 	}
-	if err := r.wait(ctx, r.Rest, 0); err != nil {
+	if err := base.Sleep(ctx, r.Rest); err != nil {
 		return err
 	}
 	usage, err := procstat.Of(target.PIDs...)

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -190,9 +189,8 @@ func plus(a, b int64) int64 {
 // metric finds an unlabelled counter in Prometheus' text format. It returns -1 if the counter is
 // missing, which can happen with another build of mirrormq.
 func metric(text, name string) int64 {
-	lines := bufio.NewScanner(strings.NewReader(text))
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text())
+	for line := range strings.Lines(text) {
+		fields := strings.Fields(line)
 		if len(fields) == 2 && fields[0] == name {
 			if value, err := strconv.ParseFloat(fields[1], 64); err == nil {
 				return int64(value)

@@ -77,14 +77,11 @@ func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, sce
 
 // pastPinned runs the traffic while the message is held, and samples the data directory's size.
 func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, report *PinnedReport) error {
-	type result struct {
-		report benchreport.Report
-		err    error
-	}
-	played := make(chan result, 1)
+	played := make(chan error, 1)
 	go func() {
-		run, err := r.play(ctx, target)
-		played <- result{run, err}
+		var err error
+		report.Run, err = r.play(ctx, target)
+		played <- err
 	}()
 	sample := time.NewTicker(200 * time.Millisecond)
 	defer sample.Stop()
@@ -95,12 +92,10 @@ func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, rep
 			if size, err := directorySize(dataDir); err == nil {
 				report.Peak = max(report.Peak, size)
 			}
-		case done := <-played:
-			report.Run = done.report
-			if done.err != nil {
-				return done.err
+		case err := <-played:
+			if err != nil {
+				return err
 			}
-			var err error
 			report.End, err = directorySize(dataDir)
 			report.Peak = max(report.Peak, report.End)
 			return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // ErrVerification is wrapped in Run's error when messages were lost, repeated, damaged or out of
@@ -244,10 +245,11 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 		}
 	}
 	var publishing, watching sync.WaitGroup
-	stop, done := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	watched, stopWatching := context.WithCancel(ctx)
 	watch := func() {
 		for _, c := range r.consumers {
-			watching.Go(func() { fail(c.watch(ctx, done)) })
+			watching.Go(func() { fail(c.watch(watched)) })
 		}
 	}
 	publish := func() {
@@ -264,7 +266,7 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 	close(stop)
 	publishing.Wait()
 	fail(r.catchUp(ctx))
-	close(done)
+	stopWatching()
 	watching.Wait()
 	return result, context.Cause(ctx)
 }
@@ -288,7 +290,7 @@ func (r *run) limit(id uint32) uint64 {
 func (r *run) phases(ctx context.Context, target Target, result *report.Report, publish func()) error {
 	if r.WarmUp > 0 {
 		publish()
-		if err := r.wait(ctx, r.WarmUp, 0); err != nil {
+		if err := base.Sleep(ctx, r.WarmUp); err != nil {
 			return err
 		}
 	}
@@ -342,35 +344,17 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 }
 
 // wait waits until the duration has passed, or until the given number of messages have been both
-// confirmed and received by the consumers. Zero disables either condition; if both arguments are
-// zero, wait returns at once.
+// confirmed and received by the consumers. A scenario without a count waits only for the duration. A
+// duration of zero means no limit.
 func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64) error {
-	if duration <= 0 && (r.Count == 0 || confirmed == 0) {
-		return nil
+	if r.Count == 0 {
+		return base.Sleep(ctx, duration)
 	}
-	var timeout <-chan time.Time
-	if duration > 0 {
-		timer := time.NewTimer(duration)
-		defer timer.Stop()
-		timeout = timer.C
-	}
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	if r.Count == 0 || confirmed == 0 {
-		poll.Stop()
-	}
-	for {
-		select {
-		case <-timeout:
-			return nil
-		case <-poll.C:
-			if sum(r.publishers, confirmedOf) >= confirmed && r.caughtUp(confirmed) {
-				return nil
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+	start := time.Now()
+	return until(ctx, func() bool {
+		isOver := duration > 0 && time.Since(start) >= duration
+		return isOver || sum(r.publishers, confirmedOf) >= confirmed && r.caughtUp(confirmed)
+	})
 }
 
 func confirmedOf(p *publisher) uint64 { return p.confirmed.Load() + p.nacked.Load() }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -39,10 +40,8 @@ func ParseSizes(text string) (Sizes, error) {
 		if weighted {
 			r.Weight, errs[2] = strconv.ParseFloat(weight, 64)
 		}
-		for _, err := range errs {
-			if err != nil {
-				return nil, fmt.Errorf("bench: sizes %q: %w", text, err)
-			}
+		if err := cmp.Or(errs[:]...); err != nil {
+			return nil, fmt.Errorf("bench: sizes %q: %w", text, err)
 		}
 		if r.Low < 0 || r.High < r.Low || !(r.Weight > 0) {
 			return nil, fmt.Errorf("bench: sizes %q: %q is not a range of sizes with a weight above 0", text, part)

@@ -13,8 +13,8 @@ type amqpAdmin struct {
 	ch   *amqp.Channel
 }
 
-// openAMQPAdmin implements OpenAdmin for both AMQP drivers.
-func openAMQPAdmin(url string) (Admin, error) {
+// OpenAdmin implements Driver.
+func (AMQP091) OpenAdmin(url string) (Admin, error) {
 	conn, ch, err := Dial(url)
 	if err != nil {
 		return nil, err
@@ -23,10 +23,7 @@ func openAMQPAdmin(url string) (Admin, error) {
 }
 
 // OpenAdmin implements Driver.
-func (AMQP091) OpenAdmin(url string) (Admin, error) { return openAMQPAdmin(url) }
-
-// OpenAdmin implements Driver.
-func (Lean) OpenAdmin(url string) (Admin, error) { return openAMQPAdmin(url) }
+func (Lean) OpenAdmin(url string) (Admin, error) { return AMQP091{}.OpenAdmin(url) }
 
 // published returns the route to use in basic.publish. If the route has an exchange, the queue name
 // is cleared, because a fanout exchange needs no routing key.

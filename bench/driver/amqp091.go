@@ -14,12 +14,12 @@ type AMQP091 struct{}
 
 // channel is an AMQP connection with one channel. A goroutine watches both for failures.
 type channel struct {
-	conn   *amqp.Connection
-	ch     *amqp.Channel
-	failed chan error
-	once   sync.Once
-	closed chan struct{} // closed when channel.close is called; later failures are ignored
-	watch  sync.WaitGroup
+	conn    *amqp.Connection
+	ch      *amqp.Channel
+	failed  chan error
+	once    sync.Once
+	closed  chan struct{}  // closed when Close is called; later failures are ignored
+	running sync.WaitGroup // the watching goroutine, and the one for confirms or deliveries
 }
 
 // Dial opens a connection with one channel, using amqp091-go.
@@ -42,7 +42,7 @@ func openChannel(url string) (*channel, error) {
 	}
 	c := &channel{conn: conn, ch: ch, failed: make(chan error, 1), closed: make(chan struct{})}
 	lost := ch.NotifyClose(make(chan *amqp.Error, 1))
-	c.watch.Go(func() {
+	c.running.Go(func() {
 		select {
 		case reason := <-lost:
 			if reason != nil {
@@ -57,12 +57,13 @@ func openChannel(url string) (*channel, error) {
 // Failed is part of Publisher and Consumer.
 func (c *channel) Failed() <-chan error { return c.failed }
 
-func (c *channel) close() error {
+// Close closes the connection and waits for its goroutines.
+func (c *channel) Close() error {
 	var err error
 	c.once.Do(func() {
 		close(c.closed)
 		err = c.conn.Close()
-		c.watch.Wait()
+		c.running.Wait()
 		if errors.Is(err, amqp.ErrClosed) {
 			err = nil
 		}
@@ -72,8 +73,7 @@ func (c *channel) close() error {
 
 type amqpPublisher struct {
 	*channel
-	to       Route
-	confirms sync.WaitGroup
+	to Route
 }
 
 // OpenPublisher implements Driver.
@@ -83,17 +83,16 @@ func (AMQP091) OpenPublisher(url string, to Route, confirmed func(tag uint64, mu
 		return nil, err
 	}
 	if err := c.ch.Confirm(false); err != nil {
-		return nil, errors.Join(fmt.Errorf("driver: confirm.select: %w", err), c.close())
+		return nil, errors.Join(fmt.Errorf("driver: confirm.select: %w", err), c.Close())
 	}
-	p := &amqpPublisher{channel: c, to: to.published()}
 	// If one confirm from the broker covers several tags, amqp091-go splits it into single confirms.
 	confirms := c.ch.NotifyPublish(make(chan amqp.Confirmation, 1024))
-	p.confirms.Go(func() {
+	c.running.Go(func() {
 		for confirm := range confirms {
 			confirmed(confirm.DeliveryTag, false, confirm.Ack)
 		}
 	})
-	return p, nil
+	return &amqpPublisher{channel: c, to: to.published()}, nil
 }
 
 func (p *amqpPublisher) Publish(persistent bool, body []byte) error {
@@ -107,17 +106,6 @@ func (p *amqpPublisher) Publish(persistent bool, body []byte) error {
 // Flush does nothing: amqp091-go writes each publish to the socket at once.
 func (p *amqpPublisher) Flush() error { return nil }
 
-func (p *amqpPublisher) Close() error {
-	err := p.close()
-	p.confirms.Wait()
-	return err
-}
-
-type amqpConsumer struct {
-	*channel
-	deliveries sync.WaitGroup
-}
-
 // OpenConsumer implements Driver.
 func (AMQP091) OpenConsumer(url string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error) {
 	c, err := openChannel(url)
@@ -125,25 +113,18 @@ func (AMQP091) OpenConsumer(url string, from Route, prefetch int, deliver func(D
 		return nil, err
 	}
 	if err := c.ch.Qos(prefetch, 0, false); err != nil {
-		return nil, errors.Join(fmt.Errorf("driver: qos: %w", err), c.close())
+		return nil, errors.Join(fmt.Errorf("driver: qos: %w", err), c.Close())
 	}
 	deliveries, err := c.ch.Consume(from.Queue, "", false, false, false, false, nil)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.close())
+		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.Close())
 	}
-	consumer := &amqpConsumer{channel: c}
-	consumer.deliveries.Go(func() {
+	c.running.Go(func() {
 		for d := range deliveries {
 			deliver(Delivery{Tag: d.DeliveryTag, Redelivered: d.Redelivered, Body: d.Body})
 		}
 	})
-	return consumer, nil
+	return c, nil
 }
 
-func (c *amqpConsumer) Ack(tag uint64, multiple bool) error { return c.ch.Ack(tag, multiple) }
-
-func (c *amqpConsumer) Close() error {
-	err := c.close()
-	c.deliveries.Wait()
-	return err
-}
+func (c *channel) Ack(tag uint64, multiple bool) error { return c.ch.Ack(tag, multiple) }

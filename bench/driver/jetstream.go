@@ -228,8 +228,7 @@ func (c *natsConn) awaitStream(stream string) error {
 	defer cancel()
 	err := retried(ctx, func() error {
 		_, err := c.js.Publish(ctx, stream, nil, jetstream.WithExpectStream(stream+"-other"))
-		var refused *jetstream.APIError
-		if errors.As(err, &refused) && refused.ErrorCode == notExpected {
+		if refused, is := errors.AsType[*jetstream.APIError](err); is && refused.ErrorCode == notExpected {
 			return nil
 		}
 		if err == nil {
@@ -244,12 +243,7 @@ func (c *natsConn) awaitStream(stream string) error {
 }
 
 // stream returns the name of a route's stream, which is also the stream's only subject.
-func (r Route) stream() string {
-	if r.Exchange != "" {
-		return r.Exchange
-	}
-	return r.Queue
-}
+func (r Route) stream() string { return cmp.Or(r.Exchange, r.Queue) }
 
 // outcome waits for the result of the oldest publish. ok is false after Close.
 func (p *jetStreamPublisher) outcome() (ack, ok bool) {

@@ -69,10 +69,7 @@ func dialLean(url string) (*leanConn, error) {
 // handshake opens the connection and its channel (AMQP 0-9-1 section 2.2.4).
 func (c *leanConn) handshake(uri amqp091.URI) error {
 	c.out = append(c.out, amqp.ProtocolHeader...)
-	if err := c.flush(); err != nil {
-		return err
-	}
-	if _, err := expect[*amqp.ConnectionStart](c); err != nil {
+	if _, err := call[*amqp.ConnectionStart](c); err != nil {
 		return err
 	}
 	c.method(0, &amqp.ConnectionStartOk{
@@ -117,16 +114,10 @@ func (c *leanConn) flush() error {
 
 // call flushes the buffer and reads the broker's reply, which must have type M.
 func call[M amqp.Method](c *leanConn) (M, error) {
+	var none M
 	if err := c.flush(); err != nil {
-		var none M
 		return none, err
 	}
-	return expect[M](c)
-}
-
-// expect reads the next method, which must have type M.
-func expect[M amqp.Method](c *leanConn) (M, error) {
-	var none M
 	for {
 		frame, err := c.reader.Next()
 		if err != nil {

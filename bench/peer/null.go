@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 )
 
@@ -88,7 +89,6 @@ type nullConsumer struct {
 	tag             string
 	prefetch        uint64 // 0 means no limit
 	handed, settled uint64
-	gone            bool
 }
 
 func (c *nullConsumer) hasCredit() bool { return c.prefetch == 0 || c.handed-c.settled < c.prefetch }
@@ -103,12 +103,7 @@ func (q *nullQueue) attach(c *nullConsumer) {
 func (q *nullQueue) detach(c *nullConsumer) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	c.gone = true
-	for i, other := range q.consumers {
-		if other == c {
-			q.consumers = append(q.consumers[:i:i], q.consumers[i+1:]...)
-		}
-	}
+	q.consumers = slices.DeleteFunc(q.consumers, func(other *nullConsumer) bool { return other == c })
 	q.changed.Broadcast()
 }
 

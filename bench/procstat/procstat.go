@@ -127,8 +127,9 @@ func One(pid int) (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	usage.RSS = statusNumber(status, "VmRSS:") << 10
-	usage.PeakRSS = statusNumber(status, "VmHWM:") << 10
+	// Sizes are in KiB. A kernel thread or a zombie has none.
+	usage.RSS = max(number(status, "VmRSS:"), 0) << 10
+	usage.PeakRSS = max(number(status, "VmHWM:"), 0) << 10
 	usage.Written, usage.Switches = writtenBytes(pid), switches(pid)
 	return usage, nil
 }
@@ -139,7 +140,7 @@ func switches(pid int) (sum int64) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // The pattern is valid.
 	for _, path := range threads {
 		status, _ := os.ReadFile(path) // A thread that has just ended counts as 0.
-		sum += statusNumber(status, "voluntary_ctxt_switches:")
+		sum += max(number(status, "voluntary_ctxt_switches:"), 0)
 	}
 	return sum
 }
@@ -147,33 +148,17 @@ func switches(pid int) (sum int64) {
 // writtenBytes returns write_bytes from /proc/pid/io (proc(5)): the bytes that the process has put
 // into the page cache to be written to a disk. It returns -1 if the file can't be read.
 func writtenBytes(pid int) int64 {
-	io, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err != nil {
-		return -1
-	}
-	_, rest, found := bytes.Cut(io, []byte("\nwrite_bytes: "))
-	if !found {
-		return -1
-	}
-	line, _, _ := bytes.Cut(rest, []byte("\n"))
-	written, err := strconv.ParseInt(string(line), 10, 64)
-	if err != nil {
-		return -1
-	}
-	return written
+	io, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	return number(io, "write_bytes:")
 }
 
-// statusNumber returns a field of /proc/pid/status. Sizes are in KiB.
-func statusNumber(status []byte, name string) int64 {
-	_, rest, found := bytes.Cut(status, []byte("\n"+name))
-	if !found {
-		return 0 // a kernel thread or a zombie
+// number returns the number that follows a name at the start of a line, or -1 if there is none.
+func number(text []byte, name string) int64 {
+	_, rest, _ := bytes.Cut(text, []byte("\n"+name))
+	var n int64
+	if _, err := fmt.Sscan(string(rest), &n); err != nil {
+		return -1
 	}
-	fields := bytes.Fields(rest)
-	if len(fields) == 0 {
-		return 0
-	}
-	n, _ := strconv.ParseInt(string(fields[0]), 10, 64) // An error gives 0.
 	return n
 }
 

@@ -130,17 +130,14 @@ func (c Comparison) latencies(of func(Report) Latency) []series {
 func (c Comparison) course(of func(Moment) float64) []series {
 	var all []series
 	for i, reports := range c.Reports {
+		if len(reports) == 0 || len(reports[0].Course) == 0 {
+			continue
+		}
 		s := series{broker: i, name: c.broker(i)}
-		for round, r := range reports {
-			for _, m := range r.Course {
-				if round == 0 {
-					s.points = append(s.points, point{m.At.Seconds(), of(m)})
-				}
-			}
+		for _, m := range reports[0].Course {
+			s.points = append(s.points, point{m.At.Seconds(), of(m)})
 		}
-		if len(s.points) > 0 {
-			all = append(all, s)
-		}
+		all = append(all, s)
 	}
 	return all
 }
