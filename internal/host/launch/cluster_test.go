@@ -21,11 +21,11 @@ type odd struct {
 	told      *[]Config // odd.formed stores its argument here
 }
 
-func (o odd) command(c Config) (*exec.Cmd, error) {
+func (o odd) command(path string, c Config) (*exec.Cmd, error) {
 	if c.name == "b2" {
 		o.how = o.second
 	}
-	return o.fake.command(c)
+	return o.fake.command(path, c)
 }
 
 func (o odd) formed(_ context.Context, all []Config) error {

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -28,17 +29,12 @@ func (j JetStream) Name() string {
 
 func (j JetStream) find() (string, error) { return MirrorMQ{Binary: j.Binary}.find() }
 
-func (j JetStream) command(c Config) (*exec.Cmd, error) {
-	path, err := j.find()
-	if err != nil {
-		return nil, err
-	}
+func (j JetStream) command(path string, c Config) (*exec.Cmd, error) {
 	args := []string{
-		"bench", "peer", "jetstream", "--name", "b1", "--data", c.DataDir(),
+		"bench", "peer", "jetstream", "--name", cmp.Or(c.name, "b1"), "--data", c.DataDir(),
 		"--listen", fmt.Sprintf("127.0.0.1:%d", c.AMQPPort), "--http", fmt.Sprintf("127.0.0.1:%d", c.HTTPPort),
 	}
 	if len(c.members) > 0 {
-		args[4] = c.name
 		args = append(args, "--cluster", fmt.Sprintf("127.0.0.1:%d", c.peerPort))
 	}
 	for _, m := range c.members {

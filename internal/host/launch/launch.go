@@ -29,8 +29,8 @@ type Program interface {
 	Name() string
 	// find returns the path of the executable, or ErrAbsent.
 	find() (string, error)
-	// command prepares the directory and builds the command to run.
-	command(Config) (*exec.Cmd, error)
+	// command prepares the directory and builds the command that runs the executable at path.
+	command(path string, c Config) (*exec.Cmd, error)
 	// ready returns nil once the broker at c's ports serves clients.
 	ready(ctx context.Context, c Config) error
 	// formed returns nil once the brokers, which are all ready, form one cluster.
@@ -116,7 +116,11 @@ func Start(ctx context.Context, program Program, c Config) (*Broker, error) {
 // start starts the process, but does not wait until the broker serves clients.
 // REQUIRES: c.fill() was called.
 func start(program Program, c Config) (*Broker, error) {
-	cmd, err := program.command(c)
+	path, err := program.find()
+	if err != nil {
+		return nil, err
+	}
+	cmd, err := program.command(path, c)
 	if err != nil {
 		return nil, err
 	}

@@ -57,11 +57,7 @@ type fake struct {
 
 func (f fake) Name() string          { return "fake" }
 func (f fake) find() (string, error) { return os.Executable() }
-func (f fake) command(c Config) (*exec.Cmd, error) {
-	path, err := f.find()
-	if err != nil {
-		return nil, err
-	}
+func (f fake) command(path string, c Config) (*exec.Cmd, error) {
 	cmd := exec.Command(path)
 	cmd.Env = append(os.Environ(), "LAUNCH_TEST_BROKER="+f.how, fmt.Sprintf("LAUNCH_TEST_ADDRESS=127.0.0.1:%d", c.HTTPPort))
 	return cmd, nil

@@ -31,17 +31,9 @@ func (m MirrorMQ) find() (string, error) {
 	return path, nil
 }
 
-func (m MirrorMQ) command(c Config) (*exec.Cmd, error) {
-	path, err := m.find()
-	if err != nil {
-		return nil, err
-	}
-	name := c.name
-	if name == "" {
-		name = "b1"
-	}
+func (m MirrorMQ) command(path string, c Config) (*exec.Cmd, error) {
 	args := []string{
-		"serve", "--name", name, "--data", c.DataDir(),
+		"serve", "--name", cmp.Or(c.name, "b1"), "--data", c.DataDir(),
 		"--amqp", fmt.Sprintf("127.0.0.1:%d", c.AMQPPort),
 		"--http", fmt.Sprintf("127.0.0.1:%d", c.HTTPPort),
 	}

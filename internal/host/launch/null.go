@@ -17,11 +17,7 @@ func (n Null) Name() string { return "null" }
 
 func (n Null) find() (string, error) { return MirrorMQ{Binary: n.Binary}.find() }
 
-func (n Null) command(c Config) (*exec.Cmd, error) {
-	path, err := n.find()
-	if err != nil {
-		return nil, err
-	}
+func (n Null) command(path string, c Config) (*exec.Cmd, error) {
 	return exec.Command(path, "bench", "peer", "null", "--amqp", fmt.Sprintf("127.0.0.1:%d", c.AMQPPort)), nil
 }
 

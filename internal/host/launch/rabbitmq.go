@@ -59,11 +59,7 @@ func (RabbitMQ) find() (string, error) {
 	return server, nil
 }
 
-func (r RabbitMQ) command(c Config) (*exec.Cmd, error) {
-	server, err := r.find()
-	if err != nil {
-		return nil, err
-	}
+func (r RabbitMQ) command(server string, c Config) (*exec.Cmd, error) {
 	plugins, settings := "[].", "# RabbitMQ's defaults\n"
 	if c.HTTP {
 		plugins = "[" + strings.Join(append([]string{"rabbitmq_management"}, c.Plugins...), ",") + "]."

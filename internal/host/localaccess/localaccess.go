@@ -6,6 +6,7 @@
 package localaccess
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -55,10 +56,7 @@ func (a *Access) Write(data string) error {
 		return err
 	}
 	_, err = file.Write(text)
-	if closed := file.Close(); err == nil {
-		err = closed
-	}
-	if err == nil {
+	if err = cmp.Or(err, file.Close()); err == nil {
 		err = os.Rename(file.Name(), filepath.Join(data, fileName))
 	}
 	if err != nil {
