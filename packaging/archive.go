@@ -14,7 +14,7 @@ import (
 // file is one file of an archive.
 type file struct {
 	name, source string
-	executable   bool
+	mode         os.FileMode
 }
 
 // archives builds a .tar.gz for each platform, or a .zip for Windows. Each has one top-level
@@ -48,9 +48,9 @@ func (r *release) archived(p program) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
-	files = append(files, file{binary, p.path, true}, file{"LICENSE", r.source("LICENSE"), false})
+	files = append(files, file{binary, p.path, 0o755}, file{"LICENSE", r.source("LICENSE"), 0o644})
 	if p.system == "linux" {
-		files = append(files, file{"mirrormq.service", r.source(unitFile), false})
+		files = append(files, file{"mirrormq.service", r.source(unitFile), 0o644})
 	}
 	slices.SortFunc(files, func(a, b file) int { return strings.Compare(a.name, b.name) })
 	return files, nil
@@ -64,17 +64,10 @@ func (r *release) manual() (files []file, _ error) {
 			return nil, err
 		}
 		for _, name := range names {
-			files = append(files, file{name, r.source(name), false})
+			files = append(files, file{name, r.source(name), 0o644})
 		}
 	}
 	return files, nil
-}
-
-func (f file) mode() os.FileMode {
-	if f.executable {
-		return 0o755
-	}
-	return 0o644
 }
 
 func (r *release) tar(w io.Writer, dir string, files []file) error {
@@ -85,7 +78,7 @@ func (r *release) tar(w io.Writer, dir string, files []file) error {
 		if err != nil {
 			return err
 		}
-		if err := addToTar(archive, &tar.Header{Name: dir + "/" + f.name, Mode: int64(f.mode()), ModTime: r.time}, content); err != nil {
+		if err := addToTar(archive, &tar.Header{Name: dir + "/" + f.name, Mode: int64(f.mode), ModTime: r.time}, content); err != nil {
 			return err
 		}
 	}
@@ -112,7 +105,7 @@ func (r *release) zip(w io.Writer, dir string, files []file) error {
 			return err
 		}
 		header := &zip.FileHeader{Name: dir + "/" + f.name, Method: zip.Deflate, Modified: r.time}
-		header.SetMode(f.mode())
+		header.SetMode(f.mode)
 		entry, err := archive.CreateHeader(header)
 		if err != nil {
 			return err

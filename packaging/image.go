@@ -142,31 +142,19 @@ func (r *release) plainContent(p program) ([]layerEntry, v1.Config, error) {
 	if err != nil {
 		return nil, v1.Config{}, err
 	}
-	return []layerEntry{
-		{"etc/", 0o755, 0, nil},
+	return withDirectories([]layerEntry{
 		{"etc/group", 0o644, 0, []byte("root:x:0:\nmirrormq:x:65532:\n")},
-		{"etc/mirrormq/", 0o755, 0, nil},
 		{"etc/mirrormq/mirrormq.yaml", 0o644, 0, []byte(imageConfiguration)},
 		{"etc/passwd", 0o644, 0, []byte("root:x:0:0:root:/:/sbin/nologin\nmirrormq:x:65532:65532:MirrorMQ:/var/lib/mirrormq:/sbin/nologin\n")},
 		{"tmp/", 0o1777, 0, nil},
-		{"usr/", 0o755, 0, nil},
-		{"usr/bin/", 0o755, 0, nil},
 		{"usr/bin/mirrormq", 0o755, 0, program},
-		{"usr/lib/", 0o755, 0, nil},
-		{"usr/lib/mirrormq/", 0o755, 0, nil},
-		{"usr/lib/mirrormq/bin/", 0o755, 0, nil},
-		{"usr/share/", 0o755, 0, nil},
-		{"usr/share/doc/", 0o755, 0, nil},
-		{"usr/share/doc/mirrormq/", 0o755, 0, nil},
 		{"usr/share/doc/mirrormq/copyright", 0o644, 0, license},
-		{"var/", 0o755, 0, nil},
-		{"var/lib/", 0o755, 0, nil},
 		{"var/lib/mirrormq/", 0o750, user, nil}, // A new volume inherits this owner and mode.
 		link("usr/lib/mirrormq/bin/rabbitmqctl", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-diagnostics", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-queues", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-plugins", "/usr/bin/mirrormq"),
-	}, plainConfig(), nil
+	}), plainConfig(), nil
 }
 
 // layer returns an uncompressed layer with the entries, in their order.

@@ -10,6 +10,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -106,17 +107,11 @@ func writeSums(out string, names []string) error {
 	slices.Sort(names)
 	var sums strings.Builder
 	for _, name := range names {
-		f, err := os.Open(filepath.Join(out, name))
+		content, err := os.ReadFile(filepath.Join(out, name))
 		if err != nil {
 			return err
 		}
-		hash := sha256.New()
-		_, err = io.Copy(hash, f)
-		f.Close()
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(&sums, "%x  %s\n", hash.Sum(nil), name)
+		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(content), name)
 	}
 	fmt.Print(sums.String())
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(sums.String()), 0o644)
@@ -130,11 +125,7 @@ func save(out, name string, write func(io.Writer) error) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = write(f)
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
-	if err != nil {
+	if err := cmp.Or(write(f), f.Close()); err != nil {
 		os.Remove(path)
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
