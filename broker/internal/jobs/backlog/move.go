@@ -72,8 +72,6 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 		endTurn()
 		return done, errStops
 	}
-	timeout := time.NewTimer(confirmTime)
-	defer timeout.Stop()
 	select {
 	case r := <-ended:
 		done.Moved, done.WithoutQueue, done.Refused = r.moved, r.homeless, r.refused
@@ -81,7 +79,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 			done.Next = r.next
 		}
 		return done, r.err
-	case <-timeout.C:
+	case <-time.After(confirmTime):
 		return done, errUnconfirmed
 	case <-ctx.Done():
 		return done, context.Cause(ctx)

@@ -18,8 +18,7 @@ type turns struct {
 // take waits, for up to confirmTime, until it is the caller's turn to move messages out of q. The
 // caller must call the returned function once, to end its turn.
 func (t *turns) take(ctx context.Context, q entry.QueueID) (end func(), err error) {
-	timeout := time.NewTimer(confirmTime)
-	defer timeout.Stop()
+	timeout := time.After(confirmTime)
 	for mine := make(chan struct{}); ; {
 		other, isBusy := t.busy.LoadOrStore(q, mine)
 		if !isBusy {
@@ -30,7 +29,7 @@ func (t *turns) take(ctx context.Context, q entry.QueueID) (end func(), err erro
 		}
 		select {
 		case <-other.(chan struct{}):
-		case <-timeout.C:
+		case <-timeout:
 			return nil, errUnconfirmed
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)

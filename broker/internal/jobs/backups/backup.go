@@ -48,12 +48,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 		return err
 	}
 	head := backupfile.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
-	if selected.Vhost != "" {
-		head.Vhost = &selected.Vhost
-	}
-	if selected.Queue != "" {
-		head.Queue = &selected.Queue
-	}
+	head.Vhost, head.Queue = apitypes.OrNull(selected.Vhost), apitypes.OrNull(selected.Queue)
 	var state *topology.State
 	var leftOut []*topology.Queue
 	s.Metadata.View(func(now *topology.State) { state, leftOut = now.Extract(selected) })
