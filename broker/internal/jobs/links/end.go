@@ -30,6 +30,9 @@ const MigrationConnection = "MirrorMQ migration"
 // MigrationPrefix begins the name of every queue, exchange and consumer that a migration makes for itself.
 const MigrationPrefix = "mirrormq.migration."
 
+// IsHelper reports whether a migration has made the named object for itself.
+func IsHelper(name string) bool { return strings.HasPrefix(name, MigrationPrefix) }
+
 // End is a link's AMQP 0-9-1 connection to one broker.
 type End struct {
 	// Connection.Properties holds the broker's server properties.
@@ -277,8 +280,9 @@ func (e *End) hasExchange(name string) (bool, error) {
 	return err == nil, err
 }
 
-// findQueue returns a queue's counts, or nil if the queue does not exist.
-func (e *End) findQueue(name string) (*amqp.Queue, error) {
+// FindQueue returns a queue's counts, or nil if the queue does not exist. It changes nothing, except that it
+// restarts the timer of x-expires.
+func (e *End) FindQueue(name string) (*amqp.Queue, error) {
 	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
 	if e.reopenAfter(err, amqp.NotFound) != nil {
 		return nil, nil

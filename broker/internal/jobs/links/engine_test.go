@@ -110,7 +110,6 @@ func (r *engineRig) Change(ctx context.Context, ops []byte) ([]topology.OpResult
 	return r.apply(ops), nil
 }
 
-func (r *engineRig) Version() uint64                       { return 0 }
 func (r *engineRig) LinksChanged() <-chan struct{}         { return r.changed }
 func (r *engineRig) CatchUp(ctx context.Context) error     { return r.reach(ctx, &r.commits) }
 func (r *engineRig) ReachLeader(ctx context.Context) error { return r.reach(ctx, &r.renewals) }

@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -178,10 +179,7 @@ func (b *binder) followUntil(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		select {
-		case <-time.After(followPause):
-		case <-ctx.Done():
-		}
+		_ = base.Sleep(ctx, followPause) // The next call notices the end of ctx.
 		if err := b.attempt.Config.Watcher.AwaitNext(ctx, applied); ctx.Err() != nil {
 			return nil
 		} else if err != nil {
@@ -276,11 +274,7 @@ func clientValue(value any) any {
 	case codec.Table:
 		return ClientTable(v)
 	case []any:
-		list := make([]any, len(v))
-		for i := range v {
-			list[i] = clientValue(v[i])
-		}
-		return list
+		return convertList(v, clientValue)
 	case codec.Decimal:
 		return amqp.Decimal{Scale: v.Scale, Value: int32(v.Value)}
 	}

@@ -52,7 +52,7 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 		return nil // The link has declared nothing there.
 	}
 	queue := l.upstreamQueue(from.Vhost)
-	if found, err := from.findQueue(queue); found == nil || err != nil {
+	if found, err := from.FindQueue(queue); found == nil || err != nil {
 		return from.Explain(err)
 	}
 	if err := l.checkNamesake(from, queue); errors.Is(err, errNamesake) {
@@ -105,7 +105,7 @@ func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topol
 // handOver empties the link's queue after this cluster was renamed. The successor's queue has a
 // different name. Messages that arrive while both queues are bound are forwarded twice.
 func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, next *federationLink) error {
-	found, err := from.findQueue(next.upstreamQueue(from.Vhost))
+	found, err := from.FindQueue(next.upstreamQueue(from.Vhost))
 	if err != nil {
 		return from.Explain(err)
 	}
@@ -116,7 +116,7 @@ func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, ne
 	if err := deleteInternalExchanges(from, queue); err != nil {
 		return from.Explain(err)
 	}
-	if found, err = from.findQueue(queue); found == nil || err != nil {
+	if found, err = from.FindQueue(queue); found == nil || err != nil {
 		return from.Explain(err)
 	}
 	if found.Consumers > 0 {

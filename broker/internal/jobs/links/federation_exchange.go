@@ -145,7 +145,7 @@ func (l *federationLink) checkNamesake(e *End, queue string) error {
 	if siteOf(e).ClusterID == "" {
 		return nil
 	}
-	if found, err := e.findQueue(queue); err != nil || found == nil || found.Consumers == 0 {
+	if found, err := e.FindQueue(queue); err != nil || found == nil || found.Consumers == 0 {
 		return err
 	}
 	for _, suffix := range suffixes {

@@ -46,7 +46,7 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 	defer watchers.Wait()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	pump.resume = func() error { return l.awaitTurn(watching, a, pump, &watchers) }
+	pump.resume = func() error { return a.awaitTurn(watching, pump, &watchers) }
 	for err == nil {
 		if err = pump.resume(); err == nil {
 			err = pump.Run(ctx, a)
@@ -56,9 +56,9 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 }
 
 // awaitTurn waits for demand, and sets the pump's Until to the end of that demand.
-func (l *federationLink) awaitTurn(ctx context.Context, a *Attempt, pump *Pump, watchers *sync.WaitGroup) error {
+func (a *Attempt) awaitTurn(ctx context.Context, pump *Pump, watchers *sync.WaitGroup) error {
 	err := a.together(ctx,
-		func(ctx context.Context) error { return l.awaitDemand(ctx, a, true) },
+		func(ctx context.Context) error { return a.AwaitDemand(ctx, true) },
 		func(ctx context.Context) error { return awaitFailure(ctx, pump.From, pump.To) })
 	if err != nil {
 		return err
@@ -68,14 +68,14 @@ func (l *federationLink) awaitTurn(ctx context.Context, a *Attempt, pump *Pump, 
 	watchers.Go(func() {
 		defer close(satisfied)
 		// After an error the pump stops, and the next wait reports the error.
-		_ = Guard(a.Config.Logger, func() error { return l.awaitDemand(ctx, a, false) })
+		_ = Guard(a.Config.Logger, func() error { return a.AwaitDemand(ctx, false) })
 	})
 	return nil
 }
 
 // ensureSourceQueue declares the source queue if it is missing, with the federated queue's settings.
 func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
-	if found, err := from.findQueue(l.source); found != nil || err != nil {
+	if found, err := from.FindQueue(l.source); found != nil || err != nil {
 		return err
 	}
 	var q *topology.Queue
@@ -87,10 +87,10 @@ func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
 	return err
 }
 
-// awaitDemand waits until the federated queue has demand, or, if wanted is false, until it has none.
-func (l *federationLink) awaitDemand(ctx context.Context, a *Attempt, wanted bool) error {
+// AwaitDemand waits until the queue that the attempt's ID names has demand, or, if wanted is false, until it has none.
+func (a *Attempt) AwaitDemand(ctx context.Context, wanted bool) error {
 	for {
-		if demand, err := a.Config.Watcher.AwaitDemand(ctx, l.id.Vhost, l.id.Name, !wanted); err != nil || demand == wanted {
+		if demand, err := a.Config.Watcher.AwaitDemand(ctx, a.ID.Vhost, a.ID.Name, !wanted); err != nil || demand == wanted {
 			return err
 		}
 	}

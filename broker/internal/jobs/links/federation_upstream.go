@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -37,11 +38,6 @@ type upstream struct {
 	keepsResources bool
 
 	queue string
-}
-
-// checkUpstream returns why the value of an upstream is invalid, or "".
-func checkUpstream(p topology.Parameter, isAdministrator bool) (problem string) {
-	return parseUpstream(p, nil, isAdministrator).problem
 }
 
 // checkUpstreamSet returns why the value of a set of upstreams is invalid, or "".
@@ -91,9 +87,7 @@ func (u *upstream) parseShared(k *keyReader) {
 		return otherwise
 	}
 	u.exchange, u.queue = orEmpty(k.text("exchange")), orEmpty(k.text("queue"))
-	if u.consumerTag = orEmpty(k.text("consumer-tag")); u.consumerTag == "" {
-		u.consumerTag = "federation-link-" + u.name
-	}
+	u.consumerTag = cmp.Or(orEmpty(k.text("consumer-tag")), "federation-link-"+u.name)
 	u.prefetch = int(whole("prefetch-count", maxPrefetch, 1000))
 	// Unlike a shovel, a federation link reconnects even if reconnect-delay is 0. Some client
 	// libraries send 0 by default.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,33 +48,27 @@ type Spec struct {
 // Plan returns all links of the cluster. It is deterministic, and the result does not refer to s.
 // The engine calls Plan under the topology's read lock, and only after State.LinksVersion has changed.
 func Plan(s *topology.State) []Spec {
-	var specs []Spec
-	specs = append(specs, planShovels(s)...)
-	specs = append(specs, planFederation(s)...)
-	specs = append(specs, planMoves(s)...)
-	return specs
+	return slices.Concat(planShovels(s), planFederation(s), planMoves(s))
 }
 
 // Check returns why the value of a link's parameter is invalid. It returns "" for a valid value, and
 // for a parameter that defines no link.
 func Check(p topology.Parameter, isAdministrator bool) (problem string) {
 	switch p.Component {
-	case "shovel":
-		return checkShovel(p.Value, isAdministrator)
+	case topology.ShovelComponent:
+		_, problem = parseShovel(p.Value, isAdministrator)
 	case topology.UpstreamComponent:
-		return checkUpstream(p, isAdministrator)
+		problem = parseUpstream(p, nil, isAdministrator).problem
 	case topology.UpstreamSetComponent:
-		return checkUpstreamSet(p)
+		problem = checkUpstreamSet(p)
 	}
-	return ""
+	return problem
 }
 
 // Metadata is this broker's replica of the topology. metadata.Store implements it.
 type Metadata interface {
 	// View runs f under a read lock. f must not block.
 	View(f func(*topology.State))
-	// Version returns a number that changes with every change of the topology.
-	Version() uint64
 	// Change commits ops, and waits until they are applied on this broker.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 }
@@ -139,6 +134,17 @@ func (a *Attempt) Running(exactlyOnce bool) {
 	if a.onRunning != nil {
 		a.onRunning()
 	}
+}
+
+// Failed shows in the status that the link is down, and why.
+func (a *Attempt) Failed(reason string) {
+	now := time.Now()
+	a.Update(func(l *apitypes.Link) {
+		if l.State != apitypes.LinkTerminated {
+			l.State, l.Since = apitypes.LinkTerminated, now
+		}
+		l.Reason, l.LastError, l.LastErrorAt = reason, reason, now
+	})
 }
 
 // Passed adds to the count of messages that have reached the destination.

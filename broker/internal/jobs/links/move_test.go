@@ -45,8 +45,6 @@ func (m *moveTopology) View(f func(*topology.State)) {
 	f(m.state)
 }
 
-func (m *moveTopology) Version() uint64 { return m.index }
-
 func (m *moveTopology) Change(_ context.Context, ops []byte) ([]topology.OpResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

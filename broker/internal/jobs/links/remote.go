@@ -82,13 +82,3 @@ func (a *Attempt) OwnURIs(ctx context.Context, uris []string) map[string]bool {
 	greetings.Wait()
 	return own
 }
-
-// CountQueue returns a queue's ready messages and its consumers. It changes nothing, except that it
-// restarts the timer of x-expires.
-func (e *End) CountQueue(name string) (ready, consumers int, exists bool, err error) {
-	q, err := e.findQueue(name)
-	if q == nil || err != nil {
-		return 0, 0, false, e.Explain(err)
-	}
-	return q.Messages, q.Consumers, true, nil
-}

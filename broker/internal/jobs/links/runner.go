@@ -157,9 +157,9 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 // fail records the error of the latest attempt, and logs it. A repeat of the last logged error is
 // logged only if the link has worked in between.
 func (r *runner) fail(err error) {
-	a, now := r.attempt.Load(), time.Now()
+	a := r.attempt.Load()
 	was := a.status()
-	if was.State == apitypes.LinkRunning && (was.Passed > r.passedAtFailure || now.Sub(was.Since) >= workedAfter) {
+	if was.State == apitypes.LinkRunning && (was.Passed > r.passedAtFailure || time.Since(was.Since) >= workedAfter) {
 		r.logged = ""
 	}
 	r.passedAtFailure = was.Passed
@@ -168,12 +168,7 @@ func (r *runner) fail(err error) {
 		r.announced.Store(false)
 		r.logger.Warn("a link has failed", "err", err, "reconnect_delay", r.ReconnectDelay)
 	}
-	a.Update(func(l *apitypes.Link) {
-		if l.State != apitypes.LinkTerminated {
-			l.State, l.Since = apitypes.LinkTerminated, now
-		}
-		l.Reason, l.LastError, l.LastErrorAt = err.Error(), err.Error(), now
-	})
+	a.Failed(err.Error())
 }
 
 // deleteParameter deletes the parameter of a finished link. It tries at least once, even if ctx has

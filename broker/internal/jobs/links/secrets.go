@@ -72,9 +72,7 @@ func KeepSecrets(p, stored topology.Parameter) string {
 // mapURIs decodes the value of a link's parameter, and replaces each text that may be a URI with the
 // result of change. It returns nil for other parameters.
 func mapURIs(p topology.Parameter, change func(uri string) string) (value any) {
-	decoder := json.NewDecoder(strings.NewReader(p.Value))
-	decoder.UseNumber()
-	if !IsComponent(p.Component) || decoder.Decode(&value) != nil {
+	if !IsComponent(p.Component) || !decodeJSON(p.Value, &value) {
 		return nil
 	}
 	var walk func(value any, isURI bool) any

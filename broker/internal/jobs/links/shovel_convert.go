@@ -130,11 +130,7 @@ func fieldOf(value any) any {
 			return int64(v)
 		}
 	case []any:
-		list := make([]any, len(v))
-		for i, item := range v {
-			list[i] = fieldOf(item)
-		}
-		return list
+		return convertList(v, fieldOf)
 	case map[string]any:
 		table := amqp.Table{}
 		for name, item := range v {
@@ -143,6 +139,14 @@ func fieldOf(value any) any {
 		return table
 	}
 	return fmt.Sprint(value)
+}
+
+func convertList(list []any, convert func(any) any) []any {
+	converted := make([]any, len(list))
+	for i, item := range list {
+		converted[i] = convert(item)
+	}
+	return converted
 }
 
 // message10Of returns the AMQP 1.0 form of a message, which the caller may change. A message from an
@@ -219,11 +223,7 @@ func value10Of(value any) any {
 	case amqp.Decimal:
 		return float64(v.Value) / math.Pow10(int(v.Scale))
 	case []any:
-		list := make([]any, len(v))
-		for i, item := range v {
-			list[i] = value10Of(item)
-		}
-		return list
+		return convertList(v, value10Of)
 	case amqp.Table:
 		table := map[string]any{}
 		for name, item := range v {

@@ -55,12 +55,6 @@ type shovelEnd struct {
 	address       string // AMQP 1.0 only
 }
 
-// checkShovel returns why the value of a shovel's parameter is invalid, or "".
-func checkShovel(value string, isAdministrator bool) (problem string) {
-	_, problem = parseShovel(value, isAdministrator)
-	return problem
-}
-
 // parseShovel accepts RabbitMQ's keys, under both their current and their older names. The returned
 // shovel is never nil.
 func parseShovel(value string, isAdministrator bool) (s *shovel, problem string) {

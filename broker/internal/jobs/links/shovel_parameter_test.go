@@ -37,7 +37,7 @@ func TestShovelsAreValidated(t *testing.T) {
 		{ends10 + `"dest-address":"b","src-delete-after":"queue-length"`, "with AMQP 1.0"},
 		{ends10 + `"dest-address":"b","dest-properties":{"subject":5}`, "subject"},
 	} {
-		if got := checkShovel("{"+c[0]+"}", false); !strings.Contains(got, c[1]) || (got == "") != (c[1] == "") {
+		if _, got := parseShovel("{"+c[0]+"}", false); !strings.Contains(got, c[1]) || (got == "") != (c[1] == "") {
 			t.Errorf("%s:\ngot %q, want %q", c[0], got, c[1])
 		}
 	}

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -59,10 +60,7 @@ func parseURI(uri string) (*endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := e.parseQuery(); err != nil {
-		return nil, err
-	}
-	return e, nil
+	return e, e.parseQuery()
 }
 
 // parseAddress parses a URI, but does not interpret the query options.
@@ -147,10 +145,7 @@ func (e *endpoint) parseQuery() error {
 		return n
 	}
 	e.heartbeat = time.Duration(number("heartbeat", int(defaultHeartbeat/time.Second), 1<<16-1)) * time.Second
-	e.timeout = time.Duration(number("connection_timeout", 0, 1<<31-1)) * time.Millisecond
-	if e.timeout == 0 {
-		e.timeout = defaultConnectionTimeout
-	}
+	e.timeout = cmp.Or(time.Duration(number("connection_timeout", 0, 1<<31-1))*time.Millisecond, defaultConnectionTimeout)
 	e.channelMax, e.frameMax = number("channel_max", 0, 1<<16-1), number("frame_max", 0, 1<<31-1)
 	if problem != nil {
 		return problem

@@ -61,9 +61,7 @@ func (s *session) rewriteReplyTo(vhost string) func(string, bool, *links.Outgoin
 }
 
 func runAnswers(ctx context.Context, s *session, vhost string) error {
-	client, err := oldbroker.New(oldbroker.Config{
-		URIs: s.source.URIs, API: s.source.API, Vhosts: s.source.Vhosts, Definitions: s.source.Definitions, Queues: s.source.Queues,
-	})
+	client, err := oldbroker.New(s.source)
 	if err != nil {
 		return err
 	}

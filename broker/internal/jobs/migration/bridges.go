@@ -2,6 +2,7 @@ package migration
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
@@ -56,16 +57,11 @@ func (m mode) ofBridges() bridge.Mode {
 
 // run follows the session's mode until ctx ends.
 func (b *bridges) run(ctx context.Context) error {
+	var follower sync.WaitGroup
+	defer follower.Wait()
 	following, stop := context.WithCancel(ctx)
-	followed := make(chan struct{})
-	go func() {
-		defer close(followed)
-		b.follow(following)
-	}()
-	defer func() {
-		stop()
-		<-followed
-	}()
+	defer stop()
+	follower.Go(func() { b.follow(following) })
 	b.Run(ctx)
 	b.updateAllCounts()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastStoreTimeout)

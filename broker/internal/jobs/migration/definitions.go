@@ -26,9 +26,7 @@ const (
 
 // withCopier calls fn with a copier for the session's old broker.
 func withCopier(s *session, fn func(*copier.Copier) error) error {
-	old, err := oldbroker.New(oldbroker.Config{
-		URIs: s.source.URIs, API: s.source.API, Vhosts: s.source.Vhosts, Definitions: s.source.Definitions, Queues: s.source.Queues,
-	})
+	old, err := oldbroker.New(s.source)
 	if err != nil {
 		return err
 	}
@@ -37,7 +35,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
 	c.OldPassword, c.RunningLinks, c.Handover = old.PasswordOf(c.Owner), old.RunningLinks, s.handover().Handover
 	c.Read = func(ctx context.Context) (copier.Export, error) {
-		text, _, err := old.Definitions(ctx) // The lists of queues, exchanges and bindings are never unread.
+		text, err := old.Definitions(ctx)
 		return exportOf(s.oldBroker, text, old.HasAPI()), err
 	}
 	if old.HasAMQP() {
@@ -62,8 +60,7 @@ func makeDefinitions(ctx context.Context, s *session) (made apitypes.MigrationTo
 	defer cancel()
 	err = withCopier(s, func(c *copier.Copier) error {
 		result, err := c.Make(ctx)
-		made = totalsOf(result)
-		leftOut = describeLeftOut(result.LeftOut)
+		made, leftOut = result.Comes, describeLeftOut(result.LeftOut)
 		return err
 	})
 	return made, leftOut, err

@@ -97,12 +97,7 @@ func (d *driver) show(waiting, problem string) {
 	if problem == "" {
 		d.attempt.Running(false)
 	} else {
-		d.attempt.Update(func(l *apitypes.Link) {
-			if l.State != apitypes.LinkTerminated {
-				l.State, l.Since = apitypes.LinkTerminated, time.Now()
-			}
-			l.Reason, l.LastError, l.LastErrorAt = problem, problem, time.Now()
-		})
+		d.attempt.Failed(problem)
 	}
 	d.live.Lock()
 	defer d.live.Unlock()

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -164,7 +163,7 @@ func (d *driver) twice(ctx context.Context, check func() error) error {
 // checkOverlap returns nil if no message is lost when the upstreams stop at the old broker.
 func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 	var here []apitypes.Link
-	if _, err := d.callHere(ctx, http.MethodGet, "links", nil, &here); err != nil {
+	if err := d.getHere(ctx, "links", &here); err != nil {
 		return err
 	}
 	for _, l := range h.Links {
@@ -177,8 +176,7 @@ func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 			continue
 		}
 		for _, m := range here {
-			isSame := m.Vhost == l.Vhost && m.Kind != apitypes.LinkShovel && cmp.Or(m.Upstream, m.Name) == l.Name
-			if isSame && m.State != apitypes.LinkRunning {
+			if m.Vhost == l.Vhost && m.Upstream == l.Name && m.State != apitypes.LinkRunning {
 				return fmt.Errorf("the %s does not run in this cluster%s", l, because(m.Reason))
 			}
 		}
@@ -222,11 +220,11 @@ func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link
 		found[f] = nil
 		for _, cluster := range clusters {
 			name := f.Queue(cluster, end.Vhost)
-			ready, consumers, exists, err := end.CountQueue(name)
-			if err != nil {
-				return nil, err
-			} else if exists {
-				found[f] = append(found[f], upstreamQueue{cluster, fmt.Sprintf("the queue '%s' at %s", name, end.URI), ready, consumers})
+			if q, err := end.FindQueue(name); err != nil {
+				return nil, end.Explain(err)
+			} else if q != nil {
+				text := fmt.Sprintf("the queue '%s' at %s", name, end.URI)
+				found[f] = append(found[f], upstreamQueue{cluster, text, q.Messages, q.Consumers})
 			}
 		}
 	}
@@ -262,7 +260,7 @@ func (d *driver) leftAtUpstreams(ctx context.Context) (remarks []string) {
 	h := d.handover()
 	unused := slices.DeleteFunc(append(h.OldNames, h.Interim), func(name string) bool { return name == "" || name == d.clusterName() })
 	for end := time.Now().Add(3 * d.timing.Quiet); ; remarks = nil {
-		for _, l := range slices.DeleteFunc(slices.Clone(h.Links), copier.Link.Stays) {
+		for _, l := range h.Taken() {
 			found, err := d.upstreamQueues(ctx, h, l, unused)
 			if err != nil {
 				remarks = append(remarks, fmt.Sprintf("the %s may keep queues 'federation: … -> NAME' for the names %q: %v", l, unused, err))
@@ -283,7 +281,7 @@ func (d *driver) leftAtUpstreams(ctx context.Context) (remarks []string) {
 func (d *driver) giveLinksBack(ctx context.Context, forced bool) error {
 	h := d.handover()
 	restore := func() error {
-		for _, l := range slices.DeleteFunc(slices.Clone(h.Links), copier.Link.Stays) {
+		for _, l := range h.Taken() {
 			if err := d.old.RestoreParameter(ctx, l.Parameter); err != nil {
 				return err
 			}

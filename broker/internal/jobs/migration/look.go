@@ -12,26 +12,20 @@ import (
 func look(ctx context.Context, s *session) (apitypes.MigrationReport, error) {
 	_, id := s.attempt.Config.Cluster()
 	return s.old.Look(ctx, oldbroker.LookConfig{
-		ClusterID: id, FreeDisk: freeDisk(ctx, s), Ordered: s.source.Ordered,
-		Preview: func(ctx context.Context, old apitypes.OldBroker, definitions []byte) (oldbroker.Preview, error) {
+		ClusterID: id, FreeDisk: freeDisk(ctx, s),
+		Preview: func(ctx context.Context, old apitypes.OldBroker, definitions []byte) (copier.Result, error) {
 			return preview(ctx, s, exportOf(old, definitions, false))
 		},
 	})
 }
 
 // preview tries the step make with the given definitions.
-func preview(ctx context.Context, s *session, export copier.Export) (oldbroker.Preview, error) {
+func preview(ctx context.Context, s *session, export copier.Export) (copier.Result, error) {
 	c := s.copying
 	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
 	c.OldPassword, c.RunningLinks = s.old.PasswordOf(c.Owner), s.old.RunningLinks
 	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
-	result, err := copier.New(c).Preview(ctx)
-	return oldbroker.Preview{Imported: result.Imported, Comes: totalsOf(result), HeldBack: result.HeldBack, Policies: result.Policies}, err
-}
-
-func totalsOf(result copier.Result) apitypes.MigrationTotals {
-	n := result.Coming
-	return apitypes.MigrationTotals{Users: n["user"], Policies: n["policy"], Exchanges: n["exchange"], Queues: n["queue"], Bindings: n["binding"]}
+	return copier.New(c).Preview(ctx)
 }
 
 // freeDisk returns the bytes that the fullest broker can store before its disk alarm, or -1 if no
@@ -39,7 +33,7 @@ func totalsOf(result copier.Result) apitypes.MigrationTotals {
 func freeDisk(ctx context.Context, s *session) int64 {
 	least := int64(-1)
 	var nodes []apitypes.Node
-	if _, err := s.callHere(ctx, "GET", "nodes", nil, &nodes); err != nil {
+	if err := s.getHere(ctx, "nodes", &nodes); err != nil {
 		return least
 	}
 	for _, node := range nodes {

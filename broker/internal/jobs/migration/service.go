@@ -92,9 +92,7 @@ func (m *Service) run(ctx context.Context, a *links.Attempt) error {
 
 // newSession returns a session without counts. The caller must close its field old.
 func (m *Service) newSession(a *links.Attempt, source apitypes.MigrationSource) (*session, error) {
-	old, err := oldbroker.New(oldbroker.Config{
-		URIs: source.URIs, API: source.API, Vhosts: source.Vhosts, Definitions: source.Definitions, Queues: source.Queues,
-	})
+	old, err := oldbroker.New(source)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
 	}
@@ -114,7 +112,7 @@ func (m *Service) sessionOf(a *links.Attempt, r *record) (*session, error) {
 	}
 	s, err := m.newSession(a, source)
 	if err == nil {
-		s.id, s.vhosts, s.oldBroker = string(r.fence), r.Vhosts, r.OldBroker
+		s.vhosts, s.oldBroker = r.Vhosts, r.OldBroker
 	}
 	return s, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
@@ -15,10 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-const (
-	// maxWarnings limits the warnings in the status.
-	maxWarnings = 50
-)
+// maxWarnings limits the warnings in the status.
+const maxWarnings = 50
 
 // Call sends a request to this broker's HTTP API with a user's rights, without a socket. The path
 // follows "/api/", and may have a query. The request's body is encoded as JSON, and the answer is
@@ -40,9 +39,7 @@ type mode struct {
 type session struct {
 	// attempt.Owner is the administrator, and attempt.Config.Metadata is this broker's topology.
 	attempt *links.Attempt
-	// id is random, and stays the same for the whole migration.
-	id     string
-	source apitypes.MigrationSource
+	source  apitypes.MigrationSource
 	// vhosts and oldBroker come from the report at the start of the migration.
 	vhosts    []string
 	oldBroker apitypes.OldBroker
@@ -81,9 +78,10 @@ func (s *session) dialHere(ctx context.Context, vhost string) (*links.End, error
 	return s.attempt.DialVhost(ctx, []string{"amqp://"}, vhost)
 }
 
-// callHere is Call with the rights of the migration's administrator.
-func (s *session) callHere(ctx context.Context, method, path string, body, result any) (status int, err error) {
-	return s.call(ctx, s.attempt.Owner, method, path, body, result)
+// getHere reads a path of this broker's HTTP API with the rights of the migration's administrator.
+func (s *session) getHere(ctx context.Context, path string, result any) error {
+	_, err := s.call(ctx, s.attempt.Owner, http.MethodGet, path, nil, result)
+	return err
 }
 
 // mode returns the present mode, and a channel that is closed when the mode changes.

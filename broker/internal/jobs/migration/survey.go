@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -70,7 +69,7 @@ func (s *session) survey(ctx context.Context, m mode) *survey {
 func (v *survey) readClients(ctx context.Context, s *session) {
 	if v.mode.back {
 		var all []apitypes.Connection
-		_, v.err = s.callHere(ctx, http.MethodGet, "connections?columns=vhost,user,user_provided_name,peer_host", nil, &all)
+		v.err = s.getHere(ctx, "connections?columns=vhost,user,user_provided_name,peer_host", &all)
 		for _, c := range all {
 			if slices.Contains(s.vhosts, c.Vhost) && !strings.HasPrefix(c.UserName, links.MigrationConnection) {
 				v.clients = append(v.clients, apitypes.MigrationClient{Name: c.UserName, User: c.User, Vhost: c.Vhost, Address: c.PeerHost})
@@ -144,7 +143,7 @@ func (s *session) isLeaked(ctx context.Context, c oldbroker.Connection) bool {
 // lists no client names, because only the link knows the addresses of its connections.
 func (s *session) clientsOfLink(ctx context.Context) (clients []apitypes.MigrationClient, known bool, err error) {
 	var status apitypes.Migration
-	if _, err = s.callHere(ctx, http.MethodGet, "migration", nil, &status); err == nil && status.ClientCount == unknownClients {
+	if err = s.getHere(ctx, "migration", &status); err == nil && status.ClientCount == unknownClients {
 		err = errors.New("the migration has not counted them yet: try again in a moment")
 	}
 	return status.Clients, err == nil, err
@@ -192,9 +191,9 @@ func (v *survey) readOld(ctx context.Context, old *oldbroker.Client) error {
 
 func (v *survey) readHere(ctx context.Context, s *session) error {
 	var queues []apitypes.Queue
-	_, err := s.callHere(ctx, http.MethodGet, "queues?columns=vhost,name,exclusive,auto_delete,messages_ready,messages_unacknowledged,messages_delayed", nil, &queues)
+	err := s.getHere(ctx, "queues?columns=vhost,name,exclusive,auto_delete,messages_ready,messages_unacknowledged,messages_delayed", &queues)
 	for _, q := range queues {
-		if slices.Contains(s.vhosts, q.Vhost) && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, links.MigrationPrefix) {
+		if slices.Contains(s.vhosts, q.Vhost) && !q.Exclusive && !q.AutoDelete && !links.IsHelper(q.Name) {
 			v.queues = append(v.queues, surveyedQueue{queueKey: queueKey{q.Vhost, q.Name}, ready: q.Ready, unacked: q.Unacked})
 			if q.Delayed > 0 { // A bridge takes these messages when they are due.
 				v.delayed = fmt.Sprintf("%s holds %s", queueKey{q.Vhost, q.Name}, counted(q.Delayed, "delayed message"))
@@ -205,7 +204,7 @@ func (v *survey) readHere(ctx context.Context, s *session) error {
 }
 
 func (v *survey) clientCount() int {
-	if v == nil || !v.hasClients {
+	if !v.hasClients {
 		return unknownClients
 	}
 	return len(v.clients)

@@ -108,7 +108,7 @@ type shadow struct {
 func planShadows(home, other *Catalog) (shadows map[string]shadow, omitted int) {
 	shadows = map[string]shadow{}
 	for _, queue := range slices.Sorted(maps.Keys(home.bindings)) {
-		if isHelper(queue) || other.hasQueue(queue) {
+		if links.IsHelper(queue) || other.hasQueue(queue) {
 			continue
 		}
 		s := shadow{subscriber: queue, bindings: map[string]binding{}}

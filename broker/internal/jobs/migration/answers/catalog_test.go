@@ -56,7 +56,7 @@ func TestBindingsThatDifferInAnArgumentsTypeAreDifferent(t *testing.T) {
 func TestLongNamesGiveDifferentInboxesThatFit(t *testing.T) {
 	long := strings.Repeat("x", maxName-1)
 	a, b := inboxName(replyPrefix, long+"a"), inboxName(replyPrefix, long+"b")
-	if a == b || len(a) > maxName || !isHelper(a) {
+	if a == b || len(a) > maxName || !links.IsHelper(a) {
 		t.Errorf("expected two short names of helpers, got %q and %q", a, b)
 	}
 }

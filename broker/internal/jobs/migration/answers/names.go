@@ -43,9 +43,6 @@ func withoutNumber(name string) string {
 	return numbered.ReplaceAllLiteralString(name, links.MigrationPrefix)
 }
 
-// isHelper reports whether a queue belongs to the migration.
-func isHelper(queue string) bool { return strings.HasPrefix(queue, links.MigrationPrefix) }
-
 // isDirectReply reports whether the name is an address for direct reply-to, which no listing shows.
 func isDirectReply(queue string) bool {
 	return isGenerated(queue) && strings.Contains(queue, ".reply-to.")

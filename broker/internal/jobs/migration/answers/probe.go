@@ -101,8 +101,7 @@ func (s *side) hasQueue(ctx context.Context, queue string) (bool, error) {
 			return err
 		})
 	})
-	var refusal *amqp.Error
-	if errors.As(err, &refusal) && refusal.Server && refusal.Recover {
+	if refusal, ok := errors.AsType[*amqp.Error](err); ok && refusal.Server && refusal.Recover {
 		return refusal.Code != amqp.NotFound, nil // Another client's exclusive queue is locked.
 	}
 	return err == nil, err

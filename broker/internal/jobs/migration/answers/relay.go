@@ -194,7 +194,7 @@ func (r *Relay) mayNameQueue(key string) bool {
 		return true
 	}
 	exists, _ := r.findHere(key)
-	return exists || isGenerated(key) || isHelper(key) || old.hasQueue(key)
+	return exists || isGenerated(key) || links.IsHelper(key) || old.hasQueue(key)
 }
 
 // findHere looks a queue up in this cluster.

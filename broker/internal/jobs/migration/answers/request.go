@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
 
 // maxReplies limits the reply inboxes of one vhost on one side. Beyond it, the inbox that was unused
@@ -29,7 +31,7 @@ func (r *Relay) ReplyTo(toOld bool, source, replyTo string) string {
 }
 
 func (r *Relay) replyAddress(from *side, source, replyTo string) string {
-	if isHelper(replyTo) {
+	if links.IsHelper(replyTo) {
 		return restore(from, replyTo)
 	}
 	if replyTo == "" || !r.needsInbox(from, source, replyTo) {

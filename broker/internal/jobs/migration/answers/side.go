@@ -46,20 +46,16 @@ type side struct {
 
 type job struct {
 	work func(context.Context) error
-	done chan error // has room for the result
+	done chan struct{}
 }
 
-func (j job) run(ctx context.Context) (err error) {
-	err = errors.New("the job has panicked")
-	defer func() { j.done <- err }()
+func (j job) run(ctx context.Context) error {
+	defer close(j.done)
 	return j.work(ctx)
 }
 
 func newSide(config *Config, name string, dial func(context.Context) (*links.End, error), w *warnings) *side {
-	s := &side{
-		config: config, name: name, dial: dial, warnings: w, jobs: make(chan job),
-		replies: map[string]*reply{},
-	}
+	s := &side{config: config, name: name, dial: dial, warnings: w, jobs: make(chan job), replies: map[string]*reply{}}
 	// A bridge may pass its first request just before the relay runs.
 	early := make(chan struct{})
 	time.AfterFunc(callTimeout, func() { close(early) })
@@ -93,18 +89,19 @@ func (s *side) run(ctx context.Context) {
 	}
 }
 
-// do runs work on the side's goroutine, and reports whether it succeeded. Once work has begun, do waits
-// for its end, so work may set the caller's variables.
-func (s *side) do(work func(context.Context) error) bool {
-	j := job{work, make(chan error, 1)}
+// do runs work on the side's goroutine, which logs the error. Once work has begun, do waits for its end,
+// so work may set the caller's variables.
+func (s *side) do(work func(context.Context) error) {
+	j := job{work, make(chan struct{})}
 	for {
 		stopped := s.stopped.Load()
 		select {
 		case s.jobs <- j:
-			return <-j.done == nil
+			<-j.done
+			return
 		case <-*stopped:
 			if stopped == s.stopped.Load() {
-				return false
+				return
 			}
 		}
 	}

@@ -93,10 +93,8 @@ func (c *counter) count(name string) (Side, error) {
 			}
 		}
 	})
-	timer := time.NewTimer(patience)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(patience):
 		close(abandoned)
 		c.late[name] = this
 		return Side{}, errLate

@@ -130,16 +130,12 @@ func (q *queue) status() Status {
 // REQUIRES: mu held.
 func (q *queue) statusLocked() Status {
 	s := q.mu.status
-	if s.Problem = q.mu.countProblem; s.Problem == "" {
-		s.Problem = q.mu.pumpProblem
-	}
+	s.Problem = cmp.Or(q.mu.countProblem, q.mu.pumpProblem)
 	if w := q.mu.worker; w != nil {
 		passed, reason := w.part.Progress()
 		s.add(w.direction, passed)
-		reason = cmp.Or(w.old.Blocked(), reason) // The workers share that connection.
-		if s.InFlight = int(w.taken - passed); reason != "" {
-			s.Problem = reason
-		}
+		s.InFlight = int(w.taken - passed)
+		s.Problem = cmp.Or(w.old.Blocked(), reason, s.Problem) // The workers share the connection w.old.
 	}
 	return s
 }

@@ -151,7 +151,7 @@ func (w *worker) countTwice() {
 
 // pumpOnDemand waits until a consumer of this cluster waits for messages, and pumps until none does.
 func (w *worker) pumpOnDemand(ctx, working context.Context, pump *links.Pump) error {
-	if err := w.awaitDemand(working, true); err != nil {
+	if err := w.part.AwaitDemand(working, true); err != nil {
 		if working.Err() != nil {
 			return nil
 		}
@@ -161,21 +161,12 @@ func (w *worker) pumpOnDemand(ctx, working context.Context, pump *links.Pump) er
 	satisfied := make(chan struct{})
 	go func() {
 		defer close(satisfied)
-		_ = w.awaitDemand(watching, false) // After an error the pump stops, and the next wait reports the error.
+		_ = w.part.AwaitDemand(watching, false) // After an error the pump stops, and the next wait reports the error.
 	}()
 	err := w.pump(ctx, pump, satisfied)
 	stop()
 	<-satisfied
 	return err
-}
-
-func (w *worker) awaitDemand(ctx context.Context, wanted bool) error {
-	for {
-		demand, err := w.part.Config.Watcher.AwaitDemand(ctx, w.part.ID.Vhost, w.queue.name, !wanted)
-		if err != nil || demand == wanted {
-			return err
-		}
-	}
 }
 
 // pump runs the pump once, and accounts for the messages that it leaves at the source.

@@ -74,8 +74,6 @@ func addMissingVhosts(d *definitions.File) {
 	}
 }
 
-func isHelper(name string) bool { return strings.HasPrefix(name, links.MigrationPrefix) }
-
 func isPredeclared(exchange string) bool {
 	return exchange == "" || strings.HasPrefix(exchange, "amq.")
 }
@@ -85,15 +83,16 @@ func isPredeclared(exchange string) bool {
 func dropUncopied(d *definitions.File) {
 	queues := make(map[object]bool)
 	drop(&d.Queues, func(q *topology.Queue, _ definitions.Position) bool {
-		unwanted := q.Exclusive || q.AutoDelete || isHelper(q.Name)
+		unwanted := q.Exclusive || q.AutoDelete || links.IsHelper(q.Name)
 		queues[queueNamed(q.Vhost, q.Name)] = !unwanted
 		return unwanted
 	})
 	drop(&d.Exchanges, func(x *topology.Exchange, _ definitions.Position) bool {
-		return isPredeclared(x.Name) || isHelper(x.Name)
+		return isPredeclared(x.Name) || links.IsHelper(x.Name)
 	})
 	drop(&d.Bindings, func(b *topology.Binding, _ definitions.Position) bool {
-		return b.Source == "" || isHelper(b.Source) || isHelper(b.Destination) || !b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)]
+		return b.Source == "" || links.IsHelper(b.Source) || links.IsHelper(b.Destination) ||
+			!b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)]
 	})
 	drop(&d.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {
 		return p.Vhost == "" && slices.Contains(identities, p.Name)

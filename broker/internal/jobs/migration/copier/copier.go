@@ -67,8 +67,8 @@ type Export struct {
 // Result says what comes over from the old broker.
 type Result struct {
 	apitypes.Imported
-	// Coming counts the objects that come over, by the kinds of apitypes.LeftOut.
-	Coming map[string]int
+	// Comes counts the objects that come over. It counts no messages.
+	Comes apitypes.MigrationTotals
 	// HeldBack lists the objects and settings that wait for MakeLinks.
 	HeldBack []apitypes.LeftOut
 	// Policies holds this cluster's policies after the finish, by vhost. Only Preview sets it.
@@ -170,7 +170,7 @@ func (c *Copier) importAll(ctx context.Context, old *adapted, dryRun bool) (Resu
 	})
 	done, err := c.importPart(ctx, &file, old, dryRun)
 	done.Warnings = slices.Concat(done.Warnings, changed, old.warnings)
-	return Result{Imported: done, Coming: count(old.file, done.LeftOut[min(len(old.file.LeftOut), len(done.LeftOut)):]), HeldBack: old.heldBack}, err
+	return Result{Imported: done, Comes: count(old.file, done.LeftOut[min(len(old.file.LeftOut), len(done.LeftOut)):]), HeldBack: old.heldBack}, err
 }
 
 // importPart imports some of the old broker's objects, so that the new queues behave as they do there.
@@ -188,7 +188,7 @@ func (c *Copier) importPart(ctx context.Context, part *definitions.File, old *ad
 }
 
 // count counts the objects of a file, without those that the import has refused.
-func count(d *definitions.File, refused []apitypes.LeftOut) map[string]int {
+func count(d *definitions.File, refused []apitypes.LeftOut) apitypes.MigrationTotals {
 	counts := make(map[string]int)
 	for o := range inventoryOf(d) {
 		counts[o.kind]++
@@ -198,5 +198,8 @@ func count(d *definitions.File, refused []apitypes.LeftOut) map[string]int {
 			counts[one.Kind]--
 		}
 	}
-	return counts
+	return apitypes.MigrationTotals{
+		Users: counts[userKind], Policies: counts[policyKind],
+		Exchanges: counts[exchangeKind], Queues: counts[queueKind], Bindings: counts[bindingKind],
+	}
 }

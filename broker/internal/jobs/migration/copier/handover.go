@@ -19,6 +19,9 @@ type Handover struct {
 	FormerName string
 }
 
+// Taken returns the links that the finish takes over.
+func (h Handover) Taken() []Link { return slices.DeleteFunc(slices.Clone(h.Links), Link.Stays) }
+
 func nameParameter(name string) topology.Parameter {
 	value, _ := json.Marshal(name) // Every string can be encoded.
 	return topology.Parameter{Name: topology.ClusterNameParameter, Value: string(value)}
@@ -90,7 +93,7 @@ func (c *Copier) UndoHandover(ctx context.Context, areBack bool) error {
 
 // addStopped puts the links back into the old broker's definitions that the handover has deleted there.
 func (old *adapted) addStopped(h Handover) {
-	for _, l := range slices.DeleteFunc(slices.Clone(h.Links), Link.Stays) {
+	for _, l := range h.Taken() {
 		drop(&old.links.Parameters, func(p *topology.Parameter, _ definitions.Position) bool { return p.Key() == l.Key() })
 		at := definitions.Position{Section: "parameters", Index: len(old.links.Parameters), Vhost: l.Vhost, Name: l.Name}
 		old.links.Parameters = append(old.links.Parameters, definitions.Defined[topology.Parameter]{Is: l.Parameter, At: at})

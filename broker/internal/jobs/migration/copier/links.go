@@ -99,7 +99,7 @@ func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []Link, err
 	starting := make(map[int][]string) // holds URIs by the index in list
 	for _, one := range old.links.Parameters {
 		l := Link{Parameter: one.Is}
-		if l.Component != topology.ShovelComponent && l.Component != topology.UpstreamComponent {
+		if l.Component != topology.ShovelComponent && !l.IsUpstream() {
 			continue // A set runs only those upstreams that have an owner.
 		}
 		if _, asked := running[l.Component]; !asked {

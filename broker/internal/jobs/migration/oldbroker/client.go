@@ -1,7 +1,6 @@
 package oldbroker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,37 +15,15 @@ import (
 )
 
 const (
-	// NoAPI is the value of Config.API that turns the management API off.
-	NoAPI = apitypes.NoAPI
-	// ConnectionPrefix begins the name of every connection of a migration.
-	ConnectionPrefix = links.MigrationConnection
-
 	defaultTimeout = 30 * time.Second
 	maxURIs        = 64
 	maxName        = 255 // the length of an AMQP short string
 )
 
-// Config says how to reach the old broker, and what to read there.
-type Config struct {
-	// URIs holds the AMQP URIs of the old broker's nodes. It is empty with the management API alone.
-	URIs []string
-	// API is the URL of the management API, or NoAPI. The URL may have a path prefix and a login of its
-	// own. If API is "", the URL is derived from the URIs, unless Definitions or Queues is set.
-	// API may list the URLs of several nodes; see SplitAPIs.
-	API string
-	// Vhosts selects vhosts. If it is empty, all vhosts that the user can see are selected.
-	Vhosts []string
-	// Definitions is an export of the old broker, and Queues names queues of one vhost. They stand in
-	// for the management API.
-	Definitions []byte
-	Queues      []string
-	// Timeout bounds one HTTP request. The default is 30 s.
-	Timeout time.Duration
-}
-
 // Client reads the old broker. Its methods are safe from any goroutine.
 type Client struct {
-	config  Config
+	config  apitypes.MigrationSource
+	timeout time.Duration // of one HTTP request
 	remotes []links.Remote
 	dialed  atomic.Int32 // the index of the remote that accepted the last connection
 	given   sections     // the definitions from the config; nil if the client has the management API
@@ -57,11 +34,11 @@ type Client struct {
 	account   atomic.Pointer[account] // nil until the first use
 }
 
-// New checks the config, and makes no connection. The caller must close the Client.
-func New(config Config) (*Client, error) {
-	config.Timeout = cmp.Or(config.Timeout, defaultTimeout)
-	config.Vhosts = slices.Compact(slices.Sorted(slices.Values(config.Vhosts)))
-	c := &Client{config: config}
+// New checks the config, and makes no connection. Definitions or queue names in the config stand in for the
+// management API. The caller must close the Client.
+func New(config apitypes.MigrationSource) (*Client, error) {
+	config.Vhosts = distinct(config.Vhosts)
+	c := &Client{config: config, timeout: defaultTimeout}
 	if len(config.URIs) > maxURIs {
 		return nil, fmt.Errorf("the old broker has %d URIs: give at most %d", len(config.URIs), maxURIs)
 	}
@@ -78,7 +55,7 @@ func New(config Config) (*Client, error) {
 		}
 	}
 	var err error
-	hasURL := config.API != "" && config.API != NoAPI
+	hasURL := config.API != "" && config.API != apitypes.NoAPI
 	switch supplied := len(config.Definitions) > 0 || len(config.Queues) > 0; {
 	case len(c.remotes) == 0 && !hasURL:
 		err = errors.New("the old broker's address is missing: give its AMQP URI")
@@ -86,7 +63,7 @@ func New(config Config) (*Client, error) {
 		err = errors.New("definitions and queue names replace the management API: give either them or the API's URL")
 	case supplied:
 		c.given, err = c.suppliedDefinitions()
-	case config.API == NoAPI:
+	case config.API == apitypes.NoAPI:
 		err = errors.New("without the management API, the queues are unknown: give a definitions file or the queues' names")
 	default:
 		err = c.prepareAPI()
@@ -167,7 +144,7 @@ func (c *Client) dial(ctx context.Context, vhost string) (*links.End, error) {
 	for i := range c.remotes {
 		next := (first + i) % len(c.remotes)
 		remote := c.remotes[next]
-		end, err := remote.Dial(ctx, vhost, ConnectionPrefix+" (look)")
+		end, err := remote.Dial(ctx, vhost, links.MigrationConnection+" (look)")
 		if err == nil {
 			c.dialed.Store(int32(next))
 			return end, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -34,7 +35,7 @@ func (a answers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 const administrator = `{"name":"me","tags":["administrator"]}`
 
 // clientOf returns a client that has the handler as its management API, and no AMQP URI.
-func clientOf(t *testing.T, handler http.Handler, config Config) *Client {
+func clientOf(t *testing.T, handler http.Handler, config apitypes.MigrationSource) *Client {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
@@ -76,7 +77,7 @@ func TestTheAPIIsDerivedOnlyForUsualAddresses(t *testing.T) {
 // New makes no connection, so these addresses are never used.
 func TestABadConfigIsRefusedWithoutItsPassword(t *testing.T) {
 	uris := []string{"amqp://me:" + secret + "@127.0.0.1:1"}
-	for want, config := range map[string]Config{
+	for want, config := range map[string]apitypes.MigrationSource{
 		"address is missing":       {},
 		"URI 1 of the old broker":  {URIs: []string{"amqp://me:" + secret + "/x@127.0.0.1:1"}},
 		"names no host":            {URIs: []string{"amqp://"}},
@@ -85,7 +86,7 @@ func TestABadConfigIsRefusedWithoutItsPassword(t *testing.T) {
 		"percent-encoded":          {API: "http://me:1/" + secret + "@127.0.0.1:1"},
 		"from 1 to 65535":          {API: "http://me:" + secret + "@127.0.0.1:70000"},
 		"has no login":             {API: "http://127.0.0.1:1"},
-		"the queues are unknown":   {URIs: uris, API: NoAPI},
+		"the queues are unknown":   {URIs: uris, API: apitypes.NoAPI},
 		"not valid JSON":           {URIs: uris, Definitions: []byte(`{"queues":`)},
 		"must be a list":           {URIs: uris, Definitions: []byte(`{"queues":1}`)},
 		"queues[0]":                {URIs: uris, Definitions: []byte(`{"queues":[1]}`)},
@@ -116,7 +117,7 @@ func TestAFailedRequestSaysWhatToCheck(t *testing.T) {
 			http.Error(w, `{"reason":"bad\u001b[2J"}`, http.StatusInternalServerError)
 		},
 	} {
-		_, err := clientOf(t, handler, Config{}).Connections(t.Context())
+		_, err := clientOf(t, handler, apitypes.MigrationSource{}).Connections(t.Context())
 		if expectError(t, err, want); errors.Is(err, ErrUnavailable) {
 			t.Errorf("%v counts as a missing feature, want a failure", err)
 		}
@@ -125,13 +126,15 @@ func TestAFailedRequestSaysWhatToCheck(t *testing.T) {
 		t.Error("the client followed a redirect")
 	}
 	silent := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	_, err := clientOf(t, silent, Config{Timeout: 20 * time.Millisecond}).Identify(t.Context())
+	c := clientOf(t, silent, apitypes.MigrationSource{})
+	c.timeout = 20 * time.Millisecond
+	_, err := c.Identify(t.Context())
 	expectError(t, err, "did not answer within 20ms")
 }
 
 func TestPathsKeepThePrefixAndEscapeNames(t *testing.T) {
 	paths := make(chan string, 1)
-	c := clientOf(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { paths <- r.RequestURI }), Config{API: "/mq/api/"})
+	c := clientOf(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { paths <- r.RequestURI }), apitypes.MigrationSource{API: "/mq/api/"})
 	for name, escaped := range map[string]string{"a/b?c %": "a%2Fb%3Fc%20%25", "..": "%2E%2E"} {
 		testsupport.Must(t, c.SetConnectionLimit(t.Context(), "vhost", name, 0))
 		if got, want := <-paths, "/mq/api/vhost-limits/"+escaped+"/max-connections"; got != want {
@@ -165,11 +168,11 @@ func playList(n, lost int) http.HandlerFunc {
 
 func TestLongListsAreComplete(t *testing.T) {
 	for _, lost := range []int{0, 1} {
-		if queues, err := clientOf(t, playList(1200, lost), Config{}).Queues(t.Context()); len(queues) != 1200 {
+		if queues, err := clientOf(t, playList(1200, lost), apitypes.MigrationSource{}).Queues(t.Context()); len(queues) != 1200 {
 			t.Errorf("if %d queues vanish between pages, the client lists %d queues (%v), want 1200", lost, len(queues), err)
 		}
 	}
-	if clients, err := clientOf(t, playList(cutLength+1, 0), Config{}).Connections(t.Context()); len(clients) != cutLength+1 {
+	if clients, err := clientOf(t, playList(cutLength+1, 0), apitypes.MigrationSource{}).Connections(t.Context()); len(clients) != cutLength+1 {
 		t.Errorf("the client lists %d connections (%v), want %d", len(clients), err, cutLength+1)
 	}
 }
@@ -180,7 +183,7 @@ func TestTheMigrationDoesNotListItself(t *testing.T) {
 		"queues/a": `[{"vhost":"a","name":"mirrormq.migration.x"},{"vhost":"a","name":"q","arguments":[]}]`,
 		"connections": `[{"vhost":"a","client_properties":{"connection_name":"MirrorMQ migration"}},{"vhost":"b"},
 			{"vhost":"a","peer_host":"10.0.0.7","client_properties":{"connection_name":"billing"}}]`,
-	}, Config{Vhosts: []string{"a"}})
+	}, apitypes.MigrationSource{Vhosts: []string{"a"}})
 	if clients, err := c.Connections(t.Context()); fmt.Sprint(clients) != "[billing (10.0.0.7)]" {
 		t.Errorf("the clients are %v (%v), want only billing", clients, err)
 	}
@@ -190,10 +193,10 @@ func TestTheMigrationDoesNotListItself(t *testing.T) {
 }
 
 func TestAFileOfOneVhostGoesToTheVhostOfTheURI(t *testing.T) {
-	c, err := New(Config{URIs: []string{"amqp://127.0.0.1:1/shop"}, Queues: []string{"a", "b"},
+	c, err := New(apitypes.MigrationSource{URIs: []string{"amqp://127.0.0.1:1/shop"}, Queues: []string{"a", "b"},
 		Definitions: []byte(`{"queues":[{"name":"a","arguments":{"x-max-length":9007199254740993}}]}`)})
 	testsupport.Must(t, err)
-	text, _, err := c.Definitions(t.Context())
+	text, err := c.Definitions(t.Context())
 	const want = `[["shop"],["shop","shop"],["a","b"],9007199254740993]`
 	if got := gjson.GetBytes(text, "[vhosts.#.name,queues.#.vhost,queues.#.name,queues.0.arguments.x-max-length]").Raw; got != want {
 		t.Errorf("the definitions have %s (%v), want %s", got, err, want)

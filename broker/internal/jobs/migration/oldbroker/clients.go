@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -62,7 +63,7 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 			}
 			one.Internal = strings.HasPrefix(one.Name, "<") // The name of an Erlang process.
 		}
-		if c.selects(one.Vhost) && !strings.HasPrefix(one.ClientName, ConnectionPrefix) {
+		if c.selects(one.Vhost) && !strings.HasPrefix(one.ClientName, links.MigrationConnection) {
 			clients = append(clients, one)
 		}
 	}
@@ -79,27 +80,17 @@ func (c *Client) checkSeesAllClients(ctx context.Context) error {
 	return err
 }
 
-// Consumer is a consumer at the old broker.
-type Consumer struct {
-	Queue     apitypes.QueueName
-	Tag       string
-	Exclusive bool
-	// Connection is the old broker's name for the consumer's connection, or "" if that name is unknown.
-	Connection string
-}
-
-// consumers returns the consumers of the selected vhosts, including those of the migration.
-func (c *Client) consumers(ctx context.Context) ([]Consumer, error) {
+// exclusivelyConsumed returns the queues of the selected vhosts that have an exclusive consumer.
+func (c *Client) exclusivelyConsumed(ctx context.Context) (map[apitypes.QueueName]bool, error) {
 	if err := c.checkSeesAllClients(ctx); err != nil {
 		return nil, err
 	}
-	objects, err := c.inVhosts(ctx, c.list, "consumers", "")
-	var consumers []Consumer
-	for _, object := range objects {
-		consumers = append(consumers, Consumer{
-			Queue: nameOf(object.Get("queue")), Tag: object.Get("consumer_tag").Str, Exclusive: object.Get("exclusive").Bool(),
-			Connection: object.Get("channel_details.connection_name").Str,
-		})
+	consumers, err := c.inVhosts(ctx, c.list, "consumers", "")
+	queues := make(map[apitypes.QueueName]bool)
+	for _, consumer := range consumers {
+		if consumer.Get("exclusive").Bool() {
+			queues[nameOf(consumer.Get("queue"))] = true
+		}
 	}
-	return consumers, err
+	return queues, err
 }

@@ -30,17 +30,16 @@ var (
 // Definitions returns the definitions of the selected vhosts in RabbitMQ's export format, without the
 // migration's own objects. If only some vhosts are selected, the result has only the users with
 // permissions there, and no global parameters. The result holds password hashes, and the passwords of links.
-//
-// If the old broker refuses the export, Definitions builds it from the lists that the user may read, and
-// names the other lists in unread.
-func (c *Client) Definitions(ctx context.Context) (text []byte, unread []string, err error) {
-	s, unread, err := c.definitions(ctx)
+func (c *Client) Definitions(ctx context.Context) ([]byte, error) {
+	s, _, err := c.definitions(ctx) // The lists of queues, exchanges and bindings are never unread.
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return s.encode(), unread, nil
+	return s.encode(), nil
 }
 
+// definitions reads the export. If the old broker refuses it, definitions builds it from the lists that the
+// user may read, and names the other lists in unread.
 func (c *Client) definitions(ctx context.Context) (s sections, unread []string, err error) {
 	if !c.HasAPI() {
 		return c.given, nil, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -136,7 +135,7 @@ func escape(name string) string {
 // isHelper reports whether a queue, an exchange or a binding belongs to the migration itself.
 func isHelper(object gjson.Result) bool {
 	return slices.ContainsFunc([]string{"name", "source", "destination"}, func(field string) bool {
-		return strings.HasPrefix(object.Get(field).Str, links.MigrationPrefix)
+		return links.IsHelper(object.Get(field).Str)
 	})
 }
 
@@ -155,6 +154,3 @@ func tableOf(value gjson.Result) map[string]any {
 	}
 	return table
 }
-
-// sortedKeys returns the keys of a map in a fixed order.
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -8,38 +8,25 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // LookConfig holds what a report needs to know about this cluster.
 type LookConfig struct {
 	// Preview says what this cluster would make of the old broker's definitions. It must change nothing.
-	Preview func(ctx context.Context, old apitypes.OldBroker, definitions []byte) (Preview, error)
+	Preview func(ctx context.Context, old apitypes.OldBroker, definitions []byte) (copier.Result, error)
 	// ClusterID is this cluster's id, or 0 if it has none.
 	ClusterID uint64
 	// FreeDisk is the number of bytes that the fullest broker can store before its disk alarm. It is
 	// negative if that number is unknown.
 	FreeDisk int64
-	// Ordered names the queues that are bridged one way only.
-	Ordered []string
-}
-
-// Preview is the result of a trial import of the old broker's definitions.
-type Preview struct {
-	apitypes.Imported
-	// Comes counts the objects. Its counts of messages are ignored.
-	Comes apitypes.MigrationTotals
-	// HeldBack lists the links that start at the finish.
-	HeldBack []apitypes.LeftOut
-	// Policies holds this cluster's policies after the finish, by vhost.
-	Policies map[string][]topology.Policy
 }
 
 // survey holds everything that a look has read. The report is a pure function of the survey.
 type survey struct {
 	LookConfig
-	config Config
+	config apitypes.MigrationSource
 	old    apitypes.OldBroker
 	me     *account // nil with AMQP alone
 	user   string   // the AMQP user
@@ -54,11 +41,11 @@ type survey struct {
 	unreadVhosts   []string // refused by the management API
 	unreadLists    []string
 	definitions    sections
-	preview        Preview
+	preview        copier.Result
 	queues         []Queue
 	exchanges      []Exchange
-	unaskedNodes   []string // for their delayed messages
-	consumers      []Consumer
+	unaskedNodes   []string                    // for their delayed messages
+	exclusive      map[apitypes.QueueName]bool // see exclusivelyConsumed
 	clients        []Connection
 	knowsClients   bool
 	vhostLimits    map[string]int64 // max-connections
@@ -107,7 +94,7 @@ func (c *Client) survey(ctx context.Context, s *survey) (err error) {
 
 // only returns a client for some of the selected vhosts. Both clients share their HTTP connections.
 func (c *Client) only(vhosts []string) *Client {
-	narrow := &Client{config: c.config, remotes: c.remotes, apis: c.apis, http: c.http}
+	narrow := &Client{config: c.config, timeout: c.timeout, remotes: c.remotes, apis: c.apis, http: c.http}
 	narrow.config.Vhosts = vhosts
 	narrow.preferred.Store(c.preferred.Load())
 	narrow.account.Store(c.account.Load())
@@ -187,7 +174,7 @@ func (c *Client) surveyObjects(ctx context.Context, s *survey) (err error) {
 		return err
 	}
 	if c.HasAPI() {
-		if s.consumers, err = c.consumers(ctx); isFailure(err) {
+		if s.exclusive, err = c.exclusivelyConsumed(ctx); isFailure(err) {
 			return err
 		} else if err != nil {
 			s.unreadLists = append(s.unreadLists, "consumers")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -27,7 +28,7 @@ func TestEachNodeIsAskedForItsDelayedMessages(t *testing.T) {
 	}
 	a, b, c := node("a", 0), node("b", 2), node("c", 3)
 	for want, apis := range map[string][]string{"5 []": {a, b, c}, "0 [b c]": {a}, "2 [c]": {a, b, b}} {
-		client, err := New(Config{API: strings.Join(apis, ",")})
+		client, err := New(apitypes.MigrationSource{API: strings.Join(apis, ",")})
 		testsupport.Must(t, err)
 		exchanges, unasked, err := client.DelayedOnAllNodes(t.Context())
 		client.Close()
@@ -54,8 +55,8 @@ func TestABrokerWithoutStatistics(t *testing.T) {
 		"exchanges":   `[{"vhost":"/","name":"amq.topic"}]`,
 		"bindings":    `[{"vhost":"/","source":"amq.topic","destination":"q","destination_type":"queue"}]`,
 		"connections": `[{"name":"[::1]:39690 -> [::1]:5672","vhost":"/","user":"me"},{"name":"<rabbit@a.17.702.0>","vhost":"/","user":"none"}]`,
-	}), Config{})
-	text, _, err := c.Definitions(t.Context())
+	}), apitypes.MigrationSource{})
+	text, err := c.Definitions(t.Context())
 	const want = `[["q"],["quorum"],["amq.topic"]]`
 	if got := gjson.GetBytes(text, "[queues.#.name,queues.#.arguments.x-queue-type,bindings.#.source]").Raw; got != want {
 		t.Errorf("the definitions have %s (%v), want %s", got, err, want)

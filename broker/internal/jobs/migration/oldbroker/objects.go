@@ -121,11 +121,11 @@ func (c *Client) count(ctx context.Context, queues []Queue) error {
 	defer end.Close()
 	for i := range queues {
 		q := &queues[i]
-		ready, consumers, exists, err := end.CountQueue(q.Name)
-		if err != nil {
-			return fmt.Errorf("counting queue %q: %w", q.Name, err)
+		if found, err := end.FindQueue(q.Name); err != nil {
+			return fmt.Errorf("counting queue %q: %w", q.Name, end.Explain(err))
+		} else if q.Counted = found != nil; q.Counted {
+			q.Ready, q.Consumers = uint64(found.Messages), found.Consumers
 		}
-		q.Ready, q.Consumers, q.Counted = uint64(ready), consumers, exists
 	}
 	return nil
 }

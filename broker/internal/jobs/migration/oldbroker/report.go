@@ -41,7 +41,6 @@ func (s *survey) report() apitypes.MigrationReport {
 	if s.knowsClients {
 		report.Connections = len(s.clients)
 	}
-	report.Comes.Messages, report.Comes.Bytes = 0, 0
 	f := findings{}
 	s.checkAccess(&f)
 	s.checkUnread(&f)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -35,8 +36,8 @@ func (s *survey) checkDefinitions(f *findings) {
 			byKind[one.Kind] = append(byKind[one.Kind], one.String())
 		}
 	}
-	for _, kind := range sortedKeys(byKind) {
-		f.about(byKind[kind], leftOut, strings.ReplaceAll(kind, " ", "-")+"-definitions", fmt.Sprintf("These %s definitions don't come, or come only in part.", kind),
+	for kind, objects := range base.InKeyOrder(byKind) {
+		f.about(objects, leftOut, strings.ReplaceAll(kind, " ", "-")+"-definitions", fmt.Sprintf("These %s definitions don't come, or come only in part.", kind),
 			cmp.Or(adviceByKind[kind], "If you need them, create them in this cluster in a form that MirrorMQ accepts."))
 	}
 	f.about(s.preview.Passed, warning, "existing", "This cluster keeps its own version of these objects.",
@@ -118,7 +119,7 @@ func (s *survey) checkDisk(f *findings, comes apitypes.MigrationTotals) {
 // checkQueueNames reports the queues that the user has named, but that the old broker lacks.
 func (s *survey) checkQueueNames(f *findings) {
 	if len(s.unreadVhosts) == 0 {
-		f.about(distinct(slices.DeleteFunc(slices.Concat(s.config.Queues, s.Ordered), s.hasQueue)), blocker, "unknown-queues",
+		f.about(distinct(slices.DeleteFunc(slices.Concat(s.config.Queues, s.config.Ordered), s.hasQueue)), blocker, "unknown-queues",
 			"The old broker has no such queues, or they can't be bridged.", "Check the names after --queue and --ordered, and the vhost.")
 	}
 	var reserved []string
@@ -133,11 +134,7 @@ func (s *survey) checkQueueNames(f *findings) {
 
 // checkConsumers reports the consumers that hold messages back, or that expect to be alone.
 func (s *survey) checkConsumers(f *findings) {
-	exclusive := make(map[apitypes.QueueName]bool)
-	for _, consumer := range s.consumers {
-		exclusive[consumer.Queue] = exclusive[consumer.Queue] || consumer.Exclusive
-	}
-	f.about(s.bridged(func(q *Queue) bool { return exclusive[q.QueueName] }), warning, "exclusive-consumers",
+	f.about(s.bridged(func(q *Queue) bool { return s.exclusive[q.QueueName] }), warning, "exclusive-consumers",
 		"These queues have an exclusive consumer. No message leaves such a queue until that consumer has left the old broker.",
 		"Stop the consumer at the old broker before you start it here. Each side would accept one exclusive consumer.")
 	f.about(s.bridged(func(q *Queue) bool { return q.Arguments["x-single-active-consumer"] == true }), warning, "single-active-consumer",

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -50,7 +51,7 @@ func policyDifferences(there, here map[string]any) (list []string) {
 	both := make(map[string]any)
 	maps.Copy(both, there)
 	maps.Copy(both, here)
-	for _, name := range sortedKeys(both) {
+	for name := range base.InKeyOrder(both) {
 		if a, b := text(there[name]), text(here[name]); a != b && name != "queue-version" && !strings.HasPrefix(name, "ha-") {
 			list = append(list, fmt.Sprintf("%s is %s there, and %s here", name, a, b))
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -28,10 +29,12 @@ func played(version string, changes answers) answers {
 // surveyOf reads a played API. The report then treats the broker as if it had accepted AMQP too.
 func surveyOf(t *testing.T, a answers) *survey {
 	t.Helper()
-	s := &survey{config: Config{URIs: []string{"played"}}, user: "me", LookConfig: LookConfig{
-		FreeDisk: 1 << 30, Preview: func(context.Context, apitypes.OldBroker, []byte) (Preview, error) { return Preview{}, nil },
+	s := &survey{config: apitypes.MigrationSource{URIs: []string{"played"}}, user: "me", LookConfig: LookConfig{
+		FreeDisk: 1 << 30, Preview: func(context.Context, apitypes.OldBroker, []byte) (copier.Result, error) {
+			return copier.Result{}, nil
+		},
 	}}
-	if err := clientOf(t, a, Config{}).survey(t.Context(), s); err != nil {
+	if err := clientOf(t, a, apitypes.MigrationSource{}).survey(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -102,7 +105,7 @@ func TestDefinitionsOfLavinMQStayMarked(t *testing.T) {
 			"whoami": `{"name":"me","tags":"` + tag + `"}`, "overview": marked, "definitions": marked,
 			"exchanges/%2F": `[]`, "queues/%2F": `[]`, "bindings/%2F": `[]`,
 		})
-		text, _, err := clientOf(t, old, Config{}).Definitions(t.Context())
+		text, err := clientOf(t, old, apitypes.MigrationSource{}).Definitions(t.Context())
 		if err != nil || !strings.HasSuffix(string(text), marked[1:]) {
 			t.Errorf("%s: the definitions are %s (error %v), want LavinMQ's version in them", tag, text, err)
 		}

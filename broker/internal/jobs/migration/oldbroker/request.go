@@ -129,7 +129,7 @@ func (c *Client) request(ctx context.Context, method, path string, query url.Val
 }
 
 func (c *Client) requestAt(ctx context.Context, api apiAddress, method, path string, query url.Values, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	target := api.base + "/api/" + path
 	request, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
@@ -149,7 +149,7 @@ func (c *Client) requestAt(ctx context.Context, api apiAddress, method, path str
 	}
 	switch name := method + " " + target; {
 	case err != nil && ctx.Err() != nil:
-		return nil, fmt.Errorf("%s: the old broker did not answer within %v", name, c.config.Timeout)
+		return nil, fmt.Errorf("%s: the old broker did not answer within %v", name, c.timeout)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %s", name, explainNetwork(err))
 	case response.StatusCode >= http.StatusMultipleChoices:
@@ -191,8 +191,7 @@ func explainNetwork(err error) string {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed the connection: check the port, and http:// or https://"
 	}
-	var wrapper *url.Error
-	if errors.As(err, &wrapper) {
+	if wrapper, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapper.Err
 	}
 	return err.Error()
