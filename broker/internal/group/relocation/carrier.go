@@ -391,7 +391,7 @@ func (c *carrier) submit(ctx context.Context, ops []byte, n int, remove func()) 
 	}
 	size := len(ops)
 	for c.isFull() {
-		if c.wait(ctx, stopTime); ctx.Err() != nil || base.IsClosed(c.stopping) {
+		if c.wait(ctx, stopTime); ctx.Err() != nil || base.IsClosed(c.stopping) || c.hasFailed() {
 			return errStopped
 		}
 	}
@@ -420,4 +420,11 @@ func (c *carrier) isFull() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.inFlight >= maxInFlight
+}
+
+// hasFailed reports whether the carrier must make way for another. Failed submissions never free their room.
+func (c *carrier) hasFailed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.failed
 }
