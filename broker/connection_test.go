@@ -16,9 +16,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -360,7 +360,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 		t.Error(err)
 	}
 	// The broker keeps running, and may have started the goroutine below after IgnoreCurrent ran.
-	worker := goleak.IgnoreAnyFunction("github.com/mirrormq/mirrormq/broker/internal/group/deadletter.(*Worker).refreshTopology")
+	worker := goleak.IgnoreAnyFunction("github.com/mirrormq/mirrormq/broker/internal/storage/deadletter.(*Worker).refreshTopology")
 	goleak.VerifyNone(t, before, worker)
 }
 

@@ -6,7 +6,7 @@
 //   - Dispatcher exists only on the leader. It remembers which channel was given
 //     which message, and decides which consumer gets the next one.
 //
-// The leader's loop (broker/internal/group/queuegroup) owns both, on one goroutine:
+// The leader's loop (broker/internal/storage/queuegroup) owns both, on one goroutine:
 //
 //  1. Machine.Apply applies an entry and fills an Effects.
 //  2. Dispatcher.Applied learns from the Effects which messages were added, removed or requeued.

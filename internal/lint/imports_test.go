@@ -40,7 +40,7 @@ var arrows = []forbidden{
 	},
 	{[]string{"broker"}, []string{"cli", "client", "bench"}, true, "a lower layer must not import a higher one"},
 	{
-		[]string{"broker/internal/protocol"}, []string{"broker/internal/group", "queue", "log", "replicate"}, true,
+		[]string{"broker/internal/protocol"}, []string{"broker/internal/storage", "queue", "log", "replicate"}, true,
 		"a protocol reaches the queues only through package messaging",
 	},
 	{[]string{"bench", "client"}, brokerRooms, false, "bench and client see the broker only through AMQP and HTTP"},

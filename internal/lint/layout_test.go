@@ -8,7 +8,7 @@ import (
 
 // layouts lists the folders of each tree from top to bottom. docs/architecture.md draws them.
 var layouts = map[string][]string{
-	"broker/internal/": {"brokertest", "api", "jobs", "protocol", "messaging", "login", "node", "group"},
+	"broker/internal/": {"brokertest", "api", "jobs", "protocol", "messaging", "login", "node", "storage"},
 	"internal/":        {"systemtest", "lint", "testsupport", "backbone", "rabbitmqadmin", "model", "wire", "host", "text", "base"},
 }
 

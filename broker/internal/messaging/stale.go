@@ -1,6 +1,6 @@
 package messaging
 
-import "github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 
 // This process can be paused, by SIGSTOP or by the hypervisor. A delivery is stale if it arrived
 // before such a pause. During the pause, the group's leader may have declared this broker lost and

@@ -6,7 +6,7 @@ import (
 	"net/url"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -32,7 +32,7 @@ func (s *Server) putQueue(w http.ResponseWriter, r *http.Request, args []string)
 	}
 	table := amqp.Table(d.Arguments)
 	_, _, missing := s.config.Source.Queue(args[0], args[1])
-	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		return c.DeclareQueue(messaging.QueueSpec{Name: args[1], Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Arguments: table})
 	}) {
 		created(w, missing == nil)
@@ -49,7 +49,7 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 		})
 		return
 	}
-	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		return c.DeleteQueue(args[1], isSet(r, "if-unused"), isSet(r, "if-empty"))
 	}) {
 		w.WriteHeader(http.StatusNoContent)
@@ -77,7 +77,7 @@ func (s *Server) purgeQueue(w http.ResponseWriter, r *http.Request, args []strin
 		})
 		return
 	}
-	if s.asClient(w, r, args[0], func(c *direct.Client) error { return c.PurgeQueue(args[1]) }) {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error { return c.PurgeQueue(args[1]) }) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
@@ -88,7 +88,7 @@ func (s *Server) putExchange(w http.ResponseWriter, r *http.Request, args []stri
 		return
 	}
 	_, existed := s.findExchange(args[0], args[1])
-	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		return c.DeclareExchange(messaging.ExchangeSpec{
 			Name: exchangeIn(args[1]), Type: d.Type, Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal),
 			Arguments: amqp.Table(d.Arguments),
@@ -102,7 +102,7 @@ func (s *Server) deleteExchange(w http.ResponseWriter, r *http.Request, args []s
 	if _, ok := s.shownExchange(w, r, args); !ok {
 		return
 	}
-	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		return c.DeleteExchange(exchangeIn(args[1]), isSet(r, "if-unused"))
 	}) {
 		w.WriteHeader(http.StatusNoContent)
@@ -177,7 +177,7 @@ func (s *Server) bind(w http.ResponseWriter, r *http.Request, e ends) {
 		return
 	}
 	table := amqp.Table(d.Arguments)
-	if s.asClient(w, r, e.vhost, func(c *direct.Client) error { return c.Bind(e.binding(d.RoutingKey, table)) }) {
+	if s.asClient(w, r, e.vhost, func(c *inprocess.Client) error { return c.Bind(e.binding(d.RoutingKey, table)) }) {
 		w.Header().Set("Location", url.PathEscape(e.destination)+"/"+url.PathEscape(propertiesKey(d.RoutingKey, jsonTable(table))))
 		w.WriteHeader(http.StatusCreated)
 	}
@@ -189,7 +189,7 @@ func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 		return
 	}
 	table := tables.Convert[amqp.Table](b.Arguments)
-	if s.asClient(w, r, e.vhost, func(c *direct.Client) error { return c.Unbind(e.binding(b.RoutingKey, table)) }) {
+	if s.asClient(w, r, e.vhost, func(c *inprocess.Client) error { return c.Unbind(e.binding(b.RoutingKey, table)) }) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

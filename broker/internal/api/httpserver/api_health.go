@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -210,7 +210,7 @@ func (s *Server) checkLeaders([]string) object {
 const aliveQueue = "aliveness-test"
 
 func (s *Server) alive(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		if err := c.DeclareQueue(messaging.QueueSpec{Name: aliveQueue, Durable: true}); err != nil {
 			return err
 		}

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -94,7 +94,7 @@ func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) 
 		return
 	}
 	var routed bool
-	if s.asClient(w, r, args[0], func(c *direct.Client) (err error) {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) (err error) {
 		routed, err = c.Publish(exchangeIn(args[1]), *p.RoutingKey, given, body)
 		return err
 	}) {
@@ -163,7 +163,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 		return
 	}
 	got := []json.RawMessage{}
-	if s.asClient(w, r, args[0], func(c *direct.Client) error {
+	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		for size := 0; len(got) < int(*g.Count) && size < maxGetBytes; {
 			d, err := c.Get(args[1], false)
 			if err != nil {

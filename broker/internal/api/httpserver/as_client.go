@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
@@ -20,11 +20,11 @@ import (
 
 // asClient connects to the vhost as the requesting user, and passes the client to the callback.
 // On failure it writes the error response and returns false. On success the caller must respond.
-func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(*direct.Client) error) bool {
+func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) bool {
 	if !s.checkVhost(w, r, vhost) {
 		return false
 	}
-	login := direct.Login{User: viewerOf(r).name, Vhost: vhost, Address: remoteAddr(r), Log: s.config.Logger}
+	login := inprocess.Login{User: viewerOf(r).name, Vhost: vhost, Address: remoteAddr(r), Log: s.config.Logger}
 	if login.User == "" {
 		refuse(w, "this needs a user with permissions in the virtual host: the data directory's token has no such permissions")
 		return false

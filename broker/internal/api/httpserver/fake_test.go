@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -94,7 +94,7 @@ func (f *fakeSource) OpenCluster(_ context.Context, o apitypes.Opening) error {
 }
 func (f *fakeSource) ClusterWithShares() apitypes.Cluster { return f.Cluster() }
 
-func (f *fakeSource) AsClient(context.Context, direct.Login, func(*direct.Client) error) error {
+func (f *fakeSource) AsClient(context.Context, inprocess.Login, func(*inprocess.Client) error) error {
 	return errors.New("no AMQP here")
 }
 

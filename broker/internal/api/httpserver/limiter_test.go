@@ -15,7 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -100,7 +100,7 @@ func (s *stuckSource) wait() {
 	}
 }
 
-func (s *stuckSource) AsClient(ctx context.Context, login direct.Login, do func(*direct.Client) error) error {
+func (s *stuckSource) AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error {
 	s.wait()
 	return s.fakeSource.AsClient(ctx, login, do)
 }

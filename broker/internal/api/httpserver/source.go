@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -91,8 +91,8 @@ type Source interface {
 	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
 	// BindingsTo returns the bindings to one queue or exchange, in any order.
 	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
-	// AsClient calls direct.Run, if the broker takes clients.
-	AsClient(ctx context.Context, login direct.Login, do func(*direct.Client) error) error
+	// AsClient calls inprocess.Run, if the broker takes clients.
+	AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error
 
 	// CloseConnection closes the named connection with 320 CONNECTION_FORCED and the reason as its
 	// text. It returns ErrNotFound if there is no such connection.

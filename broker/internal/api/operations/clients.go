@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/direct"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -120,13 +120,13 @@ func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
 	return s.server.Connect(client, user), nil
 }
 
-func (s *Source) AsClient(ctx context.Context, login direct.Login, do func(*direct.Client) error) error {
+func (s *Source) AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error {
 	if err := s.takesClients(); err != nil {
 		return err
 	}
 	const contentHead = 12 // the bytes before the properties in a content header frame
 	login.MaxProperties = s.FrameMax - contentHead
-	return direct.Run(ctx, s.messaging, login, do)
+	return inprocess.Run(ctx, s.messaging, login, do)
 }
 
 func (s *Source) CloseConnection(name, reason string) error {

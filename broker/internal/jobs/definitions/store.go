@@ -17,8 +17,8 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )

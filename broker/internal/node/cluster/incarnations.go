@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 

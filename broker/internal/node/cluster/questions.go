@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 )
 
 const (

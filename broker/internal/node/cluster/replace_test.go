@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 )
 
 func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {

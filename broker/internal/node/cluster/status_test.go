@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 )
 
 func TestClearedAlarmIsAnnouncedRepeatedly(t *testing.T) {

@@ -1,0 +1,212 @@
+// Package inprocess lets the HTTP API act as a client of package messaging, by plain calls that block. So
+// its requests get the same permissions, limits and error texts as those of any other client.
+package inprocess
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"net"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Login says who the client is. The caller has already authenticated the user.
+type Login struct {
+	User, Vhost string
+	Address     net.Addr
+	Log         *slog.Logger
+	// MaxProperties limits a message's encoded properties, in bytes, so that consumers can receive them.
+	MaxProperties int
+}
+
+// Client is a connection with one channel, for one goroutine. Its methods return an *amqp.Error if the
+// broker refuses a request, and wrap apitypes.ErrInvalid if AMQP could not express the request. After
+// an *amqp.Error, all further requests fail.
+type Client struct {
+	conn     *messaging.Connection
+	channel  *messaging.Channel
+	requests context.Context // its cause says why no more requests are possible
+	gone     func() error    // the Err of the caller's context, which ends the requests only a moment later
+	out      *output
+	login    Login
+}
+
+// Run connects, calls the callback, and disconnects. It returns when the client's settlements are
+// applied, or soon after ctx has ended.
+func Run(ctx context.Context, service *messaging.Service, login Login, do func(*Client) error) error {
+	open, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	c := &Client{login: login, gone: ctx.Err, out: &output{remote: login.Address, stop: stop, answers: make(chan byte, 1)}}
+	name := messaging.ConnectionName(c.out.Addresses())
+	log := login.Log.With("connection", name)
+	service.CountOpened()
+	var refusal *amqp.Error
+	c.conn, refusal = service.Connect(messaging.Client{
+		Name: name, Log: log, User: login.User, Vhost: login.Vhost, InProcess: true,
+		Properties: amqp.Table{"connection_name": "HTTP API", "product": "MirrorMQ"},
+	}, c.out)
+	if refusal != nil {
+		log.Info("connection refused", "err", refusal)
+		service.CountClosed()
+		return refusal
+	}
+	c.requests = c.conn.Start(open)
+	defer context.AfterFunc(ctx, func() { c.conn.GiveUp(ctx.Err()) })()
+	defer c.end(ctx, service) // The HTTP server survives a panic, so the messages must be requeued even then.
+	var err error
+	if c.channel, err = c.conn.OpenChannel(1, sink{c.out, c}); err != nil {
+		return err
+	}
+	return do(c)
+}
+
+// end ends the connection. A group without a leader delays that, so end waits only until ctx ends.
+func (c *Client) end(ctx context.Context, service *messaging.Service) {
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		c.conn.End(ctx.Err(), func() {})
+		service.CountClosed()
+	}()
+	select {
+	case <-ended:
+	case <-ctx.Done():
+	}
+}
+
+// check returns an error unless AMQP can encode the table, and the names as short strings.
+func check(table amqp.Table, names ...string) error {
+	for _, name := range slices.AppendSeq(names, maps.Keys(table)) {
+		if len(name) > math.MaxUint8 {
+			return fmt.Errorf("%w: amqp: shortstr %q exceeds 255 bytes", apitypes.ErrInvalid, name)
+		}
+	}
+	if _, err := amqp.AppendTable(nil, table); err != nil {
+		return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+	}
+	return nil
+}
+
+// do makes a request and waits until it is done, unless the first argument is an error.
+func (c *Client) do(invalid error, request func() error) error {
+	if err := cmp.Or(invalid, c.gone(), context.Cause(c.requests)); err != nil {
+		return err
+	}
+	c.conn.Turn().Begin()
+	defer c.conn.Turn().End()
+	err := request()
+	if c.conn.Flush(); err != nil {
+		c.fail(err)
+	}
+	c.channel.Await()
+	return context.Cause(c.requests)
+}
+
+// fail closes the channel or the connection, which ends c.requests.
+func (c *Client) fail(err error) {
+	switch e := c.conn.Explain("http request", err); {
+	case e == nil:
+	case e.Connection:
+		c.conn.Fail(e)
+	default:
+		c.channel.Fail(e)
+	}
+}
+
+// ask is like do, and also waits for the answer in the output.
+func (c *Client) ask(invalid error, request func() error) (answer byte, err error) {
+	if err := c.do(invalid, request); err != nil {
+		return 0, err
+	}
+	select {
+	case answer = <-c.out.answers:
+		return answer, nil
+	case <-c.requests.Done():
+		return 0, context.Cause(c.requests)
+	}
+}
+
+// DeclareQueue is the blocking form of the method of messaging.Channel, as are the next methods.
+func (c *Client) DeclareQueue(q messaging.QueueSpec) error {
+	return c.do(check(q.Arguments, q.Name), func() error { return c.channel.DeclareQueue(c.requests, q, func(messaging.QueueInfo) {}) })
+}
+
+func (c *Client) DeleteQueue(name string, ifUnused, ifEmpty bool) error {
+	return c.do(check(nil, name), func() error { return c.channel.DeleteQueue(c.requests, name, ifUnused, ifEmpty, func(uint32) {}) })
+}
+
+func (c *Client) PurgeQueue(name string) error {
+	return c.do(check(nil, name), func() error { return c.channel.PurgeQueue(c.requests, name, func(uint32) {}) })
+}
+
+func (c *Client) DeclareExchange(x messaging.ExchangeSpec) error {
+	return c.do(check(x.Arguments, x.Name, x.Type), func() error { return c.channel.DeclareExchange(c.requests, x, func() {}) })
+}
+
+func (c *Client) DeleteExchange(name string, ifUnused bool) error {
+	return c.do(check(nil, name), func() error { return c.channel.DeleteExchange(c.requests, name, ifUnused, func() {}) })
+}
+
+func (c *Client) Bind(b topology.Binding) error {
+	invalid := check(b.Arguments, b.Destination, b.Source, b.RoutingKey)
+	return c.do(invalid, func() error { return c.channel.Bind(c.requests, b, func() {}) })
+}
+
+func (c *Client) Unbind(b topology.Binding) error {
+	invalid := check(b.Arguments, b.Destination, b.Source, b.RoutingKey)
+	return c.do(invalid, func() error { return c.channel.Unbind(c.requests, b, func() {}) })
+}
+
+// Publish publishes a mandatory message, and reports whether a queue has stored it. It waits during an alarm.
+func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (stored bool, err error) {
+	err = check(p.Headers, exchange, key, p.ContentType, p.ContentEncoding, p.CorrelationID, p.ReplyTo, p.Expiration,
+		p.MessageID, p.Type, p.UserID, p.AppID, p.ClusterID)
+	if err != nil {
+		return false, err
+	}
+	properties := p.Append(nil)
+	if n, most := len(properties), c.login.MaxProperties; n > most {
+		return false, fmt.Errorf("%w: the properties take %d bytes, but a frame holds only %d", apitypes.ErrInvalid, n, most)
+	}
+	c.out.returned = false
+	answer, err := c.ask(nil, func() error {
+		if err := cmp.Or(c.channel.EnableConfirms(), c.channel.BeginPublish([]byte(exchange), []byte(key), true)); err != nil {
+			return err
+		}
+		if c.conn.MustPause() {
+			c.conn.Pause(func() bool { return false }, c.conn.Release)
+		}
+		if c.conn.State() != messaging.Running {
+			return nil // The connection's end cancels c.requests.
+		}
+		if err := c.channel.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
+			return err
+		}
+		return c.channel.AddBody(body)
+	})
+	return answer == yes && !c.out.returned, err
+}
+
+// Get takes a message from a queue. It returns nil if the queue is empty.
+func (c *Client) Get(queue string, noAck bool) (*messaging.Delivery, error) {
+	answer, err := c.ask(check(nil, queue), func() error { return c.channel.Get(c.requests, queue, noAck) })
+	if answer != yes {
+		return nil, err
+	}
+	return c.out.got, nil
+}
+
+// SettleAll settles all messages that Get has returned. If it returns an error, they are requeued instead.
+func (c *Client) SettleAll(how messaging.Outcome) error {
+	if err := cmp.Or(c.gone(), context.Cause(c.requests)); err != nil {
+		return err
+	}
+	return c.channel.Settle(0, true, how) // The end of the connection submits the settlements.
+}

@@ -1,0 +1,94 @@
+package inprocess
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// The client's output is one byte for each Publish and Get. The client takes an answer only from Write,
+// because the writer may still discard a delivery that it has appended.
+const (
+	yes byte = 1 + iota // the message is confirmed, or is in output.got
+	no
+)
+
+// output implements messaging.Peer, and most of messaging.Sink.
+type output struct {
+	remote   net.Addr
+	stop     context.CancelCauseFunc // ends the client's requests
+	answers  chan byte               // has room for the one answer that can be outstanding
+	returned bool                    // the last publish has reached no queue
+	got      *messaging.Delivery
+}
+
+// inProcess is the broker's address of a connection.
+var inProcess = &net.UnixAddr{Net: "pipe", Name: "pipe"}
+
+func (o *output) Write(b []byte, _ *slots.Slot) error {
+	o.answers <- b[0]
+	return nil
+}
+
+func (*output) Interrupt()      {}
+func (*output) HasHungUp() bool { return false }
+func (*output) HangUp()         {}
+func (o *output) Close()        { o.stop(net.ErrClosed) }
+
+func (o *output) Addresses() (local, remote net.Addr) { return inProcess, o.remote }
+func (*output) Traffic() (received, sent uint64)      { return 0, 0 }
+
+// Describe gives the values of an AMQP client. Tools take any other protocol for the client of a plugin:
+// for example, the report before a migration says that such clients are left out.
+func (*output) Describe(d *apitypes.Connection) { d.Protocol, d.AuthMechanism = "AMQP 0-9-1", "PLAIN" }
+
+func (*output) AppendHeartbeat(dst []byte) []byte             { return dst }
+func (*output) AppendBlocked(dst []byte, _ string) []byte     { return dst }
+func (*output) AppendEnded(dst []byte, _ string) []byte       { return dst }
+func (*output) AppendCancelled(dst []byte, _ string) []byte   { return dst }
+func (*output) AppendAck(dst []byte, _ uint64, _ bool) []byte { return append(dst, yes) }
+func (*output) AppendNack(dst []byte, _ uint64) []byte        { return append(dst, no) }
+func (*output) AppendEmpty(dst []byte) []byte                 { return append(dst, no) }
+
+func (o *output) AppendClose(dst []byte, e *amqp.Error) []byte {
+	o.stop(e)
+	return dst
+}
+
+func (o *output) AppendReturn(dst []byte, _ entry.Content) []byte {
+	o.returned = true
+	return dst
+}
+
+func (o *output) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
+	d.Exchange, d.RoutingKey, d.Properties = slices.Clone(d.Exchange), slices.Clone(d.RoutingKey), slices.Clone(d.Properties)
+	d.Body, o.got = append(make([]byte, 0, d.Size), d.Body...), &d
+	return o.appendIfWhole(dst)
+}
+
+func (o *output) AppendPiece(dst, rest []byte) ([]byte, int) {
+	n := min(len(rest), messaging.MaxPiece)
+	o.got.Body = append(o.got.Body, rest[:n]...)
+	return o.appendIfWhole(dst), n
+}
+
+func (o *output) appendIfWhole(dst []byte) []byte {
+	if len(o.got.Body) < o.got.Size {
+		return dst
+	}
+	return append(dst, yes)
+}
+
+// sink implements messaging.Sink.
+type sink struct {
+	*output
+	client *Client
+}
+
+func (s sink) Failed(err error) { s.client.fail(err) }

@@ -1,0 +1,160 @@
+package bodies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Backlog iterates over a group's messages at one committed index, for a backup. It is not safe for
+// concurrent use.
+type Backlog interface {
+	Size() gateway.BacklogSize
+	// Next returns the next messages in package backupfile's encoding, or io.EOF at the end. The bytes
+	// are valid until the next call.
+	Next() ([]byte, error)
+	Close()
+}
+
+const (
+	// backlogBytes is the approximate number of bytes that Next returns.
+	backlogBytes = 512 << 10
+	// leaderTimeout is how long Backlog waits for a group's leader.
+	leaderTimeout = 15 * time.Second
+)
+
+// Backlog returns the current messages of a group's selected queues, including all messages that
+// were confirmed before the call. It reads the local copy of the group if that copy has caught up.
+// If not, it reads another broker's copy. The group keeps running meanwhile.
+func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection, part gateway.BacklogPart) (Backlog, error) {
+	w := s.Gateways.Get(id)
+	if w == nil {
+		return nil, fmt.Errorf("no gateway to group %d", id)
+	}
+	// Commit an empty entry. A copy that has applied this entry also has all earlier commits.
+	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	o, err := w.SubmitAndWait(waiting, raftgroup.TakeOps())
+	if err != nil {
+		return nil, fmt.Errorf("group %d has no leader that a majority follows: %w", id, err)
+	}
+	r := gateway.CopyRequest{Index: o.Index, Selected: selected, Part: part}
+	b, err := s.captureHere(ctx, id, r)
+	if err == nil || errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil {
+		return b, err
+	}
+	return s.captureElsewhere(ctx, id, r)
+}
+
+// ErrNoCopy is returned when this broker has no copy of a group and can't ask another broker.
+var ErrNoCopy = errors.New("no copy on this broker")
+
+func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
+	g := s.Groups.Get(id)
+	if g == nil {
+		return nil, fmt.Errorf("group %d: %w", id, ErrNoCopy)
+	}
+	if err := g.AwaitApplied(r.Index); err != nil {
+		return nil, err
+	}
+	c, err := g.Capture(ctx, r.Part, func(q *queue.Settings) bool { return r.Selected.Has(q.Vhost, q.Name) })
+	if err != nil {
+		return nil, err
+	}
+	b := &localBacklog{Capture: c, id: id, source: s, taken: time.Now()}
+	b.more = c.Next(&b.next)
+	return b, nil
+}
+
+// localBacklog reads this broker's copy of a group.
+type localBacklog struct {
+	*queuegroup.Capture
+	source  *Source
+	id      entry.GroupID
+	taken   time.Time        // at or just after the moment from which the capture measures delays
+	next    queue.Backlogged // the next message; valid only if b.more is true
+	more    bool
+	index   uint64 // index of the log entry in b.payload
+	payload []byte
+	message backupfile.Message
+	keys    queue.SeenKeys
+	encoded []byte
+}
+
+// Size implements Backlog.
+func (b *localBacklog) Size() gateway.BacklogSize {
+	return gateway.BacklogSize{Messages: b.Messages(), Bytes: b.Bytes(), Delayed: b.Delayed(), Returned: b.Returned()}
+}
+
+// Next implements Backlog.
+func (b *localBacklog) Next() ([]byte, error) {
+	if cap(b.encoded) > 4*backlogBytes {
+		b.encoded = nil // Drop a buffer that grew for a large message.
+	}
+	for b.encoded = b.encoded[:0]; b.more && len(b.encoded) < backlogBytes; {
+		if err := b.take(); err != nil {
+			return nil, err
+		}
+		b.encoded = backupfile.AppendMessage(b.encoded, &b.message)
+	}
+	for !b.more && len(b.encoded) < backlogBytes && b.NextKeys(&b.keys) {
+		b.encoded = backupfile.AppendKeys(b.encoded, b.keys.Append(nil))
+	}
+	if len(b.encoded) == 0 {
+		return nil, io.EOF
+	}
+	return b.encoded, nil
+}
+
+// take reads the next message, and records every queue that holds this message.
+func (b *localBacklog) take() error {
+	ref := b.next.Ref
+	content, err := b.content(ref)
+	if err != nil {
+		b.source.ReadFailed(err)
+		return fmt.Errorf("group %d: %w", b.id, err)
+	}
+	b.message.Content, b.message.Copies = content, b.message.Copies[:0]
+	for b.more && b.next.Ref == ref {
+		one := &b.next
+		b.message.Copies = append(b.message.Copies, backupfile.Copy{
+			Queue: one.Queue, Deliveries: one.Deliveries, Redelivered: one.Redelivered, Dropped: one.Dropped, Expires: one.Expires, Left: one.Left,
+			Due: b.due(one), Retry: one.Retry.Pause > 0, Acquired: one.Retry.Acquired,
+		})
+		b.more = b.Capture.Next(one)
+	}
+	return nil
+}
+
+// due returns the value of backup.Copy.Due. It rounds up, so that no message is early.
+func (b *localBacklog) due(m *queue.Backlogged) int64 {
+	if !m.Delayed && m.Retry.Pause == 0 {
+		return 0
+	}
+	return b.taken.Add(m.DueIn+m.Retry.Pause).UnixMilli() + 1
+}
+
+// content returns a message's content. It reads whole entries while the messages come in log order.
+func (b *localBacklog) content(ref entry.Ref) ([]byte, error) {
+	if ref.Index < b.index {
+		return b.ReadPart(ref)
+	}
+	if ref.Index > b.index {
+		payload, err := b.Read(ref.Index)
+		if err != nil {
+			return nil, err
+		}
+		b.index, b.payload = ref.Index, payload
+	}
+	return ref.In(b.payload)
+}

@@ -1,0 +1,101 @@
+package bodies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+const (
+	// maxFetches limits how many fetch requests a broker sends at a time, and also how many it serves
+	// at a time. This bounds the memory used for fetching.
+	maxFetches = 8
+	// maxFetchBytes bounds the total size of the bodies in one fetch. A single body may be larger.
+	maxFetchBytes = 1 << 20
+	// pieceTimeout is how long a fetch waits for the next piece before it asks another broker.
+	pieceTimeout = time.Second
+	// fetchTimeout bounds a fetch with all its attempts.
+	fetchTimeout = 20 * time.Second
+)
+
+var (
+	errNoBody = errors.New("broker: timed out fetching the message from the brokers that have it")
+	// errLinkBroken is returned when a link is currently unusable.
+	errLinkBroken     = errors.New("broker: the connection to the other broker is broken")
+	errIncompleteCopy = errors.New("broker: this broker has no complete copy of the group")
+)
+
+// fetch gets message bodies from other brokers, in the order of refs. It tries one broker after
+// another until ctx ends or fetchTimeout passes.
+//
+// Errors: log.ErrNotFound if one of the messages is gone; errNoBody if no broker sent the bodies.
+func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) ([][]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	select {
+	case s.fetching <- struct{}{}:
+		defer func() { <-s.fetching }()
+	case <-ctx.Done():
+		return nil, errNoBody
+	}
+	var err error
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		from := s.chooseBroker(g, attempt)
+		if from == "" {
+			if s.Gateways.Get(g).IsGone() {
+				return nil, errNoBody
+			}
+			_ = base.Sleep(ctx, pieceTimeout/10)
+			continue
+		}
+		var bodies [][]byte
+		if bodies, err = s.fetchFrom(ctx, from, g, refs); err == nil || errors.Is(err, log.ErrNotFound) {
+			return bodies, err
+		}
+		s.Logger.Debug("fetching messages from another broker failed", "group", g, "peer", from, "err", err)
+		_ = base.Sleep(ctx, pieceTimeout/100)
+	}
+	return nil, fmt.Errorf("%w: %w", errNoBody, cmp.Or(err, ctx.Err()))
+}
+
+// chooseBroker returns the broker to ask in the given attempt, starting with the leader. It returns
+// "" if no copy is reachable.
+func (s *Source) chooseBroker(g entry.GroupID, attempt int) string {
+	copies := s.Peers.ReachableCopies(g)
+	if len(copies) == 0 {
+		return ""
+	}
+	leader := s.Gateways.Get(g).Leader()
+	if at := slices.Index(copies, leader); at > 0 {
+		copies = slices.Insert(slices.Delete(copies, at, at+1), 0, leader)
+	}
+	return copies[attempt%len(copies)]
+}
+
+func (s *Source) fetchFrom(ctx context.Context, from string, g entry.GroupID, refs []entry.Ref) ([][]byte, error) {
+	total := 0
+	for _, ref := range refs {
+		total += int(ref.Size)
+	}
+	a, err := s.ask(ctx, from, gateway.NewFetch(g, s.lastCall.Add(1), refs), total, pieceTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return splitBodies(a.bytes, refs), nil
+}
+
+func splitBodies(bytes []byte, refs []entry.Ref) (bodies [][]byte) {
+	for _, ref := range refs {
+		bodies = append(bodies, bytes[:ref.Size:ref.Size])
+		bytes = bytes[ref.Size:]
+	}
+	return bodies
+}

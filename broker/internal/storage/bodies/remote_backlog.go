@@ -1,0 +1,193 @@
+package bodies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+const (
+	// copyTimeout is how long a broker may take to send the next piece of a backlog.
+	copyTimeout = 30 * time.Second
+	// copyIdle is how long a backlog stays open if the broker that reads it sends nothing. That broker
+	// may read other groups' backlogs first, so it sends keep-alives in the meantime.
+	copyIdle          = 2 * time.Minute
+	keepAliveInterval = 20 * time.Second
+)
+
+var errBacklogClosed = errors.New("broker: the backlog was closed")
+
+// captureElsewhere requests a group's backlog from the brokers that have a copy of the group. It
+// asks the leader first.
+func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
+	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
+	for attempt := range s.Peers.ReachableCopies(id) {
+		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.lastCall.Add(1)}
+		b.context, b.cancel = context.WithCancel(ctx)
+		var first *answer
+		if first, err = b.ask(r); err == nil {
+			b.size, err = first.last.BacklogSize()
+		}
+		if err == nil {
+			s.Spawn(b.keepAlive)
+			return b, nil
+		}
+		b.Close()
+		err = fmt.Errorf("group %d, read from %s: %w", id, b.from, err)
+	}
+	return nil, err
+}
+
+// remoteBacklog reads another broker's copy of a group, a piece at a time.
+type remoteBacklog struct {
+	source  *Source
+	context context.Context
+	cancel  context.CancelFunc
+	from    string
+	group   entry.GroupID
+	call    uint64
+	asked   uint64
+	size    gateway.BacklogSize
+}
+
+func (b *remoteBacklog) Size() gateway.BacklogSize { return b.size }
+
+// Next implements Backlog.
+func (b *remoteBacklog) Next() ([]byte, error) {
+	a, err := b.ask(gateway.CopyRequest{})
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("group %d, read from %s: %w", b.group, b.from, err)
+	case len(a.bytes) == 0:
+		return nil, io.EOF
+	}
+	return a.bytes, nil
+}
+
+func (b *remoteBacklog) Close() {
+	b.send(gateway.CopyRequest{Close: true})
+	b.cancel()
+}
+
+func (b *remoteBacklog) send(r gateway.CopyRequest) {
+	b.source.Peers.SendTo(b.from, gateway.ToLeader, gateway.NewCopy(b.group, b.call, r))
+}
+
+// keepAlive sends keep-alives to the serving broker until the backlog is closed.
+func (b *remoteBacklog) keepAlive() {
+	for base.Sleep(b.context, keepAliveInterval) == nil && b.source.Context.Err() == nil {
+		b.send(gateway.CopyRequest{KeepAlive: true})
+	}
+}
+
+// ask numbers a request, sends it and waits for its answer.
+func (b *remoteBacklog) ask(r gateway.CopyRequest) (*answer, error) {
+	b.asked++
+	r.Seq = b.asked
+	return b.source.ask(b.context, b.from, gateway.NewCopy(b.group, b.call, r), 0, copyTimeout)
+}
+
+type servedKey struct {
+	to   string
+	call uint64
+}
+
+// served is a local backlog that another broker is reading.
+type served struct {
+	mu      sync.Mutex // held while a request is answered
+	backlog Backlog    // nil once the backlog is closed
+	idle    *time.Timer
+}
+
+// ServeCopy answers a request from another broker that is reading a local backlog. A separate
+// goroutine reads from the disk, and waits until the link to that broker has room for the answer.
+func (s *Source) ServeCopy(to string, m *gateway.Message) {
+	key, r := servedKey{to, m.Call}, m.CopyRequest()
+	switch {
+	case r.Close:
+		s.Spawn(func() { s.closeServed(key) })
+	case r.KeepAlive:
+		s.touchServed(key)
+	default:
+		s.Spawn(func() {
+			if err := s.answerCopy(key, m, r); err != nil {
+				s.closeServed(key)
+				s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
+			}
+		})
+	}
+}
+
+// answerCopy opens a backlog on the first request. On later requests it sends the backlog's next
+// messages.
+func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyRequest) error {
+	if r.Seq == 1 {
+		b, err := s.captureHere(s.Context, m.Group, r)
+		if err != nil {
+			return err
+		}
+		s.mu.Lock()
+		s.mu.served[key] = &served{backlog: b, idle: time.AfterFunc(copyIdle, func() { s.closeServed(key) })}
+		s.mu.Unlock()
+		return s.sendPiece(key.to, gateway.NewBacklogSize(m, b.Size()))
+	}
+	whole, err := s.readServed(key)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	for sent := 0; ; sent += pieceBytes {
+		end := min(sent+pieceBytes, len(whole))
+		if err := s.sendPiece(key.to, gateway.NewPiece(m, sent, len(whole), whole[sent:end])); err != nil || end == len(whole) {
+			return err
+		}
+	}
+}
+
+// readServed returns a backlog's next messages, or io.EOF.
+func (s *Source) readServed(key servedKey) ([]byte, error) {
+	one := s.touchServed(key)
+	if one == nil {
+		return nil, errBacklogClosed
+	}
+	one.mu.Lock()
+	defer one.mu.Unlock()
+	if one.backlog == nil {
+		return nil, errBacklogClosed
+	}
+	encoded, err := one.backlog.Next()
+	return slices.Clone(encoded), err // Copy, since the next request may reuse the buffer during the send.
+}
+
+// touchServed resets a backlog's idle timer. It returns nil if the backlog is closed.
+func (s *Source) touchServed(key servedKey) *served {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	one := s.mu.served[key]
+	if one != nil {
+		one.idle.Reset(copyIdle)
+	}
+	return one
+}
+
+func (s *Source) closeServed(key servedKey) {
+	s.mu.Lock()
+	one := s.mu.served[key]
+	delete(s.mu.served, key)
+	s.mu.Unlock()
+	if one == nil {
+		return
+	}
+	one.idle.Stop()
+	one.mu.Lock()
+	defer one.mu.Unlock()
+	one.backlog.Close()
+	one.backlog = nil
+}

@@ -1,0 +1,73 @@
+package bodies
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+)
+
+const (
+	// pieceBytes is the maximum number of body bytes in one piece (one message of a fetch response).
+	pieceBytes = 512 << 10
+	// roomPoll is how often a sender checks whether a busy link can accept data again.
+	roomPoll = 2 * time.Millisecond
+)
+
+// Serve answers another broker's request to fetch message bodies. A separate goroutine reads the
+// disk and waits until the link can accept the data.
+func (s *Source) Serve(to string, m *gateway.Message) {
+	s.Spawn(func() {
+		select {
+		case s.serving <- struct{}{}:
+			defer func() { <-s.serving }()
+		case <-s.Context.Done():
+			return
+		}
+		if err := s.sendBodies(to, m); err != nil {
+			s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
+		}
+	})
+}
+
+// sendBodies sends the bodies that a broker asks for, in pieces.
+func (s *Source) sendBodies(to string, m *gateway.Message) error {
+	if !s.has(m.Group) {
+		return errIncompleteCopy
+	}
+	reader := s.Reader(s.Context, new(slots.Slot))
+	var piece []byte
+	sent := 0
+	send := func() error {
+		err := s.sendPiece(to, gateway.NewPiece(m, sent, 0, piece))
+		sent, piece = sent+len(piece), piece[:0]
+		return err
+	}
+	refs, ok := m.Refs()
+	if !ok {
+		return gateway.ErrMalformed
+	}
+	for _, ref := range refs {
+		body, err := reader.readLocal(m.Group, ref)
+		if err != nil && !s.has(m.Group) {
+			return errIncompleteCopy // Another copy may still have the message.
+		}
+		if err != nil {
+			return err
+		}
+		for len(body) > 0 {
+			n := min(len(body), pieceBytes-len(piece))
+			piece = append(piece, body[:n]...)
+			body = body[n:]
+			if len(piece) == pieceBytes {
+				if err := send(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	if len(piece) > 0 {
+		return send()
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package bodies
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Source supplies a broker's readers with bodies, from local copies of groups and from other
+// brokers.
+type Source struct {
+	Config
+	// These two channels are semaphores, for outgoing and for incoming fetches.
+	fetching chan struct{}
+	serving  chan struct{}
+	lastCall atomic.Uint64
+	mu       struct {
+		sync.Mutex
+		answers map[uint64]*answer // keyed by gateway.Message.Call
+		served  map[servedKey]*served
+	}
+	shared sharedEntries
+}
+
+// Config holds a Source's dependencies.
+type Config struct {
+	base.Runtime
+	// Groups holds this broker's copies of groups. Gateways holds this broker's gateways to all groups.
+	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	Gateways *base.Table[entry.GroupID, *gateway.Client]
+	// Peers is nil for a single broker.
+	Peers Peers
+}
+
+// Peers gives access to the other brokers.
+type Peers interface {
+	gateway.Remote
+	// ReachableCopies returns the reachable brokers that have a copy of a group.
+	ReachableCopies(entry.GroupID) []string
+	// IsVoter reports whether this broker's copy of a group is complete.
+	IsVoter(entry.GroupID) bool
+	// KeepsCopy reports whether this broker will keep its copy of a group. A copy that is being dropped
+	// gets no new entries.
+	KeepsCopy(entry.GroupID) bool
+	// Trusted reports whether a broker is reachable and takes part in the cluster.
+	Trusted(name string) bool
+}
+
+func New(config Config) *Source {
+	s := &Source{Config: config, fetching: make(chan struct{}, maxFetches), serving: make(chan struct{}, maxFetches)}
+	s.mu.answers, s.mu.served = make(map[uint64]*answer), make(map[servedKey]*served)
+	return s
+}
+
+// Reader returns a reader for one goroutine. The reader releases the given slot whenever it waits.
+// When ctx ends, the reader stops waiting for other brokers.
+func (s *Source) Reader(ctx context.Context, slot *slots.Slot) *Reader {
+	return &Reader{source: s, context: ctx, slot: slot}
+}

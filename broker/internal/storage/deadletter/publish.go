@@ -1,0 +1,234 @@
+package deadletter
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// deadLetters are dead letters of one job that are submitted together.
+type deadLetters struct {
+	job    *Job
+	groups []groupOps
+	// settleAtOnce lists the messages whose dead letters all stay in the source group. A single log
+	// entry both enqueues those dead letters and settles the messages. settleAfter lists the other
+	// messages, which are settled once all dead letters are committed.
+	settleAtOnce, settleAfter []entry.Range
+	size                      int // approximate bytes of all ops
+	fates                     fates
+}
+
+// groupOps are the ops for one group.
+type groupOps struct {
+	gateway *gateway.Client
+	ops     []byte
+	letters []int32         // for each op that enqueues: the index of its dead letter in fates.groups
+	queues  []entry.QueueID // the current message's target queues in this group
+}
+
+// deadLetters.to returns the ops for a group, or nil if this broker has no gateway to the group.
+func (d *deadLetters) to(g *gateway.Client) *groupOps {
+	if g == nil {
+		return nil
+	}
+	for i := range d.groups {
+		if d.groups[i].gateway == g {
+			return &d.groups[i]
+		}
+	}
+	d.groups = append(d.groups, groupOps{gateway: g, ops: raftgroup.TakeOps()})
+	return &d.groups[len(d.groups)-1]
+}
+
+// add adds the dead letters of one message to d. In three cases it adds nothing, and returns the
+// reason why the job must wait: a group's window (its allowance of uncommitted ops) is full, a target
+// queue is about to be relocated, or the local topology may lack the target queues.
+func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
+	j := d.job
+	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
+	if !ok {
+		d.fates.discard(figures.NoDeadLetterExchange)
+		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
+		return nil, nil
+	}
+	content, err := in.content()
+	if err != nil {
+		return nil, err
+	}
+	var p amqp.Properties
+	if err := p.Parse(content.Properties); err != nil {
+		return nil, err
+	}
+	keys := []string{key}
+	var bcc entry.Keys
+	if !keyed {
+		key, bcc = string(content.RoutingKey), content.BCC
+		keys = routingKeys(key, p.Headers, bcc)
+	}
+	died := death{
+		queue: j.record.Name, exchange: string(content.Exchange), reason: reasonOf(j.Cause), key: string(content.RoutingKey), at: w.config.Now(),
+	}
+	died.applyTo(&p, keyed)
+	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
+	queues, ifNone := w.route(j.record.Vhost, exchange, topology.Message{
+		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
+		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
+	})
+	if j.Cause != queue.Rejected && len(queues) > 0 {
+		queues, ifNone = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) }), figures.Cycle
+	}
+	// If the local topology has a route for a dead letter, that route is used, as for a publish. A
+	// broker that is cut off from the topology's leader may therefore miss a newer binding. This is
+	// accepted, because refreshing the topology for every message would stop all dead-lettering while
+	// the topology has no leader.
+	if len(queues) == 0 && !fresh {
+		return &w.mu.staleTopology, nil
+	}
+	// A group records which dead letters a queue has received. When the queue is relocated, its new
+	// group takes over that record. A dead letter that is submitted now would be missing from it.
+	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Next != 0 }) {
+		return &w.mu.relocatingTarget, nil
+	}
+	if full := w.fullWindow(in, queues); full != nil {
+		return full, nil
+	}
+	if err := w.address(d, queues); err != nil {
+		return nil, err
+	}
+	if len(queues) == 0 {
+		d.fates.discard(ifNone)
+	} else {
+		d.append(m, exchange, key, entry.WithBCC(p.Append(nil), bcc), content.Body)
+	}
+	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }) {
+		d.settleAfter = entry.AppendID(d.settleAfter, m.ID)
+	} else {
+		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
+	}
+	d.size += 16
+	return nil, nil
+}
+
+// address records, for each group, which of its queues will receive the next message.
+func (w *Worker) address(d *deadLetters, queues []*topology.Queue) error {
+	for _, q := range queues {
+		to := d.to(w.config.Gateway(q.Group))
+		if to == nil {
+			for i := range d.groups {
+				d.groups[i].queues = d.groups[i].queues[:0]
+			}
+			return fmt.Errorf("queue %q in vhost %q: no gateway to its group %d", q.Name, q.Vhost, q.Group)
+		}
+		to.queues = append(to.queues, q.ID)
+	}
+	return nil
+}
+
+// append appends a message to the ops of the groups that have queues for it.
+func (d *deadLetters) append(m *Message, exchange, key string, properties, body []byte) {
+	var groups int32
+	for i := range d.groups {
+		to := &d.groups[i]
+		if len(to.queues) == 0 {
+			continue
+		}
+		if m.Death.Sequence > 0 {
+			to.ops = queue.AppendDeadLetter(to.ops, m.Death, m.Settled)
+		}
+		to.ops = queueargs.AppendPublish(to.ops, to.queues, []byte(exchange), []byte(key), properties, len(body))
+		to.ops = append(to.ops, body...)
+		to.queues = to.queues[:0]
+		to.letters, groups = append(to.letters, int32(len(d.fates.groups))), groups+1
+		d.size += len(body) + len(properties) + 64
+	}
+	d.fates.groups = append(d.fates.groups, groups)
+}
+
+// fullWindow returns the first full window that a message needs, or nil if all have room. A message
+// needs the windows of its target queues' groups. It also needs the window of its source group,
+// where it will be settled.
+func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if g := w.window(in.group); !in.enters(g) {
+		return &g.full
+	}
+	for _, q := range queues {
+		if g := w.window(q.Group); !in.enters(g) {
+			return &g.full
+		}
+	}
+	return nil
+}
+
+// route returns a dead letter's distinct target queues, and the cause to count if there are none. It checks
+// no permissions, because they were checked when the source queue was declared.
+func (w *Worker) route(vhost, exchange string, m topology.Message) (queues []*topology.Queue, ifNone figures.Discard) {
+	var err error
+	w.config.View(func(s *topology.State) {
+		queues, _, err = s.RouteMessage(vhost, []byte(exchange), m, nil)
+	})
+	if err != nil {
+		return nil, figures.NoSuchExchange
+	}
+	return queues, figures.NoRoute
+}
+
+// submit sends dead letters to their groups; d must not change afterwards. The submissions have no
+// timeout, because after a timeout the messages would be stuck undelivered in their queue, or be
+// dead-lettered twice.
+func (w *Worker) submit(d *deadLetters) {
+	j, record := d.job, d.job.record
+	if len(d.settleAtOnce) > 0 {
+		to := d.to(w.config.Gateway(j.Source.ID()))
+		to.ops = queue.AppendSettle(to.ops, j.Queue, d.settleAtOnce)
+	}
+	if len(d.groups) == 0 {
+		return
+	}
+	w.mu.Lock()
+	j.open++
+	w.mu.Unlock()
+	var refused atomic.Bool
+	committed := base.NewCountdown(len(d.groups), func() {
+		if !refused.Load() {
+			j.Source.CountFates(record, j.Cause, d.fates.total())
+		}
+		if len(d.settleAfter) == 0 || refused.Load() {
+			w.closeOne(j)
+			return
+		}
+		ops := queue.AppendSettle(raftgroup.TakeOps(), j.Queue, d.settleAfter)
+		w.send(w.config.Gateway(j.Source.ID()), ops, func(raftgroup.Outcome) { w.closeOne(j) })
+	})
+	for _, to := range d.groups {
+		w.send(to.gateway, to.ops, func(o raftgroup.Outcome) {
+			if o.Err != nil {
+				// The broker is stopping. The messages will still be in their queue after a restart.
+				refused.Store(true)
+			}
+			d.fates.failed(to.letters, o.Ops)
+			committed.Done()
+		})
+	}
+}
+
+// send submits ops to a group, and counts them in its window until they are committed.
+func (w *Worker) send(to *gateway.Client, ops []byte, done func(raftgroup.Outcome)) {
+	size := len(ops)
+	w.submitted(to.Group, size)
+	to.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Done: func(o raftgroup.Outcome) {
+		w.completed(to.Group, size)
+		done(o)
+	}})
+}

@@ -1,0 +1,271 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/idset"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Config configures a Client.
+type Config struct {
+	Group entry.GroupID
+	// Session identifies this run of the broker's process.
+	Session entry.SessionID
+	// Voters is the number of copies of the group. It determines which quorums are weak, that is,
+	// smaller than a majority.
+	Voters int
+	// Self is this broker's name. While this broker leads, the Client uses the group's Server, which it
+	// finds in Config.Local. The Client reaches any other leader through Config.Remote.
+	Self   string
+	Local  *base.Table[entry.GroupID, *Server]
+	Remote Remote
+	// Timeout is how long a publish may wait without any result from the leader; 0 means no limit.
+	Timeout time.Duration
+	// Now and AfterFunc default to those of package time. A simulation supplies its own.
+	Now       func() time.Time
+	AfterFunc func(time.Duration, func())
+	// Pause detects pauses of this broker's process. It is nil for a standalone broker.
+	Pause *pause.Detector
+	// RequestTick requests an early call of Client.Tick. It is needed because Tick is called only
+	// rarely after it has reported that the Client is idle. RequestTick must not block. It may be nil
+	// if Client.Tick is called often anyway.
+	RequestTick func()
+	// OnOwnership is called after a pause of this process, once OwnershipOf can tell whether the
+	// channels still own their deliveries.
+	OnOwnership func()
+}
+
+// Remote carries messages to other brokers. Its methods must not block.
+type Remote interface {
+	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
+	SendTo(broker string, direction byte, m *Message) bool
+	// Room reports whether the link to a broker can take size bytes now. If not, Client.Writable is
+	// called when there may be room.
+	Room(broker string, size int) bool
+}
+
+// Client connects this broker's connections to one group, whichever broker leads it. All methods
+// may be called from any goroutine.
+type Client struct {
+	Config
+
+	mu struct {
+		sync.Mutex
+		err error // set by Stop
+
+		leader     string
+		term       uint64
+		state      clientState
+		gone       bool                // set by Client.GiveUp; can be true only in the state "disconnected"
+		send       func(*Message) bool // sends to the leader; invalid while disconnected
+		waiting    []*Message          // messages that wait for room on the link, and held acks
+		held       heldAcks
+		greetings  uint64    // sequence number of the last MsgHello
+		checkedAt  time.Time // when the pending checkSession began, or zero
+		greetedAt  time.Time
+		timeout    time.Duration // how long to wait for the answer to MsgHello
+		epoch      uint32        // the value of Pause.Epoch at the last MsgHello or successful checkSession
+		ownerships ownerships
+
+		lastSeq uint64
+		// unconfirmed holds the submissions from sequence firstSeq on. Completed submissions are nil.
+		unconfirmed []*Submission
+		firstSeq    uint64
+		progress    time.Time // when the last result arrived
+
+		calls     callTable
+		callOrder []uint64 // call numbers in order; may include answered calls
+		lastCall  uint64
+
+		consumers    consumerTable
+		channels     map[queue.ChannelID]*channel
+		inlineBodies inlineBodies
+	}
+	isLocal   atomic.Bool // set while mu.leader is this broker
+	hasBodies atomic.Bool // set while mu.inlineBodies may hold bodies
+	accepted  sync.Cond   // signalled when a leader answers MsgHello
+}
+
+// clientState is the state of a Client's session with the leader.
+type clientState uint8
+
+const (
+	// In the disconnected state, there is no leader, the leader is unreachable, or a message to it was lost.
+	disconnected clientState = iota
+	// In the greeting state, the Client has sent MsgHello and its own state, and awaits the answer.
+	greeting
+	// In the accepted state, the leader has answered MsgHello.
+	accepted
+)
+
+func (s clientState) String() string {
+	return [...]string{"disconnected", "greeting", "accepted"}[s]
+}
+
+// consumer is a consumer of one of this broker's connections.
+type consumer struct {
+	queue.Consumer
+	to *Receiver
+	// uncredited counts the deliveries for which Client.Credit has not been called yet.
+	uncredited int
+	// unwritten holds a no-ack consumer's messages that are not written to the socket yet.
+	unwritten idset.Set
+	// detached is set if the consumer was detached before all those messages were written.
+	detached bool
+}
+
+// channel is an AMQP channel's state in this group.
+type channel struct {
+	prefetch uint32
+	ofLink   bool // see queue.Consumer.OfLink
+	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
+	closed  bool
+	unacked map[entry.QueueID]*idset.Set
+	// The field "by" holds, for each queue, the consumer that received all of the unacked messages. The
+	// value is 0 if several consumers received them, or if a basic.get received any of them.
+	by map[entry.QueueID]queue.ConsumerID
+}
+
+func NewClient(config Config) *Client {
+	c := &Client{Config: config}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	if c.AfterFunc == nil {
+		c.AfterFunc = func(d time.Duration, f func()) { time.AfterFunc(d, f) }
+	}
+	if c.RequestTick == nil {
+		c.RequestTick = func() {}
+	}
+	c.mu.firstSeq = 1
+	c.mu.channels = make(map[queue.ChannelID]*channel)
+	c.accepted.L = &c.mu
+	return c
+}
+
+// SetVoters updates the number of copies of the group.
+func (c *Client) SetVoters(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.Voters = n
+}
+
+// Stop fails all pending and future submissions and calls.
+func (c *Client) Stop(err error) {
+	c.mu.Lock()
+	if c.mu.err != nil {
+		c.mu.Unlock()
+		return
+	}
+	c.mu.err = err
+	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls.all
+	c.mu.unconfirmed, c.mu.calls, c.mu.callOrder, c.mu.waiting = nil, callTable{}, nil, nil
+	c.mu.state = disconnected
+	c.accepted.Broadcast()
+	c.mu.Unlock()
+	for _, s := range unconfirmed {
+		if s != nil {
+			s.end(raftgroup.Outcome{Err: err})
+		}
+	}
+	for _, n := range slices.Sorted(maps.Keys(calls)) {
+		calls[n].answer(nil)
+	}
+}
+
+// Leader returns the last known leader, or "" if there was none since this broker started.
+func (c *Client) Leader() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.leader
+}
+
+// IsLocal reports whether the last known leader is this broker. It takes no lock, so the caller may hold any.
+func (c *Client) IsLocal() bool { return c.isLocal.Load() }
+
+// Known returns the leader that has accepted the Client's session, or "" if no leader has. It also
+// returns the last term that had a leader.
+func (c *Client) Known() (leader string, term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.state == accepted {
+		leader = c.mu.leader
+	}
+	return leader, c.mu.term
+}
+
+// IsNewTerm reports whether term is later than the last known leader's term.
+func (c *Client) IsNewTerm(term uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return term > c.mu.term
+}
+
+// AwaitLeader waits until a leader has accepted the Client.
+func (c *Client) AwaitLeader(ctx context.Context) error { return c.awaitLeader(ctx, "") }
+
+// awaitLeader waits until the named broker has accepted the Client. An empty name matches any broker.
+func (c *Client) awaitLeader(ctx context.Context, broker string) error {
+	defer context.AfterFunc(ctx, func() {
+		c.mu.Lock()
+		c.accepted.Broadcast()
+		c.mu.Unlock()
+	})()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.mu.state != accepted || broker != "" && c.mu.leader != broker {
+		if err := cmp.Or(c.mu.err, ctx.Err()); err != nil {
+			return err
+		}
+		c.accepted.Wait()
+	}
+	return nil
+}
+
+// Pending counts the submissions without a result and the calls without an answer.
+func (c *Client) Pending() (submissions, calls int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.mu.unconfirmed {
+		if s != nil {
+			submissions++
+		}
+	}
+	return submissions, len(c.mu.calls.all)
+}
+
+// Unacked returns a copy of a channel's unacked messages from a queue.
+func (c *Client) Unacked(id queue.ChannelID, q entry.QueueID) *idset.Set {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	unacked := &idset.Set{}
+	if ch := c.mu.channels[id]; ch != nil && ch.unacked[q] != nil {
+		*unacked = ch.unacked[q].Clone()
+	}
+	return unacked
+}
+
+// String describes the Client's state and pending requests.
+func (c *Client) String() string {
+	submissions, _ := c.Pending()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	text := fmt.Sprintf("leader %q, term %d, state %v, %d unconfirmed submissions from sequence %d to %d, %d calls",
+		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.firstSeq, c.mu.lastSeq, len(c.mu.calls.all))
+	for _, n := range slices.Sorted(maps.Keys(c.mu.calls.all)) {
+		text += fmt.Sprintf(" %+v", c.mu.calls.all[n].message)
+	}
+	return text
+}

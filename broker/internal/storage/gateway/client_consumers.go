@@ -1,0 +1,260 @@
+package gateway
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Receiver holds the callbacks through which a group reaches a connection. They run on the
+// goroutine that receives from the leader. They must not block, and Deliver must not keep its slice.
+type Receiver struct {
+	// Deliver receives deliveries, and the epoch in which they arrived. Each pause of the process
+	// starts a new epoch (see Config.Pause).
+	Deliver func(deliveries []queue.Delivery, epoch uint32)
+	// Cancelled is called when the consumer's queue is deleted (basic.cancel).
+	Cancelled func(queue.ConsumerID)
+}
+
+// GetReply answers basic.get. GetReply.Found is false if the queue is empty.
+type GetReply struct {
+	Found     bool
+	Delivery  queue.Delivery
+	Epoch     uint32 // Config.Pause's epoch when the reply arrived
+	Remaining uint64
+	Err       error
+	// Written is a callback that settles the message. It is set only for a no-ack get. Call it after
+	// get-ok is written to the socket. Until then the message counts as unacked.
+	Written func()
+}
+
+// Attach adds a consumer. The callback is called before the consumer's first delivery.
+func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error)) {
+	c.mu.Lock()
+	if err := c.mu.err; err != nil {
+		c.mu.Unlock()
+		done(err)
+		return
+	}
+	c.callLocked(NewAttach(consumed, 0, nil), func(m *Message) {
+		err := m.Err()
+		if err != nil {
+			c.mu.Lock()
+			c.mu.consumers.remove(consumed.ID)
+			c.mu.Unlock()
+		}
+		done(err)
+	})
+	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to})
+	if consumed.OfLink {
+		c.channel(consumed.Channel).ofLink = true
+	}
+	c.mu.Unlock()
+}
+
+// Detach removes a consumer. The consumer gets no delivery after the callback is called. The channel
+// keeps the consumer's unacked messages.
+func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
+
+func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
+	c.Call(NewDetach(id, follows), func(*Message) {
+		c.mu.Lock()
+		c.forget(id)
+		c.mu.Unlock()
+		done()
+	})
+}
+
+// forget removes a detached consumer, or marks it for removal once its deliveries are written.
+// REQUIRES: mu held.
+func (c *Client) forget(id queue.ConsumerID) {
+	if f := c.mu.consumers.all[id]; f != nil && !f.unwritten.Empty() {
+		f.detached = true
+	} else {
+		c.mu.consumers.remove(id)
+	}
+}
+
+// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
+// the last argument lists the delivered messages, and Credit settles them. So even if a link breaks,
+// the leader learns the state of each message: either not yet written, or settled.
+func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f := c.mu.consumers.all[id]
+	if f == nil || c.mu.err != nil {
+		return
+	}
+	f.uncredited -= min(n, f.uncredited)
+	if f.NoAck && len(written) > 0 {
+		c.settleWritten(f, written)
+	}
+	c.toLeader(NewCredit(id, n, written))
+}
+
+// settleWritten settles a no-ack consumer's written messages. REQUIRES: mu held.
+func (c *Client) settleWritten(f *consumer, written []entry.Range) {
+	f.unwritten.RemoveAll(written)
+	if f.detached && f.unwritten.Empty() {
+		c.mu.consumers.remove(f.ID)
+	}
+	c.submitLocked(settlement(f.Channel, f.Queue, written))
+}
+
+// settlement returns a submission that settles messages delivered with no-ack.
+func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Submission {
+	return &Submission{
+		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true,
+		Settlements: []Settlement{{Channel: id, Queue: q, Ranges: ranges, NotByAck: true}},
+	}
+}
+
+// Limit sets the prefetch that all consumers of a channel share (basic.qos with the flag "global").
+// A prefetch of 0 means no limit.
+func (c *Client) Limit(id queue.ChannelID, prefetch uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.channel(id).prefetch = prefetch
+	c.toLeader(NewLimit(id, prefetch))
+}
+
+// Get takes one message for a channel.
+func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(GetReply)) {
+	c.mu.Lock()
+	if c.mu.err != nil {
+		c.mu.Unlock()
+		done(GetReply{Err: raftgroup.ErrStopping})
+		return
+	}
+	defer c.mu.Unlock()
+	c.channel(id) // Record the channel, so that the next leader learns that it is open.
+	c.callLocked(NewGet(id, q, noAck), func(m *Message) {
+		switch err := m.Err(); {
+		case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
+			done(GetReply{Err: err})
+			return
+		case err != nil || len(m.Deliveries) != 1:
+			done(GetReply{})
+			return
+		}
+		d := m.Deliveries[0]
+		reply := GetReply{Found: true, Delivery: d, Epoch: m.epoch, Remaining: m.remaining()}
+		c.mu.Lock()
+		c.keepBodies(m)
+		c.mu.Unlock()
+		if noAck {
+			reply.Written = func() { c.Submit(settlement(id, q, []entry.Range{{First: d.Message, Last: d.Message}})) }
+		}
+		done(reply)
+	})
+}
+
+// DeadLetter dead-letters messages that a channel has rejected. Their queue must have a dead-letter
+// exchange. The callback is called when the dead letters are enqueued, or when the broker stops.
+func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entry.Range, done func()) {
+	c.Call(NewDeadLetter(id, q.ID, ranges), func(*Message) {
+		c.mu.Lock()
+		if ch := c.mu.channels[id]; ch != nil {
+			for _, r := range ranges {
+				ch.remove(q.ID, r)
+			}
+			if c.forgetClosed(id) { // Resuming the session may have reopened the channel on the leader.
+				c.toLeader(NewClose(id))
+			}
+		}
+		c.mu.Unlock()
+		done()
+	})
+}
+
+// CloseChannel detaches the consumers of a channel and requeues its unacked messages.
+func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
+	c.mu.Lock()
+	if c.mu.err != nil {
+		c.mu.Unlock()
+		done()
+		return
+	}
+	c.requeueUnacked(id)
+	if len(c.mu.channels) == 0 {
+		c.mu.inlineBodies.clear() // No channel is left to write these bodies.
+	}
+	for _, n := range c.mu.consumers.keysOf(id) {
+		c.mu.consumers.remove(n)
+	}
+	withdrawn := c.withdrawCalls(id)
+	connected := c.mu.state != disconnected
+	if connected {
+		c.callLocked(NewClose(id), func(*Message) { done() })
+	}
+	c.mu.Unlock()
+	for _, w := range withdrawn {
+		w.answer(NewReply(queue.ErrConsumer))
+	}
+	if !connected {
+		done() // The next leader never learns of the channel.
+	}
+}
+
+// withdrawCalls removes a closed channel's pending basic.get and basic.consume calls. Otherwise a
+// later leader would deliver to a channel that no longer exists. REQUIRES: mu held.
+func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
+	for _, n := range c.mu.calls.keysOf(id) {
+		w := c.mu.calls.all[n]
+		if w.message.Kind == MsgGet || w.message.Kind == MsgAttach {
+			c.mu.calls.remove(n)
+			calls = append(calls, w)
+		}
+	}
+	return calls
+}
+
+// requeueUnacked requeues a closed channel's unacked messages. Rejected messages stay with the
+// channel until they are dead-lettered. Sending only MsgClose would not be enough. The current leader
+// would requeue the messages, but a new leader would not know that they had been delivered.
+// REQUIRES: mu held.
+func (c *Client) requeueUnacked(id queue.ChannelID) {
+	ch := c.mu.channels[id]
+	if ch == nil {
+		return
+	}
+	ch.closed = true
+	rejected, why := c.rejected(id), queue.Failed
+	if ch.ofLink {
+		why = queue.Released
+	}
+	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
+	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
+		requeued := ch.unacked[q].Clone()
+		requeued.RemoveAll(rejected[q])
+		if ranges := requeued.Ranges(); len(ranges) > 0 {
+			s.Ops = queue.AppendReturn(s.Ops, q, why, ranges)
+			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
+		}
+	}
+	if len(s.Settlements) > 0 {
+		c.submitLocked(s)
+	} else {
+		raftgroup.GiveOps(s.Ops)
+	}
+	c.forgetClosed(id)
+}
+
+// rejected returns a channel's rejected messages that are not dead-lettered yet. REQUIRES: mu held.
+func (c *Client) rejected(id queue.ChannelID) map[entry.QueueID][]entry.Range {
+	var rejected map[entry.QueueID][]entry.Range
+	for _, n := range c.mu.calls.keysOf(id) {
+		if m := &c.mu.calls.all[n].message; m.Kind == MsgDeadLetter {
+			if rejected == nil {
+				rejected = make(map[entry.QueueID][]entry.Range)
+			}
+			rejected[m.Queue] = append(rejected[m.Queue], m.Ranges...)
+		}
+	}
+	return rejected
+}

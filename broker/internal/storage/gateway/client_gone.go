@@ -1,0 +1,63 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/idset"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// GiveUp is called after the group's only copy was lost with its broker, and the group's queues were
+// removed from the registry. Pending requests complete as if the queues were deleted. New requests
+// complete in the same way until a broker with the lost broker's name is reachable again.
+func (c *Client) GiveUp() {
+	c.mu.Lock()
+	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If the Client is connected, the lost broker is back.
+	c.mu.Unlock()
+	c.endGone()
+}
+
+// IsGone reports whether the group is currently given up: see Client.GiveUp.
+func (c *Client) IsGone() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.gone
+}
+
+// endGone completes the pending requests to a group that was given up. Submissions succeed, just
+// like publishes and acks for a deleted queue.
+func (c *Client) endGone() {
+	c.mu.Lock()
+	if !c.mu.gone {
+		c.mu.Unlock()
+		return
+	}
+	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls.all
+	c.mu.unconfirmed, c.mu.firstSeq = nil, c.mu.lastSeq+1
+	c.mu.calls, c.mu.callOrder = callTable{}, nil
+	cancelled := c.mu.consumers.all
+	c.mu.consumers = consumerTable{}
+	for id, ch := range c.mu.channels {
+		ch.unacked, ch.by = make(map[entry.QueueID]*idset.Set), make(map[entry.QueueID]queue.ConsumerID)
+		c.forgetClosed(id)
+	}
+	c.mu.Unlock()
+	for _, s := range unconfirmed {
+		if s != nil {
+			s.end(raftgroup.Outcome{})
+		}
+	}
+	for _, n := range slices.Sorted(maps.Keys(calls)) {
+		w := calls[n]
+		delete(cancelled, w.message.Consumer.ID) // A consumer with a pending attach or detach gets an answer, not a cancel.
+		w.answer(NewReply(queue.ErrNoQueue))
+	}
+	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
+		if f := cancelled[id]; !f.detached {
+			f.to.Cancelled(id)
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// helloTimeout is how long the Client waits for an answer to MsgHello before it retries. The
+// timeout doubles with each retry. Only the answer to the latest MsgHello counts, so with a fixed
+// timeout a slow leader could never accept the Client.
+const (
+	helloTimeout    = 100 * time.Millisecond
+	maxHelloTimeout = 5 * time.Second
+)
+
+// SetLeader sets the group's leader for a term. Earlier terms are ignored.
+func (c *Client) SetLeader(leader string, term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	same := term == c.mu.term && leader == c.mu.leader
+	if c.mu.err != nil || term < c.mu.term || same && c.mu.state != disconnected {
+		return
+	}
+	if !same {
+		c.mu.inlineBodies.clear() // If most brokers lost their disks, a log index may now refer to a different entry.
+		c.mu.leader, c.mu.term, c.mu.timeout = leader, term, helloTimeout
+		c.isLocal.Store(c.mu.leader == c.Self)
+	}
+	c.resume()
+}
+
+// LinkBroken is called when messages to a broker may have been lost. That broker may still be the
+// leader. The Client sends nothing more to that broker until LinkRestored or Tick is called.
+func (c *Client) LinkBroken(broker string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.leader == broker {
+		c.disconnect()
+	}
+}
+
+// LinkRestored resumes the session at once if the given broker is the leader.
+func (c *Client) LinkRestored(broker string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.leader == broker && c.mu.err == nil && c.mu.state == disconnected {
+		c.resume()
+	}
+}
+
+// Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
+// time. If this process was paused, Tick checks that the session has survived. Tick also fails
+// overdue publishes with ErrPublishTimeout. If GiveUp was called, Tick completes the pending
+// requests. The result says whether the Client is idle. An idle Client needs only one Tick per
+// second, until the Client calls Config.RequestTick.
+func (c *Client) Tick() (idle bool) {
+	c.mu.Lock()
+	now := c.Now()
+	paused := c.Pause.Epoch() != c.mu.epoch
+	switch {
+	case c.mu.err != nil || c.mu.leader == "":
+	case c.mu.state == accepted:
+		if paused {
+			c.checkSession(now)
+		}
+	case now.Sub(c.mu.greetedAt) >= c.mu.timeout:
+		if c.mu.state == greeting {
+			c.mu.timeout = min(2*c.mu.timeout, maxHelloTimeout)
+		}
+		c.resume()
+	}
+	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeDetachAndCloseCalls()
+	idle = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !paused
+	c.mu.Unlock()
+	for _, w := range ends {
+		w.answer(NewReply(nil))
+	}
+	if gone {
+		c.endGone()
+	}
+	for _, s := range timedOut {
+		s.complete(raftgroup.Outcome{Err: raftgroup.ErrPublishTimeout})
+	}
+	return idle
+}
+
+// disconnect marks the Client as disconnected, so that Tick resumes the session. REQUIRES: mu held.
+func (c *Client) disconnect() {
+	c.mu.state = disconnected
+	c.RequestTick()
+}
+
+// connect returns a function that sends a message to the given leader. That function returns false if
+// the message is lost. If this broker is named as the leader but has no copy of the group, connect
+// returns nil.
+func (c *Client) connect(leader string) func(*Message) bool {
+	if leader != c.Self {
+		return func(m *Message) bool { return c.Remote.SendTo(leader, ToLeader, m) }
+	}
+	srv := c.Local.Get(c.Group)
+	if srv == nil {
+		return nil
+	}
+	answer := func(m *Message) bool {
+		c.Receive(leader, m)
+		return true
+	}
+	return func(m *Message) bool {
+		m.local = c
+		return srv.OnLoopFor(m, func() { srv.Receive(leader, answer, m) })
+	}
+}
+
+// resume sends MsgHello to the leader, followed by the Client's state: consumers, unacked messages,
+// and pending submissions and calls.
+// REQUIRES: mu held throughout, so that nothing is sent in between.
+func (c *Client) resume() {
+	c.mu.state, c.mu.greetedAt, c.mu.waiting = disconnected, c.Now(), nil
+	if c.mu.send = c.connect(c.mu.leader); c.mu.send == nil {
+		c.disconnect()
+		return
+	}
+	c.mu.state, c.mu.checkedAt = greeting, time.Time{}
+	c.RequestTick()
+	c.mu.greetings++
+	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
+	c.toLeader(NewHello(c.Session, c.mu.greetings))
+	c.mu.gone = c.mu.gone && c.mu.state == disconnected
+	c.sendConsumers()
+	for _, s := range c.mu.unconfirmed {
+		if s != nil {
+			s.resubmitted = true
+			c.toLeader(c.submitMessage(s))
+		}
+	}
+	// Rejections precede MsgResumed. Once the session has resumed, the leader may delete their queue:
+	// another broker's request may be waiting, or an auto-delete queue may have lost its last consumer.
+	c.mu.callOrder = slices.DeleteFunc(c.mu.callOrder, func(n uint64) bool { return c.mu.calls.all[n] == nil })
+	c.sendCalls(func(m *Message) bool { return m.Kind == MsgDeadLetter })
+	c.toLeader(NewResumed(c.mu.greetings, !c.mu.ownerships.known(c.mu.epoch)))
+	c.sendCalls(func(m *Message) bool { return m.Kind != MsgDeadLetter && m.Kind != MsgAttach }) // sendConsumers has sent MsgAttach.
+}
+
+// sendCalls sends the pending calls that the function chooses, oldest first. REQUIRES: mu held, and
+// mu.callOrder lists only pending calls.
+func (c *Client) sendCalls(chosen func(*Message) bool) {
+	for _, n := range c.mu.callOrder {
+		if m := c.mu.calls.all[n].message; chosen(&m) {
+			c.toLeader(&m)
+		}
+	}
+}
+
+// sendConsumers sends the consumers with their unacked messages, and then each channel's prefetch
+// and remaining unacked messages. REQUIRES: mu held.
+func (c *Client) sendConsumers() {
+	attaching := make(map[queue.ConsumerID]uint64)
+	for n, w := range c.mu.calls.all {
+		if w.message.Kind == MsgAttach {
+			attaching[w.message.Consumer.ID] = n
+		}
+	}
+	sent := make(map[queue.ChannelID]map[entry.QueueID]bool)
+	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
+		f := c.mu.consumers.all[id]
+		if f.detached {
+			continue // Messages not yet written to this consumer's socket are reported below, with the consumer's channel.
+		}
+		var held []entry.Range
+		switch ch := c.mu.channels[f.Channel]; {
+		case f.NoAck:
+			held = slices.Clone(f.unwritten.Ranges())
+		case ch != nil && ch.by[f.Queue] == id && ch.unacked[f.Queue] != nil:
+			held = slices.Clone(ch.unacked[f.Queue].Ranges())
+			if sent[f.Channel] == nil {
+				sent[f.Channel] = make(map[entry.QueueID]bool)
+			}
+			sent[f.Channel][f.Queue] = true
+		}
+		m := NewAttach(f.Consumer, f.uncredited, held)
+		m.Call = attaching[id]
+		c.toLeader(m)
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.mu.channels)) {
+		ch := c.mu.channels[id]
+		if _, any := sent[id]; ch.prefetch > 0 || !any { // The leader has to learn that the channel is open.
+			c.toLeader(NewLimit(id, ch.prefetch))
+		}
+		for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
+			if s := ch.unacked[q]; !s.Empty() && !sent[id][q] {
+				m := NewUnacked(id, q, slices.Clone(s.Ranges()))
+				m.Consumer.OfLink = ch.ofLink // The channel may have no consumer that says so.
+				c.toLeader(m)
+			}
+		}
+	}
+}

@@ -1,0 +1,263 @@
+package gateway
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// Submission is a list of ops that are applied as a unit, once. After Submit, the Client owns the
+// submission and sends it to each new leader until a result arrives.
+type Submission struct {
+	// Ops are encoded with queue.Append… into a buffer from raftgroup.TakeOps. The Client puts the
+	// buffer back into the pool.
+	Ops []byte
+	// Settlements lists the messages that Ops settle or requeue. Settlements and Ops are sent in one
+	// Message. If they were sent separately, a crash of this broker in between could leave an unacked
+	// message that belongs to no channel.
+	Settlements []Settlement
+	// Quorum is how many copies a confirm needs.
+	Quorum replicate.Quorum
+	// Done, if set, is called once: when the quorum is reached, or when the ops are refused. It runs on
+	// a goroutine of the broker and must not block.
+	Done func(raftgroup.Outcome)
+	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
+	// holds acks, or if no client will be told the outcome. WantsConfirm is set if the submission holds
+	// publishes that must be nacked when the timeout expires, even if NoTimeout is set.
+	NoTimeout, WantsConfirm bool
+	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
+	MayLinger, MayWait bool
+	// Delays is set if Ops has delayed publishes.
+	Delays bool
+
+	// weak is set if Quorum is a weak quorum: one that needs fewer copies than a commit does.
+	weak bool
+	// finished is set if Done was already called, because the weak quorum was reached or the
+	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.
+	finished bool
+	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
+	// this broker, that leader may still be reading the ops, so their buffer is not reused.
+	resubmitted bool
+	seq         uint64
+	since       time.Time
+}
+
+// Settlement says that a channel has acked, rejected or requeued messages.
+type Settlement struct {
+	Channel  queue.ChannelID
+	Queue    entry.QueueID
+	Ranges   []entry.Range
+	Requeued bool // the messages will be delivered again
+	// NotByAck is set if no client acked the messages: they were delivered with no-ack, or rejected.
+	NotByAck bool
+	// Rejected tells these two cases apart. Release 0.3.0 neither sends nor reads the flag.
+	Rejected bool
+}
+
+func (s *Submission) complete(o raftgroup.Outcome) {
+	if s.Done != nil {
+		s.Done(o)
+	}
+}
+
+// Submit sends a submission to the group. Submissions are sent in the order of the calls. The
+// callback s.Done is called with the result, even if the leader changes meanwhile.
+func (c *Client) Submit(s *Submission) {
+	c.mu.Lock()
+	err := c.mu.err
+	if err == nil {
+		c.submitLocked(s)
+	}
+	c.mu.Unlock()
+	if err != nil {
+		s.complete(raftgroup.Outcome{Err: err})
+	}
+}
+
+// submitLocked numbers a submission, records it and sends it. REQUIRES: mu held, and the Client is
+// not stopped.
+func (c *Client) submitLocked(s *Submission) {
+	c.mu.lastSeq++
+	s.seq, s.since = c.mu.lastSeq, c.Now()
+	s.weak = s.Quorum == replicate.QuorumLeader && c.Voters > 1 || s.Quorum > 1 && int(s.Quorum) <= c.Voters/2
+	c.mu.unconfirmed = append(c.mu.unconfirmed, s)
+	held := c.hold(s)
+	for _, n := range s.Settlements {
+		c.settled(n)
+	}
+	if c.enqueue(c.submitMessage(s)); !held {
+		c.sendWaiting()
+	}
+}
+
+// submitMessage returns the message that sends a submission now. A transaction, a slow upload or an
+// election may have held the submission up, so its delays are computed again. REQUIRES: mu held.
+func (c *Client) submitMessage(s *Submission) *Message {
+	if s.Delays {
+		if s.resubmitted {
+			s.Ops = slices.Clone(s.Ops) // A former leader on this broker may still read them.
+		}
+		queue.RenewDelays(s.Ops, c.Now())
+	}
+	return NewSubmit(s)
+}
+
+// toLeader sends a message after those that are waiting. REQUIRES: mu held.
+func (c *Client) toLeader(m *Message) {
+	c.enqueue(m)
+	c.sendWaiting()
+}
+
+// enqueue adds a message to mu.waiting, unless the Client is disconnected. REQUIRES: mu held.
+func (c *Client) enqueue(m *Message) {
+	if c.mu.state != disconnected {
+		m.Group, m.Term = c.Group, c.mu.term
+		c.mu.waiting = append(c.mu.waiting, m)
+	}
+}
+
+// sendWaiting sends the waiting messages, as far as the link has room. Only a submission waits for
+// room, because no other kind of message can fill a link. A failed send disconnects the Client.
+// REQUIRES: mu held.
+func (c *Client) sendWaiting() {
+	sent := 0
+	for _, m := range c.mu.waiting {
+		if c.mu.state == disconnected || m.Kind == MsgSubmit && c.mu.leader != c.Self && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps())) {
+			break
+		}
+		if sent++; !c.mu.send(m) {
+			c.disconnect()
+		}
+	}
+	c.mu.waiting, c.mu.held.messages = slices.Delete(c.mu.waiting, 0, sent), 0
+}
+
+// Writable is called when the link to a broker may have room again.
+func (c *Client) Writable(broker string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.leader == broker {
+		c.sendWaiting()
+	}
+}
+
+// completed handles the result of a submission. The leader of the given term sent that result.
+func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
+	if o.Index == 0 && o.Err == nil { // The submission is neither applied nor refused yet.
+		c.weaklyConfirmed(term, seq)
+		return
+	}
+	c.mu.Lock()
+	s := c.submission(term, seq)
+	if s != nil {
+		c.mu.unconfirmed[seq-c.mu.firstSeq] = nil
+		c.trimUnconfirmed()
+		c.mu.progress = c.Now()
+	}
+	c.mu.Unlock()
+	if s != nil {
+		s.end(o)
+	}
+}
+
+// weaklyConfirmed handles a leader's report that a submission has reached its weak quorum. Reports
+// from earlier terms are ignored.
+func (c *Client) weaklyConfirmed(term, seq uint64) {
+	c.mu.Lock()
+	s := c.submission(term, seq)
+	if s != nil && s.finished {
+		s = nil
+	}
+	if s != nil {
+		s.finished = true
+	}
+	c.mu.Unlock()
+	if s != nil {
+		s.complete(raftgroup.Outcome{})
+	}
+}
+
+// submission returns the pending submission with the given sequence number. It returns nil if there
+// is none, or if the given term is not the current term. REQUIRES: mu held.
+func (c *Client) submission(term, seq uint64) *Submission {
+	if term != c.mu.term || seq < c.mu.firstSeq || seq-c.mu.firstSeq >= uint64(len(c.mu.unconfirmed)) {
+		return nil
+	}
+	return c.mu.unconfirmed[seq-c.mu.firstSeq]
+}
+
+// Withdraw drops a pending submission whose caller has stopped waiting.
+func (c *Client) Withdraw(s *Submission) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// If the Client was already stopped when Submit was called, s never got a sequence number.
+	if at := s.seq - c.mu.firstSeq; s.seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
+		c.mu.unconfirmed[at] = nil
+		c.trimUnconfirmed()
+		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.SubmittedSeq() == s.seq })
+	}
+}
+
+// unsend drops those of the messages waiting for room on the link for which the callback returns
+// true. REQUIRES: mu held.
+func (c *Client) unsend(drop func(*Message) bool) {
+	c.mu.waiting = slices.DeleteFunc(c.mu.waiting, drop)
+}
+
+// end completes the submission unless it is already finished, and releases its ops. REQUIRES: s is
+// no longer in Client.mu.unconfirmed.
+func (s *Submission) end(o raftgroup.Outcome) {
+	if !s.finished {
+		s.complete(o)
+	}
+	if !s.resubmitted {
+		raftgroup.GiveOps(s.Ops)
+	}
+	s.Ops = nil
+}
+
+// trimUnconfirmed drops completed submissions from the front of mu.unconfirmed. REQUIRES: mu held.
+func (c *Client) trimUnconfirmed() {
+	n := 0
+	for n < len(c.mu.unconfirmed) && c.mu.unconfirmed[n] == nil {
+		n++
+	}
+	c.mu.firstSeq += uint64(n)
+	c.mu.unconfirmed = c.mu.unconfirmed[n:]
+	if len(c.mu.unconfirmed) == 0 {
+		c.mu.unconfirmed = nil
+	}
+}
+
+// takeTimedOut returns the submissions that have waited for at least c.Timeout. Nothing times out
+// while results keep arriving, since the leader is only slow in that case. Acks never time out: a
+// submission with acks stays pending until it is applied, even if its publishes are nacked.
+// REQUIRES: mu held.
+func (c *Client) takeTimedOut(now time.Time) (timedOut []*Submission) {
+	if c.Timeout <= 0 {
+		return nil
+	}
+	for i, s := range c.mu.unconfirmed {
+		if s == nil {
+			continue
+		}
+		if now.Sub(s.since) < c.Timeout || now.Sub(c.mu.progress) < c.Timeout {
+			break
+		}
+		if s.finished || s.NoTimeout && !s.WantsConfirm {
+			continue
+		}
+		timedOut = append(timedOut, s)
+		if s.NoTimeout {
+			s.finished = true
+		} else {
+			c.mu.unconfirmed[i] = nil
+		}
+	}
+	c.trimUnconfirmed()
+	return timedOut
+}

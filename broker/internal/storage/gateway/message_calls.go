@@ -1,0 +1,213 @@
+package gateway
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file has the functions that build and read the messages of a Client's calls. The functions
+// for each request are followed by the functions for its reply. If a call has no reply constructor
+// of its own, NewReply builds the reply. Client.Call adds the call's number to the request, and
+// Session.Reply copies that number to the reply.
+
+var (
+	// ErrNotEmpty and ErrInUse are returned when the condition for deleting a queue fails.
+	ErrNotEmpty = errors.New("broker: the queue is not empty")
+	ErrInUse    = errors.New("broker: the queue is in use")
+	// ErrDeadLettering answers a MsgDelete that must wait for the queue's dead letters.
+	ErrDeadLettering = errors.New("broker: the queue has pending dead letters")
+	// ErrNoMessage answers a MsgGet for an empty queue, and a MsgFetch for a message that is gone.
+	ErrNoMessage = errors.New("broker: no such message")
+)
+
+// RemoteError is an error that another broker reported.
+type RemoteError string
+
+func (e RemoteError) Error() string { return string(e) }
+
+// errorsByCode lists the errors that have a code. Any other error is sent as codeFailed with its text.
+var errorsByCode = [...]error{
+	1: queue.ErrNoQueue, 2: queue.ErrExclusiveUse, codeNoMessage: ErrNoMessage, codeFailed: queue.ErrConsumer,
+	5: ErrNotEmpty, 6: ErrInUse, 7: ErrDeadLettering,
+}
+
+const codeNoMessage, codeFailed = 3, 4
+
+// NewReply answers a call with an error, or with nil for success.
+func NewReply(err error) *Message {
+	if code := slices.IndexFunc(errorsByCode[:], func(e error) bool { return errors.Is(err, e) }); code >= 0 {
+		return &Message{Kind: MsgReply, code: uint64(code)}
+	}
+	return &Message{Kind: MsgReply, code: codeFailed, text: err.Error()}
+}
+
+// Err reads the error of a MsgReply, MsgFetched or MsgCopied. A nil m means that the broker is stopping.
+func (m *Message) Err() error {
+	switch {
+	case m == nil:
+		return raftgroup.ErrStopping
+	case m.code >= uint64(len(errorsByCode)), m.code == codeFailed && m.text != "":
+		return RemoteError(m.text)
+	}
+	return errorsByCode[m.code]
+}
+
+// NewAttach attaches a consumer. uncredited counts the consumer's deliveries that are not yet
+// written to the socket. held lists the consumer's unacked messages or, for a no-ack consumer, its
+// unwritten messages. When a Client resumes its session, it sends MsgAttach with the call number 0,
+// and gets MsgCancelled if the attach fails.
+func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
+	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
+}
+
+// Uncredited returns the number of unwritten deliveries that a MsgAttach reports.
+func (m *Message) Uncredited() int { return int(m.n) }
+
+// NewAttachReply carries a consumer's precedence. The leader also sends this reply, with the call
+// number 0, when the precedence changes.
+func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message {
+	m := NewReply(err)
+	m.Consumer = queue.Consumer{ID: id, Precedence: precedence}
+	return m
+}
+
+// NewDetach detaches a consumer. follows is true if the consumer follows its queue to another group.
+func NewDetach(id queue.ConsumerID, follows bool) *Message {
+	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
+}
+
+// NewDetachClients detaches all clients' consumers from a queue that is being relocated.
+func NewDetachClients(q entry.QueueID) *Message {
+	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, n: flagBits(false, true)}
+}
+
+// NewTimeOut reports a consumer timeout, and pauses the consumer. The reply follows the consumer's last
+// delivery. The caller then requeues the consumer's messages, and calls Client.Detach. The id is 0 if the
+// messages came from basic.get, or if their consumer is detached already. Brokers understand the message
+// from format level 3 on.
+func NewTimeOut(q entry.QueueID, id queue.ConsumerID) *Message {
+	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id, Queue: q}, n: flagBits(false, false, true)}
+}
+
+// IsTimeOut reports whether m was created by NewTimeOut.
+func (m *Message) IsTimeOut() bool { return m.Kind == MsgDetach && m.flag(2) }
+
+// Detach reads a MsgDetach.
+func (m *Message) Detach() (follows, allClients bool) { return m.flag(0), m.flag(1) }
+
+// NewGet takes one message for a channel.
+func NewGet(id queue.ChannelID, q entry.QueueID, noAck bool) *Message {
+	return &Message{Kind: MsgGet, Channel: id, Queue: q, n: flagBits(noAck)}
+}
+
+// NoAck reports whether a MsgGet has its no-ack flag set.
+func (m *Message) NoAck() bool { return m.flag(0) }
+
+// NewGetReply carries one delivery, and the number of ready messages that remain.
+func NewGetReply(one []queue.Delivery, bodies [][]byte, remaining uint64) *Message {
+	return &Message{Kind: MsgReply, Deliveries: one, Bodies: bodies, n: remaining}
+}
+
+func (m *Message) remaining() uint64 { return m.n }
+
+// NewClose closes a channel.
+func NewClose(id queue.ChannelID) *Message { return &Message{Kind: MsgClose, Channel: id} }
+
+// NewDeadLetter rejects messages. The call is answered once their dead letters are in the target
+// queues.
+func NewDeadLetter(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {
+	return &Message{Kind: MsgDeadLetter, Channel: id, Queue: q, Ranges: ranges}
+}
+
+// NewAwaitDeadLetters builds a request that is answered once a queue's pending dead letters are in
+// their target queues.
+func NewAwaitDeadLetters(q entry.QueueID) *Message {
+	return &Message{Kind: MsgAwaitDeadLetters, Queue: q}
+}
+
+// NewPurge removes a queue's ready messages.
+func NewPurge(q entry.QueueID) *Message { return &Message{Kind: MsgPurge, Queue: q} }
+
+// NewDelete deletes a queue. deadLettered is true if a MsgAwaitDeadLetters was already answered.
+func NewDelete(q entry.QueueID, ifUnused, ifEmpty, deadLettered bool) *Message {
+	return &Message{Kind: MsgDelete, Queue: q, n: flagBits(ifUnused, ifEmpty, deadLettered)}
+}
+
+// Delete reads a MsgDelete.
+func (m *Message) Delete() (ifUnused, ifEmpty, deadLettered bool) {
+	return m.flag(0), m.flag(1), m.flag(2)
+}
+
+// NewRemovedReply answers a MsgPurge or MsgDelete with the number of ready messages that were removed.
+func NewRemovedReply(messages uint64) *Message { return &Message{Kind: MsgReply, n: messages} }
+func (m *Message) removed() uint64             { return m.n }
+
+// NewTransfer transfers leadership to a broker.
+func NewTransfer(to string) *Message  { return &Message{Kind: MsgTransfer, text: to} }
+func (m *Message) transferTo() string { return m.text }
+
+// NewHasMember asks whether a raft id is a member of the group.
+func NewHasMember(id uint64) *Message { return &Message{Kind: MsgHasMember, n: id} }
+func (m *Message) member() uint64     { return m.n }
+
+// NewHasMemberReply answers a MsgHasMember.
+func NewHasMemberReply(has bool) *Message { return &Message{Kind: MsgReply, n: flagBits(has)} }
+func (m *Message) hasMember() bool        { return m.flag(0) }
+
+// NewNeeded asks for the members that the group can't do without.
+func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
+
+// NewNeededReply answers a MsgNeeded with the members' raft ids.
+func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
+func (m *Message) needed() []uint64        { return m.numbers }
+
+// NewAdopt asks for the ops that another group needs to take over the given queues. The queues get a
+// new number in that group: see QueueCounts.Number.
+func NewAdopt(queues []entry.QueueID, number uint64) *Message {
+	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
+}
+
+// Queues reads a MsgCount or MsgAdopt. AdoptNumber reads a MsgAdopt.
+func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
+func (m *Message) AdoptNumber() uint64     { return m.m }
+
+// NewAdoptReply carries the ops that a MsgAdopt asked for, and lists the queues that are gone.
+func NewAdoptReply(ops []byte, missing []entry.QueueID) *Message {
+	return &Message{Kind: MsgReply, data: ops, numbers: convert[uint64](missing)}
+}
+
+func (m *Message) adoption() (ops []byte, missing []entry.QueueID) { return m.data, m.Queues() }
+
+// NewExpiries asks when messages expire.
+func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {
+	return &Message{Kind: MsgExpiries, Queue: q, Ranges: ranges}
+}
+
+// NewExpiriesReply answers a MsgExpiries with one number for each message: see Client.Expiries.
+// If a message has a retry state, two more numbers for each message follow. No message has such a state
+// below format level 3.
+func NewExpiriesReply(left []uint64, retries []queue.RetryState) *Message {
+	if slices.ContainsFunc(retries, func(s queue.RetryState) bool { return s != queue.RetryState{} }) {
+		for _, s := range retries {
+			left = append(left, uint64(s.Acquired), uint64(s.Pause))
+		}
+	}
+	return &Message{Kind: MsgReply, numbers: left}
+}
+
+// expiries reads the reply for n messages.
+func (m *Message) expiries(n int) (left []uint64, retries []queue.RetryState, err error) {
+	if len(m.numbers) != n && len(m.numbers) != 3*n {
+		return nil, nil, ErrMalformed
+	}
+	retries = make([]queue.RetryState, n)
+	for i, more := 0, m.numbers[n:]; 2*i < len(more); i++ {
+		retries[i] = queue.RetryState{Acquired: uint16(more[2*i]), Pause: time.Duration(more[2*i+1])}
+	}
+	return m.numbers[:n], retries, nil
+}

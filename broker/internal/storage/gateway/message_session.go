@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// This file has the constructors and accessors of a session's messages, except for the messages of
+// calls. Client.toLeader and Session.Send fill in the fields Group and Term.
+
+// NewHello opens a session. A MsgHello is also called a greeting, and the Client numbers its
+// greetings. Message.n is set to 1, which asks a leader that runs version 0.2.0 for inline bodies.
+func NewHello(session entry.SessionID, greeting uint64) *Message {
+	return &Message{Kind: MsgHello, Session: session, seq: greeting, n: 1}
+}
+
+// NewHelloReply accepts a greeting.
+func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
+
+// NewResumed marks the end of the Client's report of its state. The argument "paused" is true if the
+// Client's broker was paused. In the report, the Client claims the unacked messages that it holds.
+// The leader answers with a MsgReassigned for each claim that it refuses, and then with a MsgResumed.
+func NewResumed(greeting uint64, paused bool) *Message {
+	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
+}
+
+// greeting returns the greeting's number from a MsgHello or MsgResumed. The method "paused" returns
+// the flag of a MsgResumed.
+func (m *Message) greeting() uint64 { return m.seq }
+func (m *Message) paused() bool     { return m.n != 0 }
+
+// NewNotLeader tells a Client to wait for a leader, or to send MsgHello to this leader again.
+func NewNotLeader(g entry.GroupID, term uint64) *Message {
+	return &Message{Kind: MsgNotLeader, Group: g, Term: term}
+}
+
+// NewSubmit carries a submission. The submission's Result arrives in a MsgResults or MsgDeliver.
+func NewSubmit(s *Submission) *Message {
+	flags := flagBits(s.weak, s.MayLinger, s.MayWait, s.Delays) // Release 0.3.0 ignores the last flag.
+	return &Message{Kind: MsgSubmit, seq: s.seq, quorum: int64(s.Quorum), data: s.Ops, Settlements: s.Settlements, n: flags}
+}
+
+// submission reads a MsgSubmit.
+func (m *Message) submission(from entry.SessionID) (s *raftgroup.Submission, weak bool) {
+	return &raftgroup.Submission{
+		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: m.flag(1), MayWait: m.flag(2),
+		Delays: m.flag(3),
+	}, m.flag(0)
+}
+
+// SubmittedSeq and SubmittedOps read parts of a MsgSubmit.
+func (m *Message) SubmittedSeq() uint64 { return m.seq }
+func (m *Message) SubmittedOps() []byte { return m.data }
+
+// NewResults carries the results of submissions.
+func NewResults(results ...Result) *Message { return &Message{Kind: MsgResults, Results: results} }
+
+// NewDeliver carries deliveries, with any inline bodies and results.
+func NewDeliver(deliveries []queue.Delivery, bodies [][]byte, results []Result) *Message {
+	return &Message{Kind: MsgDeliver, Deliveries: deliveries, Bodies: bodies, Results: results}
+}
+
+// NewCredit reports that n deliveries were written to a consumer's socket. For a no-ack consumer,
+// written lists the messages of those deliveries.
+func NewCredit(id queue.ConsumerID, n int, written []entry.Range) *Message {
+	return &Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, n: uint64(n), Ranges: written}
+}
+
+// Credit returns the number of deliveries in a MsgCredit.
+func (m *Message) Credit() int { return int(m.n) }
+
+// NewLimit sets the prefetch of a whole channel.
+func NewLimit(id queue.ChannelID, prefetch uint32) *Message {
+	return &Message{Kind: MsgLimit, Channel: id, n: uint64(prefetch)}
+}
+
+// Prefetch returns the prefetch limit in a MsgLimit.
+func (m *Message) Prefetch() uint32 { return uint32(m.n) }
+
+// NewUnacked claims a channel's unacked messages that came from basic.get or from several consumers.
+func NewUnacked(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {
+	return &Message{Kind: MsgUnacked, Channel: id, Queue: q, Ranges: ranges}
+}
+
+// NewReassigned lists messages that a channel no longer owns.
+func NewReassigned(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {
+	return &Message{Kind: MsgReassigned, Channel: id, Queue: q, Ranges: ranges}
+}
+
+// NewCancelled says that a consumer's queue is gone.
+func NewCancelled(id queue.ConsumerID) *Message {
+	return &Message{Kind: MsgCancelled, Consumer: queue.Consumer{ID: id}}
+}

@@ -1,0 +1,284 @@
+package gateway
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+const (
+	// maxBacklog bounds the messages buffered for a resuming session. It also bounds the messages
+	// buffered while a new leader applies the commits of earlier terms.
+	maxBacklog = 1 << 14
+	// SuspendTimeout is how long a session may stay suspended before its messages are requeued.
+	SuspendTimeout = 5 * time.Second
+	// remindAfter is how long a session is suspended before the Server asks its Client to resume.
+	remindAfter = time.Second
+)
+
+// ErrOneCopy is returned for a leadership transfer in a group with only one copy.
+var ErrOneCopy = errors.New("only one broker has the group: no other broker can lead it")
+
+// Server serves the Clients of all living brokers, while this broker leads the group.
+// Its methods are called on the group's loop, except for OnLoop.
+type Server struct {
+	loop    *raftgroup.Loop
+	group   entry.GroupID
+	handler Handler
+	peers   Peers
+	living  func() []string
+
+	sessions []*Session // ascending by broker
+	recovery recovery
+	early    []earlyMessage
+}
+
+// Peers is a Server's view of the other brokers. The methods are called on the group's loop.
+type Peers interface {
+	// NeverReached returns the brokers that this broker has not reached since it started.
+	NeverReached() []string
+	// Heard returns when a broker was last heard from.
+	Heard(broker string) time.Time
+	// Transfer makes another broker the leader of the group.
+	Transfer(to string) error
+	// TellCommits sends the commit index to a broker's copy of the group.
+	TellCommits(to string)
+	// HasMember reports whether a raft id belongs to a member of the group, or to a broker whose vote may
+	// still be needed.
+	HasMember(id uint64) bool
+	// Needed returns the raft ids of this broker and of the other members that are essential to the group.
+	Needed() []uint64
+}
+
+// noPeers is the Peers of a group that only this broker has.
+type noPeers struct{}
+
+func (noPeers) NeverReached() []string { return nil }
+func (noPeers) Heard(string) time.Time { return time.Time{} }
+func (noPeers) Transfer(string) error  { return ErrOneCopy }
+func (noPeers) TellCommits(string)     {}
+func (noPeers) HasMember(uint64) bool  { return false }
+func (noPeers) Needed() []uint64       { return nil }
+
+// earlyMessage is a message that arrived after this broker was elected but before Lead was called.
+type earlyMessage struct {
+	from string
+	send func(*Message) bool
+	m    *Message
+}
+
+// NewServer returns a Server that supports neither consumers nor other brokers. The method Handle
+// adds support for consumers, and JoinCluster for other brokers. The callback returns the reachable
+// brokers that have clients, including this broker. A new leader waits for the sessions of those
+// brokers.
+func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
+	return &Server{loop: l, group: group, handler: NoHandler{}, peers: noPeers{}, living: living}
+}
+
+// Handle sets the Handler. Call it before the loop runs.
+func (srv *Server) Handle(h Handler) { srv.handler = h }
+
+// JoinCluster sets the Peers. Call it before the loop runs.
+func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
+
+// OnLoop schedules f on the group's loop. It returns false if the loop has ended. Safe from any
+// goroutine.
+func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
+
+// OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts, an idle loop
+// stays idle (quiescent), because monitoring sends such a request every few seconds.
+func (srv *Server) OnLoopFor(m *Message, f func()) bool {
+	if m.IsCountNow() {
+		return srv.loop.CallReadOnly(f)
+	}
+	return srv.loop.Call(f)
+}
+
+// Receive handles a message from a broker's Client. The callback sends a reply, and returns false if
+// the reply is lost. The callback must not block.
+func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
+	l := srv.loop
+	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
+		srv.early = append(srv.early, earlyMessage{from, send, m})
+		return
+	}
+	if m.Kind == MsgHello && l.Term() != 0 && m.Term == l.Term() {
+		srv.greeted(from, send, m)
+		return
+	}
+	s := srv.find(from)
+	if s == nil || s.gone() || m.Term != s.term {
+		if m.Kind == MsgHello || m.Term == l.Term() {
+			send(NewNotLeader(srv.group, m.Term))
+		}
+		return
+	}
+	switch {
+	case s.state == resuming || s.state == ready:
+		s.serve(m)
+	case len(s.backlog) < maxBacklog:
+		s.backlog = append(s.backlog, m)
+	default:
+		// Tell the Client to resume. Without this answer, a Client that has nothing more to send
+		// would wait for SuspendTimeout.
+		s.Send(NewNotLeader(srv.group, s.term))
+		srv.suspend(s)
+	}
+}
+
+// greeted handles MsgHello by opening a session. A Client may already have a session, if a message
+// was lost or answered late. In that case the new session resumes the old one.
+func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
+	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, local: m.local}
+	earlier := srv.find(from)
+	if earlier != nil && earlier.id != m.Session {
+		srv.dismiss(earlier)
+		earlier = nil
+	}
+	if earlier != nil {
+		srv.close(earlier)
+	}
+	at, _ := srv.search(from)
+	srv.sessions = slices.Insert(srv.sessions, at, s)
+	if earlier != nil {
+		srv.handler.BeginResume(s, earlier)
+	}
+	s.Send(NewHelloReply(m.greeting()))
+}
+
+// find returns the session of a broker, nil if there is none.
+func (srv *Server) find(broker string) *Session {
+	if at, found := srv.search(broker); found {
+		return srv.sessions[at]
+	}
+	return nil
+}
+
+func (srv *Server) search(broker string) (at int, found bool) {
+	return slices.BinarySearchFunc(srv.sessions, broker, func(s *Session, broker string) int { return strings.Compare(s.broker, broker) })
+}
+
+// Session returns the session with an ID, nil if there is none.
+func (srv *Server) Session(id entry.SessionID) *Session {
+	for _, s := range srv.sessions {
+		if s.id == id {
+			return s
+		}
+	}
+	return nil
+}
+
+// Lead starts serving Clients in the loop's current term.
+func (srv *Server) Lead() {
+	srv.beginRecovery()
+	early := srv.early
+	srv.early = nil
+	for _, e := range early {
+		srv.Receive(e.from, e.send, e.m)
+	}
+}
+
+// Follow ends all sessions. Their Clients resume with the next leader.
+func (srv *Server) Follow() {
+	for _, s := range srv.sessions {
+		s.Send(NewNotLeader(srv.group, s.term))
+		s.closed = true
+	}
+	srv.sessions = nil
+	srv.recovery.awaited, srv.recovery.deferred = nil, nil
+}
+
+// LinkBroken suspends the session of a broker when a link to or from it broke.
+func (srv *Server) LinkBroken(broker string) {
+	if s := srv.find(broker); s != nil {
+		srv.suspend(s)
+	}
+}
+
+func (srv *Server) suspend(s *Session) {
+	if s.suspendedUntil.IsZero() {
+		s.suspendedUntil = srv.loop.Now().Add(SuspendTimeout)
+		srv.handler.Suspend(s)
+	}
+}
+
+// BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry. A
+// leader that is itself cut off can't commit, so it dismisses no session. If the lost broker is
+// reachable again after the commit, that broker keeps its messages. If the commit took longer than
+// SuspectTimeout, several links were broken and the lost broker may be about to reconnect. In that
+// case, the broker may still resume its session within AliveTime.
+func (srv *Server) BrokerLost(broker string) {
+	srv.stopAwaiting(broker)
+	s := srv.find(broker)
+	if s == nil {
+		return
+	}
+	srv.suspend(s)
+	l := srv.loop
+	since := l.Now()
+	l.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
+	l.After(func() {
+		now := l.Now()
+		switch {
+		case l.Err() != nil || l.Term() != s.term || srv.find(broker) != s || slices.Contains(srv.living(), broker):
+		case now.Sub(since) > SuspectTimeout:
+			s.suspendedUntil = now.Add(AliveTime)
+		default:
+			srv.dismiss(s)
+		}
+	})
+}
+
+// dismiss closes a session whose Client will not resume it.
+func (srv *Server) dismiss(s *Session) {
+	srv.close(s)
+	srv.handler.Release(s)
+}
+
+func (srv *Server) close(s *Session) {
+	if at, found := srv.search(s.broker); found {
+		srv.sessions = slices.Delete(srv.sessions, at, at+1)
+	}
+	s.closed = true
+}
+
+// AfterRound sends the results of the loop's round, dismisses sessions that were
+// suspended for too long, and runs the work that waited for sessions to resume.
+func (srv *Server) AfterRound() {
+	expired, undecided := false, false
+	for _, s := range srv.sessions {
+		if len(s.results) > 0 {
+			s.Send(NewResults(s.results...))
+			s.results = s.results[:0]
+		}
+		s.remind()
+		expired = expired || s.expired()
+		undecided = undecided || s.state == contesting
+	}
+	if undecided && srv.othersResumed() {
+		srv.decideClaims()
+	}
+	if expired {
+		srv.dismissExpired()
+	}
+	srv.runDeferred()
+}
+
+// Idle reports whether the Server waits for no session and AfterRound has no pending work.
+func (srv *Server) Idle() bool {
+	busy := func(s *Session) bool { return s.state != ready || !s.suspendedUntil.IsZero() || len(s.results) > 0 }
+	return len(srv.early)+len(srv.recovery.awaited)+len(srv.recovery.deferred) == 0 && !slices.ContainsFunc(srv.sessions, busy)
+}
+
+func (srv *Server) dismissExpired() {
+	for _, s := range slices.Clone(srv.sessions) {
+		if s.expired() {
+			srv.loop.Logger().Warn("a gateway has not resumed since its connection broke", "group", srv.loop.Name(), "broker", s.broker)
+			srv.dismiss(s)
+		}
+	}
+}

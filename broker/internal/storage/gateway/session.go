@@ -1,0 +1,237 @@
+package gateway
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Session is the leader's state for one broker's Client. Each MsgHello opens a session, which
+// resumes any earlier session with the same ID. The methods are called on the group's loop.
+type Session struct {
+	server *Server
+	broker string
+	id     entry.SessionID
+	term   uint64
+	send   func(*Message) bool
+	local  *Client // nil if the Client is on another broker
+
+	state sessionState
+	// suspendedUntil is the time at which a suspended session will be dismissed. It is zero if the
+	// session is not suspended.
+	suspendedUntil time.Time
+	// reminded is set once the Client of a suspended session was asked to resume.
+	reminded bool
+	// closed is set when another session replaces this one, when the session is dismissed, and
+	// when this broker no longer leads.
+	closed bool
+
+	greeting uint64     // the number of the Client's MsgHello; repeated in the answer to MsgResumed
+	backlog  []*Message // messages received in the states "applying" and "contesting"
+	// claims holds the Messages that are deferred while the session resumes. The first of them is a
+	// claim: it refers to deliveries that may have gone to other consumers. All later Messages for the
+	// Handler are queued behind it.
+	claims []*Message
+	// refused holds the answers to refused claims. They are sent when the session is ready.
+	refused []*Message
+	results []Result // results to send at the end of this round
+	data    any
+}
+
+// sessionState is a session's progress in resuming. Suspension does not change it.
+type sessionState uint8
+
+const (
+	// resuming: the Client reports its state and resubmits its pending submissions.
+	resuming sessionState = iota
+	// applying: the report is complete, but the resubmissions are not all applied.
+	applying
+	// contesting: the resubmissions are applied. The claims wait for all other sessions to resume.
+	contesting
+	// ready: the session has resumed.
+	ready
+)
+
+// Broker returns the name of the broker that the session belongs to.
+func (s *Session) Broker() string { return s.broker }
+
+// ID identifies one run of the Client's broker, from the start of the process to its exit.
+func (s *Session) ID() entry.SessionID { return s.id }
+
+// IsLocal reports whether the session's Client is on this broker.
+func (s *Session) IsLocal() bool { return s.local != nil }
+
+// Ready reports whether the session has resumed. It may have been suspended since.
+func (s *Session) Ready() bool { return s.state == ready }
+
+// Served reports whether the session is still served: it is neither suspended nor
+// closed, and this broker leads in the same term.
+func (s *Session) Served() bool {
+	return !s.gone() && s.server.loop.Err() == nil && s.server.loop.Term() == s.term
+}
+
+// Data returns the value that the Handler stored with SetData, or nil.
+func (s *Session) Data() any        { return s.data }
+func (s *Session) SetData(data any) { s.data = data }
+
+// gone reports whether the session is closed or suspended, and so exchanges no messages.
+func (s *Session) gone() bool { return s.closed || !s.suspendedUntil.IsZero() }
+
+// expired reports whether the session has been suspended for too long.
+func (s *Session) expired() bool {
+	return !s.suspendedUntil.IsZero() && !s.server.loop.Now().Before(s.suspendedUntil)
+}
+
+// remind asks the Client of a suspended session to resume. A Client usually resumes unasked, when
+// it learns of the broken link. But its MsgHello may reach the loop before the Server's own report of
+// that break. The report then suspends the new session, and the Client would wait for its results forever.
+func (s *Session) remind() {
+	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= SuspendTimeout-remindAfter {
+		s.reminded = true
+		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package cluster repeats it.
+	}
+}
+
+// serve handles a message while the session is in the state "resuming" or "ready".
+func (s *Session) serve(m *Message) {
+	srv := s.server
+	switch m.Kind {
+	case MsgSubmit:
+		srv.handler.NoteSettled(s, m)
+		s.submit(m)
+		srv.handler.AwaitRequeued(m)
+	case MsgResumed:
+		s.state, s.greeting = applying, m.greeting()
+		if m.paused() {
+			// The Client's process was paused, and the Client asks which messages its channels still own.
+			// Only the current leader can answer, so commit an entry to prove leadership.
+			srv.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
+		}
+		srv.loop.After(s.finishResume)
+	case MsgTransfer:
+		srv.loop.Flush() // Without the flush, Clients would have to resend delayed submissions to the next leader.
+		s.Reply(m, NewReply(srv.peers.Transfer(m.transferTo())))
+	case MsgHasMember:
+		s.AfterReadIndex(func() { s.Reply(m, NewHasMemberReply(srv.peers.HasMember(m.member()))) })
+	case MsgNeeded:
+		s.AfterReadIndex(func() { s.Reply(m, NewNeededReply(srv.peers.Needed())) })
+	default:
+		if s.isClaim(m) {
+			s.claims = append(s.claims, m)
+			return
+		}
+		srv.handler.Serve(s, m)
+	}
+}
+
+// finishResume makes a session ready once its resubmissions, including acks, are applied. If by then
+// the Client has neither settled nor reported a delivery, that delivery never reached the Client.
+func (s *Session) finishResume() {
+	if !s.Served() {
+		return
+	}
+	srv := s.server
+	if len(s.claims) > 0 {
+		if s.state = contesting; !srv.othersResumed() {
+			// The session's broker may have been unreachable when this broker became the leader.
+			srv.recovery.awaited[s.broker] = true
+			return
+		}
+		for _, m := range s.claims {
+			srv.handler.Serve(s, m)
+		}
+		s.claims = nil
+	}
+	s.state = ready
+	for _, m := range s.refused {
+		s.Send(m)
+	}
+	s.refused = nil
+	s.Send(NewResumed(s.greeting, false))
+	srv.handler.FinishResume(s)
+	srv.stopAwaiting(s.broker)
+	backlog := s.backlog
+	s.backlog = nil
+	for _, m := range backlog {
+		srv.Receive(s.broker, s.send, m)
+	}
+}
+
+// isClaim reports whether m must wait until the other sessions have resumed. That is the case if an
+// earlier leader dismissed this session and may have delivered the session's unacked messages to
+// other consumers. The acks of those consumers may still be in flight.
+func (s *Session) isClaim(m *Message) bool {
+	return s.state != ready && (len(s.claims) > 0 || len(m.Ranges) > 0 && s.server.handler.MayBeReassigned(s.id))
+}
+
+// RefuseClaim notes that the session claimed messages for a channel, but the channel no longer owns
+// them. The Client is told when the session is ready.
+func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range) {
+	s.refused = append(s.refused, NewReassigned(channel, q, ranges))
+}
+
+// Send sends a message to the Client. If the message is lost, the session is suspended, and nothing
+// more is sent until the Client has resumed. If sending continued, the Client could, for example,
+// give credit for later deliveries, and the leader would count that credit for the lost deliveries.
+func (s *Session) Send(m *Message) {
+	if s.gone() {
+		return
+	}
+	m.Group, m.Term = s.server.group, s.term
+	if len(m.Deliveries) > 0 && (len(m.Bodies) == 0 || slices.ContainsFunc(m.Bodies, func(b []byte) bool { return b == nil })) {
+		s.server.peers.TellCommits(s.broker) // The Client's broker must apply an entry before it can read the body.
+	}
+	if !s.send(m) {
+		s.server.suspend(s)
+	}
+}
+
+// Reply answers a call.
+func (s *Session) Reply(call, reply *Message) {
+	reply.Call = call.Call
+	s.Send(reply)
+}
+
+// Deliver sends deliveries, and attaches the submission results that this round has collected so
+// far. These are mostly the results of the acks that made room for the deliveries.
+func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
+	s.Send(NewDeliver(deliveries, bodies, s.results))
+	s.results = s.results[:0]
+}
+
+// submit hands a submission to the loop.
+func (s *Session) submit(m *Message) {
+	sub, weak := m.submission(s.id)
+	sub.Done = func(o raftgroup.Outcome) { s.report(sub.Seq, o) }
+	if weak {
+		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
+	}
+	s.server.loop.Submit(sub)
+}
+
+// report passes a submission's outcome to the Client. A local Client gets it at once. A remote Client
+// gets it with the round's other results. The zero Outcome means that a weak quorum (an ack quorum
+// with fewer copies than a commit needs) is reached.
+func (s *Session) report(seq uint64, o raftgroup.Outcome) {
+	switch {
+	case o.Err == raftgroup.ErrNotLeader: // The Client sends the submission again to the next leader.
+	case s.local != nil:
+		s.local.completed(s.term, seq, o)
+	default:
+		s.results = append(s.results, newResult(seq, o))
+	}
+}
+
+// AfterReadIndex runs f once two conditions hold: the group has confirmed that this broker was the
+// leader at the time of the call, and all earlier commits and submissions are applied. If the session
+// is no longer served by then, f is dropped and the Client retries.
+func (s *Session) AfterReadIndex(f func()) {
+	s.server.loop.AfterReadIndex(func() {
+		if s.Served() {
+			f()
+		}
+	})
+}

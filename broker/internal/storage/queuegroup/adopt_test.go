@@ -1,0 +1,76 @@
+package queuegroup
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+func TestQueuesWithManyKeysAreNotAdoptedTogether(t *testing.T) {
+	const other = linkQueue + 1
+	u := newLeaderUnderTest(t, "b1")
+	seen := queue.SeenKeys{Queue: linkQueue, Exchange: "x", Keys: make([]queue.SeenKey, adoptBytes/len(queue.KeyHash{}))}
+	for i := range seen.Keys {
+		binary.LittleEndian.PutUint64(seen.Keys[i].Hash[:], uint64(i))
+	}
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendRemember(create(other), &seen, 0)})
+	u.run()
+	leftOut := func(queues ...entry.QueueID) (left []entry.QueueID) {
+		_, left = u.Group.adoptOps(queues, 7)
+		return left
+	}
+	if left := leftOut(linkQueue, other); !slices.Equal(left, []entry.QueueID{other}) {
+		t.Errorf("with the large queue first, the queues %v are left out, want the small one", left)
+	}
+	if left := leftOut(other, linkQueue); len(left) > 0 {
+		t.Errorf("with the small queue first, the queues %v are left out, want none", left)
+	}
+}
+
+func TestExpiredKeysAreSweptFromFormatLevel4On(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	seen := queue.SeenKeys{Queue: linkQueue, Exchange: "x", Keys: []queue.SeenKey{{Left: time.Millisecond}}}
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendRemember(nil, &seen, 0)})
+	u.run()
+	for i, want := range []uint64{1, 0} {
+		u.raiseFormatLevel(uint64(3 + i))
+		u.clock = u.clock.Add(3 * time.Second)
+		u.Loop.Tick()
+		u.run()
+		if got := u.State().KnownKeys(linkQueue); got != want {
+			t.Errorf("at format level %d the queue keeps %d expired keys, want %d", 3+i, got, want)
+		}
+	}
+}
+
+func TestDelayedMessagesAreNotListedInTransit(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	u.peers[0].Submit(&gateway.Submission{Ops: append(queue.AppendDelay(nil, queue.Delay{For: time.Hour}), publishOps()...)})
+	u.run()
+	adopt, _ := u.State().AppendAdopt(nil, linkQueue, 7)
+	next := newLeaderUnderTest(t, "b1")
+	next.peers[0].Submit(&gateway.Submission{Ops: append(queue.AppendDelete(nil, linkQueue, false), adopt...)})
+	steps := [][]byte{queue.AppendDelayedArrived(nil, linkQueue), queue.AppendArrived(nil, linkQueue)}
+	for i, want := range []error{ErrInTransit, ErrInTransit, nil} {
+		if i > 0 {
+			next.peers[0].Submit(&gateway.Submission{Ops: steps[i-1]})
+		}
+		next.run()
+		answer := make(chan error, 1)
+		go func() {
+			_, _, err := next.Group.BrowseDelayed(t.Context(), linkQueue, 0, 1)
+			answer <- err
+		}()
+		wait.For(t, "the group answers", func() bool { next.run(); return len(answer) > 0 })
+		if err := <-answer; !errors.Is(err, want) {
+			t.Errorf("after %d steps, listing returned the error %v, want %v", i, err, want)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package queuegroup
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// Config holds a group's parts and its dependencies on the broker.
+type Config struct {
+	ID entry.GroupID
+	// Loop is the group's goroutine. Server runs on that goroutine and serves the gateways of all
+	// brokers. New registers the group as Loop's state machine and as Server's handler.
+	Loop   *raftgroup.Loop
+	Server *gateway.Server
+	State  *queue.Machine
+	Bodies Bodies
+	// Node is the group's raft member, and Checkpoints writes its checkpoints. Both are nil
+	// for an in-memory group.
+	Node        *replicate.Node
+	Checkpoints *raftgroup.Checkpointer
+	// Cluster is nil for an in-memory group, which has no mirrors.
+	Cluster     Cluster
+	Metadata    Metadata
+	DeadLetters DeadLetterWorker
+	Counters    *Counters
+	// Clock is the wall clock. The group uses it to work out how much older its messages became while
+	// no broker was running. Default: the loop's clock.
+	Clock func() time.Time
+	// MaxPending returns the argument for queue.Dispatcher.LimitPending. If it is nil, there is no limit.
+	MaxPending func() int64
+	// AnnounceLead tells this broker's gateway that this broker now leads the group.
+	AnnounceLead func(term uint64)
+}
+
+// Cluster knows a group's other copies. cluster.Cluster implements it.
+type Cluster interface {
+	// Votes reports whether a broker has a complete copy of the group.
+	Votes(g entry.GroupID, broker string) bool
+	// Room reports whether the link to a broker has room for the given number of additional bytes.
+	Room(broker string, size int) bool
+	// LeaderPosition returns the last entry that the leader is known to have, or zero.
+	LeaderPosition(entry.GroupID) entry.Position
+	// ReceivesCheckpoint reports whether the leader is sending a checkpoint. Safe from any goroutine.
+	ReceivesCheckpoint(entry.GroupID) bool
+}
+
+// Metadata keeps the topology consistent with the group's queues. metadata.Store implements it.
+type Metadata interface {
+	// View runs f with the topology.
+	View(f func(*topology.State))
+	// Settings returns the settings that a queue should have.
+	Settings(*topology.Queue) queue.Settings
+	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
+	TakeLead(*Group)
+	// LastConsumerGone must call the callback: after deleting the queue if it is an auto-delete queue,
+	// and at once otherwise.
+	LastConsumerGone(q entry.QueueID, then func())
+	// Expired is called after the group has deleted an unused queue.
+	Expired(entry.QueueID)
+	// Deleted is called after the group has deleted a queue for a client.
+	Deleted(entry.QueueID)
+}
+
+// DeadLetterWorker dead-letters messages. deadletter.Worker implements it.
+type DeadLetterWorker interface {
+	// Take must not block.
+	Take(*deadletter.Job)
+	// IsTopologyReady reports whether the local topology has caught up since this broker started.
+	IsTopologyReady() bool
+}

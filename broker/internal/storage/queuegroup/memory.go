@@ -1,0 +1,44 @@
+package queuegroup
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// MemoryUses estimates the memory of each queue on this broker. Safe from any goroutine. O(queues).
+func (g *Group) MemoryUses(ctx context.Context) ([]queue.MemoryUse, error) {
+	return raftgroup.AskReadOnly(ctx, g.loop, func() (uses []queue.MemoryUse) {
+		g.state.MemoryUses(g.dispatcher, func(use queue.MemoryUse) {
+			if g.config.Node != nil {
+				use.Contents = 0 // The contents are on disk.
+			}
+			uses = append(uses, use)
+		})
+		return uses
+	})
+}
+
+// limitPending gives a new leader's dispatcher its limit.
+func (g *Group) limitPending() {
+	if g.config.MaxPending != nil {
+		g.dispatcher.LimitPending(g.config.MaxPending())
+	}
+}
+
+// maySweep reports whether all brokers know the op queue.Sweep.
+func (g *Group) maySweep() (known bool) {
+	g.config.Metadata.View(func(s *topology.State) { known = s.FormatLevel() >= 4 })
+	return known
+}
+
+// warnOfLimited logs the queues that have reached that limit.
+func (g *Group) warnOfLimited() {
+	for _, q := range g.dispatcher.TakeLimited() {
+		info, _ := g.state.Queue(q)
+		g.loop.Logger().Warn("a queue holds back messages, because paused retries and held keys have reached their memory limit",
+			"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", g.loop.Name())
+	}
+}

@@ -1,0 +1,44 @@
+package queuegroup
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file carries policy changes from the topology's log to a group's log. Before this step,
+// metadata/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
+// applies the new settings on every copy. docs/architecture.md lists all steps.
+
+// maxConfigured limits how many queues are checked in each function that the group's loop runs for
+// ApplyPolicies.
+const maxConfigured = 1000
+
+// ApplyPolicies computes the queues' settings from their arguments and current policies. If this
+// broker leads the group, it proposes the settings that have changed. Any goroutine may call it.
+func (g *Group) ApplyPolicies(queues []*topology.Queue) {
+	for part := range slices.Chunk(queues, maxConfigured) {
+		g.loop.Call(func() {
+			if g.loop.Term() == 0 {
+				return // Only the leader proposes settings.
+			}
+			ops := raftgroup.TakeOps()
+			for _, q := range part {
+				info, there := g.state.Queue(q.ID)
+				if next := info.Settings.Configured(g.config.Metadata.Settings(q)); there && !reflect.DeepEqual(next, info.Settings) {
+					if ops = queue.AppendConfigure(ops, q.ID, next); g.maySweep() {
+						ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
+					}
+				}
+			}
+			if len(ops) == 0 {
+				raftgroup.GiveOps(ops)
+				return
+			}
+			g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops})
+		})
+	}
+}
