@@ -2,11 +2,13 @@ package command
 
 import (
 	"cmp"
+	"io"
 	"net/url"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/cli/internal/adminstyle"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
@@ -19,6 +21,37 @@ func brokerShell(t *testing.T) func(line string) clitest.Result {
 	return func(line string) clitest.Result {
 		words, _ := splitLine(line)
 		return clitest.Run(t, "", words...)
+	}
+}
+
+// answerTo returns the answer to a line that fails while only the given variables name a broker. It
+// does not run the line, which would reach the default port.
+func answerTo(t *testing.T, line string, variables ...string) string {
+	for _, name := range []string{"MIRRORMQ_URL", "MIRRORMQ_API"} {
+		defer t.Setenv(name, os.Getenv(name))
+		_ = os.Unsetenv(name)
+	}
+	for _, name := range variables {
+		t.Setenv(name, "elsewhere")
+	}
+	words, _ := splitLine("mirrormq " + line)
+	f := exit.Classify(adminstyle.Guard(newApp(nil, io.Discard, io.Discard), words, func() error { return exit.Usagef("failed") }))
+	return f.Error() + "\n" + f.Hint
+}
+
+func TestNoLineIsSuggestedThatWouldIgnoreTheNamedBroker(t *testing.T) {
+	for _, c := range []struct{ answer, help string }{
+		{answerTo(t, "purge queue name=x", "MIRRORMQ_URL"), "mirrormq purge --help"},
+		{answerTo(t, "delete queue name=x", "MIRRORMQ_API"), "mirrormq queue delete --help"},
+		{answerTo(t, "purge queue name=x -u elsewhere"), "mirrormq purge --help"},
+		{answerTo(t, "queue declare name=q --url=amqp://app:secret@elsewhere/v"), "mirrormq queue declare --help"},
+		{answerTo(t, "list queues --url app:secret@elsewhere"), "mirrormq help"},
+		{answerTo(t, "list queues --api http://app:secret@elsewhere"), "mirrormq help"},
+		{answerTo(t, "get queue=x --json"), "mirrormq get --help"},
+	} {
+		if !strings.Contains(c.answer, c.help) || strings.Contains(c.answer, "mirrormq rabbitmqadmin") || strings.Contains(c.answer, "secret") {
+			t.Errorf("want %q, no line to paste and no password, got %s", c.help, c.answer)
+		}
 	}
 }
 
@@ -50,7 +83,10 @@ func TestRabbitmqadminSyntaxIsAnsweredWithACommandThatWorks(t *testing.T) {
 		{"show overview", ""},
 	} {
 		meant := cmp.Or(c.meant, c.typed)
-		run(c.typed).Want(t, exit.Usage, "\n   mirrormq rabbitmqadmin "+meant+"\n")
+		run(c.typed).Want(t, exit.Usage, "rabbitmqadmin's syntax; for ours, see")
+		if got := answerTo(t, c.typed); !strings.Contains(got, "\n   mirrormq rabbitmqadmin "+meant+"\n") {
+			t.Errorf("%s: want the line %s, got %s", c.typed, meant, got)
+		}
 		run("rabbitmqadmin -H "+api.Hostname()+" -P "+api.Port()+" "+meant).Want(t, exit.OK)
 	}
 	run("publish --declare name=new hi").Want(t, exit.Usage, "rabbitmqadmin's syntax")
@@ -63,18 +99,15 @@ func TestRabbitmqadminSyntaxIsAnsweredWithACommandThatWorks(t *testing.T) {
 }
 
 func TestAnswersToRabbitmqadminSyntaxHidePasswords(t *testing.T) {
-	run := brokerShell(t)
 	for typed, meant := range map[string]string{
-		"declare user name=u password=secret tags=monitoring":        "declare user name=u tags=monitoring password=PASSWORD",
-		"declare user name=u password_hash=secret tags=":             "declare user name=u tags= password_hash=PASSWORD_HASH",
-		"-u app -p secret list queues name":                          "-u app -p PASSWORD list queues name",
-		"queue declare name=q --url=amqp://app:secret@127.0.0.1:1/v": "--url 'amqp://***@127.0.0.1:1/v' declare queue name=q",
-		"list queues --url app:secret@127.0.0.1:1":                   "--url '***@127.0.0.1:1' list queues",
-		"-u app -psecret list queues":                                "-u app -p PASSWORD list queues",
-		"-u app --pass secret list queues":                           "-u app -p PASSWORD list queues",
+		"declare user name=u password=secret tags=monitoring": "declare user name=u tags=monitoring password=PASSWORD",
+		"declare user name=u password_hash=secret tags=":      "declare user name=u tags= password_hash=PASSWORD_HASH",
+		"-u app -p secret list queues name":                   "-u app -p PASSWORD list queues name",
+		"-u app -psecret list queues":                         "-u app -p PASSWORD list queues",
+		"-u app --pass secret list queues":                    "-u app -p PASSWORD list queues",
 	} {
-		if r := run(typed).Want(t, exit.Usage, "mirrormq rabbitmqadmin "+meant+"\n"); strings.Contains(r.Stderr, "secret") {
-			t.Errorf("%s: want no password in %s", typed, r.Stderr)
+		if got := answerTo(t, typed); !strings.Contains(got, "mirrormq rabbitmqadmin "+meant+"\n") || strings.Contains(got, "secret") {
+			t.Errorf("%s: want the line %s and no password, got %s", typed, meant, got)
 		}
 	}
 }

@@ -1,5 +1,6 @@
 // Package adminstyle recognises a command line in the style of rabbitmqadmin, such as "declare queue
-// name=orders", and points to "mirrormq rabbitmqadmin", which runs such lines.
+// name=orders", and points to "mirrormq rabbitmqadmin", which runs such lines. That tool knows neither
+// our flags nor our variables, so a line that depends on them points to our own command instead.
 //
 // "name=orders" is also a valid name, which a script may use. So a line is refused in advance only if
 // it would create or publish something, and begins with a word that rabbitmqadmin has for exactly that
@@ -8,7 +9,6 @@
 package adminstyle
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
@@ -28,14 +28,14 @@ func Guard(app *cli.App, args []string, run func() error) error {
 		return run()
 	}
 	if l.createsByMistake() {
-		return l.answer(true)
+		return l.answer(app, true)
 	}
 	err := run()
 	if err == nil {
 		return nil
 	}
 	if code := exit.Classify(err).Code; code == exit.Usage || code == exit.NotFound && l.keyFirst {
-		return l.answer(false)
+		return l.answer(app, false)
 	}
 	return err
 }
@@ -54,11 +54,9 @@ type line struct {
 
 // flag is a flag on the command line.
 type flag struct {
-	shown  []string // the words as they were typed, but without passwords
+	shown  []string // the words as they were typed, but without rabbitmqadmin's password
 	option string   // the key of rabbitmqadmin's option, or "" for a flag of mirrormq
 }
-
-var scheme = regexp.MustCompile(`^[a-z]+://`)
 
 // parse returns nil if the line is not in rabbitmqadmin's style. The typed command may be nil.
 func parse(typed *cli.Command, args []string) *line {
@@ -102,13 +100,8 @@ func parseFlag(typed *cli.Command, args []string) (f flag, length int) {
 	if name == "-u" && strings.Contains(value, ":") { // The flag is our --url, not rabbitmqadmin's user.
 		f.option = ""
 	}
-	switch at := strings.LastIndex(value, "@"); {
-	case f.option == "password":
+	if f.shown = args[:length]; f.option == "password" {
 		f.shown = []string{"-p", "PASSWORD"}
-	case at >= 0 && f.option == "" && slices.Contains([]string{"-u", "--url", "--api"}, name):
-		f.shown = []string{name, scheme.FindString(value) + "***" + value[at:]}
-	default:
-		f.shown = args[:length]
 	}
 	return f, length
 }
