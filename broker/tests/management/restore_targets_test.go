@@ -100,9 +100,9 @@ func TestARestoreFailsIfATighterLimitWouldDropMessages(t *testing.T) {
 	}
 	limit(`"max-length":2`, 201)
 	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", single, 409), "nothing was changed")
-	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", both, 503), "3 messages for it, but the policies here give it max-length 2")
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", both, 409), "3 messages for it, but the policies here give it max-length 2")
 	limit(`"max-length-bytes":5`, 204)
-	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "?vhost=%2f&queue=q", both, 503), "6 bytes for it")
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "?vhost=%2f&queue=q", both, 409), "6 bytes for it")
 	limit(`"max-length":3,"max-length-bytes":6`, 204)
 	bt.RestoreTo(t, to, "", both, 200)
 	bt.NewClient(t, to).ExpectQueue("q", "aa bb cc")

@@ -57,6 +57,8 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	clitest.Run(t, "", "restore", file, "--append", "--api", other).Want(t, exit.OK)
 	clitest.Run(t, "", "restore", file, "--append", "--api", other).
 		Want(t, exit.OK, `warning: queue "a" in vhost "/" dropped 2 messages during the restore: over_length_limit`)
+	clitest.Run(t, "", "policy", "set", "short", "^a$", "--max-length", "2", "--api", other).Want(t, exit.OK)
+	clitest.Run(t, "", "restore", file, "--append", "--api", other).Want(t, exit.Refused, `mirrormq: queue "a" in vhost "/" would drop`)
 
 	saved, err := os.ReadFile(file)
 	if err != nil {

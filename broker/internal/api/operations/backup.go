@@ -46,14 +46,19 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// backupError wraps err in apitypes.ErrInvalid if err reports a damaged backup.
+// backupError wraps err in apitypes.ErrInvalid if err reports a damaged backup, and in
+// apitypes.ErrRefused if a conflict has stopped a restore.
 func backupError(err error) error {
 	damaged := backupfile.IsFault(err)
-	if errors.Is(err, backups.ErrStopped) { // Keep only the text: a wrapped ErrRefused would promise that nothing has changed.
+	_, conflict := errors.AsType[backups.Conflict](err)
+	if errors.Is(err, backups.ErrStopped) { // Keep only the text: the cause's own status would not describe the restore.
 		err = errors.New(strings.TrimPrefix(err.Error(), backups.ErrStopped.Error()+": "))
 	}
 	if damaged {
 		return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+	}
+	if conflict {
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	}
 	return err
 }

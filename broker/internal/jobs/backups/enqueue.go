@@ -71,7 +71,7 @@ func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
 				j.plan.conflict("%s", one)
 			}
 		}
-		return errors.New(j.plan.listConflicts())
+		return Conflict{errors.New(j.plan.listConflicts())}
 	}
 	if err := e.updateTargets(); err != nil {
 		return err

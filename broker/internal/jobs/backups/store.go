@@ -35,6 +35,9 @@ import (
 // ErrStopped is returned when a restore fails after it has begun to make changes.
 var ErrStopped = errors.New("backups: stopped")
 
+// Conflict is a cause of ErrStopped that waiting does not remove: the cluster's queues don't take the messages.
+type Conflict struct{ error }
+
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
 	Name, Version string

@@ -98,7 +98,7 @@ func (e *enqueuer) checkDeleted() (err error) {
 			e.done.Messages -= to.messages
 			e.done.Bytes -= to.bytes
 			if to.Argument("x-expires") == nil {
-				err = fmt.Errorf("queue %q in vhost %q was deleted during the restore", to.Name, to.Vhost)
+				err = Conflict{fmt.Errorf("queue %q in vhost %q was deleted during the restore", to.Name, to.Vhost)}
 			}
 		}
 	})
