@@ -90,6 +90,9 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 	if !request.SelectsOneWay() {
 		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
 	}
+	if verb == "release" {
+		defer watchDrops(c, queue).warn(verb, 0)
+	}
 	var total uint64
 	for more := true; more; {
 		var part apitypes.DelaysEnded

@@ -69,7 +69,7 @@ func restore(c *cli.Context, path string) error {
 		return err
 	}
 	for _, d := range restored.Dropped {
-		ui.Say(c, "warning: queue %q in vhost %q dropped %s during the restore: %s", d.Queue, d.Vhost, ui.Plural(d.Messages, "message"), d.Reason)
+		warnDropped(c, d.Vhost, d.Queue, d.Messages, "restore", d.Reason)
 	}
 	kept := ""
 	if restored.Kept > 0 {

@@ -80,10 +80,14 @@ func retry(c *cli.Context) error {
 	case c.Bool("stop"):
 		return stopMoves(c, args[0])
 	}
+	var drops dropWatch
+	if !c.Bool("detach") {
+		drops = watchDrops(c, c.String("to"))
+	}
 	move, err := startMove(c, args[0])
 	switch {
 	case exit.IsNotFound(err) && !c.Bool("detach"): // Either the cluster can't run moves, or an object is missing and the batch request will name it.
-		return retryInBatches(c, args[0])
+		return retryInBatches(c, args[0], drops)
 	case err != nil && c.Bool("detach"):
 		return needsMoves(err)
 	case err != nil && c.Context.Err() != nil: // The cluster may have received the request.
@@ -93,7 +97,9 @@ func retry(c *cli.Context) error {
 	case c.Bool("detach"):
 		return ui.Report(c, move, "the move %s has started; see it with: %s", move.Name, retryCommandLine(move, "--list"))
 	}
-	return awaitMove(c, move)
+	err = awaitMove(c, move)
+	drops.warn("move", move.Refused)
+	return err
 }
 
 // checkRetryFlags refuses flags that contradict each other.
@@ -113,7 +119,7 @@ func checkRetryFlags(c *cli.Context) error {
 
 // retryInBatches moves the messages with one request for each batch. It is the fallback for a cluster
 // that can't run moves itself.
-func retryInBatches(c *cli.Context, queue string) error {
+func retryInBatches(c *cli.Context, queue string, drops dropWatch) error {
 	path := api.QueuePath(c.String("vhost"), queue) + "/messages/"
 	if c.String("to") == "" {
 		path += "retry"
@@ -128,6 +134,7 @@ func retryInBatches(c *cli.Context, queue string) error {
 		moved.Store(int64(done.Moved))
 	})
 	bar.Stop()
+	defer drops.warn("move", done.Refused)
 	if err != nil {
 		return done.failure(err, runAgain)
 	}
@@ -139,6 +146,9 @@ const runAgain = "run it again to move the remaining messages; none is duplicate
 // failure returns the error of a retry that ended early.
 func (r retried) failure(err error, hint string) error {
 	f := exit.Classify(err)
+	if hint == runAgain && (f.Code == exit.Usage || f.Code == exit.NotFound) { // The same line would fail again.
+		hint = f.Hint
+	}
 	return exit.Errorf(f.Code, hint, "%s: %w", retried{Moved: r.Moved, Interrupted: r.Interrupted}, f.Err)
 }
 
@@ -157,7 +167,9 @@ func (r retried) String() string {
 		parts = append(parts, numbered(r.WithoutQueue, "has no queue to go to and stays", "have no queue to go to and stay"))
 	}
 	if r.Refused > 0 {
-		parts = append(parts, numbered(r.Refused, "was refused by a full queue", "were refused by a full queue"))
+		parts = append(parts, numbered(r.Refused,
+			"was refused by a full queue, and stays unless that queue dead-lettered it",
+			"were refused by a full queue, and stay unless that queue dead-lettered them"))
 	}
 	if r.Interrupted {
 		parts = append(parts, "the move was interrupted on the way, so it may have moved more")

@@ -30,6 +30,13 @@ func TestDeadLettersAreRetried(t *testing.T) {
 	printed("one", s.Run(t, "", "consume", "orders"))
 	printed("never in orders", s.Run(t, "", "consume", "dead"))
 	clitest.Run(t, "", "retry", "none", "--api", api).Want(t, exit.NotFound)
-	clitest.Run(t, "", "retry", "dead", "--to", "none", "--api", api).Want(t, exit.NotFound, "there is no queue 'none'")
+	for _, r := range []clitest.Result{
+		clitest.Run(t, "", "retry", "dead", "--to", "none", "--api", api).Want(t, exit.NotFound, "there is no queue 'none'"),
+		clitest.Run(t, "", "retry", "dead", "--to", "dead", "--api", api).Want(t, exit.Usage),
+	} {
+		if strings.Contains(r.Stderr, "run it again") {
+			t.Errorf("want no advice to repeat a line that must fail, got %s", r.Stderr)
+		}
+	}
 	clitest.Run(t, "", "retry", "--api", api).Want(t, exit.Usage)
 }

@@ -1,0 +1,98 @@
+package apicommands
+
+import (
+	"context"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+const (
+	// countTime is the timeout of a request for a queue's counts.
+	countTime = 2 * time.Second
+	// settlePoll is the interval between two such requests. A command repeats the request up to settlePolls times.
+	settlePoll  = 100 * time.Millisecond
+	settlePolls = 10
+)
+
+// dropWatch finds the messages that a queue drops while a command fills it. Like a restore, it compares
+// the queue's counts of removed messages. It never fails the command: without counts, it says nothing.
+type dropWatch struct {
+	c      *cli.Context
+	queue  string
+	before *queueCounts // nil if unknown
+}
+
+// queueCounts is a part of a queue from the API.
+type queueCounts struct {
+	Removed   *figures.Removed `json:"messages_removed"` // nil from a broker of release 0.3.0
+	Unacked   uint64           `json:"messages_unacknowledged"`
+	Arguments map[string]any   `json:"arguments"`
+	Policy    map[string]any   `json:"effective_policy_definition"`
+}
+
+// watchDrops begins to watch a queue. If the name is "", it watches nothing.
+func watchDrops(c *cli.Context, queue string) dropWatch {
+	w := dropWatch{c: c, queue: queue}
+	if queue != "" {
+		w.before = w.count()
+	}
+	return w
+}
+
+// count returns the queue's counts, or nil.
+func (w dropWatch) count() *queueCounts {
+	var q queueCounts
+	err := api.WithTimeout(w.c, min(w.c.Duration("timeout"), countTime), func(ctx context.Context, a *api.Client) error {
+		return a.Get(ctx, api.QueuePath(w.c.String("vhost"), w.queue), &q)
+	})
+	if err != nil || q.Removed == nil {
+		return nil
+	}
+	return &q
+}
+
+// settled returns the counts once they stand still, or nil. It must wait, because a dead message counts
+// as unacked until its removal is committed.
+func (w dropWatch) settled() *queueCounts {
+	last := w.count()
+	for i := 0; last != nil && i < settlePolls && base.Sleep(w.c.Context, settlePoll) == nil; i++ {
+		now := w.count()
+		if now == nil || *now.Removed == *last.Removed && now.Unacked <= w.before.Unacked {
+			break
+		}
+		last = now
+	}
+	return last
+}
+
+// warn prints what the queue has dropped during the action. refused is the number of messages that the
+// queue has refused meanwhile.
+func (w dropWatch) warn(action string, refused int) {
+	if w.before == nil {
+		return
+	}
+	now := w.settled()
+	if now == nil {
+		return
+	}
+	for _, why := range []figures.Removal{figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit} {
+		switch was, is := w.before.Removed[why], now.Removed[why]; {
+		case is <= was:
+		case why != figures.OverLengthLimit || refused == 0:
+			warnDropped(w.c, w.c.String("vhost"), w.queue, is-was, action, why.String())
+		case now.Arguments["x-dead-letter-exchange"] != nil || now.Policy["dead-letter-exchange"] != nil:
+			// The queue has reject-publish-dlx. Without that exchange, the refused messages stay in their queue.
+			ui.Say(w.c, "warning: the refused messages have left their queue: queue %q sent them to its dead-letter exchange", w.queue)
+		}
+	}
+}
+
+func warnDropped(c *cli.Context, vhost, queue string, messages uint64, action, reason string) {
+	ui.Say(c, "warning: queue %q in vhost %q dropped %s during the %s: %s", queue, vhost, ui.Plural(messages, "message"), action, reason)
+}
