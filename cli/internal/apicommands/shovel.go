@@ -102,6 +102,9 @@ func shovelList(ctx context.Context, c *cli.Context, a *api.Client) error {
 	p := &ui.Lines{W: c.App.Writer}
 	p.Table([]string{"VHOST", "NAME", "STATE", "BROKER", "FROM", "TO", "PASSED", "RATE"}, rows)
 	printDownLinks(p, ui.StyleOf(c.App.Writer), list)
+	for _, line := range describeWaiting(list) {
+		fmt.Fprintln(c.App.ErrWriter, line) // Scripts read only rows from the output while no shovel is down.
+	}
 	return p.Err
 }
 

@@ -50,3 +50,13 @@ func TestShovelCommandsSayWhetherAShovelRuns(t *testing.T) {
 		t.Errorf("the list is %+v (%v), want the shovel \"good\" first", list, err)
 	}
 }
+
+func TestOnlyARunningLinkWithAReasonWaits(t *testing.T) {
+	lines := describeWaiting([]apitypes.Link{
+		{State: apitypes.LinkRunning}, {State: apitypes.LinkTerminated, Reason: "no login"},
+		{Vhost: "/", Kind: apitypes.LinkShovel, Name: "s", State: apitypes.LinkRunning, Reason: "no route"},
+	})
+	if got, want := strings.Join(lines, "\n"), "shovel 's' in vhost '/' waits: no route"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -46,3 +46,13 @@ func printDownLinks(p *ui.Lines, s ui.Style, list []apitypes.Link) {
 		p.Line("%s", s.Alarm(line))
 	}
 }
+
+// describeWaiting returns a line for each link that runs, but can't pass some or all of its messages.
+func describeWaiting(list []apitypes.Link) (lines []string) {
+	for _, l := range list {
+		if l.State == apitypes.LinkRunning && l.Reason != "" {
+			lines = append(lines, ui.VisibleCell(fmt.Sprintf("%s waits: %s", l.String(), l.Reason)))
+		}
+	}
+	return lines
+}

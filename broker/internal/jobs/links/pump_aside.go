@@ -50,13 +50,21 @@ func (t *transfer) setAside(m *message, reason string) {
 	}
 }
 
+// advice returns a remedy to append to a reason. Only shovels and federation links, which are cautious, give one.
+func (p *Pump) advice(remedy string) string {
+	if !p.cautious {
+		return ""
+	}
+	return "; " + remedy
+}
+
 // divert sets a message aside if it must not be published now, and reports whether it did.
 func (t *transfer) divert(m *message) bool {
 	if m.unfit == "" && !m.dropped {
 		m.unfit = t.to.unfit(m)
 	}
 	if m.unfit != "" {
-		t.setAside(m, m.unfit)
+		t.setAside(m, m.unfit+t.advice("if it is too large, raise the destination's limit, and restart the link"))
 		t.releaseRoutes(m)
 		t.from.release(m) // Only the next attempt tries this message again.
 		return true

@@ -89,6 +89,9 @@ func (t *transfer) showState() {
 	if t.aside.denied > 0 {
 		t.attempt.down(t.aside.denial)
 		return
+	} else if t.stalled {
+		t.attempt.down(fmt.Errorf("%s: %s", stallNotice, t.aside.reason))
+		return
 	}
 	if t.attempt.Running(t.from.exactlyOnce() && !t.inexact); t.aside.reason != "" {
 		t.attempt.waiting(t.aside.reason)

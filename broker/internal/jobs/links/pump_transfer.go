@@ -37,6 +37,7 @@ type transfer struct {
 	kept       int             // messages of earlier consumers that stay unacked
 	cancelling bool
 	onTrial    bool       // see pump_trial.go
+	stalled    bool       // see showStall
 	tried      *message   // the message that fills the trial's consumer, or nil
 	flight     []*message // in the order of publishing
 	refused    []*message // Invariant: older than all of t.incoming and newer than all of t.flight, unless they were set aside.
@@ -91,7 +92,7 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	if t.credit == 0 { // Only the messages that were set aside are missing from the limit.
 		return t.sleep(ctx, nil)
 	}
-	t.onTrial, t.tried = t.cautious && !t.proven && t.credit > 1, nil
+	t.onTrial, t.tried, t.stalled = t.cautious && !t.proven && t.credit > 1, nil, false
 	if t.incoming, err = t.from.consume(t.credit, t.onTrial); err != nil {
 		return atSource(err)
 	}
@@ -113,6 +114,7 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 		if err := t.sendAcks(); err != nil {
 			return err
 		}
+		t.showStall()
 	}
 	if !t.cancelling {
 		return atSource(cmp.Or(t.from.failure(), t.from.cancelled()))
@@ -355,7 +357,9 @@ func (t *transfer) backOff(ctx context.Context) error {
 	if !slices.ContainsFunc(t.refused, func(m *message) bool { return m.confirm != nil }) {
 		return nil
 	}
-	t.attempt.waiting(cmp.Or(reason, "the destination refuses messages: its queue is full or unavailable") + t.refused[0].risk())
+	full := "the destination refuses messages: its queue is full or unavailable" +
+		t.advice("the link passes nothing until that queue takes messages: consume from it, or raise its limit")
+	t.attempt.waiting(cmp.Or(reason, full) + t.refused[0].risk())
 	t.window, t.lastRefusal, t.pause = 1, time.Now(), min(max(2*t.pause, minPause), maxPause)
 	select {
 	case <-time.After(t.pause):

@@ -35,6 +35,21 @@ func (t *transfer) endTrial() error {
 	return atSource(t.from.widen(t.onTrial))
 }
 
+// stallNotice precedes the reason of a link whose trial can't end.
+const stallNotice = "the link takes no more messages, because it holds two that can't pass, and more could use up their " +
+	"delivery limit. Remove the cause, or delete the link and take the two out of the source's queue. The cause"
+
+// showStall marks the link as down while two counted messages keep the trial from ending. A full destination
+// is left to backOff, because it needs no operator. REQUIRES: both ends are connected, and endTrial has run.
+func (t *transfer) showStall() {
+	m := t.tried
+	stalled := m != nil && !t.proven && m.isAside && m.returns > 0 && t.aside.count > 1 && t.pause == 0
+	if stalled != t.stalled {
+		t.stalled = stalled
+		t.showState()
+	}
+}
+
 // deniesAll reports whether the destination denies the only exchange that the pump publishes to.
 func (t *transfer) deniesAll() bool {
 	for r := range t.aside.unrouted {
@@ -112,6 +127,6 @@ func (m *message) risk() string {
 	if m.returns == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; a waiting message has the delivery count %d, and the source drops it above its queue's delivery limit"+
-		"; two such messages can stop all others", m.returns)
+	return fmt.Sprintf("; a waiting message has the delivery count %d, and if the source's queue has a delivery limit, "+
+		"it drops the message above that limit", m.returns)
 }

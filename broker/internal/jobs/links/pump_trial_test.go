@@ -10,6 +10,9 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // countingQueue is a source that counts each return of a message, and keeps the order.
@@ -67,6 +70,7 @@ func (*countingQueue) close(bool) error        { return nil }
 type keyedDestination struct {
 	destination
 	returned bool
+	bound    chan struct{} // once it is closed, every key has a queue
 	closed   error
 }
 
@@ -78,15 +82,17 @@ func (d *keyedDestination) publish(batch []*message) error {
 		}
 		a := &answer{done: make(chan struct{}), acked: m.out.Key != "full"}
 		close(a.done)
-		m.confirm, m.returned = a, a.acked && m.out.Key != "good"
+		m.confirm, m.returned = a, a.acked && m.out.Key != "good" && !base.IsClosed(d.bound)
 		d.returned = d.returned || m.returned
 	}
 	return nil
 }
 
-func (d *keyedDestination) takeReturns([]*message) (string, error) {
-	d.returned = false
-	return "no route", nil
+func (d *keyedDestination) takeReturns([]*message) (reason string, err error) {
+	if d.returned {
+		reason, d.returned = "no route", false
+	}
+	return reason, nil
 }
 
 func (d *keyedDestination) hasReturns() bool      { return d.returned }
@@ -133,6 +139,34 @@ func TestRestartsCountAgainstAtMostTwoMessages(t *testing.T) {
 			}
 			if got := strings.Join(got, " "); got != c.want {
 				t.Errorf("%s: the delivery counts are %q, want %q", c.name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestALinkIsDownWhileItsTrialStalls(t *testing.T) {
+	for keys, want := range map[string]string{
+		"a b good":    "terminated: the link takes no more messages",
+		"a good good": "running: messages stay unacked",
+		"a full good": "running: the destination refuses messages",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			q, to := &countingQueue{keys: strings.Fields(keys), counts: []int64{1, 1, 1}}, &keyedDestination{bound: make(chan struct{})}
+			a := &Attempt{Config: &Config{Logger: slog.New(slog.DiscardHandler)}}
+			a.onDown = func(err error) { a.Failed(err.Error()) }
+			go (&Pump{Prefetch: 10, cautious: true}).transfer(ctx, a, q, to)
+			<-time.After(time.Minute) // The clock is synctest's.
+			synctest.Wait()
+			if l := a.status(); !strings.HasPrefix(l.State+": "+l.Reason, want) {
+				t.Errorf("%s: the link is %s: %s, want %q", keys, l.State, l.Reason, want)
+			}
+			close(to.bound)
+			<-time.After(time.Minute) // The clock is synctest's.
+			synctest.Wait()
+			if l := a.status(); !strings.Contains(keys, "full") && (l.State != apitypes.LinkRunning || l.Reason != "" || l.Passed != 3) {
+				t.Errorf("%s: with a route, the link is %+v, want it to run and pass all messages", keys, l)
 			}
 		})
 	}
