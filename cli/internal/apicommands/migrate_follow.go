@@ -80,7 +80,7 @@ func printMigration(w io.Writer, m migrationView) error {
 	width := ui.SizeOf(w).Width
 	blocks := m.blocks(width)
 	if len(m.LeftOut) > 0 {
-		omitted := block{lines: []pictureLine{{}, {"Left out", ui.BoldMark}}}
+		omitted := block{lines: []pictureLine{{}, {"Left out" + m.orStopped(), ui.BoldMark}}}
 		for _, text := range m.LeftOut {
 			omitted.lines = append(omitted.lines, wrapLines("  - ", text, width, "")...)
 		}

@@ -26,6 +26,12 @@ var stepTitles = map[string]string{
 // clientsShown is how many clients a picture or a log line names.
 const clientsShown = 3
 
+const (
+	// linkObstacle begins the cluster's text about a link that makes the finish refuse.
+	linkObstacle = "the finish can't take over"
+	linkSteps    = `"Shovels and federation" in docs/migrate.md`
+)
+
 // migrationView formats the status of a migration.
 type migrationView struct{ *apitypes.Migration }
 
@@ -44,9 +50,17 @@ func (m migrationView) made() string {
 	}
 	text := describeTotals(m.Made)
 	if n := len(m.LeftOut) + m.MoreLeftOut; n > 0 {
-		text += "; " + ui.Thousands(n) + " left out"
+		text += "; " + ui.Thousands(n) + " left out" + m.orStopped()
 	}
 	return text
+}
+
+// orStopped completes the words "left out", because that list also has the links that arrive stopped.
+func (m migrationView) orStopped() string {
+	if slices.ContainsFunc(m.LeftOut, func(text string) bool { return strings.Contains(text, "it arrives stopped") }) {
+		return " or stopped"
+	}
+	return ""
 }
 
 // totals adds up the figures of all queues.
@@ -102,6 +116,8 @@ func (m migrationView) next() string {
 		return "switch the old broker off, unless it still holds something that was not migrated"
 	case len(m.OldBroker.NodesDown) > 0:
 		return "start " + strings.Join(m.OldBroker.NodesDown, ", ") + "; the finish needs every node of the old broker"
+	case m.Step == apitypes.StepReady && strings.HasPrefix(m.Waiting, linkObstacle):
+		return "replace or move that link, and only then finish: see " + linkSteps
 	case m.Step == apitypes.StepReady:
 		return command + " --finish (with the same --to or --url)"
 	case m.Step == apitypes.StepBridge && m.Live && m.ClientCount < 0:

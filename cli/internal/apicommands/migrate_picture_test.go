@@ -105,3 +105,13 @@ func TestAMigrationShowsBacklogsAndDeadNodesFirst(t *testing.T) {
 		t.Errorf("the end says %s, want the advice to change the password", got)
 	}
 }
+
+func TestTheStatusSaysWhatLinksNeed(t *testing.T) {
+	m := bridging()
+	m.Step, m.Waiting, m.LeftOut = apitypes.StepReady, "the finish can't take over the shovel 's1'", []string{"shovel 's2': it arrives stopped"}
+	var text strings.Builder
+	if err := printMigration(&text, migrationView{m}); err != nil {
+		t.Fatal(err)
+	}
+	wantFitsATerminal(t, text.String(), "next: replace or move that link", "Left out or stopped")
+}

@@ -82,11 +82,19 @@ func linksOf(kind, name string, here topology.Site, upstreams []upstream) (list 
 			continue
 		}
 		if slices.ContainsFunc(list, func(other *federationLink) bool { return other.name == u.name }) {
-			l.id.Upstream = fmt.Sprintf("%s (%s)", u.name, l.source)
+			l.id.Upstream = withSource(u.name, l.source)
 		}
 		list = append(list, l)
 	}
 	return list
+}
+
+func withSource(upstream, source string) string { return upstream + " (" + source + ")" }
+
+// ShowsUpstream reports whether a link with the given source belongs to an upstream. The argument shown is
+// the upstream in the link's status, which may include the source.
+func ShowsUpstream(shown, source, upstream string) bool {
+	return shown == upstream || shown == withSource(upstream, source)
 }
 
 func (l *federationLink) spec() Spec {

@@ -105,12 +105,18 @@ func tablesIn(value any) (tables []any) {
 // same name. So if this cluster replaces a RabbitMQ cluster and takes over its cluster name, the link
 // continues with the existing queue.
 func (l *federationLink) upstreamQueue(vhost string) string {
-	name := "federation: " + l.source + " -> " + l.here.Cluster
-	if vhost != l.id.Vhost {
-		name += ":" + l.id.Vhost
+	return UpstreamQueue(l.source, vhost, l.here, l.id.Name)
+}
+
+// UpstreamQueue returns the name of the queue in a vhost of an upstream, which collects the messages of
+// the exchange source for an exchange of a downstream site.
+func UpstreamQueue(source, vhost string, downstream topology.Site, exchange string) string {
+	name := "federation: " + source + " -> " + downstream.Cluster
+	if vhost != downstream.Vhost {
+		name += ":" + downstream.Vhost
 	}
-	if vhost != l.id.Vhost || l.source != l.id.Name {
-		name += ":" + l.id.Name
+	if vhost != downstream.Vhost || source != exchange {
+		name += ":" + exchange
 	}
 	if room := maxName - len(" A"); len(name) > room {
 		sum := sha256.Sum256([]byte(name))

@@ -77,12 +77,47 @@ func (s *session) planHandover(ctx context.Context) (h *handover, err error) {
 	})
 }
 
+// obstacle names a running link that the finish can't take over, and says what to do. It returns "" if there
+// is none. The command migrate recognizes the text by its first words.
+func (h *handover) obstacle() string {
+	i := slices.IndexFunc(h.Links, func(l copier.Link) bool { return l.Stays() && !l.Idle })
+	if i < 0 {
+		return ""
+	}
+	l, remedy := h.Links[i], "Move that link yourself"
+	if !l.IsUpstream() {
+		remedy = "At the old broker, bind a durable queue to the exchange, and add a shovel that reads that queue. " +
+			"Delete the first shovel once its temporary queue is empty"
+	}
+	return fmt.Sprintf("the finish can't take over the %s, because %s. %s", l, l.Obstacle(), remedy)
+}
+
+// obstacleWatch finds the obstacle for the status. A plan reads all definitions, and connects to the ends of
+// the links. So the watch plans when only links remain, and repeats that only until the way is clear.
+type obstacleWatch struct {
+	text    string
+	planned time.Time
+	isClear bool
+}
+
+func (o *obstacleWatch) find(ctx context.Context, s *session, v *survey) string {
+	if !v.links || len(v.clients) > 0 {
+		*o = obstacleWatch{}
+	} else if !o.isClear && time.Since(o.planned) >= s.timing.Quiet {
+		h, err := s.planHandover(ctx)
+		if o.planned = time.Now(); err == nil {
+			o.text = h.obstacle()
+			o.isClear = o.text == ""
+		}
+	}
+	return o.text
+}
+
 // checkHandover returns an error if a link would keep the last drain from ending.
 func (s *session) checkHandover(ctx context.Context) error {
 	h, err := s.planHandover(ctx)
-	if i := slices.IndexFunc(h.Links, func(l copier.Link) bool { return l.Stays() && !l.Idle }); i >= 0 {
-		return fmt.Errorf("the finish can't take over the %s, because %s: move that link yourself, or force the finish",
-			h.Links[i], h.Links[i].Obstacle())
+	if obstacle := h.obstacle(); obstacle != "" {
+		return errors.New(obstacle)
 	} else if err == nil && len(h.Links) == 0 {
 		return errOwnLinks
 	}
@@ -176,7 +211,7 @@ func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 			continue
 		}
 		for _, m := range here {
-			if m.Vhost == l.Vhost && m.Upstream == l.Name && m.State != apitypes.LinkRunning {
+			if belongsTo(&m, l) && m.State != apitypes.LinkRunning {
 				return fmt.Errorf("the %s does not run in this cluster%s", l, because(m.Reason))
 			}
 		}
@@ -185,6 +220,11 @@ func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 		}
 	}
 	return nil
+}
+
+// belongsTo reports whether a link of this cluster comes from an upstream.
+func belongsTo(m *apitypes.Link, upstream copier.Link) bool {
+	return m.Vhost == upstream.Vhost && links.ShowsUpstream(m.Upstream, cmp.Or(m.Source.Exchange, m.Source.Queue), upstream.Name)
 }
 
 func (s *session) clusterName() (name string) {
@@ -202,7 +242,9 @@ type feedQueues map[oldbroker.Feed][]upstreamQueue
 
 // upstreamQueues returns the existing queues of the given clusters, for each feed of an upstream.
 func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link, clusters []string) (feedQueues, error) {
-	feeds := slices.DeleteFunc(slices.Clone(h.Feeds), func(f oldbroker.Feed) bool { return f.Vhost != l.Vhost || f.Upstream != l.Name })
+	feeds := slices.DeleteFunc(slices.Clone(h.Feeds), func(f oldbroker.Feed) bool {
+		return f.Vhost != l.Vhost || !links.ShowsUpstream(f.Upstream, f.Source, l.Name)
+	})
 	if len(feeds) == 0 || !l.IsUpstream() {
 		return nil, nil
 	}

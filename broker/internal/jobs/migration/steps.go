@@ -79,8 +79,9 @@ func (p position) after(request string, force bool) (position, error) {
 
 // facts describes the leaving side. Each time is the start of a reading.
 type facts struct {
-	clients  int  // or unknownClients
-	links    bool // the side runs links that the finish will take over; they don't count as clients
+	clients  int    // or unknownClients
+	links    bool   // the side runs links that the finish will take over; they don't count as clients
+	obstacle string // see survey.obstacle
 	surveyed time.Time
 	// counted is the time of the oldest count of messages. It is zero if a count is unknown.
 	counted time.Time
@@ -131,7 +132,7 @@ func (w *watch) next(p position, f facts, quiet time.Duration) (next position, w
 	}
 	if p.Links && f.clients == 0 {
 		p.Step = apitypes.StepReady
-		return p, "the old broker runs shovels or federation links: the finish takes them over, and then drains it"
+		return p, cmp.Or(f.obstacle, "the old broker runs shovels or federation links: the finish takes them over, and then drains it")
 	}
 	if p.Step == apitypes.StepBridge {
 		p.Step = apitypes.StepDrain

@@ -25,6 +25,8 @@ type survey struct {
 	hasClients bool
 	// links is set if the old broker runs links that the finish will take over.
 	links bool
+	// obstacle names one of those links that makes the finish refuse, or is "".
+	obstacle string
 	// vhosts lists the selected vhosts of the old broker.
 	vhosts []string
 	// nodesDown names the old broker's nodes that are down.
@@ -212,7 +214,7 @@ func (v *survey) clientCount() int {
 
 // factsOf combines a survey with the figures of the bridges. It is a pure function.
 func factsOf(v *survey, queues []apitypes.MigrationQueue, complete bool) facts {
-	f := facts{clients: v.clientCount(), links: v.links, surveyed: v.began, counted: v.began, remaining: v.down}
+	f := facts{clients: v.clientCount(), links: v.links, obstacle: v.obstacle, surveyed: v.began, counted: v.began, remaining: v.down}
 	if v.err != nil {
 		f.uncounted = leavingSide(v.mode.back) + " does not answer"
 	} else if !complete {

@@ -69,9 +69,11 @@ func (w *workers) keep(ctx context.Context, what string, run func() error) {
 }
 
 func (w *workers) keepSurveying(ctx context.Context) error {
+	var obstacles obstacleWatch
 	for ctx.Err() == nil {
 		m, changed := w.session.mode()
 		if v := w.session.survey(ctx, m); ctx.Err() == nil {
+			v.obstacle = obstacles.find(ctx, w.session, v)
 			w.surveyed.Store(v)
 			w.session.hasDeadNode.Store(len(v.nodesDown) > 0)
 		}
