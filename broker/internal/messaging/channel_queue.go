@@ -40,6 +40,8 @@ type channelQueue struct {
 	// deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled
+	// lastAcked is the number of acked ranges in the latest submission. The next one starts with that much room.
+	lastAcked int
 }
 
 // channelQueueKey identifies a channelQueue for Get within its channel.
@@ -138,6 +140,9 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 	case to == Rejected:
 		s.refused = entry.AppendID(s.refused, message)
 	default:
+		if s.acked == nil {
+			s.acked = make([]entry.Range, 0, s.lastAcked)
+		}
 		s.acked = entry.AppendID(s.acked, message)
 	}
 }
@@ -171,6 +176,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 	if s.rejected {
 		s.channel.rejections.handOver()
 	}
+	s.lastAcked = len(s.acked)
 	// The group owns the ranges now.
 	s.acked, s.refused, s.requeued, s.nacked, s.rejected = nil, nil, nil, nil, false
 	return ops, settlements

@@ -64,12 +64,17 @@ func (out *outgoing) reset() {
 	out.ends, out.recheckStale = 0, false
 }
 
+// spareDeliveries holds the empty buffers, of type *[]delivery, that idle connections have given up.
+// A busy connection is idle between its batches, and would otherwise grow a new buffer for each.
+var spareDeliveries sync.Pool
+
 // trim frees memory that an idle connection need not keep.
 func (out *outgoing) trim() {
 	if cap(out.control) > idleControl {
 		out.control = nil
 	}
 	if cap(out.deliveries) > idleDeliveries {
+		spareDeliveries.Put(new(out.deliveries))
 		out.deliveries = nil
 	}
 	if cap(out.tally.entries) > 1 {
@@ -171,6 +176,11 @@ func (o *outbox) checkUncredited() {
 func (o *outbox) putDelivery(d delivery) {
 	if o.mu.dead || o.mu.ending {
 		return
+	}
+	if o.mu.next.deliveries == nil {
+		if spare, ok := spareDeliveries.Get().(*[]delivery); ok {
+			o.mu.next.deliveries = *spare
+		}
 	}
 	o.mu.next.deliveries = append(o.mu.next.deliveries, d)
 	if d.isEnd {
