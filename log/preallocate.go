@@ -17,6 +17,8 @@ const (
 	// first as a zero and then as data.
 	preallocateBytes    = 512 << 10
 	maxPreallocateBatch = 64 << 10
+	// usualBatchWeight is roughly the number of batches that writer.usualBatch covers.
+	usualBatchWeight = 8
 	// zeroPage is how many zeros one write call writes. It is small because the kernel may cache the
 	// bytes of one call as a unit, and later rewrite the whole unit even if little has changed.
 	zeroPage = 4 << 10
@@ -33,11 +35,13 @@ func (w *writer) reuseSpare(path string) error {
 	return ignoreMissing(w.log.files.rename(spare, path)) // An operator may have removed the spare file.
 }
 
-// preallocate writes zeros after a small batch that has made the newest segment grow.
+// preallocate writes zeros after a small batch that has made the newest segment grow. A small batch
+// among large ones gets none, because the next large one would overwrite them all.
 func (w *writer) preallocate() error {
 	grown := w.written > w.allocated
 	w.allocated = max(w.allocated, w.written)
-	if !grown || w.batch.size > maxPreallocateBatch || w.log.options.Fsync != Always {
+	w.usualBatch += (w.batch.size - w.usualBatch) / usualBatchWeight
+	if !grown || max(w.batch.size, w.usualBatch) > maxPreallocateBatch || w.log.options.Fsync != Always {
 		return nil
 	}
 	out := w.log.files.writer(w.tail)

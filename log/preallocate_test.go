@@ -240,3 +240,27 @@ func TestASideIndexWaitsForTheDirectorySync(t *testing.T) {
 		t.Error("the log did not start a new segment")
 	}
 }
+
+func TestZerosFollowOnlyBatchesThatAreUsuallySmall(t *testing.T) {
+	dir := t.TempDir()
+	l := mustOpen(t, dir, Options{SegmentBytes: 64 << 20})
+	index := uint64(0)
+	zerosAfter := func(batches, size int) int64 {
+		for range batches {
+			index++
+			mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, index, 1, size)})
+		}
+		info, err := os.Stat(segmentFiles(t, dir)[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info.Size() - int64(l.Stats().WrittenBytes)
+	}
+	zerosAfter(usualBatchWeight, 4*maxPreallocateBatch)
+	if n := zerosAfter(1, 100); n > 0 {
+		t.Errorf("%d zeros follow one small batch among large ones, want none", n)
+	}
+	if n := zerosAfter(2*usualBatchWeight, 100); n < preallocateBytes/2 {
+		t.Errorf("%d zeros follow a run of small batches, want about %d", n, preallocateBytes)
+	}
+}

@@ -31,6 +31,7 @@ type writer struct {
 
 	side         sideIndex // side index of the newest segment
 	batch        batch
+	usualBatch   int // moving average of the written batches' sizes
 	staged       []staged
 	dirtyCommits []*group // groups with commitDirty set
 	commitOnly   []*group // groups for which this batch changes only the commit index of the hard state
