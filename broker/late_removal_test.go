@@ -191,3 +191,62 @@ func TestLeaderFinishesDeletionStartedByCutOffBroker(t *testing.T) {
 	bt.Must(t, err)
 	wait.For(t, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }
+
+// A queue leaves its group before it leaves the topology. A mandatory publish that arrives in
+// between is not returned, so an ack would tell its publisher that a queue has the message.
+func TestMandatoryPublishToJustDeletedQueueIsNacked(t *testing.T) {
+	t.Parallel()
+	b := broker.StartInMemory(t, 4)
+	_, address := serveFront(t, b)
+	conn, err := amqp091.Dial("amqp://guest:guest@" + address)
+	bt.Must(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	bt.Must(t, err)
+	bt.Must(t, ch.Confirm(false))
+	groups := make(map[entry.GroupID]bool)
+	for _, name := range []string{"gone 1", "gone 2", "gone 3", "kept"} {
+		_, err := ch.QueueDeclare(name, true, false, false, false, nil)
+		bt.Must(t, err)
+		bt.Must(t, ch.QueueBind(name, "", "amq.fanout", false, nil))
+		if name == "kept" {
+			continue
+		}
+		bt.Must(t, ch.QueueBind(name, "all gone", "amq.direct", false, nil))
+		q := b.Metadata().Queue("/", name)
+		groups[q.Group] = true
+		_, err = b.Gateways().Get(q.Group).SubmitAndWait(t.Context(), queue.AppendDelete(raftgroup.TakeOps(), q.ID, false))
+		bt.Must(t, err)
+	}
+	if len(groups) < 2 {
+		t.Fatalf("the deleted queues were in %d groups, want several", len(groups))
+	}
+	publishes := []struct {
+		exchange, key    string
+		size             int
+		mandatory, acked bool
+	}{
+		{"", "gone 1", 10, false, true},
+		{"", "gone 1", 10, true, false},
+		{"", "gone 1", 10, true, false},
+		{"", "gone 1", 10, false, true},
+		{"", "kept", 10, true, true},
+		{"", "gone 1", 140 << 10, true, false},
+		{"", "gone 1", 1 << 20, true, false},
+		{"", "gone 1", 1 << 20, false, true},
+		{"amq.direct", "all gone", 10, true, false},
+		{"amq.direct", "all gone", 10, false, true},
+		{"amq.fanout", "one is left", 10, true, true},
+	}
+	var confirms []*amqp091.DeferredConfirmation
+	for _, p := range publishes {
+		confirm, err := ch.PublishWithDeferredConfirm(p.exchange, p.key, p.mandatory, false, amqp091.Publishing{Body: make([]byte, p.size)})
+		bt.Must(t, err)
+		confirms = append(confirms, confirm)
+	}
+	for i, p := range publishes {
+		if acked := confirms[i].Wait(); acked != p.acked {
+			t.Errorf("publish %d, %+v: acked is %t", i+1, p, acked)
+		}
+	}
+}

@@ -75,6 +75,7 @@ type confirmRange struct {
 	to          *Channel
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
+	mandatory   bool // the publishes must reach a queue: see refuseOrphans
 	refused     bool // the group accepted the submission but refused these publishes
 	// shared is set only if the range is a single publish that goes to several groups.
 	shared *sharedConfirm
@@ -104,21 +105,22 @@ func refusals(results []queue.OpResult) bool {
 	return false
 }
 
-// refuseOrphans returns the results with a refusal for each publish whose queues were all deleted. A
-// queue leaves its group before it leaves the topology, so such a publish still has a route and is
-// not returned. Ordinary clients get an ack for it, as in RabbitMQ. A link (such as a shovel) needs
-// a refusal instead, because after an ack the link would ack the lost message at its source.
+// refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all
+// deleted. A queue leaves its group before it leaves the topology, so such a publish still had a
+// route. Its body is gone and can't be returned, and an ack alone would say that a queue has it.
 // A publish to several groups is refused once the last of those groups has reported no queue.
 func (o *outbox) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	results = slices.Clone(results)
 	for i, result := range results {
-		if result.Code != queue.NoQueue {
+		for len(ranges) > 0 && ranges[0].op+int(ranges[0].last-ranges[0].first) < result.Op {
+			ranges = ranges[1:]
+		}
+		if result.Code != queue.NoQueue || len(ranges) == 0 || ranges[0].op > result.Op || !ranges[0].mandatory {
 			continue
 		}
-		if at := slices.IndexFunc(ranges, func(r confirmRange) bool { return r.shared != nil && r.op == result.Op }); at >= 0 {
-			shared := ranges[at].shared
+		if shared := ranges[0].shared; shared != nil {
 			if shared.possible--; shared.possible > 0 {
 				continue
 			}

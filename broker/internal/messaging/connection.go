@@ -74,7 +74,6 @@ type Connection struct {
 
 	state          atomic.Uint32
 	forced         atomic.Bool // the broker closed the connection, and the client is not at fault
-	needsQueue     atomic.Bool // the client is a link, and has published a mandatory message: see refuseOrphans
 	dropsQueues    atomic.Bool // the connection's exclusive queues are being deleted
 	stalls         stalls      // tracks when the reader waits for this broker, not for the client
 	cause          atomic.Pointer[string]

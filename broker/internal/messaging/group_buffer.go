@@ -99,15 +99,16 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, 
 // other groups must confirm the publish too.
 //
 // REQUIRES: prepare was called before the publish was appended.
-func (b *groupBuffer) confirmTo(to *Channel, tag uint64, shared *sharedConfirm) {
+func (b *groupBuffer) confirmTo(to *Channel, tag uint64, mandatory bool, shared *sharedConfirm) {
 	op := b.published - 1
 	if n := len(b.confirms); n > 0 && shared == nil {
-		if last := &b.confirms[n-1]; last.to == to && last.shared == nil && last.last+1 == tag && last.op+int(tag-last.first) == op {
+		last := &b.confirms[n-1]
+		if last.to == to && last.shared == nil && last.mandatory == mandatory && last.last+1 == tag && last.op+int(tag-last.first) == op {
 			last.last = tag
 			return
 		}
 	}
-	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, shared: shared})
+	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, mandatory: mandatory, shared: shared})
 }
 
 // flush submits the connection's buffered ops to their groups.

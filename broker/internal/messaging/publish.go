@@ -99,9 +99,6 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	if c.freesKeys {
 		c.flush() // A buffer submits acks after publishes, where they would free a key too late.
 	}
-	if mandatory && c.link {
-		c.needsQueue.Store(true)
-	}
 	r, err := c.routes.find(c, exchange, key)
 	if err != nil {
 		return err
@@ -266,7 +263,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0, len(properties)+len(body)+publishOverhead)
 		t.buffer.enqueue(&options, r, t, properties, body)
 		if tag != 0 {
-			t.buffer.confirmTo(ch, tag, shared)
+			t.buffer.confirmTo(ch, tag, mandatory, shared)
 		}
 		if t.isEarly(tag, r, &options) {
 			t.buffer.early++
@@ -289,7 +286,7 @@ func (ch *Channel) enqueueAssembled() {
 		return
 	}
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
-	tag := ch.nextTag()
+	tag, mandatory := ch.nextTag(), in.mandatory
 	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options)
 	c.tally.published(ch, in.route, in.size)
 	ch.endContent()
@@ -304,7 +301,7 @@ func (ch *Channel) enqueueAssembled() {
 		b.published++
 		b.markDirty()
 		if tag != 0 {
-			b.confirmTo(ch, tag, nil)
+			b.confirmTo(ch, tag, mandatory, nil)
 		}
 		if early {
 			b.early++
@@ -320,7 +317,7 @@ func (ch *Channel) enqueueAssembled() {
 		Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed, Early: early,
 	}}
 	if tag != 0 {
-		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag}}
+		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag, mandatory: mandatory}}
 	}
 	b.submit(s, &c.slot, &c.tally)
 }

@@ -53,7 +53,7 @@ func (p *txPart) submit(result func(error)) {
 // refused. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
 	c, err := s.buffer.conn, o.Err
-	if len(o.Ops) > 0 && c.needsQueue.Load() {
+	if len(o.Ops) > 0 {
 		o.Ops = c.outbox.refuseOrphans(s.confirms, o.Ops)
 	}
 	if err == nil && refusals(o.Ops) {
