@@ -250,3 +250,29 @@ func TestMandatoryPublishToJustDeletedQueueIsNacked(t *testing.T) {
 		}
 	}
 }
+
+func TestCommitFailsIfQueueOfMandatoryPublishWasDeleted(t *testing.T) {
+	t.Parallel()
+	_, address := serveFront(t, broker.StartInMemory(t, 1))
+	conn, err := amqp091.Dial("amqp://guest:guest@" + address)
+	bt.Must(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	bt.Must(t, err)
+	bt.Must(t, ch.Tx())
+	commit := func(mandatory, deleted bool) error {
+		_, err := ch.QueueDeclare("q", true, false, false, false, nil)
+		bt.Must(t, err)
+		bt.Must(t, ch.Publish("", "q", mandatory, false, amqp091.Publishing{}))
+		if deleted {
+			_, err = ch.QueueDelete("q", false, false, false)
+			bt.Must(t, err)
+		}
+		return ch.TxCommit()
+	}
+	bt.Must(t, commit(true, false))
+	bt.Must(t, commit(false, true))
+	if refusal, ok := errors.AsType[*amqp091.Error](commit(true, true)); !ok || refusal.Code != amqp091.PreconditionFailed {
+		t.Errorf("the commit returned %v, want 406", refusal)
+	}
+}

@@ -1,11 +1,14 @@
 package messaging
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // submission is a gateway.Submission in flight, with the publishes that it confirms.
@@ -15,6 +18,8 @@ type submission struct {
 	size     int
 	confirms []confirmRange
 	result   func(error) // receives a transaction's result, on the group's goroutine
+	// needsQueue is transaction.needsQueue.
+	needsQueue bool
 }
 
 // submit waits until the flow-control windows have room for a submission, and then hands the
@@ -37,9 +42,9 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 // the next leader. The reason is that the channel has already forgotten the acked messages. If the
 // acks were dropped, those messages would be delivered again as new ones. The acks go into the last
 // submission, so that they are never applied without the publishes.
-func (p *txPart) submit(result func(error)) {
+func (p *txPart) submit(needsQueue bool, result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
-		s := &submission{result: result, Submission: gateway.Submission{
+		s := &submission{result: result, needsQueue: needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
 		}}
 		if i == len(p.full) {
@@ -58,6 +63,9 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused
+	}
+	if err == nil && s.needsQueue && slices.ContainsFunc(o.Ops, func(r queue.OpResult) bool { return r.Code == queue.NoQueue }) {
+		err = errRefused
 	}
 	out, acked := &c.outbox, uint64(0)
 	out.mu.Lock()

@@ -31,6 +31,9 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
+	// needsQueue is set if some mandatory publish goes to a single group. The commit then fails if a
+	// publish finds its queues deleted: see refuseOrphans.
+	needsQueue bool
 }
 
 // txPart holds a transaction's ops for one group.
@@ -70,6 +73,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 		tx.relocations = r.relocations
 	}
 	tx.fansOut = tx.fansOut || r.movable > 1
+	tx.needsQueue = tx.needsQueue || mandatory && len(r.targets) == 1
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
 		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
@@ -177,7 +181,7 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) error {
 	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
-			tx.parts[i].submit(func(err error) { results <- err })
+			tx.parts[i].submit(tx.needsQueue, func(err error) { results <- err })
 		}
 		c.relocations.committing.Add(-1)
 	})
