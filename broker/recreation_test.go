@@ -41,7 +41,7 @@ func TestARecreatedQueueRepeatsNoIdentity(t *testing.T) {
 
 // A deleted queue is removed from its group first and from the topology later. In between, a publish
 // is still routed to the queue.
-func TestOnlyALinkGetsANackIfAllItsQueuesWereJustDeleted(t *testing.T) {
+func TestLinksAndClientsGetANackIfAllTheirQueuesWereJustDeleted(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 2 })
 	bt.AwaitFormed(t, b)
@@ -76,6 +76,6 @@ func TestOnlyALinkGetsANackIfAllItsQueuesWereJustDeleted(t *testing.T) {
 	expect(link, "amq.fanout", true)
 	deleteFromGroup("b")
 	expect(link, "amq.fanout", false)
-	expect(client.Channel, "", true)
-	expect(client.Channel, "amq.fanout", true)
+	expect(client.Channel, "", false)
+	expect(client.Channel, "amq.fanout", false)
 }

@@ -18,8 +18,8 @@ const (
 	// LinkReturnsCapability is the capability of a server that does not count the messages that return
 	// from a link against a delivery limit.
 	LinkReturnsCapability = "mirrormq_link_returns"
-	// LinkProperty is a boolean client property of links. The server nacks a link's mandatory publish if
-	// the destination queue is deleted while the publish is on its way.
+	// LinkProperty is a boolean client property of links. A link gets only durable messages and exact
+	// counts, because another broker acts on them.
 	LinkProperty = "mirrormq_link"
 	// StrictDeclareProperty is the client property with which the command line asks the broker to refuse
 	// a redeclaration whose arguments the broker would ignore.
