@@ -240,11 +240,26 @@ type cluster struct {
 // defaultSilence is the option of newCluster for tests in which a silent peer must go down.
 func defaultSilence(c *Config) { c.Silence = 0 }
 
+// loggerOf returns a logger whose lines are shown if the test fails. They include the NATS server's,
+// which say why a route was closed.
+func loggerOf(t testing.TB) *slog.Logger {
+	if os.Getenv("MIRRORMQ_LOG") != "" {
+		return slog.New(slog.NewTextHandler(os.Stderr, nil))
+	}
+	var log bytes.Buffer // The handler has a lock, and the brokers stop before the cleanup reads.
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the brokers' log:\n%s", &log)
+		}
+	})
+	return slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+}
+
 // newCluster configures brokers b1…bn without starting them.
 func newCluster(t testing.TB, n int, change func(c *Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, configs: map[string]Config{}, live: map[string]*recorder{}}
-	peers := map[string]string{}
+	logger, peers := loggerOf(t), map[string]string{}
 	for k, address := range freePorts(t, n) {
 		peers[fmt.Sprintf("b%d", k+1)] = address
 	}
@@ -253,9 +268,7 @@ func newCluster(t testing.TB, n int, change func(c *Config)) *cluster {
 		if !*suite {
 			config.Silence = patience // On a busy machine, a live peer can be silent for seconds.
 		}
-		if os.Getenv("MIRRORMQ_LOG") != "" {
-			config.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("broker", name)
-		}
+		config.Logger = logger.With("broker", name)
 		if change != nil {
 			change(&config)
 		}
