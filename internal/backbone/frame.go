@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// frame is one encoded data frame, shared by all links that send it. Its buffer returns to the pool
-// when the last link has written the frame. Invariant: the bytes of a queued frame do not change.
+// frame is one encoded data frame, shared by all links that send it. It returns to the pool
+// when the last link has written it. Invariant: the bytes of a queued frame do not change.
 type frame struct {
 	buffer  []byte // room for NATS's PUB line and a header, then the payload, then room for lineEnd
 	bytes   []byte // the part of the buffer that is sent
@@ -42,51 +42,46 @@ func (f *frame) published(line []byte) (whole []byte, ok bool) {
 	return append(f.buffer, lineEnd...)[start:], true
 }
 
+// release gives up one reference. The last one returns the frame to its pool.
 func (f *frame) release() {
-	if f.refs.Add(-1) <= 0 {
-		putBuffer(f.buffer)
-		f.buffer, f.bytes = nil, nil
+	if class := sizeClass(cap(f.buffer)); f.refs.Add(-1) <= 0 && class <= largestClass {
+		framePools[class-smallestClass].Put(f)
 	}
 }
 
-// Buffers are pooled by powers of two from 4 KiB to 16 MiB. The sizes of frames differ
-// widely: with a single pool a small message could get a buffer of 8 MiB.
+// Frames are pooled by the size of their buffers, in powers of two from 4 KiB to 16 MiB. The sizes of
+// frames differ widely: with a single pool a small message could get a buffer of 8 MiB.
 const (
 	smallestClass = 12
 	largestClass  = 24
 )
 
-var buffers [largestClass - smallestClass + 1]sync.Pool
+var framePools [largestClass - smallestClass + 1]sync.Pool
 
-// getBuffer returns an empty buffer with a capacity of at least size bytes.
-func getBuffer(size int) []byte {
-	class := max(bits.Len(uint(size-1)), smallestClass)
+func sizeClass(size int) int { return max(bits.Len(uint(size-1)), smallestClass) }
+
+// newFrame returns a frame whose buffer has a capacity of at least size bytes.
+func newFrame(size int) *frame {
+	class := sizeClass(size)
 	if class > largestClass {
-		return make([]byte, 0, size)
+		return &frame{buffer: make([]byte, 0, size)}
 	}
-	if b, ok := buffers[class-smallestClass].Get().(*[]byte); ok {
-		return (*b)[:0]
+	if f, ok := framePools[class-smallestClass].Get().(*frame); ok {
+		return f
 	}
-	return make([]byte, 0, 1<<class)
+	return &frame{buffer: make([]byte, 0, 1<<class)}
 }
 
-func putBuffer(b []byte) {
-	class := bits.Len(uint(cap(b))) - 1
-	if class < smallestClass || class > largestClass || cap(b) != 1<<class {
-		return
-	}
-	buffers[class-smallestClass].Put(&b)
-}
-
-// gather copies a message's pieces into frames. Each frame has at most "part" bytes of payload, with
-// "room" bytes left free in front of the payload. An empty message becomes one frame.
-func gather(payload [][]byte, total, part, room int) []*frame {
-	frames := make([]*frame, 0, 1+max(total-1, 0)/part)
+// gather copies a message's pieces into frames, and appends them to the slice. Each frame has at most
+// "part" bytes of payload, with "room" bytes left free in front of the payload. An empty message becomes
+// one frame. REQUIRES: the slice is empty.
+func gather(frames []*frame, payload [][]byte, total, part, room int) []*frame {
 	piece := 0
 	var rest []byte
 	for left := total; len(frames) == 0 || left > 0; {
 		n := min(left, part)
-		b := getBuffer(room + n + len(lineEnd))[:room]
+		f := newFrame(room + n + len(lineEnd))
+		b := f.buffer[:room]
 		for len(b) < room+n {
 			if len(rest) == 0 {
 				rest, piece = payload[piece], piece+1
@@ -95,7 +90,8 @@ func gather(payload [][]byte, total, part, room int) []*frame {
 			k := min(len(rest), room+n-len(b))
 			b, rest = append(b, rest[:k]...), rest[k:]
 		}
-		frames = append(frames, &frame{buffer: b, payload: n})
+		f.buffer, f.bytes, f.payload = b, nil, n
+		frames = append(frames, f)
 		left -= n
 	}
 	return frames

@@ -99,7 +99,7 @@ func TestLocalClientBatchesWritesInOrder(t *testing.T) {
 	wire := &wireRecorder{}
 	l.mu.pipe = wire
 	large := strings.Repeat("y", batchBytes)
-	frame := gather([][]byte{[]byte(large)}, len(large), maxPayload, publishRoom+1)[0]
+	frame := gather(nil, [][]byte{[]byte(large)}, len(large), maxPayload, publishRoom+1)[0]
 	frame.setHeader([]byte("h"))
 	for _, i := range []item{
 		{subject: "a", bytes: []byte("one")},

@@ -88,7 +88,7 @@ func (o *outgoing) send(to []uint8, total int, payload [][]byte) error {
 		return &SendError{Refusals: refusals}
 	}
 	room := dataHeaderSize(len(to))
-	frames := gather(payload, total, min(o.b.frameSize(room), o.b.config.Part), publishRoom+room)
+	frames := gather(make([]*frame, 0, 8), payload, total, min(o.b.frameSize(room), o.b.config.Part), publishRoom+room)
 
 	o.mu.Lock()
 	taken, refusals := o.accept(to, cost)

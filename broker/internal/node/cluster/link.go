@@ -27,6 +27,9 @@ type link struct {
 	mu          sync.Mutex
 	queue       [][]byte
 	queuedBytes int
+	// The arguments of Backbone.SendLink. As literals they would cost two allocations for each message.
+	to     [1]string
+	pieces [1][]byte
 	// announcing is held while this broker's status is sent: see announceStatus.
 	announcing sync.Mutex
 }
@@ -49,7 +52,7 @@ func (l *link) send(b Backbone, to string, payload []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.queue) == 0 {
-		err := b.SendLink(backbone.Gateway, []string{to}, payload)
+		err := l.write(b, to, payload)
 		if !errors.Is(err, backbone.ErrFull) {
 			return err == nil
 		}
@@ -62,13 +65,20 @@ func (l *link) send(b Backbone, to string, payload []byte) bool {
 	return true
 }
 
+// REQUIRES: mu held.
+func (l *link) write(b Backbone, to string, payload []byte) error {
+	l.to[0], l.pieces[0] = to, payload
+	defer clear(l.pieces[:])
+	return b.SendLink(backbone.Gateway, l.to[:], l.pieces[:]...)
+}
+
 // drain sends queued messages while the link has room, and reports whether the queue is empty. If
 // it is not, the backbone will call LinkWritable again.
 func (l *link) drain(b Backbone, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for len(l.queue) > 0 {
-		if b.SendLink(backbone.Gateway, []string{to}, l.queue[0]) != nil {
+		if l.write(b, to, l.queue[0]) != nil {
 			return false
 		}
 		l.queuedBytes -= len(l.queue[0])
