@@ -49,7 +49,7 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	if err != nil {
 		return nil, false, err
 	}
-	if result.Code == topology.OK {
+	if result.Code == topology.OK && result.Queue != nil {
 		m.Counters.QueuesCreated.Add(1)
 		m.warnOfDrops(result.Queue)
 		return result.Queue, true, nil
@@ -58,6 +58,9 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
 	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
 		return nil, false, refusal
+	}
+	if result.Queue == nil { // That client's queue was deleted again, so the name is free.
+		return m.DeclareQueue(ctx, wanted)
 	}
 	return result.Queue, false, nil
 }
@@ -85,9 +88,6 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.
 	}
 	if result.Queue == nil && len(results) == 0 {
 		result = m.checkLimit(wanted) // The queue limit may explain why the queue is missing.
-	}
-	if result.Queue == nil && result.Refusal(wanted.Vhost) == nil {
-		return result, topology.NoSuchQueue(wanted.Vhost, wanted.Name) // The queue was deleted right after its creation.
 	}
 	return result, nil
 }
