@@ -112,4 +112,6 @@ type Cluster interface {
 	// AnnounceSoon is called when this broker's number of connections or channels changes for a vhost
 	// or user that has limits.
 	AnnounceSoon()
+	// LacksMajority reports whether this broker can't reach a majority of a group's voters.
+	LacksMajority(entry.GroupID) bool
 }

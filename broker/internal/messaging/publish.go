@@ -343,7 +343,8 @@ func (ch *Channel) endContent() {
 }
 
 // unroutable handles a message that is routed to no queue. A mandatory message is returned to the
-// client. In confirm mode the message is confirmed, whether or not it is mandatory.
+// client. In confirm mode the message is confirmed, whether or not it is mandatory, unless the route
+// may be outdated.
 func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	ch.countUnroutable(r, mandatory)
@@ -352,12 +353,19 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
+		nack := c.service.isCutOff()
 		c.outbox.mu.Lock()
-		c.counts.Confirm++
-		c.outbox.putConfirms(ch, tag, tag, false)
+		if !nack {
+			c.counts.Confirm++
+		}
+		c.outbox.putConfirms(ch, tag, tag, nack)
 		c.outbox.mu.Unlock()
 	}
 }
+
+// isCutOff reports whether the other brokers may have added queues and bindings that this broker
+// doesn't know. It then can't promise that a message has no queue.
+func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
 func (ch *Channel) countUnroutable(r *route, mandatory bool) {
 	if counts := ch.conn.tally.of(ch); mandatory {

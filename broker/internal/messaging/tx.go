@@ -34,6 +34,8 @@ type transaction struct {
 	// needsQueue is set if some mandatory publish goes to a single group. The commit then fails if a
 	// publish finds its queues deleted: see refuseOrphans.
 	needsQueue bool
+	// blind is set if a publish had no route while this broker was cut off. The commit then fails.
+	blind bool
 }
 
 // txPart holds a transaction's ops for one group.
@@ -74,6 +76,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 	}
 	tx.fansOut = tx.fansOut || r.movable > 1
 	tx.needsQueue = tx.needsQueue || mandatory && len(r.targets) == 1
+	tx.blind = tx.blind || len(r.targets) == 0 && ch.conn.service.isCutOff()
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
 		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
@@ -137,7 +140,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.runWithin(ctx, within, func(ctx context.Context) error {
 		defer ch.conn.hold(-tx.bytes)
 		switch err := tx.commit(ctx, ch.conn); {
-		case err == errRefused:
+		case err == errRefused, err == nil && tx.blind:
 			return amqp.PreconditionFailed("partial tx completion") // RabbitMQ's text.
 		case err != nil:
 			return amqp.InternalError("transaction not committed: %v", err)

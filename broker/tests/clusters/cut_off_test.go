@@ -7,7 +7,10 @@ import (
 	"log/slog"
 	"net"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
@@ -109,4 +112,50 @@ func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 	if said := warnings.String(); strings.Count(said, "\n") != 1+strings.Count(said, " was paused") || !strings.Contains(said, "clients are refused") {
 		t.Errorf("want only the warning that clients are refused, got:\n%s", said)
 	}
+}
+
+// Regression: the publish was confirmed, although the other brokers could have declared its queue.
+func TestACutOffBrokerDoesNotConfirmThatAMessageHasNoQueue(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 3)
+	confirming, committing := bt.NewClient(t, c.Brokers["b1"]), bt.NewClient(t, c.Brokers["b1"])
+	bt.Must(t, confirming.Confirm(false))
+	bt.Must(t, committing.Tx())
+	confirmed := func() bool {
+		confirmation, err := confirming.PublishWithDeferredConfirm("", "unknown", false, false, amqp091.Publishing{})
+		bt.Must(t, err)
+		return confirmation.Wait()
+	}
+	if !confirmed() {
+		t.Error("with a majority, an unroutable publish got a nack, want an ack")
+	}
+	c.Stop("b2", "b3")
+	c.Eventually("an unroutable publish to get a nack", func() bool { return !confirmed() })
+	committing.Send("", "unknown", amqp091.Publishing{})
+	if err := committing.TxCommit(); err == nil {
+		t.Error("a transaction with an unroutable publish was committed without a majority, want an error")
+	}
+}
+
+// Regression: a declare got 404 if another client declared and deleted the queue meanwhile.
+func TestADeclareThatRacesWithDeletesSucceeds(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 3)
+	var clients sync.WaitGroup
+	for i := range 9 {
+		client := bt.NewClient(t, c.Brokers[c.Names[i%3]])
+		clients.Go(func() {
+			for range 60 {
+				_, err := client.QueueDeclare("q", true, false, false, false, nil)
+				if err == nil {
+					_, err = client.QueueDelete("q", false, false, false)
+				}
+				if err != nil {
+					t.Errorf("got %v, want every declare and delete to succeed", err)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
 }

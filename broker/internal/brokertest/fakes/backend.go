@@ -35,6 +35,7 @@ func (b *Backend) FormatLevel() uint64          { return topology.FormatLevel }
 type Standalone struct{}
 
 func (Standalone) UseElsewhere(topology.LimitOf) topology.Use { return topology.Use{} }
+func (Standalone) LacksMajority(entry.GroupID) bool           { return false }
 func (Standalone) AnnounceSoon()                              {}
 
 // NoAddresses is the list of the cluster's brokers that a Standalone broker offers.
