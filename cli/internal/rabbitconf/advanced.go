@@ -6,7 +6,11 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/text/erlang"
 )
+
+var comment = regexp.MustCompile(`(?m)^\s*%.*`)
 
 // unreadable is the key of a placeholder setting. The placeholder stands for text that can't be
 // read and may be about security. Its value says why the text can't be read.
@@ -25,21 +29,21 @@ func (p *parser) readTerms(path string) error {
 
 // parseTerms reads the text of advanced.config or rabbitmq.config: [{application, [{key, value}]}].
 func (p *parser) parseTerms(file, text string) {
-	applications, err := parseList(text)
+	applications, err := erlang.ParseList(text)
 	if err != nil {
 		p.cannotRead(Setting{File: file}, comment.ReplaceAllString(text, ""), err.Error())
 		return
 	}
 	for _, a := range applications {
-		name, options, ok := a.pair()
-		if !ok || options.kind != '[' {
-			p.add(Setting{file, a.line, unreadable, "want {application, [settings]}; other files are not included"})
+		name, options, ok := a.Pair()
+		if !ok || options.Kind != '[' {
+			p.add(Setting{file, a.Line, unreadable, "want {application, [settings]}; other files are not included"})
 		}
-		for _, option := range options.items {
-			if key, value, ok := option.pair(); ok {
-				p.addTerm(Setting{File: file, Line: option.line}, name, key, value)
+		for _, option := range options.Items {
+			if key, value, ok := option.Pair(); ok {
+				p.addTerm(Setting{File: file, Line: option.Line}, name, key, value)
 			} else {
-				p.add(Setting{file, option.line, unreadable, "want {key, value}"})
+				p.add(Setting{file, option.Line, unreadable, "want {key, value}"})
 			}
 		}
 	}
@@ -65,42 +69,58 @@ var termKeys = map[string]string{
 	"rabbitmq_prometheus.tcp_config": "prometheus.tcp", "rabbitmq_prometheus.ssl_config": "prometheus.ssl",
 	"kernel.inet_dist_use_interface": distributionHost, "kernel.inet_dist_listen_min": distributionPort,
 	"ssl.versions": "ssl_options.versions", "ssl.protocol_version": "ssl_options.versions",
+	"rabbitmq_auth_backend_ldap.vhost_access_query":    "auth_ldap.queries.vhost_access",
+	"rabbitmq_auth_backend_ldap.resource_access_query": "auth_ldap.queries.resource_access",
+	"rabbitmq_auth_backend_ldap.topic_access_query":    "auth_ldap.queries.topic_access",
+	"rabbitmq_auth_backend_ldap.tag_queries":           "auth_ldap.queries.tags",
+	"rabbitmq_auth_backend_oauth2.extra_scopes_source": "auth_oauth2.additional_scopes_key",
+}
+
+// pairKeys maps a key whose term has two parts to the suffixes that those parts have in rabbitmq.conf.
+var pairKeys = map[string][]string{
+	"auth_ldap.other_bind": {".user_dn", ".password"}, "auth_ldap.dn_lookup_bind": {".user_dn", ".password"},
+	"auth_cache.cached_backend": {".authn", ".authz"},
 }
 
 // addTerm converts an application's setting to the settings of rabbitmq.conf. As in RabbitMQ, the
 // term replaces all earlier settings below its key.
-func (p *parser) addTerm(s Setting, application, key string, value term) {
+func (p *parser) addTerm(s Setting, application, key string, value erlang.Term) {
 	if s.Key = termKeys[application+"."+key]; s.Key == "" {
 		prefix := strings.TrimPrefix(strings.Replace(application, "auth_backend_", "auth_", 1), "rabbitmq_")
 		s.Key = strings.TrimPrefix(prefix+"."+key, "rabbit.")
 	}
 	p.drop(s.Key)
 	put := func(suffix, value string) { p.put(Setting{s.File, s.Line, s.Key + suffix, value}) }
-	switch isList := value.kind == '['; {
-	case isList && len(value.items) == 0 && (strings.HasPrefix(s.Key, "listeners.") || s.Key == "loopback_users"):
+	switch isList := value.Kind == '['; {
+	case isList && len(value.Items) == 0 && (strings.HasPrefix(s.Key, "listeners.") || s.Key == "loopback_users"):
 		put("", "none")
 	case isList && strings.HasPrefix(s.Key, "listeners."):
-		for i, item := range value.items {
-			if item.kind == '{' && len(item.items) >= 2 { // {host, port}
-				item.text = addressOf(item.items[0]) + ":" + item.items[1].text
+		for i, item := range value.Items {
+			if item.Kind == '{' && len(item.Items) >= 2 { // {host, port}
+				item.Text = addressOf(item.Items[0]) + ":" + item.Items[1].Text
 			}
-			put("."+strconv.Itoa(i+1), item.text)
+			put("."+strconv.Itoa(i+1), item.Text)
 		}
 	case isList && (s.Key == "loopback_users" || s.Key == "default_user_tags"):
 		put(map[string]string{"loopback_users": ".guest", "default_user_tags": ".administrator"}[s.Key], "false")
-		for _, item := range value.items {
-			put("."+item.text, "true")
+		for _, item := range value.Items {
+			put("."+item.Text, "true")
 		}
-	case s.Key == "default_permissions" && len(value.items) == 3:
+	case s.Key == "default_permissions" && len(value.Items) == 3:
 		for i, action := range []string{".configure", ".write", ".read"} {
-			put(action, value.items[i].text)
+			put(action, value.Items[i].Text)
 		}
-	case key == "cluster_nodes" && value.kind == '{' && len(value.items) == 2: // {nodes, disc}
-		p.flatten(s, value.items[0])
-	case s.Key == "vm_memory_high_watermark" && value.kind == 0:
-		put(".relative", value.text)
-	case s.Key == "disk_free_limit" && value.kind == 0:
-		put(".absolute", value.text)
+	case strings.HasPrefix(s.Key, "auth_ldap.queries."):
+		put("", value.String())
+	case pairKeys[s.Key] != nil && value.Kind == '{' && len(value.Items) == 2:
+		put(pairKeys[s.Key][0], value.Items[0].Text)
+		put(pairKeys[s.Key][1], value.Items[1].Text)
+	case key == "cluster_nodes" && value.Kind == '{' && len(value.Items) == 2: // {nodes, disc}
+		p.flatten(s, value.Items[0])
+	case s.Key == "vm_memory_high_watermark" && value.Kind == 0:
+		put(".relative", value.Text)
+	case s.Key == "disk_free_limit" && value.Kind == 0:
+		put(".absolute", value.Text)
 	default:
 		p.flatten(s, value)
 	}
@@ -108,28 +128,28 @@ func (p *parser) addTerm(s Setting, application, key string, value term) {
 
 // flatten adds a setting for each scalar of a term. It extends the setting's key with the key of a
 // pair, or else with the position in a list.
-func (p *parser) flatten(s Setting, value term) {
-	key, inner, isPair := value.pair()
+func (p *parser) flatten(s Setting, value erlang.Term) {
+	key, inner, isPair := value.Pair()
 	switch {
-	case value.kind == 0:
-		s.Value = value.text
+	case value.Kind == 0:
+		s.Value = value.Text
 		p.put(s)
 	case s.Key == distributionHost || strings.HasSuffix(s.Key, ".ip"):
 		s.Value = addressOf(value)
 		p.put(s)
 	case isPair && key == "encrypted":
-		s.Value = "encrypted:" + inner.text
+		s.Value = "encrypted:" + inner.Text
 		p.put(s)
 	case isPair && !strings.HasPrefix(s.Key, "auth_backends."): // In auth_backends, a pair holds two backends.
 		s.Key += "." + key
 		p.flatten(s, inner)
 	default:
-		for i, item := range value.items {
+		for i, item := range value.Items {
 			below := s
 			if s.Line > 0 {
-				below.Line = item.line
+				below.Line = item.Line
 			}
-			if _, _, named := item.pair(); !named || s.Key == "auth_backends" {
+			if _, _, named := item.Pair(); !named || s.Key == "auth_backends" {
 				below.Key += "." + strconv.Itoa(i+1)
 			}
 			p.flatten(below, item)
@@ -138,17 +158,17 @@ func (p *parser) flatten(s Setting, value term) {
 }
 
 // addressOf returns an IP address, which is a string or a tuple of four or eight numbers.
-func addressOf(t term) string {
+func addressOf(t erlang.Term) string {
 	var parts []string
-	for _, item := range t.items {
-		if n, err := strconv.Atoi(item.text); err == nil && len(t.items) == 8 {
-			item.text = strconv.FormatInt(int64(n), 16)
+	for _, item := range t.Items {
+		if n, err := strconv.Atoi(item.Text); err == nil && len(t.Items) == 8 {
+			item.Text = strconv.FormatInt(int64(n), 16)
 		}
-		parts = append(parts, item.text)
+		parts = append(parts, item.Text)
 	}
 	switch len(parts) {
 	case 0:
-		return t.text
+		return t.Text
 	case 8:
 		return strings.Join(parts, ":")
 	}
@@ -156,7 +176,7 @@ func addressOf(t term) string {
 }
 
 // argument matches one flag for Erlang and its values. Quoted text may hold dashes.
-var argument = regexp.MustCompile(`([-+]\S+)((?:\s+(?:` + erlangText + `|'[^']*'|[^-+\s]|-\d)(?:` + erlangText + `|\S)*)*)`)
+var argument = regexp.MustCompile(`([-+]\S+)((?:\s+(?:` + erlang.Quoted + `|'[^']*'|[^-+\s]|-\d)(?:` + erlang.Quoted + `|\S)*)*)`)
 
 // addArguments reads the arguments for Erlang, such as "-rabbit heartbeat 30 +S 2".
 func (in *installation) addArguments() {
@@ -180,21 +200,17 @@ func (in *installation) addArguments() {
 
 // addApplication reads the keys and values that follow an application's name.
 func (in *installation) addApplication(s Setting, application, text string) {
-	for words := (&scanner{rest: text, line: 1}); words.skip(); {
-		key, err := words.term(0)
-		var value term
-		if err == nil {
-			value, err = words.term(0)
-		}
-		if inner := (&scanner{rest: value.text}); err == nil && value.text != "" && strings.Contains(`[{"<`, value.text[:1]) {
-			if unquoted, err := inner.term(0); err == nil && !inner.skip() { // The term was quoted for a shell.
-				value = unquoted
+	words, err := erlang.ParseAll(text)
+	for ; len(words) >= 2; words = words[2:] {
+		value := words[1]
+		if value.Text != "" && strings.Contains(`[{"<`, value.Text[:1]) {
+			if unquoted, err := erlang.ParseAll(value.Text); err == nil && len(unquoted) == 1 { // The term was quoted for a shell.
+				value = unquoted[0]
 			}
 		}
-		if err != nil {
-			in.cannotRead(s, text+" "+application, "want a key and a term after -"+application)
-			return
-		}
-		in.addTerm(s, application, key.text, value)
+		in.addTerm(s, application, words[0].Text, value)
+	}
+	if err != nil || len(words) > 0 {
+		in.cannotRead(s, text+" "+application, "want a key and a term after -"+application)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/text/erlang"
 )
 
 // builtIn lists the plugins that cause no warning, because the broker does their work. The names
@@ -72,12 +74,12 @@ func (in *installation) readPlugins() (plugins []Setting, _ error) {
 	} else if err != nil {
 		return nil, err
 	}
-	list, err := parseList(text)
+	list, err := erlang.ParseList(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w; write \"[rabbitmq_management,rabbitmq_prometheus].\", for example", path, err)
 	}
 	for _, item := range list {
-		plugins = append(plugins, Setting{File: path, Line: item.line, Key: item.text})
+		plugins = append(plugins, Setting{File: path, Line: item.Line, Key: item.Text})
 	}
 	return plugins, nil
 }

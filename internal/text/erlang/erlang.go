@@ -1,0 +1,157 @@
+// Package erlang reads the Erlang terms in which RabbitMQ's users write settings and LDAP queries.
+package erlang
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// Term is an Erlang term. Atoms, numbers, strings and binaries are all scalars: only their text is
+// kept, not their type.
+type Term struct {
+	Kind  byte // '[' for a list, '{' for a tuple, 0 for a scalar
+	Text  string
+	Items []Term
+	Line  int
+}
+
+// Pair returns the two parts of a term such as {key, value}.
+func (t Term) Pair() (key string, value Term, ok bool) {
+	if t.Kind != '{' || len(t.Items) != 2 || t.Items[0].Kind != 0 {
+		return "", Term{}, false
+	}
+	return t.Items[0].Text, t.Items[1], true
+}
+
+const (
+	maxNesting = 64
+	// Quoted is a regular expression for a string in double quotes.
+	Quoted      = `"(?:[^"\\]|\\.)*"`
+	erlangSpace = `(?:\s|%.*)`
+)
+
+var (
+	space  = regexp.MustCompile(`^` + erlangSpace + `*`)
+	scalar = regexp.MustCompile(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
+	escape = regexp.MustCompile(`\\(.)`)
+)
+
+// scanner reads terms from a text.
+type scanner struct {
+	rest string
+	line int
+}
+
+func (s *scanner) advance(n int) {
+	s.line += strings.Count(s.rest[:n], "\n")
+	s.rest = s.rest[n:]
+}
+
+// skip advances past spaces and comments, and reports whether any text remains.
+func (s *scanner) skip() bool {
+	s.advance(len(space.FindString(s.rest)))
+	return s.rest != ""
+}
+
+// take consumes the given token if it comes next.
+func (s *scanner) take(token string) bool {
+	found := s.skip() && strings.HasPrefix(s.rest, token)
+	if found {
+		s.advance(len(token))
+	}
+	return found
+}
+
+// want returns a syntax error. It doesn't quote the text, which may be a secret.
+func (s *scanner) want(what string) error { return fmt.Errorf("line %d: want %s", s.line, what) }
+
+// term reads the next term. It returns a map as a list of pairs.
+func (s *scanner) term(depth int) (Term, error) {
+	s.skip()
+	switch t := (Term{Line: s.line}); {
+	case depth > maxNesting:
+		return t, s.want("fewer nested brackets")
+	case s.take("["):
+		return s.items('[', "]", depth)
+	case s.take("{"):
+		return s.items('{', "}", depth)
+	case s.take("#{"):
+		return s.items('[', "}", depth)
+	default:
+		match := scalar.FindStringSubmatch(s.rest)
+		if match == nil {
+			return t, s.want("an atom, a number, a string, a list or a tuple")
+		}
+		s.advance(len(match[0]))
+		if t.Text = match[3]; match[1]+match[2] != "" {
+			quoted := match[1] + match[2]
+			t.Text = escape.ReplaceAllString(quoted[1:len(quoted)-1], "$1")
+		}
+		return t, nil
+	}
+}
+
+func (s *scanner) items(kind byte, end string, depth int) (Term, error) {
+	t := Term{Kind: kind, Line: s.line}
+	for !s.take(end) {
+		if len(t.Items) > 0 && !s.take(",") {
+			return t, s.want("a comma or " + end)
+		}
+		item, err := s.term(depth + 1)
+		if err == nil && s.take("=>") {
+			var value Term
+			value, err = s.term(depth + 1)
+			item = Term{Kind: '{', Items: []Term{item, value}, Line: item.Line}
+		}
+		if err != nil {
+			return t, err
+		}
+		t.Items = append(t.Items, item)
+	}
+	return t, nil
+}
+
+// ParseList parses a file that holds one list, or nothing.
+func ParseList(text string) ([]Term, error) {
+	s := &scanner{rest: text, line: 1}
+	if !s.skip() {
+		return nil, nil
+	}
+	if !s.take("[") {
+		return nil, s.want("a list in [brackets]")
+	}
+	list, err := s.items('[', "]", 0)
+	if s.take("."); err == nil && s.skip() {
+		err = s.want("the end of the file")
+	}
+	return list.Items, err
+}
+
+// ParseAll parses the terms of a text that separates them by blanks. A full stop may end the text. With
+// an error, it returns the terms that came before.
+func ParseAll(text string) (all []Term, _ error) {
+	for s := (&scanner{rest: text, line: 1}); s.skip() && strings.TrimSpace(s.rest) != "."; {
+		t, err := s.term(0)
+		if err != nil {
+			return all, err
+		}
+		all = append(all, t)
+	}
+	return all, nil
+}
+
+// String returns a text that parses to the same term. It writes each scalar as a string.
+func (t Term) String() string {
+	if t.Kind == 0 {
+		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(t.Text) + `"`
+	}
+	items := make([]string, len(t.Items))
+	for i, item := range t.Items {
+		items[i] = item.String()
+	}
+	if t.Kind == '[' {
+		return "[" + strings.Join(items, ", ") + "]"
+	}
+	return "{" + strings.Join(items, ", ") + "}"
+}
