@@ -1,0 +1,209 @@
+package loginconf
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Directory holds the settings of the backend ldap.
+type Directory struct {
+	Servers          []string // HOST:PORT
+	UseTLS, StartTLS bool
+	TLS              TLS
+	Timeout          time.Duration // for one request
+	// UserDN and UserBind are patterns for a user's entry, and for the name with which the user binds.
+	UserDN, UserBind string
+	// If LookupAttribute is set, the user's entry is the one below LookupBase whose attribute equals UserDN.
+	LookupAttribute, LookupBase string
+	GroupBase                   string
+	// LookupAs finds the user's entry, and OthersAs runs the queries. They are nil for the user's own account.
+	LookupAs, OthersAs     *Account
+	Vhost, Resource, Topic *Query
+	Tags                   []Case // Case.Value is the tag
+}
+
+// Account is a name and a password for LDAP. The zero value binds anonymously.
+type Account struct{ DN, Password string }
+
+func (r *reader) directory() *Directory {
+	const p = "auth_ldap."
+	d := &Directory{
+		UseTLS: r.yes(p+"use_ssl", false), StartTLS: r.yes(p+"use_starttls", false), TLS: r.tls(p + "ssl_options"),
+		Timeout: cmp.Or(r.milliseconds(p+"timeout", 0), 2*time.Second), UserDN: cmp.Or(r.text(p+"user_dn_pattern"), "${username}"),
+		LookupAttribute: r.optional(p + "dn_lookup_attribute"), LookupBase: r.optional(p + "dn_lookup_base"),
+		LookupAs: r.account(p + "dn_lookup_bind"), OthersAs: r.account(p + "other_bind"),
+		Vhost: r.query(p + "queries.vhost_access"), Resource: r.query(p + "queries.resource_access"), Topic: r.query(p + "queries.topic_access"),
+		Tags: r.tagQueries(p + "queries.tags"),
+	}
+	d.UserBind, d.GroupBase = cmp.Or(r.optional(p+"user_bind_pattern"), d.UserDN), cmp.Or(r.optional(p+"group_lookup_base"), d.LookupBase)
+	r.oneOf(p+"anon_auth", "false")
+	port := strconv.Itoa(r.number(p+"port", 389, 65535))
+	for _, host := range r.list(p + "servers") {
+		if strings.Contains(host, "/") || strings.Count(host, ":") == 1 {
+			r.refuseBelow(p+"servers", "want a host alone: auth_ldap.port has the port, and auth_ldap.use_ssl turns TLS on")
+		}
+		d.Servers = append(d.Servers, net.JoinHostPort(host, port))
+	}
+	if len(d.Servers) == 0 {
+		r.refuse(p+"servers.1", "ldap needs a server's host")
+	}
+	if d.LookupAttribute != "" && d.LookupBase == "" {
+		r.refuse(p+"dn_lookup_attribute", "it needs auth_ldap.dn_lookup_base")
+	}
+	return d
+}
+
+func (r *reader) account(key string) *Account {
+	a := Account{r.text(key + ".user_dn"), r.text(key + ".password")}
+	if kind := r.oneOf(key, "as_user", "anon"); a == (Account{}) && kind == "as_user" {
+		return nil
+	}
+	if (a.DN == "") != (a.Password == "") {
+		r.refuseBelow(key, "give both user_dn and password")
+	}
+	return &a
+}
+
+// Service holds the settings of the backend http.
+type Service struct {
+	Post                         bool
+	User, Vhost, Resource, Topic string // URLs
+	Timeout                      time.Duration
+	TLS                          TLS
+}
+
+func (r *reader) service() *Service {
+	const p = "auth_http."
+	path := func(name string) string {
+		return cmp.Or(r.url(checkURL, p+name+"_path"), "http://localhost:8000/auth/"+name)
+	}
+	return &Service{
+		Post: r.oneOf(p+"http_method", "get", "post") == "post", TLS: r.tls(p + "ssl_options"),
+		User: path("user"), Vhost: path("vhost"), Resource: path("resource"), Topic: path("topic"),
+		Timeout: cmp.Or(r.milliseconds(p+"request_timeout", 0), 5*time.Second),
+	}
+}
+
+// Tokens holds the settings of the backend oauth2.
+type Tokens struct {
+	Audience       string
+	VerifyAudience bool
+	ScopePrefix    string
+	ScopeClaims    []string            // the claims that hold scopes
+	NameClaims     []string            // the claims that may name the user, the preferred one first
+	Aliases        map[string][]string // the scopes that an alias stands for
+	Algorithms     []string            // empty for all
+
+	KeyFiles   map[string]string // paths by key id
+	DefaultKey string
+	// Discovery is the URL of the provider's OpenID configuration. KeysURL overrides the one named there.
+	Discovery, KeysURL string
+	TLS                TLS
+	Page               *Page // nil unless people sign in to the page through the provider
+}
+
+// Page holds the settings for signing in to the web page.
+type Page struct {
+	ClientID, ClientSecret string
+	Scopes                 []string
+	Discovery              string
+	// AuthorizeURL and TokenURL override those of the discovery.
+	AuthorizeURL, TokenURL       string
+	AuthorizeParams, TokenParams map[string]string
+	Passwords                    bool // the page also asks for a name and a password
+}
+
+const wellKnown = ".well-known/openid-configuration"
+
+// tokens also reads the keys below key_config, where advanced.config has them.
+func (r *reader) tokens() *Tokens {
+	const p, old = "auth_oauth2.", "auth_oauth2.key_config."
+	t := &Tokens{
+		Audience: r.text(p + "resource_server_id"), VerifyAudience: r.yes(p+"verify_aud", true),
+		ScopeClaims: append([]string{"scope"}, strings.Fields(r.text(p+"additional_scopes_key"))...),
+		NameClaims:  append(r.list(p+"preferred_username_claims"), "sub", "client_id"),
+		Aliases:     r.aliases(p + "scope_aliases."), Algorithms: append(r.list(p+"algorithms"), r.list(old+"algorithms")...),
+		KeyFiles: r.table(p + "signing_keys."), DefaultKey: r.text(p+"default_key", old+"default_key"),
+		KeysURL: r.url(CheckProviderURL, p+"jwks_uri", p+"jwks_url", old+"jwks_uri", old+"jwks_url"), TLS: r.tls(p+"https", p+"key_config"),
+	}
+	for _, id := range r.below(old + "signing_keys.") {
+		if path := r.text(old + "signing_keys." + id + ".pem_file"); path != "" {
+			t.KeyFiles[id] = path
+		}
+	}
+	if t.ScopePrefix = t.Audience + "."; r.has(p + "scope_prefix") {
+		t.ScopePrefix = strings.Trim(r.text(p+"scope_prefix"), `'"`)
+	}
+	path, query := cmp.Or(r.text(p+"discovery_endpoint_path"), wellKnown), encodeQuery(r.table(p+"discovery_endpoint_params."))
+	if issuer := r.url(CheckProviderURL, p+"issuer"); issuer != "" {
+		t.Discovery = strings.TrimSuffix(issuer, "/") + "/" + strings.TrimPrefix(path, "/") + query
+	}
+	if t.Audience == "" {
+		r.refuse(p+"resource_server_id", "oauth2 needs the audience for which tokens are issued")
+	}
+	if t.Discovery == "" && t.KeysURL == "" && len(t.KeyFiles) == 0 {
+		r.refuse(p+"issuer", "oauth2 needs keys: set issuer, jwks_uri or signing_keys")
+	}
+	if slices.ContainsFunc(t.Algorithms, func(name string) bool { return !slices.Contains(Algorithms, name) }) {
+		r.refuseBelow(p+"algorithms", "the algorithms are "+strings.Join(Algorithms, ", "))
+	}
+	t.Page = r.page(t)
+	return t
+}
+
+// Algorithms lists the algorithms with which a token may be signed.
+var Algorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS384", "HS512"}
+
+// aliases reads three forms: ALIAS = SCOPES; N.alias with N.scope; and advanced.config's ALIAS.N = SCOPE.
+func (r *reader) aliases(prefix string) map[string][]string {
+	table, aliases := r.table(prefix), map[string][]string{}
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		alias, dot := key, strings.LastIndexByte(key, '.')
+		if _, err := strconv.Atoi(key[dot+1:]); dot > 0 && err == nil {
+			alias = key[:dot]
+		} else if place, is := strings.CutSuffix(key, ".scope"); is {
+			alias = table[place+".alias"]
+		} else if strings.HasSuffix(key, ".alias") {
+			continue
+		}
+		aliases[alias] = append(aliases[alias], strings.Fields(table[key])...)
+	}
+	return aliases
+}
+
+func (r *reader) page(t *Tokens) *Page {
+	const p = "management.oauth_"
+	authorize, token := r.url(CheckProviderURL, "auth_oauth2.authorization_endpoint"), r.url(CheckProviderURL, "auth_oauth2.token_endpoint")
+	if !r.yes(p+"enabled", false) {
+		return nil
+	}
+	page := &Page{
+		ClientID: r.text(p + "client_id"), ClientSecret: r.text(p + "client_secret"), Scopes: strings.Fields(cmp.Or(r.text(p+"scopes"), "openid profile")),
+		Discovery: r.url(CheckProviderURL, p+"metadata_url"), AuthorizeURL: authorize, TokenURL: token,
+		AuthorizeParams: r.table(p + "authorization_endpoint_params."), TokenParams: r.table(p + "token_endpoint_params."),
+		Passwords: !r.yes(p+"disable_basic_auth", true),
+	}
+	if provider := r.url(CheckProviderURL, p+"provider_url"); provider != "" {
+		page.Discovery = cmp.Or(page.Discovery, strings.TrimSuffix(provider, "/")+"/"+wellKnown)
+	}
+	r.oneOf(p+"initiated_logon_type", "sp_initiated")
+	if page.Discovery = cmp.Or(page.Discovery, t.Discovery); page.ClientID == "" || page.Discovery == "" && (authorize == "" || token == "") {
+		r.refuse(p+"enabled", "it needs management.oauth_client_id, and auth_oauth2.issuer or management.oauth_provider_url")
+	}
+	return page
+}
+
+// encodeQuery returns the parameters as the query of a URL, with its question mark.
+func encodeQuery(parameters map[string]string) string {
+	query := url.Values{}
+	for name, value := range parameters {
+		query.Set(name, value)
+	}
+	return strings.TrimSuffix("?"+query.Encode(), "?")
+}

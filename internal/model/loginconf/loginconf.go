@@ -1,0 +1,193 @@
+// Package loginconf parses the settings that say how clients log in. The settings have the keys of
+// rabbitmq.conf. The package reads no files and uses no network: the broker's package login does that.
+package loginconf
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// The names of the backends.
+const (
+	Internal = "internal"
+	LDAP     = "ldap"
+	HTTP     = "http"
+	OAuth    = "oauth2"
+)
+
+// The SASL mechanisms.
+const (
+	Plain    = "PLAIN"
+	AMQPlain = "AMQPLAIN"
+	External = "EXTERNAL"
+)
+
+// Config holds the parsed settings. The settings of a backend are nil unless the chain names it.
+type Config struct {
+	Chain      []Step   // never empty
+	Mechanisms []string // in the order in which the broker offers them
+	// CertificateName is the part of a certificate that names its user: distinguished_name, common_name,
+	// or the type of an alternative name. CertificateIndex selects among the names of that type.
+	CertificateName  string
+	CertificateIndex int
+	CacheTime        time.Duration // how long a remote backend's consent is remembered
+	TokensOnly       bool          // the HTTP API refuses passwords
+
+	Directory *Directory
+	Service   *Service
+	Tokens    *Tokens
+}
+
+// Step is one element of the chain of backends.
+type Step struct {
+	Authn string // the backend that says who a client is
+	Authz string // the backend that says what the client may do
+}
+
+// String returns the backend's name, or a pair as in "ldap+internal".
+func (s Step) String() string { return strings.Join(slices.Compact([]string{s.Authn, s.Authz}), "+") }
+
+// Problem says why a setting can't be applied. It never quotes a value, which may be a secret.
+type Problem struct {
+	Key, Why string
+	// Harmless is set if the broker is as secure without the setting, and lets the same users in.
+	Harmless bool
+}
+
+var (
+	keys = regexp.MustCompile(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
+	// unneeded matches the settings that only tune RabbitMQ, or that have no meaning for a TLS client.
+	unneeded = regexp.MustCompile(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.connection_timeout|` +
+		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|auth_oauth2\.end_session_endpoint|management\.oauth_response_type)|` +
+		`\.(depth|fail_if_no_peer_cert|hostname_verification|log_alert|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
+)
+
+// IsKey reports whether a key of rabbitmq.conf is one for Parse.
+func IsKey(key string) bool { return keys.MatchString(key) }
+
+// Parse parses settings by key. The Config must not be used unless all problems are harmless.
+func Parse(settings map[string]string) (Config, []Problem) {
+	r := newReader(settings)
+	c := Config{
+		Chain: r.chain(), Mechanisms: r.mechanisms(), CacheTime: r.milliseconds("auth_cache.cache_ttl", 15*time.Second),
+		CertificateName:  r.oneOf("ssl_cert_login_from", "distinguished_name", "common_name", "subject_alternative_name", "subject_alt_name"),
+		CertificateIndex: r.number("ssl_cert_login_san_index", 0, 1<<16),
+		TokensOnly:       r.yes("management.disable_basic_auth", false),
+	}
+	if kind := r.oneOf("ssl_cert_login_san_type", "dns", "ip", "email", "uri", "other_name"); strings.HasPrefix(c.CertificateName, "subject_") {
+		c.CertificateName = kind
+	}
+	if c.uses(LDAP) {
+		c.Directory = r.directory()
+	}
+	if c.uses(HTTP) {
+		c.Service = r.service()
+	}
+	if c.uses(OAuth) {
+		c.Tokens = r.tokens()
+	} else if c.TokensOnly || r.yes("management.oauth_enabled", false) {
+		r.refuse(map[bool]string{true: "management.disable_basic_auth", false: "management.oauth_enabled"}[c.TokensOnly], "it needs oauth2 in auth_backends")
+	}
+	r.explainUnused(&c)
+	slices.SortStableFunc(r.problems, func(a, b Problem) int { return cmp.Compare(a.Key, b.Key) })
+	return c, r.problems
+}
+
+func (c *Config) uses(backend string) bool {
+	return slices.ContainsFunc(c.Chain, func(s Step) bool { return s.Authn == backend || s.Authz == backend })
+}
+
+// explainUnused adds a problem for each setting that nothing has read.
+func (r *reader) explainUnused(c *Config) {
+	idle := map[string]bool{
+		"auth_ldap.": c.Directory == nil, "auth_http.": c.Service == nil, "auth_oauth2.": c.Tokens == nil,
+		"auth_cache.cached_backend": true, "management.oauth_": c.Tokens == nil || c.Tokens.Page == nil,
+	}
+	for key := range r.unread {
+		problem := Problem{key, "MirrorMQ has no such setting", false}
+		if unneeded.MatchString(key) {
+			problem = Problem{key, "the broker does not need it", true}
+		}
+		for prefix, isIdle := range idle {
+			if isIdle && strings.HasPrefix(key, prefix) {
+				problem = Problem{key, "it belongs to a way of logging in that is not turned on", true}
+			}
+		}
+		r.problems = append(r.problems, problem)
+	}
+}
+
+func (r *reader) chain() (chain []Step) {
+	for _, place := range r.below("auth_backends.") {
+		chain = append(chain, r.step("auth_backends."+place))
+	}
+	if len(chain) == 0 {
+		return []Step{{Internal, Internal}}
+	}
+	return chain
+}
+
+// step reads one backend, or a pair of them. advanced.config numbers the parts of a pair.
+func (r *reader) step(key string) Step {
+	both := r.backend(key)
+	s := Step{cmp.Or(r.backend(key+".authn", key+".1"), both), cmp.Or(r.backend(key+".authz", key+".2"), both)}
+	s.Authz = cmp.Or(s.Authz, s.Authn)
+	const cache = "auth_cache.cached_backend"
+	if key != cache && (s.Authn == "cache" || s.Authz == "cache") { // Every remote backend is cached anyway.
+		cached := Step{Internal, Internal}
+		if r.has(cache) || len(r.below(cache+".")) > 0 {
+			cached = r.step(cache)
+		}
+		s.Authn = strings.Replace(s.Authn, "cache", cached.Authn, 1)
+		s.Authz = strings.Replace(s.Authz, "cache", cached.Authz, 1)
+	}
+	switch {
+	case s.Authn == "":
+		r.refuseBelow(key, "name the backend that checks logins in "+key+".authn")
+	case key == cache && (s.Authn == "cache" || s.Authz == "cache"):
+		r.refuseBelow(key, "the cache can't cache itself")
+	case s.Authz == OAuth && s.Authn != OAuth:
+		r.refuseBelow(key, "oauth2 takes rights from a token, so it must check the login too")
+	}
+	return s
+}
+
+// backend returns the backend that the first of the keys names, or "" if none is set.
+func (r *reader) backend(keys ...string) string {
+	for _, key := range keys {
+		if !r.has(key) {
+			continue
+		}
+		name := strings.TrimPrefix(r.text(key), "rabbit_auth_backend_")
+		if name == "oauth" {
+			name = OAuth
+		}
+		if !slices.Contains([]string{Internal, LDAP, HTTP, OAuth, "cache"}, name) {
+			r.refuse(key, "the backends are internal, ldap, http, oauth2 and cache")
+			return "unknown"
+		}
+		return name
+	}
+	return ""
+}
+
+func (r *reader) mechanisms() (offered []string) {
+	places := r.below("auth_mechanisms.")
+	for _, place := range places {
+		if name := strings.ToUpper(r.text("auth_mechanisms." + place)); name == Plain || name == AMQPlain || name == External {
+			offered = append(offered, name)
+		} else {
+			r.problems = append(r.problems, Problem{"auth_mechanisms." + place, "the mechanisms are PLAIN, AMQPLAIN and EXTERNAL", true})
+		}
+	}
+	if len(places) == 0 {
+		return []string{Plain, AMQPlain}
+	}
+	if len(offered) == 0 {
+		r.refuse("auth_mechanisms."+places[0], "no client could log in: add PLAIN, AMQPLAIN or EXTERNAL")
+	}
+	return offered
+}
