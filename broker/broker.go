@@ -80,6 +80,7 @@ type Broker struct {
 	cluster      *cluster.Cluster
 	bodies       *bodies.Source
 	metadata     *metadata.Store
+	backends     *login.Backends
 	logins       *login.Checker
 	deadLetters  *deadletter.Worker
 	relocator    *relocation.Worker

@@ -52,8 +52,14 @@ type Config struct {
 	// and all other certificate files when they change.
 	TLSCert, TLSKey string
 	// TLSClientCA is a PEM file. If it is set, AMQPS clients must present a certificate that this CA
-	// signed.
-	TLSClientCA string
+	// signed, unless TLSClientOptional is set.
+	TLSClientCA       string
+	TLSClientOptional bool
+	// Logins holds the settings for certificates, OAuth 2, LDAP and an HTTP service, with the keys of
+	// rabbitmq.conf, such as auth_backends.1. Default: the cluster's own users, with passwords.
+	Logins map[string]string
+	// ProxyFrom lists the IP addresses and networks whose AMQP connections begin with a PROXY header.
+	ProxyFrom []string
 	// HTTP is the address of metrics, health and the management API. Default
 	// 127.0.0.1:15672; "-" for none.
 	HTTP string
@@ -275,7 +281,9 @@ func (c Config) listeners() listeners.Config {
 		listeners.AMQP: c.AMQP, listeners.AMQPS: c.AMQPS, listeners.HTTP: c.HTTP, listeners.HTTPS: c.HTTPS, listeners.Prometheus: c.Prometheus,
 	}
 	maps.DeleteFunc(all, func(_ listeners.Kind, at string) bool { return at == "" || at == "-" })
-	return listeners.Config{Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Logger: c.Logger}
+	return listeners.Config{
+		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Logger: c.Logger,
+	}
 }
 
 func (c Config) socketLimits() (sockets.Shares, error) {

@@ -133,7 +133,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 		Cluster: b.cluster, Counters: b.counters, Observer: events{b}, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger,
 	}, state)
-	b.logins = &login.Checker{Topology: b.metadata.View, Stopping: b.life.Context(), Log: b.logger}
+	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger}
 	b.servers.Put(entry.Topology, b.metadata.Server())
 	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
@@ -57,6 +58,10 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	for _, source := range b.certificates.all() {
 		b.life.Run(source.Follow)
 	}
+	if b.backends, err = login.Open(b.life.Context(), c.Logins, b.logger); err != nil {
+		return err
+	}
+	b.life.Run(b.backends.Run)
 	if b.listeners, err = listeners.Open(c.listeners(), b.certificates.clients); err != nil {
 		return err
 	}

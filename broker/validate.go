@@ -7,13 +7,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Validate returns all problems in c, joined into one error. Start runs the same checks. Call
@@ -48,7 +49,9 @@ func (c Config) validate() error {
 	if _, known := fsyncPolicies[c.Fsync]; !known {
 		refuse("fsync %q: want always, interval or never", c.Fsync)
 	}
-	errs = append(errs, validFirstUser(c.AdminUser, c.AdminPassword), c.validateSeed(), c.validateDefaults())
+	errs = append(errs, login.CheckFirstUser(c.AdminUser, c.AdminPassword), c.validateSeed(), c.validateDefaults())
+	_, proxiesError := listeners.ParseProxies(c.ProxyFrom)
+	errs = append(errs, proxiesError, login.Check(c.Logins, c.TLSClientCA != ""))
 	if c.LoadDefinitions != "" {
 		_, err := c.readDefinitions()
 		errs = append(errs, err)
@@ -135,6 +138,8 @@ func (c Config) validateTLS(refuse func(format string, args ...any)) {
 		refuse("https needs a certificate and a key")
 	case c.AMQPS == "" && c.TLSClientCA != "":
 		refuse("a client CA is given, but no amqps address")
+	case c.TLSClientOptional && c.TLSClientCA == "":
+		refuse("tls client optional: no client CA is given")
 	case c.AMQPS == "" && c.HTTPS == "" && (c.TLSCert != "" || c.TLSKey != ""):
 		refuse("a certificate or key is given, but no amqps or https address")
 	}
@@ -179,23 +184,6 @@ func validAckQuorum(quorum string) error {
 func (c Config) validateCopies(copies int) error {
 	if n, _ := strconv.Atoi(c.AckQuorum); n > copies {
 		return fmt.Errorf("ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, copies)
-	}
-	return nil
-}
-
-// validFirstUser checks the name and password of the first administrator.
-func validFirstUser(name, password string) error {
-	switch {
-	case name == "" && password == "":
-		return nil
-	case name == "":
-		return errors.New("admin user: a password is given, but no name")
-	case password == "":
-		return fmt.Errorf("admin user %q: no password", name)
-	case name == topology.Guest:
-		return errors.New("admin user guest: this user already exists and can log in only over loopback; choose another name")
-	case len(name) > 255:
-		return errors.New("admin user: the name is longer than 255 bytes")
 	}
 	return nil
 }

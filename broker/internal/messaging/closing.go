@@ -198,6 +198,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.routes.forget(c)
 	c.state.Store(Ended)
 	c.timeouts.Stop()
+	c.stopExpiry()
 	beforeLastWrites()
 	c.outbox.end()
 	c.writing.Wait()

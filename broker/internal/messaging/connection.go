@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -35,6 +36,7 @@ type Client struct {
 	Name        string       // see ConnectionName
 	Log         *slog.Logger // names the connection in each line
 	User, Vhost string
+	Identity    *login.Identity // has the name User; nil for one of the topology's users
 	// Properties are shown in the HTTP API. The keys connection_name and product name the client, and the
 	// keys in package entry mark links.
 	Properties   amqp.Table
@@ -86,8 +88,11 @@ type Connection struct {
 	dirty        []*groupBuffer // buffers that have ops to submit
 	routes       routeCache
 	permits      permitCache
-	relocations  relocations // tracks queues that are relocated
-	tally        tally       // the reader's local counts, which it later adds to the shared counters
+	identity     *login.Identity // may be nil: see Client.Identity
+	grants       *grants         // constant; nil unless the user has own rights
+	expiry       *time.Timer     // nil if the login never expires
+	relocations  relocations     // tracks queues that are relocated
+	tally        tally           // the reader's local counts, which it later adds to the shared counters
 
 	linkProperties  []byte // reused by withoutLinkProducer
 	delayProperties []byte // see takeDelay
@@ -133,6 +138,9 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
+	if c.identity = client.Identity; c.identity != nil && c.identity.HasOwnRights() {
+		c.grants = &grants{given: map[login.Question]bool{}}
+	}
 	_, remote := peer.Addresses()
 	c.localLink = c.inProcess && remote.Network() == entry.LinkNetwork
 	c.bridge = c.localLink && c.properties[entry.BridgeProperty] == true
@@ -141,8 +149,17 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	return c
 }
 
+// checkVhost may wait for a remote backend.
 func (c *Connection) checkVhost() (refusal *amqp.Error) {
-	c.service.metadata.View(func(s *topology.State) { refusal = s.CheckVhost(c.user, c.vhost) })
+	exists := false
+	c.service.metadata.View(func(s *topology.State) {
+		if _, exists = s.Vhost(c.vhost); !exists || c.grants == nil {
+			refusal = s.CheckVhost(c.user, c.vhost)
+		}
+	})
+	if exists && c.grants != nil {
+		refusal, _ = c.identity.May(context.Background(), login.Question{Vhost: c.vhost})
+	}
 	return refusal
 }
 
@@ -157,6 +174,7 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	ctx, c.cancelRequests = context.WithCancel(ctx)
 	c.writing.Add(1)
 	go newWriter(ctx, c).run()
+	c.watchExpiry()
 	return ctx
 }
 

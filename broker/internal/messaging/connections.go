@@ -213,7 +213,7 @@ func (s *Service) CloseOrphans(users, vhosts []string) {
 			if _, exists := state.Vhost(c.vhost); !exists || slices.Contains(vhosts, c.vhost) {
 				deleted = "vhost '" + c.vhost + "' is deleted"
 			}
-			if state.Actor(c.user) == nil || slices.Contains(users, c.user) {
+			if c.grants == nil && (state.Actor(c.user) == nil || slices.Contains(users, c.user)) {
 				deleted = "user '" + c.user + "' is deleted"
 			}
 		})

@@ -174,7 +174,7 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 		always(topology.CheckNotDefaultExchange(b.Source)),
 		c.may(topology.Read, topology.ExchangeKind, b.Source),
 		func(s *topology.State) *amqp.Error {
-			return s.CheckTopics(c.user, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
+			return c.checkTopics(s, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
 		},
 		func(s *topology.State) *amqp.Error {
 			if x := s.Exchange(b.Vhost, b.Source); x != nil && add {

@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -25,6 +26,9 @@ type permitCache struct {
 
 // checkAccess returns nil if the connection's user has the permission, and error 403 otherwise.
 func (c *Connection) checkAccess(s *topology.State, action topology.Action, kind topology.ResourceKind, name string) *amqp.Error {
+	if c.grants != nil {
+		return c.checkOwnRight(login.Question{Action: action, Kind: kind, Name: name})
+	}
 	cache := &c.permits
 	if version := s.AccessVersion(); version != cache.version || len(cache.granted) >= maxPermits {
 		*cache = permitCache{version: version}
@@ -43,21 +47,45 @@ func (c *Connection) checkAccess(s *topology.State, action topology.Action, kind
 	return nil
 }
 
-// firstRefusal runs checks in order, under the topology's lock, and returns the first
-// error. A nil *amqp.Error becomes a nil error.
-func (c *Connection) firstRefusal(checks ...func(*topology.State) *amqp.Error) error {
-	var refusal *amqp.Error
-	c.service.metadata.View(func(s *topology.State) {
-		for _, check := range checks {
-			if refusal = check(s); refusal != nil {
-				return
-			}
-		}
-	})
-	if refusal == nil {
+// checkTopics returns error 403 unless the user may use the routing keys with the exchange, which may be nil.
+func (c *Connection) checkTopics(s *topology.State, action topology.Action, x *topology.Exchange, key string, more ...string) *amqp.Error {
+	if c.grants == nil {
+		return s.CheckTopics(c.user, action, x, key, more...)
+	}
+	if x == nil || x.EffectiveKind() != "topic" {
 		return nil
 	}
-	return refusal
+	for _, key := range append([]string{key}, more...) {
+		if refusal := c.checkOwnRight(login.Question{Action: action, Kind: topology.ExchangeKind, Name: x.Name, Topic: true, Key: key}); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}
+
+// firstRefusal runs checks in order, under the topology's lock, and returns the first error. A nil
+// *amqp.Error becomes a nil error. If a check needs a remote backend's answer, firstRefusal waits for
+// that answer without the lock, and runs all checks again. Only the reader may call it.
+func (c *Connection) firstRefusal(checks ...func(*topology.State) *amqp.Error) error {
+	for c.ageGrants(); ; {
+		var refusal *amqp.Error
+		c.service.metadata.View(func(s *topology.State) {
+			for _, check := range checks {
+				if refusal = check(s); refusal != nil {
+					return
+				}
+			}
+		})
+		if refusal == nil {
+			return nil
+		}
+		if refusal == errMustAsk {
+			refusal = c.askBackend()
+		}
+		if refusal != nil {
+			return refusal
+		}
+	}
 }
 
 // may returns a function that checks whether the user has a permission.

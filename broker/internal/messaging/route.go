@@ -85,6 +85,9 @@ func (rc *routeCache) find(c *Connection, exchange, key []byte) (*route, error) 
 		c.adoptRelocations()
 		rc.version = version
 	}
+	if c.grants != nil {
+		c.ageGrants()
+	}
 	if rc.weight > maxRoutes {
 		rc.forget(c)
 		*rc = routeCache{version: rc.version, scratch: rc.scratch, queues: rc.queues}
@@ -115,10 +118,13 @@ func (rc *routeCache) find(c *Connection, exchange, key []byte) (*route, error) 
 	}
 	rc.routes[string(rc.scratch)], rc.last = r, r
 	if rc.count(c, r, 1) > c.service.held.limit && len(rc.routes) > fewRoutes {
-		rc.weight = maxRoutes + 1 // The next publish clears the cache.
+		rc.dropSoon()
 	}
 	return r, nil
 }
+
+// dropSoon makes the next publish clear the cache.
+func (rc *routeCache) dropSoon() { rc.weight = maxRoutes + 1 }
 
 // count adds (sign 1) or subtracts (sign -1) the size of the route whose key is in rc.scratch. It returns
 // the service's total.
@@ -183,7 +189,7 @@ func (rc *routeCache) make(c *Connection, exchange []byte, m topology.Message) (
 		if x == nil {
 			return topology.NoSuchExchange(c.vhost, name)
 		}
-		if refusal := cmp.Or(topology.CheckPublish(x), s.CheckTopics(c.user, topology.Write, x, string(m.Key), m.More...)); refusal != nil {
+		if refusal := cmp.Or(topology.CheckPublish(x), c.checkTopics(s, topology.Write, x, string(m.Key), m.More...)); refusal != nil {
 			return refusal
 		}
 		r.exchangeType = countedTypeOf(x)

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Listener returns the TLS configuration for a server. If verify is set and there is a CA,
-// clients must present a certificate that the CA has signed.
-func (s *Source) Listener(verify bool) *tls.Config {
+// Listener returns the TLS configuration for a server. If there is a CA, the argument says whether
+// clients must or may present a certificate that the CA has signed.
+func (s *Source) Listener(clients tls.ClientAuthType) *tls.Config {
 	var mu sync.Mutex
 	var made *tls.Config
 	var from *pair
@@ -26,8 +26,8 @@ func (s *Source) Listener(verify bool) *tls.Config {
 			// When the files change, a new configuration is made, so a new CA invalidates the old sessions.
 			if p := s.current.Load(); p != from {
 				from, made = p, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*p.certificate}}
-				if verify && p.authorities != nil {
-					made.ClientAuth, made.ClientCAs = tls.RequireAndVerifyClientCert, p.authorities
+				if p.authorities != nil {
+					made.ClientAuth, made.ClientCAs = clients, p.authorities
 				}
 			}
 			return made, nil

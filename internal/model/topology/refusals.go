@@ -46,6 +46,11 @@ func AccessRefused(action Action, kind ResourceKind, name, vhost, user string) *
 	return amqp.AccessRefused("%s access to %s refused for user '%s'", action, describe(kind, vhost, name), user)
 }
 
+// TopicRefused returns error 403 for a routing key of a topic exchange.
+func TopicRefused(key, exchange, vhost, user string) *amqp.Error {
+	return amqp.AccessRefused("access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'", key, exchange, vhost, user)
+}
+
 // QueueLocked returns error 405 for another connection's exclusive queue, and for an exclusive
 // declare of a non-exclusive queue (docs/contributing/behaviours.md, behaviour 4).
 func QueueLocked(vhost, name string) *amqp.Error {

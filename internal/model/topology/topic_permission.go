@@ -127,7 +127,7 @@ func (s *State) CheckTopics(user string, action Action, x *Exchange, key string,
 	}
 	for _, key := range append([]string{key}, more...) {
 		if !allowed.matches(key) {
-			return amqp.AccessRefused("access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'", key, x.Name, x.Vhost, user)
+			return TopicRefused(key, x.Name, x.Vhost, user)
 		}
 	}
 	return nil

@@ -62,11 +62,11 @@ func (s *Server) endDelays(cancel bool) handler {
 		if !s.checkVhost(w, r, args[0]) || !s.checkDelayLevel(w) || s.forwardedToLeader(w, r, args, marshal(body)) {
 			return
 		}
-		user := viewerOf(r).name
+		user := viewerOf(r).id
 		done, err := s.config.Source.EndDelays(r.Context(), user, apitypes.QueueName{Vhost: args[0], Name: args[1]}, cancel, &body)
 		if done.Messages > 0 {
 			s.config.Logger.Info("delays ended over http", "queue", args[1], "vhost", args[0], "cancelled", cancel,
-				"messages", done.Messages, "by", user)
+				"messages", done.Messages, "by", viewerOf(r).name)
 		}
 		writeResult(w, err, done)
 	}
@@ -91,7 +91,7 @@ func (s *Server) serveBrowse(w http.ResponseWriter, r *http.Request, args []stri
 	}
 	queue := apitypes.QueueName{Vhost: args[0], Name: args[1]}
 	selected.Match = query.Get("match")
-	found, part, err := s.config.Source.Browse(ctx, viewerOf(r).name, queue, selected, count, min(payload, maxPayload))
+	found, part, err := s.config.Source.Browse(ctx, viewerOf(r).id, queue, selected, count, min(payload, maxPayload))
 	shown := make([]apitypes.BrowsedMessage, len(found))
 	for i := 0; i < len(found) && err == nil; i++ {
 		shown[i], err = browsedView(&found[i], part.Tag)

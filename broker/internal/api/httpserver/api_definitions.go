@@ -191,7 +191,7 @@ func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), importTime)
 	defer cancel()
-	done, err := s.config.Source.Import(ctx, d, viewerOf(r).name)
+	done, err := s.config.Source.Import(ctx, d, viewerOf(r).topologyName())
 	if err != nil {
 		s.answerFailure(ctx, w, err)
 		return

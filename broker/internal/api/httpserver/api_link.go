@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 
@@ -31,9 +30,6 @@ func (s *Server) linkRoutes() []route {
 		{"federation-links/vhost/*/*/*/restart", policymaking, onDelete(s.restartFederationLink)},
 	}
 }
-
-// owner returns the owner of the links that the viewer makes.
-func (v *viewer) owner() string { return cmp.Or(v.name, topology.Operator) }
 
 func linkID(l *apitypes.Link) topology.LinkID {
 	return topology.LinkID{Vhost: l.Vhost, Kind: l.Kind, Name: l.Name, Upstream: l.Upstream}

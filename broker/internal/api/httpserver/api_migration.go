@@ -131,9 +131,9 @@ func (s *Server) Call(ctx context.Context, user, method, path string, body, resu
 		return http.StatusBadRequest, err
 	}
 	if user == topology.Operator && s.findUser(user) == nil { // An older release allowed a real user to have that name.
-		r = s.withOperator(r)
+		r = s.withViewer(r, nil)
 	} else {
-		r = s.withViewer(r, user)
+		r = s.withViewer(r, s.internalUser(user))
 	}
 	a := &answer{header: make(http.Header)}
 	s.asked.ServeHTTP(a, r)

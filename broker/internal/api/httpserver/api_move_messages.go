@@ -7,12 +7,13 @@ import (
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // parseMove checks the ids of a request. args holds the vhost and the source queue.
-func parseMove(m *apitypes.MoveRequest, user string, args []string) (move backlog.Move, err error) {
-	move = backlog.Move{User: user, Vhost: args[0], From: args[1], To: m.To, Selection: backlog.Selection{Match: m.Match}}
+func parseMove(m *apitypes.MoveRequest, user *login.Identity, args []string) (move backlog.Move, err error) {
+	move = backlog.Move{By: user, Vhost: args[0], From: args[1], To: m.To, Selection: backlog.Selection{Match: m.Match}}
 	if move.After, err = messageID(m.After); err != nil {
 		return move, fmt.Errorf("after: want the id of a message")
 	}
@@ -38,7 +39,7 @@ func (s *Server) moveMessages(needsTarget bool) handler {
 		if !decode(w, r, &body) {
 			return
 		}
-		move, err := parseMove(&body, viewerOf(r).name, args)
+		move, err := parseMove(&body, viewerOf(r).id, args)
 		if err == nil && needsTarget && move.To == "" {
 			err = fmt.Errorf("to: want the name of a queue")
 		}
@@ -55,7 +56,7 @@ func (s *Server) moveMessages(needsTarget bool) handler {
 			return
 		}
 		if done.Moved > 0 {
-			s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", move.User)
+			s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", viewerOf(r).name)
 		}
 		writeJSON(w, apitypes.Moved{
 			Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked,

@@ -22,9 +22,9 @@ func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []str
 	if !s.checkPath(w, r, args) {
 		return nil, false
 	}
-	user := viewerOf(r).name
+	user := viewerOf(r).id
 	if viewerOf(r).has(administrating) {
-		user = ""
+		user = nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -72,7 +72,7 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 		return
 	}
 	source := []string{args[0], body.Queue}
-	move, err := parseMove(&body, viewerOf(r).name, source)
+	move, err := parseMove(&body, viewerOf(r).id, source)
 	switch {
 	case body.Queue == "":
 		err = errors.New("queue: want the name of a queue")
@@ -86,7 +86,12 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
-	if _, err := s.config.Source.Moves(r.Context(), move.User, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
+	owner := viewerOf(r).owner()
+	if owner == nobody { // After a 404, the page and the command line move the messages batch by batch.
+		writeError(w, http.StatusNotFound, "Object Not Found", "the broker can't keep this user's rights for a move: use the route messages/move of the queue")
+		return
+	}
+	if _, err := s.config.Source.Moves(r.Context(), move.By, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
 		writeFailure(w, err)
 		return
 	}
@@ -95,12 +100,12 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	started, err := s.config.Source.StartMove(ctx, args[1], move)
+	started, err := s.config.Source.StartMove(ctx, args[1], owner, move)
 	if err != nil {
 		writeFailure(w, err)
 		return
 	}
-	s.config.Logger.Info("move started over http", "name", args[1], "queue", move.From, "vhost", move.Vhost, "to", move.To, "by", move.User)
+	s.config.Logger.Info("move started over http", "name", args[1], "queue", move.From, "vhost", move.Vhost, "to", move.To, "by", viewerOf(r).name)
 	writeJSON(w, started)
 }
 

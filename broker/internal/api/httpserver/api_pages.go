@@ -25,7 +25,7 @@ func (s *Server) named(next http.Handler) http.Handler {
 func (s *Server) pages(w http.ResponseWriter, r *http.Request, _ []string) {
 	listeners := map[string][]apitypes.Listener{s.self(): webListeners(s.config.Source.Node().Listeners)}
 	// Brokers of release 0.2.0 lack this route. Their overview has the listeners, but only for monitoring users.
-	for _, a := range s.askOthers(w, s.withOperator(r), "overview?columns=listeners") {
+	for _, a := range s.askOthers(w, s.withViewer(r, nil), "overview?columns=listeners") {
 		var other struct{ Listeners []apitypes.Listener }
 		if a.decode(&other) {
 			listeners[a.broker] = webListeners(other.Listeners)

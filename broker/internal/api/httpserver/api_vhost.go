@@ -144,7 +144,7 @@ func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string)
 		v.DefaultQueueType = *body.QueueType
 	}
 	ops := topology.AppendPutVhost(nil, v)
-	if creator := viewerOf(r).name; !exists && creator != "" {
+	if creator := viewerOf(r).topologyName(); !exists && creator != "" {
 		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
 	}
 	s.apply(w, r, "vhost put over http", v.Name, edit{ops: ops, creates: !exists})

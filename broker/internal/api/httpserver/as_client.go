@@ -24,7 +24,7 @@ func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, 
 	if !s.checkVhost(w, r, vhost) {
 		return false
 	}
-	login := inprocess.Login{User: viewerOf(r).name, Vhost: vhost, Address: remoteAddr(r), Log: s.config.Logger}
+	login := inprocess.Login{User: viewerOf(r).name, Identity: viewerOf(r).id, Vhost: vhost, Address: remoteAddr(r), Log: s.config.Logger}
 	if login.User == "" {
 		refuse(w, "this needs a user with permissions in the virtual host: the data directory's token has no such permissions")
 		return false

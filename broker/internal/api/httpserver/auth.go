@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -15,45 +16,69 @@ import (
 // realm appears in the browser's password dialogue.
 const realm = `Basic realm="MirrorMQ Management"`
 
+var (
+	errNoCredentials = errors.New("the request has no credentials")
+	errTokensOnly    = errors.New("management.disable_basic_auth allows only tokens")
+)
+
 // authenticated returns a handler that checks a request's credentials. If they are valid, it attaches
 // the viewer (the logged-in user) to the request and calls the next handler. Like RabbitMQ, it
 // responds with an empty 401 to missing credentials, and with a JSON 401 to wrong credentials.
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if token, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); given && s.isOperator(r, token) {
-			if err := s.config.Authenticator.Opened(); err != nil {
-				writeError(w, http.StatusServiceUnavailable, "not_ready", apitypes.Reason(err))
-				return
-			}
-			next.ServeHTTP(w, s.withOperator(r))
-			return
-		}
-		user, password, ok := r.BasicAuth()
-		if !ok {
-			if user, ok = s.sessionOf(r); ok {
-				next.ServeHTTP(w, s.withViewer(r, user))
-				return
-			}
-			if err := s.config.Authenticator.Opened(); err != nil && len(r.Cookies()) > 0 { // The cookie may be valid, but can't be checked yet.
-				s.refuseLogin(w, r, "", err)
-				return
-			}
+		switch id, err := s.identify(r); {
+		case errors.Is(err, errNoCredentials):
 			askForLogin(w, r)
 			w.WriteHeader(http.StatusUnauthorized)
-			return
-		}
-		if err := s.config.Authenticator.Authenticate(r.Context(), user, password, remoteAddr(r)); err != nil {
+		case err != nil:
+			user, _, _ := r.BasicAuth()
 			s.refuseLogin(w, r, user, err)
-			return
+		default:
+			next.ServeHTTP(w, s.withViewer(r, id))
 		}
-		next.ServeHTTP(w, s.withViewer(r, user))
 	})
+}
+
+// identify returns the user who makes a request, or nil for the local operator, who needs no backend.
+func (s *Server) identify(r *http.Request) (*login.Identity, error) {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	isBearer, notOpened := strings.EqualFold(scheme, "Bearer"), s.config.Authenticator.Opened()
+	if user, password, is := r.BasicAuth(); is {
+		return s.checkPassword(r, user, password)
+	}
+	switch {
+	case isBearer && s.isOperator(r, token):
+		return nil, notOpened
+	case notOpened != nil && (isBearer || len(r.Cookies()) > 0): // They may be valid, but can't be checked yet.
+		return nil, notOpened
+	case notOpened != nil:
+		return nil, errNoCredentials
+	case isBearer && s.config.Authenticator.Checker().Ways().Tokens:
+		return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{Password: token, IsToken: true, Remote: remoteAddr(r)})
+	}
+	id, err := s.sessionOf(r)
+	if err != nil && !errors.Is(err, login.ErrUnavailable) {
+		err = errNoCredentials
+	}
+	return id, err
+}
+
+func (s *Server) checkPassword(r *http.Request, user, password string) (*login.Identity, error) {
+	if s.config.Authenticator.Opened() == nil && !s.config.Authenticator.Checker().Ways().Passwords {
+		return nil, errTokensOnly
+	}
+	return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{User: user, Password: password, Remote: remoteAddr(r)})
 }
 
 // refuseLogin responds to a failed login.
 func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string, err error) {
 	if errors.Is(err, apitypes.ErrNotReady) {
 		writeError(w, http.StatusServiceUnavailable, "not_ready", apitypes.Reason(err))
+		return
+	}
+	if errors.Is(err, login.ErrUnavailable) {
+		w.Header().Set("Retry-After", "1")
+		writeError(w, http.StatusServiceUnavailable, "login_unchecked", "The login was not checked, because a backend for logins is unavailable: try again later")
 		return
 	}
 	if !base.IsLogged(err) {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -155,24 +156,16 @@ func (f *fakeSource) CloseConnection(name, reason string) error {
 }
 
 // guestOnly admits the user "guest" only from a loopback address, and other users from any address.
-type guestOnly struct{}
+type guestOnly struct{ source Topology }
 
-func (guestOnly) Authenticate(_ context.Context, user, password string, remote net.Addr) error {
-	switch {
-	case user != "guest" && password == "secret":
-		return nil
-	case user != "guest" || password != "guest":
-		return errors.New("wrong user or password")
+func (g guestOnly) Authenticate(_ context.Context, given login.Credentials) (*login.Identity, error) {
+	if want := map[bool]string{true: "guest", false: "secret"}[given.User == "guest"]; given.Password != want {
+		return nil, errors.New("wrong user or password")
 	}
-	return guestOnly{}.Admit(user, remote)
+	return login.Internal(g.source.View, given.User), g.Checker().Admit(given.User, given.Remote)
 }
 
-func (guestOnly) Admit(user string, remote net.Addr) error {
-	if user == "guest" && !remote.(*net.TCPAddr).IP.IsLoopback() {
-		return errors.New("guest may come from loopback only")
-	}
-	return nil
-}
+func (guestOnly) Checker() *login.Checker { return new(login.Checker) }
 
 func (guestOnly) Opened() error { return nil }
 
@@ -248,7 +241,7 @@ func newFake() *fakeSource {
 
 func newServer(f *fakeSource) *Server {
 	return New(Config{
-		Source: f, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry(), Version: "1.2.3",
+		Source: f, Authenticator: guestOnly{f}, Metrics: metrics.NewRegistry(), Version: "1.2.3",
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/s2"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 )
 
 const (
@@ -31,6 +33,30 @@ type question struct {
 	User         string          // authenticated by the sender; "" for the local operator
 	Reason       string          // the header X-Reason
 	Body         json.RawMessage `json:",omitempty"`
+	// Identity is set unless the topology alone knows the user. User is then nobody, so that a broker
+	// of release 0.3.0 can't take the user for its own of that name.
+	Identity json.RawMessage `json:",omitempty"`
+}
+
+func (q question) by(v *viewer) question {
+	if q.User = v.name; v.id != nil && !v.id.IsInternal() {
+		q.User, q.Identity = nobody, v.id.Encode()
+	}
+	return q
+}
+
+// asker undoes question.by.
+func (s *Server) asker(q *question) (*login.Identity, error) {
+	switch {
+	case q.User == "":
+		return nil, nil
+	case q.Identity == nil:
+		return s.internalUser(q.User), nil
+	}
+	if err := s.config.Authenticator.Opened(); err != nil {
+		return nil, err
+	}
+	return s.config.Authenticator.Checker().Decode(q.Identity)
 }
 
 type askedKey struct{}
@@ -59,12 +85,11 @@ func (s *Server) Answer(text []byte) (found []byte) {
 	}
 	r.Header.Set("X-Reason", q.Reason)
 	a := &answer{header: make(http.Header)}
-	if q.User == "" {
-		r = s.withOperator(r)
-	} else {
-		r = s.withViewer(r, q.User)
+	id, err := s.asker(&q)
+	if err != nil {
+		return nil
 	}
-	s.asked.ServeHTTP(a, r)
+	s.asked.ServeHTTP(a, s.withViewer(r, id))
 	a.WriteHeader(http.StatusOK)
 	return append([]byte{byte(a.status >> 8), byte(a.status)}, s2.Encode(nil, a.body.Bytes())...)
 }
@@ -111,7 +136,7 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 	}
 	begun := time.Now()
 	i.method = cmp.Or(i.method, http.MethodGet)
-	replies := s.others.askAll(r.Context(), s.config.Source, question{Method: i.method, User: viewerOf(r).name, Reason: r.Header.Get("X-Reason"), Body: i.body}, i)
+	replies := s.others.askAll(r.Context(), s.config.Source, question{Method: i.method, Reason: r.Header.Get("X-Reason"), Body: i.body}.by(viewerOf(r)), i)
 	if a, is := w.(*answer); is {
 		a.waited += time.Since(begun)
 	}

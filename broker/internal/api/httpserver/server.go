@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	xrate "golang.org/x/time/rate"
+
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	webpage "github.com/mirrormq/mirrormq/broker/internal/api/page"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
@@ -74,6 +76,8 @@ type Server struct {
 	asked    *router       // serves requests from other brokers
 	self     func() string // the broker's name
 	others   others
+	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
+	signInLines xrate.Sometimes
 
 	cancel context.CancelFunc
 	done   sync.WaitGroup
@@ -85,6 +89,7 @@ func New(c Config) *Server {
 	c.setDefaults()
 	s := &Server{
 		config: c, topology: c.Source, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets},
+		signInLines: xrate.Sometimes{First: 20, Interval: time.Second},
 	}
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
 	s.asked = newRouter(append(s.routes(false), route{reportPath, administrating, map[string]handler{http.MethodGet: s.clientReport}}))
@@ -108,13 +113,16 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 }
 
 // Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz,
-// /ports, /metrics and /cli/rabbitmqadmin do not.
+// /ports, /metrics, the steps of a sign-in and /cli/rabbitmqadmin do not.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
 	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
 	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.config.Logger)))
 	mux.HandleFunc("GET /ports", s.ports)
+	mux.Handle("GET "+waysPath, s.opened(loginWays))
+	mux.Handle("GET "+signInPath, s.opened(s.startSignIn))
+	mux.Handle("GET "+callbackPath, s.opened(s.finishSignIn))
 	mux.HandleFunc("GET /cli/rabbitmqadmin", serveScript)
 	if s.config.Prove != nil {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)

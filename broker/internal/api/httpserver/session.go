@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -78,34 +79,34 @@ func (s *Server) sessionEpoch(user string) uint64 {
 	return read(s.topology, func(state *topology.State) uint64 { return state.SessionEpoch(user) })
 }
 
-// sessionOf returns the user of the request's session, if the session is valid.
-func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
+// sessionOf returns the user of the request's session, if the session is valid. REQUIRES: the broker is opened.
+func (s *Server) sessionOf(r *http.Request) (*login.Identity, error) {
 	if len(r.Cookies()) == 0 {
-		return "", false
+		return nil, errNoSession
 	}
-	key := s.sessionKey()
-	if key == "" {
-		return "", false
-	}
+	key, checker := s.sessionKey(), s.config.Authenticator.Checker()
 	cookie, err := r.Cookie(cookieName(key, overHTTPS(r)))
-	if err != nil {
-		return "", false
+	if key == "" || err != nil {
+		return nil, errNoSession
+	}
+	if value, is := strings.CutPrefix(cookie.Value, outsideMark); is {
+		return s.outsideSession(r, key, value)
 	}
 	parts := strings.Split(cookie.Value, ".")
-	if len(parts) != 3 {
-		return "", false
+	if ways := checker.Ways(); len(parts) != 3 || !ways.Internal || !ways.Passwords {
+		return nil, errNoSession
 	}
 	name, err := base64.RawURLEncoding.DecodeString(parts[0])
 	ends, timeErr := strconv.ParseInt(parts[1], 10, 64)
 	signature, signatureErr := base64.RawURLEncoding.DecodeString(parts[2])
 	if cmp.Or(err, timeErr, signatureErr) != nil || time.Now().Unix() >= ends {
-		return "", false
+		return nil, errNoSession
 	}
 	u := s.findUser(string(name))
-	if u == nil || !hmac.Equal(signature, sign(key, u, s.sessionEpoch(u.Name), ends)) || s.config.Authenticator.Admit(u.Name, remoteAddr(r)) != nil {
-		return "", false
+	if u == nil || !hmac.Equal(signature, sign(key, u, s.sessionEpoch(u.Name), ends)) || checker.Admit(u.Name, remoteAddr(r)) != nil {
+		return nil, errNoSession
 	}
-	return u.Name, true
+	return s.internalUser(u.Name), nil
 }
 
 // login handles /api/login. A POST checks a name and password, sent as JSON or as a form, and
@@ -130,35 +131,52 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	}
 	u := s.findUser(given.Username) // Read the user before authenticating: if the password changes meanwhile, the session is signed with the old hash and is invalid.
 	epoch := s.sessionEpoch(given.Username)
-	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
+	id, err := s.checkPassword(r, given.Username, given.Password)
+	if err == nil && id.IsInternal() && u == nil {
+		err = errors.New("the user was created meanwhile")
+	}
+	if err != nil {
 		s.refuseLogin(w, r, given.Username, err)
 		return
 	}
-	r = s.withViewer(r, given.Username)
-	if !viewerOf(r).has(managing) {
+	if r = s.withViewer(r, id); !viewerOf(r).has(managing) {
 		refuse(w, refusals[managing])
 		return
 	}
+	if id.Name != given.Username { // The password is a token.
+		epoch = s.sessionEpoch(id.Name)
+	}
+	if err := s.startSession(w, r, id, u, epoch); err != nil {
+		writeFailure(w, err)
+		return
+	}
+	s.whoami(w, r, nil)
+}
+
+// startSession sets a session's cookie. Only an internal user needs u, the record from before the login.
+func (s *Server) startSession(w http.ResponseWriter, r *http.Request, id *login.Identity, u *topology.User, epoch uint64) error {
 	if s.sessionKey() == "" {
 		ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 		defer cancel()
 		if _, err := s.submit(ctx, edit{ops: topology.AppendKeepSessionKey(nil, rand.Text()+rand.Text())}); err != nil {
-			writeFailure(w, err)
-			return
+			return err
 		}
 	}
-	if u == nil {
-		s.refuseLogin(w, r, given.Username, errors.New("the user was deleted meanwhile"))
-		return
-	}
 	key := s.sessionKey() // Another broker's key may have been stored first.
-	setCookie(w, r, key, newSession(key, u, epoch, time.Now()), sessionTime)
-	s.whoami(w, r, nil)
+	if id.IsInternal() {
+		setCookie(w, r, key, newSession(key, u, epoch, time.Now()), sessionTime)
+		return nil
+	}
+	value, lifetime, err := newOutsideSession(key, id, epoch)
+	if err == nil {
+		setCookie(w, r, key, value, lifetime)
+	}
+	return err
 }
 
 // signOut ends all of the user's sessions, because the broker can't tell a cookie from a copy of it.
 // Ending the sessions needs a majority of the brokers, but the browser's cookie is deleted even
-// without a majority.
+// without a majority. The topology has no record of a user with own rights, so only that cookie goes.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -169,8 +187,8 @@ func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	if key := s.sessionKey(); key != "" {
 		setCookie(w, r, key, "", -sessionTime)
 	}
-	if user, ok := s.sessionOf(r); ok && s.topology.FormatLevel() >= topology.SessionEpochLevel { // Release 0.2.0 has no epochs.
-		if _, err := s.submit(ctx, edit{ops: topology.AppendRaiseSessionEpoch(nil, user, s.sessionEpoch(user)+1)}); err != nil {
+	if id, err := s.sessionOf(r); err == nil && !id.HasOwnRights() && s.topology.FormatLevel() >= topology.SessionEpochLevel { // Release 0.2.0 has no epochs.
+		if _, err := s.submit(ctx, edit{ops: topology.AppendRaiseSessionEpoch(nil, id.Name, s.sessionEpoch(id.Name)+1)}); err != nil {
 			writeFailure(w, fmt.Errorf("the cookie is deleted here, but copies of it may still work: %w", err))
 			return
 		}
@@ -187,9 +205,18 @@ type ownPermission struct {
 }
 
 // ownPermissions lists the requesting user's permissions, so that the web page offers only allowed
-// actions.
+// actions. Another backend's rights can't be listed, so the page then offers everything.
 func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	own := []ownPermission{}
+	if v := viewerOf(r); v.hasOwnRights() {
+		for _, vhost := range read(s.topology, (*topology.State).Vhosts) {
+			if v.mayEnter(vhost.Name) {
+				own = append(own, ownPermission{vhost.Name, ".*", ".*", ".*"})
+			}
+		}
+		writeJSON(w, own)
+		return
+	}
 	for _, p := range read(s.topology, (*topology.State).Permissions) {
 		if p.User == viewerOf(r).name {
 			own = append(own, ownPermission{p.Vhost, p.Configure, p.Write, p.Read})

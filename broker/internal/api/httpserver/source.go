@@ -3,13 +3,13 @@ package httpserver
 import (
 	"context"
 	"io"
-	"net"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -18,15 +18,15 @@ import (
 
 // Authenticator decides who may use the HTTP API.
 type Authenticator interface {
-	// Authenticate returns nil if the password is correct and the user may connect from the given
+	// Authenticate returns the user if the credentials are correct and the user may connect from the given
 	// address. The user "guest" may connect only from loopback. Authenticate is called once per
 	// request, from many goroutines, and may block until ctx ends.
 	//
 	// The error's text is for the log, never for the client. An error that base.Logged has marked is
 	// already in the log. The error wraps base.ErrLoginUnchecked if the password was not checked.
-	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
-	// Admit returns nil if the user may connect from the given address.
-	Admit(user string, remote net.Addr) error
+	Authenticate(context.Context, login.Credentials) (*login.Identity, error)
+	// Checker returns the broker's checker of logins. REQUIRES: Opened has returned nil.
+	Checker() *login.Checker
 	// Opened returns ErrNotReady with a reason until the broker knows its users, and nil afterwards.
 	Opened() error
 }
@@ -134,17 +134,17 @@ type Source interface {
 type Messages interface {
 	// Browse returns up to count messages without delivering them. The argument payload is the most
 	// bytes to return of each body. The user is "" for the local operator.
-	Browse(ctx context.Context, user string, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error)
+	Browse(ctx context.Context, user *login.Identity, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error)
 	// EndDelays cancels or releases one batch of the selected delayed messages.
-	EndDelays(ctx context.Context, user string, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (apitypes.DelaysEnded, error)
+	EndDelays(ctx context.Context, user *login.Identity, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (apitypes.DelaysEnded, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, backlog.Move) (backlog.Moved, error)
 	// StartMove starts a move that the cluster runs, and must be called on the queue's leader. If the
 	// same move exists under that name, StartMove returns the existing move.
-	StartMove(ctx context.Context, name string, m backlog.Move) (apitypes.Move, error)
+	StartMove(ctx context.Context, name, owner string, m backlog.Move) (apitypes.Move, error)
 	// Moves returns the running and recent moves out of the queues that user may read, oldest first.
 	// The user "" may read all queues. If fresh is set, the result has all committed changes.
-	Moves(ctx context.Context, user string, fresh bool) ([]apitypes.Move, error)
+	Moves(ctx context.Context, user *login.Identity, fresh bool) ([]apitypes.Move, error)
 	// StopMove makes a move end after its current batch.
 	StopMove(ctx context.Context, vhost, name, user string) (apitypes.Move, error)
 }

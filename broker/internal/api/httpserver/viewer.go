@@ -4,6 +4,10 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // right is an access level. Each resource requires such a level, and a user's tags grant the levels.
@@ -35,26 +39,56 @@ var tagsOf = [...][]string{
 
 // viewer is the user who makes a request.
 type viewer struct {
-	name     string // "" for the local operator, who authenticates with a token and has no user name
+	id       *login.Identity // nil for the local operator, who authenticates with a token
+	name     string          // "" for the local operator
 	tags     []string
-	topology Topology
+	mayEnter func(vhost string) bool // may wait for a remote backend
 }
 
 type viewerKey struct{}
 
-// withViewer returns r with the named user as its viewer.
-func (s *Server) withViewer(r *http.Request, name string) *http.Request {
-	v := &viewer{name: name, topology: s.topology}
-	if u := s.findUser(name); u != nil {
-		v.tags = u.Tags
+// internalUser returns the identity of one of the topology's users.
+func (s *Server) internalUser(name string) *login.Identity {
+	return login.Internal(s.topology.View, name)
+}
+
+// withViewer returns r with a user as its viewer. The user nil is the local operator, an administrator.
+func (s *Server) withViewer(r *http.Request, id *login.Identity) *http.Request {
+	v := &viewer{tags: []string{"administrator"}}
+	if id != nil {
+		v = &viewer{id: id, name: id.Name, tags: id.Tags(), mayEnter: func(vhost string) bool {
+			refusal, _ := id.May(r.Context(), login.Question{Vhost: vhost})
+			return refusal == nil
+		}}
 	}
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
 }
 
-// withOperator returns r with the local operator, an administrator, as its viewer.
-func (s *Server) withOperator(r *http.Request) *http.Request {
-	v := &viewer{tags: []string{"administrator"}, topology: s.topology}
-	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
+// hasOwnRights reports whether the viewer's rights come from outside the topology. The viewer's name must
+// then never be looked up there.
+func (v *viewer) hasOwnRights() bool { return v.id != nil && v.id.HasOwnRights() }
+
+// topologyName returns the viewer's name among the topology's users, or "".
+func (v *viewer) topologyName() string {
+	if v.hasOwnRights() {
+		return ""
+	}
+	return v.name
+}
+
+// nobody is too long for the name of a user.
+var nobody = strings.Repeat("?", 256)
+
+// owner returns the user for whom the viewer's links run. A link outlasts a login, so the topology must
+// know that user. An administrator from another backend therefore acts as topology.Operator.
+func (v *viewer) owner() string {
+	switch {
+	case v.topologyName() != "":
+		return v.name
+	case v.has(administrating):
+		return topology.Operator
+	}
+	return nobody
 }
 
 // viewerOf returns the request's viewer. REQUIRES: r has passed through Server.authenticated.
@@ -66,7 +100,7 @@ func (v *viewer) has(need right) bool {
 
 // mayAccess reports whether the viewer may see the contents of a vhost.
 func (v *viewer) mayAccess(vhost string) bool {
-	return v.has(administrating) || mayEnter(v.topology, v.name, vhost)
+	return v.has(administrating) || v.mayEnter(vhost)
 }
 
 // cachedMayAccess returns a version of mayAccess that caches its results, for use in lists.

@@ -71,7 +71,7 @@ func (s *Source) Stop() error {
 }
 
 func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
-	q, err := s.readable("", vhost, name)
+	q, err := s.readable(ctx, nil, vhost, name)
 	if err == nil {
 		_, err = s.Metadata.PurgeQueue(ctx, q)
 	}
@@ -79,7 +79,7 @@ func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
 }
 
 func (s *Source) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) error {
-	q, err := s.readable("", vhost, name)
+	q, err := s.readable(ctx, nil, vhost, name)
 	if err == nil {
 		_, err = s.Metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
 	}

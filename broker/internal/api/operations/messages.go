@@ -6,36 +6,44 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// checkRight returns ErrForbidden unless the user has a right. The local operator, nil, has all rights.
+func checkRight(ctx context.Context, user *login.Identity, q login.Question) error {
+	if user != nil {
+		if refusal, _ := user.May(ctx, q); refusal != nil {
+			return fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text)
+		}
+	}
+	return nil
+}
+
+func reading(vhost, queue string) login.Question {
+	return login.Question{Vhost: vhost, Action: topology.Read, Kind: topology.QueueKind, Name: queue}
+}
+
 // readable returns the queue if the user may read the queue's messages.
-func (s *Source) readable(user, vhost, name string) (q *topology.Queue, err error) {
+func (s *Source) readable(ctx context.Context, user *login.Identity, vhost, name string) (q *topology.Queue, err error) {
 	if err := s.notServing(); err != nil {
 		return nil, err
 	}
-	var refusal *amqp.Error
-	s.View(func(state *topology.State) {
-		if q = state.Queue(vhost, name); user != "" {
-			refusal = state.CheckAccess(user, vhost, topology.Read, topology.QueueKind, name)
-		}
-	})
-	switch {
-	case refusal != nil:
-		return nil, fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text)
-	case q == nil:
+	if err := checkRight(ctx, user, reading(vhost, name)); err != nil {
+		return nil, err
+	}
+	if s.View(func(state *topology.State) { q = state.Queue(vhost, name) }); q == nil {
 		return nil, apitypes.ErrNotFound
 	}
 	return q, nil
 }
 
 // Browse implements httpserver.Messages.
-func (s *Source) Browse(ctx context.Context, user string, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error) {
-	q, err := s.readable(user, queue.Vhost, queue.Name)
+func (s *Source) Browse(ctx context.Context, user *login.Identity, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error) {
+	q, err := s.readable(ctx, user, queue.Vhost, queue.Name)
 	if err != nil {
 		return nil, backlog.Part{}, err
 	}
@@ -44,10 +52,10 @@ func (s *Source) Browse(ctx context.Context, user string, queue apitypes.QueueNa
 }
 
 // EndDelays implements httpserver.Messages.
-func (s *Source) EndDelays(ctx context.Context, user string, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (
+func (s *Source) EndDelays(ctx context.Context, user *login.Identity, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (
 	done apitypes.DelaysEnded, err error,
 ) {
-	q, err := s.readable(user, queue.Vhost, queue.Name)
+	q, err := s.readable(ctx, user, queue.Vhost, queue.Name)
 	if err == nil {
 		done, err = s.Messages.EndDelays(ctx, q, cancel, r)
 	}
@@ -56,7 +64,7 @@ func (s *Source) EndDelays(ctx context.Context, user string, queue apitypes.Queu
 
 // MoveMessages implements httpserver.Messages.
 func (s *Source) MoveMessages(ctx context.Context, m backlog.Move) (moved backlog.Moved, err error) {
-	if err := s.checkMove(m); err != nil {
+	if err := s.checkMove(ctx, m); err != nil {
 		return moved, err
 	}
 	moved, err = s.Messages.Move(ctx, m)
@@ -66,20 +74,14 @@ func (s *Source) MoveMessages(ctx context.Context, m backlog.Move) (moved backlo
 // checkMove returns why a move is not allowed, or nil. Like an AMQP client, the user needs permission
 // to read from the queue and to write to the default exchange. The package "backlog" checks the
 // exchange and the routing key of each retried message.
-func (s *Source) checkMove(m backlog.Move) error {
-	if _, err := s.readable(m.User, m.Vhost, m.From); err != nil {
+func (s *Source) checkMove(ctx context.Context, m backlog.Move) error {
+	if _, err := s.readable(ctx, m.By, m.Vhost, m.From); err != nil {
 		return err
 	}
-	var refusal *amqp.Error
-	s.View(func(state *topology.State) {
-		if m.User != "" {
-			refusal = state.CheckAccess(m.User, m.Vhost, topology.Write, topology.ExchangeKind, "")
-		}
-	})
-	switch {
-	case refusal != nil:
-		return fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text)
-	case m.To == m.From:
+	if err := checkRight(ctx, m.By, login.Question{Vhost: m.Vhost, Action: topology.Write, Kind: topology.ExchangeKind}); err != nil {
+		return err
+	}
+	if m.To == m.From {
 		return fmt.Errorf("%w: the messages are in queue '%s' already", apitypes.ErrInvalid, m.To)
 	}
 	return nil

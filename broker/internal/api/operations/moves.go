@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -27,8 +28,8 @@ func (s *Source) checkRunsMoves() error {
 }
 
 // StartMove implements httpserver.Messages.
-func (s *Source) StartMove(ctx context.Context, name string, m backlog.Move) (apitypes.Move, error) {
-	if err := cmp.Or(s.checkRunsMoves(), s.checkMove(m)); err != nil {
+func (s *Source) StartMove(ctx context.Context, name, owner string, m backlog.Move) (apitypes.Move, error) {
+	if err := cmp.Or(s.checkRunsMoves(), s.checkMove(ctx, m)); err != nil {
 		return apitypes.Move{}, err
 	}
 	queue, last, err := s.Messages.Bounds(ctx, m)
@@ -44,24 +45,19 @@ func (s *Source) StartMove(ctx context.Context, name string, m backlog.Move) (ap
 	for _, id := range m.IDs {
 		request.IDs = append(request.IDs, strconv.FormatUint(uint64(id), 10))
 	}
-	owner := cmp.Or(m.User, topology.Operator)
 	return links.StartMove(ctx, s.Metadata, links.NewMove{Vhost: m.Vhost, Name: name, Owner: owner, QueueID: queue, Request: request})
 }
 
 // Moves implements httpserver.Messages.
-func (s *Source) Moves(ctx context.Context, user string, fresh bool) (moves []apitypes.Move, err error) {
+func (s *Source) Moves(ctx context.Context, user *login.Identity, fresh bool) (moves []apitypes.Move, err error) {
 	if err = s.checkRunsMoves(); err == nil && fresh {
 		err = s.Metadata.CatchUp(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.View(func(state *topology.State) {
-		moves = slices.DeleteFunc(links.Moves(state), func(m apitypes.Move) bool {
-			return user != "" && state.CheckAccess(user, m.Vhost, topology.Read, topology.QueueKind, m.Queue) != nil
-		})
-	})
-	return moves, nil
+	s.View(func(state *topology.State) { moves = links.Moves(state) })
+	return slices.DeleteFunc(moves, func(m apitypes.Move) bool { return checkRight(ctx, user, reading(m.Vhost, m.Queue)) != nil }), nil
 }
 
 // StopMove implements httpserver.Messages.

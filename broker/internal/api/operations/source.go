@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -120,19 +119,19 @@ func (s *Source) Opened() error {
 }
 
 // Authenticate implements httpserver.Authenticator.
-func (s *Source) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
+func (s *Source) Authenticate(ctx context.Context, given login.Credentials) (*login.Identity, error) {
 	if err := s.Opened(); err != nil {
-		return err
+		return nil, err
 	}
-	err := s.Logins.Authenticate(ctx, user, password, remote)
+	id, err := s.Logins.Authenticate(ctx, given)
 	if err != nil && s.notServing() != nil { // This broker's copy of the users may be outdated.
-		return fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.notServing(), err))
+		return nil, fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.notServing(), err))
 	}
-	return err
+	return id, err
 }
 
-// Admit implements httpserver.Authenticator.
-func (s *Source) Admit(user string, remote net.Addr) error { return s.Logins.Admit(user, remote) }
+// Checker implements httpserver.Authenticator.
+func (s *Source) Checker() *login.Checker { return s.Logins }
 
 var errStarting = errors.New("the broker is starting or stopping")
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -42,7 +43,9 @@ func (Standalone) AnnounceSoon()                              {}
 func NoAddresses(net.Addr) []any { return nil }
 
 // AnyLogin accepts every login.
-func AnyLogin(context.Context, string, string, net.Addr) error { return nil }
+func AnyLogin(_ context.Context, given login.Credentials) (*login.Identity, error) {
+	return login.Internal(nil, given.User), nil
+}
 
 // WithQueue returns a topology with one durable queue, in group 1.
 func WithQueue(t testing.TB, name string) *topology.State {

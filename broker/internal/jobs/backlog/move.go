@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -29,7 +30,7 @@ var (
 
 // Move is a request to move messages out of a queue.
 type Move struct {
-	User        string // "" for a local operator, who needs no permissions
+	By          *login.Identity // nil for a local operator, who needs no permissions
 	Vhost, From string
 	Selection
 	Until entry.MessageID   // the last message to move; 0 selects the queue's current last message
@@ -102,7 +103,7 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 	if err := s.Metadata.CatchUp(ctx); err != nil { // The local topology may be stale.
 		return nil, err
 	}
-	j := &moveJob{Store: s, user: move.User, arrivals: make(map[*topology.Queue][]arrival)}
+	j := &moveJob{Store: s, user: move.By, arrivals: make(map[*topology.Queue][]arrival)}
 	s.Metadata.View(func(state *topology.State) {
 		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
 	})

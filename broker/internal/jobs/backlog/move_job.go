@@ -1,12 +1,12 @@
 package backlog
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -15,7 +15,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -25,7 +24,7 @@ import (
 // that are still in flight to their target queues.
 type moveJob struct {
 	*Store
-	user     string // see Move.User
+	user     *login.Identity // see Move.By
 	group    *queuegroup.Group
 	from, to *topology.Queue // the target is nil if each message goes back to the queue that dead-lettered it
 	claimed  []entry.Range
@@ -179,17 +178,18 @@ func (j *moveJob) addLetters(p *republish.Publisher) error {
 // check is needed because both values come from the x-death header, which any publisher can write. A
 // message that moves to a queue named by the user keeps its exchange and key, and is not checked.
 func (j *moveJob) checkRetry(l *letter) error {
-	if j.to != nil || j.user == "" {
+	if j.to != nil || j.user == nil {
 		return nil
 	}
-	vhost, exchange := j.from.Vhost, string(l.exchange)
-	var refusal *amqp.Error
+	q := login.Question{Vhost: j.from.Vhost, Action: topology.Write, Kind: topology.ExchangeKind, Name: string(l.exchange)}
+	refusal, _ := j.user.May(context.Background(), q)
 	j.Metadata.View(func(state *topology.State) {
-		refusal = cmp.Or(
-			state.CheckAccess(j.user, vhost, topology.Write, topology.ExchangeKind, exchange),
-			state.CheckTopics(j.user, topology.Write, state.Exchange(vhost, exchange), string(l.key)),
-		)
+		x := state.Exchange(q.Vhost, q.Name)
+		q.Topic, q.Key = x != nil && x.EffectiveKind() == "topic", string(l.key)
 	})
+	if refusal == nil && q.Topic {
+		refusal, _ = j.user.May(context.Background(), q)
+	}
 	if refusal != nil {
 		return fmt.Errorf("%w: message %d: %s", apitypes.ErrForbidden, l.id, refusal.Text)
 	}

@@ -150,8 +150,11 @@ func (c *connection) connectionMethod(f amqp.Frame) (done bool, err error) {
 		c.closeAsked = true
 		return true, nil
 	case *amqp.ConnectionUpdateSecret:
-		// The password is checked when a connection is opened, and not again.
-		c.send(0, &amqp.ConnectionUpdateSecretOk{})
+		if refusal := c.Renew(m.NewSecret); refusal != nil {
+			c.report(nil, m.ID(), refusal)
+		} else {
+			c.send(0, &amqp.ConnectionUpdateSecretOk{})
+		}
 	case *amqp.ConnectionCloseOk:
 		return true, nil
 	default:

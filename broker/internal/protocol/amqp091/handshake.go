@@ -10,8 +10,11 @@ import (
 	"maps"
 	"net"
 	"runtime"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -22,9 +25,8 @@ import (
 const (
 	// MinFrameMax is the lowest frame_max that AMQP allows (section 4.2.3).
 	MinFrameMax = 4096
-	// handshakeFrameMax bounds frames until frame_max is negotiated. Every peer must accept frames of
-	// this size.
-	handshakeFrameMax = MinFrameMax
+	// handshakeFrameMax bounds frames until frame_max is negotiated. A login's frame may hold a token.
+	handshakeFrameMax = 16 << 10
 )
 
 // errNoLogin is returned when a client leaves after connection.start. The command line does that to
@@ -209,9 +211,10 @@ func (c *connection) awaitClose() {
 
 // authenticate sends connection.start and checks the credentials of start-ok.
 func (c *connection) authenticate(ctx context.Context, client *messaging.Client) error {
+	offered := c.mechanisms()
 	start := &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.RemoteAddr()),
-		Mechanisms: mechanisms, Locales: "en_US",
+		Mechanisms: strings.Join(offered, " "), Locales: "en_US",
 	}
 	if err := c.writeMethod(start); err != nil {
 		return err
@@ -225,14 +228,14 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	s := &c.session
 	s.mechanism, s.can = ok.Mechanism, clientCapabilities(ok.ClientProperties)
 	c.heartbeat.isLapin = ok.ClientProperties["product"] == "lapin"
-	user, password, known, err := credentials(ok.Mechanism, ok.Response)
-	switch {
-	case !known:
-		return fmt.Errorf("unknown authentication mechanism %q", ok.Mechanism)
-	case err != nil:
+	if !slices.Contains(offered, ok.Mechanism) {
+		return fmt.Errorf("the authentication mechanism %.32q is not among those offered to this client, %q", ok.Mechanism, offered)
+	}
+	given, err := c.credentials(ok.Mechanism, ok.Response)
+	if err != nil {
 		return fmt.Errorf("%s: %w", ok.Mechanism, err)
 	}
-	err = c.admit(ctx, user, password)
+	err = c.admit(ctx, given, client)
 	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
 	if err != nil {
 		// Clients give up after a 403, but reconnect if the socket is just closed. So send no 403 if the
@@ -240,18 +243,20 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 		if s.can.authFailure && !errors.Is(err, base.ErrLoginUnchecked) {
 			c.refuse(amqp.AccessRefused("Login was refused using authentication mechanism %s. For details see the broker logfile.", ok.Mechanism).OnConnection())
 		}
-		return fmt.Errorf("user %q: %w", user, err)
+		return fmt.Errorf("user %q: %w", given.User, err)
 	}
-	client.User, client.Properties, client.HearsCancels = user, ok.ClientProperties, s.can.cancelNotify
+	client.Properties, client.HearsCancels = ok.ClientProperties, s.can.cancelNotify
 	return nil
 }
 
 // admit authenticates the user, unless the connection is in-process.
-func (c *connection) admit(ctx context.Context, user, password string) error {
-	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == user {
-		return nil
+func (c *connection) admit(ctx context.Context, given login.Credentials, client *messaging.Client) (err error) {
+	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == given.User {
+		client.User = conn.user
+	} else if client.Identity, err = c.server.config.Authenticate(ctx, given); err == nil {
+		client.User = client.Identity.Name
 	}
-	return c.server.config.Authenticate(ctx, user, password, c.socket.RemoteAddr())
+	return err
 }
 
 // tune negotiates the limits of the connection.
@@ -304,7 +309,11 @@ func (c *connection) connectionOpen(client messaging.Client) error {
 	client.Vhost = open.VirtualHost
 	// Connect before sending open-ok, so that a client finds its own connection in the list.
 	var refusal *amqp.Error
-	if c.Connection, refusal = c.server.service.Connect(client, peer{c}); refusal != nil {
+	c.Connection, refusal = c.server.service.Connect(client, peer{c})
+	if client.Identity != nil && client.Identity.HasOwnRights() { // A remote backend may have taken its time.
+		c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
+	}
+	if refusal != nil {
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
 	c.server.opened(c)

@@ -14,26 +14,24 @@ func TestCredentials(t *testing.T) {
 	for _, test := range []struct {
 		mechanism, response string
 		user, password      string
-		known, fails        bool
+		fails               bool
 	}{
-		{"PLAIN", "\x00u\x00p", "u", "p", true, false},
-		{"PLAIN", "\x00u\x00", "u", "", true, false},
-		{"PLAIN", "\x00\x00", "", "", true, false},
-		{"PLAIN", "a\x00u\x00p", "", "", true, true},
-		{"PLAIN", "u\x00p", "", "", true, true},
-		{"PLAIN", "\x00u\x00p\x00", "", "", true, true},
-		{"PLAIN", "", "", "", true, true},
-		{"AMQPLAIN", string(table[4:]), "u", "p", true, false},
-		{"AMQPLAIN", string(table), "", "", true, true},
-		{"AMQPLAIN", "", "", "", true, true},
-		{"AMQPLAIN", "\x05LOGINS\x00\x00\x00\x01u", "", "", true, true},
-		{"AMQPLAIN", "\x05LOGINI\x00\x00\x00\x01\x08PASSWORDS\x00\x00\x00\x01p", "", "", true, true},
-		{"EXTERNAL", "", "", "", false, false},
-		{"plain", "\x00u\x00p", "", "", false, false},
+		{"PLAIN", "\x00u\x00p", "u", "p", false},
+		{"PLAIN", "\x00u\x00", "u", "", false},
+		{"PLAIN", "\x00\x00", "", "", false},
+		{"PLAIN", "a\x00u\x00p", "", "", true},
+		{"PLAIN", "u\x00p", "", "", true},
+		{"PLAIN", "\x00u\x00p\x00", "", "", true},
+		{"PLAIN", "", "", "", true},
+		{"AMQPLAIN", string(table[4:]), "u", "p", false},
+		{"AMQPLAIN", string(table), "", "", true},
+		{"AMQPLAIN", "", "", "", true},
+		{"AMQPLAIN", "\x05LOGINS\x00\x00\x00\x01u", "", "", true},
+		{"AMQPLAIN", "\x05LOGINI\x00\x00\x00\x01\x08PASSWORDS\x00\x00\x00\x01p", "", "", true},
 	} {
-		user, password, known, err := credentials(test.mechanism, test.response)
-		if user != test.user || password != test.password || known != test.known || (err != nil) != test.fails {
-			t.Errorf("got user %q, password %q, known %v, error %v; want %#v", user, password, known, err, test)
+		got, err := (&connection{socket: inProcessConn{}}).credentials(test.mechanism, test.response)
+		if got.User != test.user || got.Password != test.password || (err != nil) != test.fails {
+			t.Errorf("got user %q, password %q, error %v; want %#v", got.User, got.Password, err, test)
 		}
 	}
 }

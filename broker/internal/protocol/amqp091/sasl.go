@@ -3,28 +3,43 @@ package amqp091
 import (
 	"bytes"
 	"errors"
+	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // errCredentials is returned for a SASL response that does not hold both a user and a password.
 var errCredentials = errors.New("malformed credentials")
 
-// mechanisms are the SASL mechanisms that the broker offers, in order.
-const mechanisms = "PLAIN AMQPLAIN"
+// passwordMechanisms are offered by default, and always to links.
+var passwordMechanisms = []string{loginconf.Plain, loginconf.AMQPlain}
 
-// credentials takes the user and the password out of a SASL response.
-// The result named known is false if the broker does not offer the mechanism.
-func credentials(mechanism, response string) (user, password string, known bool, err error) {
-	switch mechanism {
-	case "PLAIN":
-		user, password, err = plain([]byte(response))
-	case "AMQPLAIN":
-		user, password, err = amqplain([]byte(response))
-	default:
-		return "", "", false, nil
+// mechanisms returns the SASL mechanisms for this client. EXTERNAL needs a verified certificate.
+func (c *connection) mechanisms() []string {
+	configured := c.server.config.Mechanisms
+	if _, isLink := c.socket.(inProcessConn); isLink || configured == nil {
+		return passwordMechanisms
 	}
-	return user, password, true, err
+	if c.session.tls != nil && len(c.session.tls.VerifiedChains) > 0 {
+		return configured
+	}
+	return slices.DeleteFunc(slices.Clone(configured), func(name string) bool { return name == loginconf.External })
+}
+
+// credentials takes the credentials out of a SASL response. REQUIRES: the mechanism was offered.
+func (c *connection) credentials(mechanism, response string) (given login.Credentials, err error) {
+	given.Remote = c.socket.RemoteAddr()
+	switch mechanism {
+	case loginconf.Plain:
+		given.User, given.Password, err = plain([]byte(response))
+	case loginconf.AMQPlain:
+		given.User, given.Password, err = amqplain([]byte(response))
+	case loginconf.External: // As in RabbitMQ, the response is ignored.
+		given.Certificate = c.session.tls.VerifiedChains[0][0]
+	}
+	return given, err
 }
 
 // plain parses SASL PLAIN (RFC 4616): an authorization identity, a user and a password, separated by
@@ -42,7 +57,7 @@ func plain(response []byte) (user, password string, err error) {
 // fields LOGIN and PASSWORD.
 func amqplain(response []byte) (user, password string, err error) {
 	table := amqp.RawTable(response)
-	login, ok := table.Lookup("LOGIN")
+	named, ok := table.Lookup("LOGIN")
 	if !ok {
 		return "", "", errCredentials
 	}
@@ -50,7 +65,7 @@ func amqplain(response []byte) (user, password string, err error) {
 	if !ok {
 		return "", "", errCredentials
 	}
-	name, ok := login.Text()
+	name, ok := named.Text()
 	if !ok {
 		return "", "", errCredentials
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -28,7 +29,8 @@ type Config struct {
 	Logger           *slog.Logger
 	// Authenticate checks a login. The error's text is for the log, not for the client. The error wraps
 	// base.ErrLoginUnchecked if the password was not checked.
-	Authenticate func(ctx context.Context, user, password string, remote net.Addr) error
+	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
+	Mechanisms   []string // SASL mechanisms; default PLAIN and AMQPLAIN
 	// ClientAddresses returns the URLs at which the given client can reach the cluster's brokers. It
 	// returns no URLs for a standalone broker, and must not block.
 	ClientAddresses func(client net.Addr) []any

@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -21,6 +22,7 @@ import (
 // Login says who the client is. The caller has already authenticated the user.
 type Login struct {
 	User, Vhost string
+	Identity    *login.Identity // see messaging.Client
 	Address     net.Addr
 	Log         *slog.Logger
 	// MaxProperties limits a message's encoded properties, in bytes, so that consumers can receive them.
@@ -41,15 +43,15 @@ type Client struct {
 
 // Run connects, calls the callback, and disconnects. It returns when the client's settlements are
 // applied, or soon after ctx has ended.
-func Run(ctx context.Context, service *messaging.Service, login Login, do func(*Client) error) error {
+func Run(ctx context.Context, service *messaging.Service, as Login, do func(*Client) error) error {
 	open, stop := context.WithCancelCause(context.WithoutCancel(ctx))
-	c := &Client{login: login, gone: ctx.Err, out: &output{remote: login.Address, stop: stop, answers: make(chan byte, 1)}}
+	c := &Client{login: as, gone: ctx.Err, out: &output{remote: as.Address, stop: stop, answers: make(chan byte, 1)}}
 	name := messaging.ConnectionName(c.out.Addresses())
-	log := login.Log.With("connection", name)
+	log := as.Log.With("connection", name)
 	service.CountOpened()
 	var refusal *amqp.Error
 	c.conn, refusal = service.Connect(messaging.Client{
-		Name: name, Log: log, User: login.User, Vhost: login.Vhost, InProcess: true,
+		Name: name, Log: log, User: as.User, Identity: as.Identity, Vhost: as.Vhost, InProcess: true,
 		Properties: amqp.Table{"connection_name": "HTTP API", "product": "MirrorMQ"},
 	}, c.out)
 	if refusal != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -35,7 +36,11 @@ type Config struct {
 	Addresses map[Kind]string
 	// AdvertiseAMQP and AdvertiseAMQPS are described in broker.Config.
 	AdvertiseAMQP, AdvertiseAMQPS string
-	Logger                        *slog.Logger
+	// ProxyFrom lists the addresses and networks whose AMQP connections begin with a PROXY header.
+	ProxyFrom []string
+	// OptionalCertificate lets clients of AMQPS in without a certificate, even if there is a CA for them.
+	OptionalCertificate bool
+	Logger              *slog.Logger
 }
 
 // Set holds a broker's listeners.
@@ -44,13 +49,18 @@ type Set struct {
 	certificates *certificates.Source
 	bound        base.Table[Kind, net.Listener]
 	amqp         base.Table[Kind, *suspendable] // the underlying sockets of the AMQP listeners in Set.bound
+	proxies      []netip.Prefix
 	refusing     bool
 }
 
 // Open binds all addresses. AMQPS and HTTPS need certificates. A failure to bind the Prometheus address
 // is only logged, since another broker on this machine often holds that address.
 func Open(c Config, source *certificates.Source) (*Set, error) {
-	s := &Set{config: c, certificates: source}
+	proxies, err := ParseProxies(c.ProxyFrom)
+	if err != nil {
+		return nil, err
+	}
+	s := &Set{config: c, certificates: source, proxies: proxies}
 	for kind, at := range base.InKeyOrder(c.Addresses) {
 		if err := s.bind(kind, at); err != nil && kind == Prometheus {
 			c.Logger.Warn("can't serve metrics under RabbitMQ's names: set another address, or - to turn them off", "prometheus", at, "err", err)
@@ -70,10 +80,15 @@ func (s *Set) bind(kind Kind, at string) error {
 	if kind == AMQP || kind == AMQPS {
 		socket := newSuspendable(l)
 		s.amqp.Put(kind, socket)
-		l = socket
+		l = proxyListener{socket, s.proxies}
 	}
-	if kind == AMQPS || kind == HTTPS {
-		l = tls.NewListener(l, s.certificates.Listener(kind == AMQPS))
+	switch {
+	case kind == HTTPS:
+		l = tls.NewListener(l, s.certificates.Listener(tls.NoClientCert))
+	case kind == AMQPS && s.config.OptionalCertificate:
+		l = tls.NewListener(l, s.certificates.Listener(tls.VerifyClientCertIfGiven))
+	case kind == AMQPS:
+		l = tls.NewListener(l, s.certificates.Listener(tls.RequireAndVerifyClientCert))
 	}
 	s.bound.Put(kind, l)
 	return nil

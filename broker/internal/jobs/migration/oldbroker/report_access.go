@@ -134,12 +134,12 @@ func (s *survey) checkClients(f *findings) {
 	}
 	f.about(distinct(foreign), leftOut, "protocols", "These clients use a protocol that MirrorMQ doesn't accept from clients.",
 		"Change them to AMQP 0-9-1. Or keep the old broker for them, and connect it with a shovel.")
-	f.about(distinct(certified), warning, "certificate-logins", "These clients log in with a certificate alone (EXTERNAL). MirrorMQ needs a password.",
-		"Give each client a user and a password before it moves.")
+	f.about(distinct(certified), warning, "certificate-logins", "These clients log in with a certificate alone (EXTERNAL). A migration copies no settings for logins.",
+		"Give the brokers the old broker's settings for certificates before these clients move.")
 	f.about(distinct(guests), warning, "remote-guest", "These clients log in as guest from another host. By default, MirrorMQ accepts guest only over loopback.",
 		"Give each client a user of its own before it moves, or start the brokers with --remote-guest.")
 	f.about(distinct(unknown), leftOut, "external-users", "The old broker stores no password for these users. They may come from LDAP or OAuth.",
-		"Create them in this cluster with passwords of their own, before their clients move.")
+		"Give the brokers the old broker's settings for logins, before these clients move.")
 	f.about(distinct(internal), note, "internal-clients",
 		"The old broker's own shovels and federation links keep it busy, so the drain waits for the finish.",
 		"To stop them there, the finish needs the tag administrator. Without it, use --drain once all other clients have moved.")

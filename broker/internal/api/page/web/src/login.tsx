@@ -1,4 +1,4 @@
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { call } from "./api";
 import { Failed, Field, useAction } from "./form";
 
@@ -13,11 +13,35 @@ export function SignInAgain({ done }: { done: () => Promise<void> }) {
   );
 }
 
-/** Login asks for a name and a password, and keeps neither. */
+const needsTag = "it needs the tag management, policymaker, monitoring or administrator.";
+
+/** signInFailures explains the words with which the broker sends a browser back from the identity provider. */
+const signInFailures = new Map([
+  ["refused", "The sign-in was refused. The broker's log has the reason."],
+  ["unavailable", "The identity provider or the broker is unavailable. Try again later."],
+  ["stale", "The sign-in took too long, or began in another tab. Try again."],
+  ["untagged", `Your account may not use this page: ${needsTag}`],
+  ["failed", "The broker could not start a session. Its log has the reason."],
+]);
+
+/** useWays returns the ways of signing in that the broker offers. */
+function useWays() {
+  const [ways, setWays] = useState({ password: true, provider: false });
+  useEffect(() => {
+    fetch("login/ways")
+      .then(async (answer) => answer.ok && setWays(await answer.json()))
+      .catch(() => {}); // The form then says that the broker does not answer.
+  }, []);
+  return ways;
+}
+
+/** Login asks for a name and a password, and keeps neither. It may also lead to the identity provider. */
 export function Login({ done, ended = false }: { done: () => Promise<void>; ended?: boolean }) {
   const [username, setName] = useState("");
   const [password, setPassword] = useState("");
   const { busy, failure, run } = useAction();
+  const ways = useWays();
+  const sentBack = signInFailures.get(new URLSearchParams(location.search).get("sign-in") ?? "");
   return (
     <main class="login">
       <form
@@ -27,9 +51,7 @@ export function Login({ done, ended = false }: { done: () => Promise<void>; ende
           run(async () => {
             await call("POST", "login", { username, password }).catch((e: Error) => {
               if (e.message !== "Not management user") throw e;
-              throw new Error(
-                `“${username}” may not use this page: it needs the tag management, policymaker, monitoring or administrator.`,
-              );
+              throw new Error(`“${username}” may not use this page: ${needsTag}`);
             });
             setPassword("");
             await done();
@@ -38,19 +60,30 @@ export function Login({ done, ended = false }: { done: () => Promise<void>; ende
       >
         <h1>MirrorMQ</h1>
         {ended && <p>Your session has ended. Sign in to go on where you were.</p>}
-        <Field label="User" value={username} set={setName} autocomplete="username" required autoFocus />
-        <Field
-          label="Password"
-          type="password"
-          value={password}
-          set={setPassword}
-          autocomplete="current-password"
-          required
-        />
-        <Failed why={failure} />
-        <button type="submit" class="main" disabled={busy}>
-          Sign in
-        </button>
+        {ways.password && (
+          <>
+            <Field label="User" value={username} set={setName} autocomplete="username" required autoFocus />
+            <Field
+              label="Password"
+              type="password"
+              value={password}
+              set={setPassword}
+              autocomplete="current-password"
+              required
+            />
+          </>
+        )}
+        <Failed why={failure || (ended ? undefined : sentBack) || ""} />
+        {ways.password && (
+          <button type="submit" class="main" disabled={busy}>
+            Sign in
+          </button>
+        )}
+        {ways.provider && (
+          <button type="button" class={ways.password ? "" : "main"} onClick={() => location.assign("login/start")}>
+            Sign in with your identity provider
+          </button>
+        )}
         <p class="licenses">
           <a href="licenses.txt">Licences</a>
         </p>

@@ -27,6 +27,11 @@ func newChecker(t *testing.T) (m *Checker, lines *bytes.Buffer) {
 
 func from(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 4000} }
 
+func authenticate(ctx context.Context, c *Checker, user, password, ip string) error {
+	_, err := c.Authenticate(ctx, Credentials{User: user, Password: password, Remote: from(ip)})
+	return err
+}
+
 func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, lines := newChecker(t)
@@ -36,7 +41,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 		for range 200 {
 			guessing.Go(func() {
 				for time.Now().Before(ended) {
-					err := m.Authenticate(t.Context(), "guest", "wrong", from("127.0.0.1"))
+					err := authenticate(t.Context(), m, "guest", "wrong", "127.0.0.1")
 					testsupport.ExpectError(t, "a login with a wrong password", err, errPassword)
 					if time.Now().Before(ended) {
 						guesses.Add(1)
@@ -46,7 +51,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 		}
 		_ = base.Sleep(t.Context(), 5*time.Second)
 		began := time.Now()
-		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.2")); err != nil || time.Since(began) > 0 {
+		if err := authenticate(t.Context(), m, "guest", "guest", "127.0.0.2"); err != nil || time.Since(began) > 0 {
 			t.Errorf("a valid login from another address returned %v after %v, want immediate success", err, time.Since(began))
 		}
 		guessing.Wait()
@@ -58,7 +63,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 		}
 		_ = base.Sleep(t.Context(), 30*time.Second)
 		began = time.Now()
-		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
+		if err := authenticate(t.Context(), m, "guest", "guest", "127.0.0.1"); err != nil || time.Since(began) > 0 {
 			t.Errorf("a later valid login from the guessing address returned %v after %v, want immediate success", err, time.Since(began))
 		}
 	})
@@ -68,11 +73,11 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 // It returns once each of those logins has either got its answer or begun to wait.
 func guess(ctx context.Context, m *Checker, n int, user func(int) string) *sync.WaitGroup {
 	for range freeGuesses {
-		_ = m.Authenticate(ctx, "nobody", "wrong", from("127.0.0.1"))
+		_ = authenticate(ctx, m, "nobody", "wrong", "127.0.0.1")
 	}
 	guessing := new(sync.WaitGroup)
 	for i := range n {
-		guessing.Go(func() { _ = m.Authenticate(ctx, user(i), "wrong", from("127.0.0.1")) })
+		guessing.Go(func() { _ = authenticate(ctx, m, user(i), "wrong", "127.0.0.1") })
 	}
 	synctest.Wait()
 	return guessing
@@ -98,7 +103,7 @@ func TestRightLoginsWaitBehindWrongOnes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m, _ := newChecker(t)
 			all, began := guess(t.Context(), m, c.guesses, c.user), time.Now()
-			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); !errors.Is(err, c.want) || time.Since(began) > c.wait {
+			if err := authenticate(t.Context(), m, "guest", "guest", "127.0.0.1"); !errors.Is(err, c.want) || time.Since(began) > c.wait {
 				t.Errorf("%s: got %v after %v, want %v within %v", c.name, err, time.Since(began), c.want, c.wait)
 			}
 			all.Wait()
@@ -117,7 +122,7 @@ func TestDisconnectingDoesNotBypassLoginThrottling(t *testing.T) {
 		hangUp()
 		synctest.Wait()
 		began := time.Now()
-		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) != guessPause {
+		if err := authenticate(t.Context(), m, "guest", "guest", "127.0.0.1"); err != nil || time.Since(began) != guessPause {
 			t.Errorf("a valid login returned %v after %v, want success after %v", err, time.Since(began), guessPause)
 		}
 	})
@@ -127,9 +132,9 @@ func TestOccasionalWrongPasswordsAreNotThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := newChecker(t)
 		for range 60 { // A client retries with a wrong password.
-			_ = m.Authenticate(t.Context(), "app", "old", from("127.0.0.1"))
+			_ = authenticate(t.Context(), m, "app", "old", "127.0.0.1")
 			began := time.Now()
-			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
+			if err := authenticate(t.Context(), m, "guest", "guest", "127.0.0.1"); err != nil || time.Since(began) > 0 {
 				t.Fatalf("a valid login returned %v after %v, want immediate success", err, time.Since(began))
 			}
 			_ = base.Sleep(t.Context(), time.Second)
@@ -149,7 +154,7 @@ func TestNetworkOfGroupsAddressesByMachine(t *testing.T) {
 func TestGuesserTableIsBounded(t *testing.T) {
 	m, _ := newChecker(t)
 	for i := range 3 * maxGuessers {
-		m.refused(networkOf(from(net.IPv4(10, byte(i>>16), byte(i>>8), byte(i)).String())))
+		m.refused(networkOf(from(net.IPv4(10, byte(i>>16), byte(i>>8), byte(i)).String())), true)
 	}
 	if n := len(m.guessers); n > maxGuessers {
 		t.Errorf("%d addresses are remembered, want at most %d", n, maxGuessers)

@@ -1,0 +1,160 @@
+package login
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+)
+
+// backend is a source of users. An error is a refusal unless it wraps ErrUnavailable. No error holds a secret.
+type backend interface {
+	// login checks credentials. The caller must not change the result.
+	login(context.Context, Credentials) (*Identity, error)
+	// may returns nil if the user has a right.
+	may(context.Context, *Identity, Question) error
+	// waits reports whether may asks another machine.
+	waits(Question) bool
+}
+
+// ErrUnavailable is wrapped by an error if a backend gave no answer. Such an error also wraps
+// base.ErrLoginUnchecked.
+var ErrUnavailable = errors.New("a backend is unavailable")
+
+// unavailable marks the reason why a backend gave no answer.
+type unavailable struct{ error }
+
+func (u unavailable) Is(target error) bool {
+	return target == ErrUnavailable || target == base.ErrLoginUnchecked
+}
+
+// foreign marks a refusal that says nothing about the password, because the backend knows no such user.
+type foreign struct{ error }
+
+func (f foreign) Unwrap() error { return f.error }
+
+var errDenied = errors.New("denied")
+
+func allowedIf(allowed bool) error {
+	if !allowed {
+		return errDenied
+	}
+	return nil
+}
+
+// Backends holds a broker's backends, apart from the topology's users.
+type Backends struct {
+	config  loginconf.Config
+	remotes map[string]*remote
+	tokens  *tokens
+	clients []*http.Client
+}
+
+// internalOnly is the configuration without any setting.
+var internalOnly, _ = loginconf.Parse(nil)
+
+// Open makes the backends that settings with the keys of rabbitmq.conf describe. It reads their files,
+// but uses no network and starts no goroutine. The backends' requests end with ctx.
+func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*Backends, error) {
+	config, problems := loginconf.Parse(settings)
+	var errs []error
+	for _, p := range problems {
+		if !p.Harmless {
+			errs = append(errs, fmt.Errorf("logins: %s: %s", p.Key, p.Why))
+		} else {
+			log.Warn("a setting for logins has no effect", "setting", p.Key, "why", p.Why)
+		}
+	}
+	if errs != nil {
+		return nil, errors.Join(errs...)
+	}
+	b := &Backends{config: config, remotes: map[string]*remote{}}
+	secure := func(t loginconf.TLS) *tls.Config {
+		c, err := clientTLS(t)
+		if errs = append(errs, err); t.Unverified {
+			log.Warn("the certificate of a backend for logins is not checked, so others can pose as that backend", "setting", t.Prefix)
+		}
+		return c
+	}
+	if d := config.Directory; d != nil {
+		b.remotes[loginconf.LDAP] = newRemote(ctx, &directory{Directory: d, tls: secure(d.TLS)}, config.CacheTime, log.With("backend", loginconf.LDAP))
+	}
+	if s := config.Service; s != nil {
+		b.remotes[loginconf.HTTP] = newRemote(ctx, service{s, b.newClient(secure(s.TLS), s.Timeout)}, config.CacheTime, log.With("backend", loginconf.HTTP))
+	}
+	if t := config.Tokens; t != nil {
+		client := b.newClient(secure(t.TLS), providerTime)
+		client.Transport.(*http.Transport).Proxy = http.ProxyFromEnvironment // A provider is often outside the company's network.
+		keys, err := openKeys(ctx, t, client, log.With("backend", loginconf.OAuth))
+		b.tokens, errs = newTokens(t, keys), append(errs, err)
+	}
+	return b, errors.Join(errs...)
+}
+
+// Check returns the errors that Open would return. It also refuses settings with which no client could
+// log in. The boolean says whether the broker has a CA for its clients.
+func Check(settings map[string]string, hasCA bool) error {
+	b, err := Open(context.Background(), settings, slog.New(slog.DiscardHandler))
+	if err == nil && !hasCA && slices.Equal(b.Mechanisms(), []string{loginconf.External}) {
+		return errors.New("logins: auth_mechanisms: EXTERNAL is the only mechanism, but amqps has no client CA")
+	}
+	return err
+}
+
+// Run keeps the identity provider's keys current until ctx ends.
+func (b *Backends) Run(ctx context.Context) {
+	if b.tokens != nil {
+		b.tokens.keys.follow(ctx)
+	}
+	<-ctx.Done()
+	for _, c := range b.clients {
+		c.CloseIdleConnections()
+	}
+}
+
+// Mechanisms returns the SASL mechanisms that clients may use.
+func (b *Backends) Mechanisms() []string { return b.config.Mechanisms }
+
+// newClient returns a client that follows no redirects, because they could carry a password elsewhere.
+func (b *Backends) newClient(secure *tls.Config, timeout time.Duration) *http.Client {
+	c := &http.Client{
+		Timeout: timeout, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	b.clients = append(b.clients, c)
+	return c
+}
+
+func clientTLS(t loginconf.TLS) (c *tls.Config, err error) {
+	c = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.Unverified}
+	if t.Only13 {
+		c.MinVersion = tls.VersionTLS13
+	}
+	if t.CAFile != "" {
+		if c.RootCAs, err = certificates.ReadAuthorities(t.CAFile); err != nil {
+			return c, fmt.Errorf("logins: %s.cacertfile: %w", t.Prefix, err)
+		}
+	}
+	if t.CertFile != "" {
+		own, err := certificates.Open(certificates.Config{
+			Use: t.Prefix, Files: certificates.Files{Cert: t.CertFile, Key: cmp.Or(t.KeyFile, t.CertFile)}, Logger: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			return c, fmt.Errorf("logins: %s.certfile: %w", t.Prefix, err)
+		}
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			_ = own.Reload() // A renewed file that is invalid leaves the old certificate in use.
+			return own.Certificate(), nil
+		}
+	}
+	return c, nil
+}

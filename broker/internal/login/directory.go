@@ -1,0 +1,280 @@
+package login
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-ldap/ldap/v3"
+
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+)
+
+var (
+	errNoEntry   = errors.New("the directory has no such user")
+	errAmbiguous = errors.New("the directory has several users of that name")
+	// bindRefusals are the results with which servers refuse a wrong, locked or disabled account.
+	bindRefusals = []uint16{
+		ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInvalidDNSyntax, ldap.LDAPResultNoSuchObject, ldap.LDAPResultUnwillingToPerform,
+		ldap.LDAPResultInappropriateAuthentication, ldap.LDAPResultConstraintViolation, ldap.LDAPResultInsufficientAccessRights,
+	}
+	placeholder = regexp.MustCompile(`\$\{\w+\}`)
+)
+
+// directory is the backend that asks LDAP servers. It opens a connection for each question, so it never
+// holds a dead one. The cache makes questions rare.
+type directory struct {
+	*loginconf.Directory
+	tls  *tls.Config
+	good atomic.Int64 // the index of the server that answered last
+}
+
+// variables holds the values for a pattern's ${…}.
+type variables map[string]string
+
+func variablesOf(user string) variables {
+	v := variables{"username": user}
+	if domain, name, is := strings.Cut(user, `\`); is {
+		v["ad_domain"], v["ad_user"] = domain, name
+	}
+	return v
+}
+
+// fill replaces the variables of a pattern by their escaped values.
+func (v variables) fill(pattern string, escape func(string) string) string {
+	return placeholder.ReplaceAllStringFunc(pattern, func(p string) string {
+		if value, known := v[p[2:len(p)-1]]; known {
+			return escape(value)
+		}
+		return p
+	})
+}
+
+func verbatim(text string) string { return text }
+
+// dn fills the pattern of a DN. A pattern such as ${username}@example.com is no DN, and needs no escapes.
+func (v variables) dn(pattern string) string {
+	parts := strings.Split(pattern, "${user_dn}")
+	for i, part := range parts {
+		if parts[i] = v.fill(part, verbatim); strings.Contains(pattern, "=") {
+			parts[i] = v.fill(part, ldap.EscapeDN)
+		}
+	}
+	return strings.Join(parts, v["user_dn"])
+}
+
+func (d *directory) login(ctx context.Context, given Credentials) (*Identity, error) {
+	id := &Identity{Name: given.User}
+	return id, d.withServer(ctx, func(s *session) (err error) {
+		id.GivenTags = nil // Another server may have failed halfway.
+		if id.DN, err = s.findUser(given); err != nil {
+			return err
+		}
+		v := variablesOf(id.Name)
+		v["user_dn"] = id.DN
+		for _, tag := range d.Tags {
+			if has, err := s.holds(tag.Query, v); errors.Is(err, ErrUnavailable) {
+				return err
+			} else if has {
+				id.GivenTags = append(id.GivenTags, tag.Value)
+			}
+		}
+		return nil
+	})
+}
+
+func (d *directory) query(q Question) *loginconf.Query {
+	switch {
+	case q.Kind == "":
+		return d.Vhost
+	case q.Topic:
+		return d.Topic
+	}
+	return d.Resource
+}
+
+func (d *directory) waits(q Question) bool { return d.query(q).NeedsDirectory() }
+
+func (d *directory) may(ctx context.Context, id *Identity, q Question) error {
+	v := variablesOf(id.Name)
+	if v["user_dn"], v["vhost"] = id.DN, q.Vhost; q.Kind != "" {
+		v["resource"], v["name"], v["permission"] = string(q.Kind), q.Name, q.Action.String()
+	}
+	if q.Topic {
+		v["resource"], v["routing_key"] = "topic", q.Key
+	}
+	return d.withServer(ctx, func(s *session) error {
+		if id.Password != "" && id.Step.Authn == loginconf.LDAP {
+			s.user = loginconf.Account{DN: id.DN, Password: id.Password}
+			if d.LookupAttribute == "" {
+				s.user.DN = v.dn(d.UserBind)
+			}
+		}
+		allowed, err := s.holds(d.query(q), v)
+		if err != nil {
+			return err
+		}
+		return allowedIf(allowed)
+	})
+}
+
+// withServer calls f for one server after another, until one of them has answered.
+func (d *directory) withServer(ctx context.Context, f func(*session) error) error {
+	first, failures := int(d.good.Load()), []string(nil)
+	for i := range d.Servers {
+		n := (first + i) % len(d.Servers)
+		s := &session{directory: d, ctx: ctx, address: d.Servers[n]}
+		err := f(s)
+		s.close()
+		if !errors.Is(err, ErrUnavailable) {
+			d.good.Store(int64(n))
+			return err
+		}
+		failures = append(failures, d.Servers[n]+": "+err.Error())
+	}
+	return unavailable{errors.New(strings.Join(failures, "; "))}
+}
+
+// session is the work for one question at one server. It connects when it first needs the server.
+type session struct {
+	*directory
+	ctx     context.Context
+	address string
+	user    loginconf.Account // anonymous if the user showed no password
+
+	socket  net.Conn
+	conn    *ldap.Conn
+	bound   loginconf.Account
+	release func() bool
+}
+
+func (s *session) close() {
+	if s.socket != nil {
+		s.release()
+		_ = s.socket.Close()
+		_ = s.conn.Close()
+	}
+}
+
+// request gives the server the time for one request.
+func (s *session) request() (*ldap.Conn, error) {
+	if s.socket != nil {
+		return s.conn, s.socket.SetDeadline(time.Now().Add(s.Timeout))
+	}
+	deadline := time.Now().Add(s.Timeout)
+	socket, err := (&net.Dialer{Deadline: deadline}).DialContext(s.ctx, "tcp", s.address)
+	if err != nil {
+		return nil, err
+	}
+	_ = socket.SetDeadline(deadline) // A closed socket fails its first request.
+	secure := s.tls.Clone()
+	if secure.ServerName == "" {
+		secure.ServerName, _, _ = net.SplitHostPort(s.address)
+	}
+	stream := socket
+	if s.UseTLS {
+		client := tls.Client(socket, secure)
+		stream, err = client, client.HandshakeContext(s.ctx)
+	}
+	s.socket, s.conn, s.release = socket, ldap.NewConn(stream, s.UseTLS), context.AfterFunc(s.ctx, func() { _ = socket.Close() })
+	if s.conn.Start(); err == nil && s.StartTLS && !s.UseTLS {
+		err = s.conn.StartTLS(secure)
+	}
+	return s.conn, err
+}
+
+// bind binds as an account, or as the user if the account is nil. Only the user's own bind can be refused:
+// a wrong password of the broker's account is not the user's fault.
+func (s *session) bind(as *loginconf.Account) error {
+	account := *cmp.Or(as, &s.user)
+	if account.Password != "" && account.DN == "" { // The server would take it for an anonymous bind.
+		return errNoEntry
+	}
+	if account == s.bound {
+		return nil
+	}
+	conn, err := s.request()
+	if err == nil {
+		_, err = conn.SimpleBind(&ldap.SimpleBindRequest{Username: account.DN, Password: account.Password, AllowEmptyPassword: account.DN == ""})
+	}
+	switch {
+	case err == nil:
+		s.bound = account
+		return nil
+	case as == nil && ldap.IsErrorAnyOf(err, bindRefusals...):
+		return fmt.Errorf("bind as %q: %w", account.DN, err)
+	}
+	return unavailable{fmt.Errorf("bind as %q: %w", account.DN, err)}
+}
+
+// search returns the entries that match a filter, with one attribute. A missing base has no entries.
+func (s *session) search(as *loginconf.Account, base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
+	if err := s.bind(as); err != nil {
+		return nil, err
+	}
+	conn, err := s.request()
+	var found *ldap.SearchResult
+	if err == nil {
+		found, err = conn.Search(&ldap.SearchRequest{BaseDN: base, Scope: scope, Filter: filter, Attributes: []string{attribute}, SizeLimit: maxGroups})
+	}
+	switch {
+	case err == nil:
+		return found.Entries, nil
+	case ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax):
+		return nil, nil
+	}
+	return nil, unavailable{fmt.Errorf("search in %q: %w", base, err)}
+}
+
+const (
+	noAttributes = "1.1" // RFC 4511, 4.5.1.8
+	anyEntry     = "(objectClass=*)"
+)
+
+func equality(attribute, value string) string {
+	return "(" + attribute + "=" + ldap.EscapeFilter(value) + ")"
+}
+
+// findUser checks a user's password, or that a vouched user exists. It returns the user's DN.
+func (s *session) findUser(given Credentials) (dn string, err error) {
+	v := variablesOf(given.User)
+	dn = v.dn(s.UserDN)
+	looksFirst, as := s.LookupAttribute != "" && (s.LookupAs != nil || given.vouched), cmp.Or(s.LookupAs, s.OthersAs)
+	var found []*ldap.Entry
+	lookUp := func(as *loginconf.Account) {
+		found, err = s.search(as, s.LookupBase, ldap.ScopeWholeSubtree, equality(s.LookupAttribute, v.fill(s.UserDN, verbatim)), noAttributes)
+	}
+	switch {
+	case looksFirst:
+		lookUp(as)
+	case given.vouched:
+		found, err = s.search(as, dn, ldap.ScopeBaseObject, anyEntry, noAttributes)
+	default:
+		s.user = loginconf.Account{DN: v.dn(s.UserBind), Password: given.Password}
+		if err = s.bind(nil); err != nil || s.LookupAttribute == "" {
+			return dn, err
+		}
+		if lookUp(nil); len(found) == 0 {
+			return dn, err // The user has bound, but may not read the directory.
+		}
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case len(found) == 0:
+		return "", foreign{errNoEntry}
+	case len(found) > 1:
+		return "", errAmbiguous
+	case looksFirst && !given.vouched:
+		s.user = loginconf.Account{DN: found[0].DN, Password: given.Password}
+		err = s.bind(nil)
+	}
+	return found[0].DN, err
+}

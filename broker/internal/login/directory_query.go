@@ -1,0 +1,128 @@
+package login
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/go-ldap/ldap/v3"
+
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+	"github.com/mirrormq/mirrormq/internal/text/pattern"
+)
+
+const (
+	// maxGroups bounds the entries of one search, and the groups that in_group_nested visits.
+	maxGroups = 1000
+	// maxSteps bounds the compiled form of a regular expression.
+	maxSteps = 1 << 14
+)
+
+var errNoCase = errors.New("no case of a query 'for' applies")
+
+// holds evaluates a query. An error ends the whole query, so that 'not' can't turn it into consent.
+func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
+	switch q.Kind {
+	case "constant":
+		return q.Texts[0] == "true", nil
+	case "exists", "in_group":
+		filter := anyEntry
+		if q.Kind == "in_group" {
+			filter = equality(q.Texts[1], v["user_dn"])
+		}
+		found, err := s.search(s.OthersAs, v.dn(q.Texts[0]), ldap.ScopeBaseObject, filter, noAttributes)
+		return len(found) > 0, err
+	case "in_group_nested":
+		return s.inNestedGroup(v["user_dn"], v.dn(q.Texts[0]), q.Texts[1], q.Texts[2] == "subtree")
+	case "not":
+		holds, err := s.holds(q.Parts[0], v)
+		return !holds && err == nil, err
+	case "and", "or":
+		for _, part := range q.Parts {
+			if holds, err := s.holds(part, v); err != nil || holds == (q.Kind == "or") {
+				return holds, err
+			}
+		}
+		return q.Kind == "and", nil
+	case "for":
+		for _, c := range q.Cases {
+			if value, known := v[c.Variable]; known && value == c.Value {
+				return s.holds(c.Query, v)
+			}
+		}
+		return false, errNoCase
+	}
+	return s.compare(q, v)
+}
+
+// compare evaluates equals and match. An attribute may have several values, and any of them may fit.
+// In an expression a variable is literal text, so that the user ".*" gets no more than others.
+func (s *session) compare(q *loginconf.Query, v variables) (bool, error) {
+	escape := verbatim
+	if q.Kind == "match" {
+		escape = regexp.QuoteMeta
+	}
+	left, err := s.texts(q.Parts[0], v, verbatim)
+	if err != nil {
+		return false, err
+	}
+	right, err := s.texts(q.Parts[1], v, escape)
+	for _, text := range right {
+		fits := func(other string) bool { return other == text }
+		if q.Kind == "match" {
+			m, err := pattern.NewMatcher(text, maxSteps)
+			if err != nil {
+				return false, fmt.Errorf("a query 'match': %w", err)
+			}
+			fits = m.Match
+		}
+		if slices.ContainsFunc(left, fits) {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
+func (s *session) texts(q *loginconf.Query, v variables, escape func(string) string) (values []string, _ error) {
+	if q.Kind == "string" {
+		return []string{v.fill(q.Texts[0], escape)}, nil
+	}
+	attribute := v.fill(q.Texts[1], verbatim)
+	found, err := s.search(s.OthersAs, v.dn(q.Texts[0]), ldap.ScopeBaseObject, anyEntry, attribute)
+	for _, entry := range found {
+		values = append(values, entry.GetEqualFoldAttributeValues(attribute)...)
+	}
+	return values, err
+}
+
+// inNestedGroup searches upwards from a member, through the groups below the directory's GroupBase.
+func (s *session) inNestedGroup(member, group, attribute string, deep bool) (bool, error) {
+	wanted, err := ldap.ParseDN(group)
+	if err != nil || s.GroupBase == "" {
+		return false, nil
+	}
+	scope := ldap.ScopeSingleLevel
+	if deep {
+		scope = ldap.ScopeWholeSubtree
+	}
+	seen := []string{member}
+	for i := 0; i < len(seen); i++ {
+		if i == maxGroups {
+			return false, fmt.Errorf("the user is in more than %d groups", maxGroups)
+		}
+		parents, err := s.search(s.OthersAs, s.GroupBase, scope, equality(attribute, seen[i]), noAttributes)
+		if err != nil {
+			return false, err
+		}
+		for _, parent := range parents {
+			if dn, err := ldap.ParseDN(parent.DN); err == nil && dn.EqualFold(wanted) {
+				return true, nil
+			}
+			if !slices.Contains(seen, parent.DN) {
+				seen = append(seen, parent.DN)
+			}
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,150 @@
+package messaging
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// This file serves the users whose logins expire, or whose rights are not in the topology.
+
+// grants holds what a remote backend has allowed a connection. Owned by the reader.
+type grants struct {
+	// given says for each granted right whether the answer is fresh. All answers age together, when
+	// grants.until has passed. An old answer still holds while the backend is unavailable.
+	given  map[login.Question]bool
+	until  time.Time // zero while nothing is fresh
+	wanted login.Question
+}
+
+// errMustAsk is returned by a check that needs a remote backend's answer to grants.wanted. The check runs
+// under the topology's lock, so it can't wait.
+var errMustAsk = new(amqp.Error)
+
+// checkOwnRight is the check for a user with own rights.
+func (c *Connection) checkOwnRight(q login.Question) *amqp.Error {
+	if q.Vhost = c.vhost; !c.identity.Waits(q) {
+		refusal, _ := c.identity.May(context.Background(), q)
+		return refusal
+	}
+	if c.grants.given[q] {
+		return nil
+	}
+	c.grants.wanted = q
+	return errMustAsk
+}
+
+// askBackend gets the answer that a check has missed.
+func (c *Connection) askBackend() (refusal *amqp.Error) {
+	g, answered := c.grants, false
+	c.awaitBackend(func() { refusal, answered = c.identity.May(context.Background(), g.wanted) })
+	switch _, hadIt := g.given[g.wanted]; {
+	case refusal == nil:
+		g.given[g.wanted] = true
+	case answered || !hadIt:
+		delete(g.given, g.wanted)
+		return refusal
+	default:
+		g.setFresh(true) // Don't wait for the same timeout once for each right.
+	}
+	if g.until.IsZero() {
+		g.until = time.Now().Add(c.identity.CacheTime())
+	}
+	return nil
+}
+
+// awaitBackend calls f, which may wait for another machine. Only this connection waits with it.
+func (c *Connection) awaitBackend(f func()) {
+	c.flush()
+	c.wait(&c.slot, func() { c.relocations.whileIdle(f) })
+}
+
+func (g *grants) setFresh(fresh bool) {
+	for q := range g.given {
+		g.given[q] = fresh
+	}
+}
+
+// ageGrants makes the next operations ask the backend again, if its answers are old or too many.
+func (c *Connection) ageGrants() {
+	g := c.grants
+	if g == nil || g.until.IsZero() {
+		return
+	}
+	if len(g.given) >= maxPermits {
+		clear(g.given)
+	}
+	if time.Now().After(g.until) {
+		g.until = time.Time{}
+		g.setFresh(false)
+		c.routes.dropSoon() // A route stands for the right to publish.
+	}
+}
+
+// watchExpiry closes the connection when its login expires.
+func (c *Connection) watchExpiry() {
+	c.stopExpiry()
+	if c.identity != nil && !c.identity.Expires.IsZero() {
+		c.expiry = time.AfterFunc(time.Until(c.identity.Expires), func() { c.Fail(amqp.ConnectionForced("credential expired")) })
+	}
+}
+
+func (c *Connection) stopExpiry() {
+	if c.expiry != nil {
+		c.expiry.Stop()
+	}
+}
+
+// Renew replaces the token with which the client has logged in. It closes the channels that consume
+// from queues that the new token may not read. After an error, the connection must fail. Renew does
+// nothing for a client that has logged in without a token.
+func (c *Connection) Renew(token string) (refusal *amqp.Error) {
+	if c.identity == nil {
+		return nil
+	}
+	var next *login.Identity
+	var err error
+	c.awaitBackend(func() { next, err = c.identity.Renew(context.Background(), token) })
+	switch {
+	case next == c.identity:
+		return nil
+	case errors.Is(err, login.ErrUnavailable):
+		return amqp.InternalError("the new secret was not checked: the identity provider is unavailable")
+	case err != nil:
+		c.log.Warn("new token refused", "user", c.user, "err", err)
+		return amqp.NotAllowed("New secret was refused by one of the backends")
+	}
+	c.identity = next
+	c.watchExpiry()
+	if c.awaitBackend(func() { refusal = c.checkVhost() }); refusal != nil {
+		return refusal
+	}
+	if c.routes.dropSoon(); c.grants != nil {
+		c.grants.setFresh(false)
+	}
+	c.recheckConsumers()
+	return nil
+}
+
+func (c *Connection) recheckConsumers() {
+	for _, ch := range c.allChannels() {
+		ch.Await() // A consumer may be starting.
+	}
+	c.outbox.mu.Lock()
+	consumers := slices.Collect(maps.Values(c.consumers))
+	c.outbox.mu.Unlock()
+	for _, s := range consumers {
+		if isReplyQueue(s.queue.Name) {
+			continue
+		}
+		if refusal, is := errors.AsType[*amqp.Error](c.firstRefusal(c.may(topology.Read, topology.QueueKind, s.queue.Name))); is {
+			s.channel.Fail(refusal)
+		}
+	}
+}
