@@ -28,10 +28,6 @@ func unless(harmless ...string) func(*translator, Setting) bool {
 	return func(_ *translator, s Setting) bool { return !slices.Contains(harmless, s.Value) }
 }
 
-func forbidsPasswords(t *translator, _ Setting) bool {
-	return !t.lists("auth_mechanisms.", "PLAIN", "AMQPLAIN")
-}
-
 // ignore handles a setting that needs neither a flag nor a note.
 func ignore(*translator, Setting) {}
 
@@ -172,14 +168,12 @@ var rules = []rule{
 	{key: "collect_statistics_interval", why: "statistics are always current"},
 	{key: "management_agent.*", why: always},
 	{key: "management.rates_mode", why: always},
-	{key: "management.disable_basic_auth", why: "the HTTP API accepts passwords", risky: unless("false")},
-	{key: "management.oauth_enabled", why: "the page accepts passwords, and has no OAuth", risky: unless("false")},
 	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
 	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
 	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
 	{key: "management.csp.policy", why: "the broker does not send this policy", notable: true},
 	{key: "management.headers.*", why: "the broker's HTTP headers can't be changed", notable: true},
-	{key: "management.enable_uaa", why: "the page accepts passwords, and has no OAuth", risky: unless("false")},
+	{key: "management.enable_uaa", why: "use management.oauth_enabled", risky: unless("false")},
 	{key: "management.path_prefix", why: "the page and the API are served at /", notable: true},
 	{key: "management.cors.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},
@@ -192,18 +186,9 @@ var rules = []rule{
 	{key: "prometheus.ssl.certfile", why: "the prometheus port has no TLS", risky: unless()},
 	{key: "prometheus.path", why: "metrics are served at /metrics", notable: true},
 	{key: "prometheus.*", why: "metrics are served without TLS and at fixed paths"},
-	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions control access", risky: unless("internal", "rabbit_auth_backend_internal")},
-	{key: "auth_mechanisms.*", why: "clients log in with a password, by PLAIN or AMQPLAIN", risky: forbidsPasswords},
-	{key: "auth_ldap.*", why: "only the cluster's own users can log in"},
-	{key: "auth_http.*", why: "only the cluster's own users can log in"},
-	{key: "auth_oauth2.*", why: "only the cluster's own users can log in"},
-	{key: "ssl_cert_login_from", why: "a certificate lets a client connect, but does not identify its user"},
-	{key: "ssl_cert_login_san_type", why: "a certificate does not identify its user"},
-	{key: "ssl_cert_login_san_index", why: "a certificate does not identify its user"},
 	{key: "ssl_handshake_timeout", why: tuned},
 	{key: "ssl_allow_poodle_attack", why: "the broker uses TLS 1.2 and 1.3"},
 	{key: "ssl_options", do: onlyIf("none", "TLS options have keys that begin with ssl_options.")},
-	{key: "auth_cache.*", why: "only the cluster's own users can log in"},
 	{key: "anonymous_login_user", why: "there is no anonymous login"},
 	{key: "anonymous_login_pass", why: "there is no anonymous login"},
 	{key: "track_auth_attempt_source", why: "refused logins are logged with their address"},
@@ -218,7 +203,7 @@ var rules = []rule{
 	{key: "quorum_queue.*", why: tuned},
 	{key: "msg_store_file_size_limit", why: tuned},
 	{key: "queue_index_embed_msgs_below", why: tuned},
-	{key: "proxy_protocol", why: "the broker sees only the proxy's address, so guest can log in through a proxy on the same machine", risky: unless("false")},
+	{key: "proxy_protocol", do: proxyProtocol},
 	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
 	{key: "mqtt.*", why: noPlugin}, {key: "stomp.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
 	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin},

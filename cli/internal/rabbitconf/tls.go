@@ -90,7 +90,8 @@ func (t *translator) addClientCheck(s Setting, prefix, option string) {
 	// RabbitMQ 3.13 needs Erlang 26, where verify_peer makes fail_if_no_peer_cert default to true. If
 	// either option has a misspelt value, the translator assumes the value that requires a certificate.
 	verify, given := t.values[prefix+"verify"]
-	required := given && verify != "verify_none" && t.values[prefix+"fail_if_no_peer_cert"] != "false"
+	verifies, optional := given && verify != "verify_none", t.values[prefix+"fail_if_no_peer_cert"] == "false"
+	required := verifies && (!optional || prefix == amqpTLS && t.certificateLogins) // An optional certificate matters only if it can name a user.
 	switch {
 	case !required && option == "cacertfile":
 		t.leave(s, "clients need no certificate; put the broker's whole chain into the file of tls-cert")
@@ -102,6 +103,9 @@ func (t *translator) addClientCheck(s Setting, prefix, option string) {
 		t.leaveRisky(s, option == "verify", "clients without a certificate get in: name their CA in ssl_options.cacertfile")
 	case option == "cacertfile":
 		t.set("tls-client-ca", s.Value, s, "verify_peer: clients of amqps must show a certificate signed by this CA")
+		if optional {
+			t.set("tls-client-optional", "true", s, "fail_if_no_peer_cert: clients without a certificate use a password")
+		}
 	case option == "crl_check":
 		t.leaveRisky(s, s.Value != "false", "clients with a revoked certificate get in")
 	case option == "depth":

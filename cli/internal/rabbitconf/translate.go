@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -57,6 +58,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	}
 	t.addDefaultHTTPS(settings)
 	t.addPlugins()
+	t.addLogins()
 	t.addTLS()
 	t.addUser()
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return strings.HasPrefix(s.Key, "listeners.tcp.") }); i >= 0 && !t.has("amqp") {
@@ -80,7 +82,7 @@ func (t *translator) translate(settings []Setting) Translation {
 
 var (
 	// freeText matches the keys whose values can hold any character.
-	freeText = regexp.MustCompile(`^(default_(user|pass|vhost|permissions\..*)|cluster_name|` + cookie + `)$`)
+	freeText = regexp.MustCompile(`^(default_(user|pass|vhost|permissions\..*)|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
 	// commented matches a number, an address or a word before a comment in the style of INI files.
 	commented = regexp.MustCompile(`^([\w.:]+)\s+;.*`)
 	// switches matches the keys that are translated differently for true and for false.
@@ -93,7 +95,7 @@ func (t *translator) tidy(s *Setting) {
 	if !freeText.MatchString(s.Key) {
 		s.Value = commented.ReplaceAllString(s.Value, "$1")
 	}
-	if s.Key != "default_user" && s.Key != "default_pass" {
+	if s.Key != "default_user" && s.Key != "default_pass" && !strings.HasSuffix(s.Key, ".password") {
 		s.Value = strings.Trim(s.Value, `"`)
 	}
 	switch lower := strings.ToLower(s.Value); {
@@ -120,6 +122,9 @@ type translator struct {
 	tls    []Setting         // see deferTLS
 	nodes  []Setting         // the cluster's nodes
 	seed   []Setting         // the settings about the first user and vhost
+	logins []Setting         // see addLogins
+	// certificateLogins is set if clients may log in with a certificate alone.
+	certificateLogins bool
 	// installation is nil if only a file is translated. The variables and plugins are then unknown.
 	installation *installation
 	given        map[string]string // flags that the caller has set, with their values; they take precedence
@@ -131,7 +136,7 @@ var supersedes = map[string][]string{
 	"cluster": {"join"}, "backbone": {"cluster", "nats"}, "cluster-secret": {"cluster-secret-file"},
 	"admin-password": {"admin-user", "admin-password-file"}, "guest-password": {"admin-user", "no-guest"},
 	"default-tags": {"admin-user"}, "default-configure": {"admin-user"}, "default-write": {"admin-user"}, "default-read": {"admin-user"},
-	"no-guest": {"guest-password"},
+	"no-guest": {"guest-password"}, "tls-client-optional": {"tls-client-ca"},
 }
 
 // yieldToGiven removes each translated flag that is overridden by a flag in translator.given.
@@ -200,6 +205,10 @@ func comparePlaces(a, b Setting) int {
 
 // add applies the first rule that matches a setting.
 func (t *translator) add(s Setting) {
+	if loginconf.IsKey(s.Key) {
+		t.logins = append(t.logins, s)
+		return
+	}
 	for _, r := range rules {
 		if r.key != s.Key && (!strings.HasSuffix(r.key, ".*") || !strings.HasPrefix(s.Key, r.key[:len(r.key)-1])) {
 			continue

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -41,6 +42,10 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	}
 	if config.RemoteGuest {
 		lines = append(lines, [2]string{"guest", "can log in from other hosts"})
+	}
+	if len(config.Logins) > 0 {
+		logins, _ := loginconf.Parse(config.Logins)
+		lines = append(lines, [2]string{"logins", fmt.Sprintf("by %s; backends in order: %v", strings.Join(logins.Mechanisms, ", "), strings.Trim(fmt.Sprint(logins.Chain), "[]"))})
 	}
 	for _, l := range left {
 		lines = append(lines, [2]string{"rabbitmq", lossText(l)})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
@@ -47,6 +48,9 @@ func serveFlags() []cli.Flag {
 		text("tls-cert", "", "certificate for --amqps and --https: PEM file at `PATH`; reloaded automatically when renewed"),
 		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
 		text("tls-client-ca", "", "clients of --amqps must show a certificate that this CA signed: PEM file at `PATH`"),
+		&cli.BoolFlag{Name: "tls-client-optional", EnvVars: envName("tls-client-optional"), Usage: "with --tls-client-ca, also let clients without a certificate log in with a password"},
+		text("logins", "", "`SETTINGS` for certificates, OAuth 2, LDAP or an HTTP service: a YAML mapping with the keys of rabbitmq.conf; put it into --config"),
+		text("proxy-from", "", "AMQP connections from the addresses and networks in `LIST` must begin with a header of the PROXY protocol"),
 		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqp; set it behind NAT or a proxy; - for none", DefaultText: "same as --amqp; if that is 0.0.0.0, this broker's host in --cluster"},
 		&cli.StringFlag{Name: "advertise-amqps", EnvVars: envName("advertise-amqps"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqps", DefaultText: "the host of --advertise-amqp, or same as --amqps"},
 		text("admin-user", "", "create the administrator `NAME` in place of guest, if there are no other users"),
@@ -197,11 +201,9 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	}
 	config.Cluster, err = parseCluster(c.String("cluster"))
 	refuse(err)
-	for _, address := range strings.Split(c.String("join"), ",") {
-		if address = strings.TrimSpace(address); address != "" {
-			config.Join = append(config.Join, address)
-		}
-	}
+	config.Join, config.ProxyFrom, config.TLSClientOptional = splitList(c.String("join")), splitList(c.String("proxy-from")), c.Bool("tls-client-optional")
+	config.Logins, err = parseLogins(c.String("logins"))
+	refuse(err)
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
 	config.FrameMax = int(frameMax)
@@ -209,6 +211,31 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
 	refuse(err)
 	return config, exit.Join(append(errs, checkServe(c, &config)...)...)
+}
+
+// splitList returns the items of a list that has commas between them.
+func splitList(list string) (items []string) {
+	for item := range strings.SplitSeq(list, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// parseLogins parses a mapping in YAML or JSON. Its errors quote no value, which may be a secret.
+func parseLogins(text string) (map[string]string, error) {
+	var nodes map[string]yaml.Node
+	if yaml.Unmarshal([]byte(text), &nodes) != nil {
+		return nil, exit.Usagef("--logins: want one line KEY: VALUE for each key, such as auth_backends.1: ldap")
+	}
+	settings := make(map[string]string)
+	for key, node := range nodes {
+		if settings[key] = node.Value; node.Kind != yaml.ScalarNode {
+			return nil, exit.Usagef("--logins: %s needs a single value: write the whole key on one line, and a query 'in quotes'", key)
+		}
+	}
+	return settings, nil
 }
 
 // parseCluster parses a list of names and addresses. It returns nil if the list is empty.

@@ -1,0 +1,51 @@
+package rabbitconf
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+)
+
+// LoginsFlag is the flag that holds all settings for logins, as a mapping in JSON or YAML.
+const LoginsFlag = "logins"
+
+// addLogins passes the settings for logins on, under their own keys.
+func (t *translator) addLogins() {
+	values := map[string]string{}
+	for _, s := range t.logins {
+		values[s.Key] = s.Value
+	}
+	if len(values) == 0 {
+		return
+	}
+	config, problems := loginconf.Parse(values)
+	for _, p := range problems {
+		s := Setting{File: t.logins[0].File, Key: p.Key} // The setting may be missing.
+		if i := slices.IndexFunc(t.logins, func(s Setting) bool { return s.Key == p.Key }); i >= 0 {
+			s = t.logins[i]
+		}
+		t.leaveRisky(s, !p.Harmless && t.given[LoginsFlag] == "", p.Why)
+		delete(values, p.Key)
+	}
+	t.certificateLogins = slices.Contains(config.Mechanisms, loginconf.External)
+	if text, _ := json.Marshal(values); len(values) > 0 { // A map of strings can always be encoded.
+		from := t.logins[0]
+		t.set(LoginsFlag, string(text), Setting{File: cmp.Or(from.File, "the file")}, "the keys are RabbitMQ's")
+	}
+}
+
+// proxyProtocol translates proxy_protocol. RabbitMQ believes the header of any client.
+func proxyProtocol(t *translator, s Setting) {
+	switch s.Value {
+	case "false":
+	case "true":
+		t.set("proxy-from", "0.0.0.0/0,::/0", s, "")
+		if t.given["proxy-from"] == "" {
+			t.warn(s, "as in RabbitMQ, any client that reaches the port can claim an address: name the proxies in --proxy-from")
+		}
+	default:
+		t.leaveRisky(s, true, "the value is neither true nor false")
+	}
+}
