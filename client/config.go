@@ -11,6 +11,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"golang.org/x/oauth2"
 )
 
 // SASL is an authentication mechanism with its response, such as amqp091-go's
@@ -29,6 +30,10 @@ type Config struct {
 	// SASL lists the mechanisms to offer, the preferred one first. Default: PLAIN
 	// with the URL's user and password.
 	SASL []SASL
+	// Tokens supplies OAuth 2 access tokens, which replace the URL's password and SASL. The client renews
+	// the token of an open connection before it expires. The source must be safe for concurrent use, and
+	// should cache its token, as the sources of golang.org/x/oauth2 do. Default: none.
+	Tokens oauth2.TokenSource
 	// InOrder makes the client try the URLs in the order they were given. The default is a
 	// random order, so that the clients of a cluster spread over its brokers.
 	InOrder bool

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"golang.org/x/oauth2"
 )
 
 // closeTimeout is how long a broker may take to answer a request to close a channel or a connection.
@@ -34,7 +35,7 @@ type session struct {
 // openSession connects to a broker. It calls the given function whenever the broker blocks or
 // unblocks publishers. The session's goroutine ends with the connection.
 func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify func(State, error)) (*session, error) {
-	conn, pipe, err := dial(ctx, c, to, role)
+	conn, pipe, token, err := dial(ctx, c, to, role)
 	if err != nil {
 		return nil, &ConnectError{to.address, to.user, to.vhost, err}
 	}
@@ -43,12 +44,20 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 	close(s.mu.free)
 	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
-	go s.watch(closed, blocked, notify)
+	open, stop := context.WithCancel(context.Background())
+	go func() {
+		defer stop()
+		s.watch(closed, blocked, notify)
+	}()
+	if token != nil {
+		go s.renew(open, c, token)
+	}
 	return s, nil
 }
 
-// dial opens an AMQP connection. It gives up when ctx ends or DialTimeout has passed.
-func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connection, *pipe, error) {
+// dial opens an AMQP connection. It gives up when ctx ends or DialTimeout has passed. It also
+// returns the token with which it has logged in, if any.
+func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp.Connection, _ *pipe, token *oauth2.Token, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
@@ -68,6 +77,12 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 			return raw, nil
 		},
 	}
+	if c.Tokens != nil {
+		if token, err = fetchToken(ctx, c.Tokens); err != nil {
+			return nil, nil, nil, err
+		}
+		config.SASL = []SASL{&amqp.PlainAuth{Password: token.AccessToken}}
+	}
 	if c.TLS != nil {
 		config.TLSClientConfig = c.TLS.Clone() // Clone the TLS config, because amqp091-go sets the server's name in it.
 	}
@@ -80,7 +95,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 	if err != nil && raw != nil {
 		_ = raw.Close() // amqp091-go leaves the socket open if the handshake got stuck.
 	}
-	return conn, raw, err
+	return conn, raw, token, err
 }
 
 // watch tracks the connection's state until it closes.
