@@ -80,7 +80,7 @@ func (s *Set) bind(kind Kind, at string) error {
 	if kind == AMQP || kind == AMQPS {
 		socket := newSuspendable(l)
 		s.amqp.Put(kind, socket)
-		l = proxyListener{socket, s.proxies}
+		l = &proxyListener{socket, s.proxies}
 	}
 	switch {
 	case kind == HTTPS:

@@ -36,7 +36,7 @@ type proxyListener struct {
 }
 
 // Accept implements net.Listener. It does not wait for the header.
-func (l proxyListener) Accept() (net.Conn, error) {
+func (l *proxyListener) Accept() (net.Conn, error) {
 	socket, err := l.Listener.Accept()
 	if err != nil || !slices.ContainsFunc(l.proxies, func(p netip.Prefix) bool { return p.Contains(ipOf(socket.RemoteAddr())) }) {
 		return socket, err
