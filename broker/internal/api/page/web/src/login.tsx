@@ -24,6 +24,23 @@ const signInFailures = new Map([
   ["failed", "The broker could not start a session. Its log has the reason."],
 ]);
 
+/** noteSignOut makes the provider ask for the account next time, although it may still have a session. */
+export const noteSignOut = () => sessionStorage.setItem("signed-out", "yes");
+
+function toProvider(failed: boolean): void {
+  const prompt = failed || sessionStorage.getItem("signed-out") !== null;
+  sessionStorage.removeItem("signed-out");
+  sessionStorage.setItem("view", location.hash);
+  location.assign(prompt ? "login/start?prompt" : "login/start");
+}
+
+/** restoreView returns to the view that the browser had left for the identity provider. */
+export function restoreView(): void {
+  const view = sessionStorage.getItem("view");
+  sessionStorage.removeItem("view");
+  if (view && !location.hash) history.replaceState(null, "", view);
+}
+
 /** useWays returns the ways of signing in that the broker offers. */
 function useWays() {
   const [ways, setWays] = useState({ password: true, provider: false });
@@ -80,8 +97,8 @@ export function Login({ done, ended = false }: { done: () => Promise<void>; ende
           </button>
         )}
         {ways.provider && (
-          <button type="button" class={ways.password ? "" : "main"} onClick={() => location.assign("login/start")}>
-            Sign in with your identity provider
+          <button type="button" class={ways.password ? "" : "main"} onClick={() => toProvider(sentBack !== undefined)}>
+            Use single sign-on
           </button>
         )}
         <p class="licenses">

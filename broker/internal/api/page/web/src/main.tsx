@@ -2,7 +2,7 @@ import { render } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { call, Failure, loadRights, onSignedOut, type Rights, signedIn } from "./api";
 import { type App, AppContext } from "./app";
-import { Login, SignInAgain } from "./login";
+import { Login, noteSignOut, restoreView, SignInAgain } from "./login";
 import { usePoll } from "./poll";
 import { link, type Route, useRoute } from "./route";
 import { BrokerName, Silence, useSource } from "./source";
@@ -193,7 +193,10 @@ function Root() {
   if (!app) return null;
   const signOut = () =>
     call("DELETE", "login").then(
-      () => setRights(null),
+      () => {
+        noteSignOut();
+        setRights(null);
+      },
       (e: Error) => app.tell(`Signing out did not finish: ${e.message}`, true),
     );
   return (
@@ -225,4 +228,5 @@ function Root() {
 }
 
 const root = document.getElementById("root");
+restoreView();
 if (root) render(<Root />, root);
