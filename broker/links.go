@@ -14,7 +14,9 @@ import (
 // startLinks starts the engine for shovels, federation, moves and the migration. The engine starts
 // before the broker is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
-	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, MoveBatch: b.http.MoveBatch, Logger: b.logger}
+	config := links.Config{
+		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger,
+	}
 	b.migrations = migration.New(migration.Config{
 		Links: config, CatchUp: b.metadata.CatchUp, Call: b.http.Call,
 		Copier: copier.Config{Metadata: b.metadata, Definitions: b.newDefinitions(), Parse: httpserver.ReadDefinitionsLeniently},

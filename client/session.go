@@ -37,6 +37,9 @@ type session struct {
 func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify func(State, error)) (*session, error) {
 	conn, pipe, token, err := dial(ctx, c, to, role)
 	if err != nil {
+		if c.Tokens != nil {
+			to.user = "(token)"
+		}
 		return nil, &ConnectError{to.address, to.user, to.vhost, err}
 	}
 	s := &session{conn: conn, pipe: pipe, from: to, done: make(chan struct{})}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -73,7 +74,7 @@ func (c *Checker) Authenticate(ctx context.Context, given Credentials) (id *Iden
 	endTurn, err := c.awaitTurn(ctx, from, given.User)
 	if err == nil {
 		if id, wrong, err = c.verify(ctx, &given, nil); err == nil {
-			err = c.Admit(id.Name, given.Remote)
+			err = c.admit(id, given.Remote)
 			wrong = err != nil
 		}
 	}
@@ -195,7 +196,7 @@ func (c *Checker) Resume(ctx context.Context, text []byte, remote net.Addr) (*Id
 	if err != nil {
 		return nil, err
 	}
-	return id, c.Admit(id.Name, remote)
+	return id, c.admit(id, remote)
 }
 
 // Test tries a login past the cache and the throttle, and reports each backend's answer.
@@ -245,6 +246,14 @@ type Ways struct {
 	Passwords, Tokens bool
 	Internal          bool // the topology's users can log in
 	Form, Provider    bool // the page asks for a password; the page leads to the identity provider
+}
+
+// admit is Admit for any backend. LDAP finds the same entry under other spellings of its name.
+func (c *Checker) admit(id *Identity, remote net.Addr) error {
+	if id.Step.Authn == loginconf.LDAP {
+		return c.Admit(strings.ToLower(strings.TrimSpace(id.Name)), remote)
+	}
+	return c.Admit(id.Name, remote)
 }
 
 // Admit returns nil if the user may connect from remote.

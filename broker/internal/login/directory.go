@@ -19,6 +19,7 @@ import (
 
 var (
 	errNoEntry   = errors.New("the directory has no such user")
+	errNoBase    = errors.New("the directory has no entry")
 	errAmbiguous = errors.New("the directory has several users of that name")
 	// bindRefusals are the results with which servers refuse a wrong, locked or disabled account.
 	bindRefusals = []uint16{
@@ -214,7 +215,7 @@ func (s *session) bind(as *loginconf.Account) error {
 	return unavailable{fmt.Errorf("bind as %q: %w", account.DN, err)}
 }
 
-// search returns the entries that match a filter, with one attribute. A missing base has no entries.
+// search returns the entries that match a filter, with one attribute. It wraps errNoBase if the base is missing.
 func (s *session) search(as *loginconf.Account, base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
 	if err := s.bind(as); err != nil {
 		return nil, err
@@ -228,9 +229,16 @@ func (s *session) search(as *loginconf.Account, base string, scope int, filter, 
 	case err == nil:
 		return found.Entries, nil
 	case ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax):
-		return nil, nil
+		return nil, fmt.Errorf("%w %q", errNoBase, base)
 	}
 	return nil, unavailable{fmt.Errorf("search in %q: %w", base, err)}
+}
+
+func unlessNoBase(err error) error {
+	if errors.Is(err, errNoBase) {
+		return nil
+	}
+	return err
 }
 
 const (
@@ -262,11 +270,11 @@ func (s *session) findUser(given Credentials) (dn string, err error) {
 			return dn, err
 		}
 		if lookUp(nil); len(found) == 0 {
-			return dn, err // The user has bound, but may not read the directory.
+			return dn, unlessNoBase(err) // The user has bound, but may not read the directory.
 		}
 	}
 	switch {
-	case err != nil:
+	case unlessNoBase(err) != nil:
 		return "", err
 	case len(found) == 0:
 		return "", foreign{errNoEntry}

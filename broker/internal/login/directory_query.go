@@ -1,6 +1,7 @@
 package login
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -21,30 +22,32 @@ const (
 
 var errNoCase = errors.New("no case of a query 'for' applies")
 
-// holds evaluates a query. An error ends the whole query, so that 'not' can't turn it into consent.
+// holds evaluates a query. With an error the result is unknown, so 'not' can't turn it into consent. A
+// missing group is such an error: otherwise a misspelt list of banned users would let everybody in.
 func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
 	switch q.Kind {
 	case "constant":
 		return q.Texts[0] == "true", nil
-	case "exists", "in_group":
-		filter := anyEntry
-		if q.Kind == "in_group" {
-			filter = equality(q.Texts[1], v["user_dn"])
-		}
-		found, err := s.search(s.OthersAs, v.dn(q.Texts[0]), ldap.ScopeBaseObject, filter, noAttributes)
-		return len(found) > 0, err
+	case "exists":
+		holds, err := s.matches(v.dn(q.Texts[0]), anyEntry)
+		return holds, unlessNoBase(err)
+	case "in_group":
+		return s.matches(v.dn(q.Texts[0]), equality(q.Texts[1], v["user_dn"]))
 	case "in_group_nested":
 		return s.inNestedGroup(v["user_dn"], v.dn(q.Texts[0]), q.Texts[1], q.Texts[2] == "subtree")
 	case "not":
 		holds, err := s.holds(q.Parts[0], v)
 		return !holds && err == nil, err
 	case "and", "or":
+		var unknown error
 		for _, part := range q.Parts {
-			if holds, err := s.holds(part, v); err != nil || holds == (q.Kind == "or") {
+			holds, err := s.holds(part, v)
+			if errors.Is(err, ErrUnavailable) || err == nil && holds == (q.Kind == "or") {
 				return holds, err
 			}
+			unknown = cmp.Or(unknown, err)
 		}
-		return q.Kind == "and", nil
+		return q.Kind == "and" && unknown == nil, unknown
 	case "for":
 		for _, c := range q.Cases {
 			if value, known := v[c.Variable]; known && value == c.Value {
@@ -54,6 +57,12 @@ func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
 		return false, errNoCase
 	}
 	return s.compare(q, v)
+}
+
+// matches reports whether an entry matches a filter.
+func (s *session) matches(dn, filter string) (bool, error) {
+	found, err := s.search(s.OthersAs, dn, ldap.ScopeBaseObject, filter, noAttributes)
+	return len(found) > 0, err
 }
 
 // compare evaluates equals and match. An attribute may have several values, and any of them may fit.
@@ -100,7 +109,7 @@ func (s *session) texts(q *loginconf.Query, v variables, escape func(string) str
 func (s *session) inNestedGroup(member, group, attribute string, deep bool) (bool, error) {
 	wanted, err := ldap.ParseDN(group)
 	if err != nil || s.GroupBase == "" {
-		return false, nil
+		return false, cmp.Or(err, errors.New("in_group_nested needs auth_ldap.group_lookup_base"))
 	}
 	scope := ldap.ScopeSingleLevel
 	if deep {
@@ -124,5 +133,6 @@ func (s *session) inNestedGroup(member, group, attribute string, deep bool) (boo
 			}
 		}
 	}
-	return false, nil
+	_, err = s.matches(group, anyEntry)
+	return false, err
 }

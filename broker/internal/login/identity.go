@@ -22,7 +22,7 @@ type Identity struct {
 	checker *Checker // nil for an identity from Internal
 }
 
-// claims holds what the backends know about a user.
+// claims holds what the backends know about a user. Its JSON is stored with links: see topology.OutsideOwner.
 type claims struct {
 	Step      loginconf.Step
 	GivenTags []string `json:",omitempty"` // without the tags of an internal user, which may change
@@ -132,6 +132,22 @@ type encoded struct {
 func (id *Identity) Encode() []byte {
 	text, _ := json.Marshal(encoded{id.Name, id.Expires, id.claims}) // These types can always be encoded.
 	return text
+}
+
+// AsOwner returns the owner for the user's links. It holds no password, and never expires. REQUIRES: the
+// user has own rights.
+func (id *Identity) AsOwner() string {
+	kept := Identity{Name: id.Name, claims: id.claims}
+	kept.Password, kept.From = "", "127.0.0.1" // A link connects from inside the broker.
+	return topology.OutsideOwner(kept.Encode())
+}
+
+// Owner returns the identity of a link's owner.
+func (c *Checker) Owner(owner string) (*Identity, error) {
+	if topology.IsOutsideOwner(owner) {
+		return c.Decode([]byte(owner))
+	}
+	return Internal(c.Topology, owner), nil
 }
 
 // Decode returns an identity that a broker of this cluster has encoded. It fails if the identity has

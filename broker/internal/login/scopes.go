@@ -8,8 +8,9 @@ import (
 )
 
 // scope is a right from a token: the action, and the patterns of the vhost, the name and the routing key.
-// A pattern is percent-encoded, and * matches any text.
-type scope [4]string
+// A pattern is percent-encoded, and * matches any text. As in RabbitMQ, a scope without the last pattern
+// allows no key of a topic exchange.
+type scope []string
 
 var variable = regexp.MustCompile(`\{[^{}/*]+\}`)
 
@@ -32,7 +33,7 @@ func (t *tokens) grants(c tokenClaims) (scopes []scope, tags []string) {
 		case action == "tag":
 			tags = append(tags, rest)
 		case slices.Contains([]string{"configure", "write", "read"}, action) && (len(parts) == 2 || len(parts) == 3):
-			scopes = append(scopes, scope{action, parts[0], parts[1], append(parts, "*")[2]})
+			scopes = append(scopes, append(scope{action}, parts...))
 		}
 	}
 	slices.Sort(tags)
@@ -49,7 +50,11 @@ func (t *tokens) scopesAt(value any, path string) (found []string) {
 		}
 	case []any:
 		for _, item := range v {
-			found = append(found, t.scopesAt(item, path)...)
+			if text, is := item.(string); is && path == "" { // The name of a role may have blanks.
+				found = append(found, text)
+			} else {
+				found = append(found, t.scopesAt(item, path)...)
+			}
 		}
 	case map[string]any:
 		if path == "" {
@@ -80,7 +85,7 @@ func (s scope) allows(q Question) bool {
 	matches := func(pattern, text string) bool {
 		return matchesWildcards(strings.ReplaceAll(pattern, "{vhost}", url.QueryEscape(q.Vhost)), text)
 	}
-	return matches(s[1], q.Vhost) && (q.Kind == "" || s[0] == q.Action.String() && matches(s[2], q.Name) && (!q.Topic || matches(s[3], q.Key)))
+	return matches(s[1], q.Vhost) && (q.Kind == "" || s[0] == q.Action.String() && matches(s[2], q.Name) && (!q.Topic || len(s) > 3 && matches(s[3], q.Key)))
 }
 
 func matchesWildcards(pattern, text string) bool {

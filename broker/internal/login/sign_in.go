@@ -16,13 +16,18 @@ import (
 type SignIn struct {
 	State, Verifier string
 	Callback        string // the URL to which the provider sends the browser back
+	Prompt          bool   // the provider must ask for the account, even if it has a session
 }
 
 // ProviderURL returns the URL at which a person signs in. REQUIRES: Ways().Provider is set.
 func (c *Checker) ProviderURL(ctx context.Context, s SignIn) (at string, _ error) {
 	t := c.Backends.tokens
 	err := t.withClient(ctx, s, func(client *oauth2.Config) error {
-		at = client.AuthCodeURL(s.State, withParameters(t.Page.AuthorizeParams, oauth2.S256ChallengeOption(s.Verifier))...)
+		options := withParameters(t.Page.AuthorizeParams, oauth2.S256ChallengeOption(s.Verifier))
+		if s.Prompt {
+			options = append(options, oauth2.SetAuthURLParam("prompt", "login"))
+		}
+		at = client.AuthCodeURL(s.State, options...)
 		return nil
 	})
 	return at, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -21,6 +22,9 @@ type grants struct {
 	given  map[login.Question]bool
 	until  time.Time // zero while nothing is fresh
 	wanted login.Question
+	// These fields are shared with the goroutines of recheck.
+	asking  atomic.Int64
+	revoked atomic.Bool
 }
 
 // errMustAsk is returned by a check that needs a remote backend's answer to grants.wanted. The check runs
@@ -42,21 +46,54 @@ func (c *Connection) checkOwnRight(q login.Question) *amqp.Error {
 
 // askBackend gets the answer that a check has missed.
 func (c *Connection) askBackend() (refusal *amqp.Error) {
-	g, answered := c.grants, false
-	c.awaitBackend(func() { refusal, answered = c.identity.May(context.Background(), g.wanted) })
-	switch _, hadIt := g.given[g.wanted]; {
-	case refusal == nil:
-		g.given[g.wanted] = true
-	case answered || !hadIt:
+	g := c.grants
+	c.awaitBackend(func() {
+		if _, hadIt := g.given[g.wanted]; hadIt {
+			refusal = g.recheck(c.identity, g.wanted)
+		} else {
+			refusal, _ = c.identity.May(context.Background(), g.wanted)
+		}
+	})
+	if refusal != nil {
 		delete(g.given, g.wanted)
 		return refusal
-	default:
-		g.setFresh(true) // Don't wait for the same timeout once for each right.
 	}
-	if g.until.IsZero() {
+	if g.given[g.wanted] = true; g.until.IsZero() {
 		g.until = time.Now().Add(c.identity.CacheTime())
 	}
 	return nil
+}
+
+// recheckTime is how long a client waits for the backend to confirm a right that it already had.
+const recheckTime = 200 * time.Millisecond
+
+// recheck asks for a right again. The client keeps the right unless the backend refuses it. A slow backend
+// must not stall the client, so a late refusal takes effect through grants.revoked.
+func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
+	patience := recheckTime
+	if g.asking.Add(1) > 1 { // The backend has been too slow already.
+		patience = 0
+	}
+	waiting, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	answer := make(chan *amqp.Error)
+	go func() { // It ends with the backend's request, and so with the broker.
+		refusal, answered := id.May(context.Background(), q)
+		if g.asking.Add(-1); !answered {
+			refusal = nil
+		}
+		select {
+		case answer <- refusal:
+		case <-waiting.Done():
+			g.revoked.CompareAndSwap(false, refusal != nil)
+		}
+	}()
+	select {
+	case refusal := <-answer:
+		return refusal
+	case <-waiting.Done():
+		return nil
+	}
 }
 
 // awaitBackend calls f, which may wait for another machine. Only this connection waits with it.
@@ -65,24 +102,21 @@ func (c *Connection) awaitBackend(f func()) {
 	c.wait(&c.slot, func() { c.relocations.whileIdle(f) })
 }
 
-func (g *grants) setFresh(fresh bool) {
-	for q := range g.given {
-		g.given[q] = fresh
-	}
-}
-
 // ageGrants makes the next operations ask the backend again, if its answers are old or too many.
 func (c *Connection) ageGrants() {
 	g := c.grants
-	if g == nil || g.until.IsZero() {
+	if g == nil {
 		return
 	}
-	if len(g.given) >= maxPermits {
+	revoked := g.revoked.Load() && g.revoked.Swap(false)
+	if revoked || len(g.given) >= maxPermits {
 		clear(g.given)
 	}
-	if time.Now().After(g.until) {
+	if revoked || !g.until.IsZero() && time.Now().After(g.until) {
 		g.until = time.Time{}
-		g.setFresh(false)
+		for q := range g.given {
+			g.given[q] = false
+		}
 		c.routes.dropSoon() // A route stands for the right to publish.
 	}
 }
@@ -126,7 +160,7 @@ func (c *Connection) Renew(token string) (refusal *amqp.Error) {
 		return refusal
 	}
 	if c.routes.dropSoon(); c.grants != nil {
-		c.grants.setFresh(false)
+		clear(c.grants.given)
 	}
 	c.recheckConsumers()
 	return nil

@@ -61,7 +61,7 @@ var (
 	keys = regexp.MustCompile(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
 	// unneeded matches the settings that only tune RabbitMQ, or that have no meaning for a TLS client.
 	unneeded = regexp.MustCompile(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.connection_timeout|` +
-		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|auth_oauth2\.end_session_endpoint|management\.oauth_response_type)|` +
+		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|management\.oauth_response_type)|` +
 		`\.(depth|fail_if_no_peer_cert|hostname_verification|log_alert|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
 )
 
@@ -107,9 +107,12 @@ func (r *reader) explainUnused(c *Config) {
 		"auth_cache.cached_backend": true, "management.oauth_": c.Tokens == nil || c.Tokens.Page == nil,
 	}
 	for key := range r.unread {
-		problem := Problem{key, "MirrorMQ has no such setting", false}
+		problem := Problem{key, "MirrorMQ has no such setting: check its spelling", false}
 		if unneeded.MatchString(key) {
 			problem = Problem{key, "the broker does not need it", true}
+		}
+		if key == "auth_oauth2.end_session_endpoint" {
+			problem = Problem{key, "signing out does not end the session at the provider, but the next sign-in asks for the account", true}
 		}
 		for prefix, isIdle := range idle {
 			if isIdle && strings.HasPrefix(key, prefix) {

@@ -3,7 +3,9 @@ package loginconf
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/text/erlang"
 )
@@ -30,11 +32,21 @@ func (q *Query) NeedsDirectory() bool {
 		slices.ContainsFunc(q.Cases, func(c Case) bool { return c.Query.NeedsDirectory() })
 }
 
+var (
+	placeholder = regexp.MustCompile(`\$\{(\w+)\}`)
+	variables   = []string{"username", "user_dn", "ad_domain", "ad_user", "vhost", "resource", "name", "permission", "routing_key"}
+)
+
 // term reads a setting that holds one Erlang term.
 func (r *reader) term(key string, parse func(erlang.Term) error) {
 	terms, err := erlang.ParseAll(r.text(key))
 	if err == nil && len(terms) != 1 {
 		err = errors.New("want one Erlang term")
+	}
+	for _, used := range placeholder.FindAllStringSubmatch(r.text(key), -1) {
+		if !slices.Contains(variables, used[1]) {
+			err = fmt.Errorf("there is no variable %s: want one of %s", used[1], strings.Join(variables, ", "))
+		}
 	}
 	if err == nil {
 		err = parse(terms[0])

@@ -55,6 +55,7 @@ import (
 //	    a migration's note "links", and the field links in its record
 //	    the reason queue.Released, and queue.Consumer.OfLink
 //	    read leases, and the wait of a new leader for them (raftgroup.ReadLease)
+//	    owners whose rights are not in the topology (outside_owner.go)
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

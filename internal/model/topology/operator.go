@@ -13,11 +13,14 @@ const Operator = "(operator)"
 // that name, the name stands for the user.
 func (s *State) isOperator(name string) bool { return name == Operator && s.users[name] == nil }
 
-// Actor is like User, but also knows Operator. Use it for the owner of a link, and for the user of an
-// open connection. Never use it for a login.
+// Actor is like User, but also knows Operator and outside owners. Use it for the owner of a link, and
+// for the user of an open connection. Never use it for a login.
 func (s *State) Actor(name string) *User {
 	if s.isOperator(name) {
 		return &User{Name: Operator, Tags: []string{Administrator, "impersonator"}}
+	}
+	if o, is := parseOutsideOwner(name); is {
+		return &User{Name: o.Name, Tags: o.GivenTags}
 	}
 	return s.User(name)
 }

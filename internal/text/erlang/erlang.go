@@ -34,6 +34,7 @@ const (
 var (
 	space  = regexp.MustCompile(`^` + erlangSpace + `*`)
 	scalar = regexp.MustCompile(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
+	word   = regexp.MustCompile(`^[a-z][a-z_]*$`)
 	escape = regexp.MustCompile(`\\(.)`)
 )
 
@@ -141,8 +142,12 @@ func ParseAll(text string) (all []Term, _ error) {
 	return all, nil
 }
 
-// String returns a text that parses to the same term. It writes each scalar as a string.
+// String returns a text that parses to the same term. It writes a plain word as an atom, and other
+// scalars as strings.
 func (t Term) String() string {
+	if word.MatchString(t.Text) {
+		return t.Text
+	}
 	if t.Kind == 0 {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(t.Text) + `"`
 	}

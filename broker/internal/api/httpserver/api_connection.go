@@ -76,7 +76,7 @@ func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name st
 // responds with 401.
 func checkOwner(w http.ResponseWriter, r *http.Request, owner string, need right) bool {
 	v := viewerOf(r)
-	if v.name == owner || v.has(need) {
+	if v.connects == owner || v.has(need) {
 		return true
 	}
 	refuse(w, "User not authorised to access object")

@@ -45,9 +45,10 @@ func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []stri
 		return nil, false
 	}
 	v := viewerOf(r)
+	own := topology.OwnerLabel(v.owner())
 	in, seesAll := shownVhosts(r, args), v.has(monitoring) || v.has(policymaking)
 	visible := func(l *apitypes.Link) bool {
-		return in(l.Vhost) && (seesAll || l.Owner == v.owner() || l.Kind == apitypes.LinkMove)
+		return in(l.Vhost) && (seesAll || l.Owner == own || l.Kind == apitypes.LinkMove)
 	}
 	var list []apitypes.Link
 	if ownOnly(r) {
@@ -113,7 +114,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, m
 	v := viewerOf(r)
 	found := filter(s.config.Source.PlannedLinks(), func(l *apitypes.Link) bool { return l.Vhost == vhost && matches(l) })
 	switch {
-	case !v.has(policymaking) && (len(found) == 0 || found[0].Owner != v.owner()):
+	case !v.has(policymaking) && (len(found) == 0 || found[0].Owner != topology.OwnerLabel(v.owner())):
 		refuse(w, refusals[policymaking])
 	case len(found) == 0:
 		notFound(w)

@@ -130,11 +130,15 @@ func (s *Server) Call(ctx context.Context, user, method, path string, body, resu
 	if err != nil {
 		return http.StatusBadRequest, err
 	}
+	id := s.internalUser(user)
 	if user == topology.Operator && s.findUser(user) == nil { // An older release allowed a real user to have that name.
-		r = s.withViewer(r, nil)
-	} else {
-		r = s.withViewer(r, s.internalUser(user))
+		id = nil
+	} else if topology.IsOutsideOwner(user) {
+		if id, err = s.asker(&question{User: user, Identity: []byte(user)}); err != nil {
+			return http.StatusServiceUnavailable, err
+		}
 	}
+	r = s.withViewer(r, id)
 	a := &answer{header: make(http.Header)}
 	s.asked.ServeHTTP(a, r)
 	if a.WriteHeader(http.StatusOK); a.status >= http.StatusMultipleChoices {

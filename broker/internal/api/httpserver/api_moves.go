@@ -88,7 +88,7 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 	}
 	owner := viewerOf(r).owner()
 	if owner == nobody { // After a 404, the page and the command line move the messages batch by batch.
-		writeError(w, http.StatusNotFound, "Object Not Found", "the broker can't keep this user's rights for a move: use the route messages/move of the queue")
+		writeError(w, http.StatusNotFound, "Object Not Found", "until all brokers are upgraded, only an administrator or one of the cluster's own users can move messages in the background")
 		return
 	}
 	if _, err := s.config.Source.Moves(r.Context(), move.By, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.

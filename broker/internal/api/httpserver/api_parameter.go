@@ -149,7 +149,7 @@ func linkProblem(p topology.Parameter, v *viewer) string {
 		return "a migration may not be set using this method"
 	}
 	if p.Owner == nobody {
-		return "a link runs with its owner's rights, which the broker can't keep for a user from " + v.id.Step.Authz + ": log in as an administrator, or as one of the broker's own users"
+		return "until all brokers are upgraded, only an administrator or one of the cluster's own users can own a link"
 	}
 	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating))); problem != "" {
 		return invalid(problem)

@@ -130,6 +130,7 @@ func (s *Server) startSignIn(w http.ResponseWriter, r *http.Request, checker *lo
 		return
 	}
 	signIn := signInOf(r, rand.Text(), rand.Text()+rand.Text())
+	signIn.Prompt = r.URL.Query().Has("prompt")
 	at, err := checker.ProviderURL(r.Context(), signIn)
 	if err != nil {
 		s.failSignIn(w, r, "unavailable", err)

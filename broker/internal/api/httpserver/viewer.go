@@ -39,9 +39,13 @@ var tagsOf = [...][]string{
 
 // viewer is the user who makes a request.
 type viewer struct {
-	id       *login.Identity // nil for the local operator, who authenticates with a token
-	name     string          // "" for the local operator
-	tags     []string
+	id   *login.Identity // nil for the local operator, who authenticates with a token
+	name string          // "" for the local operator
+	tags []string
+	// connects is the user whose connections the viewer owns. It is nobody if an internal user has the
+	// viewer's name, but other rights.
+	connects string
+	mayOwn   bool                    // the cluster can store an owner with own rights
 	mayEnter func(vhost string) bool // may wait for a remote backend
 }
 
@@ -60,6 +64,10 @@ func (s *Server) withViewer(r *http.Request, id *login.Identity) *http.Request {
 			refusal, _ := id.May(r.Context(), login.Question{Vhost: vhost})
 			return refusal == nil
 		}}
+		v.mayOwn = id.HasOwnRights() && s.topology.FormatLevel() >= topology.OutsideOwnerLevel
+		if v.connects = id.Name; id.HasOwnRights() && s.findUser(id.Name) != nil {
+			v.connects = nobody
+		}
 	}
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
 }
@@ -79,14 +87,16 @@ func (v *viewer) topologyName() string {
 // nobody is too long for the name of a user.
 var nobody = strings.Repeat("?", 256)
 
-// owner returns the user for whom the viewer's links run. A link outlasts a login, so the topology must
-// know that user. An administrator from another backend therefore acts as topology.Operator.
+// owner returns the user for whom the viewer's links run. An administrator from another backend acts as
+// topology.Operator, because a migration needs all rights. It returns nobody if the cluster can't store the owner.
 func (v *viewer) owner() string {
 	switch {
 	case v.topologyName() != "":
 		return v.name
 	case v.has(administrating):
 		return topology.Operator
+	case v.mayOwn:
+		return v.id.AsOwner()
 	}
 	return nobody
 }
@@ -117,7 +127,7 @@ func (v *viewer) cachedMayAccess() func(vhost string) bool {
 }
 
 // owns reports whether the viewer may see the given user's connections.
-func (v *viewer) owns(user string) bool { return v.has(monitoring) || v.name == user }
+func (v *viewer) owns(user string) bool { return v.has(monitoring) || v.connects == user }
 
 // refuse responds that access is denied. Like RabbitMQ it uses 401, not 403.
 func refuse(w http.ResponseWriter, reason string) {

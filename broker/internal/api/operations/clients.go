@@ -113,11 +113,15 @@ func (s *Source) takesClients() error {
 }
 
 // Connect opens an in-process AMQP connection for a link.
-func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
+func (s *Source) Connect(client net.Addr, owner string) (net.Conn, error) {
 	if err := s.takesClients(); err != nil {
 		return nil, err
 	}
-	return s.server.Connect(client, user), nil
+	id, err := s.Logins.Owner(owner)
+	if err != nil {
+		return nil, err
+	}
+	return s.server.Connect(client, id), nil
 }
 
 func (s *Source) AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error {

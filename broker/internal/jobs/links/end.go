@@ -115,7 +115,8 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 		if a.ID.Kind == apitypes.LinkMigration {
 			config.Properties[entry.BridgeProperty] = true
 		}
-		end.User, config.SASL = a.Owner, []amqp.Authentication{&amqp.PlainAuth{Username: a.Owner}}
+		end.User = topology.OwnerName(a.Owner)
+		config.SASL = []amqp.Authentication{&amqp.PlainAuth{Username: end.User}}
 	}
 	var err error
 	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {

@@ -3,6 +3,7 @@ package links
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -163,7 +164,10 @@ func (l *federationLink) checkUpstreamSite(there topology.Site) error {
 func (l *federationLink) checkTrust(a *Attempt) (err error) {
 	a.Config.Metadata.View(func(s *topology.State) {
 		if u := s.Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
-			err = fmt.Errorf("trust-user-id needs an owner with the tag impersonator. Run: mirrormq rabbitmqctl set_user_tags %s",
+			if err = errors.New("trust-user-id needs an owner with the tag impersonator"); topology.IsOutsideOwner(a.Owner) {
+				return
+			}
+			err = fmt.Errorf("%w. Run: mirrormq rabbitmqctl set_user_tags %s", err,
 				strings.Join(slices.Concat([]string{a.Owner}, u.Tags, []string{"impersonator"}), " "))
 		}
 	})

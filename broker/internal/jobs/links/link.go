@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -85,6 +86,8 @@ type Config struct {
 	// rights of the given user, whichever login it sends. Lists of connections show the argument
 	// client as the connection's address.
 	Connect func(client net.Addr, user string) (net.Conn, error)
+	// Owner returns the identity of an owner whose rights are not in the topology.
+	Owner func(owner string) (*login.Identity, error)
 	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It
 	// also returns the HTTP status that stands for its error.
 	MoveBatch func(ctx context.Context, user, vhost string, batch apitypes.MoveRequest) (moved apitypes.Moved, status int, err error)

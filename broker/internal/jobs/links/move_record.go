@@ -73,7 +73,7 @@ func (m *moveRecord) end() { m.Ended, m.Waiting = time.Now().UTC(), "" }
 
 func (m *moveRecord) view() apitypes.Move {
 	v := apitypes.Move{
-		Vhost: m.stored.Vhost, Name: m.stored.Name, Owner: m.stored.Owner, Queue: m.Next.Queue, To: m.Next.To, Match: m.Next.Match,
+		Vhost: m.stored.Vhost, Name: m.stored.Name, Owner: topology.OwnerLabel(m.stored.Owner), Queue: m.Next.Queue, To: m.Next.To, Match: m.Next.Match,
 		State: apitypes.MoveRunning, MoveProgress: m.MoveProgress,
 	}
 	switch {

@@ -2,6 +2,7 @@ package links
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -154,12 +156,17 @@ func (a *Attempt) checkRead(e *End, kind topology.ResourceKind, name string) (er
 	if !e.Local {
 		return nil
 	}
-	a.Config.Metadata.View(func(s *topology.State) {
-		if refusal := s.CheckAccess(a.Owner, e.Vhost, topology.Read, kind, name); refusal != nil {
-			err = e.Explain(errors.New(refusal.Text))
+	owner := login.Internal(a.Config.Metadata.View, a.Owner)
+	if topology.IsOutsideOwner(a.Owner) {
+		if owner, err = a.Config.Owner(a.Owner); err != nil {
+			return err
 		}
-	})
-	return err
+	}
+	// The link goes on while a backend is down.
+	if refusal, answered := owner.May(context.Background(), login.Question{Vhost: e.Vhost, Action: topology.Read, Kind: kind, Name: name}); answered && refusal != nil {
+		return e.Explain(errors.New(refusal.Text))
+	}
+	return nil
 }
 
 func (c *consumer) exactlyOnce() bool { return c.once.active }

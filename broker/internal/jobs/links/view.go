@@ -47,7 +47,7 @@ func (s *Spec) parameter() topology.Parameter {
 func (s *Spec) status(broker string) apitypes.Link {
 	l := s.Describe
 	l.Vhost, l.Kind, l.Name, l.Upstream = s.ID.Vhost, s.ID.Kind, s.ID.Name, s.ID.Upstream
-	l.Node, l.Owner, l.State = broker, s.Owner, apitypes.LinkStarting
+	l.Node, l.Owner, l.State = broker, topology.OwnerLabel(s.Owner), apitypes.LinkStarting
 	if s.Problem != "" {
 		l.Node, l.State, l.Reason = "", apitypes.LinkStopped, s.Problem
 	}

@@ -251,12 +251,13 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 
 // admit authenticates the user, unless the connection is in-process.
 func (c *connection) admit(ctx context.Context, given login.Credentials, client *messaging.Client) (err error) {
-	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == given.User {
-		client.User = conn.user
-	} else if client.Identity, err = c.server.config.Authenticate(ctx, given); err == nil {
-		client.User = client.Identity.Name
+	if conn, ok := c.socket.(inProcessConn); ok && conn.user.Name != "" && conn.user.Name == given.User {
+		client.Identity = conn.user
+	} else if client.Identity, err = c.server.config.Authenticate(ctx, given); err != nil {
+		return err
 	}
-	return err
+	client.User = client.Identity.Name
+	return nil
 }
 
 // tune negotiates the limits of the connection.

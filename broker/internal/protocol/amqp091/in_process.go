@@ -4,11 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"net"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 )
 
 // Connect opens an in-process connection for a link's local end. The user is the link's owner, so no
 // password is checked.
-func (s *Server) Connect(client net.Addr, user string) net.Conn {
+func (s *Server) Connect(client net.Addr, user *login.Identity) net.Conn {
 	ours, theirs := net.Pipe()
 	s.start(context.Background(), inProcessConn{theirs, client, user})
 	return ours
@@ -18,7 +20,7 @@ func (s *Server) Connect(client net.Addr, user string) net.Conn {
 type inProcessConn struct {
 	net.Conn
 	client net.Addr
-	user   string // "" if the caller is not logged in as a user; such a caller has no access
+	user   *login.Identity // its name is "" for a link without an owner, which has no access
 }
 
 // RemoteAddr implements net.Conn.

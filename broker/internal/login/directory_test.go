@@ -1,0 +1,63 @@
+package login
+
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+// The suite "logins" tests the queries that need a server.
+
+func TestNamesWithLDAPsSpecialCharactersStayText(t *testing.T) {
+	for _, c := range []struct{ user, pattern, want string }{
+		{"a,ou=admins", "cn=${username},dc=x", `cn=a\,ou=admins,dc=x`},
+		{"${user_dn}", "cn=${username},${user_dn}", "cn=${user_dn},cn=b"},
+		{`SALES\a+b`, "cn=${ad_user},ou=${ad_domain}", `cn=a\+b,ou=SALES`},
+		{`SALES\a`, "${username}", `SALES\a`},
+	} {
+		v := variablesOf(c.user)
+		if v["user_dn"] = "cn=b"; v.dn(c.pattern) != c.want {
+			t.Errorf("%s in %s: got %s, want %s", c.user, c.pattern, v.dn(c.pattern), c.want)
+		}
+	}
+	if got, want := equality("uid", "*)(uid=*"), `(uid=\2a\29\28uid=\2a)`; got != want {
+		t.Errorf("got the filter %s, want %s", got, want)
+	}
+}
+
+func TestGuestStaysOnLoopbackInEverySpellingThatLDAPTakes(t *testing.T) {
+	for _, name := range []string{"GUEST", "guest "} {
+		id := &Identity{Name: name, claims: claims{Step: loginconf.Step{Authn: loginconf.LDAP}}}
+		testsupport.ExpectError(t, name, new(Checker).admit(id, from("192.0.2.1")), errLoopback)
+	}
+}
+
+func TestQueriesFailClosed(t *testing.T) {
+	const own = `{match, "${name}", "^${username}-"}`
+	for _, c := range []struct {
+		query, user string
+		want        string
+	}{
+		{own, "a", "accepted"},
+		{own, "b", "refused"},
+		{own, ".*", "refused"},
+		{`{'and', [{equals, "${permission}", "read"}, {'not', {equals, {string, "${vhost}"}, "other"}}]}`, "a", "accepted"},
+		{`{for, [{resource, exchange, {constant, false}}, {name, <<"a-q">>, {constant, true}}]}`, "a", "accepted"},
+		{`{'not', {for, [{resource, exchange, {constant, false}}]}}`, "a", "refused"},
+		{`{'or', [{for, []}, {constant, true}]}`, "a", "accepted"},
+		{`{'not', {'or', [{for, []}, {constant, false}]}}`, "a", "refused"},
+		{`{'and', [{for, []}, {constant, true}]}`, "a", "refused"},
+		{`{'or', [{constant, true}, {exists, "dc=x"}]}`, "a", "accepted"},
+		{`{'not', {in_group, "cn=banned"}}`, "a", "unavailable"},
+	} {
+		checker, _ := checkerWith(t, map[string]string{
+			"auth_backends.1": "ldap", "auth_ldap.servers.1": "127.0.0.1", "auth_ldap.port": "1", "auth_ldap.queries.resource_access": c.query,
+		})
+		q := Question{Vhost: "/", Action: topology.Read, Kind: topology.QueueKind, Name: "a-q"}
+		if err := checker.backend("ldap").may(t.Context(), &Identity{Name: c.user}, q); answerOf(err) != c.want {
+			t.Errorf("%s for %s: got %v, want %s", c.query, c.user, err, c.want)
+		}
+	}
+}

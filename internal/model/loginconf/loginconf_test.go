@@ -1,0 +1,90 @@
+package loginconf
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// parse takes settings in the form "key=value; key=value".
+func parse(text string) (Config, []Problem) {
+	settings := map[string]string{}
+	for setting := range strings.SplitSeq(text, "; ") {
+		key, value, _ := strings.Cut(setting, "=")
+		settings[key] = value
+	}
+	return Parse(settings)
+}
+
+const (
+	withLDAP  = "auth_backends.1=ldap; auth_ldap.servers.1=h; "
+	withOAuth = "auth_backends.1=oauth2; auth_oauth2.resource_server_id=r; auth_oauth2.issuer=https://h; "
+)
+
+func TestTheChainFollowsTheNumbers(t *testing.T) {
+	for text, want := range map[string]string{
+		"auth_mechanisms.1=PLAIN": "[internal]",
+		"auth_backends.10=http; auth_backends.9=rabbit_auth_backend_internal":                                   "[internal http]",
+		"auth_backends.1.authn=http; auth_backends.1.authz=internal":                                            "[http+internal]",
+		"auth_backends.1.1=internal; auth_backends.1.2=http":                                                    "[internal+http]",
+		"auth_backends.1=cache; auth_cache.cached_backend=http":                                                 "[http]",
+		"auth_backends.1=cache; auth_cache.cached_backend.authn=http; auth_cache.cached_backend.authz=internal": "[http+internal]",
+	} {
+		if c, problems := parse(text); fmt.Sprint(c.Chain) != want || problems != nil {
+			t.Errorf("%s: got %v and %v, want %s", text, c.Chain, problems, want)
+		}
+	}
+}
+
+func TestASettingThatCannotBeAppliedIsNamed(t *testing.T) {
+	for text, want := range map[string]string{
+		"auth_backends.1=kerberos":                                          "auth_backends.1",
+		"auth_backends.1=ldap":                                              "auth_ldap.servers.1",
+		"auth_backends.1=cache; auth_cache.cached_backend=cache":            "auth_cache.cached_backend",
+		"auth_mechanisms.1=GSSAPI":                                          "auth_mechanisms.1",
+		"management.disable_basic_auth=true":                                "management.disable_basic_auth",
+		"ssl_cert_login_from=cn":                                            "ssl_cert_login_from",
+		withLDAP + "auth_ldap.use_ssl=yes":                                  "auth_ldap.use_ssl",
+		withLDAP + "auth_ldap.use_sll=true":                                 "auth_ldap.use_sll",
+		withLDAP + "auth_ldap.ssl_options.crl_check=true":                   "auth_ldap.ssl_options.crl_check",
+		withLDAP + "auth_ldap.other_bind.user_dn=cn=a":                      "auth_ldap.other_bind.user_dn",
+		withLDAP + "auth_ldap.queries.vhost_access=":                        "auth_ldap.queries.vhost_access",
+		withLDAP + "auth_ldap.queries.vhost_access={constant, yes}":         "auth_ldap.queries.vhost_access",
+		withLDAP + "auth_ldap.queries.vhost_access={'not', {in_group}}":     "auth_ldap.queries.vhost_access",
+		withLDAP + "auth_ldap.queries.tags=[{administrator, true}]":         "auth_ldap.queries.tags",
+		withLDAP + `auth_ldap.queries.vhost_access={exists, "ou=${vhots}"}`: "auth_ldap.queries.vhost_access",
+		withOAuth + "auth_oauth2.jwks_uri=http://example.com/keys":          "auth_oauth2.jwks_uri",
+		withOAuth + "auth_oauth2.algorithms.1=none":                         "auth_oauth2.algorithms.1",
+		withOAuth + "auth_oauth2.resource_servers.1.id=other":               "auth_oauth2.resource_servers.1.id",
+		withOAuth + "management.oauth_enabled=true":                         "management.oauth_enabled",
+		withOAuth + "auth_backends.2.authz=oauth2":                          "auth_backends.2.authz",
+		withLDAP + "auth_ldap.log=network":                                  "harmless auth_ldap.log",
+		"auth_ldap.servers.1=h":                                             "harmless auth_ldap.servers.1",
+		"auth_mechanisms.1=PLAIN; auth_mechanisms.2=ANONYMOUS":              "harmless auth_mechanisms.2",
+	} {
+		_, problems := parse(text)
+		if key, harmless := strings.CutPrefix(want, "harmless "); len(problems) != 1 || problems[0].Key != key || problems[0].Harmless != harmless {
+			t.Errorf("%s: got %v, want one problem: %s", text, problems, want)
+		}
+	}
+}
+
+func TestAliasesHaveThreeForms(t *testing.T) {
+	const p = "auth_oauth2.scope_aliases."
+	c, problems := parse(withOAuth + p + "admin=a b; " + p + "1.alias=api://x.y; " + p + "1.scope=c; " + p + "dev.ops.1=d; " + p + "dev.ops.2=e")
+	if got, want := fmt.Sprint(c.Tokens.Aliases), "map[admin:[a b] api://x.y:[c] dev.ops:[d e]]"; got != want || problems != nil {
+		t.Errorf("got %s and %v, want %s", got, problems, want)
+	}
+}
+
+func FuzzAnAcceptedQueryIsComplete(f *testing.F) {
+	f.Add(`{for, [{permission, read, {'or', [{in_group_nested, "a"}, {match, {attribute, "a", "b"}, "c"}]}}]}`)
+	f.Fuzz(func(t *testing.T, text string) {
+		c, problems := Parse(map[string]string{"auth_backends.1": "ldap", "auth_ldap.servers.1": "h", "auth_ldap.queries.vhost_access": text})
+		if problems == nil && forms[c.Directory.Vhost.Kind] == "" {
+			t.Errorf("got the kind %q, want a known one", c.Directory.Vhost.Kind)
+		} else if problems == nil {
+			c.Directory.Vhost.NeedsDirectory() // It visits every part.
+		}
+	})
+}
