@@ -103,7 +103,7 @@ func TestOmittedSettingsThatWeakenSecurityAreMarked(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{verified + https + "loopback_users.guest = true\ndefault_pass = guest\ninclude none/*.conf", ""},
 		{"auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN\nauth_backends.1 = internal", ""},
-		{"auth_backends.1 = ldap\nauth_backends.2 = internal", "auth_backends.1"},
+		{"auth_backends.1 = amqp\nauth_backends.2 = internal", "auth_backends.1"},
 		{amqps + "ssl_options.versions.1 = tlsv1.3\nssl_options.versions.2 = tlsv1.2", ""},
 		{amqps + "ssl_options.versions.1 = tlsv1.3", "ssl_options.versions.1"},
 		{amqps + "ssl_options.verify = verify_peer", "ssl_options.verify"},
@@ -112,8 +112,8 @@ func TestOmittedSettingsThatWeakenSecurityAreMarked(t *testing.T) {
 		{"loopback_users.admin = true", "loopback_users.admin"},
 		{"default_password = secret", "default_password"},
 		{"default_pass = encrypted:abc", "default_pass"},
-		{"auth_mechanisms.1 = EXTERNAL", "auth_mechanisms.1"},
-		{"auth_backends.1 = ldap", "auth_backends.1"},
+		{"auth_mechanisms.1 = GSSAPI", "auth_mechanisms.1"},
+		{"auth_backends.1 = ldap\nauth_ldap.servers.1 = h\nauth_ldap.log = true\nauth_ldap.use_sll = true", "auth_ldap.use_sll"},
 		{"prometheus.authentication.enabled = true", "prometheus.authentication.enabled"},
 		{"include none.conf", "include"},
 	} {

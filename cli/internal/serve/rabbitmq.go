@@ -38,7 +38,7 @@ func readRabbitMQ(c *cli.Context, from origins) ([]rabbitconf.Left, error) {
 		}
 	}
 	if len(risky) > 0 {
-		return nil, exit.Errorf(exit.Usage, "the broker would be less secure than RabbitMQ; to accept that, remove these settings", "%w", errors.Join(risky...))
+		return nil, exit.Errorf(exit.Usage, "correct these settings; if you remove them, the broker is less secure than RabbitMQ", "%w", errors.Join(risky...))
 	}
 	for _, f := range translation.Flags {
 		if err := c.Set(f.Name, f.Value); err != nil {

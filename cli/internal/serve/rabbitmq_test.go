@@ -136,7 +136,7 @@ func TestADefaultVhostDoesNotReplaceAUsedOne(t *testing.T) {
 
 func TestAllCommandsRefuseAWeakerConfiguration(t *testing.T) {
 	t.Parallel()
-	dir := rabbitDirectory(t, map[string]string{"advanced.config": "[{rabbit, [{auth_backends, [rabbit_auth_backend_ldap, rabbit_auth_backend_internal]}]}]."})
+	dir := rabbitDirectory(t, map[string]string{"advanced.config": "[{rabbit, [{auth_backends, [rabbit_auth_backend_amqp, rabbit_auth_backend_internal]}]}]."})
 	serve := []string{"serve", "--rabbitmq-config", dir, "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0"}
 	for _, args := range [][]string{serve, append(serve, "--check"), {"translate", dir}} {
 		clitest.Run(t, "", args...).Want(t, exit.Usage, "advanced.config line 1, auth_backends.1: LESS SECURE")

@@ -69,6 +69,8 @@ type Config struct {
 	HTTP bool
 	// Plugins lists further RabbitMQ plugins to enable if HTTP is set.
 	Plugins []string
+	// Settings are added to RabbitMQ's rabbitmq.conf.
+	Settings string
 	// Args are added to the broker's command line.
 	Args []string
 	// Enter, if set, returns a command that runs the broker, such as one that sets limits. It is called

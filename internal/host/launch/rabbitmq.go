@@ -72,7 +72,7 @@ func (r RabbitMQ) command(server string, c Config) (*exec.Cmd, error) {
 			settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", i+1, rabbitNode(m.amqpPort))
 		}
 	}
-	files := map[string]string{"enabled_plugins": plugins, "rabbitmq.conf": settings}
+	files := map[string]string{"enabled_plugins": plugins, "rabbitmq.conf": settings + c.Settings}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(c.Dir, name), []byte(text), 0o644); err != nil {
 			return nil, err

@@ -143,7 +143,7 @@ func TestAnEntryPointWritesTheConfiguration(t *testing.T) {
 	c.login("ops:from-a-file", "").receives("orders", "first")
 
 	c.stop(syscall.SIGTERM)
-	must(t, os.WriteFile(c.root+"/etc/rabbitmq/rabbitmq.conf", []byte("auth_backends.1 = ldap\n"), 0o644))
+	must(t, os.WriteFile(c.root+"/etc/rabbitmq/rabbitmq.conf", []byte("auth_backends.1 = amqp\n"), 0o644))
 	c.boot()
 	c.exits(2)
 	c.logged("auth_backends")
@@ -154,7 +154,7 @@ func TestAnEntryPointWritesTheConfiguration(t *testing.T) {
 
 func TestArgumentsForErlangAreAppliedOrRefused(t *testing.T) {
 	c := fromTestdata(t, "plain").create("rabbitmq")
-	c.Cmd = []string{"rabbitmq-server", "-rabbit", "auth_backends", "[rabbit_auth_backend_ldap]"}
+	c.Cmd = []string{"rabbitmq-server", "-rabbit", "auth_backends", "[rabbit_auth_backend_amqp]"}
 	c.boot()
 	c.exits(2)
 	c.logged("auth_backends")
