@@ -39,6 +39,15 @@ data: /var/lib/mirrormq
 # Clients of amqps have to show a certificate that this authority has signed.
 #tls-client-ca: /etc/mirrormq/clients.pem
 
+# With true, clients without such a certificate may log in with a password.
+#tls-client-optional: false
+
+# Logins by certificate, OAuth 2, LDAP or an HTTP service, with the keys of rabbitmq.conf.
+#logins: {auth_backends.1: internal, auth_backends.2: ldap, auth_ldap.servers.1: ldap.example.com}
+
+# AMQP connections from these addresses begin with a header of the PROXY protocol.
+#proxy-from: [10.0.0.5, 10.0.1.0/24]
+
 # Metrics under RabbitMQ's names, for its dashboards. They need no password.
 #prometheus: 127.0.0.1:15692
 
