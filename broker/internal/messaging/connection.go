@@ -88,7 +88,7 @@ type Connection struct {
 	dirty        []*groupBuffer // buffers that have ops to submit
 	routes       routeCache
 	permits      permitCache
-	identity     *login.Identity // may be nil: see Client.Identity
+	identity     *login.Identity // nil for a user whom the topology alone knows
 	grants       *grants         // constant; nil unless the user has own rights
 	expiry       *time.Timer     // nil if the login never expires
 	relocations  relocations     // tracks queues that are relocated
@@ -138,8 +138,10 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
-	if c.identity = client.Identity; c.identity != nil && c.identity.HasOwnRights() {
-		c.grants = &grants{given: map[login.Question]bool{}}
+	if id := client.Identity; id != nil && !id.IsInternal() {
+		if c.identity = id; id.HasOwnRights() {
+			c.grants = &grants{given: map[login.Question]bool{}}
+		}
 	}
 	_, remote := peer.Addresses()
 	c.localLink = c.inProcess && remote.Network() == entry.LinkNetwork

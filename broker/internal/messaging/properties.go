@@ -26,7 +26,7 @@ func (c *Connection) checkProperties(properties amqp.RawProperties) error {
 
 // impersonator reports whether the user may set user_id to another user's name.
 func (c *Connection) impersonator() (yes bool) {
-	if c.identity != nil && !c.identity.IsInternal() {
+	if c.identity != nil {
 		return slices.Contains(c.identity.Tags(), "impersonator")
 	}
 	c.service.metadata.View(func(s *topology.State) {

@@ -33,40 +33,44 @@ var kinds = map[string]string{
 	"svg": "image/svg+xml", "txt": "text/plain; charset=utf-8",
 }
 
-// files returns the page's files by URL path.
-var files = sync.OnceValue(func() map[string]*file {
+// files returns the page's files by URL path. Each is loaded at its first request, so that a broker whose
+// page nobody opens keeps no copy in memory.
+var files = sync.OnceValue(func() map[string]func() *file {
 	entries, err := built.ReadDir("built")
 	if err != nil {
 		panic(fmt.Sprintf("page: the embedded directory can't be read: %v", err))
 	}
-	all := make(map[string]*file, len(entries))
+	all := make(map[string]func() *file, len(entries))
 	for _, entry := range entries {
-		text, err := built.ReadFile("built/" + entry.Name())
-		if err != nil {
-			panic(fmt.Sprintf("page: embedded file %s can't be read: %v", entry.Name(), err))
-		}
-		var packed bytes.Buffer
-		w := gzip.NewWriter(&packed)
-		_, _ = w.Write(text) // Writes to a buffer can't fail.
-		_ = w.Close()
-		sum := sha256.Sum256(text)
-		name := entry.Name()
-		all["/"+name] = &file{kinds[name[strings.LastIndexByte(name, '.')+1:]], text, packed.Bytes(), `"` + hex.EncodeToString(sum[:8]) + `"`}
+		all["/"+entry.Name()] = sync.OnceValue(func() *file { return load(entry.Name()) })
 	}
 	all["/"] = all["/index.html"]
 	return all
 })
 
+func load(name string) *file {
+	text, err := built.ReadFile("built/" + name)
+	if err != nil {
+		panic(fmt.Sprintf("page: embedded file %s can't be read: %v", name, err))
+	}
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, _ = w.Write(text) // Writes to a buffer can't fail.
+	_ = w.Close()
+	sum := sha256.Sum256(text)
+	return &file{kinds[name[strings.LastIndexByte(name, '.')+1:]], text, packed.Bytes(), `"` + hex.EncodeToString(sum[:8]) + `"`}
+}
+
 // Handler serves the page's files without authentication, and passes all other requests to the given
 // handler.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		f := files()[r.URL.Path]
-		if f == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		loaded := files()[r.URL.Path]
+		if loaded == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
 			next.ServeHTTP(w, r)
 			return
 		}
-		h := w.Header()
+		f, h := loaded(), w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")

@@ -44,7 +44,7 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 	}
 	whole := 0
 	for _, f := range files() {
-		whole += len(f.plain)
+		whole += len(f().plain)
 	}
 	if whole >= 200_000 {
 		t.Errorf("the page's files have %d bytes before compression, want less than 200,000", whole)
