@@ -105,7 +105,7 @@ func (b *Broker) amqpConfig(limits sockets.Shares) amqp091.Config {
 	return amqp091.Config{
 		Version: BuildVersion, Ports: b.listeners.Ports(), Sockets: sockets.New(limits.AMQP), Logger: b.logger,
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
-		Authenticate: b.logins.Authenticate, Mechanisms: b.backends.Mechanisms(), ClientAddresses: b.cluster.ClientAddresses,
+		Authenticate: b.logins.Authenticate, Mechanisms: b.logins.Mechanisms(), ClientAddresses: b.cluster.ClientAddresses,
 	}
 }
 

@@ -104,7 +104,7 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 // log in. The boolean says whether the broker has a CA for its clients.
 func Check(settings map[string]string, hasCA bool) error {
 	b, err := Open(context.Background(), settings, slog.New(slog.DiscardHandler))
-	if err == nil && !hasCA && slices.Equal(b.Mechanisms(), []string{loginconf.External}) {
+	if err == nil && !hasCA && slices.Equal(b.config.Mechanisms, []string{loginconf.External}) {
 		return errors.New("logins: auth_mechanisms: EXTERNAL is the only mechanism, but amqps has no client CA")
 	}
 	return err
@@ -120,9 +120,6 @@ func (b *Backends) Run(ctx context.Context) {
 		c.CloseIdleConnections()
 	}
 }
-
-// Mechanisms returns the SASL mechanisms that clients may use.
-func (b *Backends) Mechanisms() []string { return b.config.Mechanisms }
 
 // newClient returns a client that follows no redirects, because they could carry a password elsewhere.
 func (b *Backends) newClient(secure *tls.Config, timeout time.Duration) *http.Client {

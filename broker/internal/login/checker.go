@@ -232,6 +232,9 @@ func answerOf(err error) string {
 	return apitypes.LoginRefused
 }
 
+// Mechanisms returns the SASL mechanisms that clients may use.
+func (c *Checker) Mechanisms() []string { return c.config().Mechanisms }
+
 // Ways returns the ways in which people log in over HTTP.
 func (c *Checker) Ways() (w Ways) {
 	config := c.config()
