@@ -64,7 +64,11 @@ func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 				clients[i].Send(1, a.ask)
 			}
 			publisher.ExpectAck(1)
-			bt.Receive[*amqp.ChannelCloseOk](closing, 1)
+			if _, m := closing.Method(); m.ID() == amqp.IDBasicCancel { // The queue was gone before the close arrived.
+				bt.Receive[*amqp.ChannelCloseOk](closing, 1)
+			} else if m.ID() != amqp.IDChannelCloseOk {
+				t.Errorf("the closing channel got %v, want close-ok", m.ID())
+			}
 			if m := bt.Receive[*amqp.BasicCancel](watcher, 1); m.ConsumerTag != "watcher" {
 				t.Errorf("basic.cancel is %+v, want the consumer tag \"watcher\"", m)
 			}
