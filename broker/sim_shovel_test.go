@@ -30,7 +30,7 @@ func (v *simShovels) startEngine(p *simProcess) *links.Engine {
 	connect := func(client net.Addr, _ string) (net.Conn, error) {
 		return v.connect(p, strings.TrimPrefix(client.String(), "Shovel ")), nil
 	}
-	return links.Start(b.life.Context(), links.Config{Name: p.of.name, Metadata: b.metadata, Connect: connect, Logger: b.logger},
+	return links.Start(b.life.Context(), links.Config{Name: p.of.name, Metadata: b.metadata, Connect: connect, Owner: b.logins.Owner, Logger: b.logger},
 		links.HostConfig{Replica: b.metadata, Serves: func() bool { return p.ready }})
 }
 

@@ -35,14 +35,6 @@ func parseOutsideOwner(owner string) (o outsideOwner, ok bool) {
 	return o, ok
 }
 
-// OwnerName returns the name of the user who owns a link.
-func OwnerName(owner string) string {
-	if o, is := parseOutsideOwner(owner); is {
-		return o.Name
-	}
-	return owner
-}
-
 // OwnerLabel returns an owner as people see it, such as "shop" or "alice (ldap)".
 func OwnerLabel(owner string) string {
 	if o, is := parseOutsideOwner(owner); is {

@@ -16,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -48,6 +49,7 @@ type End struct {
 	// connection open. Set the field before the first pump runs.
 	Shared bool
 
+	owner        *login.Identity // nil unless the end is local
 	socket       *socket
 	stop         func() bool // cancels socket.closeAfter
 	watchBlocked sync.Once
@@ -111,14 +113,17 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 		ChannelMax: uint16(e.channelMax), FrameSize: e.frameMax,
 		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
 	}
+	var err error
 	if end.Local {
 		if a.ID.Kind == apitypes.LinkMigration {
 			config.Properties[entry.BridgeProperty] = true
 		}
-		end.User = topology.OwnerName(a.Owner)
+		if end.owner, err = a.Config.Owner(a.Owner); err != nil {
+			return nil, err
+		}
+		end.User = end.owner.Name
 		config.SASL = []amqp.Authentication{&amqp.PlainAuth{Username: end.User}}
 	}
-	var err error
 	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
 		wrapper := &headerWrapper{socket: s}
 		if end.Connection, err = amqp.Open(wrapper, config); err != nil {

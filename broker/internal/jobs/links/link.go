@@ -86,7 +86,7 @@ type Config struct {
 	// rights of the given user, whichever login it sends. Lists of connections show the argument
 	// client as the connection's address.
 	Connect func(client net.Addr, user string) (net.Conn, error)
-	// Owner returns the identity of an owner whose rights are not in the topology.
+	// Owner returns the identity of a link's owner.
 	Owner func(owner string) (*login.Identity, error)
 	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It
 	// also returns the HTTP status that stands for its error.

@@ -148,22 +148,16 @@ func (c *consumer) cancelled() error {
 // check repeats the permission check of basic.consume for a local end. A broker checks a consumer only
 // once, and a link's consumer may last for years.
 func (c *consumer) check() error {
-	return c.attempt.checkRead(c.end, topology.QueueKind, c.pump.Queue)
+	return c.end.checkRead(topology.QueueKind, c.pump.Queue)
 }
 
 // checkRead returns an error if the end is local and the link's owner may not read the resource.
-func (a *Attempt) checkRead(e *End, kind topology.ResourceKind, name string) (err error) {
+func (e *End) checkRead(kind topology.ResourceKind, name string) error {
 	if !e.Local {
 		return nil
 	}
-	owner := login.Internal(a.Config.Metadata.View, a.Owner)
-	if topology.IsOutsideOwner(a.Owner) {
-		if owner, err = a.Config.Owner(a.Owner); err != nil {
-			return err
-		}
-	}
 	// The link goes on while a backend is down.
-	if refusal, answered := owner.May(context.Background(), login.Question{Vhost: e.Vhost, Action: topology.Read, Kind: kind, Name: name}); answered && refusal != nil {
+	if refusal, answered := e.owner.May(context.Background(), login.Question{Vhost: e.Vhost, Action: topology.Read, Kind: kind, Name: name}); answered && refusal != nil {
 		return e.Explain(errors.New(refusal.Text))
 	}
 	return nil

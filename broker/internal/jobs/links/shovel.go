@@ -197,7 +197,7 @@ func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
 		a.Update(func(l *apitypes.Link) { l.Source.Declared = l.Source.Declared || declared })
 	} else {
 		p.Queue, err = bindTemporaryQueue(p.From, *s.from.exchange, orEmpty(s.from.key))
-		p.Check = func() error { return atSource(a.checkRead(p.From, topology.ExchangeKind, *s.from.exchange)) }
+		p.Check = func() error { return atSource(p.From.checkRead(topology.ExchangeKind, *s.from.exchange)) }
 	}
 	if err == nil && s.deleteAfter == deleteQueueLength {
 		// After a reconnect, either number may be too low: length if the broker has not yet requeued the
