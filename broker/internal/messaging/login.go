@@ -70,6 +70,9 @@ const recheckTime = 200 * time.Millisecond
 // recheck asks for a right again. The client keeps the right unless the backend refuses it. A slow backend
 // must not stall the client, so a late refusal takes effect through grants.revoked.
 func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
+	if g.asking.Load() >= maxPermits { // The backend hangs, so another goroutine would only wait too.
+		return nil
+	}
 	patience := recheckTime
 	if g.asking.Add(1) > 1 { // The backend has been too slow already.
 		patience = 0
