@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 )
 
 const (
@@ -60,6 +61,8 @@ type remote struct {
 	secret    []byte // the cache's keys are keyed hashes, so that they reveal no password
 	flights   singleflight.Group
 	slots     slots
+	// failedQueries limits the log lines about queries that are neither true nor false.
+	failedQueries rate.Sometimes
 
 	mu struct {
 		sync.Mutex
@@ -76,6 +79,7 @@ type answer struct {
 
 func newRemote(stopping context.Context, b backend, cacheTime time.Duration, log *slog.Logger) *remote {
 	r := &remote{backend: b, stopping: stopping, cacheTime: cacheTime, log: log, secret: []byte(rand.Text()), slots: make(slots, maxRequests)}
+	r.failedQueries.Interval = time.Minute
 	r.mu.answers = map[string]answer{}
 	return r
 }
@@ -103,7 +107,13 @@ func (r *remote) may(ctx context.Context, id *Identity, q Question) error {
 		from = id.From
 	}
 	key := r.key("may", id.Name, id.DN, id.Password, id.GivenTags, from, q)
-	_, err := r.ask(ctx, key, func() (*Identity, error) { return nil, r.backend.may(r.stopping, id, q) })
+	_, err := r.ask(ctx, key, func() (*Identity, error) {
+		err := r.backend.may(r.stopping, id, q)
+		if err != nil && !errors.Is(err, errDenied) && !errors.Is(err, ErrUnavailable) {
+			r.failedQueries.Do(func() { r.log.Warn("a right is refused, because its query failed", "user", id.Name, "err", err) })
+		}
+		return nil, err
+	})
 	return err
 }
 
