@@ -20,8 +20,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -87,7 +87,7 @@ type Broker struct {
 	member       *membership.Member
 	links        *links.Engine
 	messaging    *messaging.Service
-	server       *amqp091.Server
+	server       *transport.Server
 
 	running   bool // the groups' loops have been started
 	stopOnce  sync.Once
@@ -129,6 +129,9 @@ func (b *Broker) HTTPAddr() net.Addr { return b.listeners.Addr(listeners.HTTP) }
 
 // HTTPSAddr is the address of the HTTP listener with TLS, nil for none.
 func (b *Broker) HTTPSAddr() net.Addr { return b.listeners.Addr(listeners.HTTPS) }
+
+// Addr is the address of the listener whose flag has the given name, such as "stomp"; nil for none.
+func (b *Broker) Addr(listener string) net.Addr { return b.listeners.Addr(listeners.Kind(listener)) }
 
 // Condition returns a one-line status. It says whether the broker serves clients and publishers,
 // and gives the reason if the broker does not.

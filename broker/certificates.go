@@ -24,8 +24,7 @@ func (s certificateSources) all() []*certificates.Source {
 func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
 	var clientsError, clusterError error
 	if c.TLSCert != "" {
-		files := certificates.Files{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSClientCA}
-		s.clients, clientsError = certificates.Open(certificates.Config{Use: "clients", Files: files, Logger: c.Logger})
+		s.clients, clientsError = certificates.Open(certificates.Config{Use: "clients", Files: c.clientFiles(), Logger: c.Logger})
 	}
 	if c.clusterTLS() {
 		files := certificates.Files{Cert: c.ClusterTLSCert, Key: c.ClusterTLSKey, CA: c.ClusterTLSCA}
@@ -37,6 +36,10 @@ func (c Config) openCertificates(joined func() []string) (s certificateSources, 
 		s.cluster, clusterError = certificates.Open(config)
 	}
 	return s, errors.Join(clientsError, clusterError)
+}
+
+func (c Config) clientFiles() certificates.Files {
+	return certificates.Files{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSClientCA}
 }
 
 // hosts returns this broker's backbone host and the hosts of all configured brokers.

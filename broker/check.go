@@ -132,6 +132,7 @@ func (o *Outlook) checkAddresses() error {
 	var tried []string
 	for _, l := range []struct{ flag, address string }{
 		{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"backbone", o.Backbone},
+		{"stomp", c.STOMP}, {"stomps", c.STOMPS}, {"web-stomp", c.WebSTOMP}, {"web-stomps", c.WebSTOMPS},
 	} {
 		if l.address == "" || l.address == "-" {
 			continue

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -48,10 +49,15 @@ type Config struct {
 	// broker. Default: AMQP and AMQPS, with a wildcard host replaced by the backbone's host. If only
 	// AdvertiseAMQP is set, its host is used for AMQPS too. "-" advertises nothing.
 	AdvertiseAMQP, AdvertiseAMQPS string
-	// TLSCert and TLSKey are PEM files, required with AMQPS and HTTPS. A running broker reloads these
+	// STOMP and WebSTOMP are the addresses of the listeners for STOMP, over TCP and over WebSocket. STOMPS
+	// and WebSTOMPS are those with TLS. Default none.
+	STOMP, STOMPS, WebSTOMP, WebSTOMPS string
+	// Protocols holds the other settings of STOMP, with the keys of rabbitmq.conf, such as stomp.default_user.
+	Protocols map[string]string
+	// TLSCert and TLSKey are PEM files, required with TLS. A running broker reloads these
 	// and all other certificate files when they change.
 	TLSCert, TLSKey string
-	// TLSClientCA is a PEM file. If it is set, AMQPS clients must present a certificate that this CA
+	// TLSClientCA is a PEM file. If it is set, clients of AMQPS and STOMPS must present a certificate that this CA
 	// signed, unless TLSClientOptional is set.
 	TLSClientCA       string
 	TLSClientOptional bool
@@ -111,7 +117,7 @@ type Config struct {
 	FrameMax int
 	// ChannelMax is the largest number of channels of a connection. Default 2047.
 	ChannelMax int
-	// MaxConnections is how many AMQP connections can be open. Default: as many as MemoryLimit and
+	// MaxConnections is how many connections can be open. Default: as many as MemoryLimit and
 	// the process's limit on open files allow.
 	MaxConnections int
 	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
@@ -279,10 +285,13 @@ func (c Config) link(source *certificates.Source) backbone.Config {
 func (c Config) listeners() listeners.Config {
 	all := map[listeners.Kind]string{
 		listeners.AMQP: c.AMQP, listeners.AMQPS: c.AMQPS, listeners.HTTP: c.HTTP, listeners.HTTPS: c.HTTPS, listeners.Prometheus: c.Prometheus,
+		listeners.STOMP: c.STOMP, listeners.STOMPS: c.STOMPS, listeners.WebSTOMP: c.WebSTOMP, listeners.WebSTOMPS: c.WebSTOMPS,
 	}
 	maps.DeleteFunc(all, func(_ listeners.Kind, at string) bool { return at == "" || at == "-" })
+	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.
 	return listeners.Config{
-		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Logger: c.Logger,
+		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Protocols: protocols,
+		ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Logger: c.Logger,
 	}
 }
 

@@ -336,7 +336,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 	f := newFront(b.Metadata(), testFrontConfig(b))
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
-	go func() { served <- f.Serve(l) }()
+	go func() { served <- f.Serve(l, f.Server) }()
 	address := l.Addr().String()
 	c := bt.OpenChannelRaw(t, address)
 	c.Declare("q", bt.DurableQueue)

@@ -48,7 +48,7 @@ func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
 func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}) }
-func (b *Broker) AMQPConfig() amqp091.Config        { return b.amqpConfig(sockets.Shares{}) }
+func (b *Broker) AMQPConfig() amqp091.Config        { return b.amqpConfig() }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
 func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(reason) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
@@ -78,7 +78,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
-	s.Serve(b.messaging, b.server)
+	s.Serve(b.messaging, amqp091.New(b.server, b.amqpConfig()))
 	return s
 }
 

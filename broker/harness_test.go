@@ -11,6 +11,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -31,7 +32,7 @@ type frontConfig struct {
 
 func newFront(m messaging.Metadata, c frontConfig) front {
 	service := messaging.New(m, c.Config)
-	return front{service, amqp091.New(service, c.AMQP)}
+	return front{service, amqp091.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), c.AMQP)}
 }
 
 // testFrontConfig returns the configuration that most tests use.
@@ -39,8 +40,7 @@ func testFrontConfig(b *broker.Broker) frontConfig {
 	c := frontConfig{b.MessagingConfig(), b.AMQPConfig()}
 	c.Name, c.AMQP.Version, c.Copies = "test", "0", 1
 	c.MaxMessageSize, c.AMQP.ChannelMax, c.AMQP.FrameMax, c.AMQP.Heartbeat = 16<<20, 2047, 131072, time.Minute
-	c.Slots = 1          // There is only one slot, so if a goroutine waits while holding it, all others are blocked.
-	c.AMQP.Sockets = nil // Only Start computes the socket limit.
+	c.Slots = 1 // There is only one slot, so if a goroutine waits while holding it, all others are blocked.
 	return c
 }
 
@@ -61,7 +61,7 @@ func serveMetadata(t testing.TB, m messaging.Metadata, config frontConfig) (fron
 	f := newFront(m, config)
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
-	go func() { served <- f.Serve(l) }()
+	go func() { served <- f.Serve(l, f.Server) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()

@@ -126,7 +126,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 		}
 		if why := b.life.CutOff(); why != nil && !refusing {
 			b.logger.Warn("clients are refused until most brokers can be reached", "err", why)
-			b.listeners.RefuseAMQP()
+			b.listeners.Refuse()
 			refusing = true
 			if b.config.OnCutOff != nil {
 				b.config.OnCutOff(b)

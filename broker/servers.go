@@ -14,6 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/stompserver"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -100,10 +102,34 @@ func (b *Broker) anyAlarm() string {
 	return ""
 }
 
+// startServers accepts the clients of all protocols.
+func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
+	b.server = transport.New(b.messaging, sockets.New(limits.AMQP), b.logger)
+	serve := func(p transport.Protocol, kinds ...listeners.Kind) {
+		for _, l := range set.Of(kinds...) {
+			b.life.Spawn(func() {
+				if err := b.server.Serve(l, p); err != nil {
+					b.logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
+				}
+			})
+		}
+	}
+	amqp := amqp091.New(b.server, b.amqpConfig())
+	serve(amqp, listeners.AMQP, listeners.AMQPS)
+	settings := b.config.listeners().Protocols
+	stomp := &stompserver.Server{
+		Transport: b.server, STOMP: settings.STOMP, Authenticate: b.logins.Authenticate, MaxProperties: b.config.FrameMax - 12,
+		Product: "RabbitMQ/" + amqp091.CompatibleVersion + " MirrorMQ/" + BuildVersion,
+	}
+	serve(stomp, listeners.STOMP, listeners.STOMPS)
+	serve(stomp.Over(settings.WebSTOMP), listeners.WebSTOMP, listeners.WebSTOMPS)
+	b.operations.Serve(b.messaging, amqp)
+}
+
 // amqpConfig returns the configuration of the AMQP server.
-func (b *Broker) amqpConfig(limits sockets.Shares) amqp091.Config {
+func (b *Broker) amqpConfig() amqp091.Config {
 	return amqp091.Config{
-		Version: BuildVersion, Ports: b.listeners.Ports(), Sockets: sockets.New(limits.AMQP), Logger: b.logger,
+		Version: BuildVersion, Ports: b.listeners.Ports(),
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
 		Authenticate: b.logins.Authenticate, Mechanisms: b.logins.Mechanisms(), ClientAddresses: b.cluster.ClientAddresses,
 	}

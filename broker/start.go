@@ -12,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
@@ -94,9 +93,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if err := b.serve(b.listeners, limits); err != nil {
 		return err
 	}
-	b.logger.Info("broker is ready", "name", c.Name, "data", c.Data,
-		b.listeners.Attr(listeners.AMQP), b.listeners.Attr(listeners.AMQPS), b.listeners.Attr(listeners.HTTP), b.listeners.Attr(listeners.HTTPS),
-		"took", time.Since(started).Round(time.Millisecond))
+	b.logger.Info("broker is ready", "name", c.Name, "data", c.Data, b.listeners.Attr(), "took", time.Since(started).Round(time.Millisecond))
 	return nil
 }
 
@@ -128,9 +125,9 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	return nil
 }
 
-// serve accepts AMQP connections and marks the broker as ready.
+// serve accepts clients and marks the broker as ready.
 func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
-	if err := set.ResumeAMQP(); err != nil {
+	if err := set.Resume(); err != nil {
 		return err
 	}
 	service := messaging.New(b.metadata, b.messagingConfig(limits))
@@ -139,15 +136,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 		b.messaging = service
 		service.SetCopies(b.layout.PresentCopies())
 	})
-	b.server = amqp091.New(b.messaging, b.amqpConfig(limits))
-	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
-		b.life.Spawn(func() {
-			if err := b.server.Serve(l); err != nil {
-				b.logger.Error("an AMQP listener stopped with an error", "address", l.Addr(), "err", err)
-			}
-		})
-	}
-	b.operations.Serve(b.messaging, b.server)
+	b.startServers(set, limits)
 	b.life.Spawn(b.watchLog)
 	b.life.Spawn(b.metadata.Sweep)
 	b.life.Spawn(b.metadata.Spread)

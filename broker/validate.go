@@ -8,13 +8,11 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
-	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 // Validate returns all problems in c, joined into one error. Start runs the same checks. Call
@@ -44,14 +42,14 @@ func (c Config) validate() error {
 	if c.Data == "" {
 		refuse("data directory: none given")
 	}
-	c.validateAddresses(refuse)
-	c.validateTLS(refuse)
+	errs = append(errs, c.listeners().Check(c.clientFiles()))
+	c.validateClusterTLS(refuse)
 	if _, known := fsyncPolicies[c.Fsync]; !known {
 		refuse("fsync %q: want always, interval or never", c.Fsync)
 	}
 	errs = append(errs, login.CheckFirstUser(c.AdminUser, c.AdminPassword), c.validateSeed(), c.validateDefaults())
-	_, proxiesError := listeners.ParseProxies(c.ProxyFrom)
-	errs = append(errs, proxiesError, login.Check(c.Logins, c.TLSClientCA != ""))
+	_, protocolsError := protocolconf.Parse(c.Protocols)
+	errs = append(errs, protocolsError, login.Check(c.Logins, c.TLSClientCA != ""))
 	if c.LoadDefinitions != "" {
 		_, err := c.readDefinitions()
 		errs = append(errs, err)
@@ -130,19 +128,7 @@ func (c Config) validateJoin(refuse func(format string, args ...any)) {
 	}
 }
 
-func (c Config) validateTLS(refuse func(format string, args ...any)) {
-	switch {
-	case c.AMQPS != "" && (c.TLSCert == "" || c.TLSKey == ""):
-		refuse("amqps needs a certificate and a key")
-	case c.HTTPS != "" && (c.TLSCert == "" || c.TLSKey == ""):
-		refuse("https needs a certificate and a key")
-	case c.AMQPS == "" && c.TLSClientCA != "":
-		refuse("a client CA is given, but no amqps address")
-	case c.TLSClientOptional && c.TLSClientCA == "":
-		refuse("tls client optional: no client CA is given")
-	case c.AMQPS == "" && c.HTTPS == "" && (c.TLSCert != "" || c.TLSKey != ""):
-		refuse("a certificate or key is given, but no amqps or https address")
-	}
+func (c Config) validateClusterTLS(refuse func(format string, args ...any)) {
 	switch {
 	case !c.clusterTLS():
 	case !c.clustered():
@@ -151,19 +137,6 @@ func (c Config) validateTLS(refuse func(format string, args ...any)) {
 		refuse("cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
 	case (c.ClusterTLSCert == "") != (c.ClusterTLSKey == ""):
 		refuse("cluster tls: give both a certificate and its key, or neither")
-	}
-}
-
-func (c Config) validateAddresses(refuse func(format string, args ...any)) {
-	for kind, at := range base.InKeyOrder(c.listeners().Addresses) {
-		if err := address.CheckListening(at); err != nil {
-			refuse("%s address %q: %w", kind, at, err)
-		}
-	}
-	for flag, at := range base.InKeyOrder(map[string]string{"advertise-amqp": c.AdvertiseAMQP, "advertise-amqps": c.AdvertiseAMQPS}) {
-		if err := address.CheckAdvertised(at); err != nil {
-			refuse("%s %q: %w", flag, at, err)
-		}
 	}
 }
 

@@ -28,7 +28,7 @@ var brokerRooms = []string{
 
 var arrows = []forbidden{
 	{[]string{"internal/model/entry"}, ours, false, "entry is the lowest layer"},
-	{[]string{"internal/wire/amqp"}, ours, true, "amqp is a codec and knows no broker"},
+	{[]string{"internal/wire"}, append([]string{"internal/host", "internal/model"}, brokerRooms...), true, "a codec knows no broker"},
 	{[]string{"internal/model/figures", "internal/model/apitypes"}, brokerRooms, false, "the command line uses figures and apitypes without a broker"},
 	{[]string{"queue"}, []string{"log", "replicate", "elect"}, true, "only the broker connects these packages"},
 	{[]string{"log"}, []string{"queue", "replicate", "elect"}, true, "only the broker connects these packages"},

@@ -1,12 +1,14 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -33,6 +35,7 @@ type Credentials struct {
 	IsToken        bool              // Password is known to be a token, so no other backend gets to see it
 	Certificate    *x509.Certificate // replaces User and Password; the TLS handshake has verified it
 	Remote         net.Addr
+	Origin         string // of the web page that has opened the connection; "" for none
 
 	vouched  bool // a certificate or another backend has proved that the client is User
 	uncached bool
@@ -74,7 +77,7 @@ func (c *Checker) Authenticate(ctx context.Context, given Credentials) (id *Iden
 	endTurn, err := c.awaitTurn(ctx, from, given.User)
 	if err == nil {
 		if id, wrong, err = c.verify(ctx, &given, nil); err == nil {
-			err = c.admit(id, given.Remote)
+			err = cmp.Or(c.admit(id, given.Remote), c.admitPage(id, given.Origin))
 			wrong = err != nil
 		}
 	}
@@ -257,6 +260,18 @@ func (c *Checker) admit(id *Identity, remote net.Addr) error {
 		return c.Admit(strings.ToLower(strings.TrimSpace(id.Name)), remote)
 	}
 	return c.Admit(id.Name, remote)
+}
+
+// admitPage keeps the pages of other sites from using a browser on this machine to log in as guest.
+func (c *Checker) admitPage(id *Identity, origin string) error {
+	page, err := url.Parse(origin)
+	if origin == "" || err == nil && (page.Scheme == "file" || page.Hostname() == "localhost" || net.ParseIP(page.Hostname()).IsLoopback()) {
+		return nil
+	}
+	if c.admit(id, nil) != nil {
+		return fmt.Errorf("the user guest may log in only from a page of localhost, not from one of %.100q", origin)
+	}
+	return nil
 }
 
 // Admit returns nil if the user may connect from remote.

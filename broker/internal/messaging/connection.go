@@ -42,6 +42,8 @@ type Client struct {
 	Properties   amqp.Table
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
+	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
+	WholeBodies bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
@@ -64,6 +66,7 @@ type Connection struct {
 	started      time.Time
 	heartbeat    time.Duration
 	hearsCancels bool
+	wholeBodies  bool
 	inProcess    bool
 	link         bool // the client is a link: see entry.LinkProperty
 	localLink    bool // the client is a link that runs on this broker
@@ -136,7 +139,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{
 		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
+		wholeBodies: client.WholeBodies, inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {
@@ -217,6 +220,15 @@ func (c *Connection) Flush() {
 	c.tally.flush(c)
 }
 
+// AwaitStored flushes, and waits until the groups have stored all publishes and settlements so far, and the
+// writer has taken their confirms. It returns false if some may be lost since the last call, or if the
+// connection closes first. A publish that a full queue refuses does not count as lost.
+func (c *Connection) AwaitStored() (all bool) {
+	c.Flush()
+	c.wait(&c.slot, func() { c.relocations.whileIdle(func() { all = c.outbox.awaitStored() }) })
+	return all
+}
+
 // Attend does the work for which Peer.Interrupt was called. Consumers follow their relocated queues, and
 // those that have timed out end.
 func (c *Connection) Attend() { c.followQueues() }
@@ -235,8 +247,8 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	// Pending output counts toward the memory that the connection holds, because the output stays in
 	// memory until the client reads it.
 	unread := c.outbox.unread()
-	c.hold(unread)
-	defer c.hold(-unread)
+	c.Hold(unread)
+	defer c.Hold(-unread)
 	for again := true; again; {
 		var left bool
 		c.wait(&c.slot, func() { c.relocations.whileIdle(func() { left = c.outbox.awaitReadable() }) })

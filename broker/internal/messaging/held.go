@@ -106,8 +106,9 @@ func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) t
 	return now.Sub(p.since)
 }
 
-// hold adds n bytes to the connection's held memory; n may be negative. Any goroutine may call it.
-func (c *Connection) hold(n int) {
+// Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum
+// must return to 0. If all clients hold too much, the service closes some. Safe from any goroutine.
+func (c *Connection) Hold(n int) {
 	c.holding.bytes.Add(int64(n))
 	if held := &c.service.held; held.bytes.Add(int64(n)) > held.limit && n > 0 {
 		c.service.closeHolders()

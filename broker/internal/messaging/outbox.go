@@ -109,6 +109,7 @@ type outbox struct {
 		publishing  bool   // the client has published, so it can be blocked
 		sentBlocked bool   // the client was told that it is blocked
 
+		failed       bool // a submission has failed: see awaitStored
 		recheckStale bool
 		client       clientState
 		closing      bool // the reader must not wait: the connection has failed, or the client has left and none of its publishes remain

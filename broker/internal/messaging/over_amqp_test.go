@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -24,8 +25,8 @@ type server struct {
 
 func newTestServer(state *topology.State, g messaging.Group) server {
 	service := messaging.NewTestService(state, g)
-	return server{service, amqp091.New(service, amqp091.Config{
-		ChannelMax: 2047, FrameMax: 131072, Heartbeat: time.Minute, Logger: slog.New(slog.DiscardHandler),
+	return server{service, amqp091.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), amqp091.Config{
+		ChannelMax: 2047, FrameMax: 131072, Heartbeat: time.Minute,
 		Authenticate: fakes.AnyLogin, ClientAddresses: fakes.NoAddresses,
 	})}
 }

@@ -86,6 +86,7 @@ type Delivery struct {
 
 	Exchange, RoutingKey []byte
 	Properties           amqp.RawProperties
-	Size                 int    // of the body, in bytes
-	Body                 []byte // nil if the body is large: see Sink.AppendPiece
+	Size                 int // of the body, in bytes
+	// Of these two, one is nil. The Sink may look at a large body, but appends it only in AppendPiece.
+	Body, LargeBody []byte
 }

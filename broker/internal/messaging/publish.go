@@ -62,7 +62,7 @@ func (ch *Channel) holdContent() {
 	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
 		ch.conn.holding.partial.Add(int64(now - in.held))
 		ch.conn.holding.touch()
-		ch.conn.hold(now - in.held)
+		ch.conn.Hold(now - in.held)
 		in.held = now
 	}
 }
@@ -72,7 +72,7 @@ func (ch *Channel) releaseHeld() {
 	in := &ch.incoming
 	if in.held > 0 {
 		ch.conn.holding.partial.Add(int64(-in.held))
-		ch.conn.hold(-in.held)
+		ch.conn.Hold(-in.held)
 		in.held = 0
 	}
 	if in.large > 0 {
@@ -106,6 +106,12 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	in := &ch.incoming
 	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
 	return nil
+}
+
+// IsRouted reports whether a publish would reach a queue by its key alone, or returns the error of BeginPublish.
+func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
+	r, err := ch.conn.routes.find(ch.conn, exchange, key)
+	return err == nil && len(r.targets) > 0, err
 }
 
 // keepOptions stores a copy of o, because o.Producer points into the protocol's input.

@@ -85,6 +85,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 		}
 	}
 	c.counts.Confirm += acked
+	out.mu.failed = out.mu.failed || o.Err != nil
 	s.buffer.window.release(s.size)
 	out.release(&out.mu.submissions, s.size)
 	out.mu.Unlock()

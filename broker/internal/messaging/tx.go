@@ -96,7 +96,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 		added += len(p.ops) - before + len(t.queues)*referenceBytes
 	}
 	tx.bytes += added
-	ch.conn.hold(added)
+	ch.conn.Hold(added)
 	if tx.bytes > maxTxBytes+int(ch.conn.service.config.MaxMessageSize) {
 		return amqp.PreconditionFailed("transaction larger than %d bytes", maxTxBytes)
 	}
@@ -106,7 +106,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 // dropTransaction forgets a closing channel's open transaction, if it has one.
 func (ch *Channel) dropTransaction() {
 	if ch.tx != nil {
-		ch.conn.hold(-ch.tx.bytes)
+		ch.conn.Hold(-ch.tx.bytes)
 		ch.tx = nil
 	}
 }
@@ -138,7 +138,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		return context.WithTimeout(ctx, time.Duration(max(tx.entries(), 1))*gateway.CallTimeout)
 	}
 	ch.runWithin(ctx, within, func(ctx context.Context) error {
-		defer ch.conn.hold(-tx.bytes)
+		defer ch.conn.Hold(-tx.bytes)
 		switch err := tx.commit(ctx, ch.conn); {
 		case err == errRefused, err == nil && tx.blind:
 			return amqp.PreconditionFailed("partial tx completion") // RabbitMQ's text.

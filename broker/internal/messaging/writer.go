@@ -167,7 +167,7 @@ func (w *writer) encode(d *delivery) error {
 		if err := w.flush(); err != nil { // Flush first: reserveBody may block for a long time.
 			return err
 		}
-		if err := w.reserveBody(int(d.ref.Size)); err != nil {
+		if err := w.reserveBody(int(d.ref.Size), w.conn.heartbeat/2); err != nil {
 			return err
 		}
 		if !channel.IsOpen() || w.conn.state.Load() != Running {
@@ -203,6 +203,8 @@ func (w *writer) encode(d *delivery) error {
 	}
 	if next.Size < largeBody {
 		next.Body = content.Body
+	} else {
+		next.LargeBody = content.Body
 	}
 	if w.buffer = channel.sink.AppendDelivery(w.buffer, next); next.Size >= largeBody {
 		if err := w.appendLargeBody(d, content.Body); err != nil {

@@ -68,7 +68,11 @@ func (w *writer) appendLargeBody(d *delivery, body []byte) error {
 
 // reloadBody reloads a body that was freed during a write.
 func (w *writer) reloadBody(d *delivery) error {
-	if err := w.reserveBody(int(d.ref.Size)); err != nil {
+	beat := w.conn.heartbeat / 2
+	if w.conn.wholeBodies {
+		beat = 0
+	}
+	if err := w.reserveBody(int(d.ref.Size), beat); err != nil {
 		return err
 	}
 	content, err := w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
@@ -77,8 +81,9 @@ func (w *writer) reloadBody(d *delivery) error {
 }
 
 // reserveBody waits until there is room to load a large body, and counts the body in bodyMemory. No
-// other goroutine writes to the socket, so reserveBody must send the heartbeats while it waits.
-func (w *writer) reserveBody(size int) error {
+// other goroutine writes to the socket, so reserveBody must send the heartbeats while it waits: one
+// for each beat, unless that is 0.
+func (w *writer) reserveBody(size int, beat time.Duration) error {
 	c, memory := w.conn, &w.conn.service.held.bodies
 	count := func() {
 		if more := size - w.large.reserved; more > 0 {
@@ -96,7 +101,7 @@ func (w *writer) reserveBody(size int) error {
 	place := &waiter{out: &c.outbox}
 	for {
 		counted := false
-		c.wait(&w.slot, func() { counted = c.outbox.awaitRoom(place, &memory.sharedWindow, c.heartbeat/2, count) })
+		c.wait(&w.slot, func() { counted = c.outbox.awaitRoom(place, &memory.sharedWindow, beat, count) })
 		if counted {
 			return nil
 		}

@@ -190,8 +190,8 @@ func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 			writers[i] = newWriter(t.Context(), c)
 			go func() {
 				waits[i] = true
-				_ = writers[i].reserveBody(100_000)
-				_ = writers[i].reserveBody(200_000) // A writer that already holds a body doesn't wait.
+				_ = writers[i].reserveBody(100_000, writers[i].conn.heartbeat/2)
+				_ = writers[i].reserveBody(200_000, writers[i].conn.heartbeat/2) // A writer that already holds a body doesn't wait.
 				waits[i] = false
 			}()
 			synctest.Wait()

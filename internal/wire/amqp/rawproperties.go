@@ -46,17 +46,23 @@ func (p RawProperties) Priority() uint8 {
 	return 0
 }
 
+// IsPersistent reports whether the delivery mode is 2.
+func (p RawProperties) IsPersistent() bool {
+	v, ok := p.value(FlagDeliveryMode)
+	return ok && v[0] == 2
+}
+
 // ReplyTo returns the reply_to property.
-func (p RawProperties) ReplyTo() ([]byte, bool) { return p.text(FlagReplyTo) }
+func (p RawProperties) ReplyTo() ([]byte, bool) { return p.Text(FlagReplyTo) }
 
 // Expiration returns the expiration property: milliseconds in decimal digits, not validated.
-func (p RawProperties) Expiration() ([]byte, bool) { return p.text(FlagExpiration) }
+func (p RawProperties) Expiration() ([]byte, bool) { return p.Text(FlagExpiration) }
 
 // MessageID returns the message_id property.
-func (p RawProperties) MessageID() ([]byte, bool) { return p.text(FlagMessageID) }
+func (p RawProperties) MessageID() ([]byte, bool) { return p.Text(FlagMessageID) }
 
 // CorrelationID returns the correlation_id property.
-func (p RawProperties) CorrelationID() ([]byte, bool) { return p.text(FlagCorrelationID) }
+func (p RawProperties) CorrelationID() ([]byte, bool) { return p.Text(FlagCorrelationID) }
 
 // Timestamp returns the timestamp property, in seconds since 1970.
 func (p RawProperties) Timestamp() (uint64, bool) {
@@ -68,7 +74,7 @@ func (p RawProperties) Timestamp() (uint64, bool) {
 }
 
 // UserID returns the user_id property.
-func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
+func (p RawProperties) UserID() ([]byte, bool) { return p.Text(FlagUserID) }
 
 // AppendWithInteger appends p to dst, with the given header set to n (field type l). It replaces any
 // header of that name. A broker can thus add a header to a delivery without decoding the other
@@ -144,7 +150,8 @@ func (p RawProperties) AppendWithReplyTo(dst []byte, name string) []byte {
 	return append(dst, p[start+len(old):]...)
 }
 
-func (p RawProperties) text(flag uint16) ([]byte, bool) {
+// Text returns the property with the given flag. REQUIRES: that property is a short string.
+func (p RawProperties) Text(flag uint16) ([]byte, bool) {
 	v, ok := p.value(flag)
 	if !ok {
 		return nil, false

@@ -8,7 +8,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
-	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/wire/stream"
 )
 
 // ErrProtocolHeader is returned by Reader.ProtocolHeader for a client that
@@ -16,50 +17,23 @@ import (
 var ErrProtocolHeader = errors.New("amqp: not the protocol header of AMQP 0-9-1")
 
 // Reader reads frames from a stream. It is not safe for concurrent use.
-//
-// An idle connection uses little memory, and a busy one gets many frames per read. Buffers are
-// pooled in three sizes (buffer.go). The Reader takes a larger buffer whenever a read fills the
-// current one, and releases the buffer when the stream is idle. A TCP or Unix connection on a Unix
-// system holds no buffer while it waits (source_unix.go); any other stream holds a buffer of the
-// smallest size.
-//
-// Memory grows with the bytes received, never with the size that a frame claims.
 type Reader struct {
-	source source
-	// buffer.bytes[start:end] has been read from the stream but not yet returned to the caller. The
-	// buffer may be nil when it is empty.
-	buffer     *buffer
-	start, end int
-	// tier is the index in bufferSizes of the size that suits the recent reads.
-	tier int
+	stream.Reader
 	// maxPayload is the longest payload that is accepted.
 	maxPayload uint32
 	// err is a sticky error: a malformed frame, or the end of the stream.
-	err  error
-	slot Slot
-	// received counts the bytes read, including partial frames.
-	received atomic.Uint64
+	err error
 }
 
 // NewReader returns a Reader of r that accepts frames of up to maxFrame octets; 0 means no limit.
 // Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE), the Reader accepts frames that exceed the limit by
 // up to eight octets, because a peer may not count the frame's header and end marker.
-//
-// The Reader may read a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and
-// Close work as usual.
 func NewReader(r io.Reader, maxFrame uint32) *Reader {
-	f := &Reader{source: newSource(r), slot: noSlot{}}
+	f := new(Reader)
+	f.Open(r)
 	f.SetMaxFrame(maxFrame)
 	return f
 }
-
-// SetSlot gives the Reader a slot (a permission to run), which it releases while it waits for data.
-// The Reader also releases and retakes the slot before each read, so that a busy peer can't monopolize
-// the slot. The caller must hold the slot when it calls SetSlot, and holds it again after every Next.
-func (r *Reader) SetSlot(slot Slot) { r.slot = slot }
-
-// Received returns the number of bytes read so far. Safe from any goroutine.
-func (r *Reader) Received() uint64 { return r.received.Load() }
 
 // SetMaxFrame sets the size limit for later frames, after connection.tune.
 func (r *Reader) SetMaxFrame(maxFrame uint32) {
@@ -74,11 +48,11 @@ func (r *Reader) SetMaxFrame(maxFrame uint32) {
 // fails, it returns the same errors as Next.
 func (r *Reader) ProtocolHeader() error {
 	for {
-		b := r.unread()
+		b := r.Unread()
 		if len(b) >= len(ProtocolHeader) {
 			switch string(b[:len(ProtocolHeader)]) {
 			case ProtocolHeader, "AMQP\x01\x01\x00\x09", "AMQP\x01\x01\x09\x01":
-				r.start += len(ProtocolHeader)
+				r.Discard(len(ProtocolHeader))
 				return nil
 			}
 			return ErrProtocolHeader
@@ -103,12 +77,12 @@ func (r *Reader) Next() (Frame, error) {
 		if r.err != nil {
 			return Frame{}, r.err
 		}
-		frame, size, err := cutFrame(r.unread(), r.maxPayload)
+		frame, size, err := cutFrame(r.Unread(), r.maxPayload)
 		if err != nil {
 			return Frame{}, r.stop(err)
 		}
 		if size > 0 {
-			r.start += size
+			r.Discard(size)
 			return frame, nil
 		}
 		if err := r.fill(); err != nil {
@@ -123,7 +97,7 @@ func (r *Reader) Buffered() bool {
 	if r.err != nil {
 		return true
 	}
-	_, size, err := cutFrame(r.unread(), r.maxPayload)
+	_, size, err := cutFrame(r.Unread(), r.maxPayload)
 	return size > 0 || err != nil
 }
 
@@ -185,29 +159,13 @@ func erlangBinary(b []byte) string {
 	return "<<" + strings.Join(numbers, ",") + ">>"
 }
 
-func (r *Reader) unread() []byte {
-	if r.buffer == nil {
-		return nil
-	}
-	return r.buffer.bytes[r.start:r.end]
-}
-
-// fill reads once. It gets at least one byte or returns an error.
+// fill reads once, and makes the end of the stream sticky.
 func (r *Reader) fill() error {
 	if r.err != nil {
 		return r.err
 	}
-	r.slot.End()
-	r.slot.Begin()
-	n, err := r.source.read(r)
-	if n > 0 {
-		// If the read also failed, the next read returns the error again.
-		return nil
-	}
-	if err == io.EOF {
-		if r.end > r.start {
-			err = io.ErrUnexpectedEOF
-		}
+	err := r.Fill()
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
 		return r.stop(err)
 	}
 	return err
@@ -216,78 +174,6 @@ func (r *Reader) fill() error {
 // stop makes err sticky and releases the buffer.
 func (r *Reader) stop(err error) error {
 	r.err = err
-	r.release()
+	r.Release()
 	return err
-}
-
-// readSpace returns the non-empty space for the next read, in a buffer whose tier is at least r.tier.
-// If brief is set, the caller expects few bytes or a long wait, and gets the smallest buffer
-// instead. But a partial frame that is too long for the smallest buffer stays where it is. Without
-// this exception, a peer that sends byte by byte would cause a copy back and forth for each byte.
-func (r *Reader) readSpace(brief bool) []byte {
-	unread := r.end - r.start
-	tier := r.tier
-	if brief = brief && unread < bufferSizes[0]; brief {
-		tier = 0
-	}
-	for tier < largestTier && bufferSizes[tier] <= unread {
-		tier++
-	}
-	switch {
-	case r.buffer == nil:
-		r.buffer = takeBuffer(tier)
-	case unread == len(r.buffer.bytes):
-		r.move(r.buffer.larger())
-	case r.buffer.tier < tier || brief && r.buffer.tier > 0:
-		r.move(takeBuffer(tier))
-	case unread == 0:
-		r.start, r.end = 0, 0
-	case len(r.buffer.bytes)-r.end < len(r.buffer.bytes)/2 && r.start > 0:
-		// Keep half of the buffer free, so that reads stay large. This copies less than one frame, and
-		// no frame is copied twice.
-		copy(r.buffer.bytes, r.buffer.bytes[r.start:r.end])
-		r.start, r.end = 0, unread
-	}
-	return r.buffer.bytes[r.end:]
-}
-
-// move copies the unread bytes to another buffer and releases the old one.
-func (r *Reader) move(to *buffer) {
-	n := copy(to.bytes, r.buffer.bytes[r.start:r.end])
-	r.buffer.give()
-	r.buffer, r.start, r.end = to, 0, n
-}
-
-// shrink releases or shrinks the buffer while the stream is idle.
-func (r *Reader) shrink() {
-	switch unread := r.end - r.start; {
-	case r.buffer == nil:
-	case unread == 0:
-		r.release()
-	case unread < bufferSizes[0] && r.buffer.tier > 0:
-		r.move(takeBuffer(0))
-	}
-}
-
-// release returns the buffer to its pool and drops any unread bytes.
-func (r *Reader) release() {
-	if r.buffer != nil {
-		r.buffer.give()
-		r.buffer, r.start, r.end = nil, 0, 0
-	}
-}
-
-// recordRead records that a read put n bytes into a space of the given size, and adjusts the tier of
-// the next buffer. It reports whether the stream may have more bytes.
-func (r *Reader) recordRead(n, room int) (more bool) {
-	r.end += n
-	r.received.Add(uint64(n))
-	if n == room {
-		r.tier = min(r.tier+1, largestTier)
-		return true
-	}
-	if r.tier > 0 && n < bufferSizes[r.tier-1]/2 {
-		r.tier--
-	}
-	return false
 }

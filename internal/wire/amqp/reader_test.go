@@ -53,7 +53,7 @@ func TestReaderParsesFramesAcrossReadBoundaries(t *testing.T) {
 					t.Fatalf("seed %d: got %v at the end, want io.EOF", seed, err)
 				}
 			}
-			if reader.buffer != nil {
+			if reader.Size() != 0 {
 				t.Error("the reader holds a buffer after the stream ended, want none")
 			}
 		})
@@ -221,7 +221,7 @@ func TestADeadlineLosesNoByte(t *testing.T) {
 // number of bytes. Each call must time out.
 func idleWith(t *testing.T, reader *Reader, server net.Conn, unread int) {
 	t.Helper()
-	for first := true; first || len(reader.unread()) < unread; first = false {
+	for first := true; first || len(reader.Unread()) < unread; first = false {
 		server.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 		if _, err := reader.Next(); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("Next returned %v, want os.ErrDeadlineExceeded", err)
@@ -252,16 +252,16 @@ func TestIdleReaderShrinksItsBuffer(t *testing.T) {
 			for range 1000 {
 				_, err := reader.Next()
 				testsupport.Must(t, err)
-				largest = max(largest, len(reader.buffer.bytes))
+				largest = max(largest, reader.Size())
 			}
 			// On a socket the kernel decides how much a read returns, so check only the pipe.
-			if name == "pipe" && largest != bufferSizes[largestTier] {
+			if name == "pipe" && largest != 136<<10 {
 				t.Errorf("under load the buffer grew to %d bytes, want the largest pooled size", largest)
 			}
 			// The stream goes idle in the middle of a small frame.
 			go client.Write([]byte{FrameMethod, 0, 1, 0, 0, 0, 4, 1})
 			idleWith(t, reader, server, 8)
-			if held := len(reader.buffer.bytes); held > 4096 {
+			if held := reader.Size(); held > 4096 {
 				t.Errorf("an idle reader with a partial frame holds %d bytes, want at most 4096", held)
 			}
 			go client.Write([]byte{2, 3, 4, FrameEnd})
@@ -270,11 +270,11 @@ func TestIdleReaderShrinksItsBuffer(t *testing.T) {
 				t.Fatalf("Next returned %+v, %v; want the payload [1 2 3 4]", f, err)
 			}
 			idleWith(t, reader, server, 0)
-			if name == "TCP" && reader.buffer != nil {
-				t.Errorf("the idle reader holds %d bytes, want no buffer", len(reader.buffer.bytes))
+			if name == "TCP" && reader.Size() != 0 {
+				t.Errorf("the idle reader holds %d bytes, want no buffer", reader.Size())
 			}
-			if name != "TCP" && len(reader.buffer.bytes) > 4096 {
-				t.Errorf("the idle reader holds %d bytes, want at most 4096", len(reader.buffer.bytes))
+			if name != "TCP" && reader.Size() > 4096 {
+				t.Errorf("the idle reader holds %d bytes, want at most 4096", reader.Size())
 			}
 		})
 	}
@@ -284,13 +284,13 @@ func TestAnnouncedFrameSizeIsNotPreallocated(t *testing.T) {
 	head := []byte{FrameBody, 0, 1, 0xff, 0xff, 0xff, 0xf0, 'x'}
 	reader := NewReader(bytes.NewReader(head), 0)
 	allocated := testing.AllocsPerRun(1, func() { reader.Next() })
-	if len(reader.unread()) > 0 || allocated > 4 {
+	if len(reader.Unread()) > 0 || allocated > 4 {
 		t.Errorf("%v allocations, want at most 4 and no unread bytes", allocated)
 	}
 	// A frame of 1 MiB exceeds the largest pooled buffer. Memory must grow with the bytes received.
 	reader = NewReader(iotest.OneByteReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 1<<20)))), 0)
-	if f, err := reader.Next(); err != nil || len(f.Payload) != 1<<20 || len(reader.buffer.bytes) > 4<<20 {
-		t.Errorf("got a payload of %d bytes in a buffer of %d bytes (error: %v), want 1 MiB in a buffer of at most 4 MiB", len(f.Payload), len(reader.buffer.bytes), err)
+	if f, err := reader.Next(); err != nil || len(f.Payload) != 1<<20 || reader.Size() > 4<<20 {
+		t.Errorf("got a payload of %d bytes in a buffer of %d bytes (error: %v), want 1 MiB in a buffer of at most 4 MiB", len(f.Payload), reader.Size(), err)
 	}
 }
 

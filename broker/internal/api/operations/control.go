@@ -53,7 +53,7 @@ func (s *Source) setClients(state apitypes.Clients) error {
 	}
 	s.clients.Lock()
 	defer s.clients.Unlock()
-	if err := s.Listeners.SuspendAMQP(state != apitypes.ClientsServed); err != nil {
+	if err := s.Listeners.Suspend(state != apitypes.ClientsServed); err != nil {
 		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	}
 	if s.clients.state = state; state == apitypes.ClientsStopped {

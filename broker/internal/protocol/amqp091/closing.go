@@ -1,24 +1,19 @@
 package amqp091
 
 import (
-	"errors"
 	"maps"
-	"net"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
-
-// closeTimeout is how long a client has to answer connection.close, to read the remaining output,
-// and finally to close its socket.
-const closeTimeout = 5 * time.Second
 
 // report handles a method's error by closing the channel or the connection. ch is nil if no channel
 // is involved. Safe from any goroutine that owns ch.
 //
 // The reader then discards the frames of the channel or the connection until the client sends close-ok.
-// For the connection's close-ok it waits at most closeTimeout.
+// For the connection's close-ok it waits at most CloseTimeout.
 func (c *connection) report(ch *channel, id amqp.MethodID, err error) {
 	e := c.Explain(id.String(), err)
 	if e == nil {
@@ -55,21 +50,21 @@ func (c *connection) releaseClosing() {
 func (c *connection) awaitCloseOk() {
 	deadline := time.Time{}
 	if c.State() != messaging.Abandoned {
-		deadline = c.released.Add(closeTimeout)
+		deadline = c.released.Add(transport.CloseTimeout)
 	}
-	c.socket.SetReadDeadline(deadline)
+	c.socket.Conn.SetReadDeadline(deadline)
 }
 
 // discard handles a frame after connection.close was sent, or after the client has left. It returns
 // true if the frame ends the connection, and an error if the client ignores the close for too long.
 func (c *connection) discard(f amqp.Frame) (last bool, err error) {
-	if c.evicted.Load() {
-		return false, errEvicted
+	if c.socket.IsEvicted() {
+		return false, transport.ErrEvicted
 	}
 	if f.Channel != 0 {
 		closing := c.State() == messaging.Closing
 		c.takeLate(f, closing)
-		if closing && !c.reader.Buffered() && time.Since(c.released) > noticeTime {
+		if closing && !c.reader.Buffered() && time.Since(c.released) > transport.NoticeTime {
 			return false, errUnanswered
 		}
 		return false, nil
@@ -89,7 +84,7 @@ func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 
 // precedesLeave reports whether a frame of a client that has left is handled before the client's
 // resources are released. Acks and rejections are, because they would be lost afterwards. Publishes may
-// stand between them, but only up to maxLateBytes and not during an alarm, since nothing slows them
+// stand between them, but only up to MaxLateBytes and not during an alarm, since nothing slows them
 // down. Any other method ends the run: its handler could no longer wait for other brokers.
 func (c *connection) precedesLeave(f amqp.Frame) bool {
 	switch f.Type {
@@ -101,22 +96,13 @@ func (c *connection) precedesLeave(f amqp.Frame) bool {
 		}
 	}
 	c.lateBytes += len(f.Payload)
-	return c.BlockState() == messaging.NoAlarm && c.lateBytes <= maxLateBytes
+	return c.BlockState() == messaging.NoAlarm && c.lateBytes <= transport.MaxLateBytes
 }
 
 // leave releases the resources of a client that disconnected before all its frames were read.
 func (c *connection) leave() {
-	c.server.config.Sockets.Abandon(c.socket, c.evict)
+	c.server.Abandon(&c.socket, c.Connection, c.log)
 	c.releaseClosing()
-}
-
-// evict makes room for a new client's socket. It ends a connection whose client has left, and drops
-// the publishes that the broker has not yet read from that connection. Safe from any goroutine.
-func (c *connection) evict() {
-	c.log.Warn("no room for more sockets: the unread publishes of a client that has left are dropped")
-	c.evicted.Store(true)
-	hangUp(c.socket) // Without this call, closing a TLS socket may wait for the client.
-	c.Abort(errEvicted)
 }
 
 // leaveSocket sends close-ok, if the client waits for it, and lets the client close the socket.
@@ -127,20 +113,11 @@ func (c *connection) leaveSocket(err error) {
 	} else if err == nil {
 		// The client has answered connection.close. It may now be waiting for the end of the
 		// stream, and may have sent more data after its answer.
-		err = closeWrite(c.socket)
+		err = c.socket.CloseWrite()
 	}
 	if err != nil {
 		c.socket.Close()
 		return
 	}
-	c.server.closingSockets.add(c.socket)
-}
-
-// closeWrite shuts down the writing side of the socket.
-func closeWrite(socket net.Conn) error {
-	half, ok := socket.(interface{ CloseWrite() error }) // TCP and TLS sockets have it
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	return half.CloseWrite()
+	c.server.Linger(c.socket.Conn)
 }

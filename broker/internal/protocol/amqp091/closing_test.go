@@ -1,16 +1,12 @@
 package amqp091
 
 import (
-	"crypto/tls"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
-	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -27,7 +23,7 @@ func TestForcedCloseDisconnectsPublisherThatNeverReads(t *testing.T) {
 		c := fakes.PipeClient(t, s, 0)
 		c.Send(t, line())
 		synctest.Wait() // Now the server knows that the client publishes.
-		s.service.CloseAll("shutdown")
+		s.Service.CloseAll("shutdown")
 		stopped, sent := time.Now(), 1
 		for ; ; sent++ {
 			<-time.After(10 * time.Millisecond)
@@ -35,31 +31,12 @@ func TestForcedCloseDisconnectsPublisherThatNeverReads(t *testing.T) {
 				break
 			}
 		}
-		if after := time.Since(stopped); after > 2*noticeTime {
-			t.Errorf("the socket was closed after %v, want at most %v", after, 2*noticeTime)
+		if after := time.Since(stopped); after > 2*transport.NoticeTime {
+			t.Errorf("the socket was closed after %v, want at most %v", after, 2*transport.NoticeTime)
 		}
 		<-c.Served
 		if n := g.Count("a line"); n < sent {
 			t.Errorf("%d lines arrived, want all %d that the client sent", n, sent)
 		}
 	})
-}
-
-func TestHungUp(t *testing.T) {
-	certificate := testcert.NewAuthority(t).Issue("server")
-	pair, err := tls.LoadX509KeyPair(certificate.CertFile, certificate.KeyFile)
-	testsupport.Must(t, err)
-	for name, wrap := range map[string]func(net.Conn) net.Conn{
-		"TCP": func(c net.Conn) net.Conn { return c },
-		"TLS": func(c net.Conn) net.Conn { return tls.Server(c, &tls.Config{Certificates: []tls.Certificate{pair}}) },
-	} {
-		client, socket := testsupport.TCPPair(t)
-		socket = wrap(socket)
-		client.Write([]byte("not read"))
-		if hungUp(socket) {
-			t.Errorf("%s: hungUp is true, but the client is connected", name)
-		}
-		client.Close()
-		wait.For(t, name+": hungUp to report that the client has left", func() bool { return hungUp(socket) })
-	}
 }

@@ -5,12 +5,11 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -21,23 +20,20 @@ type connection struct {
 	*messaging.Connection // nil during the handshake
 
 	server  *Server
-	socket  net.Conn
+	socket  transport.Socket
 	log     *slog.Logger
 	session session // constant after the handshake
 	reader  *amqp.Reader
-	sink    *amqp.Sink    // owned by the writer: see peer.Write
-	sent    atomic.Uint64 // bytes written to the socket
 
 	// channels holds the channels by number. After releaseAll it holds those that take late publishes.
 	channels  map[uint16]*channel
 	last      *channel  // the channel of the last frame
 	released  time.Time // when the closing connection released the client's resources
-	lateBytes int       // see maxLateBytes
-	heartbeat heartbeat
+	lateBytes int       // see transport.MaxLateBytes
+	heartbeat transport.Heartbeat
 
-	closed     uint16      // the number of channels for which channel.closed is set
-	closeAsked bool        // the client has sent connection.close and waits for close-ok
-	evicted    atomic.Bool // the client has left; the broker drops the publishes that it has not read
+	closed     uint16 // the number of channels for which channel.closed is set
+	closeAsked bool   // the client has sent connection.close and waits for close-ok
 }
 
 // serve runs a connection, from the protocol header until the socket closes.
@@ -50,14 +46,14 @@ func (c *connection) serve(ctx context.Context, name string) {
 		return
 	}
 	ctx = c.Start(ctx)
-	c.heartbeat.start(c)
+	c.heartbeat.Start(c.Connection, &c.socket)
 	c.Turn().Begin()
 	c.reader.SetSlot(c.Turn())
 	err := c.read(ctx)
 	// End comes before close-ok: the client may reconnect at once, and must not hit the connection limit.
 	c.End(err, func() {
-		c.heartbeat.stop()
-		c.socket.SetWriteDeadline(time.Now().Add(closeTimeout))
+		c.heartbeat.Stop()
+		c.socket.Conn.SetWriteDeadline(time.Now().Add(transport.CloseTimeout))
 	})
 	c.leaveSocket(err)
 }
@@ -101,10 +97,10 @@ func (c *connection) read(ctx context.Context) error {
 // one for close-ok, and true if peer.Interrupt has set it.
 func (c *connection) interrupted() bool {
 	switch state := c.State(); {
-	case state == messaging.Abandoned || time.Since(c.released) < closeTimeout:
+	case state == messaging.Abandoned || time.Since(c.released) < transport.CloseTimeout:
 		c.awaitCloseOk()
 	case state == messaging.Running:
-		c.socket.SetReadDeadline(time.Time{})
+		c.socket.Conn.SetReadDeadline(time.Time{})
 		c.Attend()
 	default:
 		return c.released.IsZero() // The connection has just failed, and the reader's next round releases it.
@@ -124,10 +120,10 @@ func (c *connection) unreadable(err error) error {
 	}
 	// The bytes after a malformed frame can't be split into frames. Discard them, including the
 	// client's close-ok, until the stream ends.
-	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
+	c.socket.Conn.SetReadDeadline(time.Now().Add(transport.CloseTimeout))
 	c.Flush()
 	c.Turn().End()
-	io.Copy(io.Discard, c.socket)
+	io.Copy(io.Discard, c.socket.Conn)
 	return protocol
 }
 

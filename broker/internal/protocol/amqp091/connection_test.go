@@ -25,7 +25,7 @@ func (silentGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
 func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
 	s := newTestServer(fakes.WithQueue(t, "q"), silentGroup{})
 	client, socket := net.Pipe()
-	s.start(t.Context(), socket)
+	s.Start(t.Context(), socket, s)
 	go func() {
 		m := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"})
 		m = amqp.AppendContent(m, 1, 131072, []byte{0, 0}, []byte(strings.Repeat("x", 100_000)))
@@ -58,5 +58,5 @@ func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
 		t.Errorf("closed with %d %q, want 320 for a deleted user", m.ReplyCode, m.ReplyText)
 	}
 	client.Close()
-	s.serving.Wait()
+	wait.For(t, "the connection to end", func() bool { return len(s.Sockets()) == 0 })
 }

@@ -3,7 +3,6 @@ package amqp091
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -38,7 +38,6 @@ type session struct {
 	mechanism  string
 	channelMax uint16
 	frameMax   uint32
-	tls        *tls.ConnectionState // nil without TLS
 	can        capabilities
 }
 
@@ -63,8 +62,8 @@ func clientCapabilities(properties amqp.Table) capabilities {
 // and RabbitMQ's client libraries ignore it.
 const clusterNodesKey = "cluster_nodes"
 
-// compatibleVersion is the RabbitMQ version whose behaviour clients can expect.
-const compatibleVersion = "3.13.7"
+// CompatibleVersion is the RabbitMQ version whose behaviour clients can expect.
+const CompatibleVersion = "3.13.7"
 
 // serverProperties returns the properties sent in connection.start.
 func serverProperties(c Config) amqp.Table {
@@ -88,7 +87,7 @@ func serverProperties(c Config) amqp.Table {
 		// Clients choose their behaviour by product and version. For example, if the product is not
 		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.
 		"product":          "RabbitMQ",
-		"version":          compatibleVersion,
+		"version":          CompatibleVersion,
 		"broker":           "MirrorMQ",
 		"mirrormq_version": c.Version,
 		"platform":         runtime.Version(),
@@ -100,7 +99,7 @@ func serverProperties(c Config) amqp.Table {
 // propertiesFor returns the server properties for a client at an address.
 func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	properties := maps.Clone(s.properties)
-	greeting := s.service.Greeting()
+	greeting := s.Service.Greeting()
 	properties["cluster_name"] = greeting.ClusterName
 	if greeting.ClusterID != "" {
 		properties[entry.ClusterIDProperty] = greeting.ClusterID
@@ -120,23 +119,19 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 // handshake only the calling goroutine uses the socket. On an error, handshake sends the client the
 // same reply as RabbitMQ would.
 func (c *connection) handshake(ctx context.Context, name string) error {
-	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
-	if secure, ok := c.socket.(*tls.Conn); ok {
-		if err := secure.HandshakeContext(ctx); err != nil {
-			return fmt.Errorf("tls: %w", err)
-		}
-		state := secure.ConnectionState()
-		c.session.tls = &state
+	c.socket.Conn.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
+	if err := c.socket.ShakeHands(ctx); err != nil {
+		return err
 	}
 	if err := c.reader.ProtocolHeader(); err != nil {
 		if errors.Is(err, amqp.ErrProtocolHeader) {
-			c.socket.Write([]byte(amqp.ProtocolHeader))
+			c.socket.Conn.Write([]byte(amqp.ProtocolHeader))
 			c.awaitClose()
 		}
 		return err
 	}
 	client := messaging.Client{Name: name, Log: c.log}
-	_, client.InProcess = c.socket.(inProcessConn)
+	_, client.InProcess = c.socket.Conn.(inProcessConn)
 	if err := c.authenticate(ctx, &client); err != nil {
 		return err
 	}
@@ -146,7 +141,7 @@ func (c *connection) handshake(ctx context.Context, name string) error {
 	if err := c.connectionOpen(client); err != nil {
 		return err
 	}
-	err := c.socket.SetDeadline(time.Time{})
+	err := c.socket.Conn.SetDeadline(time.Time{})
 	if err != nil { // Another goroutine has just closed the socket.
 		c.Withdraw()
 	}
@@ -155,10 +150,7 @@ func (c *connection) handshake(ctx context.Context, name string) error {
 
 // writeMethod writes a method on channel 0.
 func (c *connection) writeMethod(m amqp.Method) error {
-	frame := amqp.AppendMethod(nil, 0, m)
-	c.sent.Add(uint64(len(frame)))
-	_, err := c.socket.Write(frame)
-	return err
+	return c.socket.WriteNow(amqp.AppendMethod(nil, 0, m))
 }
 
 // readMethod reads the next method on channel 0 into m. The method must be of m's type.
@@ -191,17 +183,17 @@ func (c *connection) refuse(e *amqp.Error) error {
 	return e
 }
 
-// awaitClose waits at most closeTimeout for the client to close the socket. If the broker closed a
+// awaitClose waits at most CloseTimeout for the client to close the socket. If the broker closed a
 // socket with unread input, TCP would reset the connection, and the client might lose the broker's
 // last frames.
 func (c *connection) awaitClose() {
-	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
-	if tcp, ok := c.socket.(*net.TCPConn); ok {
+	c.socket.Conn.SetReadDeadline(time.Now().Add(transport.CloseTimeout))
+	if tcp, ok := c.socket.Conn.(*net.TCPConn); ok {
 		tcp.CloseWrite()
 	}
 	var sink [512]byte
 	for total := 0; total < handshakeFrameMax; {
-		n, err := c.socket.Read(sink[:])
+		n, err := c.socket.Conn.Read(sink[:])
 		if err != nil {
 			return
 		}
@@ -213,7 +205,7 @@ func (c *connection) awaitClose() {
 func (c *connection) authenticate(ctx context.Context, client *messaging.Client) error {
 	offered := c.mechanisms()
 	start := &amqp.ConnectionStart{
-		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.RemoteAddr()),
+		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.Conn.RemoteAddr()),
 		Mechanisms: strings.Join(offered, " "), Locales: "en_US",
 	}
 	if err := c.writeMethod(start); err != nil {
@@ -227,7 +219,9 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	}
 	s := &c.session
 	s.mechanism, s.can = ok.Mechanism, clientCapabilities(ok.ClientProperties)
-	c.heartbeat.isLapin = ok.ClientProperties["product"] == "lapin"
+	// The Rust client lapin writes nothing between connection.blocked and connection.unblocked, and RabbitMQ
+	// tolerates that. Only the product name distinguishes lapin from a client that hangs.
+	c.heartbeat.PausesWhileBlocked = ok.ClientProperties["product"] == "lapin"
 	if !slices.Contains(offered, ok.Mechanism) {
 		return fmt.Errorf("the authentication mechanism %.32q is not among those offered to this client, %q", ok.Mechanism, offered)
 	}
@@ -236,7 +230,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 		return fmt.Errorf("%s: %w", ok.Mechanism, err)
 	}
 	err = c.admit(ctx, given, client)
-	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
+	c.socket.Conn.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
 	if err != nil {
 		// Clients give up after a 403, but reconnect if the socket is just closed. So send no 403 if the
 		// broker could not check the login.
@@ -251,7 +245,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 
 // admit authenticates the user, unless the connection is in-process.
 func (c *connection) admit(ctx context.Context, given login.Credentials, client *messaging.Client) (err error) {
-	if conn, ok := c.socket.(inProcessConn); ok && conn.user.Name != "" && conn.user.Name == given.User {
+	if conn, ok := c.socket.Conn.(inProcessConn); ok && conn.user.Name != "" && conn.user.Name == given.User {
 		client.Identity = conn.user
 	} else if client.Identity, err = c.server.config.Authenticate(ctx, given); err != nil {
 		return err
@@ -280,7 +274,7 @@ func (c *connection) tune(client *messaging.Client) error {
 		return c.refuse(refusal)
 	}
 	client.Heartbeat = time.Duration(ok.Heartbeat) * time.Second
-	c.heartbeat.period = client.Heartbeat / 2
+	c.heartbeat.Out, c.heartbeat.In = client.Heartbeat, client.Heartbeat
 	c.reader.SetMaxFrame(c.session.frameMax)
 	return nil
 }
@@ -310,14 +304,14 @@ func (c *connection) connectionOpen(client messaging.Client) error {
 	client.Vhost = open.VirtualHost
 	// Connect before sending open-ok, so that a client finds its own connection in the list.
 	var refusal *amqp.Error
-	c.Connection, refusal = c.server.service.Connect(client, peer{c})
+	c.Connection, refusal = c.server.Service.Connect(client, peer{&c.socket, c})
 	if client.Identity != nil && client.Identity.HasOwnRights() { // A remote backend may have taken its time.
-		c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
+		c.socket.Conn.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
 	}
 	if refusal != nil {
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
-	c.server.opened(c)
+	c.server.Opened(c.socket.Conn, c.Connection)
 	if err := c.writeMethod(&amqp.ConnectionOpenOk{}); err != nil {
 		c.Withdraw()
 		return err

@@ -3,6 +3,7 @@ package amqp091
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -29,7 +30,7 @@ func TestCredentials(t *testing.T) {
 		{"AMQPLAIN", "\x05LOGINS\x00\x00\x00\x01u", "", "", true},
 		{"AMQPLAIN", "\x05LOGINI\x00\x00\x00\x01\x08PASSWORDS\x00\x00\x00\x01p", "", "", true},
 	} {
-		got, err := (&connection{socket: inProcessConn{}}).credentials(test.mechanism, test.response)
+		got, err := (&connection{socket: transport.Socket{Conn: inProcessConn{}}}).credentials(test.mechanism, test.response)
 		if got.User != test.user || got.Password != test.password || (err != nil) != test.fails {
 			t.Errorf("got user %q, password %q, error %v; want %#v", got.User, got.Password, err, test)
 		}

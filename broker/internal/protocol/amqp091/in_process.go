@@ -12,7 +12,7 @@ import (
 // password is checked.
 func (s *Server) Connect(client net.Addr, user *login.Identity) net.Conn {
 	ours, theirs := net.Pipe()
-	s.start(context.Background(), inProcessConn{theirs, client, user})
+	s.Start(context.Background(), inProcessConn{theirs, client, user}, s)
 	return ours
 }
 

@@ -2,26 +2,14 @@ package amqp091
 
 import (
 	"errors"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-)
-
-const (
-	// noticeTime is how long a client may keep sending after connection.close. Then the broker closes
-	// the socket, so that a client notices the close even if it never reads.
-	noticeTime = time.Second
-	// maxLateBytes bounds the bytes accepted during noticeTime, because groups apply no back-pressure
-	// to a closing connection.
-	maxLateBytes = 256 << 10
 )
 
 // errUnanswered ends a connection whose client keeps sending after connection.close.
 var errUnanswered = errors.New("client keeps sending after connection.close")
-
-// errEvicted ends a connection whose late publishes are dropped.
-var errEvicted = errors.New("client has left, and a new one needs its place")
 
 // takeLate handles a frame if it is part of a publish on a channel that takes late publishes. An error
 // can't be reported to the client, so any error just causes the channel to be dropped.
@@ -30,7 +18,7 @@ func (c *connection) takeLate(f amqp.Frame, bounded bool) {
 	if ch == nil {
 		return
 	}
-	if c.lateBytes += len(f.Payload); bounded && c.lateBytes > maxLateBytes || ch.lateFrame(f) != nil {
+	if c.lateBytes += len(f.Payload); bounded && c.lateBytes > transport.MaxLateBytes || ch.lateFrame(f) != nil {
 		c.forget(ch)
 	}
 }

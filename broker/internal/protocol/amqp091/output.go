@@ -1,50 +1,23 @@
 package amqp091
 
 import (
-	"crypto/tls"
-	"net"
-	"time"
-
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // peer implements messaging.Peer. Its methods must not use connection.Connection, which may not be set yet.
-type peer struct{ c *connection }
-
-func (p peer) Write(b []byte, slot *slots.Slot) error {
-	if p.c.sink == nil {
-		p.c.sink = amqp.NewSink(p.c.socket, slot)
-	}
-	n, err := p.c.sink.Write(b)
-	p.c.sent.Add(uint64(n))
-	return err
+type peer struct {
+	*transport.Socket
+	c *connection
 }
-
-func (p peer) Interrupt()      { p.c.socket.SetReadDeadline(time.Now()) }
-func (p peer) HasHungUp() bool { return hungUp(p.c.socket) }
-func (p peer) HangUp()         { hangUp(p.c.socket) }
-func (p peer) Close()          { p.c.socket.Close() }
-
-func (p peer) Addresses() (local, remote net.Addr) {
-	return p.c.socket.LocalAddr(), p.c.socket.RemoteAddr()
-}
-func (p peer) Traffic() (received, sent uint64) { return p.c.reader.Received(), p.c.sent.Load() }
 
 func (p peer) Describe(d *apitypes.Connection) {
 	s := &p.c.session
 	d.Protocol, d.AuthMechanism, d.FrameMax, d.ChannelMax = "AMQP 0-9-1", s.mechanism, s.frameMax, int(s.channelMax)
-	if s.tls == nil {
-		return
-	}
-	d.TLS, d.TLSVersion = true, apitypes.OrNull(tls.VersionName(s.tls.Version))
-	d.TLSCipher = apitypes.OrNull(tls.CipherSuiteName(s.tls.CipherSuite))
-	if len(s.tls.PeerCertificates) > 0 {
-		d.PeerCertificate = apitypes.OrNull(s.tls.PeerCertificates[0].Subject.String())
-	}
+	p.DescribeTLS(d)
 }
 
 func (peer) AppendHeartbeat(dst []byte) []byte { return amqp.AppendHeartbeat(dst) }

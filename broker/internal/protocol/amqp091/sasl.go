@@ -19,10 +19,10 @@ var passwordMechanisms = []string{loginconf.Plain, loginconf.AMQPlain}
 // mechanisms returns the SASL mechanisms for this client. EXTERNAL needs a verified certificate.
 func (c *connection) mechanisms() []string {
 	configured := c.server.config.Mechanisms
-	if _, isLink := c.socket.(inProcessConn); isLink || configured == nil {
+	if _, isLink := c.socket.Conn.(inProcessConn); isLink || configured == nil {
 		return passwordMechanisms
 	}
-	if c.session.tls != nil && len(c.session.tls.VerifiedChains) > 0 {
+	if c.socket.Certificate() != nil {
 		return configured
 	}
 	return slices.DeleteFunc(slices.Clone(configured), func(name string) bool { return name == loginconf.External })
@@ -30,14 +30,14 @@ func (c *connection) mechanisms() []string {
 
 // credentials takes the credentials out of a SASL response. REQUIRES: the mechanism was offered.
 func (c *connection) credentials(mechanism, response string) (given login.Credentials, err error) {
-	given.Remote = c.socket.RemoteAddr()
+	given.Remote = c.socket.Conn.RemoteAddr()
 	switch mechanism {
 	case loginconf.Plain:
 		given.User, given.Password, err = plain([]byte(response))
 	case loginconf.AMQPlain:
 		given.User, given.Password, err = amqplain([]byte(response))
 	case loginconf.External: // As in RabbitMQ, the response is ignored.
-		given.Certificate = c.session.tls.VerifiedChains[0][0]
+		given.Certificate = c.socket.Certificate()
 	}
 	return given, err
 }

@@ -22,8 +22,8 @@ func serveBlocked(t *testing.T, s *Server) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testsupport.Must(t, err)
-	s.service.Block("low on disk")
-	go s.Serve(l)
+	s.Service.Block("low on disk")
+	go s.Serve(l, s)
 	t.Cleanup(func() { s.Stop(t.Context(), "shutdown") })
 	return l.Addr().String()
 }
@@ -56,18 +56,17 @@ func TestDisconnectedBlockedPublishersDoNotCountTowardLimits(t *testing.T) {
 	state := fakes.WithQueue(t, "q")
 	limit := topology.AppendPutLimit(nil, topology.LimitOf{User: true, Name: "guest"}, topology.MaxChannels, 100)
 	testsupport.Must(t, state.Apply(2, topology.AppendSubmission(topology.AppendBatch(nil, 0), 1, 2, limit), new(topology.Effects)))
-	s := newLimitedServer(state, g, 1)
-	s.config.Sockets = sockets.New(2)
-	count := func() int { n, _ := s.service.Connections(); return n }
+	s := newLimitedServer(state, g, 1, sockets.New(2))
+	count := func() int { n, _ := s.Service.Connections(); return n }
 	address := serveBlocked(t, s)
 	leave := func(first []byte) {
 		client, c := blockedPublisher(t, s, address, first)
-		if uses := s.service.LimitedUses(); len(uses) != 1 {
+		if uses := s.Service.LimitedUses(); len(uses) != 1 {
 			t.Fatalf("the counts are %v, want those of the user", uses)
 		}
 		client.Close()
 		wait.For(t, "the user to have no connection and no channel", func() bool {
-			return c.State() != messaging.Running && len(s.service.LimitedUses()) == 0
+			return c.State() != messaging.Running && len(s.Service.LimitedUses()) == 0
 		})
 	}
 	leave(amqp.AppendMethod(fakes.OpeningFrames(), 1, &amqp.ConfirmSelect{}))
@@ -79,7 +78,7 @@ func TestDisconnectedBlockedPublishersDoNotCountTowardLimits(t *testing.T) {
 	if n := g.Count("a line"); n != 0 {
 		t.Errorf("%d messages arrived during the alarm, want 0", n)
 	}
-	s.service.Block("")
+	s.Service.Block("")
 	wait.For(t, "all connections to end", func() bool { return count() == 0 })
 	if n := g.Count("a line"); n != 2 {
 		t.Errorf("%d messages arrived, want 2, from the connections that were not evicted", n)
@@ -88,12 +87,18 @@ func TestDisconnectedBlockedPublishersDoNotCountTowardLimits(t *testing.T) {
 
 // loseHost simulates an unreachable client host: it drops all packets that arrive for a connection.
 func loseHost(t *testing.T, c served) {
-	control(c.socket, func(fd int) {
+	control(t, c, func(fd int) error {
 		dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll); err != nil {
-			t.Error(err)
-		}
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
 	})
+}
+
+// control calls f with the file descriptor of a connection.
+func control(t *testing.T, c served, f func(fd int) error) {
+	raw, err := c.socket.(*net.TCPConn).SyscallConn()
+	testsupport.Must(t, err)
+	testsupport.Must(t, raw.Control(func(fd uintptr) { err = f(int(fd)) }))
+	testsupport.Must(t, err)
 }
 
 func TestLapinMayBeSilentWhileItIsBlocked(t *testing.T) {
@@ -131,7 +136,11 @@ func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
 	flood := bytes.Repeat(amqp.AppendHeartbeat(nil), 1<<17) // These heartbeats fill the buffers, as publishes would.
 	beating, stuck, deaf, lost := sending(amqp.AppendHeartbeat(nil)), sending(flood), sending(flood), sending(flood)
 	deaf.Send(func(dst []byte) []byte { return append(dst, flood...) })
-	wait.For(t, "the buffer to fill", func() bool { return inspect(lost.socket).unread >= mayBeFull })
+	wait.For(t, "the buffer to fill", func() bool {
+		var unread uint32
+		control(t, lost, func(fd int) (err error) { unread, err = unix.IoctlGetUint32(fd, unix.SIOCINQ); return err })
+		return unread >= 8<<10
+	})
 	loseHost(t, lost)
 	wait.For(t, "the client on an unreachable host to be dropped", lost.HasLeft)
 	wait.For(t, "a silent client to be dropped", sending(nil).HasLeft)
@@ -140,9 +149,9 @@ func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
 			t.Errorf("a live client that %s was dropped, want it kept", name)
 		}
 	}
-	s.service.Block("")
+	s.Service.Block("")
 	wait.For(t, "the dropped connections to end, and all 5 messages to arrive", func() bool {
-		n, _ := s.service.Connections()
+		n, _ := s.Service.Connections()
 		return n == 3 && g.Count("a line") == 5
 	})
 }

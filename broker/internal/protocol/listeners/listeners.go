@@ -5,6 +5,7 @@ package listeners
 import (
 	"cmp"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 // Kind identifies a listener. Its value is the name of the listener's flag.
@@ -28,7 +30,31 @@ const (
 	HTTP       Kind = "http"
 	HTTPS      Kind = "https"
 	Prometheus Kind = "prometheus"
+	STOMP      Kind = "stomp"
+	STOMPS     Kind = "stomps"
+	WebSTOMP   Kind = "web-stomp"
+	WebSTOMPS  Kind = "web-stomps"
 )
+
+// traits describes a kind of listener.
+type traits struct {
+	protocol   string // RabbitMQ's name
+	messages   bool   // the clients publish and consume
+	tls        bool
+	clientCert bool // the clients may be asked for certificates
+}
+
+var kinds = map[Kind]traits{
+	AMQP:       {protocol: "amqp", messages: true},
+	AMQPS:      {protocol: "amqp/ssl", messages: true, tls: true, clientCert: true},
+	STOMP:      {protocol: "stomp", messages: true},
+	STOMPS:     {protocol: "stomp/ssl", messages: true, tls: true, clientCert: true},
+	WebSTOMP:   {protocol: "http/web-stomp", messages: true},
+	WebSTOMPS:  {protocol: "https/web-stomp", messages: true, tls: true},
+	HTTP:       {protocol: "http"},
+	HTTPS:      {protocol: "https", tls: true},
+	Prometheus: {protocol: "http/prometheus"},
+}
 
 // Config holds the addresses of the listeners.
 type Config struct {
@@ -36,11 +62,57 @@ type Config struct {
 	Addresses map[Kind]string
 	// AdvertiseAMQP and AdvertiseAMQPS are described in broker.Config.
 	AdvertiseAMQP, AdvertiseAMQPS string
-	// ProxyFrom lists the addresses and networks whose AMQP connections begin with a PROXY header.
+	// ProxyFrom lists the addresses and networks whose connections begin with a PROXY header. That holds for
+	// AMQP, and for the protocols whose settings say so.
 	ProxyFrom []string
-	// OptionalCertificate lets clients of AMQPS in without a certificate, even if there is a CA for them.
+	Protocols protocolconf.Config
+	// OptionalCertificate lets clients in without a certificate, even if there is a CA for them.
 	OptionalCertificate bool
 	Logger              *slog.Logger
+}
+
+// isProxied reports whether ProxyFrom applies to a listener.
+func (c Config) isProxied(kind Kind) bool {
+	switch kind {
+	case STOMP, STOMPS:
+		return c.Protocols.STOMP.Proxied
+	case WebSTOMP, WebSTOMPS:
+		return c.Protocols.WebSTOMP.Proxied
+	}
+	return kind == AMQP || kind == AMQPS
+}
+
+// Check returns the problems of c, given the files for TLS.
+func (c Config) Check(files certificates.Files) error {
+	_, err := ParseProxies(c.ProxyFrom)
+	errs, secure, asking := []error{err}, false, false
+	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	for kind, at := range base.InKeyOrder(c.Addresses) {
+		if err := address.CheckListening(at); err != nil {
+			refuse("%s address %q: %w", kind, at, err)
+		}
+		if kinds[kind].tls && (files.Cert == "" || files.Key == "") {
+			refuse("%s needs a certificate and a key", kind)
+		}
+		if kind != AMQP && kind != AMQPS && c.isProxied(kind) && len(c.ProxyFrom) == 0 {
+			refuse("%s: proxy_protocol needs the proxies' addresses in proxy-from", kind)
+		}
+		secure, asking = secure || kinds[kind].tls, asking || kinds[kind].clientCert
+	}
+	for flag, at := range base.InKeyOrder(map[string]string{"advertise-amqp": c.AdvertiseAMQP, "advertise-amqps": c.AdvertiseAMQPS}) {
+		if err := address.CheckAdvertised(at); err != nil {
+			refuse("%s %q: %w", flag, at, err)
+		}
+	}
+	switch {
+	case !asking && files.CA != "":
+		refuse("a client CA is given, but no amqps address, and none for stomps")
+	case c.OptionalCertificate && files.CA == "":
+		refuse("tls client optional: no client CA is given")
+	case !secure && (files.Cert != "" || files.Key != ""):
+		refuse("a certificate or key is given, but no amqps or https address, and none for stomps or web-stomps")
+	}
+	return errors.Join(errs...)
 }
 
 // Set holds a broker's listeners.
@@ -48,12 +120,12 @@ type Set struct {
 	config       Config
 	certificates *certificates.Source
 	bound        base.Table[Kind, net.Listener]
-	amqp         base.Table[Kind, *suspendable] // the underlying sockets of the AMQP listeners in Set.bound
+	clients      base.Table[Kind, *suspendable] // the underlying sockets of the listeners for messages in Set.bound
 	proxies      []netip.Prefix
 	refusing     bool
 }
 
-// Open binds all addresses. AMQPS and HTTPS need certificates. A failure to bind the Prometheus address
+// Open binds all addresses. Those with TLS need certificates. A failure to bind the Prometheus address
 // is only logged, since another broker on this machine often holds that address.
 func Open(c Config, source *certificates.Source) (*Set, error) {
 	proxies, err := ParseProxies(c.ProxyFrom)
@@ -77,17 +149,21 @@ func (s *Set) bind(kind Kind, at string) error {
 	if err != nil {
 		return err
 	}
-	if kind == AMQP || kind == AMQPS {
+	if kinds[kind].messages {
 		socket := newSuspendable(l)
-		s.amqp.Put(kind, socket)
-		l = &proxyListener{socket, s.proxies}
+		s.clients.Put(kind, socket)
+		l = socket
+	}
+	if s.config.isProxied(kind) {
+		l = &proxyListener{l, s.proxies}
 	}
 	switch {
-	case kind == HTTPS:
+	case !kinds[kind].tls:
+	case !kinds[kind].clientCert:
 		l = tls.NewListener(l, s.certificates.Listener(tls.NoClientCert))
-	case kind == AMQPS && s.config.OptionalCertificate:
+	case s.config.OptionalCertificate:
 		l = tls.NewListener(l, s.certificates.Listener(tls.VerifyClientCertIfGiven))
-	case kind == AMQPS:
+	default:
 		l = tls.NewListener(l, s.certificates.Listener(tls.RequireAndVerifyClientCert))
 	}
 	s.bound.Put(kind, l)
@@ -130,20 +206,24 @@ func (s *Set) Ports() map[string]int {
 	return ports
 }
 
-// Attr returns a listener's address for the log, with "-" for none.
-func (s *Set) Attr(kind Kind) slog.Attr {
-	if at := s.Addr(kind); at != nil {
-		return slog.String(string(kind), at.String())
+// Attr returns the listeners' addresses for the log. Those of AMQP and HTTP are always there, with "-" for none.
+func (s *Set) Attr() slog.Attr {
+	var all []slog.Attr
+	for i, kind := range []Kind{AMQP, AMQPS, HTTP, HTTPS, STOMP, STOMPS, WebSTOMP, WebSTOMPS} {
+		if at := s.Addr(kind); at != nil {
+			all = append(all, slog.String(string(kind), at.String()))
+		} else if i < 4 {
+			all = append(all, slog.String(string(kind), "-"))
+		}
 	}
-	return slog.String(string(kind), "-")
+	return slog.GroupAttrs("", all...)
 }
 
 // Describe lists the listeners that are not suspended, for the HTTP API, with RabbitMQ's protocol names.
 func (s *Set) Describe(broker string) (all []apitypes.Listener) {
-	protocols := map[Kind]string{AMQP: "amqp", AMQPS: "amqp/ssl", HTTP: "http", HTTPS: "https", Prometheus: "http/prometheus"}
 	for kind, l := range s.bound.All() {
-		if socket := s.amqp.Get(kind); socket == nil || !socket.isSuspended() {
-			all = append(all, apitypes.NewListener(broker, protocols[kind], l.Addr()))
+		if socket := s.clients.Get(kind); socket == nil || !socket.isSuspended() {
+			all = append(all, apitypes.NewListener(broker, kinds[kind].protocol, l.Addr()))
 		}
 	}
 	return all
@@ -162,20 +242,20 @@ func (s *Set) CertificateEnds() (first time.Time) {
 	return first
 }
 
-// RefuseAMQP closes the AMQP listeners, so that clients try another broker instead of waiting for
-// an answer. It must not run concurrently with ResumeAMQP.
-func (s *Set) RefuseAMQP() {
-	for _, l := range s.Of(AMQP, AMQPS) {
+// Refuse closes the listeners for messages, so that clients try another broker instead of waiting for
+// an answer. It must not run concurrently with Resume.
+func (s *Set) Refuse() {
+	for _, l := range s.clients.All() {
 		l.Close()
 	}
 	s.refusing = true
 }
 
-// ResumeAMQP reopens the AMQP listeners if RefuseAMQP has closed them.
-func (s *Set) ResumeAMQP() error {
-	for _, kind := range []Kind{AMQP, AMQPS} {
-		if at := s.Addr(kind); at != nil && s.refusing {
-			if err := s.bind(kind, at.String()); err != nil {
+// Resume reopens the listeners if Refuse has closed them.
+func (s *Set) Resume() error {
+	for kind, l := range s.clients.All() {
+		if s.refusing {
+			if err := s.bind(kind, l.Addr().String()); err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
 		}

@@ -86,11 +86,11 @@ func (l *suspendable) resume() (err error) {
 	return err
 }
 
-// SuspendAMQP closes the AMQP ports or opens them again. Unlike RefuseAMQP, it may be called while
+// Suspend closes the ports for messages, or opens them again. Unlike Refuse, it may be called while
 // a server accepts connections.
-func (s *Set) SuspendAMQP(suspend bool) error {
+func (s *Set) Suspend(suspend bool) error {
 	var errs []error
-	for _, l := range s.amqp.All() {
+	for _, l := range s.clients.All() {
 		if suspend {
 			errs = append(errs, l.suspend())
 		} else {

@@ -1,4 +1,4 @@
-package amqp
+package stream
 
 import "io"
 

@@ -1,6 +1,7 @@
-package amqp091
+package transport
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"time"
@@ -12,43 +13,48 @@ import (
 // errHeartbeat ends a connection whose client sends nothing any more.
 var errHeartbeat = errors.New("missed heartbeats from client")
 
-// heartbeat sends a heartbeat frame when nothing else was sent for half an interval, and ends the
+// Heartbeat sends a heartbeat when nothing else was sent for half an interval, and ends the
 // connection when nothing was received for two intervals. It counts bytes, not frames, because a
 // large frame may take more than two intervals to arrive. An idle connection needs only a timer for
 // this, not a goroutine. A "beat" is one firing of that timer.
-type heartbeat struct {
-	mu struct {
+type Heartbeat struct {
+	// Out and In are the intervals of the broker's and of the client's heartbeats; 0 for none.
+	Out, In time.Duration
+	// PausesWhileBlocked says that the client sends nothing, by design, while an alarm blocks it.
+	PausesWhileBlocked bool
+
+	quiet          uint32 // beats since something was received; owned by the timer
+	received, sent uint64 // the socket's traffic at the last beat; owned by the timer
+	mu             struct {
 		sync.Mutex
 		timer *time.Timer // nil unless the heartbeats run
 	}
-	period         time.Duration // half an interval
-	received, sent uint64        // the connection's traffic counters at the last beat; owned by the timer
-	quiet          uint8         // beats since something was received; owned by the timer
-	isLapin        bool          // see pausesHeartbeats
 }
 
-// start starts the heartbeats, unless the handshake disabled them.
-func (h *heartbeat) start(c *connection) {
-	if h.period == 0 {
+// period returns the time between beats: half of the shorter interval.
+func (h *Heartbeat) period() time.Duration { return min(cmp.Or(h.Out, h.In), cmp.Or(h.In, h.Out)) / 2 }
+
+// Start starts the heartbeats, unless both intervals are 0.
+func (h *Heartbeat) Start(c *messaging.Connection, s *Socket) {
+	if h.period() == 0 {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.timer = time.AfterFunc(pulse.Within(h.period), func() { h.beat(c) })
+	h.mu.timer = time.AfterFunc(pulse.Within(h.period()), func() { h.beat(c, s) })
 }
 
 // beat runs on a timer's goroutine. Calls never overlap.
-func (h *heartbeat) beat(c *connection) {
+func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 	if c.HasLeft() {
 		return // Keep the connection: its last publishes may be waiting for an alarm to end.
 	}
 	stalled := c.Stalled()
-	if h.quiet++; h.isAlive(c, stalled) {
+	if h.quiet++; h.In == 0 || h.isAlive(c, s, stalled) {
 		h.quiet = 0
 	}
-	// Four beats take two heartbeat intervals. Wait for a fifth beat, in case a heartbeat arrives just
-	// as the timer fires.
-	if h.quiet > 4 {
+	// Wait for one beat more than two intervals, in case a heartbeat arrives just as the timer fires.
+	if time.Duration(h.quiet)*h.period() > 2*h.In {
 		if stalled {
 			c.GiveUp(errHeartbeat)
 		} else {
@@ -56,7 +62,7 @@ func (h *heartbeat) beat(c *connection) {
 		}
 		return
 	}
-	if sent := c.sent.Load(); sent == h.sent {
+	if sent := s.sent.Load(); sent == h.sent && h.Out > 0 {
 		c.SendHeartbeat()
 	} else {
 		h.sent = sent
@@ -64,7 +70,7 @@ func (h *heartbeat) beat(c *connection) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mu.timer != nil {
-		h.mu.timer.Reset(pulse.Within(h.period))
+		h.mu.timer.Reset(pulse.Within(h.period()))
 	}
 }
 
@@ -86,26 +92,20 @@ const mayBeFull = 8 << 10
 // Once the socket is full, the client's heartbeats are stuck behind its publishes. The client then
 // counts as alive as long as its host acknowledges the broker's heartbeats. This acknowledgement
 // also suffices for a client that pauses its heartbeats.
-func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
+func (h *Heartbeat) isAlive(c *messaging.Connection, socket *Socket, stalled bool) bool {
 	before := h.received
-	h.received = c.reader.Received()
-	paused := c.pausesHeartbeats()
+	h.received = socket.Input.Received()
+	paused := h.PausesWhileBlocked && c.BlockState() == messaging.Blocked
 	if !stalled && !paused {
 		return h.received != before
 	}
-	s := inspect(c.socket)
+	s := inspect(socket.Conn)
 	h.received += s.unread
 	return h.received != before || !s.known || (paused || s.unread >= mayBeFull) && !s.unanswered
 }
 
-// pausesHeartbeats reports whether the client is silent by design. The Rust client lapin writes
-// nothing between connection.blocked and connection.unblocked, and RabbitMQ tolerates that. Only
-// the product name distinguishes lapin from a client that hangs.
-func (c *connection) pausesHeartbeats() bool {
-	return c.heartbeat.isLapin && c.BlockState() == messaging.Blocked
-}
-
-func (h *heartbeat) stop() {
+// Stop ends the heartbeats.
+func (h *Heartbeat) Stop() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mu.timer != nil {

@@ -1,4 +1,4 @@
-package amqp091
+package transport
 
 import (
 	"net"

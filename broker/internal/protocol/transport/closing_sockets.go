@@ -1,4 +1,4 @@
-package amqp091
+package transport
 
 import (
 	"net"
@@ -9,12 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 )
 
-// closingSockets holds the sockets of connections that have reached connection.close-ok. Like
+// closingSockets holds the sockets of connections that have said their last words. Like
 // RabbitMQ, the broker lets the client close the socket, for two reasons. First, the client library
 // amqp091-go reports an error if the broker closes the socket first. Second, closing a socket with
 // unread input resets the TCP connection, and the client may lose the last frames.
 //
-// A socket stays in this set for at most closeTimeout, whatever the client sends. During that time
+// A socket stays in this set for at most CloseTimeout, whatever the client sends. During that time
 // the connection's memory is already freed, and the connection no longer counts as open.
 type closingSockets struct {
 	slots *slots.Slots
@@ -34,7 +34,7 @@ func newClosingSockets(slots *slots.Slots, limit *sockets.Limit) *closingSockets
 }
 
 // add takes over a socket. It discards the client's input until the client closes its end or
-// closeTimeout has passed, and then closes the socket.
+// CloseTimeout has passed, and then closes the socket.
 func (s *closingSockets) add(socket net.Conn) {
 	s.mu.Lock()
 	if s.mu.closed {
@@ -43,7 +43,7 @@ func (s *closingSockets) add(socket net.Conn) {
 		return
 	}
 	defer s.mu.Unlock()
-	socket.SetReadDeadline(time.Now().Add(closeTimeout))
+	socket.SetReadDeadline(time.Now().Add(CloseTimeout))
 	s.mu.sockets[socket] = struct{}{}
 	s.reading.Go(func() { s.discard(socket) })
 }

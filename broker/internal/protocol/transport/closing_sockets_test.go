@@ -1,4 +1,4 @@
-package amqp091
+package transport
 
 import (
 	"net"
@@ -16,15 +16,15 @@ func TestClosingSocketIsClosed(t *testing.T) {
 	}{
 		"when its client closes it": {func(c net.Conn, _ *closingSockets) { c.Close() }, 0},
 		"when the broker stops":     {func(_ net.Conn, s *closingSockets) { s.close() }, 0},
-		"after closeTimeout":        {func(net.Conn, *closingSockets) {}, closeTimeout},
-		"after closeTimeout, while its client keeps sending": {func(c net.Conn, _ *closingSockets) {
+		"after CloseTimeout":        {func(net.Conn, *closingSockets) {}, CloseTimeout},
+		"after CloseTimeout, while its client keeps sending": {func(c net.Conn, _ *closingSockets) {
 			for {
 				if _, err := c.Write([]byte("more")); err != nil {
 					return
 				}
 				<-time.After(time.Second)
 			}
-		}, closeTimeout},
+		}, CloseTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package amqp
+package stream
 
 import (
 	"io"
@@ -85,7 +85,7 @@ func (s *socketSource) tryRead(fd uintptr) (done bool) {
 		case err == syscall.EINTR:
 			continue
 		case err == syscall.EAGAIN:
-			s.reader.shrink()
+			s.reader.Shrink()
 			s.empty = true
 			s.reader.slot.End()
 			return false

@@ -1,0 +1,58 @@
+package stompserver
+
+import (
+	"math"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// channel is a subscription, a transaction, or a way for messages.
+type channel struct {
+	*messaging.Channel
+	conn   *connection
+	number uint16
+	failed error // of the latest request; see sink.Failed
+	subscription
+	transaction
+}
+
+func (c *connection) openChannel() (ch *channel, err error) {
+	if len(c.numbers) == math.MaxUint16 {
+		return nil, amqp.NotAllowed("a connection may have at most %d subscriptions and transactions", math.MaxUint16)
+	}
+	for c.opened++; uint16(c.opened) == 0 || c.numbers[uint16(c.opened)]; {
+		c.opened++
+	}
+	ch = &channel{conn: c, number: uint16(c.opened)}
+	if ch.Channel, err = c.OpenChannel(ch.number, sink{ch}); err != nil {
+		return nil, err
+	}
+	put(&c.numbers, ch.number, true)
+	return ch, nil
+}
+
+// put makes a map only when it is needed, to keep idle connections small.
+func put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = make(map[K]V)
+	}
+	(*m)[key] = value
+}
+
+// finish takes the result of a request's method, waits for the request, and returns its error.
+func (ch *channel) finish(err error) error {
+	if err == nil {
+		ch.Await()
+		err, ch.failed = ch.failed, nil
+	}
+	return err
+}
+
+// close requeues the channel's unacked messages, and frees it.
+func (ch *channel) close() {
+	ch.Close(func(dst []byte) []byte { return dst })
+	ch.Await()
+	ch.Forget()
+	delete(ch.conn.numbers, ch.number)
+}

@@ -1,0 +1,152 @@
+package stompserver
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/stomp"
+)
+
+// textProperties lists the headers that are properties with a text.
+var textProperties = [...]struct {
+	header string
+	flag   uint16
+	field  func(*amqp.Properties) *string
+}{
+	{"content-type", amqp.FlagContentType, func(p *amqp.Properties) *string { return &p.ContentType }},
+	{"content-encoding", amqp.FlagContentEncoding, func(p *amqp.Properties) *string { return &p.ContentEncoding }},
+	{"correlation-id", amqp.FlagCorrelationID, func(p *amqp.Properties) *string { return &p.CorrelationID }},
+	{"reply-to", amqp.FlagReplyTo, func(p *amqp.Properties) *string { return &p.ReplyTo }},
+	{"expiration", amqp.FlagExpiration, func(p *amqp.Properties) *string { return &p.Expiration }},
+	{"amqp-message-id", amqp.FlagMessageID, func(p *amqp.Properties) *string { return &p.MessageID }},
+	{"type", amqp.FlagType, func(p *amqp.Properties) *string { return &p.Type }},
+	{"user-id", amqp.FlagUserID, func(p *amqp.Properties) *string { return &p.UserID }},
+	{"app-id", amqp.FlagAppID, func(p *amqp.Properties) *string { return &p.AppID }},
+}
+
+// propertiesOf returns the encoded properties of a SEND.
+func (c *connection) propertiesOf(ctx context.Context, f *stomp.Frame) (_ amqp.RawProperties, err error) {
+	var p amqp.Properties
+	for i := len(f.Headers) - 1; i >= 0; i-- { // Backwards, so that the first of repeated headers counts.
+		if err := setProperty(&p, f.Headers[i]); err != nil {
+			return nil, err
+		}
+	}
+	if strings.HasPrefix(p.ReplyTo, tempPrefix) {
+		if p.ReplyTo, err = c.replyQueue(ctx, p.ReplyTo); err != nil {
+			return nil, err
+		}
+	}
+	encoded := p.Append(nil)
+	if most := c.server.MaxProperties; len(encoded) > most {
+		return nil, refuse("Invalid header", "The headers take %d bytes, but an AMQP frame holds only %d", len(encoded), most)
+	}
+	return encoded, nil
+}
+
+func setProperty(p *amqp.Properties, h stomp.Header) error {
+	switch string(h.Name) {
+	case "destination", "content-length", "receipt", "transaction": // They are about the frame, not the message.
+		return nil
+	case "message-id":
+		return refuse("Invalid header", "'message-id' is not allowed on 'SEND'.\n")
+	case "persistent":
+		if p.DeliveryMode = 0; isTrue(string(h.Value)) {
+			p.DeliveryMode = 2
+		}
+		return nil
+	case "priority":
+		n, err := number(h.Name, h.Value, 0, 255)
+		p.Priority, p.Present = uint8(n), p.Present|amqp.FlagPriority
+		return err
+	case "timestamp":
+		n, err := number(h.Name, h.Value, 0, 1<<62)
+		p.Timestamp = time.Unix(n, 0)
+		return err
+	}
+	for _, t := range textProperties {
+		if t.header == string(h.Name) {
+			if *t.field(p) = string(h.Value); len(h.Value) > maxName {
+				return refuse("Invalid header", "%s is longer than %d bytes", t.header, maxName)
+			}
+			return nil
+		}
+	}
+	if len(h.Name) > maxName {
+		return refuse("Invalid header", "The name %.40q… is longer than %d bytes", h.Name, maxName)
+	}
+	var value any = string(h.Value)
+	if string(h.Name) == "x-producer-sequence" { // The broker reads this header only as a number.
+		n, err := number(h.Name, h.Value, 1, 1<<62)
+		if value = n; err != nil {
+			return err
+		}
+	}
+	put((*map[string]any)(&p.Headers), string(h.Name), value)
+	return nil
+}
+
+func isTrue(value string) bool { return strings.EqualFold(value, "true") }
+
+func number[T string | []byte](header T, value []byte, least, most int64) (int64, error) {
+	n, err := strconv.ParseInt(string(bytes.TrimSpace(value)), 10, 64)
+	if err != nil || n < least || n > most {
+		return 0, refuse("Invalid header", "%s %.40q: want a whole number from %d to %d", header, value, least, most)
+	}
+	return n, nil
+}
+
+// appendProperties appends a message's properties as headers. It omits bytes, tables and arrays, as RabbitMQ does.
+func appendProperties(dst []byte, v stomp.Version, p amqp.RawProperties) []byte {
+	for _, t := range textProperties {
+		value, found := p.Text(t.flag)
+		if found && t.flag == amqp.FlagReplyTo && !hasKnownPrefix(string(value)) {
+			value = append([]byte(replyPrefix), value...)
+		}
+		if found {
+			dst = stomp.AppendHeader(dst, v, t.header, value)
+		}
+	}
+	if p.IsPersistent() {
+		dst = append(dst, "persistent:true\n"...)
+	}
+	if p.Flags()&amqp.FlagPriority != 0 {
+		dst = stomp.AppendHeader(dst, v, "priority", strconv.Itoa(int(p.Priority())))
+	}
+	if seconds, found := p.Timestamp(); found {
+		dst = stomp.AppendHeader(dst, v, "timestamp", strconv.FormatUint(seconds, 10))
+	}
+	rest, _ := p.Headers()
+	for name, field, rest, ok := rest.Cut(); ok; name, field, rest, ok = rest.Cut() {
+		switch string(name) {
+		case "", "destination", "message-id", "subscription", "ack", "redelivered", "content-length":
+			// Many clients take the last of repeated headers, so a sender could make them ack another message.
+		default:
+			if value, isText := textOf(field); isText {
+				dst = stomp.AppendHeader(dst, v, name, value)
+			}
+		}
+	}
+	return dst
+}
+
+func textOf(field amqp.RawField) ([]byte, bool) {
+	switch field.Type {
+	case 'S':
+		return field.Bytes, true
+	case 't':
+		return strconv.AppendBool(nil, field.Bytes[0] != 0), true
+	case 'T':
+		seconds, _ := field.Timestamp()
+		return strconv.AppendUint(nil, seconds, 10), true
+	case 'f', 'd', 'D':
+		x, _ := field.Float()
+		return strconv.AppendFloat(nil, x, 'g', -1, 64), true
+	}
+	n, is := field.Integer()
+	return strconv.AppendInt(nil, n, 10), is
+}

@@ -1,0 +1,102 @@
+package stompserver
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/stomp"
+)
+
+// transaction is the part of a channel that waits for COMMIT. The channel itself holds the messages.
+type transaction struct {
+	deferred []deferred
+	held     int // the bytes of deferred, which count as held memory
+}
+
+// deferred is what remains to do for a frame at the commit. Either part may be empty.
+type deferred struct {
+	settlement
+	receipt
+}
+
+func (ch *channel) keep(d deferred) {
+	const overhead = 96 // the struct, in a slice that has doubled
+	ch.deferred = append(ch.deferred, d)
+	ch.held += overhead + len(d.id)
+	ch.conn.Hold(overhead + len(d.id))
+}
+
+func (c *connection) transactionOf(f *stomp.Frame) (*channel, error) {
+	name, found := f.Header("transaction")
+	if !found {
+		return nil, refuse("Missing transaction", "%q must include a 'transaction' header\n", f.Command)
+	}
+	if tx := c.transactions[string(name)]; tx != nil {
+		return tx, nil
+	}
+	return nil, refuse("Bad transaction", "Invalid transaction identifier: %.255q\n", name)
+}
+
+func (c *connection) begin(_ context.Context, f *stomp.Frame, r receipt) error {
+	name, found := f.Header("transaction")
+	switch {
+	case !found:
+		return refuse("Missing transaction", "\"BEGIN\" must include a 'transaction' header\n")
+	case len(name) > maxName:
+		return refuse("Invalid header", "transaction is longer than %d bytes", maxName)
+	case c.transactions[string(name)] != nil: // RabbitMQ would silently drop the open transaction's frames.
+		return refuse("Bad transaction", "The transaction %q has begun already", name)
+	}
+	tx, err := c.openChannel()
+	if err != nil {
+		return err
+	}
+	put(&c.transactions, string(name), tx)
+	c.answer(r)
+	return tx.EnableTransactions()
+}
+
+// commit stores the messages first, and then settles. So a failure between the two steps loses nothing.
+func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) error {
+	tx, err := c.transactionOf(f)
+	if err != nil {
+		return err
+	}
+	defer c.endTransaction(f, tx)
+	// A client that commits and leaves still wants its acks to count.
+	if err := tx.finish(tx.Commit(context.WithoutCancel(ctx), func() {})); err != nil {
+		return err
+	}
+	settles, waits := false, r.wanted || slices.ContainsFunc(tx.deferred, func(d deferred) bool { return d.wanted })
+	for _, d := range tx.deferred {
+		if d.of == nil {
+			continue
+		}
+		if settles, err = true, d.apply(); err != nil {
+			return err
+		}
+	}
+	if settles && waits && !c.AwaitStored() {
+		return errNotStored()
+	}
+	for _, d := range tx.deferred {
+		c.answer(d.receipt)
+	}
+	c.answer(r)
+	return nil
+}
+
+func (c *connection) abort(_ context.Context, f *stomp.Frame, r receipt) error {
+	tx, err := c.transactionOf(f)
+	if err == nil {
+		c.endTransaction(f, tx)
+		c.answer(r)
+	}
+	return err
+}
+
+func (c *connection) endTransaction(f *stomp.Frame, tx *channel) {
+	c.Hold(-tx.held)
+	tx.close()
+	delete(c.transactions, f.Text("transaction", ""))
+}

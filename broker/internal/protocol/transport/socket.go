@@ -1,0 +1,109 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/stream"
+)
+
+const (
+	// NoticeTime is how long a client may keep sending after the broker's close. Then the broker closes
+	// the socket, so that a client notices the close even if it never reads.
+	NoticeTime = time.Second
+	// MaxLateBytes bounds the bytes accepted during NoticeTime, because groups apply no back-pressure
+	// to a closing connection.
+	MaxLateBytes = 256 << 10
+)
+
+// ErrEvicted ends a connection whose late publishes are dropped.
+var ErrEvicted = errors.New("client has left, and a new one needs its place")
+
+// Socket is a client's socket. It has those methods of messaging.Peer that are the same for all protocols.
+type Socket struct {
+	Conn  net.Conn
+	Input *stream.Reader
+
+	tls     *tls.ConnectionState // nil without TLS
+	sink    *stream.Sink         // owned by the connection's writer
+	sent    atomic.Uint64        // bytes written
+	evicted atomic.Bool
+}
+
+// ShakeHands runs the handshake of TLS, if the socket has one.
+func (s *Socket) ShakeHands(ctx context.Context) error {
+	secure, is := s.Conn.(*tls.Conn)
+	if !is {
+		return nil
+	}
+	if err := secure.HandshakeContext(ctx); err != nil {
+		return fmt.Errorf("tls: %w", err)
+	}
+	s.tls = new(secure.ConnectionState())
+	return nil
+}
+
+// Certificate returns the client's verified certificate, or nil.
+func (s *Socket) Certificate() *x509.Certificate {
+	if s.tls == nil || len(s.tls.VerifiedChains) == 0 {
+		return nil
+	}
+	return s.tls.VerifiedChains[0][0]
+}
+
+// DescribeTLS adds the details of TLS to a connection's description.
+func (s *Socket) DescribeTLS(d *apitypes.Connection) {
+	if s.tls == nil {
+		return
+	}
+	d.TLS, d.TLSVersion = true, apitypes.OrNull(tls.VersionName(s.tls.Version))
+	d.TLSCipher = apitypes.OrNull(tls.CipherSuiteName(s.tls.CipherSuite))
+	if len(s.tls.PeerCertificates) > 0 {
+		d.PeerCertificate = apitypes.OrNull(s.tls.PeerCertificates[0].Subject.String())
+	}
+}
+
+// WriteNow writes past the connection's writer. REQUIRES: the writer has not started, or has ended.
+func (s *Socket) WriteNow(b []byte) error {
+	s.sent.Add(uint64(len(b)))
+	_, err := s.Conn.Write(b)
+	return err
+}
+
+// CloseWrite shuts down the writing side of the socket.
+func (s *Socket) CloseWrite() error {
+	half, ok := s.Conn.(interface{ CloseWrite() error }) // TCP and TLS sockets have it
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return half.CloseWrite()
+}
+
+// IsEvicted reports whether the socket had to make room: see Server.Abandon.
+func (s *Socket) IsEvicted() bool { return s.evicted.Load() }
+
+// Write implements messaging.Peer. So do the following methods.
+func (s *Socket) Write(b []byte, slot *slots.Slot) error {
+	if s.sink == nil {
+		s.sink = stream.NewSink(s.Conn, slot)
+	}
+	n, err := s.sink.Write(b)
+	s.sent.Add(uint64(n))
+	return err
+}
+
+func (s *Socket) Interrupt()      { s.Conn.SetReadDeadline(time.Now()) }
+func (s *Socket) HasHungUp() bool { return hungUp(s.Conn) }
+func (s *Socket) HangUp()         { hangUp(s.Conn) }
+func (s *Socket) Close()          { s.Conn.Close() }
+
+func (s *Socket) Addresses() (local, remote net.Addr) { return s.Conn.LocalAddr(), s.Conn.RemoteAddr() }
+func (s *Socket) Traffic() (received, sent uint64)    { return s.Input.Received(), s.sent.Load() }

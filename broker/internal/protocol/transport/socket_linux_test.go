@@ -1,0 +1,30 @@
+package transport
+
+import (
+	"crypto/tls"
+	"net"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+func TestHungUp(t *testing.T) {
+	certificate := testcert.NewAuthority(t).Issue("server")
+	pair, err := tls.LoadX509KeyPair(certificate.CertFile, certificate.KeyFile)
+	testsupport.Must(t, err)
+	for name, wrap := range map[string]func(net.Conn) net.Conn{
+		"TCP": func(c net.Conn) net.Conn { return c },
+		"TLS": func(c net.Conn) net.Conn { return tls.Server(c, &tls.Config{Certificates: []tls.Certificate{pair}}) },
+	} {
+		client, socket := testsupport.TCPPair(t)
+		socket = wrap(socket)
+		client.Write([]byte("not read"))
+		if hungUp(socket) {
+			t.Errorf("%s: hungUp is true, but the client is connected", name)
+		}
+		client.Close()
+		wait.For(t, name+": hungUp to report that the client has left", func() bool { return hungUp(socket) })
+	}
+}

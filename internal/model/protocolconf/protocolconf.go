@@ -1,0 +1,107 @@
+// Package protocolconf parses the settings of the protocols beside AMQP. They have the keys and the
+// defaults of rabbitmq.conf. The addresses of the listeners are not among them.
+package protocolconf
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// Config holds all settings.
+type Config struct {
+	STOMP STOMP
+	// WebSTOMP has what differs for STOMP over WebSocket.
+	WebSTOMP Web
+}
+
+// STOMP holds the settings of STOMP.
+type STOMP struct {
+	User, Password string // of a client that sends no login
+	Vhost          string // of a client that names no host
+	TopicExchange  string
+	NackRequeues   bool // unless the NACK says otherwise
+	// CertificateLogin takes the user's name from the certificate of a client that sends no login.
+	CertificateLogin bool
+	ImplicitConnect  bool // a client may leave out CONNECT
+	HideServer       bool // CONNECTED does not name the broker's version
+	Proxied          bool // the connections from the broker's proxies begin with a PROXY header
+}
+
+// Web holds the settings of a protocol over WebSocket.
+type Web struct {
+	Path      string
+	Binary    bool // all messages are binary, even those that are text
+	HTTPLogin bool // the header Authorization stands in for a missing login
+	Proxied   bool // as in STOMP
+}
+
+// setters returns a function for each key, which parses a value into c.
+func (c *Config) setters() map[string]func(string) error {
+	s, w := &c.STOMP, &c.WebSTOMP
+	return map[string]func(string) error{
+		"stomp.default_user":           name(&s.User),
+		"stomp.default_pass":           func(v string) error { s.Password = v; return nil },
+		"stomp.default_vhost":          name(&s.Vhost),
+		"stomp.default_topic_exchange": name(&s.TopicExchange),
+		"stomp.default_nack_requeue":   either(&s.NackRequeues, "true", "false"),
+		"stomp.ssl_cert_login":         either(&s.CertificateLogin, "true", "false"),
+		"stomp.implicit_connect":       either(&s.ImplicitConnect, "true", "false"),
+		"stomp.hide_server_info":       either(&s.HideServer, "true", "false"),
+		"stomp.proxy_protocol":         either(&s.Proxied, "true", "false"),
+		"web_stomp.ws_path":            path(&w.Path),
+		"web_stomp.ws_frame":           either(&w.Binary, "binary", "text"),
+		"web_stomp.use_http_auth":      either(&w.HTTPLogin, "true", "false"),
+		"web_stomp.proxy_protocol":     either(&w.Proxied, "true", "false"),
+	}
+}
+
+// IsKey reports whether Parse knows a key.
+func IsKey(key string) bool { return new(Config).setters()[key] != nil }
+
+// Parse returns the defaults, changed by the given values. The error names each wrong key, and shows no password.
+func Parse(values map[string]string) (Config, error) {
+	c := Config{
+		STOMP:    STOMP{User: "guest", Password: "guest", Vhost: "/", TopicExchange: "amq.topic", NackRequeues: true},
+		WebSTOMP: Web{Path: "/ws"},
+	}
+	var errs []error
+	setters := c.setters()
+	for key, value := range base.InKeyOrder(values) {
+		if set := setters[key]; set == nil {
+			errs = append(errs, fmt.Errorf("protocols: there is no setting %q", key))
+		} else if err := set(value); err != nil {
+			errs = append(errs, fmt.Errorf("protocols: %s %q: %w", key, value, err))
+		}
+	}
+	return c, errors.Join(errs...)
+}
+
+func name(field *string) func(string) error {
+	return func(v string) error {
+		if *field = v; v == "" || len(v) > 255 {
+			return errors.New("want a name of 1 to 255 bytes")
+		}
+		return nil
+	}
+}
+
+func path(field *string) func(string) error {
+	return func(v string) error {
+		if *field = v; !strings.HasPrefix(v, "/") || strings.ContainsAny(v, "?# ") {
+			return errors.New("want a path such as /ws")
+		}
+		return nil
+	}
+}
+
+func either(field *bool, yes, no string) func(string) error {
+	return func(v string) error {
+		if *field = v == yes; v != yes && v != no {
+			return fmt.Errorf("want %s or %s", yes, no)
+		}
+		return nil
+	}
+}

@@ -1,0 +1,153 @@
+// Package websocket carries a protocol's bytes over WebSocket (RFC 6455), on the server's side.
+//
+// Unlike the net.Conn of a WebSocket library, a Reader survives a deadline, which is how the broker wakes
+// a connection. It needs no buffer and no goroutine, and it never writes.
+package websocket
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+
+	"github.com/gobwas/ws"
+)
+
+// maxRequest bounds the handshake, in bytes. A browser sends all its cookies for the host.
+const maxRequest = 64 << 10
+
+// Upgrade answers a client's handshake for the given path, and returns its headers Origin and Authorization.
+// It chooses the first subprotocol that the client offers and that is in the list.
+func Upgrade(socket io.ReadWriter, path string, subprotocols []string) (http.Header, error) {
+	header := http.Header{}
+	_, err := ws.Upgrader{
+		Protocol: func(name []byte) bool { return slices.Contains(subprotocols, string(name)) },
+		OnRequest: func(uri []byte) error {
+			if asked, _, _ := bytes.Cut(uri, []byte("?")); string(asked) != path && string(asked) != path+"/" {
+				return ws.RejectConnectionError(ws.RejectionStatus(http.StatusNotFound),
+					ws.RejectionReason(fmt.Sprintf("this port serves only WebSocket, at the path %s; it has no SockJS", path)))
+			}
+			return nil
+		},
+		OnHeader: func(key, value []byte) error {
+			if name := string(key); name == "Origin" || name == "Authorization" {
+				header.Set(name, string(value))
+			}
+			return nil
+		},
+	}.Upgrade(struct {
+		io.Reader
+		io.Writer
+	}{io.LimitReader(socket, maxRequest), socket})
+	return header, err
+}
+
+// ErrNoData is returned by a Read that got only pings or parts of headers. The caller reads again.
+var ErrNoData = errors.New("websocket: no data")
+
+// Reader reads the payloads of a client's messages as one stream, whether they are text or binary.
+type Reader struct {
+	From io.Reader
+
+	partial []byte    // the beginning of the next header
+	header  ws.Header // of the current frame
+	got     int64     // the bytes of its payload so far
+	inFrame bool
+	state   ws.State
+	control []byte // the payload of the current control frame
+	pong    []byte // the answer to the latest ping
+	err     error  // sticky
+}
+
+// Read implements io.Reader. It reads once. The client's close is io.EOF.
+func (r *Reader) Read(p []byte) (n int, err error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	raw, err := r.From.Read(p)
+	for in := p[:raw]; r.err == nil && len(in) > 0; {
+		if !r.inFrame {
+			if in = r.readHeader(in); !r.inFrame {
+				break
+			}
+		}
+		payload := in[:min(int64(len(in)), r.header.Length-r.got)]
+		ws.Cipher(payload, r.header.Mask, int(r.got%4))
+		in, r.got = in[len(payload):], r.got+int64(len(payload))
+		if r.header.OpCode.IsControl() {
+			r.control = append(r.control, payload...)
+		} else {
+			n += copy(p[n:], payload)
+		}
+		if r.got == r.header.Length {
+			r.endFrame()
+		}
+	}
+	switch {
+	case n > 0 || err != nil:
+		return n, err
+	case r.err != nil:
+		return 0, r.err
+	}
+	return 0, ErrNoData
+}
+
+// readHeader uses the input up to the end of a header, and returns the rest.
+func (r *Reader) readHeader(in []byte) []byte {
+	before := len(r.partial)
+	r.partial = append(r.partial, in[:min(len(in), ws.MaxHeaderSize-before)]...)
+	from := bytes.NewReader(r.partial)
+	h, err := ws.ReadHeader(from)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return nil
+	}
+	if err == nil {
+		err = ws.CheckHeader(h, r.state|ws.StateServerSide)
+	}
+	if err != nil {
+		r.err = fmt.Errorf("websocket: %w", err)
+		return nil
+	}
+	in = in[len(r.partial)-from.Len()-before:]
+	r.partial, r.header, r.got, r.inFrame = r.partial[:0], h, 0, true
+	return in
+}
+
+func (r *Reader) endFrame() {
+	switch h := r.header; {
+	case h.OpCode == ws.OpClose:
+		r.err = io.EOF
+	case h.OpCode == ws.OpPing:
+		r.pong = ws.MustCompileFrame(ws.NewPongFrame(r.control))
+	case h.OpCode.IsControl():
+	case h.Fin:
+		r.state = 0
+	default:
+		r.state = ws.StateFragmented
+	}
+	r.inFrame, r.control = false, nil
+}
+
+// TakePong returns the frame that answers the latest ping, or nil if none is due.
+func (r *Reader) TakePong() (frame []byte) {
+	frame, r.pong = r.pong, nil
+	return frame
+}
+
+// Wrap makes dst[from:] a message, by inserting a header. The message's last bytes, whose number is more,
+// may follow later. A text must be UTF-8.
+func Wrap(dst []byte, from, more int, isText bool) []byte {
+	h := ws.Header{Fin: true, OpCode: ws.OpBinary, Length: int64(len(dst) - from + more)}
+	if isText {
+		h.OpCode = ws.OpText
+	}
+	var room [ws.MaxHeaderSize]byte
+	dst = slices.Insert(dst, from, room[:ws.HeaderSize(h)]...)
+	_ = ws.WriteHeader(bytes.NewBuffer(dst[from:from]), h) // The length is valid, and the buffer has room.
+	return dst
+}
+
+// AppendClose appends the frame that closes the connection in order.
+func AppendClose(dst []byte) []byte { return append(dst, ws.CompiledCloseNormalClosure...) }
