@@ -140,7 +140,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {
-			c.grants = &grants{given: map[login.Question]bool{}}
+			c.grants = &grants{given: map[login.Question]bool{{Vhost: c.vhost}: false}} // Connect checks the vhost.
 		}
 	}
 	_, remote := peer.Addresses()

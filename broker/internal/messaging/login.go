@@ -31,8 +31,13 @@ type grants struct {
 // under the topology's lock, so it can't wait.
 var errMustAsk = new(amqp.Error)
 
-// checkOwnRight is the check for a user with own rights.
+// checkOwnRight is the check for a user with own rights. A backend may revoke the vhost and leave the
+// rights on its resources, so each check needs both.
 func (c *Connection) checkOwnRight(q login.Question) *amqp.Error {
+	if enter := (login.Question{Vhost: c.vhost}); c.identity.Waits(enter) && !c.grants.given[enter] {
+		c.grants.wanted = enter
+		return errMustAsk
+	}
 	if q.Vhost = c.vhost; !c.identity.Waits(q) {
 		refusal, _ := c.identity.May(context.Background(), q)
 		return refusal
@@ -56,7 +61,7 @@ func (c *Connection) askBackend() (refusal *amqp.Error) {
 	})
 	if refusal != nil {
 		delete(g.given, g.wanted)
-		return refusal
+		return refusal.AsAccessRefused() // As for an internal user, the loss of the vhost closes only the channel.
 	}
 	if g.given[g.wanted] = true; g.until.IsZero() {
 		g.until = time.Now().Add(c.identity.CacheTime())
@@ -113,7 +118,8 @@ func (c *Connection) ageGrants() {
 	}
 	revoked := g.revoked.Load() && g.revoked.Swap(false)
 	if revoked || len(g.given) >= maxPermits {
-		clear(g.given)
+		// A full cache keeps the vhost, because an outage would otherwise stop every operation.
+		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return revoked || q.Kind != "" })
 	}
 	if revoked || !g.until.IsZero() && time.Now().After(g.until) {
 		g.until = time.Time{}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -93,27 +94,56 @@ func TestASlowServiceHoldsUpOnlyItsOwnClient(t *testing.T) {
 	bt.Must(t, <-declared)
 }
 
+// refusing returns tl.Shop with the tag policymaker. It gives the answer to all questions of one kind.
+func refusing(refused, answer string) tl.Decide {
+	return func(kind string, fields url.Values) string {
+		switch usual := tl.Shop(kind, fields); {
+		case kind == refused:
+			return answer
+		case kind == "user" && usual != "deny":
+			return "allow policymaker"
+		default:
+			return usual
+		}
+	}
+}
+
+func TestAConnectionLosesItsRightsWithItsVhost(t *testing.T) {
+	t.Parallel()
+	service := tl.NewService(t, tl.Shop)
+	b, _ := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "0")))
+	c := connect(t, b, "shop", "secret")
+	service.Set(refusing("vhost", ""))
+	bt.Must(t, declare(t, c, "shop-1"))
+	service.Set(refusing("vhost", "deny"))
+	wait.For(t, "the right to end", func() bool { return publish(t, c, "amq.direct", "") != nil })
+	expectCode(t, declare(t, c, "shop-1"), 403, "access to vhost '/' refused")
+	service.Set(tl.Shop)
+	bt.Must(t, declare(t, c, "shop-1"))
+}
+
 func TestALinkStopsWhenTheServiceRevokesItsOwnersRight(t *testing.T) {
 	t.Parallel()
-	var revoked atomic.Bool
-	service := tl.NewService(t, func(kind string, fields url.Values) string {
-		if kind == "user" && fields.Get("username") == "shop" {
-			return "allow policymaker"
-		} else if revoked.Load() && fields.Get("permission") == "read" {
-			return "deny"
-		}
-		return tl.Shop(kind, fields)
-	})
-	b, _ := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "100")))
-	bt.AwaitFormed(t, b)
-	const shovel = `{"value":{"src-uri":"amqp://","src-queue":"shop-a","dest-uri":"amqp://","dest-queue":"shop-b"}}`
-	bt.Request(t, b, "shop:secret", "PUT", "parameters/shovel/%2f/s", shovel, 201)
-	guest := connect(t, b, "guest", "guest")
-	for _, want := range []string{`"state":"running"`, "read access to queue 'shop-a'"} {
-		wait.For(t, "a link with "+want, func() bool {
-			bt.Must(t, publish(t, guest, "", "shop-a")) // A link checks its rights before each batch.
-			return strings.Contains(bt.Request(t, b, bt.Guest, "GET", "links", "", 200), want)
+	for kind, reason := range map[string]string{"resource": "access to queue 'shop-a'", "vhost": "vhost"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			service := tl.NewService(t, refusing("", ""))
+			b, address := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "100")))
+			bt.AwaitFormed(t, b)
+			guest := connect(t, b, "guest", "guest")
+			// The destination logs in as guest, so only the source can notice the revocation.
+			shovel := `{"value":{"src-uri":"amqp://","src-queue":"shop-a","dest-uri":"amqp://guest:guest@` + address + `","dest-queue":"shop-b"}}`
+			bt.Request(t, b, "shop:secret", "PUT", "parameters/shovel/%2f/s", shovel, 201)
+			awaitLink := func(state, reason string) {
+				wait.For(t, "a link that is "+state, func() bool {
+					bt.Must(t, publish(t, guest, "", "shop-a")) // A link checks its rights before each batch.
+					links := bt.Get[[]apitypes.Link](t, b, "links")
+					return len(links) == 1 && links[0].State == state && strings.Contains(links[0].Reason, reason)
+				})
+			}
+			awaitLink(apitypes.LinkRunning, "")
+			service.Set(refusing(kind, "deny"))
+			awaitLink(apitypes.LinkTerminated, reason)
 		})
-		revoked.Store(true)
 	}
 }

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"fmt"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -21,6 +22,12 @@ type Error struct {
 	// Connection is true if the error closes the whole connection, and false if the error closes only
 	// a channel. On channel 0, every error closes the connection, so use OnConnection there.
 	Connection bool
+}
+
+// AsAccessRefused returns the error 403 with the same reason.
+func (e *Error) AsAccessRefused() *Error {
+	_, reason, _ := strings.Cut(e.Text, " - ")
+	return AccessRefused("%s", reason)
 }
 
 // Error returns the code and the text.

@@ -156,9 +156,16 @@ func (e *End) checkRead(kind topology.ResourceKind, name string) error {
 	if !e.Local {
 		return nil
 	}
-	// The link goes on while a backend is down.
-	if refusal, answered := e.owner.May(context.Background(), login.Question{Vhost: e.Vhost, Action: topology.Read, Kind: kind, Name: name}); answered && refusal != nil {
-		return e.Explain(errors.New(refusal.Text))
+	questions := []login.Question{{Vhost: e.Vhost}, {Vhost: e.Vhost, Action: topology.Read, Kind: kind, Name: name}}
+	if !e.owner.HasOwnRights() { // In the topology, a right on a resource includes its vhost.
+		questions = questions[1:]
+	}
+	for _, q := range questions {
+		if refusal, answered := e.owner.May(context.Background(), q); !answered {
+			break // The link goes on while a backend is down.
+		} else if refusal != nil {
+			return e.Explain(errors.New(refusal.Text))
+		}
 	}
 	return nil
 }
