@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -93,9 +95,26 @@ func (id *Identity) May(ctx context.Context, q Question) (refusal *amqp.Error, a
 	case !errors.Is(err, ErrUnavailable):
 		return q.Refusal(id.Name), true
 	case q.Kind == "": // Clients give up after a 530.
-		return amqp.InternalError("access to vhost '%s' was not checked: the backend %s is unavailable", q.Vhost, id.Step.Authz), false
+		refusal = amqp.InternalError("access to vhost '%s' was not checked: the backend %s is unavailable", q.Vhost, id.Step.Authz)
+	default:
+		refusal = amqp.AccessRefused("access to %s '%s' in vhost '%s' was not checked: the backend %s is unavailable", q.Kind, q.Name, q.Vhost, id.Step.Authz)
 	}
-	return amqp.AccessRefused("access to %s '%s' in vhost '%s' was not checked: the backend %s is unavailable", q.Kind, q.Name, q.Vhost, id.Step.Authz), false
+	refusal.Temporary = true
+	return refusal, false
+}
+
+// Check is May for the HTTP API. Its error wraps apitypes.ErrForbidden for a refusal, and ErrUnavailable
+// if the backend gave no answer.
+func (id *Identity) Check(ctx context.Context, q Question) error {
+	switch refusal, answered := id.May(ctx, q); {
+	case refusal == nil:
+		return nil
+	case answered:
+		return fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text)
+	default:
+		_, reason, _ := strings.Cut(refusal.Text, " - ")
+		return unavailable{errors.New(reason)}
+	}
 }
 
 // Waits reports whether May asks another machine.

@@ -22,12 +22,16 @@ type Error struct {
 	// Connection is true if the error closes the whole connection, and false if the error closes only
 	// a channel. On channel 0, every error closes the connection, so use OnConnection there.
 	Connection bool
+	// Temporary is true if the same request may succeed later, although Code says otherwise. It is not sent.
+	Temporary bool
 }
 
 // AsAccessRefused returns the error 403 with the same reason.
 func (e *Error) AsAccessRefused() *Error {
 	_, reason, _ := strings.Cut(e.Text, " - ")
-	return AccessRefused("%s", reason)
+	refusal := AccessRefused("%s", reason)
+	refusal.Temporary = e.Temporary
+	return refusal
 }
 
 // Error returns the code and the text.

@@ -75,16 +75,20 @@ func notNil[T any](list []T) []T {
 }
 
 // checkVhost reports whether the vhost exists and the requesting user may access it. If not, it
-// responds with 404 or 401.
+// responds with 404, 401 or 503.
 func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string) bool {
 	if !checkFound(w, s.hasVhost(name)) {
 		return false
 	}
-	if !viewerOf(r).mayAccess(name) {
+	switch v := viewerOf(r); {
+	case v.mayAccess(name):
+		return true
+	case v.unchecked != nil:
+		writeFailure(w, v.unchecked)
+	default:
 		refuse(w, "User not authorised to access virtual host")
-		return false
 	}
-	return true
+	return false
 }
 
 // checkPath is like checkVhost, for a list whose path may begin with a vhost.

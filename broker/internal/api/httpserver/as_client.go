@@ -63,7 +63,11 @@ func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
 	// Strip the name of the reply code, such as "PRECONDITION_FAILED - ".
 	_, reason, _ := strings.Cut(refusal.Text, " - ")
 	reason = cmp.Or(reason, refusal.Text)
-	switch refusal.Code {
+	code := refusal.Code
+	if refusal.Temporary {
+		code = amqp.CodeInternalError
+	}
+	switch code {
 	case amqp.CodeNotFound:
 		writeError(w, http.StatusNotFound, "Object Not Found", reason)
 	case amqp.CodeAccessRefused, amqp.CodeNotAllowed:

@@ -39,9 +39,12 @@ func (s *Server) routes(withLimits bool) []route {
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {
-		if read := routes[i].methods[http.MethodGet]; read != nil && withLimits {
+		if read := routes[i].methods[http.MethodGet]; read != nil {
+			if read = unlessUnchecked(read); withLimits {
+				read = s.limiters.reads.limitAPI(read)
+			}
 			routes[i].methods = maps.Clone(routes[i].methods) // Routes may share the map.
-			routes[i].methods[http.MethodGet] = s.limiters.reads.limitAPI(read)
+			routes[i].methods[http.MethodGet] = read
 		}
 	}
 	routes = append(routes, s.messageRoutes(withLimits)...)

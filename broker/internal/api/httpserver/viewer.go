@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -47,6 +48,8 @@ type viewer struct {
 	connects string
 	mayOwn   bool                    // the cluster can store an owner with own rights
 	mayEnter func(vhost string) bool // may wait for a remote backend
+	// unchecked is set once a backend has not answered mayEnter. From then on, mayEnter returns false.
+	unchecked error
 }
 
 type viewerKey struct{}
@@ -61,8 +64,14 @@ func (s *Server) withViewer(r *http.Request, id *login.Identity) *http.Request {
 	v := &viewer{tags: []string{"administrator"}}
 	if id != nil {
 		v = &viewer{id: id, name: id.Name, tags: id.Tags(), mayEnter: func(vhost string) bool {
-			refusal, _ := id.May(r.Context(), login.Question{Vhost: vhost})
-			return refusal == nil
+			if v.unchecked != nil {
+				return false
+			}
+			err := id.Check(r.Context(), login.Question{Vhost: vhost})
+			if errors.Is(err, login.ErrUnavailable) {
+				v.unchecked = err
+			}
+			return err == nil
 		}}
 		v.mayOwn = id.HasOwnRights() && s.topology.FormatLevel() >= topology.OutsideOwnerLevel
 		if v.connects = id.Name; id.HasOwnRights() && s.findUser(id.Name) != nil {
@@ -123,6 +132,19 @@ func (v *viewer) cachedMayAccess() func(vhost string) bool {
 			known[vhost] = mayAccess
 		}
 		return mayAccess
+	}
+}
+
+// unlessUnchecked returns a handler that replaces the buffered response of h by a 503 if a backend has not
+// said which vhosts the viewer may see. A list without those vhosts would look complete.
+func unlessUnchecked(h handler) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
+		h(w, r, args)
+		if a, isBuffered := w.(*answer); isBuffered && viewerOf(r).unchecked != nil {
+			a.status = 0
+			a.body.Reset()
+			writeFailure(a, viewerOf(r).unchecked)
+		}
 	}
 }
 

@@ -13,14 +13,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// checkRight returns ErrForbidden unless the user has a right. The local operator, nil, has all rights.
+// checkRight is login.Identity.Check. The local operator, nil, has all rights.
 func checkRight(ctx context.Context, user *login.Identity, q login.Question) error {
-	if user != nil {
-		if refusal, _ := user.May(ctx, q); refusal != nil {
-			return fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text)
-		}
+	if user == nil {
+		return nil
 	}
-	return nil
+	return user.Check(ctx, q)
 }
 
 func reading(vhost, queue string) login.Question {

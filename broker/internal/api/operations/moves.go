@@ -3,8 +3,8 @@ package operations
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
@@ -56,8 +56,16 @@ func (s *Source) Moves(ctx context.Context, user *login.Identity, fresh bool) (m
 	if err != nil {
 		return nil, err
 	}
-	s.View(func(state *topology.State) { moves = links.Moves(state) })
-	return slices.DeleteFunc(moves, func(m apitypes.Move) bool { return checkRight(ctx, user, reading(m.Vhost, m.Queue)) != nil }), nil
+	var all []apitypes.Move
+	s.View(func(state *topology.State) { all = links.Moves(state) })
+	for _, m := range all {
+		if err := checkRight(ctx, user, reading(m.Vhost, m.Queue)); err == nil {
+			moves = append(moves, m)
+		} else if errors.Is(err, login.ErrUnavailable) {
+			return nil, err
+		}
+	}
+	return moves, nil
 }
 
 // StopMove implements httpserver.Messages.

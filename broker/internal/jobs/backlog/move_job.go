@@ -182,16 +182,16 @@ func (j *moveJob) checkRetry(l *letter) error {
 		return nil
 	}
 	q := login.Question{Vhost: j.from.Vhost, Action: topology.Write, Kind: topology.ExchangeKind, Name: string(l.exchange)}
-	refusal, _ := j.user.May(context.Background(), q)
+	err := j.user.Check(context.Background(), q)
 	j.Metadata.View(func(state *topology.State) {
 		x := state.Exchange(q.Vhost, q.Name)
 		q.Topic, q.Key = x != nil && x.EffectiveKind() == "topic", string(l.key)
 	})
-	if refusal == nil && q.Topic {
-		refusal, _ = j.user.May(context.Background(), q)
+	if err == nil && q.Topic {
+		err = j.user.Check(context.Background(), q)
 	}
-	if refusal != nil {
-		return fmt.Errorf("%w: message %d: %s", apitypes.ErrForbidden, l.id, refusal.Text)
+	if errors.Is(err, apitypes.ErrForbidden) {
+		return fmt.Errorf("%w: message %d: %s", apitypes.ErrForbidden, l.id, apitypes.Reason(err))
 	}
-	return nil
+	return err
 }
