@@ -162,6 +162,10 @@ func TestAMoveEndsWithItsQueue(t *testing.T) {
 	holdMoves(t, b, true)
 	bt.Request(t, b, bt.Guest, "PUT", "moves/%2f/m", `{"queue":"from","to":"to"}`, 200)
 	awaitMoveWaiting(t, b, "m", "low on disk")
+	wait.For(t, "a running link that names the alarm", func() bool {
+		links := bt.Get[[]apitypes.Link](t, b, "links")
+		return len(links) == 1 && links[0].State == apitypes.LinkRunning && strings.Contains(links[0].Reason, "low on disk")
+	})
 	bt.Request(t, b, bt.Guest, "DELETE", "queues/%2f/from", "", 204)
 	client.Declare("from", nil)
 	if m := awaitMoveEnd(t, b, "m"); m.State != apitypes.MoveFailed || m.ErrorStatus != 404 {

@@ -3,6 +3,7 @@ package links
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -23,6 +24,9 @@ const (
 	// moveResultTime is how long the result of a move stays visible.
 	moveResultTime = 10 * time.Minute
 )
+
+// errWaits ends an attempt that must be repeated, but has not failed. The link's status has the reason.
+var errWaits = errors.New("the link waits")
 
 // finalStatuses lists the HTTP statuses of the errors that end a move.
 var finalStatuses = []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict}
@@ -84,6 +88,7 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 	switch {
 	case err == nil:
 		a.Running(true)
+		a.waiting("")
 		a.Passed(part.Moved)
 		return updateMove(ctx, a, m, func(m *moveRecord) {
 			m.Moved, m.WithoutQueue, m.Refused, m.Waiting = m.Moved+part.Moved, m.WithoutQueue+part.WithoutQueue, m.Refused+part.Refused, ""
@@ -103,7 +108,9 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 			m.end()
 		})
 	}
-	return cmp.Or(updateMove(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), err)
+	a.Running(true)
+	a.waiting(err.Error())
+	return cmp.Or(updateMove(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), errWaits)
 }
 
 // askForBatch requests the next batch. It returns the same values as Config.MoveBatch.

@@ -108,7 +108,9 @@ func (r *runner) run(ctx context.Context) {
 			if err == nil {
 				err = errors.New("the upstream ended the link")
 			}
-			r.fail(err)
+			if !errors.Is(err, errWaits) {
+				r.fail(err)
+			}
 			if r.gaveUp = r.ReconnectDelay <= 0; !r.gaveUp {
 				_ = base.Sleep(ctx, max(r.ReconnectDelay, minReconnectDelay)) // The loop checks ctx.
 			}
