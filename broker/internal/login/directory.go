@@ -250,6 +250,13 @@ func equality(attribute, value string) string {
 	return "(" + attribute + "=" + ldap.EscapeFilter(value) + ")"
 }
 
+// canFindUsers reports whether a search without the user's password shows if the user exists. A server may
+// hide its entries from an anonymous search, and a pattern such as ${username}@example.com names no entry.
+func canFindUsers(d *loginconf.Directory) bool {
+	as := cmp.Or(d.LookupAs, d.OthersAs)
+	return as != nil && as.DN != "" && (d.LookupAttribute != "" || strings.Contains(d.UserDN, "="))
+}
+
 // findUser checks a user's password, or that a vouched user exists. It returns the user's DN.
 func (s *session) findUser(given Credentials) (dn string, err error) {
 	v := variablesOf(given.User)

@@ -61,3 +61,21 @@ func TestQueriesFailClosed(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnAccountThatFindsEntriesCanTellThatAUserIsGone(t *testing.T) {
+	account := &loginconf.Account{DN: "cn=reader", Password: "secret"}
+	for _, c := range []struct {
+		loginconf.Directory
+		want bool
+	}{
+		{loginconf.Directory{UserDN: "cn=${username}", OthersAs: account}, true},
+		{loginconf.Directory{UserDN: "${username}", LookupAttribute: "uid", LookupAs: account}, true},
+		{loginconf.Directory{UserDN: "${username}@example.com", OthersAs: account}, false},
+		{loginconf.Directory{UserDN: "cn=${username}", OthersAs: new(loginconf.Account)}, false},
+		{loginconf.Directory{UserDN: "cn=${username}"}, false},
+	} {
+		if got := canFindUsers(&c.Directory); got != c.want {
+			t.Errorf("%+v: got %t, want %t", c.Directory, got, c.want)
+		}
+	}
+}

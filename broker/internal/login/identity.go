@@ -169,6 +169,19 @@ func (c *Checker) Owner(owner string) (*Identity, error) {
 	return Internal(c.Topology, owner), nil
 }
 
+// CheckExists returns an error if LDAP says that the user's entry is gone. Groups often keep a deleted
+// member, so the user's rights don't show that. CheckExists returns nil if LDAP is down or can't tell.
+// The HTTP service is not asked, because many services deny every login without a password.
+func (id *Identity) CheckExists(ctx context.Context) error {
+	if id.Step.Authn != loginconf.LDAP && id.Step.Authz != loginconf.LDAP || !canFindUsers(id.checker.config().Directory) {
+		return nil
+	}
+	if _, err := id.checker.backend(loginconf.LDAP).login(ctx, Credentials{User: id.Name, vouched: true}); errors.Is(err, errNoEntry) {
+		return fmt.Errorf("user '%s': %w", id.Name, err)
+	}
+	return nil
+}
+
 // Decode returns an identity that a broker of this cluster has encoded. It fails if the identity has
 // expired, or if this broker's chain lacks its backends.
 func (c *Checker) Decode(text []byte) (*Identity, error) {

@@ -28,7 +28,7 @@ func freePort(t *testing.T) int {
 }
 
 // slapd is an LDAP server. Each person's password is "secret". Alice is in the group "staff", which is
-// in the group "everyone", and in "admins". Bob is in no group.
+// in the group "everyone", and in "admins". Bob is in no group. The user "reader" may also write.
 type slapd struct {
 	*launch.Process
 	dir  string
@@ -40,7 +40,7 @@ func startSlapd(t *testing.T) *slapd {
 	s := &slapd{dir: t.TempDir(), port: freePort(t)}
 	config := "include /etc/ldap/schema/core.schema\ninclude /etc/ldap/schema/cosine.schema\ninclude /etc/ldap/schema/inetorgperson.schema\n" +
 		"modulepath /usr/lib/ldap\nmoduleload back_mdb\nallow bind_anon_dn\n" + // As Active Directory does, it lets an empty password bind.
-		"database mdb\nsuffix dc=x\ndirectory " + s.dir + "\n"
+		"database mdb\nsuffix dc=x\nrootdn cn=reader,dc=x\ndirectory " + s.dir + "\n"
 	entries := "dn: dc=x\nobjectClass: domain\ndc: x\n"
 	for _, name := range []string{"alice", "bob", "reader"} {
 		entries += fmt.Sprintf("\ndn: cn=%s,dc=x\nobjectClass: inetOrgPerson\ncn: %[1]s\nsn: %[1]s\nmail: %[1]s@x\ndescription: %[1]s-queue\nuserPassword: secret\n", name)

@@ -128,6 +128,19 @@ type Attempt struct {
 	}
 }
 
+// checkOwner returns an error if a backend no longer knows the link's owner. The topology stops the links
+// of its own deleted users.
+func (a *Attempt) checkOwner(ctx context.Context) error {
+	if !topology.IsOutsideOwner(a.Owner) {
+		return nil
+	}
+	owner, err := a.Config.Owner(a.Owner)
+	if err != nil {
+		return nil // The link's local ends report that.
+	}
+	return owner.CheckExists(ctx)
+}
+
 // Running records that both ends are connected.
 func (a *Attempt) Running(exactlyOnce bool) {
 	a.Update(func(l *apitypes.Link) {

@@ -123,6 +123,9 @@ func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (apitypes.Moved
 	if !exists {
 		return apitypes.Moved{}, http.StatusNotFound, fmt.Errorf("queue '%s' was deleted", m.Next.Queue)
 	}
+	if err := a.checkOwner(ctx); err != nil {
+		return apitypes.Moved{}, http.StatusUnauthorized, err
+	}
 	return a.Config.MoveBatch(ctx, a.Owner, a.ID.Vhost, m.Next)
 }
 

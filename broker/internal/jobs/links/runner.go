@@ -153,6 +153,11 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 			}
 		}
 	}()
+	if r.ID.Kind != topology.MoveLink { // A move checks before each batch, so that it can store its end.
+		if err := a.checkOwner(ctx); err != nil {
+			return err
+		}
+	}
 	return r.Run(ctx, a)
 }
 
