@@ -1,11 +1,14 @@
 package login
 
 import (
+	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 )
 
 // The suite "logins" tests the queries that need a server.
@@ -76,6 +79,32 @@ func TestOnlyAnAccountThatFindsEntriesCanTellThatAUserIsGone(t *testing.T) {
 	} {
 		if got := canFindUsers(&c.Directory); got != c.want {
 			t.Errorf("%+v: got %t, want %t", c.Directory, got, c.want)
+		}
+	}
+}
+
+func TestAFailedQueryIsLoggedOnceAndADenialIsNot(t *testing.T) {
+	ldap := func(query string) map[string]string { // Both queries end before they need the server.
+		return map[string]string{"auth_backends.1": "ldap", "auth_ldap.servers.1": "127.0.0.1", "auth_ldap.port": "1", "auth_ldap.queries.vhost_access": query}
+	}
+	for _, c := range []struct {
+		name     string
+		settings map[string]string
+		want     int
+	}{
+		{"a query without a case", ldap(`{for, [{vhost, <<"other">>, {exists, "dc=x"}}]}`), 1},
+		{"a query that is false", ldap(`{'and', [{constant, false}, {exists, "dc=x"}]}`), 0},
+		{"a service that denies", tl.NewService(t, func(string, url.Values) string { return "deny" }).Settings(), 0},
+		{"a service that fails", tl.NewService(t, func(string, url.Values) string { return "" }).Settings(), 0},
+	} {
+		checker, lines := checkerWith(t, c.settings)
+		for _, vhost := range []string{"a", "b"} {
+			if checker.backend(c.settings["auth_backends.1"]).may(t.Context(), &Identity{Name: "alice"}, Question{Vhost: vhost}) == nil {
+				t.Errorf("%s: got the vhost %s, want an error", c.name, vhost)
+			}
+		}
+		if got := strings.Count(lines.String(), "because its query failed"); got != c.want {
+			t.Errorf("%s: got the log %s, want %d lines about a failed query", c.name, lines, c.want)
 		}
 	}
 }
