@@ -61,6 +61,9 @@ func (r *Reader) SetSlot(slot Slot) { r.slot = slot }
 // Received returns the number of bytes read so far. Safe from any goroutine.
 func (r *Reader) Received() uint64 { return r.received.Load() }
 
+// Pending returns the bytes that were read, but not consumed. They are valid until the next call.
+func (r *Reader) Pending() []byte { return r.unread() }
+
 // SetMaxFrame sets the size limit for later frames, after connection.tune.
 func (r *Reader) SetMaxFrame(maxFrame uint32) {
 	if maxFrame == 0 {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -43,9 +42,7 @@ type connection struct {
 // serve runs a connection, from the protocol header until the socket closes.
 func (c *connection) serve(ctx context.Context, name string) {
 	if err := c.handshake(ctx, name); err != nil {
-		if !base.IsLogged(err) && !errors.Is(err, errNoLogin) {
-			c.log.Info("connection refused", "err", err)
-		}
+		c.logRefusal(err)
 		c.socket.Close()
 		return
 	}
