@@ -62,7 +62,7 @@ var (
 	// unneeded matches the settings that only tune RabbitMQ, or that have no meaning for a TLS client.
 	unneeded = regexp.MustCompile(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.connection_timeout|` +
 		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|management\.oauth_response_type)|` +
-		`\.(depth|fail_if_no_peer_cert|hostname_verification|log_alert|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
+		`\.(depth|fail_if_no_peer_cert|log_alert|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
 )
 
 // IsKey reports whether a key of rabbitmq.conf is one for Parse.
@@ -110,6 +110,9 @@ func (r *reader) explainUnused(c *Config) {
 		problem := Problem{key, "MirrorMQ has no such setting: check its spelling", false}
 		if unneeded.MatchString(key) {
 			problem = Problem{key, "the broker does not need it", true}
+		}
+		if prefix, is := strings.CutSuffix(key, ".hostname_verification"); is {
+			problem = Problem{key, "the broker checks the host name anyway: if the certificate has another name, put that name in " + prefix + ".sni", true}
 		}
 		if key == "auth_oauth2.end_session_endpoint" {
 			problem = Problem{key, "signing out does not end the session at the provider, but the next sign-in asks for the account", true}

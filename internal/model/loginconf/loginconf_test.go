@@ -88,3 +88,10 @@ func FuzzAnAcceptedQueryIsComplete(f *testing.F) {
 		}
 	})
 }
+
+func TestHostnameVerificationPointsToSNI(t *testing.T) {
+	_, problems := parse(withOAuth + "auth_oauth2.https.hostname_verification=none")
+	if len(problems) != 1 || !problems[0].Harmless || !strings.HasSuffix(problems[0].Why, " auth_oauth2.https.sni") {
+		t.Errorf("got %v, want one warning that names auth_oauth2.https.sni", problems)
+	}
+}
