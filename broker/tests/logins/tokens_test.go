@@ -159,7 +159,7 @@ func TestThePageSignsInThroughTheProvider(t *testing.T) {
 	if c := done.Cookies()[1]; c.MaxAge > 60 || !c.HttpOnly {
 		t.Errorf("got the cookie %v, want one that ends with the token and is hidden from scripts", c)
 	}
-	call(t, b, cookie(t, done), "GET", "/api/whoami", "", 200, `{"name":"alice","tags":["monitoring"]}`)
+	call(t, b, cookie(t, done), "GET", "/api/whoami", "", 200, `{"name":"alice","tags":["monitoring"],"is_internal_user":false}`)
 }
 
 type sourceFunc func() (*oauth2.Token, error)

@@ -252,7 +252,7 @@ func TestOverviewAndNodes(t *testing.T) {
 			}
 		}
 	}
-	if got := get[object](t, s, "/api/whoami"); got["name"] != "guest" || fmt.Sprint(got["tags"]) != "[administrator]" {
+	if got := get[object](t, s, "/api/whoami"); got["name"] != "guest" || got["is_internal_user"] != true || fmt.Sprint(got["tags"]) != "[administrator]" {
 		t.Errorf("whoami: %v, want guest as administrator", got)
 	}
 }

@@ -52,7 +52,9 @@ func (s *Server) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeJSON(w, struct {
 		Name string   `json:"name"`
 		Tags []string `json:"tags"`
-	}{viewer.name, notNil(viewer.tags)})
+		// IsInternal is true if the user's rights come from the backend internal.
+		IsInternal bool `json:"is_internal_user"`
+	}{viewer.name, notNil(viewer.tags), !viewer.hasOwnRights()})
 }
 
 func (s *Server) users(w http.ResponseWriter, r *http.Request, _ []string) {

@@ -65,7 +65,7 @@ func TestAPIRequiresPassword(t *testing.T) {
 	r.RemoteAddr = "@"
 	expectStatus(t, "guest from an unknown address", serve(s, r), 401)
 	r.SetBasicAuth("admin", "secret")
-	if w := serve(s, r); w.Code != 200 || body(w) != `{"name":"admin","tags":["management"]}` {
+	if w := serve(s, r); w.Code != 200 || body(w) != `{"name":"admin","tags":["management"],"is_internal_user":true}` {
 		t.Errorf("admin from a remote address: status %d, want 200 with name and tags", w.Code)
 	}
 }
