@@ -121,6 +121,22 @@ func (b *Backends) Run(ctx context.Context) {
 	}
 }
 
+// BackendsDown reports for each backend on another machine whether the last request to it has failed.
+func (c *Checker) BackendsDown() map[string]bool {
+	if c.Backends == nil {
+		return nil
+	}
+	down := map[string]bool{}
+	for name, r := range c.Backends.remotes {
+		down[name] = !r.failedAt().IsZero()
+	}
+	if t := c.Backends.tokens; t != nil && t.keys.hasProvider() {
+		_, failure := t.keys.known("")
+		down[loginconf.OAuth] = failure != nil
+	}
+	return down
+}
+
 // newClient returns a client that follows no redirects, because they could carry a password elsewhere.
 func (b *Backends) newClient(secure *tls.Config, timeout time.Duration) *http.Client {
 	c := &http.Client{

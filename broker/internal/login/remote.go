@@ -189,8 +189,11 @@ func (r *remote) noteState(err error) {
 	}
 }
 
-func (r *remote) isDown() bool {
+func (r *remote) isDown() bool { return time.Since(r.failedAt()) < downTime }
+
+// failedAt returns the time of the last request if that request failed, and otherwise zero.
+func (r *remote) failedAt() time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Since(r.mu.failed) < downTime
+	return r.mu.failed
 }

@@ -54,3 +54,18 @@ func TestAMoveWaitsForItsOwnersBackend(t *testing.T) {
 		})
 	}
 }
+
+func TestAMetricSaysThatABackendIsDown(t *testing.T) {
+	t.Parallel()
+	service := tl.NewService(t, tl.Shop)
+	b, _ := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "0")))
+	for _, step := range []struct {
+		answer string
+		status int
+		want   string
+	}{{"deny", 401, "0"}, {"", 503, "1"}, {"allow management", 200, "0"}} {
+		service.Set(refusing("user", step.answer))
+		bt.Request(t, b, "shop:secret", "GET", "whoami", "", step.status)
+		call(t, b, "", "GET", "/metrics", "", 200, `mirrormq_login_backend_down{backend="http"} `+step.want)
+	}
+}

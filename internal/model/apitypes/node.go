@@ -31,6 +31,8 @@ type Node struct {
 	Started         time.Time  `json:"-"`
 	Listeners       []Listener `json:"-"`
 	CertificateEnds time.Time  `json:"-"` // the earliest expiry of the listeners' certificates; zero without TLS
+	// LoginBackendsDown says for each remote backend for logins whether its last request has failed.
+	LoginBackendsDown map[string]bool `json:"-"`
 }
 
 // NodeBasics holds fields that RabbitMQ's tools require in a node. Their values are the same for

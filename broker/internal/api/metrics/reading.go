@@ -258,3 +258,9 @@ func label(name string) string {
 	}
 	return strconv.Quote(name)
 }
+
+func loginBackends(s *snapshot, add addSeries) {
+	for name, down := range s.node().LoginBackendsDown {
+		add(boolean(down), name)
+	}
+}

@@ -207,6 +207,7 @@ var table = []family{
 		{counter, "messages_delivered_no_ack_total", "", "Messages delivered without acknowledgement.", total(func(t totals) uint64 { return t.DeliverNoAck + t.GetNoAck })},
 		{counter, "queue_messages_delivered_total", "", "Messages of the queue delivered or fetched by basic.get.", queueCounter(func(c *counters) uint64 { return c.DeliverGet() })},
 		{gauge, "queues_without_series", "", "Queues over the limit on per-queue series. The totals include them.", one(func(s *snapshot) int { return len(s.omittedQueues) })},
+		{gauge, "login_backend_down", "", "1 if this broker's last request to a backend for logins (ldap, http or oauth2) has failed.", labelled(loginBackends, "backend")},
 		{gauge, "links", "", "Shovels, federation links and moves that this broker reports.", one(func(s *snapshot) int { return len(s.links()) })},
 		{gauge, "links_down", "", "Links that this broker reports, and that have failed or are stopped.", count(allLinks, (*link).Down)},
 		{gauge, "link_up", "", "1 while both ends of the link are connected.", each(links, func(l *link) float64 { return boolean(l.State == apitypes.LinkRunning) })},

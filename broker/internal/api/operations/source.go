@@ -164,6 +164,9 @@ func (s *Source) Node() apitypes.Node {
 		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
 		SocketsTotal: s.MaxConnections, CertificateEnds: s.Listeners.CertificateEnds(),
 	}
+	if s.isOpen.Load() {
+		node.LoginBackendsDown = s.Logins.BackendsDown()
+	}
 	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
 		node.FilesUsed = len(open)
 	}
