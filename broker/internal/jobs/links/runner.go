@@ -108,7 +108,9 @@ func (r *runner) run(ctx context.Context) {
 			if err == nil {
 				err = errors.New("the upstream ended the link")
 			}
-			r.fail(err)
+			if !errors.Is(err, errWaits) {
+				r.fail(err)
+			}
 			if r.gaveUp = r.ReconnectDelay <= 0; !r.gaveUp {
 				_ = base.Sleep(ctx, max(r.ReconnectDelay, minReconnectDelay)) // The loop checks ctx.
 			}
@@ -151,6 +153,11 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 			}
 		}
 	}()
+	if r.ID.Kind != topology.MoveLink { // A move checks before each batch, so that it can store its end.
+		if err := a.checkOwner(ctx); err != nil {
+			return err
+		}
+	}
 	return r.Run(ctx, a)
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -39,8 +38,8 @@ type connection struct {
 // serve runs a connection, from the protocol header until the socket closes.
 func (c *connection) serve(ctx context.Context, name string) {
 	if err := c.handshake(ctx, name); err != nil {
-		if !base.IsLogged(err) && !errors.Is(err, errNoLogin) {
-			c.log.Info("connection refused", "err", err)
+		if !errors.Is(err, errNoLogin) {
+			c.socket.LogRefusal(c.log, err)
 		}
 		c.socket.Close()
 		return
