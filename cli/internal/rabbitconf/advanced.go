@@ -67,7 +67,10 @@ var termKeys = map[string]string{
 	"rabbit.cluster_nodes":           "cluster_formation.classic_config.nodes",
 	"rabbitmq_management.tcp_config": "management.tcp", "rabbitmq_management.ssl_config": "management.ssl",
 	"rabbitmq_prometheus.tcp_config": "prometheus.tcp", "rabbitmq_prometheus.ssl_config": "prometheus.ssl",
-	"kernel.inet_dist_use_interface": distributionHost, "kernel.inet_dist_listen_min": distributionPort,
+	"rabbitmq_stomp.tcp_listeners": "stomp.listeners.tcp", "rabbitmq_stomp.ssl_listeners": "stomp.listeners.ssl",
+	"rabbitmq_web_stomp.tcp_config": "web_stomp.tcp", "rabbitmq_web_stomp.ssl_config": "web_stomp.ssl",
+	"rabbitmq_web_stomp.cowboy_ws_opts": "web_stomp.ws_opts",
+	"kernel.inet_dist_use_interface":    distributionHost, "kernel.inet_dist_listen_min": distributionPort,
 	"ssl.versions": "ssl_options.versions", "ssl.protocol_version": "ssl_options.versions",
 	"rabbitmq_auth_backend_ldap.vhost_access_query":    "auth_ldap.queries.vhost_access",
 	"rabbitmq_auth_backend_ldap.resource_access_query": "auth_ldap.queries.resource_access",
@@ -91,10 +94,21 @@ func (p *parser) addTerm(s Setting, application, key string, value erlang.Term) 
 	}
 	p.drop(s.Key)
 	put := func(suffix, value string) { p.put(Setting{s.File, s.Line, s.Key + suffix, value}) }
-	switch isList := value.Kind == '['; {
-	case isList && len(value.Items) == 0 && (strings.HasPrefix(s.Key, "listeners.") || s.Key == "loopback_users"):
+	switch isList, isListeners := value.Kind == '[', strings.Contains("."+s.Key, ".listeners."); {
+	case isList && len(value.Items) == 0 && (isListeners || s.Key == "loopback_users"):
 		put("", "none")
-	case isList && strings.HasPrefix(s.Key, "listeners."):
+	case isList && len(value.Items) == 0 && key == "tcp_config" && strings.HasPrefix(s.Key, "web_"):
+		put(".listener", "none")
+	case isList && s.Key == "stomp.default_user":
+		put("", "") // A list without a login must not leave guest as the default user.
+		for _, item := range value.Items {
+			if name, inner, _ := item.Pair(); name == "login" {
+				put("", inner.Text)
+			} else if name == "passcode" {
+				p.put(Setting{s.File, s.Line, "stomp.default_pass", inner.Text})
+			}
+		}
+	case isList && isListeners:
 		for i, item := range value.Items {
 			if item.Kind == '{' && len(item.Items) >= 2 { // {host, port}
 				item.Text = addressOf(item.Items[0]) + ":" + item.Items[1].Text

@@ -19,6 +19,7 @@ var builtIn = []string{
 	"consistent_hash_exchange", "random_exchange", "recent_history_exchange", "delayed_message_exchange", "message_deduplication",
 	"exchange_federation", "queue_federation", "federation_common",
 	"auth_mechanism_ssl", "auth_backend_oauth2", "auth_backend_ldap", "auth_backend_http", "auth_backend_cache",
+	"stomp", "web_stomp",
 }
 
 // BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.
@@ -122,8 +123,7 @@ func (t *translator) addPlugins() {
 
 // closePort removes the flag of a listener whose plugin is not enabled.
 func (t *translator) closePort(flag, plugin string) {
-	if i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag }); i >= 0 {
-		t.warn(t.Flags[i].From, "other machines can't connect, because "+plugin+" is not enabled")
-		t.Flags = slices.Delete(t.Flags, i, i+1)
+	if f, found := t.take(flag); found {
+		t.warn(f.From, "other machines can't connect, because "+plugin+" is not enabled")
 	}
 }

@@ -83,7 +83,7 @@ const (
 )
 
 // rules are tried in order, and the first match wins.
-var rules = []rule{
+var rules = slices.Concat(protocolRules, []rule{
 	{key: "listeners.tcp", do: listener("amqp")},
 	{key: "listeners.tcp.*", do: listener("amqp")},
 	{key: "listeners.ssl", do: listener("amqps")},
@@ -205,8 +205,8 @@ var rules = []rule{
 	{key: "queue_index_embed_msgs_below", why: tuned},
 	{key: "proxy_protocol", do: proxyProtocol},
 	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
-	{key: "mqtt.*", why: noPlugin}, {key: "stomp.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
-	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin},
+	{key: "mqtt.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
+	{key: "web_mqtt.*", why: noPlugin},
 	{key: "shovel.*", why: "there are no static shovels: define each shovel as a parameter, for example in the definitions", notable: true},
 	{key: "federation.*", why: "each upstream has its settings in its parameter"},
-}
+})

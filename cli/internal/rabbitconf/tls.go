@@ -10,7 +10,19 @@ const amqpTLS = "ssl_options."
 
 // tlsPrefixes lists the key prefix of each listener's TLS options. A broker has one certificate for
 // all listeners. That certificate comes from the first prefix whose options are in use.
-var tlsPrefixes = []string{amqpTLS, "management.ssl.", "management.listener.ssl_opts."}
+var tlsPrefixes = []tlsPrefix{
+	{amqpTLS, []string{"amqps", "stomps"}},
+	{"management.ssl.", []string{"https"}},
+	{"management.listener.ssl_opts.", []string{"https"}},
+	{"web_stomp.ssl.", []string{"web-stomps"}},
+}
+
+type tlsPrefix struct {
+	prefix string
+	flags  []string // the listeners that use the options
+}
+
+func (t *translator) uses(p tlsPrefix) bool { return slices.ContainsFunc(p.flags, t.listens) }
 
 // deferTLS saves a TLS option, to be translated when the listeners are known.
 func deferTLS(t *translator, s Setting) { t.tls = append(t.tls, s) }
@@ -24,18 +36,18 @@ func (t *translator) listens(flag string) bool {
 
 // certificatePrefix returns the prefix of the options that give the broker's certificate, or "" if none is needed.
 func (t *translator) certificatePrefix() string {
-	switch {
-	case t.listens("amqps"):
-		return amqpTLS
-	case !t.listens("https"):
-		return ""
-	}
-	for _, prefix := range tlsPrefixes[1:] {
-		if t.values[prefix+"certfile"] != "" {
-			return prefix
+	for _, p := range tlsPrefixes {
+		switch {
+		case !t.uses(p):
+		case t.listens("https") && strings.HasPrefix(p.prefix, "web_"): // HTTPS has found no certificate of its own.
+		case p.prefix == amqpTLS || t.values[p.prefix+"certfile"] != "":
+			return p.prefix
 		}
 	}
-	return amqpTLS // The management plugin falls back on AMQP's options.
+	if t.listens("https") {
+		return amqpTLS // The management plugin falls back on AMQP's options.
+	}
+	return ""
 }
 
 // addDefaultHTTPS opens the default HTTPS port if the management plugin has TLS options but no HTTPS
@@ -56,9 +68,10 @@ func (t *translator) addDefaultHTTPS(settings []Setting) {
 func (t *translator) addTLS() {
 	served := t.certificatePrefix()
 	for _, s := range t.tls {
-		prefix := tlsPrefixes[slices.IndexFunc(tlsPrefixes, func(p string) bool { return strings.HasPrefix(s.Key, p) })]
+		p := tlsPrefixes[slices.IndexFunc(tlsPrefixes, func(p tlsPrefix) bool { return strings.HasPrefix(s.Key, p.prefix) })]
+		prefix := p.prefix
 		option, _, _ := strings.Cut(strings.TrimPrefix(s.Key, prefix), ".")
-		if prefix != served && (prefix == amqpTLS || !t.listens("https")) {
+		if prefix != served && !t.uses(p) {
 			t.leave(s, "no listener uses it")
 			continue
 		}
@@ -67,10 +80,10 @@ func (t *translator) addTLS() {
 			if prefix == served {
 				t.set("tls-"+strings.TrimSuffix(option, "file"), s.Value, s, "")
 			} else if s.Value != t.values[served+option] {
-				t.Left = append(t.Left, Left{s, "https will use the certificate of amqps, so that certificate must name the hosts of both listeners", Notable})
+				t.Left = append(t.Left, Left{s, p.flags[0] + " will use the certificate in " + served + "certfile, so that certificate must name the hosts of both listeners", Notable})
 			}
 		case "verify", "fail_if_no_peer_cert", "cacertfile", "crl_check", "depth":
-			t.addClientCheck(s, prefix, option)
+			t.addClientCheck(s, p, option)
 		case "versions":
 			t.leaveRisky(s, !t.lists(prefix+"versions.", "tlsv1.2", "tlsv1.1", "tlsv1"), "clients can use both TLS 1.2 and 1.3")
 		case "ciphers":
@@ -86,7 +99,8 @@ func (t *translator) addTLS() {
 }
 
 // addClientCheck translates an option about the certificates of clients.
-func (t *translator) addClientCheck(s Setting, prefix, option string) {
+func (t *translator) addClientCheck(s Setting, p tlsPrefix, option string) {
+	prefix := p.prefix
 	// RabbitMQ 3.13 needs Erlang 26, where verify_peer makes fail_if_no_peer_cert default to true. If
 	// either option has a misspelt value, the translator assumes the value that requires a certificate.
 	verify, given := t.values[prefix+"verify"]
@@ -97,8 +111,8 @@ func (t *translator) addClientCheck(s Setting, prefix, option string) {
 		t.leave(s, "clients need no certificate; put the broker's whole chain into the file of tls-cert")
 	case !required:
 		t.leave(s, "clients need no certificate, so the broker asks for none")
-	case prefix != amqpTLS || !t.listens("amqps"):
-		t.leaveRisky(s, option == "verify", "https lets in clients without a certificate")
+	case prefix != amqpTLS || !t.uses(p):
+		t.leaveRisky(s, option == "verify", "https and WebSocket let in clients without a certificate")
 	case t.values[prefix+"cacertfile"] == "" && t.given["tls-client-ca"] == "":
 		t.leaveRisky(s, option == "verify", "clients without a certificate get in: name their CA in ssl_options.cacertfile")
 	case option == "cacertfile":

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -59,6 +60,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	t.addDefaultHTTPS(settings)
 	t.addPlugins()
 	t.addLogins()
+	t.addProtocols()
 	t.addTLS()
 	t.addUser()
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return strings.HasPrefix(s.Key, "listeners.tcp.") }); i >= 0 && !t.has("amqp") {
@@ -82,7 +84,7 @@ func (t *translator) translate(settings []Setting) Translation {
 
 var (
 	// freeText matches the keys whose values can hold any character.
-	freeText = regexp.MustCompile(`^(default_(user|pass|vhost|permissions\..*)|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
+	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
 	// commented matches a number, an address or a word before a comment in the style of INI files.
 	commented = regexp.MustCompile(`^([\w.:]+)\s+;.*`)
 	// switches matches the keys that are translated differently for true and for false.
@@ -95,7 +97,7 @@ func (t *translator) tidy(s *Setting) {
 	if !freeText.MatchString(s.Key) {
 		s.Value = commented.ReplaceAllString(s.Value, "$1")
 	}
-	if s.Key != "default_user" && s.Key != "default_pass" && !strings.HasSuffix(s.Key, ".password") {
+	if !strings.HasSuffix(s.Key, "default_user") && !strings.HasSuffix(s.Key, "default_pass") && !strings.HasSuffix(s.Key, ".password") {
 		s.Value = strings.Trim(s.Value, `"`)
 	}
 	switch lower := strings.ToLower(s.Value); {
@@ -123,6 +125,8 @@ type translator struct {
 	nodes  []Setting         // the cluster's nodes
 	seed   []Setting         // the settings about the first user and vhost
 	logins []Setting         // see addLogins
+	// protocols holds the settings for addProtocolSettings.
+	protocols []Setting
 	// certificateLogins is set if clients may log in with a certificate alone.
 	certificateLogins bool
 	// installation is nil if only a file is translated. The variables and plugins are then unknown.
@@ -207,6 +211,10 @@ func comparePlaces(a, b Setting) int {
 func (t *translator) add(s Setting) {
 	if loginconf.IsKey(s.Key) {
 		t.logins = append(t.logins, s)
+		return
+	}
+	if protocolconf.IsKey(s.Key) {
+		t.protocols = append(t.protocols, s)
 		return
 	}
 	for _, r := range rules {

@@ -1,0 +1,228 @@
+package rabbitconf
+
+import (
+	"cmp"
+	"crypto/tls"
+	"encoding/json"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+)
+
+// ProtocolsFlag is the flag that holds the settings of the protocols beside AMQP, as a mapping in JSON or YAML.
+const ProtocolsFlag = "protocols"
+
+// protocolPlugin describes a plugin that serves a protocol beside AMQP.
+//
+// Earlier releases ignored these plugins, and a configuration that started then must still start. So a
+// setting that can't be applied safely doesn't stop the broker. It keeps the listener closed, with a warning.
+type protocolPlugin struct {
+	name          string // without rabbitmq_; also the first part of the plugin's keys
+	plain, secure string // the flags of its listeners
+	port          string // the default of the plain listener
+	over          string // for a WebSocket plugin: the plugin whose protocol it carries, and which it enables
+}
+
+var protocolPlugins = []protocolPlugin{
+	{name: "stomp", plain: "stomp", secure: "stomps", port: "61613"},
+	{name: "web_stomp", plain: "web-stomp", secure: "web-stomps", port: "15674", over: "stomp"},
+}
+
+// protocolRules translates the keys of protocolPlugins, except those that protocolconf knows.
+var protocolRules = slices.Concat(socketRules("stomp", "stomp", "stomps"), webRules("web_stomp", "web-stomp", "15674", "web-stomps", "15673"), []rule{
+	{key: "stomp.login_timeout", why: "a client has 10 seconds to log in"},
+	{key: "stomp.max_frame_size", why: "max-message-size limits a frame with content-length, and others may have 4 MiB", notable: true},
+})
+
+// socketRules returns the rules that all plugins for TCP share.
+func socketRules(name, plain, secure string) []rule {
+	return []rule{
+		{key: name + ".listeners.tcp", do: listener(plain)},
+		{key: name + ".listeners.tcp.*", do: listener(plain)},
+		{key: name + ".listeners.ssl", do: listener(secure)},
+		{key: name + ".listeners.ssl.*", do: listener(secure)},
+		{key: name + ".tcp_listen_options.ip", why: "write the host into " + name + ".listeners.tcp.default", risky: unless()},
+		{key: name + ".tcp_listen_options", why: tuned},
+		{key: name + ".tcp_listen_options.*", why: tuned},
+		{key: name + ".num_acceptors.*", why: tuned},
+		{key: name + ".num_tcp_acceptors", why: tuned},
+		{key: name + ".num_ssl_acceptors", why: tuned},
+	}
+}
+
+// webRules returns the rules that all plugins for WebSocket share.
+func webRules(name, plain, port, secure, securePort string) []rule {
+	return []rule{
+		{key: name + ".port", do: part(plain, port), yields: name + ".tcp.port"},
+		{key: name + ".tcp.port", do: part(plain, port)},
+		{key: name + ".tcp.ip", do: part(plain, port)},
+		{key: name + ".tcp.listener", do: listener(plain)},
+		{key: name + ".tcp.backlog", why: tuned},
+		{key: name + ".ssl.port", do: part(secure, securePort)},
+		{key: name + ".ssl.ip", do: part(secure, securePort)},
+		{key: name + ".ssl.listener", do: listener(secure)},
+		{key: name + ".ssl.backlog", why: tuned},
+		{key: name + ".ssl.*", do: deferTLS},
+		{key: name + ".num_acceptors.*", why: tuned},
+		{key: name + ".num_tcp_acceptors", why: tuned},
+		{key: name + ".num_ssl_acceptors", why: tuned},
+		{key: name + ".use_file_handle_cache", why: tuned},
+		{key: name + ".max_connections", why: "max-connections limits the connections of all protocols together", notable: true},
+		{key: name + ".cowboy_opts.*", why: "the WebSocket handshake may take 64 KiB, and must end within the 10 seconds for the login"},
+		{key: name + ".ws_opts.compress", do: onlyIf("false", "WebSocket messages are not compressed")},
+		{key: name + ".ws_opts.max_frame_size", why: "max-message-size limits messages, however WebSocket splits them", notable: true},
+		{key: name + ".ws_opts.idle_timeout", why: "only the protocol's heartbeats end a silent connection", notable: true},
+	}
+}
+
+// addProtocols opens the listeners of protocolPlugins, and passes their other settings on.
+// REQUIRES: the flags of all other listeners and the logins are set.
+func (t *translator) addProtocols() {
+	values := t.addProtocolSettings()
+	unsafe := map[string]string{} // by plugin: a key that can't be left out safely
+	for i, l := range t.Left {
+		name, _, _ := strings.Cut(l.Key, ".")
+		if l.Loss != Risky || !slices.ContainsFunc(protocolPlugins, func(p protocolPlugin) bool { return p.name == name }) {
+			continue
+		}
+		t.Left[i].Loss, unsafe[name] = Notable, l.Key
+	}
+	var secure []Flag
+	for _, p := range protocolPlugins {
+		enabling, enabled := t.enabling(p)
+		if enabled && !t.has(p.plain) && !t.hasKeyBelow(p.name+".listeners.tcp.") {
+			t.set(p.plain, "0.0.0.0:"+p.port, enabling, "the default of rabbitmq_"+p.name+": other machines can connect too")
+		}
+		for _, flag := range []string{p.plain, p.secure} {
+			f, found := t.take(flag)
+			_, port, _ := net.SplitHostPort(f.Value)
+			_, badPort := strconv.ParseUint(port, 10, 16)
+			switch key := cmp.Or(unsafe[p.name], unsafe[p.over]); {
+			case !found:
+			case f.Value == "-" || t.given[flag] != "":
+				t.Flags = append(t.Flags, f)
+			case !enabled && t.installation != nil:
+				t.keepClosed(f, "rabbitmq_"+p.name+" is not enabled")
+			case key != "":
+				t.keepClosed(f, key+" can't be applied")
+			case badPort != nil:
+				t.keepClosed(f, "its port is not a number up to 65535")
+			case values[p.name+".proxy_protocol"] == "true" && !t.has("proxy-from") && t.given["proxy-from"] == "":
+				t.keepClosed(f, p.name+".proxy_protocol needs the proxies' addresses in --proxy-from, which also applies to AMQP")
+			case flag == p.secure:
+				secure = append(secure, f)
+			default:
+				t.Flags = append(t.Flags, f)
+			}
+		}
+		t.certificateLogins = t.certificateLogins || t.given[p.secure] != "" && values[p.name+".ssl_cert_login"] == "true"
+	}
+	for _, f := range secure {
+		p := protocolPlugins[slices.IndexFunc(protocolPlugins, func(p protocolPlugin) bool { return p.secure == f.Name })]
+		t.addSecureListener(f, values[p.name+".ssl_cert_login"] == "true")
+	}
+}
+
+// addProtocolSettings passes the valid settings of protocolconf on, under their own keys, and returns them.
+func (t *translator) addProtocolSettings() map[string]string {
+	values := map[string]string{}
+	for _, s := range t.protocols {
+		if _, err := protocolconf.Parse(map[string]string{s.Key: s.Value}); err != nil {
+			t.leaveRisky(s, true, strings.TrimPrefix(err.Error(), "protocols: "+s.Key+" "))
+		} else {
+			values[s.Key] = s.Value
+		}
+	}
+	if text, _ := json.Marshal(values); len(values) > 0 { // A map of strings can always be encoded.
+		t.set(ProtocolsFlag, string(text), Setting{File: cmp.Or(t.protocols[0].File, "the file")}, "the keys are RabbitMQ's")
+	}
+	return values
+}
+
+// enabling returns the entry of enabled_plugins that enables a plugin, directly or as a dependency.
+func (t *translator) enabling(p protocolPlugin) (_ Setting, enabled bool) {
+	if t.installation == nil {
+		return Setting{}, false
+	}
+	for _, s := range t.installation.plugins {
+		for _, q := range protocolPlugins {
+			if s.Key == "rabbitmq_"+q.name && (q.name == p.name || q.over == p.name) {
+				return s, true
+			}
+		}
+	}
+	return Setting{}, false
+}
+
+func (t *translator) hasKeyBelow(prefix string) bool {
+	for key := range t.values {
+		if strings.HasPrefix(key, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// take removes a flag, and returns it.
+func (t *translator) take(flag string) (f Flag, found bool) {
+	i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })
+	if i >= 0 {
+		f = t.Flags[i]
+		t.Flags = slices.Delete(t.Flags, i, i+1)
+	}
+	return f, i >= 0
+}
+
+func (t *translator) keepClosed(f Flag, because string) {
+	t.warn(f.From, "the listener "+f.Name+" stays closed, because "+because)
+}
+
+// addSecureListener opens a listener with TLS, unless that would stop the start or harm another listener.
+// To find out, it translates the TLS options without and with the listener.
+func (t *translator) addSecureListener(f Flag, certificateLogins bool) {
+	with := *t
+	with.Flags, with.certificateLogins = append(slices.Clone(t.Flags), f), t.certificateLogins || certificateLogins
+	oldFiles, oldRisks := t.tryTLS()
+	files, risks := with.tryTLS()
+	risks = slices.DeleteFunc(risks, func(key string) bool { return slices.Contains(oldRisks, key) })
+	switch {
+	case len(risks) > 0:
+		t.keepClosed(f, risks[0]+" can't be applied")
+	case files.cert == "" || files.key == "":
+		t.keepClosed(f, "it lacks a certfile or a keyfile")
+	case oldFiles.cert != "" && oldFiles.cert != files.cert:
+		t.keepClosed(f, "its certificate would replace that of another listener; set --"+f.Name+" to accept that")
+	case t.installation != nil && files != oldFiles && !files.areUsable():
+		t.keepClosed(f, "its certificate, key or CA can't be read; the key must not be encrypted")
+	default:
+		t.Flags, t.certificateLogins = with.Flags, with.certificateLogins
+	}
+}
+
+// tlsFiles holds the paths of the files for clients' TLS.
+type tlsFiles struct{ cert, key, ca string }
+
+func (f tlsFiles) areUsable() bool {
+	_, err := tls.LoadX509KeyPair(f.cert, f.key)
+	return err == nil && (f.ca == "" || isFile(f.ca))
+}
+
+// tryTLS returns the files that addTLS would choose, and the keys that it would find risky. It doesn't change t.
+func (t *translator) tryTLS() (_ tlsFiles, risks []string) {
+	trial := *t
+	trial.Translation = Translation{Flags: slices.Clone(t.Flags)}
+	trial.addTLS()
+	for _, l := range trial.Left {
+		if l.Loss == Risky {
+			risks = append(risks, l.Key)
+		}
+	}
+	path := func(flag string) string {
+		f, _ := trial.take(flag)
+		return cmp.Or(t.given[flag], f.Value)
+	}
+	return tlsFiles{path("tls-cert"), path("tls-key"), path("tls-client-ca")}, risks
+}

@@ -1,0 +1,68 @@
+package rabbitconf
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+)
+
+func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
+	const plugins, stomp, web = "enabled_plugins", "[rabbitmq_stomp].", "[rabbitmq_web_stomp, rabbitmq_management]."
+	issued := testcert.NewAuthority(t).Issue("broker")
+	cert, key := issued.CertFile, issued.KeyFile
+	own := func(prefix string) string {
+		return prefix + "certfile = " + cert + "\n" + prefix + "keyfile = " + key + "\n"
+	}
+	stomps, webs := own(amqpTLS)+"stomp.listeners.ssl.1 = 61614\n", own("web_stomp.ssl.")+"web_stomp.ssl.port = 15673\n"
+	verify := "ssl_options.verify = verify_peer\nssl_options.cacertfile = " + cert + "\n"
+	for name, c := range map[string]struct {
+		files files
+		want  string // texts between |; one after ! must be absent
+	}{
+		"stomp":           {files{plugins: stomp}, "--stomp=0.0.0.0:61613|!--web-stomp|!notable"},
+		"web":             {files{plugins: web}, "--stomp=0.0.0.0:61613|--web-stomp=0.0.0.0:15674|!notable"},
+		"no plugin":       {files{conf: stomps + webs + "stomp.listeners.tcp.1 = 1\nweb_stomp.port = 2"}, "!--stomp|!--web|!--tls|rabbitmq_stomp is not enabled"},
+		"addresses":       {files{plugins: web, conf: "stomp.listeners.tcp.1 = ::1:1\nweb_stomp.tcp.port = 2\nweb_stomp.port = 3\nweb_stomp.tcp.ip = 10.0.0.1"}, "--stomp=[::1]:1|--web-stomp=10.0.0.1:2"},
+		"none":            {files{plugins: web, conf: "stomp.listeners.tcp = none\nweb_stomp.tcp.listener = none"}, "--stomp=-|--web-stomp=-"},
+		"unix socket":     {files{plugins: stomp, conf: "stomp.listeners.tcp.1 = unix:/s:0"}, "!--stomp"},
+		"bad port":        {files{plugins: stomp, conf: "stomp.listeners.tcp.1 = many"}, "!--stomp|its port"},
+		"settings":        {files{plugins: web, conf: "stomp.default_pass = \"True\" ; x\nweb_stomp.ws_frame = binary"}, `--protocols={"stomp.default_pass":"\"True\" ; x","web_stomp.ws_frame":"binary"}`},
+		"bad setting":     {files{plugins: web, conf: "stomp.implicit_connect = no"}, "!--stomp|!--web|!--protocols|want true or false"},
+		"misspelt":        {files{plugins: web, conf: "web_stomp.listener = 127.0.0.1:1"}, "--stomp=|!--web|web_stomp.listener can't be applied"},
+		"tuning":          {files{plugins: web, conf: "stomp.num_acceptors.ssl = 1\nweb_stomp.ssl.backlog = 1\nweb_stomp.cowboy_opts.max_headers = 1"}, "--stomp=|--web-stomp=|!notable"},
+		"proxy alone":     {files{plugins: web, conf: "stomp.proxy_protocol = true"}, "!--stomp|--web-stomp=|!--proxy-from=|also applies to AMQP"},
+		"proxy for all":   {files{plugins: stomp, conf: "stomp.proxy_protocol = true\nproxy_protocol = true"}, "--stomp=|--proxy-from="},
+		"proxy given":     {files{plugins: stomp, conf: "stomp.proxy_protocol = true", "--proxy-from": "10.0.0.1"}, "--stomp="},
+		"given":           {files{conf: "stomp.default_user = u", "--stomp": ":1"}, "--protocols=|!--stomp="},
+		"tls":             {files{plugins: stomp, conf: stomps + verify}, "--stomp=|--stomps=0.0.0.0:61614|--tls-cert=|--tls-client-ca="},
+		"tls logins":      {files{plugins: stomp, conf: stomps + verify + "ssl_options.fail_if_no_peer_cert = false\nstomp.ssl_cert_login = true"}, "--tls-client-optional=true"},
+		"weaker tls":      {files{plugins: stomp, conf: stomps + verify + "ssl_options.crl_check = true"}, "!--stomps|!--tls|ssl_options.crl_check can't be applied"},
+		"no certificate":  {files{plugins: stomp, conf: "stomp.listeners.ssl.1 = 1"}, "!--stomps|lacks a certfile"},
+		"missing file":    {files{plugins: stomp, conf: stomps + "ssl_options.keyfile = /missing"}, "!--stomps|!--tls|can't be read"},
+		"https keeps its": {files{plugins: web, conf: stomps + https}, "!--stomps=|--tls-cert=/web.pem|would replace"},
+		"web tls":         {files{plugins: web, conf: webs}, "--web-stomps=0.0.0.0:15673|--tls-cert=" + cert},
+		"web beside":      {files{plugins: web, conf: webs + amqps + "ssl_options.keyfile = /k"}, "--web-stomps=|--tls-cert=/amqp.pem|notable rabbitmq.conf line 1"},
+		"weaker web tls":  {files{plugins: web, conf: webs + "web_stomp.ssl.versions.1 = tlsv1.3"}, "!--web-stomps|--web-stomp=|!--tls"},
+		"terms": {files{plugins: web, terms: `[{rabbitmq_stomp, [{tcp_listeners, [{"127.0.0.1", 1}]}, {default_user, [{login, "u"}, {passcode, "p"}]}]},
+			{rabbitmq_web_stomp, [{tcp_config, []}]}].`}, `--stomp=127.0.0.1:1|--web-stomp=-|{"stomp.default_pass":"p","stomp.default_user":"u"}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := describe(t, c.files)
+			for want := range strings.SplitSeq(c.want+"|!risky|!error", "|") {
+				text, absent := strings.CutPrefix(want, "!")
+				if absent && strings.HasPrefix(text, "--") {
+					text = "\n" + text // A reason may name the flag.
+				}
+				if strings.Contains("\n"+got, text) == absent {
+					t.Errorf("want %q, got:\n%s", want, got)
+				}
+			}
+		})
+	}
+}
+
+func TestAFileAloneOpensOnlyTheListenersThatItNames(t *testing.T) {
+	wantTranslation(t, "stomp.listeners.tcp.default = 61000", "stomp", "0.0.0.0:61000", "")
+	wantTranslation(t, "stomp.default_vhost = v", "stomp", "", "")
+}
