@@ -13,7 +13,7 @@ var layouts = map[string]help.Layout{
 	"serve": serve.Help,
 	"cluster": {
 		First:  []string{"data", "brokers", "restart"},
-		Groups: []help.Group{{Title: "Ports", Flags: []string{"amqp-port", "http-port", "prometheus-port", "backbone-port"}}},
+		Groups: []help.Group{{Title: "Ports", Flags: append([]string{"amqp-port", "http-port", "prometheus-port", "backbone-port"}, serve.ProtocolPortFlags()...)}},
 	},
 	"publish": {Groups: []help.Group{
 		{Title: "Properties of the message", Flags: []string{

@@ -47,6 +47,9 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 		logins, _ := loginconf.Parse(config.Logins)
 		lines = append(lines, [2]string{"logins", fmt.Sprintf("by %s; backends in order: %v", strings.Join(logins.Mechanisms, ", "), strings.Trim(fmt.Sprint(logins.Chain), "[]"))})
 	}
+	if len(config.Protocols) > 0 { // A value may be a password.
+		lines = append(lines, [2]string{"protocols", "sets " + strings.Join(slices.Sorted(maps.Keys(config.Protocols)), ", ")})
+	}
 	for _, l := range left {
 		lines = append(lines, [2]string{"rabbitmq", lossText(l)})
 	}
@@ -102,6 +105,11 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	for _, l := range [][2]string{{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"prometheus", c.Prometheus}, {"backbone", backbone}} {
 		if l[1] != "" && l[1] != "-" {
 			add(l[0], "%s", l[1])
+		}
+	}
+	for _, l := range protocolListeners {
+		if address := *l.address(&c); address != "" {
+			add(l.flag, "%s", address)
 		}
 	}
 	add("connections", "up to %s", ui.Thousands(o.MaxConnections))

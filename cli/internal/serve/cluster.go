@@ -47,7 +47,7 @@ Examples:
    mirrormq cluster --data ./data
    mirrormq cluster --data ./data --brokers 5 --restart
    mirrormq cluster --data ./data -- --ack-quorum all --log-level debug`,
-		Flags: []cli.Flag{
+		Flags: append([]cli.Flag{
 			&cli.IntFlag{Name: "brokers", Value: 3, Usage: "run `N` brokers, up to 9; an odd number is best"},
 			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "same as serve"},
 			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` of the brokers", DefaultText: "same as serve"},
@@ -57,7 +57,7 @@ Examples:
 			&cli.IntFlag{Name: "prometheus-port", Usage: "first `PORT` for metrics under RabbitMQ's names", DefaultText: "20 above --http-port"},
 			&cli.IntFlag{Name: "backbone-port", Value: 6222, Usage: "first `PORT` for traffic between the brokers; 0 picks free ports"},
 			&cli.BoolFlag{Name: "restart", Usage: "start a broker again when it dies"},
-		},
+		}, protocolPortFlags()...),
 		Action:      runCluster,
 		Subcommands: []*cli.Command{clusterOpenCommand()},
 	}
@@ -110,7 +110,7 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 	if err != nil {
 		return nil, err
 	}
-	metrics, err := prometheusAddresses(c, n, slices.Concat(ports[:]...))
+	metrics, err := prometheusAddresses(c, n, slices.Concat(ports...))
 	if err != nil {
 		return nil, err
 	}
@@ -139,10 +139,15 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 			data: filepath.Join(c.String("data"), fmt.Sprintf("b%d", i+1)),
 			amqp: "amqp://guest:guest@" + ports[0][i], http: "http://guest:guest@" + ports[1][i],
 		}
+		var listeners []string
+		for k, p := range clusterProtocols {
+			b.protocols = append(b.protocols, ports[len(portFlags)+k][i])
+			listeners = append(listeners, "--"+p.flag, b.protocols[k])
+		}
 		b.args = append([]string{
 			"serve", "--name", b.name, "--data", b.data,
 			"--amqp", ports[0][i], "--http", ports[1][i], "--prometheus", metrics[i], "--backbone", ports[2][i], "--cluster", strings.Join(members, ","),
-		}, slices.Concat(secret, shape, c.Args().Slice())...)
+		}, slices.Concat(listeners, secret, shape, c.Args().Slice())...)
 		b.out = out.with(b.name, i)
 		brokers[i] = b
 	}

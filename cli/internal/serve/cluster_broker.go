@@ -31,7 +31,8 @@ type localBroker struct {
 	name, program string
 	data          string // its directory
 	args          []string
-	amqp, http    string // URLs
+	amqp, http    string   // URLs
+	protocols     []string // the addresses for clusterProtocols
 	out           *prefixed
 	pid           atomic.Int64  // 0 while the broker is not running
 	ended         chan struct{} // closed once the broker has exited and will not be restarted

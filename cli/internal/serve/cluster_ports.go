@@ -20,17 +20,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 )
 
-// portFlags lists the flags for the brokers' ports, in the order of clusterPorts' result.
+// portFlags lists the flags for the ports that every cluster needs.
 var portFlags = []string{"amqp-port", "http-port", "backbone-port"}
 
-// clusterPorts returns the addresses of n brokers, in the order of portFlags. It checks that the
-// ports are free, so that the user gets one error instead of one per broker. If a flag's value is 0,
-// clusterPorts picks free ports.
-func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
+// clusterPorts returns the addresses of n brokers, in the order of portFlags and then clusterProtocols.
+// It checks that the ports are free, so that the user gets one error instead of one per broker. If a
+// flag's value is 0, clusterPorts picks free ports.
+func clusterPorts(c *cli.Context, n int) (addresses [][]string, err error) {
+	flags := slices.Concat(portFlags, ProtocolPortFlags())
+	addresses = make([][]string, len(flags))
 	var taken []int
 	free := map[string]int{}
-	for i, flag := range portFlags {
-		first := c.Int(flag)
+	for i, flag := range flags {
+		first := firstPort(c, flag)
 		if first < 0 || first+n-1 > 65535 {
 			return addresses, exit.Usagef("--%s %d: must be from 0 to %d", flag, first, 65536-n)
 		}

@@ -332,7 +332,7 @@ func TestAClusterChecksThatItsPortsAreFree(t *testing.T) {
 		t.Fatalf("want a suggested command in: %s", r.Stderr)
 	}
 	p := clitest.Start(t, strings.Fields(strings.Replace(offer[1], "'"+data+"'", t.TempDir(), 1))...)
-	p.Stderr.WaitFor(t, "1 broker is ready")
+	p.Stderr.WaitFor(t, "See them in a browser")
 	if !strings.Contains(p.Stderr.WaitFor(t, ""), "127.0.0.1:"+offer[3]) {
 		t.Errorf("the cluster does not listen on the suggested port: %s", p.Stderr.WaitFor(t, ""))
 	}

@@ -61,6 +61,7 @@ func (l *localCluster) welcome() {
 		l.say("   kill -9 $(%s leader hello --pid)   # another broker takes over", me)
 	}
 	l.say("\nOr give any command one of the addresses: %s status --url %s", me, strings.TrimPrefix(anonymous(l.members()[0].http), "http://"))
+	l.welcomeProtocols()
 	l.say("")
 }
 

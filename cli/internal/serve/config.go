@@ -180,7 +180,7 @@ func configValue(key string, value *yaml.Node) (string, error) {
 		return value.Value, nil
 	case value.Kind == yaml.ScalarNode:
 		return "", fmt.Errorf("%s needs a single value: write it after the colon, or leave the line out", key)
-	case key == rabbitconf.LoginsFlag:
+	case mappingFlags[key] != "":
 		text, err := yaml.Marshal(value)
 		return string(text), err
 	case key != "cluster" && (key != "join" && key != "proxy-from" || value.Kind != yaml.SequenceNode):

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
@@ -45,9 +47,9 @@ func serveFlags() []cli.Flag {
 		text("data", "mirrormq-data", "keep the broker's data in `DIR`, one for each broker; created if missing"),
 		text("amqp", "127.0.0.1:5672", "listen for AMQP clients at `ADDRESS`; - for none"),
 		text("amqps", "", "listen for AMQP clients with TLS at `ADDRESS`; - for none"),
-		text("tls-cert", "", "certificate for --amqps and --https: PEM file at `PATH`; reloaded automatically when renewed"),
+		text("tls-cert", "", "certificate for --amqps, --https and all other listeners with TLS: PEM file at `PATH`; reloaded automatically when renewed"),
 		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
-		text("tls-client-ca", "", "clients of --amqps must show a certificate that this CA signed: PEM file at `PATH`"),
+		text("tls-client-ca", "", "clients of --amqps and --stomps must show a certificate that this CA signed: PEM file at `PATH`"),
 		&cli.BoolFlag{Name: "tls-client-optional", EnvVars: envName("tls-client-optional"), Usage: "with --tls-client-ca, also let clients without a certificate log in with a password"},
 		text("logins", "", "`SETTINGS` for certificates, OAuth 2, LDAP or an HTTP service: a YAML mapping with the keys of rabbitmq.conf; put it into --config"),
 		text("proxy-from", "", "AMQP connections from the addresses and networks in `LIST` must begin with a header of the PROXY protocol"),
@@ -79,7 +81,7 @@ func serveFlags() []cli.Flag {
 		duration("consumer-timeout", 0, "longest `TIME` that a consumer may hold a message, unless the consumer, its queue or a policy sets a time; 0s for no limit"),
 		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
 		number("channel-max", 2047, "offer clients up to `N` channels per connection"),
-		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open AMQP connections", DefaultText: "as many as the open-file limit and the memory allow"},
+		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open connections of clients", DefaultText: "as many as the open-file limit and the memory allow"},
 		text("log-level", "info", "`LEVEL`: debug, info, warn or error"),
 		text("log-format", "text", "`FORMAT`: text or json"),
 		text("pprof", "", "`ADDRESS` for Go's profiler, which has no password; none if not given"),
@@ -95,7 +97,7 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = append(flags, seedFlags()...)
+	flags = slices.Concat(flags, protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
 
@@ -202,8 +204,9 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.Cluster, err = parseCluster(c.String("cluster"))
 	refuse(err)
 	config.Join, config.ProxyFrom, config.TLSClientOptional = splitList(c.String("join")), splitList(c.String("proxy-from")), c.Bool("tls-client-optional")
-	config.Logins, err = parseLogins(c.String("logins"))
+	config.Logins, err = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
 	refuse(err)
+	refuse(readProtocols(c, &config))
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
 	config.FrameMax = int(frameMax)
@@ -223,16 +226,19 @@ func splitList(list string) (items []string) {
 	return items
 }
 
-// parseLogins parses a mapping in YAML or JSON. Its errors quote no value, which may be a secret.
-func parseLogins(text string) (map[string]string, error) {
+// mappingFlags lists the flags whose value is a mapping with the keys of rabbitmq.conf, each with an example.
+var mappingFlags = map[string]string{rabbitconf.LoginsFlag: "auth_backends.1: ldap", rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop"}
+
+// parseMapping parses a flag's mapping in YAML or JSON. Its errors quote no value, which may be a secret.
+func parseMapping(flag, text string) (map[string]string, error) {
 	var nodes map[string]yaml.Node
 	if yaml.Unmarshal([]byte(text), &nodes) != nil {
-		return nil, exit.Usagef("--logins: want one line KEY: VALUE for each key, such as auth_backends.1: ldap")
+		return nil, exit.Usagef("--%s: want one line KEY: VALUE for each key, such as %s", flag, mappingFlags[flag])
 	}
 	settings := make(map[string]string)
 	for key, node := range nodes {
 		if settings[key] = node.Value; node.Kind != yaml.ScalarNode {
-			return nil, exit.Usagef("--logins: %s needs a single value: write the whole key on one line, and a query 'in quotes'", key)
+			return nil, exit.Usagef("--%s: %s needs a single value: write the whole key on one line, and a query 'in quotes'", flag, key)
 		}
 	}
 	return settings, nil

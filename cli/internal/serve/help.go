@@ -19,6 +19,7 @@ var Help = help.Layout{
 			"default-vhost", "default-tags", "default-configure", "default-write", "default-read",
 		}},
 		{Title: "TLS for clients", Flags: []string{"amqps", "https", "tls-cert", "tls-key", "tls-client-ca", "tls-client-optional", "advertise-amqps"}},
+		{Title: "Protocols beside AMQP", Flags: protocolFlagNames()},
 		{Title: "Logins", Flags: []string{"logins", "proxy-from"}},
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
 		{Title: "Limits", Flags: []string{

@@ -156,7 +156,7 @@ func startError(err error) error {
 	case errors.Is(err, log.ErrDamaged):
 		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "%w", err)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return exit.Errorf(exit.Failure, listenerOf(err)+" listens there; stop it, or choose another --amqp, --http or --backbone", "%w", err)
+		return exit.Errorf(exit.Failure, listenerOf(err)+" listens there; stop it, or choose another --amqp, --http or --backbone, or whichever listener the error names", "%w", err)
 	case errors.Is(err, os.ErrPermission):
 		return exit.Errorf(exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
 	}

@@ -121,8 +121,8 @@ func translated(t rabbitconf.Translation) (string, error) {
 		if f.From.Place() != "" {
 			from = strings.TrimSuffix(ui.VisibleCell(f.From.Label())+"; "+f.Note, "; ")
 		}
-		if f.Name == rabbitconf.LoginsFlag {
-			settings, _ := parseLogins(f.Value) // The translation has encoded them.
+		if mappingFlags[f.Name] != "" {
+			settings, _ := parseMapping(f.Name, f.Value) // The translation has encoded them.
 			value, _ = yaml.Marshal(settings)
 			fmt.Fprintf(&b, "%s: # %s\n  %s\n", f.Name, from, strings.ReplaceAll(strings.TrimSpace(string(value)), "\n", "\n  "))
 			continue

@@ -1,0 +1,64 @@
+package serve
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+)
+
+// clusterProtocol is a protocol beside AMQP that a local cluster serves.
+type clusterProtocol struct {
+	name string
+	flag string // of serve
+	port int    // the first broker's
+	try  string // a command for a shell, as a format for HOST:PORT
+}
+
+// The WebSocket ports are not RabbitMQ's, because those are among the cluster's ports for HTTP.
+var clusterProtocols = []clusterProtocol{
+	{"STOMP", "stomp", 61613, `printf 'CONNECT\n\n\0SEND\ndestination:/queue/news\n\nhi\0DISCONNECT\nreceipt:1\n\n\0' | curl -s telnet://%s`},
+	{"Web STOMP", "web-stomp", 15682, `node --experimental-websocket -e 'w = new WebSocket("ws://%s/ws"); w.onmessage = m => console.log(m.data); ` +
+		`w.onopen = () => w.send("CONNECT\n\n\0SUBSCRIBE\ndestination:/queue/news\n\n\0")'`},
+}
+
+func (p clusterProtocol) portFlag() string { return p.flag + "-port" }
+
+// ProtocolPortFlags returns the names of the cluster's flags for the ports of the protocols beside AMQP.
+func ProtocolPortFlags() (names []string) {
+	for _, p := range clusterProtocols {
+		names = append(names, p.portFlag())
+	}
+	return names
+}
+
+func protocolPortFlags() (flags []cli.Flag) {
+	for _, p := range clusterProtocols {
+		flags = append(flags, &cli.IntFlag{
+			Name: p.portFlag(), Value: p.port, Usage: "first `PORT` for " + p.name + "; 0 picks free ports",
+			DefaultText: fmt.Sprintf("%d, or free ports if the ports for AMQP, HTTP or the backbone are set", p.port),
+		})
+	}
+	return flags
+}
+
+// firstPort returns the value of a flag for ports. A script that moves the usual ports may run several
+// clusters, so the other protocols then take free ports.
+func firstPort(c *cli.Context, flag string) int {
+	if !c.IsSet(flag) && !slices.Contains(portFlags, flag) && slices.ContainsFunc(portFlags, c.IsSet) {
+		return 0
+	}
+	return c.Int(flag)
+}
+
+// welcomeProtocols prints a command to try for each protocol beside AMQP.
+func (l *localCluster) welcomeProtocols() {
+	for i, p := range clusterProtocols {
+		addresses := ""
+		for _, b := range l.members() {
+			addresses += " " + b.protocols[i]
+		}
+		l.say("\n%s is at%s. Try:", p.name, addresses)
+		l.say("   "+p.try, l.members()[0].protocols[i])
+	}
+}

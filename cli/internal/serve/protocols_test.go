@@ -1,0 +1,80 @@
+package serve
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+func TestTranslatedProtocolsKeepTheirValues(t *testing.T) {
+	t.Parallel()
+	translated := clitest.Run(t, "stomp.listeners.tcp.1 = 127.0.0.1:1\nstomp.default_pass = 007\nweb_stomp.use_http_auth = true", "translate", "-")
+	got, err := configOf(t, "--config", writeConfig(t, translated.Stdout+"web-stomp: -\n"))
+	want := map[string]string{"stomp.default_pass": "007", "web_stomp.use_http_auth": "true"}
+	if err != nil || !maps.Equal(got.Protocols, want) || got.STOMP != "127.0.0.1:1" || got.WebSTOMP != "" {
+		t.Errorf("got %+v and %v from\n%s\nwant only the listener stomp, and %v", got, err, translated.Stdout, want)
+	}
+}
+
+func TestCheckNamesProtocolsButNotTheirPasswords(t *testing.T) {
+	t.Parallel()
+	for settings, want := range map[string]string{
+		"{stomp.default_user: app, stomp.default_pass: hunter2}": "protocols    sets stomp.default_pass, stomp.default_user",
+		"{}":                            "web-stomp    127.0.0.1:0",
+		"{stomp.default_pas: hunter2}":  `no setting "stomp.default_pas"`,
+		"{stomp.default_pass: [hunter2": "--protocols: want one line KEY: VALUE",
+		"{stomp.proxy_protocol: true}":  "proxy-from",
+	} {
+		const free = "127.0.0.1:0"
+		r := clitest.Run(t, "", "serve", "--check", "--data", t.TempDir(), "--amqp", free, "--http", free, "--stomp", free, "--web-stomp", free, "--protocols", settings)
+		if text := r.Stdout + r.Stderr; !strings.Contains(text, want) || strings.Contains(text, "hunter2") {
+			t.Errorf("%s: got %s, want %q and no password", settings, text, want)
+		}
+	}
+}
+
+func TestTheClustersLinesToTryWork(t *testing.T) {
+	t.Parallel()
+	l := clusterAt(t)
+	text := l.Stderr.WaitFor(t, "/ws")
+	stomp, web := regexp.MustCompile(`printf '(.*)' \| curl -s telnet://(\S+)`).FindStringSubmatch(text), regexp.MustCompile(`ws(://[^"]+)`).FindStringSubmatch(text)
+	if stomp == nil || web == nil {
+		t.Fatalf("want a line for STOMP and one for Web STOMP in: %s", text)
+	}
+	conn, err := net.Dial("tcp", stomp[2])
+	testsupport.Must(t, err)
+	defer conn.Close()
+	testsupport.Must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	_, err = io.WriteString(conn, strings.NewReplacer(`\n`, "\n", `\0`, "\x00").Replace(stomp[1]))
+	testsupport.Must(t, err)
+	answer, _ := io.ReadAll(conn)
+	testsupport.ExpectText(t, "the answer", string(answer), "receipt-id:1")
+	clitest.Run(t, "", "consume", "news", "--url", l.urls()).WantMessages(t, "hi\n")
+
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http"+web[1], nil)
+	testsupport.Must(t, err)
+	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}, "Sec-Websocket-Version": {"13"}, "Sec-Websocket-Key": {strings.Repeat("A", 22) + "=="}}
+	response, err := http.DefaultClient.Do(request)
+	testsupport.Must(t, err)
+	if response.Body.Close(); response.StatusCode != http.StatusSwitchingProtocols {
+		t.Errorf("the WebSocket handshake got %s, want 101", response.Status)
+	}
+}
+
+func TestAClusterChecksThePortsOfItsProtocols(t *testing.T) {
+	t.Parallel()
+	port := holdPort(t)
+	clitest.Run(t, "", "cluster", "--brokers", "1", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0", "--stomp-port", strconv.Itoa(port)).
+		Want(t, exit.Failure, fmt.Sprintf("port %d is taken", port), "take other ports", "--stomp-port ")
+}
