@@ -30,11 +30,6 @@ type listener struct {
 	Purpose   string `json:"purpose"`
 }
 
-var purposes = map[string]string{
-	"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API", "https": "HTTP API over TLS (HTTPS)",
-	"http/prometheus": "Prometheus exporter API over HTTP",
-}
-
 func listenersOf(o *apitypes.Overview) []listener {
 	listeners := []listener{}
 	if o.Listeners == nil {
@@ -45,7 +40,7 @@ func listenersOf(o *apitypes.Overview) []listener {
 		if strings.Contains(at, ":") {
 			at = "[" + at + "]"
 		}
-		listeners = append(listeners, listener{at, l.Node, l.Port, l.Protocol, purposes[l.Protocol]})
+		listeners = append(listeners, listener{at, l.Node, l.Port, l.Protocol, apitypes.FindListenerProtocol(l.Protocol).Purpose})
 	}
 	return listeners
 }
@@ -96,20 +91,13 @@ func checkPortListener(ctx context.Context, x *ctl, args []string) error {
 	return x.answer(fmt.Sprintf("A listener for port %d is running on node %s.", port, x.broker), object{"result": "ok", "node": x.broker, "port": args[0]})
 }
 
-// protocolAliases holds the other names that RabbitMQ accepts for protocols.
-var protocolAliases = map[string]string{
-	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl",
-	"http1": "http", "http1.1": "http", "http_api": "http", "management": "http", "management_ui": "http", "ui": "http", "prometheus": "http/prometheus",
-}
-
 func checkProtocolListener(ctx context.Context, x *ctl, args []string) error {
 	x.say("Asking node %s if there's an active listener for protocol %s ...", x.broker, args[0])
 	listeners, err := x.listeners(ctx)
 	if err != nil {
 		return err
 	}
-	wanted := strings.ToLower(args[0])
-	wanted = cmp.Or(protocolAliases[wanted], wanted)
+	wanted := apitypes.FindListenerProtocol(args[0]).Name
 	var protocols []string
 	for _, l := range listeners {
 		protocols = append(protocols, l.Protocol)

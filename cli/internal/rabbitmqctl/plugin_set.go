@@ -7,18 +7,23 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var builtInPlugins = rabbitconf.BuiltInPlugins()
 
-// pluginPorts holds the protocols of the plugins that open a port. The other built-in plugins work
-// whether or not they are enabled.
-var pluginPorts = map[string][]string{"rabbitmq_management": {"http", "https"}, "rabbitmq_prometheus": {"http/prometheus"}}
+// opensPort reports whether a plugin opens a port. The other built-in plugins work whether or not they
+// are enabled.
+func opensPort(plugin string) bool {
+	return slices.ContainsFunc(apitypes.ListenerProtocols, func(p apitypes.ListenerProtocol) bool { return p.Plugin == plugin })
+}
 
 // dependenciesOf returns the built-in plugins that a plugin enables implicitly.
 func dependenciesOf(name string) []string {
 	switch {
-	case pluginPorts[name] != nil:
+	case opensPort(name) && strings.HasPrefix(name, "rabbitmq_web_"):
+		return []string{strings.Replace(name, "web_", "", 1)}
+	case name == "rabbitmq_management", name == "rabbitmq_prometheus":
 		return []string{"rabbitmq_management_agent", "rabbitmq_web_dispatch"}
 	case name == "rabbitmq_shovel_management", name == "rabbitmq_federation_management":
 		return withDependencies([]string{strings.TrimSuffix(name, "_management"), "rabbitmq_management"})
@@ -87,11 +92,12 @@ func (p *pluginSet) ask(ctx context.Context, x *ctl) error {
 		return err
 	}
 	p.online = true
-	for name, protocols := range pluginPorts {
-		if !slices.ContainsFunc(listeners, func(l listener) bool { return slices.Contains(protocols, l.Protocol) }) {
-			p.working = without(p.working, []string{name})
-		}
+	var open []string
+	for _, l := range listeners {
+		open = append(open, apitypes.FindListenerProtocol(l.Protocol).Plugin)
 	}
+	open = withDependencies(open) // A protocol's plugin also works if it listens only for WebSocket.
+	p.working = slices.DeleteFunc(slices.Clone(p.working), func(name string) bool { return opensPort(name) && !slices.Contains(open, name) })
 	return nil
 }
 
@@ -112,7 +118,7 @@ func (p *pluginSet) save(names []string) error {
 	case p.override != "":
 		return unsupported("%s lists the plugins, so the broker ignores enabled_plugins: change that list, or remove it", p.override)
 	case p.path == "":
-		return unsupported("this broker reads no enabled_plugins: choose its ports with mirrormq serve --http and --prometheus, or set MIRRORMQ_RABBITMQ_CONFIG")
+		return unsupported("this broker reads no enabled_plugins: choose its ports with mirrormq serve --http, --stomp and the like, or set MIRRORMQ_RABBITMQ_CONFIG")
 	}
 	if err := os.WriteFile(p.path, []byte("["+strings.Join(names, ",")+"].\n"), 0o644); err != nil {
 		return fail(exitBadData, "Could not update enabled plugins file: %v", err)

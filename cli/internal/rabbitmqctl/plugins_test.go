@@ -63,9 +63,9 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
-	run(t, "rabbitmq-plugins enable rabbitmq_stomp").Want(t, exitUnavailable, "does not have rabbitmq_stomp")
-	run(t, "rabbitmq-plugins enable --offline rabbitmq_stomp").Want(t, exit.OK)
-	if r := run(t, "rabbitmq-plugins disable rabbitmq_stomp"); !strings.Contains(r.Stdout, "nothing to do") {
+	run(t, "rabbitmq-plugins enable rabbitmq_stream").Want(t, exitUnavailable, "does not have rabbitmq_stream")
+	run(t, "rabbitmq-plugins enable --offline rabbitmq_stream").Want(t, exit.OK)
+	if r := run(t, "rabbitmq-plugins disable rabbitmq_stream"); !strings.Contains(r.Stdout, "nothing to do") {
 		t.Errorf("disable printed %+v, want nothing to do for a plugin that never ran", r)
 	}
 	if r := run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus"); !strings.Contains(r.Stdout, "at broker restart") {
@@ -76,4 +76,17 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_prometheus").Want(t, exitUnavailable) // Its port is not open yet.
 	run(t, "rabbitmq-plugins enable rabbitmq_shovel_management rabbitmq_federation").Want(t, exit.OK)
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_shovel rabbitmq_federation").Want(t, exit.OK)
+}
+
+func TestTheToolsSeeTheListenersOfSTOMP(t *testing.T) {
+	s := clitest.ServeAt(t, t.TempDir(), "--web-stomp", "127.0.0.1:0")
+	defer s.End(t)
+	t.Setenv("MIRRORMQ_API", s.HTTP)
+	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
+	testsupport.ExpectText(t, "the change", run(t, "rabbitmq-plugins enable rabbitmq_web_stomp").Stdout, "at broker restart")
+	run(t, "rabbitmq-plugins -q list -e -m").WantOut(t, "rabbitmq_stomp\nrabbitmq_web_stomp\n")
+	run(t, "rabbitmq-plugins is_enabled rabbitmq_stomp rabbitmq_web_stomp").Want(t, exit.OK)
+	testsupport.ExpectText(t, "the listeners", run(t, "rabbitmq-diagnostics listeners").Stdout, "protocol: http/web-stomp, purpose: STOMP over WebSockets")
+	run(t, "rabbitmq-diagnostics check_protocol_listener Web-STOMP").Want(t, exit.OK)
+	run(t, "rabbitmq-diagnostics check_protocol_listener stomp").Want(t, exitUnavailable)
 }

@@ -117,11 +117,9 @@ func (s *Server) checkPort(args []string) object {
 // checkProtocol passes if any protocol in a comma-separated list has a listener. It accepts
 // RabbitMQ's aliases.
 func (s *Server) checkProtocol(args []string) object {
-	names := map[string]string{"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
 	protocols := views(s.config.Source.Node().Listeners, func(l *apitypes.Listener) string { return l.Protocol })
 	for wanted := range strings.SplitSeq(args[0], ",") {
-		wanted = strings.ToLower(wanted)
-		if name := cmp.Or(names[wanted], wanted); slices.Contains(protocols, name) {
+		if name := apitypes.FindListenerProtocol(wanted).Name; slices.Contains(protocols, name) {
 			return object{"protocol": name}
 		}
 	}

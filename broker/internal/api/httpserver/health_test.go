@@ -24,6 +24,7 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check(checks+"port-listener/5672", 200, `{"port":5672,"status":"ok"}`)
 	check(checks+"port-listener/5671", 503, `"missing":5671,"ports":[5672]`)
 	check(checks+"protocol-listener/amqp091", 200, `"protocol":"amqp"`)
+	check(checks+"protocol-listener/web-stomp", 503, `"missing":"web-stomp"`)
 	check(checks+"protocol-listener/stomp,amqp", 200, `"protocol":"amqp"`)
 	check(checks+"protocol-listener/amqps", 503, `"missing":"amqps","protocols":["amqp"]`)
 	check(checks+"certificate-expiration/1/months", 200, "ok")
