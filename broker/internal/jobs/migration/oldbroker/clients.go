@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
@@ -27,6 +28,16 @@ type Connection struct {
 	// be one of the migration's. Address is the client's address with its port, as far as Name tells it.
 	Bare    bool
 	Address netip.AddrPort
+}
+
+// These lists hold parts of the names of the protocols that MirrorMQ serves.
+var (
+	alwaysServed   = []string{"0-9", "0-8"}
+	servedOnDemand = []string{"STOMP"} // Their listeners are off by default.
+)
+
+func (c Connection) speaks(protocols []string) bool {
+	return slices.ContainsFunc(protocols, func(name string) bool { return strings.Contains(c.Protocol, name) })
 }
 
 // String describes the client like this: "billing (10.0.0.7)".

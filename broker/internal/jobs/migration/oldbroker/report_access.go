@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
@@ -110,18 +109,21 @@ func (s *survey) checkClients(f *findings) {
 	for _, permission := range s.definitions["permissions"] {
 		permitted[permission.Get("user").Str] = true
 	}
-	var foreign, certified, guests, unknown, internal []string
+	var foreign, optional, certified, guests, unknown, internal []string
 	for _, client := range s.clients {
 		switch {
 		case client.Internal:
 			internal = append(internal, client.String())
 			continue
-		case client.Protocol != "" && !strings.Contains(client.Protocol, "0-9") && !strings.Contains(client.Protocol, "0-8"):
+		case !client.speaks(alwaysServed) && !client.speaks(servedOnDemand) && client.Protocol != "":
 			foreign = append(foreign, client.Protocol+": "+client.String())
 		case client.Mechanism == "EXTERNAL":
 			certified = append(certified, client.String())
 		case client.User == "guest" && client.Host != "localhost" && !net.ParseIP(client.Host).IsLoopback():
 			guests = append(guests, client.String())
+		}
+		if client.speaks(servedOnDemand) {
+			optional = append(optional, client.Protocol+": "+client.String())
 		}
 		if len(users) > 0 && !users[client.User] {
 			unknown = append(unknown, client.User)
@@ -134,6 +136,8 @@ func (s *survey) checkClients(f *findings) {
 	}
 	f.about(distinct(foreign), leftOut, "protocols", "These clients use a protocol that MirrorMQ doesn't accept from clients.",
 		"Change them to AMQP 0-9-1. Or keep the old broker for them, and connect it with a shovel.")
+	f.about(distinct(optional), warning, "listeners", "These clients use a protocol whose listener is off by default. A migration copies no settings for protocols.",
+		"Before these clients move, start the brokers with the listener's flag, such as --stomp or --web-stomp, or with --rabbitmq-config.")
 	f.about(distinct(certified), warning, "certificate-logins", "These clients log in with a certificate alone (EXTERNAL). A migration copies no settings for logins.",
 		"Give the brokers the old broker's settings for certificates before these clients move.")
 	f.about(distinct(guests), warning, "remote-guest", "These clients log in as guest from another host. By default, MirrorMQ accepts guest only over loopback.",
