@@ -14,6 +14,9 @@ spec:
   ports:
     - {name: amqp, port: 5672, targetPort: amqp}
     - {name: http, port: 15672, targetPort: http}
+    # Uncomment these together with their flags below.
+    # - {name: stomp, port: 61613, targetPort: stomp}
+    # - {name: web-stomp, port: 15674, targetPort: web-stomp}
 ---
 # This service gives each broker a DNS name for other brokers and clients.
 apiVersion: v1
@@ -96,6 +99,8 @@ spec:
             - --amqp=0.0.0.0:5672
             - --http=0.0.0.0:15672
             - --prometheus=0.0.0.0:15692
+            # - --stomp=0.0.0.0:61613
+            # - --web-stomp=0.0.0.0:15674
             - --backbone=0.0.0.0:6222
             # All brokers use the same list of NAME=HOST:PORT. Clients are given these hosts too.
             - >-
@@ -124,6 +129,8 @@ spec:
             - {name: http, containerPort: 15672}
             - {name: prometheus, containerPort: 15692}
             - {name: backbone, containerPort: 6222}
+            - {name: stomp, containerPort: 61613}
+            - {name: web-stomp, containerPort: 15674}
           # A starting broker first reads its log. Killing it would only make it start over.
           startupProbe:
             httpGet: {path: /healthz, port: http}
