@@ -52,12 +52,14 @@ type Config struct {
 	// STOMP and WebSTOMP are the addresses of the listeners for STOMP, over TCP and over WebSocket. STOMPS
 	// and WebSTOMPS are those with TLS. Default none.
 	STOMP, STOMPS, WebSTOMP, WebSTOMPS string
-	// Protocols holds the other settings of STOMP, with the keys of rabbitmq.conf, such as stomp.default_user.
+	// MQTT, MQTTS, WebMQTT and WebMQTTS are the same for MQTT.
+	MQTT, MQTTS, WebMQTT, WebMQTTS string
+	// Protocols holds the other settings of STOMP and MQTT, with the keys of rabbitmq.conf, such as stomp.default_user.
 	Protocols map[string]string
 	// TLSCert and TLSKey are PEM files, required with TLS. A running broker reloads these
 	// and all other certificate files when they change.
 	TLSCert, TLSKey string
-	// TLSClientCA is a PEM file. If it is set, clients of AMQPS and STOMPS must present a certificate that this CA
+	// TLSClientCA is a PEM file. If it is set, clients of AMQPS, STOMPS and MQTTS must present a certificate that this CA
 	// signed, unless TLSClientOptional is set.
 	TLSClientCA       string
 	TLSClientOptional bool
@@ -286,6 +288,7 @@ func (c Config) listeners() listeners.Config {
 	all := map[listeners.Kind]string{
 		listeners.AMQP: c.AMQP, listeners.AMQPS: c.AMQPS, listeners.HTTP: c.HTTP, listeners.HTTPS: c.HTTPS, listeners.Prometheus: c.Prometheus,
 		listeners.STOMP: c.STOMP, listeners.STOMPS: c.STOMPS, listeners.WebSTOMP: c.WebSTOMP, listeners.WebSTOMPS: c.WebSTOMPS,
+		listeners.MQTT: c.MQTT, listeners.MQTTS: c.MQTTS, listeners.WebMQTT: c.WebMQTT, listeners.WebMQTTS: c.WebMQTTS,
 	}
 	maps.DeleteFunc(all, func(_ listeners.Kind, at string) bool { return at == "" || at == "-" })
 	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -78,7 +79,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
-	s.Serve(b.messaging, amqp091.New(b.server, b.amqpConfig()))
+	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091.New(b.server, b.amqpConfig())})
 	return s
 }
 

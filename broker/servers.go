@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/stompserver"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -104,26 +104,12 @@ func (b *Broker) anyAlarm() string {
 
 // startServers accepts the clients of all protocols.
 func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
-	b.server = transport.New(b.messaging, sockets.New(limits.AMQP), b.logger)
-	serve := func(p transport.Protocol, kinds ...listeners.Kind) {
-		for _, l := range set.Of(kinds...) {
-			b.life.Spawn(func() {
-				if err := b.server.Serve(l, p); err != nil {
-					b.logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
-				}
-			})
-		}
-	}
-	amqp := amqp091.New(b.server, b.amqpConfig())
-	serve(amqp, listeners.AMQP, listeners.AMQPS)
-	settings := b.config.listeners().Protocols
-	stomp := &stompserver.Server{
-		Transport: b.server, STOMP: settings.STOMP, Authenticate: b.logins.Authenticate, MaxProperties: b.config.FrameMax - 12,
-		Product: "RabbitMQ/" + amqp091.CompatibleVersion + " MirrorMQ/" + BuildVersion,
-	}
-	serve(stomp, listeners.STOMP, listeners.STOMPS)
-	serve(stomp.Over(settings.WebSTOMP), listeners.WebSTOMP, listeners.WebSTOMPS)
-	b.operations.Serve(b.messaging, amqp)
+	all := servers.Start(servers.Config{
+		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(),
+		MQTT: mqttserver.Config{Store: b.metadata, Broker: b.config.Name, MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxTopology / 2},
+	})
+	b.server = all.Transport
+	b.operations.Serve(b.messaging, all)
 }
 
 // amqpConfig returns the configuration of the AMQP server.

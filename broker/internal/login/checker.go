@@ -35,6 +35,7 @@ type Credentials struct {
 	IsToken        bool              // Password is known to be a token, so no other backend gets to see it
 	Certificate    *x509.Certificate // replaces User and Password; the TLS handshake has verified it
 	Remote         net.Addr
+	Client, Vhost  string // only for MQTT: the client id, and the vhost
 	Origin         string // of the web page that has opened the connection; "" for none
 
 	vouched  bool // a certificate or another backend has proved that the client is User

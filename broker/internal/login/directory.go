@@ -109,7 +109,7 @@ func (d *directory) may(ctx context.Context, id *Identity, q Question) error {
 		v["resource"], v["name"], v["permission"] = string(q.Kind), q.Name, q.Action.String()
 	}
 	if q.Topic {
-		v["resource"], v["routing_key"] = "topic", q.Key
+		v["resource"], v["routing_key"], v["client_id"] = "topic", q.Key, q.Client
 	}
 	return d.withServer(ctx, func(s *session) error {
 		if id.Password != "" && id.Step.Authn == loginconf.LDAP {

@@ -67,8 +67,9 @@ type Question struct {
 	Kind   topology.ResourceKind
 	Name   string
 	// Topic is set if the question is about a routing key of a topic exchange.
-	Topic bool
-	Key   string
+	Topic  bool
+	Key    string
+	Client string // the id of an MQTT client, in a question about a key
 }
 
 // Refusal returns RabbitMQ's error for a question that is answered with no.

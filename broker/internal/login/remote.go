@@ -91,7 +91,7 @@ func (r *remote) login(ctx context.Context, given Credentials) (*Identity, error
 	case !isName(given.User):
 		return nil, foreign{errName}
 	}
-	key := r.key("login", given.User, given.Password, given.vouched)
+	key := r.key("login", given.User, given.Password, given.vouched, given.Client, given.Vhost)
 	if given.uncached {
 		r.remember(key, answer{})
 	}

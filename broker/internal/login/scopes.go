@@ -83,6 +83,9 @@ func (c tokenClaims) expand(pattern string) string {
 
 func (s scope) allows(q Question) bool {
 	matches := func(pattern, text string) bool {
+		if q.Client != "" {
+			pattern = strings.ReplaceAll(pattern, "{client_id}", url.QueryEscape(q.Client))
+		}
 		return matchesWildcards(strings.ReplaceAll(pattern, "{vhost}", url.QueryEscape(q.Vhost)), text)
 	}
 	return matches(s[1], q.Vhost) && (q.Kind == "" || s[0] == q.Action.String() && matches(s[2], q.Name) && (!q.Topic || len(s) > 3 && matches(s[3], q.Key)))

@@ -26,6 +26,10 @@ func (s service) login(ctx context.Context, given Credentials) (*Identity, error
 	if !given.vouched {
 		form.Set("password", given.Password)
 	}
+	if given.Client != "" {
+		form.Set("client_id", given.Client)
+		form.Set("vhost", given.Vhost)
+	}
 	tags, err := s.ask(ctx, s.User, form)
 	if err != nil {
 		return nil, err
@@ -45,6 +49,9 @@ func (s service) may(ctx context.Context, id *Identity, q Question) error {
 	if q.Topic {
 		at, form["resource"], form["routing_key"] = s.Topic, []string{"topic"}, []string{q.Key}
 		form["variable_map.username"], form["variable_map.vhost"] = form["username"], form["vhost"]
+		if q.Client != "" {
+			form.Set("variable_map.client_id", q.Client)
+		}
 	}
 	_, err := s.ask(ctx, at, form)
 	return err

@@ -42,6 +42,9 @@ type Client struct {
 	Properties   amqp.Table
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
+	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
+	// names of such a client, so they are not stored with its messages.
+	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
@@ -62,6 +65,7 @@ type Connection struct {
 	name         string // "127.0.0.1:54084 -> 127.0.0.1:5672"
 	id           string // unique in the cluster; identifies the owner of exclusive queues
 	user, vhost  string
+	clientID     string
 	properties   amqp.Table
 	started      time.Time
 	heartbeat    time.Duration
@@ -139,7 +143,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{
 		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		wholeBodies: client.WholeBodies, inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
+		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {
@@ -225,7 +229,7 @@ func (c *Connection) Flush() {
 // connection closes first. A publish that a full queue refuses does not count as lost.
 func (c *Connection) AwaitStored() (all bool) {
 	c.Flush()
-	c.wait(&c.slot, func() { c.relocations.whileIdle(func() { all = c.outbox.awaitStored() }) })
+	c.WaitFor(func() { all = c.outbox.awaitStored() })
 	return all
 }
 
@@ -260,6 +264,12 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 		}
 		again = c.followQueues() || left
 	}
+}
+
+// WaitFor flushes, and calls f, which may wait for another machine. Only this connection waits with it.
+func (c *Connection) WaitFor(f func()) {
+	c.flush()
+	c.wait(&c.slot, func() { c.relocations.whileIdle(f) })
 }
 
 // wait calls f and marks the connection as stalled until f returns. f blocks on something inside

@@ -52,7 +52,7 @@ func (c *Connection) checkOwnRight(q login.Question) *amqp.Error {
 // askBackend gets the answer that a check has missed.
 func (c *Connection) askBackend() (refusal *amqp.Error) {
 	g := c.grants
-	c.awaitBackend(func() {
+	c.WaitFor(func() {
 		if _, hadIt := g.given[g.wanted]; hadIt {
 			refusal = g.recheck(c.identity, g.wanted)
 		} else {
@@ -104,12 +104,6 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 	}
 }
 
-// awaitBackend calls f, which may wait for another machine. Only this connection waits with it.
-func (c *Connection) awaitBackend(f func()) {
-	c.flush()
-	c.wait(&c.slot, func() { c.relocations.whileIdle(f) })
-}
-
 // ageGrants makes the next operations ask the backend again, if its answers are old or too many.
 func (c *Connection) ageGrants() {
 	g := c.grants
@@ -153,7 +147,7 @@ func (c *Connection) Renew(token string) (refusal *amqp.Error) {
 	}
 	var next *login.Identity
 	var err error
-	c.awaitBackend(func() { next, err = c.identity.Renew(context.Background(), token) })
+	c.WaitFor(func() { next, err = c.identity.Renew(context.Background(), token) })
 	switch {
 	case next == c.identity:
 		return nil
@@ -165,7 +159,7 @@ func (c *Connection) Renew(token string) (refusal *amqp.Error) {
 	}
 	c.identity = next
 	c.watchExpiry()
-	if c.awaitBackend(func() { refusal = c.checkVhost() }); refusal != nil {
+	if c.WaitFor(func() { refusal = c.checkVhost() }); refusal != nil {
 		return refusal
 	}
 	if c.routes.dropSoon(); c.grants != nil {

@@ -50,13 +50,13 @@ func (c *Connection) checkAccess(s *topology.State, action topology.Action, kind
 // checkTopics returns error 403 unless the user may use the routing keys with the exchange, which may be nil.
 func (c *Connection) checkTopics(s *topology.State, action topology.Action, x *topology.Exchange, key string, more ...string) *amqp.Error {
 	if c.grants == nil {
-		return s.CheckTopics(c.user, action, x, key, more...)
+		return s.CheckClientTopics(c.user, c.clientID, action, x, key, more...)
 	}
 	if x == nil || x.EffectiveKind() != "topic" {
 		return nil
 	}
 	for _, key := range append([]string{key}, more...) {
-		if refusal := c.checkOwnRight(login.Question{Action: action, Kind: topology.ExchangeKind, Name: x.Name, Topic: true, Key: key}); refusal != nil {
+		if refusal := c.checkOwnRight(login.Question{Action: action, Kind: topology.ExchangeKind, Name: x.Name, Topic: true, Key: key, Client: c.clientID}); refusal != nil {
 			return refusal
 		}
 	}
@@ -86,6 +86,27 @@ func (c *Connection) firstRefusal(checks ...func(*topology.State) *amqp.Error) e
 			return refusal
 		}
 	}
+}
+
+// May returns nil if the user has the given rights on a queue, which need not exist.
+func (c *Connection) May(queue string, actions ...topology.Action) error {
+	for _, action := range actions {
+		if err := c.firstRefusal(c.may(action, topology.QueueKind, queue)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// MayBind returns nil if the exchange exists, and the user may bind from it with the given key.
+func (c *Connection) MayBind(exchange, key string) error {
+	return c.firstRefusal(c.may(topology.Read, topology.ExchangeKind, exchange), func(s *topology.State) *amqp.Error {
+		x := s.Exchange(c.vhost, exchange)
+		if x == nil {
+			return topology.NoSuchExchange(c.vhost, exchange)
+		}
+		return c.checkTopics(s, topology.Read, x, key)
+	})
 }
 
 // may returns a function that checks whether the user has a permission.

@@ -57,12 +57,12 @@ func appendArrivalName(dst, producer []byte, arrival uint64) []byte {
 
 func isLinkProducer(name []byte) bool { return bytes.HasPrefix(name, []byte(entry.LinkProducerPrefix)) }
 
-// withoutLinkProducer returns a publish's properties without the producer headers, if a link set
-// those headers. A consumer that publishes such a message again with all its headers would otherwise
+// withoutLinkProducer returns a publish's properties without the producer headers, if a link or
+// the MQTT server set those headers. A consumer that publishes such a message again with all its headers would otherwise
 // lose the message as a duplicate, although that consumer never chose to use producers. The result
 // is valid until the next call. REQUIRES: the publish has a producer.
 func (c *Connection) withoutLinkProducer(properties amqp.RawProperties, producer []byte) amqp.RawProperties {
-	if !isLinkProducer(producer) {
+	if !isLinkProducer(producer) && c.clientID == "" {
 		return properties
 	}
 	c.linkProperties = queueargs.AppendWithoutProducer(c.linkProperties[:0], properties)

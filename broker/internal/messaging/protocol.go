@@ -16,7 +16,7 @@ import (
 //
 // An Encode, and each method of Peer and Sink whose name begins with Append, may run on any goroutine
 // and under the connection's lock. It must not block, must not call this package, and must not keep its
-// arguments.
+// arguments. Only AppendDelivery and AppendPiece never run under the lock, and so may call Connection.Send.
 type Encode = func(dst []byte) []byte
 
 // Peer is the protocol's side of a connection. The methods may be called before Connect returns. All

@@ -92,10 +92,7 @@ func (ch *Channel) Expects() (next Part, got, size uint64) {
 // arguments. After an error in one of them, the channel must fail. REQUIRES: the channel expects NoPart.
 func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
-	if !c.publishes {
-		c.publishes = true
-		c.setPublishing()
-	}
+	c.WillPublish()
 	if c.freesKeys {
 		c.flush() // A buffer submits acks after publishes, where they would free a key too late.
 	}
@@ -106,6 +103,14 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	in := &ch.incoming
 	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
 	return nil
+}
+
+// WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
+func (c *Connection) WillPublish() {
+	if !c.publishes {
+		c.publishes = true
+		c.setPublishing()
+	}
 }
 
 // IsRouted reports whether a publish would reach a queue by its key alone, or returns the error of BeginPublish.

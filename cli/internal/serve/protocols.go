@@ -18,6 +18,10 @@ var protocolListeners = []struct {
 	{"stomps", "STOMP clients with TLS", func(c *broker.Config) *string { return &c.STOMPS }},
 	{"web-stomp", "STOMP clients over WebSocket", func(c *broker.Config) *string { return &c.WebSTOMP }},
 	{"web-stomps", "STOMP clients over WebSocket with TLS", func(c *broker.Config) *string { return &c.WebSTOMPS }},
+	{"mqtt", "MQTT clients", func(c *broker.Config) *string { return &c.MQTT }},
+	{"mqtts", "MQTT clients with TLS", func(c *broker.Config) *string { return &c.MQTTS }},
+	{"web-mqtt", "MQTT clients over WebSocket", func(c *broker.Config) *string { return &c.WebMQTT }},
+	{"web-mqtts", "MQTT clients over WebSocket with TLS", func(c *broker.Config) *string { return &c.WebMQTTS }},
 }
 
 // protocolFlags returns the flags for the protocols beside AMQP.

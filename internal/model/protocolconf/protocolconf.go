@@ -5,6 +5,8 @@ package protocolconf
 import (
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -13,8 +15,9 @@ import (
 // Config holds all settings.
 type Config struct {
 	STOMP STOMP
-	// WebSTOMP has what differs for STOMP over WebSocket.
-	WebSTOMP Web
+	MQTT  MQTT
+	// WebSTOMP and WebMQTT have what differs over WebSocket.
+	WebSTOMP, WebMQTT Web
 }
 
 // STOMP holds the settings of STOMP.
@@ -30,6 +33,21 @@ type STOMP struct {
 	Proxied          bool // the connections from the broker's proxies begin with a PROXY header
 }
 
+// MQTT holds the settings of MQTT.
+type MQTT struct {
+	Anonymous      bool   // a client may send no login
+	User, Password string // of such a client
+	Vhost          string // of a client that names none
+	Exchange       string
+	// MaxExpiry bounds how long a session outlasts its connection, in seconds. The highest number means for ever.
+	MaxExpiry        uint32
+	Prefetch         uint32 // the unacknowledged messages of one client
+	MaxAliases       uint32
+	MaxPacket        uint32 // in bytes; 0 for the broker's limit on messages
+	CertificateLogin bool   // as in STOMP
+	Proxied          bool
+}
+
 // Web holds the settings of a protocol over WebSocket.
 type Web struct {
 	Path      string
@@ -40,7 +58,7 @@ type Web struct {
 
 // setters returns a function for each key, which parses a value into c.
 func (c *Config) setters() map[string]func(string) error {
-	s, w := &c.STOMP, &c.WebSTOMP
+	s, w, m := &c.STOMP, &c.WebSTOMP, &c.MQTT
 	return map[string]func(string) error{
 		"stomp.default_user":           name(&s.User),
 		"stomp.default_pass":           func(v string) error { s.Password = v; return nil },
@@ -55,6 +73,20 @@ func (c *Config) setters() map[string]func(string) error {
 		"web_stomp.ws_frame":           either(&w.Binary, "binary", "text"),
 		"web_stomp.use_http_auth":      either(&w.HTTPLogin, "true", "false"),
 		"web_stomp.proxy_protocol":     either(&w.Proxied, "true", "false"),
+
+		"mqtt.allow_anonymous":                     either(&m.Anonymous, "true", "false"),
+		"mqtt.default_user":                        name(&m.User),
+		"mqtt.default_pass":                        func(v string) error { m.Password = v; return nil },
+		"mqtt.vhost":                               name(&m.Vhost),
+		"mqtt.exchange":                            name(&m.Exchange),
+		"mqtt.max_session_expiry_interval_seconds": number(&m.MaxExpiry, 0, math.MaxUint32),
+		"mqtt.prefetch":                            number(&m.Prefetch, 1, 1000),
+		"mqtt.topic_alias_maximum":                 number(&m.MaxAliases, 0, math.MaxUint16),
+		"mqtt.max_packet_size_authenticated":       number(&m.MaxPacket, 1, math.MaxUint32),
+		"mqtt.ssl_cert_login":                      either(&m.CertificateLogin, "true", "false"),
+		"mqtt.proxy_protocol":                      either(&m.Proxied, "true", "false"),
+		"web_mqtt.ws_path":                         path(&c.WebMQTT.Path),
+		"web_mqtt.proxy_protocol":                  either(&c.WebMQTT.Proxied, "true", "false"),
 	}
 }
 
@@ -66,6 +98,8 @@ func Parse(values map[string]string) (Config, error) {
 	c := Config{
 		STOMP:    STOMP{User: "guest", Password: "guest", Vhost: "/", TopicExchange: "amq.topic", NackRequeues: true},
 		WebSTOMP: Web{Path: "/ws"},
+		MQTT:     MQTT{Anonymous: true, User: "guest", Password: "guest", Vhost: "/", Exchange: "amq.topic", MaxExpiry: 86400, Prefetch: 10, MaxAliases: 16},
+		WebMQTT:  Web{Path: "/ws"},
 	}
 	var errs []error
 	setters := c.setters()
@@ -92,6 +126,19 @@ func path(field *string) func(string) error {
 	return func(v string) error {
 		if *field = v; !strings.HasPrefix(v, "/") || strings.ContainsAny(v, "?# ") {
 			return errors.New("want a path such as /ws")
+		}
+		return nil
+	}
+}
+
+// number takes "infinity" for the highest number.
+func number(field *uint32, least, most uint32) func(string) error {
+	return func(v string) error {
+		n, err := strconv.ParseUint(v, 10, 32)
+		if *field = uint32(n); v == "infinity" {
+			*field = most
+		} else if err != nil || *field < least || *field > most {
+			return fmt.Errorf("want a number from %d to %d", least, most)
 		}
 		return nil
 	}

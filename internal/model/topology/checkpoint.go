@@ -62,6 +62,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 	for _, name := range names {
 		h := s.vhosts[name]
 		w.record(AppendPutVhost(w.op, h.Vhost))
+		h.checkpointDevices(w)
 		for _, p := range h.policies.sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
 			w.recordChecked(AppendPutPolicy(w.op, &p))
 		}
@@ -253,7 +254,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		q.Arrival = r.Uvarint()
 		return r.Done(ErrMalformed)
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
-		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue:
+		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

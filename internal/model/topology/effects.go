@@ -115,7 +115,11 @@ type Effects struct {
 	UsersDeleted []string
 	// LimitsChanged is set if a limit of a vhost or a user has changed.
 	LimitsChanged bool
-	// Changed is set if anything other than a session's sequence number has changed.
+	// DevicesChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the
+	// holders that have lost their sessions.
+	DevicesChanged bool
+	FormerHolders  []uint64
+	// Changed is set if anything has changed, except devices and a session's sequence number.
 	Changed bool
 }
 
@@ -135,6 +139,7 @@ func (fx *Effects) Reset() {
 		QueuesConfigured: fx.QueuesConfigured[:0],
 		ExchangesDeleted: fx.ExchangesDeleted[:0],
 		VhostsDeleted:    fx.VhostsDeleted[:0],
+		FormerHolders:    fx.FormerHolders[:0],
 		UsersDeleted:     fx.UsersDeleted[:0],
 	}
 }

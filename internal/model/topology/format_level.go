@@ -56,6 +56,7 @@ import (
 //	    the reason queue.Released, and queue.Consumer.OfLink
 //	    read leases, and the wait of a new leader for them (raftgroup.ReadLease)
 //	    owners whose rights are not in the topology (outside_owner.go)
+//	    MQTT sessions and retained messages (devices.go)
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

@@ -54,6 +54,9 @@ const (
 	opArrival            opCode = 43 // only in checkpoints: a queue's id and Queue.Arrival
 	opSwapMigration      opCode = 44
 	opPutMigrationValue  opCode = 45
+	opChangeSession      opCode = 46
+	opRetain             opCode = 47
+	opExpireRetained     opCode = 48
 )
 
 // op is one change, decoded.
@@ -155,6 +158,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return swapMigration{MigrationFence(r.Text()), r.Text(), r.Text(), r.Text()}
 	case opPutMigrationValue:
 		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
+	case opChangeSession, opRetain, opExpireRetained:
+		return parseDevicesOp(code, r)
 	case opAssignLink:
 		return parseAssignLink(r)
 	case opWithdrawBroker:

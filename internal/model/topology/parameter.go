@@ -114,6 +114,11 @@ func (s *State) ClusterName() (name string) {
 	return ""
 }
 
+// GlobalParameter returns the JSON of a global parameter, or "".
+func (s *State) GlobalParameter(name string) string {
+	return s.parameters[parameterKey{"", name}].value
+}
+
 // Parameters lists all parameters: the global ones, and then those of vhosts.
 func (s *State) Parameters() []Parameter {
 	list := listParameters(nil, "", s.parameters)

@@ -143,6 +143,9 @@ func (s *State) submit(sub *submission, fx *Effects) {
 // order, and a restore from a checkpoint reorders lists. After a series of ops that may change
 // policies, the caller must call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
+	if _, is := o.(changeDevices); is {
+		return o.apply(s, fx)
+	}
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
 	r := o.apply(s, fx)

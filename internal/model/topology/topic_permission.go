@@ -11,7 +11,8 @@ import (
 )
 
 // TopicPermission restricts the routing keys that a user may use to publish to a topic exchange and
-// to bind from it. In the two regular expressions, {username} and {vhost} expand to the actual names.
+// to bind from it. In the two regular expressions, {username} and {vhost} expand to the actual names,
+// and {client_id} to the id of an MQTT client.
 // Without a TopicPermission all keys are allowed.
 type TopicPermission struct {
 	User, Vhost, Exchange string
@@ -25,8 +26,11 @@ type topicPermission struct {
 	write, read namePattern
 }
 
-func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error) {
-	names := strings.NewReplacer("{username}", regexp.QuoteMeta(p.User), "{vhost}", regexp.QuoteMeta(p.Vhost))
+const clientVariable = "{client_id}"
+
+// newTopicPermission compiles a permission. It leaves clientVariable alone, unless more replaces it.
+func newTopicPermission(p TopicPermission, more ...string) (compiled *topicPermission, err error) {
+	names := strings.NewReplacer(append(more, "{username}", regexp.QuoteMeta(p.User), "{vhost}", regexp.QuoteMeta(p.Vhost))...)
 	compiled = &topicPermission{TopicPermission: p}
 	if compiled.write, err = compilePattern(names.Replace(p.Write)); err == nil {
 		compiled.read, err = compilePattern(names.Replace(p.Read))
@@ -113,6 +117,11 @@ func (s *State) TopicPermissions() (list []TopicPermission) {
 // CheckTopics returns error 403 unless the user may use all the given keys. The action Write means
 // publishing to x, and Read means binding from x. Only topic exchanges are restricted.
 func (s *State) CheckTopics(user string, action Action, x *Exchange, key string, more ...string) *amqp.Error {
+	return s.CheckClientTopics(user, "", action, x, key, more...)
+}
+
+// CheckClientTopics is like CheckTopics, for an MQTT client with the given id, or with "" for another client.
+func (s *State) CheckClientTopics(user, client string, action Action, x *Exchange, key string, more ...string) *amqp.Error {
 	u := s.users[user]
 	if x == nil || u == nil || len(u.topics) == 0 || x.EffectiveKind() != "topic" {
 		return nil
@@ -120,6 +129,12 @@ func (s *State) CheckTopics(user string, action Action, x *Exchange, key string,
 	p := u.topics[topicKey{x.Vhost, x.Name}]
 	if p == nil {
 		return nil
+	}
+	if client != "" && strings.Contains(p.Write+p.Read, clientVariable) {
+		var err error
+		if p, err = newTopicPermission(p.TopicPermission, clientVariable, regexp.QuoteMeta(client)); err != nil {
+			return TopicRefused(key, x.Name, x.Vhost, user)
+		}
 	}
 	allowed := &p.write
 	if action == Read {

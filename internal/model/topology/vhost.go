@@ -1,6 +1,9 @@
 package topology
 
-import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
 
 // Vhost is a virtual host: a name space of exchanges and queues.
 type Vhost struct {
@@ -20,6 +23,7 @@ type vhost struct {
 	// parameters holds the JSON values that tools and plugins store.
 	parameters map[parameterKey]storedParameter
 	federated  federated
+	devices    devices.State
 	additions  *stamp // see basis.go
 	size       int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 }

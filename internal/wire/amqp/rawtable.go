@@ -3,6 +3,7 @@ package amqp
 import (
 	"encoding/binary"
 	"math"
+	"strconv"
 )
 
 // RawTable is an encoded field table without its length, as RawProperties.Headers returns it.
@@ -52,6 +53,24 @@ func (t RawTable) Parse() (Table, error) { return parseTable(t, 0) }
 // Text returns the content of a long string (type S) or a byte array (type x).
 func (f RawField) Text() (b []byte, ok bool) {
 	return f.Bytes, f.Type == 'S' || f.Type == 'x'
+}
+
+// AsText returns a text, a number, a time or a boolean as text, for a protocol whose headers have no types.
+func (f RawField) AsText() (text []byte, ok bool) {
+	switch f.Type {
+	case 'S':
+		return f.Bytes, true
+	case 't':
+		return strconv.AppendBool(nil, f.Bytes[0] != 0), true
+	case 'T':
+		seconds, _ := f.Timestamp()
+		return strconv.AppendUint(nil, seconds, 10), true
+	case 'f', 'd', 'D':
+		x, _ := f.Float()
+		return strconv.AppendFloat(nil, x, 'g', -1, 64), true
+	}
+	n, ok := f.Integer()
+	return strconv.AppendInt(nil, n, 10), ok
 }
 
 // Integer returns the value of an integer field of any width.

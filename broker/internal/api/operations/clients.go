@@ -121,7 +121,7 @@ func (s *Source) Connect(client net.Addr, owner string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.server.Connect(client, id), nil
+	return s.servers.AMQP.Connect(client, id), nil
 }
 
 func (s *Source) AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error {

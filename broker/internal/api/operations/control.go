@@ -57,7 +57,7 @@ func (s *Source) setClients(state apitypes.Clients) error {
 		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	}
 	if s.clients.state = state; state == apitypes.ClientsStopped {
-		s.server.Disconnect("broker forced connection closure with reason 'shutdown'")
+		s.servers.Transport.Disconnect("broker forced connection closure with reason 'shutdown'")
 	}
 	return nil
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -88,7 +88,7 @@ type Source struct {
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
 	messaging *messaging.Service
-	server    *amqp091.Server
+	servers   servers.All
 	clients   struct {
 		sync.Mutex
 		state apitypes.Clients // "" until an operator changes it
@@ -104,9 +104,9 @@ func (s *Source) Open(c Components) {
 	s.isOpen.Store(true)
 }
 
-// Serve gives the messaging service and the AMQP server to the source. It is called before the broker is ready.
-func (s *Source) Serve(service *messaging.Service, server *amqp091.Server) {
-	s.messaging, s.server = service, server
+// Serve gives the messaging service and the protocols' servers to the source. It is called before the broker is ready.
+func (s *Source) Serve(service *messaging.Service, all servers.All) {
+	s.messaging, s.servers = service, all
 	s.hasServer.Store(true)
 }
 

@@ -186,6 +186,9 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
 		r.store.applyPolicies(fx.QueuesConfigured)
 	}
+	if fx.DevicesChanged {
+		r.store.devicesChanged(fx.FormerHolders, false)
+	}
 	if fx.LimitsChanged {
 		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
@@ -327,6 +330,7 @@ func (r *replica) adopt(state *topology.State) {
 		r.store.applyPolicies(state.AllQueues())
 	}
 	r.store.Observer.OnDeleted(nil, nil)
+	r.store.devicesChanged(nil, true)
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }
 

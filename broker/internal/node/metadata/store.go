@@ -73,7 +73,8 @@ type Store struct {
 	// of queues.
 	evenly atomic.Bool
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
-	relocating chan struct{}
+	relocating     chan struct{}
+	devicesWatcher atomic.Pointer[DevicesWatcher]
 }
 
 // New returns a store with the given initial state. The caller must run the store's loop.

@@ -34,6 +34,10 @@ const (
 	STOMPS     Kind = "stomps"
 	WebSTOMP   Kind = "web-stomp"
 	WebSTOMPS  Kind = "web-stomps"
+	MQTT       Kind = "mqtt"
+	MQTTS      Kind = "mqtts"
+	WebMQTT    Kind = "web-mqtt"
+	WebMQTTS   Kind = "web-mqtts"
 )
 
 // traits describes a kind of listener.
@@ -51,6 +55,10 @@ var kinds = map[Kind]traits{
 	STOMPS:     {protocol: "stomp/ssl", messages: true, tls: true, clientCert: true},
 	WebSTOMP:   {protocol: "http/web-stomp", messages: true},
 	WebSTOMPS:  {protocol: "https/web-stomp", messages: true, tls: true},
+	MQTT:       {protocol: "mqtt", messages: true},
+	MQTTS:      {protocol: "mqtt/ssl", messages: true, tls: true, clientCert: true},
+	WebMQTT:    {protocol: "http/web-mqtt", messages: true},
+	WebMQTTS:   {protocol: "https/web-mqtt", messages: true, tls: true},
 	HTTP:       {protocol: "http"},
 	HTTPS:      {protocol: "https", tls: true},
 	Prometheus: {protocol: "http/prometheus"},
@@ -78,6 +86,10 @@ func (c Config) isProxied(kind Kind) bool {
 		return c.Protocols.STOMP.Proxied
 	case WebSTOMP, WebSTOMPS:
 		return c.Protocols.WebSTOMP.Proxied
+	case MQTT, MQTTS:
+		return c.Protocols.MQTT.Proxied
+	case WebMQTT, WebMQTTS:
+		return c.Protocols.WebMQTT.Proxied
 	}
 	return kind == AMQP || kind == AMQPS
 }
@@ -106,11 +118,11 @@ func (c Config) Check(files certificates.Files) error {
 	}
 	switch {
 	case !asking && files.CA != "":
-		refuse("a client CA is given, but no amqps address, and none for stomps")
+		refuse("a client CA is given, but no amqps address, and none for stomps or mqtts")
 	case c.OptionalCertificate && files.CA == "":
 		refuse("tls client optional: no client CA is given")
 	case !secure && (files.Cert != "" || files.Key != ""):
-		refuse("a certificate or key is given, but no amqps or https address, and none for stomps or web-stomps")
+		refuse("a certificate or key is given, but no amqps or https address, and no other listener with TLS")
 	}
 	return errors.Join(errs...)
 }
@@ -170,6 +182,9 @@ func (s *Set) bind(kind Kind, at string) error {
 	return nil
 }
 
+// Protocols returns Config.Protocols.
+func (s *Set) Protocols() protocolconf.Config { return s.config.Protocols }
+
 // Close closes all listeners.
 func (s *Set) Close() {
 	for _, l := range s.bound.All() {
@@ -209,7 +224,7 @@ func (s *Set) Ports() map[string]int {
 // Attr returns the listeners' addresses for the log. Those of AMQP and HTTP are always there, with "-" for none.
 func (s *Set) Attr() slog.Attr {
 	var all []slog.Attr
-	for i, kind := range []Kind{AMQP, AMQPS, HTTP, HTTPS, STOMP, STOMPS, WebSTOMP, WebSTOMPS} {
+	for i, kind := range []Kind{AMQP, AMQPS, HTTP, HTTPS, STOMP, STOMPS, WebSTOMP, WebSTOMPS, MQTT, MQTTS, WebMQTT, WebMQTTS} {
 		if at := s.Addr(kind); at != nil {
 			all = append(all, slog.String(string(kind), at.String()))
 		} else if i < 4 {

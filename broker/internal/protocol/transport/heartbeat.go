@@ -22,6 +22,8 @@ type Heartbeat struct {
 	Out, In time.Duration
 	// PausesWhileBlocked says that the client sends nothing, by design, while an alarm blocks it.
 	PausesWhileBlocked bool
+	// OnSilence ends the connection of a silent client. If it is nil, the socket is just closed.
+	OnSilence func()
 
 	quiet          uint32 // beats since something was received; owned by the timer
 	received, sent uint64 // the socket's traffic at the last beat; owned by the timer
@@ -55,9 +57,12 @@ func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 	}
 	// Wait for one beat more than two intervals, in case a heartbeat arrives just as the timer fires.
 	if time.Duration(h.quiet)*h.period() > 2*h.In {
-		if stalled {
+		switch {
+		case stalled:
 			c.GiveUp(errHeartbeat)
-		} else {
+		case h.OnSilence != nil:
+			h.OnSilence()
+		default:
 			c.Abort(errHeartbeat)
 		}
 		return

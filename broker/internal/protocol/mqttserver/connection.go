@@ -1,0 +1,243 @@
+package mqttserver
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// connection is a client's connection. The goroutine that runs connection.serve is called the reader.
+type connection struct {
+	transport.Conn
+
+	// These fields are constant from CONNACK on.
+	server        *Server
+	vhost, client string
+	holder        uint64 // see devices.Holder
+	origin        uint64 // see message.origin
+	mechanism     string
+	version       mqtt.Version
+	lasting       bool   // the session has queues, and saves its state
+	maxSize       uint32 // of a packet that the client takes
+
+	// The reader owns these fields.
+	expiry        uint32
+	channels      uint16 // the number of the latest channel
+	confirmed     *channel
+	consumers     map[string]*channel      // by the names of their queues
+	subscriptions map[string]*subscription // by their filters
+	hub           *hub
+	key           []byte // see keyOf
+	aliases       map[uint32][]byte
+	inbound       inbound
+	batch         batch
+
+	matched  []*subscription // owned by the hub: see hub.AppendDelivery
+	answers  answers
+	sender   sender
+	accepted atomic.Bool                // CONNACK is queued
+	fatal    atomic.Pointer[mqtt.Error] // why this package has ended the connection
+}
+
+// batch collects the changes for which the packets of one read have asked, so that they share a commit.
+type batch struct {
+	ops       []byte
+	parts     devices.Parts  // the parts of the session that have changed
+	retained  int64          // by how many bytes the ops grow the retained messages
+	catchesUp bool           // commit even without a change
+	then      []func() error // the work that must follow the commit, in order; it may point into the input
+}
+
+// errDisconnect ends the reader's loop after DISCONNECT.
+var errDisconnect = errors.New("disconnect")
+
+// serve runs a connection until its socket closes.
+func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolconf.Web) {
+	connect, err := c.handshake(ctx, socket, web)
+	if err != nil {
+		if c.version != 0 {
+			c.Farewell = c.appendClose(nil, reasonOf(err))
+		}
+		c.Refuse(err)
+		return
+	}
+	requests := c.Begin(ctx)
+	if err = c.accept(requests, connect); err != nil {
+		c.report(err)
+	} else {
+		err = c.read(requests)
+	}
+	c.leaveHub(ctx)
+	c.Finish(err)
+	c.sender.close()
+	c.Leave()
+	c.leaveSession(ctx)
+}
+
+// read handles packets. It returns nil if the connection ends in order.
+func (c *connection) read(ctx context.Context) error {
+	for {
+		p, size, err := mqtt.Cut(c.Input.Unread(), c.server.maxPacket())
+		if c.Input.Discard(size); err == nil && !c.Admit(nextOf(p.Kind), size) {
+			err = errDisconnect
+		} else if err == nil && size > 0 {
+			err = c.handle(ctx, p)
+		}
+		if err == nil && size > 0 {
+			continue
+		}
+		// The packets before an error are valid.
+		if failed := c.commit(ctx); failed != nil {
+			err = failed
+		}
+		if err == errDisconnect {
+			return nil
+		} else if err != nil {
+			c.report(err)
+			return nil
+		}
+		if err := c.Await(); err != nil {
+			return err
+		}
+	}
+}
+
+func nextOf(k mqtt.Kind) transport.Next {
+	switch k {
+	case mqtt.KindPublish:
+		return transport.Message
+	case mqtt.KindSubscribe, mqtt.KindUnsubscribe:
+		return transport.Request
+	}
+	return transport.Settlement
+}
+
+func (c *connection) handle(ctx context.Context, p mqtt.Packet) error {
+	switch {
+	case p.Kind == mqtt.KindPublish:
+		return c.publish(p)
+	case p.Kind == mqtt.KindDisconnect:
+		return c.disconnect(p)
+	case c.State() != messaging.Running:
+		return nil
+	case p.Kind == mqtt.KindPingReq:
+		c.send(mqtt.AppendPingResp)
+		return nil
+	case p.Kind == mqtt.KindSubscribe || p.Kind == mqtt.KindUnsubscribe:
+		return c.changeSubscriptions(ctx, p)
+	case p.Kind < mqtt.KindPubAck || p.Kind > mqtt.KindPubComp:
+		return mqtt.Errorf(mqtt.ProtocolError, "a client may not send a packet of type %d now", p.Kind)
+	}
+	id, reason, err := p.Ack(c.version)
+	switch {
+	case err != nil:
+	case p.Kind == mqtt.KindPubRel:
+		c.release(id)
+	default:
+		c.sender.acknowledge(p.Kind, id, reason)
+	}
+	return err
+}
+
+func (c *connection) disconnect(p mqtt.Packet) error {
+	reason, properties, err := p.Disconnect(c.version)
+	if err != nil {
+		return err
+	}
+	expiry := properties.Number(mqtt.SessionExpiry, c.expiry)
+	if c.expiry == 0 && expiry > 0 && c.server.MaxExpiry > 0 {
+		return mqtt.Errorf(mqtt.ProtocolError, "DISCONNECT can't set a session expiry after a CONNECT without one")
+	}
+	c.expiry = min(expiry, c.server.MaxExpiry)
+	if s := c.server.session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
+		c.batch.parts |= devices.WillPart
+	}
+	return errDisconnect
+}
+
+// commit saves what has changed, and then does all that has waited for it.
+func (c *connection) commit(ctx context.Context) error {
+	b := c.batch
+	c.batch = batch{}
+	chores := c.sender.takeChores()
+	chores.settle()
+	if chores.mustSave {
+		b.parts |= devices.FlightsPart
+	}
+	if b.parts != 0 {
+		b.ops = topology.AppendChangeSession(b.ops, c.vhost, c.changeOf(b.parts))
+	}
+	if len(b.ops) > 0 || b.catchesUp {
+		var err error
+		if c.WaitFor(func() { err = c.server.record(ctx, b.ops) }); err != nil {
+			return err
+		}
+		if b.parts != 0 && !c.holdsSession() {
+			return errTakenOver
+		}
+	}
+	for _, f := range b.then {
+		if err := f(); err != nil {
+			return err
+		}
+	}
+	return c.sender.finish(chores)
+}
+
+// inOrder calls f now, or after the commit if anything waits for one.
+func (c *connection) inOrder(f func() error) error {
+	if len(c.batch.ops) == 0 && c.batch.parts == 0 {
+		return f()
+	}
+	c.batch.then = append(c.batch.then, f)
+	return nil
+}
+
+// report ends the connection because of a request's error.
+func (c *connection) report(err error) {
+	c.Flush()
+	if e, isOurs := errors.AsType[*mqtt.Error](err); isOurs {
+		c.fail(e)
+	} else if e := c.Explain("MQTT", err); e != nil {
+		c.Fail(e)
+	}
+}
+
+// channel is a consumer of one queue, or a way for the client's messages.
+type channel struct {
+	*messaging.Channel
+	transport.Requests
+	conn  *connection
+	share atomic.Pointer[subscription] // nil unless the queue is a shared subscription's
+	qos   byte                         // the highest QoS of the queue's subscriptions
+}
+
+// openChannel opens a channel. Its number only names it in lists, so it need not be unique for ever.
+func (c *connection) openChannel() (ch *channel, err error) {
+	c.channels = c.channels%math.MaxUint16 + 1
+	ch = &channel{conn: c}
+	if ch.Channel, err = c.OpenChannel(c.channels, sink{ch: ch}); err != nil {
+		return nil, err
+	}
+	return ch, nil
+}
+
+// finish takes the result of a request's method, waits for the request, and returns its error.
+func (ch *channel) finish(err error) error { return ch.Requests.Finish(ch.Channel, err) }
+
+// put makes a map only when it is needed, to keep idle connections small.
+func put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = make(map[K]V)
+	}
+	(*m)[key] = value
+}

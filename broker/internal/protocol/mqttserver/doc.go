@@ -1,0 +1,48 @@
+// Package mqttserver serves the clients of MQTT 3.1, 3.1.1 and 5, over TCP and over WebSocket. It owns the
+// meaning of their packets (docs/mqtt.md). Package transport has the sockets, package messaging moves the
+// messages, and package devices holds the sessions and the retained messages on all brokers.
+//
+//	CONNECT                                  login.go, session.go
+//	the reader's loop                        connection.go
+//	PUBLISH from a client, and its answer    publish.go
+//	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
+//	PUBLISH to a client, and its answer      sender.go, flights.go
+//	a message's stored form                  message.go
+//	clean sessions' messages                 hub.go
+//	wills, expiry, a lost broker             steward.go
+//
+// # Where messages wait
+//
+// All messages pass a topic exchange. A lasting session has RabbitMQ's durable queues, one for its
+// subscriptions of QoS 0 and one for the others. A shared subscription has one queue for all its members.
+// Clean sessions have none: each broker has one queue for all of them, the hub, and matches their filters itself.
+//
+// # Who holds a session
+//
+// CONNECT replaces the session's holder, on condition that the holder has not changed meanwhile. The
+// former holder's broker sees that change, and closes the former connection. All other changes of a session
+// need the holder's id, so a connection on a paused broker can't change it any more.
+//
+// # QoS 2 in a lasting session
+//
+// A packet of the broker follows the saved state that it depends on. "Saved" means on a majority.
+//
+//	from the client   PUBLISH: save the packet id with a new sequence number, then publish as an idempotent
+//	                  producer under that number, then PUBREC. A repeated PUBLISH has the same number.
+//	                  PUBREL: save that the id is free, then PUBCOMP.
+//	to the client     Save a packet id with the message's uid, then PUBLISH. A redelivery has the same id.
+//	                  PUBREC: save it, then ack the message in its queue and wait for that, then PUBREL.
+//	                  PUBCOMP: forget the id.
+//
+// # Formats
+//
+// Numbers are uvarints, and texts and bytes have their lengths first.
+//
+//	envelope        0 (1 byte) | QoS | flags (1 byte): retain, expires | uid | origin | lifetime | born | topic | properties
+//	message         envelope | payload; a retained message, and the last part of a will
+//	will            exchange | message
+//	subscriptions   { filter | options | identifier }…
+//	flights         producer | last sequence | count | { id | sequence }… | { id | uid | step }…
+//
+// A message in a queue has its envelope in the header x-mqtt, unless AMQP's properties say all.
+package mqttserver

@@ -1,0 +1,247 @@
+package mqttserver
+
+import (
+	"context"
+	"crypto/rand"
+	"strings"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// exactBindings is how many patterns a hub binds as they are. It binds further ones by their first words,
+// and after as many of those, binds "#". So any number of devices takes a bounded part of the topology.
+const exactBindings = 500
+
+var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")
+
+// hub passes messages to the clean sessions of one vhost on this broker. It consumes one exclusive queue, and
+// lives while it has members. If it loses the queue, it disconnects them, so that none misses messages silently.
+type hub struct {
+	agent
+	server  *Server
+	vhost   string
+	queue   string
+	ready   chan struct{}
+	err     error                // why the hub has not started; set before ready is closed
+	members map[*connection]bool // guarded by the server's mutex
+	touched []*connection        // owned by the agent's writer
+	mu      struct {
+		sync.RWMutex
+		index    index
+		bindings map[string]*hubBinding
+		bound    map[*subscription]*hubBinding
+	}
+}
+
+// hubBinding is a binding of a hub's queue.
+type hubBinding struct {
+	key      string
+	users    int        // guarded by the hub's mutex
+	changing sync.Mutex // held while the topology changes, so that a bind and an unbind keep their order
+	isBound  bool       // guarded by changing
+}
+
+// joinHub starts a subscription of a clean session. It may wait for other brokers.
+func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
+	if s := c.server; c.hub == nil {
+		s.mu.Lock()
+		if c.hub = s.mu.hubs[c.vhost]; c.hub == nil {
+			c.hub = s.startHub(c.vhost)
+		}
+		c.hub.members[c] = true
+		s.mu.Unlock()
+	}
+	if <-c.hub.ready; c.hub.err != nil {
+		return c.hub.err
+	}
+	return c.hub.add(ctx, sub)
+}
+
+// leaveHub ends the subscriptions of a clean session. The last member ends the hub.
+func (c *connection) leaveHub(ctx context.Context) {
+	h, s := c.hub, c.server
+	if h == nil {
+		return
+	}
+	s.mu.Lock()
+	delete(h.members, c)
+	isLast := len(h.members) == 0
+	if isLast && s.mu.hubs[c.vhost] == h {
+		delete(s.mu.hubs, c.vhost)
+	}
+	s.mu.Unlock()
+	c.WaitFor(func() {
+		if isLast {
+			h.stop()
+			return
+		}
+		var unused []*hubBinding
+		for _, sub := range c.subscriptions {
+			unused = append(unused, h.forget(sub))
+		}
+		if c.fatal.Load() == errHubLost {
+			return
+		}
+		s.steward.tasks.Go(func() { h.unbind(ctx, unused...) }) // The will must not wait for this.
+	})
+}
+
+// startHub starts a vhost's hub. REQUIRES: the server's mutex is held.
+func (s *Server) startHub(vhost string) *hub {
+	h := &hub{server: s, vhost: vhost, queue: "mqtt-hub-" + rand.Text(), ready: make(chan struct{}), members: map[*connection]bool{}}
+	h.mu.bindings, h.mu.bound = map[string]*hubBinding{}, map[*subscription]*hubBinding{}
+	h.init(h.pass)
+	s.mu.hubs[vhost] = h
+	s.steward.tasks.Go(h.run)
+	return h
+}
+
+func (h *hub) run() {
+	s := h.server
+	h.err = h.open(s, h.vhost, "MQTT clean sessions", h.consume)
+	if close(h.ready); h.err == nil {
+		h.attend()
+	}
+	s.mu.Lock()
+	if s.mu.hubs[h.vhost] == h {
+		delete(s.mu.hubs, h.vhost)
+	}
+	var members []*connection
+	for c := range h.members {
+		members = append(members, c)
+	}
+	s.mu.Unlock()
+	for _, c := range members {
+		if h.err == nil { // Otherwise each member reports the cause itself.
+			c.fail(errHubLost)
+		}
+	}
+	h.close()
+}
+
+func (h *hub) consume(ctx context.Context) error {
+	err := h.finish(h.channel.DeclareQueue(ctx, messaging.QueueSpec{Name: h.queue, Exclusive: true}, func(messaging.QueueInfo) {}))
+	if err != nil {
+		return err
+	}
+	return h.finish(h.channel.Consume(ctx, messaging.ConsumerSpec{Queue: h.queue, NoAck: true}, func(string) {}))
+}
+
+// pass offers a delivery to each member that subscribes to it, once.
+func (h *hub) pass(d *messaging.Delivery) {
+	h.mu.RLock()
+	h.mu.index.visit(d.RoutingKey, func(s *subscription) {
+		if s.conn.matched = append(s.conn.matched, s); len(s.conn.matched) == 1 {
+			h.touched = append(h.touched, s.conn)
+		}
+	})
+	h.mu.RUnlock()
+	if len(h.touched) == 0 {
+		return
+	}
+	m := messageOf(d)
+	for _, c := range h.touched {
+		if o, wanted := outgoingFor(m, c.matched); wanted {
+			c.sender.offer(o)
+		}
+		c.matched = c.matched[:0]
+	}
+	clear(h.touched)
+	h.touched = h.touched[:0]
+}
+
+// add returns once all brokers route the subscription's messages to the hub.
+func (h *hub) add(ctx context.Context, s *subscription) error {
+	h.mu.Lock()
+	key := s.key
+	if word, _, _ := strings.Cut(key, "."); h.mu.bindings[key] == nil && len(h.mu.bindings) >= exactBindings {
+		if key = word + ".#"; h.mu.bindings[key] == nil && len(h.mu.bindings) >= 2*exactBindings {
+			key = "#"
+		}
+	}
+	if len(key) > maxKey {
+		key = s.key
+	}
+	b := h.mu.bindings[key]
+	if b == nil {
+		b = &hubBinding{key: key}
+		h.mu.bindings[key] = b
+	}
+	b.users++
+	h.mu.bound[s] = b
+	h.mu.index.add(s)
+	h.mu.Unlock()
+
+	b.changing.Lock()
+	defer b.changing.Unlock()
+	if b.isBound {
+		return nil
+	}
+	err := h.change(ctx, topology.AppendBind, b)
+	b.isBound = err == nil
+	return err
+}
+
+func (h *hub) remove(ctx context.Context, s *subscription) { h.unbind(ctx, h.forget(s)) }
+
+// forget ends a subscription's messages. It returns the binding, or nil if that is still in use.
+func (h *hub) forget(s *subscription) *hubBinding {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	b := h.mu.bound[s]
+	if b == nil {
+		return nil
+	}
+	delete(h.mu.bound, s)
+	h.mu.index.remove(s)
+	if b.users--; b.users > 0 {
+		return nil
+	}
+	return b
+}
+
+// unbind removes those of the bindings that have found no new user.
+func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
+	for _, b := range bindings {
+		if b == nil {
+			continue
+		}
+		b.changing.Lock()
+		if h.isUnused(b, false) {
+			b.isBound = false
+			_ = h.change(ctx, topology.AppendUnbind, b) // A binding that stays only brings messages that nobody wants.
+			h.isUnused(b, true)
+		}
+		b.changing.Unlock()
+	}
+}
+
+func (h *hub) isUnused(b *hubBinding, thenDelete bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	unused := b.users == 0 && h.mu.bindings[b.key] == b
+	if unused && thenDelete {
+		delete(h.mu.bindings, b.key)
+	}
+	return unused
+}
+
+func (h *hub) change(ctx context.Context, appendOp func([]byte, *topology.Binding) ([]byte, error), b *hubBinding) error {
+	s := h.server
+	ops, _ := appendOp(nil, &topology.Binding{Vhost: h.vhost, Source: s.Exchange, Destination: h.queue, RoutingKey: b.key}) // Only arguments can fail.
+	ctx, cancel := s.CallContext(context.WithoutCancel(ctx))
+	defer cancel()
+	results, err := s.Store.Change(ctx, ops)
+	if err != nil {
+		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a subscription: %v", err)
+	}
+	for _, r := range results {
+		if refusal := r.Refusal(h.vhost); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+package mqttserver
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+const (
+	// maxConnect bounds the packet CONNECT, in bytes, as in RabbitMQ.
+	maxConnect = 64 << 10
+	// A transport.Heartbeat waits for at least 2.5 intervals, less its timer's lead. With this share of the
+	// keep-alive as its interval, it waits for the 1.5 keep-alives that MQTT demands.
+	keepAliveShare = 0.7
+)
+
+var subprotocols = []string{"mqtt", "mqttv3.1"}
+
+// maxPacket returns the size of the largest packet that a client may send.
+func (s *Server) maxPacket() int {
+	if s.MaxPacket > 0 {
+		return int(min(s.MaxPacket, mqtt.MaxSize))
+	}
+	return min(s.MaxMessage+s.MaxProperties, mqtt.MaxSize)
+}
+
+// handshake reads CONNECT, checks the login, and lists the connection. The result points into the input.
+func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protocolconf.Web) (*mqtt.Connect, error) {
+	c.maxSize = mqtt.MaxSize
+	header, err := c.Open(ctx, c.server.Transport, socket, web, subprotocols)
+	var p mqtt.Packet
+	for size := 0; err == nil && size == 0; {
+		if p, size, err = mqtt.Cut(c.Input.Unread(), maxConnect); err == nil && size == 0 {
+			err = c.Fill()
+		}
+		c.Input.Discard(size)
+	}
+	if err != nil {
+		return nil, err
+	}
+	connect, err := p.Connect()
+	if c.version = connect.Version; err != nil {
+		return nil, err
+	}
+	if err := c.negotiate(&connect); err != nil {
+		return nil, err
+	}
+	identity, err := c.authenticate(ctx, &connect, header.Get("Origin"))
+	if err != nil {
+		return nil, err
+	}
+	if c.server.Store.FormatLevel() < topology.DevicesLevel {
+		return nil, mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
+	}
+	return &connect, c.Connect(messaging.Client{
+		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client,
+		Properties: amqp.Table{"client_id": c.client, "connection_name": c.client},
+	}, peer{&c.Socket, c})
+}
+
+// negotiate takes the client's id and limits.
+func (c *connection) negotiate(p *mqtt.Connect) error {
+	s := c.server
+	c.maxSize = min(p.Properties.Number(mqtt.MaximumSize, c.maxSize), c.maxSize)
+	if _, found := p.Properties.Get(mqtt.AuthMethod); found {
+		return mqtt.Errorf(mqtt.BadAuthMethod, "the broker has no enhanced authentication: send a password or a token")
+	}
+	switch c.client = p.ClientID; {
+	case len(c.client) > maxClientID:
+		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), maxClientID)
+	case c.client == "" && !p.CleanStart && c.version < mqtt.V5:
+		return mqtt.Errorf(mqtt.BadClientID, "a lasting session needs a client id")
+	case c.client == "":
+		c.client = rand.Text()
+	}
+	if c.version == mqtt.V5 {
+		c.expiry, c.origin = min(p.Properties.Number(mqtt.SessionExpiry, 0), s.MaxExpiry), topology.StableHash([]byte(c.client))|1
+	} else if !p.CleanStart {
+		c.expiry = s.MaxExpiry
+	}
+	c.sender.init(c, min(p.Properties.Number(mqtt.ReceiveMaximum, s.Prefetch), s.Prefetch), min(p.Properties.Number(mqtt.AliasMaximum, 0), s.MaxAliases))
+	c.Heartbeat.In = time.Duration(float64(p.KeepAlive) * keepAliveShare * float64(time.Second))
+	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
+	return nil
+}
+
+var errSilent = mqtt.Errorf(mqtt.KeepAliveTimeout, "the client has sent nothing for 1.5 times its keep-alive")
+
+// authenticate checks the login, and chooses the vhost as RabbitMQ does.
+func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin string) (*login.Identity, error) {
+	s, certificate := c.server, c.Socket.Certificate()
+	given := login.Credentials{User: p.User, Password: p.Password, Remote: c.Socket.Conn.RemoteAddr(), Origin: origin, Client: c.client}
+	_, port, _ := net.SplitHostPort(c.Socket.Conn.LocalAddr().String())
+	c.vhost, c.mechanism = s.mapped("mqtt_port_to_vhost_mapping", port, s.Vhost), "PLAIN"
+	switch colon := strings.LastIndexByte(p.User, ':'); {
+	case colon > 0:
+		c.vhost, given.User = p.User[:colon], p.User[colon+1:]
+	case p.User != "" || p.Password != "":
+	case certificate != nil && s.CertificateLogin:
+		given.Certificate, c.mechanism = certificate, "EXTERNAL"
+	case s.Anonymous:
+		given.User, given.Password = s.User, s.Password
+	default:
+		return nil, mqtt.Errorf(mqtt.BadLogin, "the client has sent no login, and mqtt.allow_anonymous is false")
+	}
+	given.Vhost = c.vhost
+	identity, err := s.Authenticate(ctx, given)
+	switch {
+	case errors.Is(err, base.ErrLoginUnchecked):
+		return nil, base.Logged(mqtt.Errorf(mqtt.Unavailable, "the broker can't check the login now: try again"))
+	case err != nil:
+		return nil, base.Logged(mqtt.Errorf(mqtt.BadLogin, "the login was refused: see the broker's log"))
+	case given.Certificate != nil:
+		c.vhost = s.mapped("mqtt_default_vhosts", identity.Name, c.vhost)
+	}
+	return identity, nil
+}
+
+// mapped looks a key up in a global parameter that maps keys to vhosts.
+func (s *Server) mapped(parameter, key, missing string) string {
+	var value string
+	s.Store.View(func(t *topology.State) { value = t.GlobalParameter(parameter) })
+	var vhosts map[string]string
+	if value == "" || json.Unmarshal([]byte(value), &vhosts) != nil || vhosts[key] == "" {
+		return missing
+	}
+	return vhosts[key]
+}
+
+// accept takes the session, and answers CONNECT.
+func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
+	plain, err := c.openChannel()
+	if err != nil {
+		return err
+	}
+	c.Plain = plain.Channel
+	present, err := c.takeSession(ctx, p)
+	if err != nil {
+		return err
+	}
+	s := c.server
+	properties := mqtt.Properties(nil).WithNumber(mqtt.ReceiveMaximum, maxInbound).
+		WithNumber(mqtt.AliasMaximum, s.MaxAliases).WithNumber(mqtt.MaximumSize, uint32(s.maxPacket()))
+	if c.expiry != p.Properties.Number(mqtt.SessionExpiry, 0) {
+		properties = properties.WithNumber(mqtt.SessionExpiry, c.expiry)
+	}
+	if p.ClientID == "" {
+		properties = properties.With(mqtt.AssignedID, []byte(c.client))
+	}
+	c.send(func(dst []byte) []byte {
+		c.accepted.Store(true)
+		return mqtt.AppendConnAck(dst, c.version, present, mqtt.Success, properties)
+	})
+	c.sender.resume(nil)
+	return nil
+}

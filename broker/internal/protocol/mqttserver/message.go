@@ -1,0 +1,160 @@
+package mqttserver
+
+import (
+	"bytes"
+	"encoding/binary"
+	"strconv"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// The headers of a message in a queue. All but the first are RabbitMQ's, or those of an idempotent producer.
+const (
+	envelopeHeader, qosHeader, responseHeader = "x-mqtt", "x-mqtt-publish-qos", "x-reply-to-topic"
+	producerHeader, sequenceHeader            = "x-producer", "x-producer-sequence"
+)
+
+// message is an application message. Once it is offered to a client it is immutable, because clients share it.
+type message struct {
+	topic, payload []byte
+	properties     mqtt.Properties // see Properties.Content
+	uid            uint64          // random for QoS 2, and otherwise 0
+	origin         uint64          // the hash of the sender's client id, if the sender can ask for No Local
+	born           int64           // in Unix milliseconds, if expires is set
+	lifetime       uint32          // in seconds
+	qos            byte
+	retain         bool
+	expires        bool
+	hasTopic       bool // MQTT allows the topic; an AMQP client's routing key may be anything
+}
+
+// remaining returns the seconds that are left of the message's life. REQUIRES: m.expires.
+func (m *message) remaining() (seconds uint32, alive bool) {
+	waited := max(time.Now().UnixMilli()-m.born, 0)
+	return m.lifetime - uint32(min(waited/1000, int64(m.lifetime))), waited <= int64(m.lifetime)*1000
+}
+
+func (m *message) appendEnvelope(dst []byte) []byte {
+	dst = varint.AppendFlags(append(dst, 0, m.qos), m.retain, m.expires)
+	for _, n := range [...]uint64{m.uid, m.origin, uint64(m.lifetime), uint64(m.born)} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	return varint.AppendBytes(varint.AppendBytes(dst, m.topic), []byte(m.properties))
+}
+
+// parseMessage decodes an envelope and the payload after it. It returns nil for anything else, because an
+// AMQP client can write any header. The message points into b.
+func parseMessage(b []byte) *message {
+	r := varint.NewReader(b)
+	version, m := r.Byte(), &message{qos: r.Byte()}
+	r.Flags(&m.retain, &m.expires)
+	m.uid, m.origin, m.lifetime, m.born = r.Uvarint(), r.Uvarint(), uint32(r.Uvarint()), int64(r.Uvarint())
+	m.topic, m.properties = r.Bytes(), r.Bytes()
+	if r.Failed() || version != 0 || m.qos > 2 || !mqtt.IsContent(m.properties) {
+		return nil
+	}
+	m.payload, m.hasTopic = r.Rest(), mqtt.IsTopic(m.topic)
+	return m
+}
+
+// retained returns the message as the retained one of its key. Without a payload, that deletes the former.
+func (m *message) retained() *devices.Retained {
+	r := &devices.Retained{Key: string(appendKey(nil, m.topic))}
+	if len(m.payload) > 0 {
+		r.Message = append(m.appendEnvelope(nil), m.payload...)
+	}
+	if m.expires {
+		r.Expires = m.born + int64(m.lifetime)*1000
+	}
+	return r
+}
+
+// plainProperties are the properties of most messages, by their QoS.
+var plainProperties = [2]amqp.RawProperties{(&message{}).amqpProperties().Append(nil), (&message{qos: 1}).amqpProperties().Append(nil)}
+
+// encodeProperties returns the message's properties for AMQP. The sequence is 0 unless its sender is idempotent.
+func (m *message) encodeProperties(producer, sequence uint64) amqp.RawProperties {
+	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && bytes.IndexByte(m.topic, '.') < 0 {
+		return plainProperties[m.qos]
+	}
+	p := m.amqpProperties()
+	p.Headers[envelopeHeader] = m.appendEnvelope(nil)
+	if sequence > 0 {
+		p.Headers[producerHeader], p.Headers[sequenceHeader] = "mqtt-"+strconv.FormatUint(producer, 16), int64(sequence)
+	}
+	return p.Append(nil)
+}
+
+// amqpProperties returns the properties that RabbitMQ gives a message.
+func (m *message) amqpProperties() *amqp.Properties {
+	p := &amqp.Properties{DeliveryMode: 1 + min(m.qos, 1), Headers: amqp.Table{qosHeader: int8(m.qos)}}
+	if m.expires {
+		const tenYears = 315_360_000 // the longest expiration
+		p.Expiration = strconv.FormatUint(1000*uint64(min(m.lifetime, tenYears)), 10)
+	}
+	for id, v := range m.properties.All() {
+		switch name := string(v.Name); {
+		case id == mqtt.ContentType && len(v.Data) <= maxKey:
+			p.ContentType = string(v.Data)
+		case id == mqtt.CorrelationData && len(v.Data) <= maxKey && mqtt.IsText(v.Data):
+			p.CorrelationID = string(v.Data)
+		case id == mqtt.CorrelationData:
+			p.Headers["x-correlation-id"] = string(v.Data)
+		case id == mqtt.ResponseTopic:
+			p.Headers[responseHeader] = string(appendKey(nil, v.Data))
+		case id != mqtt.UserProperty || len(name) > maxKey || p.Headers[name] != nil:
+		case name != producerHeader && name != sequenceHeader && name != "CC" && name != "BCC": // These would be refused as texts.
+			p.Headers[name] = string(v.Data)
+		}
+	}
+	return p
+}
+
+// messageOf copies a delivery. An envelope counts only if it fits the routing key, so that a message that an
+// AMQP client has passed on has the topic that its rights allowed.
+func messageOf(d *messaging.Delivery) (m *message) {
+	headers, _ := d.Properties.Headers()
+	if envelope, found := headers.Lookup(envelopeHeader); found {
+		m = parseMessage(bytes.Clone(envelope.Bytes))
+	}
+	if m == nil || !bytes.Equal(appendKey(nil, m.topic), d.RoutingKey) {
+		m = &message{topic: withSlashes(d.RoutingKey), properties: propertiesOf(d.Properties)}
+		if m.hasTopic = mqtt.IsTopic(m.topic); d.Properties.IsPersistent() {
+			m.qos = 1
+		}
+	}
+	m.payload = append(append(make([]byte, 0, d.Size), d.Body...), d.LargeBody...)
+	return m
+}
+
+func withSlashes(key []byte) []byte { return bytes.ReplaceAll(key, []byte("."), []byte("/")) }
+
+// propertiesOf converts the properties of an AMQP client's message. Headers with "x-" are for brokers.
+func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
+	if text, found := from.Text(amqp.FlagContentType); found && mqtt.IsText(text) {
+		p = p.With(mqtt.ContentType, text)
+	}
+	headers, _ := from.Headers()
+	if id, found := from.CorrelationID(); found {
+		p = p.With(mqtt.CorrelationData, id)
+	} else if field, found := headers.Lookup("x-correlation-id"); found && len(field.Bytes) <= 0xffff {
+		p = p.With(mqtt.CorrelationData, field.Bytes)
+	}
+	if field, found := headers.Lookup(responseHeader); found && mqtt.IsTopic(field.Bytes) {
+		p = p.With(mqtt.ResponseTopic, withSlashes(field.Bytes))
+	}
+	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
+		if bytes.HasPrefix(name, []byte("x-")) {
+			continue
+		}
+		if text, is := field.AsText(); is && mqtt.IsText(name) && mqtt.IsText(text) {
+			p = p.With(mqtt.UserProperty, name, text)
+		}
+	}
+	return p
+}

@@ -1,0 +1,154 @@
+package mqttserver
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+	"github.com/mirrormq/mirrormq/internal/wire/websocket"
+)
+
+// wrap makes the packets at dst[from:] a message of WebSocket, if the client speaks that.
+func (c *connection) wrap(dst []byte, from int) []byte {
+	if !c.IsWeb() || len(dst) == from {
+		return dst
+	}
+	return websocket.Wrap(dst, from, 0, false)
+}
+
+// send queues packets. None may follow the broker's DISCONNECT. Safe from any goroutine.
+func (c *connection) send(encode messaging.Encode) {
+	c.Send(func(dst []byte) []byte {
+		if c.State() != messaging.Running {
+			return dst
+		}
+		return c.wrap(encode(dst), len(dst))
+	})
+}
+
+func (c *connection) sendAck(k mqtt.Kind, id uint16, r mqtt.Reason) {
+	c.send(func(dst []byte) []byte { return mqtt.AppendAck(dst, c.version, k, id, r) })
+}
+
+// fail ends the connection. Safe from any goroutine that holds no lock of package messaging.
+func (c *connection) fail(e *mqtt.Error) {
+	c.fatal.CompareAndSwap(nil, e)
+	c.Fail(amqp.NotAllowed("MQTT client %q: %s", c.client, e.Text))
+}
+
+// reasonOf converts any error.
+func reasonOf(err error) *mqtt.Error {
+	if e, is := errors.AsType[*mqtt.Error](err); is {
+		return e
+	}
+	e, is := errors.AsType[*amqp.Error](err)
+	reason := mqtt.BrokerError
+	switch {
+	case !is:
+		return mqtt.Errorf(reason, "%v", err)
+	case e.Code == amqp.CodeConnectionForced && strings.Contains(e.Text, "shutdown"):
+		reason = mqtt.ShuttingDown
+	case e.Code == amqp.CodeConnectionForced:
+		reason = mqtt.AdministrativeClose
+	case e.Code == amqp.CodeResourceError || e.Code == amqp.CodeNotAllowed && strings.Contains(e.Text, "limit"):
+		reason = mqtt.QuotaExceeded
+	case e.Code == amqp.CodeAccessRefused || e.Code == amqp.CodeNotAllowed:
+		reason = mqtt.NotAuthorized
+	}
+	return &mqtt.Error{Reason: reason, Text: e.Text}
+}
+
+// appendClose appends a DISCONNECT, or a CONNACK if the client still waits for one.
+func (c *connection) appendClose(dst []byte, e *mqtt.Error) []byte {
+	reason, why := e.Reason, e.Explanation(int(c.maxSize))
+	if c.accepted.Load() {
+		if reason == mqtt.Unavailable { // Only CONNACK has that code.
+			reason = mqtt.BrokerError
+		}
+		return c.wrap(mqtt.AppendDisconnect(dst, c.version, reason, why), len(dst))
+	}
+	if reason == mqtt.ShuttingDown || reason == mqtt.AdministrativeClose || reason == mqtt.TakenOver {
+		reason = mqtt.Unavailable
+	}
+	return c.wrap(mqtt.AppendConnAck(dst, c.version, false, reason, why), len(dst))
+}
+
+// peer implements messaging.Peer.
+type peer struct {
+	*transport.Socket
+	c *connection
+}
+
+func (p peer) Write(b []byte, slot *slots.Slot) error {
+	err := p.Socket.Write(b, slot)
+	p.c.sender.written(len(b))
+	return err
+}
+
+func (p peer) Describe(d *apitypes.Connection) {
+	if d.Protocol, d.AuthMechanism = "MQTT "+p.c.version.String(), p.c.mechanism; p.c.IsWeb() {
+		d.Protocol = "Web " + d.Protocol
+	}
+	d.Timeout = int64(p.c.Heartbeat.In.Seconds()/keepAliveShare + 0.5)
+	p.DescribeTLS(d)
+}
+
+// AppendHeartbeat is called while the broker does not read. It answers the PINGREQ that may be waiting.
+func (p peer) AppendHeartbeat(dst []byte) []byte {
+	if !p.c.accepted.Load() || p.c.State() != messaging.Running {
+		return dst
+	}
+	return p.c.wrap(mqtt.AppendPingResp(dst), len(dst))
+}
+
+// AppendBlocked appends nothing, because MQTT has no such packet.
+func (peer) AppendBlocked(dst []byte, _ string) []byte { return dst }
+
+func (p peer) AppendClose(dst []byte, e *amqp.Error) []byte {
+	if ours := p.c.fatal.Load(); ours != nil {
+		return p.c.appendClose(dst, ours)
+	}
+	return p.c.appendClose(dst, reasonOf(e))
+}
+
+// sink implements messaging.Sink.
+type sink struct {
+	transport.Unused
+	ch *channel
+}
+
+func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
+	return s.ch.conn.appendAnswers(dst, tag, multiple, true)
+}
+
+func (s sink) AppendNack(dst []byte, tag uint64) []byte {
+	return s.ch.conn.appendAnswers(dst, tag, false, false)
+}
+
+// AppendDelivery appends nothing. All messages pass the sender, which keeps their order and their window.
+func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
+	s.ch.conn.sender.offerQueued(s.ch, &d)
+	return dst
+}
+
+func (sink) AppendPiece(dst, rest []byte) ([]byte, int) {
+	return dst, min(len(rest), messaging.MaxPiece)
+}
+
+// AppendCancelled ends the connection, because MQTT can't say that a subscription has ended.
+func (s sink) AppendCancelled(dst []byte, queue string) []byte {
+	go s.ch.conn.fail(mqtt.Errorf(mqtt.AdministrativeClose, "the queue %q is deleted, or an acknowledgement is overdue", queue))
+	return dst
+}
+
+func (s sink) AppendClose(dst []byte, e *amqp.Error) []byte {
+	go s.ch.conn.fail(reasonOf(e))
+	return dst
+}
+
+func (s sink) Failed(err error) { s.ch.Failed(err) }

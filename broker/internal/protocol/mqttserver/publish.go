@@ -1,0 +1,285 @@
+package mqttserver
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+const (
+	// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that a client may leave unreleased.
+	// A client of an older version can't know it, and may have maxOldInbound. That is the window in which a
+	// group recognizes a producer's repeated message.
+	maxInbound, maxOldInbound = 1024, 8192
+	// maxRetained bounds one retained message, in bytes, because every broker keeps it in memory.
+	maxRetained = 4 << 20
+)
+
+// inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
+type inbound struct {
+	producer, last uint64            // the name and the latest number under which they are published
+	sequences      map[uint16]uint64 // by packet id
+}
+
+// publish handles PUBLISH.
+func (c *connection) publish(packet mqtt.Packet) error {
+	p, err := packet.Publish(c.version)
+	if err == nil {
+		err = c.resolveAlias(&p)
+	}
+	if err != nil || p.QoS > 0 && c.State() != messaging.Running { // The client misses the answer, and so knows.
+		return err
+	}
+	m := c.messageFrom(&p)
+	routed, err := c.check(m)
+	if err != nil {
+		return err
+	}
+	a := answer{kind: mqtt.KindPubAck, id: p.ID}
+	if !routed {
+		a.reason = mqtt.NoSubscribers
+	}
+	sequence, isRepeated := c.inbound.sequences[p.ID]
+	if p.QoS < 2 {
+		sequence, isRepeated = 0, false
+	} else if a.kind = mqtt.KindPubRec; !isRepeated {
+		if sequence, err = c.receive(p.ID); err != nil {
+			return err
+		}
+	} else if !c.lasting {
+		return c.inOrder(func() error { c.answers.repeat(c, a); return nil })
+	}
+	properties, err := c.server.propertiesFor(m, c.inbound.producer, sequence)
+	// The message is retained before it is routed. So a new subscriber gets it in at least one of the two ways.
+	if err == nil && m.retain && !isRepeated {
+		err = c.retain(m)
+	}
+	if err != nil {
+		if p.QoS == 2 && !isRepeated {
+			delete(c.inbound.sequences, p.ID)
+		}
+		return err
+	}
+	topic, payload := m.topic, m.payload
+	return c.inOrder(func() error { return c.route(topic, properties, payload, a) })
+}
+
+func (c *connection) resolveAlias(p *mqtt.Publish) error {
+	v, found := p.Properties.Get(mqtt.TopicAlias)
+	switch alias := v.Number; {
+	case !found:
+	case alias == 0 || alias > c.server.MaxAliases:
+		return mqtt.Errorf(mqtt.BadAlias, "the topic alias %d is not from 1 to %d", alias, c.server.MaxAliases)
+	case len(p.Topic) > 0:
+		put(&c.aliases, alias, bytes.Clone(p.Topic))
+	case c.aliases[alias] == nil:
+		return mqtt.Errorf(mqtt.ProtocolError, "the topic alias %d stands for no topic yet", alias)
+	default:
+		p.Topic = c.aliases[alias]
+	}
+	return nil
+}
+
+// messageFrom returns the message of a packet. It points into the packet.
+func (c *connection) messageFrom(p *mqtt.Publish) *message {
+	m := &message{topic: p.Topic, payload: p.Payload, properties: p.Properties.Content(), origin: c.origin, qos: p.QoS, retain: p.Retain}
+	if v, found := p.Properties.Get(mqtt.MessageExpiry); found {
+		m.expires, m.lifetime, m.born = true, v.Number, time.Now().UnixMilli()
+	}
+	if m.qos == 2 {
+		m.uid = base.RandomID()
+	}
+	return m
+}
+
+// check returns an error unless the client may publish the message. It reports whether anybody subscribes.
+func (c *connection) check(m *message) (routed bool, err error) {
+	switch {
+	case len(m.topic) > maxKey:
+		return false, mqtt.Errorf(mqtt.BadTopic, "the topic %.40q… has %d bytes, and the limit is %d", m.topic, len(m.topic), maxKey)
+	case len(m.payload) > c.server.MaxMessage:
+		return false, mqtt.Errorf(mqtt.TooLarge, "a payload has %d bytes, and the limit is %d", len(m.payload), c.server.MaxMessage)
+	}
+	return c.Plain.IsRouted(c.server.exchange, c.keyOf(m.topic))
+}
+
+// keyOf returns a topic's routing key, which is valid until the next call.
+func (c *connection) keyOf(topic []byte) []byte {
+	c.key = appendKey(c.key[:0], topic)
+	return c.key
+}
+
+func (s *Server) propertiesFor(m *message, producer, sequence uint64) (amqp.RawProperties, error) {
+	p := m.encodeProperties(producer, sequence)
+	if len(p) > s.MaxProperties {
+		return nil, mqtt.Errorf(mqtt.TooLarge, "a message's properties take %d bytes, but an AMQP frame holds only %d", len(p), s.MaxProperties)
+	}
+	return p, nil
+}
+
+// receive notes a new message of QoS 2. It returns its sequence number, or 0 if the session does not last.
+func (c *connection) receive(id uint16) (sequence uint64, err error) {
+	in, most := &c.inbound, maxOldInbound
+	if c.version == mqtt.V5 {
+		most = maxInbound
+	}
+	if len(in.sequences) >= most {
+		return 0, mqtt.Errorf(mqtt.TooManyInFlight, "more than %d messages of QoS 2 await their PUBREL", most)
+	}
+	if c.lasting {
+		if in.last++; in.producer == 0 {
+			in.producer = base.RandomID()
+		}
+		c.batch.parts |= devices.FlightsPart
+	}
+	put(&in.sequences, id, in.last)
+	return in.last, nil
+}
+
+// release handles PUBREL.
+func (c *connection) release(id uint16) {
+	reason := mqtt.UnknownID
+	if _, found := c.inbound.sequences[id]; found {
+		if reason = mqtt.Success; c.lasting {
+			c.batch.parts |= devices.FlightsPart
+		}
+		delete(c.inbound.sequences, id)
+	}
+	_ = c.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
+}
+
+func (c *connection) retain(m *message) error {
+	r := m.retained()
+	if len(r.Message) > maxRetained {
+		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
+	}
+	growth, fits := c.server.growthBy(c.vhost, r, c.batch.retained)
+	if !fits {
+		return mqtt.Errorf(mqtt.QuotaExceeded, "the retained messages have reached their limit of %d bytes", c.server.MaxStored)
+	}
+	c.batch.retained += growth
+	c.batch.ops = topology.AppendRetain(c.batch.ops, c.vhost, r)
+	return nil
+}
+
+// growthBy returns by how many bytes a message grows the retained ones, and whether that fits beside more bytes.
+func (s *Server) growthBy(vhost string, r *devices.Retained, more int64) (growth int64, fits bool) {
+	s.Store.View(func(t *topology.State) {
+		growth = r.Size() - t.Devices(vhost).RetainedAt(r.Key).Size()
+		fits = growth <= 0 || t.DevicesUsage().RetainedBytes+more+growth <= s.MaxStored
+	})
+	return growth, fits
+}
+
+// route publishes a message to the exchange. Its confirm is the answer, if the packet has an id.
+func (c *connection) route(topic []byte, properties amqp.RawProperties, payload []byte, a answer) (err error) {
+	ch := c.Plain
+	if a.id != 0 {
+		if c.State() != messaging.Running {
+			return nil
+		}
+		if c.confirmed == nil {
+			if c.confirmed, err = c.openChannel(); err != nil {
+				return err
+			}
+			_ = c.confirmed.EnableConfirms() // A new channel has no transaction.
+		}
+		ch = c.confirmed.Channel
+		c.answers.add(a)
+	}
+	return publishOn(ch, c.server.exchange, c.keyOf(topic), properties, payload)
+}
+
+func publishOn(ch *messaging.Channel, exchange, key []byte, properties amqp.RawProperties, payload []byte) error {
+	if !ch.IsOpen() && !ch.TakesLatePublishes() {
+		return nil
+	}
+	err := ch.BeginPublish(exchange, key, false)
+	if err == nil {
+		err = ch.SetProperties(properties, uint64(len(payload)))
+	}
+	if err == nil && len(payload) > 0 {
+		err = ch.AddBody(payload)
+	}
+	return err
+}
+
+// answer is a PUBACK or a PUBREC.
+type answer struct {
+	id       uint16
+	kind     mqtt.Kind
+	reason   mqtt.Reason
+	isStored bool
+	isKnown  bool // the confirm or the nack has come
+}
+
+// answers puts the confirms into the order of their messages, as MQTT demands. It is safe for concurrent use.
+type answers struct {
+	mu struct {
+		sync.Mutex
+		due    []answer
+		given  uint64 // the tag of the confirm before due[0]
+		broken bool
+	}
+}
+
+func (s *answers) add(a answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.due = append(s.mu.due, a)
+}
+
+// repeat answers a repeated message, unless the first one still awaits its answer.
+func (s *answers) repeat(c *connection, a answer) {
+	s.mu.Lock()
+	waits := slices.ContainsFunc(s.mu.due, func(first answer) bool { return first.id == a.id })
+	s.mu.Unlock()
+	if !waits {
+		c.sendAck(a.kind, a.id, a.reason)
+	}
+}
+
+var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
+
+// appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up.
+func (c *connection) appendAnswers(dst []byte, tag uint64, multiple, isStored bool) []byte {
+	s, from := &c.answers, len(dst)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.broken || tag <= s.mu.given || c.State() != messaging.Running {
+		return dst
+	}
+	confirmed := s.mu.due[:tag-s.mu.given]
+	if !multiple {
+		confirmed = confirmed[len(confirmed)-1:]
+	}
+	for i := range confirmed {
+		if a := &confirmed[i]; !a.isKnown {
+			a.isKnown, a.isStored = true, isStored
+		}
+	}
+	for ; len(s.mu.due) > 0 && s.mu.due[0].isKnown; s.mu.due, s.mu.given = s.mu.due[1:], s.mu.given+1 {
+		a := s.mu.due[0]
+		if !a.isStored {
+			// The older versions have no refusal, and a message of QoS 2 must keep its id. After a reconnect,
+			// the client sends the message again.
+			if a.reason, s.mu.broken = errNotStored.Reason, c.version < mqtt.V5 || a.kind == mqtt.KindPubRec; s.mu.broken {
+				go c.fail(errNotStored)
+				break
+			}
+		}
+		dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+	}
+	if len(s.mu.due) == 0 {
+		s.mu.due = nil
+	}
+	return c.wrap(dst, from)
+}

@@ -1,0 +1,229 @@
+package mqttserver
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+const (
+	// leaveTime is how long CONNECT waits for the former connection to end by itself. A client that has sent
+	// DISCONNECT may reconnect before the broker has read it, and its will must not be published then.
+	leaveTime = 250 * time.Millisecond
+	// tidyTime is how long CONNECT waits for the steward, so that a will precedes the client's new messages.
+	tidyTime = 5 * time.Second
+	pollTime = 5 * time.Millisecond
+)
+
+// takeSession makes the connection the holder of its session. It reports whether the session goes on.
+func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
+	mine := devices.Session{Client: c.client}
+	if p.Will != nil {
+		if mine.Will, err = c.encodeWill(p.Will); err != nil {
+			return false, err
+		}
+		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)
+	}
+	for _, q := range c.server.queuesOf(c.vhost, c.client) {
+		if err := c.May(q.Name, topology.Configure, topology.Read); err != nil {
+			return false, err
+		}
+	}
+	if c.server.session(c.vhost, c.client) == nil {
+		if err := c.server.checkRoom(mine.Size()); err != nil {
+			return false, err
+		}
+	}
+	var session *devices.Session
+	if c.WaitFor(func() { session, present, err = c.claim(ctx, mine, p.CleanStart) }); err != nil {
+		return false, err
+	}
+	if c.server.setHolder(c.holder, c); !c.holdsSession() {
+		return false, errTakenOver
+	}
+	return c.resume(ctx, session, present)
+}
+
+func (s *Server) checkRoom(more int64) error {
+	if s.usage().SessionBytes+more > s.MaxStored {
+		return mqtt.Errorf(mqtt.QuotaExceeded, "the MQTT sessions have reached their limit of %d bytes", s.MaxStored)
+	}
+	return nil
+}
+
+// encodeWill checks a will as if it were published now. The broker publishes it later without the user.
+func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
+	m := c.messageFrom(p)
+	if _, err := c.check(m); err != nil {
+		return nil, err
+	}
+	if _, err := c.server.propertiesFor(m, 0, 0); err != nil {
+		return nil, err
+	}
+	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
+}
+
+// claim replaces the session's holder, and does what the end of the former connection has made due.
+func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart bool) (now *devices.Session, present bool, err error) {
+	s := c.server
+	c.holder = base.RandomID()
+	s.setHolder(c.holder, nil)
+	mine.Holder = devices.Holder{ID: c.holder, Broker: s.Broker, Expiry: c.expiry}
+	var old devices.Session
+	var ends, willIsDue bool
+	for began := time.Now(); now == nil; {
+		old = devices.Session{}
+		if found := s.session(c.vhost, c.client); found != nil {
+			old = *found
+		}
+		if waited := time.Since(began); old.Broker != "" && waited < leaveTime || old.Tidying && waited < tidyTime {
+			if err := base.Sleep(ctx, pollTime); err != nil {
+				return nil, false, err
+			}
+			continue
+		}
+		at := time.Now().UnixMilli()
+		ends = cleanStart || old.ID != 0 && endOf(&old, at) <= at
+		willIsDue = len(old.Will) > 0 && (ends || willTimeOf(&old, at) <= at)
+		change := devices.Change{IfHolder: old.ID, Parts: devices.HolderPart, Session: mine}
+		if !willIsDue {
+			change.Parts |= devices.WillPart
+		}
+		if ends {
+			change.Parts |= devices.SubscriptionsPart | devices.FlightsPart
+		}
+		if now, err = s.change(ctx, c.vhost, &change); err != nil {
+			return nil, false, err
+		} else if now == nil && c.State() != messaging.Running { // A deleted vhost refuses every change.
+			return nil, false, errTakenOver
+		}
+	}
+	if willIsDue {
+		if err = s.publishWill(ctx, c.vhost, now.Will); err == nil {
+			_, err = s.change(ctx, c.vhost, &devices.Change{IfHolder: c.holder, Parts: devices.WillPart, Session: mine})
+		}
+	}
+	if err == nil && ends {
+		err = s.discard(ctx, c.vhost, s.queuesOf(c.vhost, c.client), parseSubscriptions(nil, old.Subscriptions))
+	}
+	return now, !ends && old.ID != 0, err
+}
+
+// resume continues a session, and starts the consumers of its queues. Queues without a session come from
+// RabbitMQ or from a backup; their bindings are the subscriptions.
+func (c *connection) resume(ctx context.Context, session *devices.Session, present bool) (bool, error) {
+	queues, list := c.server.queuesOf(c.vhost, c.client), parseSubscriptions(c, session.Subscriptions)
+	if c.lasting = c.expiry > 0 || present || len(queues) > 0; !present && len(queues) > 0 {
+		list, present = c.subscriptionsOf(queues), true
+		c.batch.parts |= devices.SubscriptionsPart
+	}
+	for _, s := range list {
+		name := s.queue()
+		if !s.isShared && !slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Name == name }) {
+			present = false // Somebody has deleted the queue, so the client must subscribe again.
+			c.batch.parts |= devices.SubscriptionsPart | devices.FlightsPart
+			continue
+		}
+		put(&c.subscriptions, s.Filter, s)
+		c.sender.add(s)
+	}
+	if present {
+		c.parseFlights(session.Flights)
+	}
+	for _, q := range queues {
+		if _, err := c.consume(ctx, q.Name, nil); err != nil {
+			return false, err
+		}
+	}
+	for _, s := range c.subscriptions {
+		if s.isShared {
+			if err := c.bind(ctx, s); err != nil {
+				return false, err
+			}
+		}
+	}
+	return present, nil
+}
+
+// subscriptionsOf returns the subscriptions for which the bindings of a session's queues stand.
+func (c *connection) subscriptionsOf(queues []*topology.Queue) (list []*subscription) {
+	c.server.Store.View(func(t *topology.State) {
+		for _, q := range queues {
+			for _, b := range t.BindingsToQueue(c.vhost, q.Name) {
+				given := mqtt.Subscription{Filter: keyToFilter.Replace(b.RoutingKey), Options: mqtt.Options(min(qosOfQueue(q.Name), 1))}
+				if s := newSubscription(c, given); s != nil && b.Source == c.server.Exchange && !s.isShared {
+					list = append(list, s)
+				}
+			}
+		}
+	})
+	return list
+}
+
+// queuesOf returns those of a session's queues that exist.
+func (s *Server) queuesOf(vhost, client string) (found []*topology.Queue) {
+	s.Store.View(func(t *topology.State) {
+		for _, name := range sessionQueues(client) {
+			if q := t.Queue(vhost, name); q != nil {
+				found = append(found, q)
+			}
+		}
+	})
+	return found
+}
+
+// holdsSession reports whether the connection is still its session's holder. Safe from any goroutine.
+func (c *connection) holdsSession() bool {
+	s := c.server.session(c.vhost, c.client)
+	return s != nil && s.ID == c.holder
+}
+
+// changeOf returns the change that saves some parts of the session. WillPart deletes the will.
+func (c *connection) changeOf(parts devices.Parts) *devices.Change {
+	change := &devices.Change{IfHolder: c.holder, Parts: parts, Session: devices.Session{Client: c.client}}
+	if parts&devices.SubscriptionsPart != 0 {
+		for _, filter := range slices.Sorted(maps.Keys(c.subscriptions)) {
+			if s := c.subscriptions[filter]; c.lasting || s.isShared {
+				change.Subscriptions = appendSubscription(change.Subscriptions, s)
+			}
+		}
+	}
+	if parts&devices.FlightsPart != 0 {
+		change.Flights = c.appendFlights(nil)
+	}
+	return change
+}
+
+// leaveSession gives the session up after the connection's end. The steward does the rest.
+func (c *connection) leaveSession(ctx context.Context) {
+	if c.holder == 0 {
+		return
+	}
+	change := c.changeOf(0)
+	s := c.server.session(c.vhost, c.client)
+	if s == nil || s.ID != c.holder {
+		c.server.forgetHolder(c.holder, c.claimError())
+		return
+	}
+	if c.lasting || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
+		change.Parts, change.Holder = devices.HolderPart, devices.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
+	}
+	_, err := c.server.change(ctx, c.vhost, change)
+	c.server.forgetHolder(c.holder, err)
+}
+
+// claimError is not nil if the connection's claim may still be applied.
+func (c *connection) claimError() error {
+	if c.accepted.Load() {
+		return nil
+	}
+	return errTakenOver
+}

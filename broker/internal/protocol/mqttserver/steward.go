@@ -1,0 +1,276 @@
+package mqttserver
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+const (
+	// lostTime is how long a broker may be unreachable before its clients count as disconnected.
+	lostTime = 10 * time.Second
+	// sweepTime is the longest time between two looks at the sessions and the retained messages.
+	sweepTime = time.Minute
+	// maxTasks bounds the sessions on which the steward works at a time.
+	maxTasks = 256
+)
+
+// steward does what is due for sessions without a connection. The broker that leads the topology publishes
+// wills, ends expired sessions, and disconnects the sessions of lost brokers. Each broker disconnects those that
+// name it as their holder without having a connection there, as after a restart.
+type steward struct {
+	wake    chan struct{}
+	changed atomic.Bool // a session has lost its holder
+	orphans atomic.Bool // this broker may be the holder of a session that it doesn't serve
+	tasks   sync.WaitGroup
+	working sync.Map // has the holders of the sessions that have a task
+
+	// Server.Run owns these fields.
+	due     int64                // when to look again, in Unix milliseconds
+	swept   time.Time            // when expired retained messages were last looked for
+	serving []string             // nil unless this broker leads
+	absent  map[string]time.Time // since when each holder's broker has been unreachable
+	slots   chan struct{}
+}
+
+func (t *steward) signal() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+// endOf returns when a session ends, in Unix milliseconds, if its connection ends now at the latest.
+func endOf(s *devices.Session, now int64) int64 {
+	if s.Expiry == math.MaxUint32 {
+		return math.MaxInt64
+	}
+	return min(cmp.Or(s.Left, now), now) + 1000*int64(s.Expiry)
+}
+
+// willTimeOf is like endOf, for the session's will.
+func willTimeOf(s *devices.Session, now int64) int64 {
+	return min(cmp.Or(s.Left, now), now) + 1000*int64(min(s.WillDelay, s.Expiry))
+}
+
+// Run is the steward's loop. It returns when ctx has ended, and all tasks and hubs with it.
+func (s *Server) Run(ctx context.Context) {
+	t := &s.steward
+	defer t.tasks.Wait()
+	t.slots = make(chan struct{}, maxTasks)
+	for {
+		began := time.Now()
+		var tick <-chan time.Time // Without devices, the steward has no timer.
+		if s.usage() != (devices.Usage{}) {
+			s.look(ctx, began)
+			tick = time.After(time.Duration(min(max(t.due-time.Now().UnixMilli(), 0), 1000)) * time.Millisecond)
+		}
+		if base.Sleep(ctx, pollTime+min(10*time.Since(began), time.Second)) != nil { // A look takes O(sessions).
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.wake:
+		case <-tick:
+		}
+	}
+}
+
+// look starts the tasks that are due, if anything has changed that may have made one due.
+func (s *Server) look(ctx context.Context, at time.Time) {
+	t, now := &s.steward, at.UnixMilli()
+	var serving []string
+	if s.Store.LeadingTerm() != 0 {
+		serving = append(s.Store.Serving(), s.Broker)
+	}
+	changed, orphans := t.changed.Swap(false) && serving != nil, t.orphans.Swap(false)
+	if !changed && !orphans && now < t.due && slices.Equal(serving, t.serving) {
+		return
+	}
+	t.serving, t.due = serving, now+sweepTime.Milliseconds()
+	sessions, expired := map[string][]*devices.Session{}, []byte(nil)
+	sweeps := serving != nil && at.Sub(t.swept) >= sweepTime
+	s.Store.View(func(state *topology.State) {
+		for vhost, d := range state.AllDevices() {
+			if sessions[vhost] = slices.Collect(d.Sessions()); sweeps && len(d.Expired(now)) > 0 {
+				expired = topology.AppendExpireRetained(expired, vhost, now)
+			}
+		}
+	})
+	absent := map[string]time.Time{}
+	for vhost, list := range sessions {
+		for _, session := range list {
+			if due := s.dueOf(session, at, absent); due <= now {
+				s.startTask(ctx, vhost, session)
+			} else {
+				t.due = min(t.due, due)
+			}
+		}
+	}
+	if t.absent = absent; sweeps {
+		t.swept = at
+	}
+	if len(expired) > 0 {
+		t.tasks.Go(func() { _ = s.Store.Record(ctx, expired) }) // The next sweep tries again.
+	}
+}
+
+// dueOf returns when this broker has to work on a session. It notes the brokers that are absent.
+func (s *Server) dueOf(session *devices.Session, at time.Time, absent map[string]time.Time) int64 {
+	t := &s.steward
+	switch {
+	case session.Broker == s.Broker:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if _, isServed := s.mu.holders[session.ID]; !isServed {
+			return 0
+		}
+	case t.serving == nil:
+	case session.Broker == "" && len(session.Will) > 0:
+		return willTimeOf(session, at.UnixMilli())
+	case session.Broker == "":
+		return endOf(session, at.UnixMilli())
+	case !slices.Contains(t.serving, session.Broker):
+		absent[session.Broker] = cmp.Or(t.absent[session.Broker], at)
+		return absent[session.Broker].Add(lostTime).UnixMilli()
+	}
+	return math.MaxInt64
+}
+
+func (s *Server) startTask(ctx context.Context, vhost string, session *devices.Session) {
+	t := &s.steward
+	if _, has := t.working.LoadOrStore(session.ID, nil); has {
+		return
+	}
+	select {
+	case t.slots <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	t.tasks.Go(func() {
+		id := base.RandomID()
+		s.setHolder(id, nil)
+		err := s.tidy(ctx, vhost, session, id)
+		if err != nil && base.Sleep(ctx, time.Second) == nil {
+			s.Transport.Log.Warn("can't finish an MQTT session yet", "vhost", vhost, "client", session.Client, "err", err)
+		}
+		t.working.Delete(session.ID)
+		<-t.slots
+		s.forgetHolder(id, err)
+	})
+}
+
+// tidy disconnects a session that has a holder. Otherwise it takes the session under the given id, publishes its
+// will, and ends it if it has expired. A client that connects meanwhile wins.
+func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, id uint64) error {
+	now := time.Now().UnixMilli()
+	away := devices.Session{Client: old.Client, Holder: devices.Holder{ID: base.RandomID(), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)}}
+	change := devices.Change{IfHolder: old.ID, Parts: devices.HolderPart, Session: away}
+	if old.Broker != "" {
+		_, err := s.change(ctx, vhost, &change)
+		return err
+	}
+	// Only these queues are deleted, even if the client has come back and has declared new ones by then.
+	queues, ends := s.queuesOf(vhost, old.Client), endOf(old, now) <= now
+	if change.ID, change.Broker, change.Tidying = id, s.Broker, true; ends {
+		change.Expiry, change.Parts = 0, change.Parts|devices.SubscriptionsPart
+	}
+	taken, err := s.change(ctx, vhost, &change)
+	if taken == nil {
+		return err
+	}
+	if err := s.publishWill(ctx, vhost, taken.Will); err != nil {
+		return err
+	}
+	change = devices.Change{IfHolder: id, Parts: devices.HolderPart | devices.WillPart, Session: away}
+	if ends {
+		if len(taken.Will) > 0 && len(queues) > 0 { // If a queue can't be deleted yet, the will must not be repeated.
+			_, _ = s.change(ctx, vhost, &devices.Change{IfHolder: id, Parts: devices.WillPart, Session: away})
+		}
+		if change.Parts, err = 0, s.discard(ctx, vhost, queues, parseSubscriptions(nil, old.Subscriptions)); err != nil {
+			return err
+		}
+	}
+	_, err = s.change(ctx, vhost, &change)
+	return err
+}
+
+// publishWill returns when a will is stored. It does nothing for an empty one.
+func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) error {
+	r := varint.NewReader(will)
+	exchange := r.Bytes()
+	m := parseMessage(r.Rest())
+	if m == nil {
+		return nil
+	}
+	if m.born = time.Now().UnixMilli(); m.retain {
+		retained := m.retained()
+		if _, fits := s.growthBy(vhost, retained, 0); !fits {
+			s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit", "vhost", vhost, "topic", string(m.topic))
+		} else if err := s.record(ctx, topology.AppendRetain(nil, vhost, retained)); err != nil {
+			return err
+		}
+	}
+	var a agent
+	a.init(nil)
+	defer a.close()
+	return a.open(s, vhost, "MQTT will", func(context.Context) error {
+		defer context.AfterFunc(ctx, func() { a.conn.GiveUp(ctx.Err()) })()
+		// A will of QoS 2 has a producer, so that a second attempt adds no copy.
+		if err := publishOn(a.channel, exchange, appendKey(nil, m.topic), m.encodeProperties(m.uid, min(m.uid, 1)), m.payload); err != nil {
+			s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
+		} else if !a.conn.AwaitStored() {
+			return errNotStored
+		}
+		return nil
+	})
+}
+
+// discard deletes queues, and those of the given shared subscriptions that no session has any more.
+func (s *Server) discard(ctx context.Context, vhost string, queues []*topology.Queue, ended []*subscription) error {
+	own := len(queues)
+	s.Store.View(func(t *topology.State) {
+		for _, sub := range ended {
+			if sub.isShared && !hasMember(t.Devices(vhost), sub) {
+				if q := t.Queue(vhost, sub.queue()); q != nil {
+					queues = append(queues, q)
+				}
+			}
+		}
+	})
+	if len(queues) == 0 {
+		return nil
+	}
+	ctx, cancel := s.CallContext(ctx)
+	defer cancel()
+	for i, q := range queues {
+		// A shared queue with a consumer has just got a new member.
+		if _, err := s.Store.DeleteQueue(ctx, q, i >= own, false); err != nil && !errors.As(err, new(*amqp.Error)) {
+			return err
+		}
+	}
+	return nil
+}
+
+func hasMember(d *devices.State, shared *subscription) bool {
+	filter := varint.AppendBytes(nil, shared.Filter)
+	for s := range d.Sessions() {
+		if bytes.Contains(s.Subscriptions, filter) {
+			return true
+		}
+	}
+	return false
+}

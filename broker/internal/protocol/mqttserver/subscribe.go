@@ -1,0 +1,250 @@
+package mqttserver
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+const (
+	// maxSubscriptions bounds the subscriptions of a session.
+	maxSubscriptions = 10_000
+	// consumeTime is how long a connection waits for its session's queue, while the former connection has it.
+	consumeTime = 20 * time.Second
+)
+
+// changeSubscriptions handles SUBSCRIBE and UNSUBSCRIBE.
+func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) error {
+	id, list, err := p.Subscriptions(c.version)
+	if err == nil {
+		err = c.commit(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if p.Kind == mqtt.KindSubscribe {
+		return c.subscribe(ctx, id, list)
+	}
+	results := make([]mqtt.Reason, len(list))
+	var ended []*subscription
+	for i, given := range list {
+		s := c.subscriptions[given.Filter]
+		if s == nil {
+			results[i] = mqtt.NoSubscription
+			continue
+		}
+		delete(c.subscriptions, s.Filter)
+		if ended = append(ended, s); c.lasting || s.isShared {
+			c.batch.parts |= devices.SubscriptionsPart
+		}
+		if err := c.unbind(ctx, s); err != nil {
+			return err
+		}
+	}
+	if err = c.commit(ctx); err == nil {
+		c.WaitFor(func() { err = c.server.discard(ctx, c.vhost, nil, ended) })
+	}
+	if err == nil {
+		c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindUnsubAck, id, results) })
+	}
+	return err
+}
+
+// subscribe holds all messages back, so that SUBACK and the retained messages precede newer ones.
+func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subscription) (refusal error) {
+	c.sender.pause()
+	results := make([]mqtt.Reason, len(list))
+	var wantRetained []*subscription
+	for i, given := range list {
+		s, old := newSubscription(c, given), c.subscriptions[given.Filter]
+		switch {
+		case s == nil:
+			results[i] = mqtt.BadFilter
+		case old == nil && (len(c.subscriptions) >= maxSubscriptions || c.lasting && c.server.checkRoom(0) != nil):
+			results[i] = mqtt.QuotaExceeded
+		default:
+			if err := c.replace(ctx, old, s); err != nil {
+				if results[i], refusal = reasonOf(err).Reason, err; results[i] != mqtt.NotAuthorized {
+					return err
+				}
+				continue
+			}
+			if results[i] = mqtt.Reason(s.Options.QoS()); !s.isShared && s.Options.WantsRetained(old == nil) {
+				wantRetained = append(wantRetained, s)
+			}
+		}
+	}
+	// After any commit, this broker knows all messages that were retained before the subscriptions began.
+	c.batch.catchesUp = len(wantRetained) > 0
+	if err := c.commit(ctx); err != nil {
+		return err
+	}
+	c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindSubAck, id, results) })
+	var retained []outgoing
+	for _, s := range wantRetained {
+		if retained = c.appendRetained(retained, s); len(retained) > maxWaiting/outgoingSize {
+			return errBacklog
+		}
+	}
+	c.sender.resume(retained)
+	return refusal // As in RabbitMQ, a client without the right is disconnected.
+}
+
+func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing {
+	var found []*devices.Retained
+	c.server.Store.View(func(t *topology.State) { found = slices.Collect(t.Devices(c.vhost).Retained(s.key)) })
+	for _, r := range found {
+		if m := parseMessage(r.Message); m != nil {
+			m.uid = 0 // This copy is not the one that a queue may hold.
+			if o, wanted := outgoingFor(m, []*subscription{s}); wanted {
+				o.retain, o.size = true, outgoingSize // The payload is in memory anyway.
+				list = append(list, o)
+			}
+		}
+	}
+	return list
+}
+
+// replace starts a subscription, and ends the former one with its filter, which may be nil.
+func (c *connection) replace(ctx context.Context, old, s *subscription) error {
+	if err := c.May(s.queue(), topology.Configure, topology.Write, topology.Read); err != nil {
+		return err
+	}
+	if err := c.MayBind(c.server.Exchange, s.key); err != nil {
+		return err
+	}
+	put(&c.subscriptions, s.Filter, s)
+	if s.isShared { // Save it first: the last member of a shared subscription deletes its queue.
+		if c.batch.parts |= devices.SubscriptionsPart; old == nil {
+			if err := c.commit(ctx); err != nil {
+				return err
+			}
+		}
+		return c.bind(ctx, s)
+	}
+	var err error
+	if c.lasting {
+		c.batch.parts |= devices.SubscriptionsPart
+		c.sender.add(s)
+		err = c.bind(ctx, s)
+	} else {
+		c.WaitFor(func() { err = c.joinHub(ctx, s) })
+	}
+	if err == nil && old != nil {
+		err = c.unbind(ctx, old)
+	}
+	return err
+}
+
+// bind makes a subscription's messages reach its queue, and the client.
+func (c *connection) bind(ctx context.Context, s *subscription) error {
+	ch, err := c.consume(ctx, s.queue(), s)
+	if b := c.bindingOf(s); err == nil && !c.server.hasBinding(&b) {
+		err = ch.finish(ch.Bind(ctx, b, func() {}))
+	}
+	return err
+}
+
+func (c *connection) bindingOf(s *subscription) topology.Binding {
+	return topology.Binding{Vhost: c.vhost, Source: c.server.Exchange, Destination: s.queue(), RoutingKey: s.key}
+}
+
+func (s *Server) hasBinding(b *topology.Binding) (has bool) {
+	s.Store.View(func(t *topology.State) { has = t.HasBinding(b) })
+	return has
+}
+
+// unbind ends a subscription that the connection no longer lists.
+func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
+	name := s.queue()
+	ch := c.consumers[name]
+	switch {
+	case s.isShared:
+		chores := c.sender.takeSettlements()
+		chores.settle()
+		ch.Close(func(dst []byte) []byte { return dst })
+		ch.Await()
+		ch.Forget()
+		delete(c.consumers, name)
+		return nil
+	case !c.lasting:
+		c.WaitFor(func() { c.hub.remove(ctx, s) })
+		return nil
+	case c.sender.remove(s): // The filters a/b and a.b share a binding.
+		return nil
+	}
+	var bindings []topology.Binding // Those from RabbitMQ have arguments.
+	c.server.Store.View(func(t *topology.State) { bindings = t.BindingsToQueue(c.vhost, name) })
+	for _, b := range bindings {
+		if err == nil && b.Source == c.server.Exchange && b.RoutingKey == s.key {
+			err = ch.finish(ch.Unbind(ctx, b, func() {}))
+		}
+	}
+	return err
+}
+
+func qosOfQueue(name string) byte {
+	if strings.HasSuffix(name, "qos0") {
+		return 0
+	}
+	return 2
+}
+
+// consume returns the consumer of a queue, which it declares if need be. s may be nil unless it is shared.
+func (c *connection) consume(ctx context.Context, name string, s *subscription) (ch *channel, err error) {
+	ch, isShared := c.consumers[name], s != nil && s.isShared
+	isNew := ch == nil
+	if isNew {
+		if ch, err = c.openChannel(); err != nil {
+			return nil, err
+		}
+		ch.qos = qosOfQueue(name)
+		put(&c.consumers, name, ch)
+	}
+	if isShared {
+		ch.share.Store(s)
+	}
+	if !isNew {
+		return ch, nil
+	}
+	if err := c.declare(ctx, ch, name); err != nil {
+		return nil, err
+	}
+	ch.SetPrefetch(uint32(c.sender.window))
+	// Exclusive: while the former connection holds messages, this one must not get the later ones.
+	spec := messaging.ConsumerSpec{Queue: name, Tag: name, Exclusive: !isShared}
+	for began := time.Now(); ; {
+		err = ch.finish(ch.Consume(ctx, spec, func(string) {}))
+		if e, is := errors.AsType[*amqp.Error](err); !is || e.Text != topology.QueueInExclusiveUse(c.vhost, name).Text {
+			return ch, err
+		}
+		waited := time.Since(began)
+		if c.WaitFor(func() { err = base.Sleep(ctx, pollTime+waited/4) }); err != nil || waited > consumeTime || c.State() != messaging.Running {
+			return nil, mqtt.Errorf(mqtt.Unavailable, "the queue %q has another consumer", name)
+		}
+	}
+}
+
+// declare declares a missing queue. The steward deletes it on time; x-expires serves if its session is lost.
+func (c *connection) declare(ctx context.Context, ch *channel, name string) error {
+	exists := false
+	if c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil }); exists {
+		return nil
+	}
+	q := messaging.QueueSpec{Name: name, Durable: true, SkipCounts: true}
+	const margin, tenYears = 60, 315_360_000
+	if seconds := int64(c.server.MaxExpiry) + margin; c.server.MaxExpiry != math.MaxUint32 && seconds < tenYears {
+		q.Arguments = amqp.Table{"x-expires": 1000 * seconds}
+	}
+	return ch.finish(ch.DeclareQueue(ctx, q, func(messaging.QueueInfo) {}))
+}

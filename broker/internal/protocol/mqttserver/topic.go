@@ -1,0 +1,146 @@
+package mqttserver
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+const (
+	maxKey      = 255 // bytes of a routing key, and of a queue's name
+	queuePrefix = "mqtt-subscription-"
+	maxClientID = maxKey - len(queuePrefix+"qos1")
+	sharePrefix = "$share/"
+)
+
+// appendKey appends the routing key of a topic, or the pattern of a filter, as RabbitMQ forms it.
+func appendKey[T string | []byte](dst []byte, topic T) []byte {
+	for i := range len(topic) {
+		switch c := topic[i]; c {
+		case '/':
+			dst = append(dst, '.')
+		case '+':
+			dst = append(dst, '*')
+		default:
+			dst = append(dst, c)
+		}
+	}
+	return dst
+}
+
+var keyToFilter = strings.NewReplacer(".", "/", "*", "+")
+
+// subscription is one filter of a connection. It is immutable.
+type subscription struct {
+	mqtt.Subscription
+	conn     *connection
+	topics   string // the filter, without the prefix of a shared subscription
+	key      string // the pattern for its binding
+	isShared bool
+}
+
+// newSubscription returns nil for a filter that MQTT forbids, or that is too long.
+func newSubscription(c *connection, given mqtt.Subscription) *subscription {
+	s := &subscription{Subscription: given, conn: c, topics: given.Filter}
+	if rest, is := strings.CutPrefix(s.Filter, sharePrefix); is {
+		group, topics, _ := strings.Cut(rest, "/")
+		if s.topics, s.isShared = topics, true; !mqtt.IsTopic([]byte(group)) || len(group) > maxKey || s.Options.NoLocal() {
+			return nil
+		}
+		// A member's unacknowledged message goes to another member, so it may arrive twice.
+		s.Options = s.Options.WithQoS(min(s.Options.QoS(), 1))
+	}
+	for level := range strings.SplitSeq(strings.TrimSuffix("/"+s.topics, "/#"), "/") {
+		if level != "+" && strings.ContainsAny(level, "+#") {
+			return nil
+		}
+	}
+	if s.key = string(appendKey(nil, s.topics)); s.key == "" || len(s.key) > maxKey {
+		return nil
+	}
+	return s
+}
+
+// sessionQueues returns the names of a session's queues: for QoS 0, and for QoS 1 and 2.
+func sessionQueues(client string) [2]string {
+	return [2]string{queuePrefix + client + "qos0", queuePrefix + client + "qos1"}
+}
+
+// queue returns the name of the subscription's queue. Rights are checked for it even if it does not exist.
+func (s *subscription) queue() string {
+	if !s.isShared {
+		return sessionQueues(s.conn.client)[min(s.Options.QoS(), 1)]
+	}
+	sum := sha256.Sum256([]byte(s.Filter))
+	group, _, _ := strings.Cut(s.Filter[len(sharePrefix):], "/")
+	return queuePrefix + strings.ToValidUTF8(group[:min(len(group), 64)], "") + "-" + hex.EncodeToString(sum[:8]) + "-shared"
+}
+
+// refuses reports whether MQTT keeps a message from a subscription whose pattern matches its key.
+func (s *subscription) refuses(m *message) bool {
+	isSystem := len(m.topic) > 0 && m.topic[0] == '$'
+	return isSystem && (s.topics[0] == '#' || s.topics[0] == '+') || s.Options.NoLocal() && m.origin == s.conn.origin
+}
+
+// matches reports whether the filter matches a topic by the rules of MQTT, in which a dot separates nothing.
+func (s *subscription) matches(topic string) bool {
+	more := true
+	for wanted := range strings.SplitSeq(s.topics, "/") {
+		if wanted == "#" || !more {
+			return wanted == "#"
+		}
+		var level string
+		if level, topic, more = strings.Cut(topic, "/"); wanted != "+" && wanted != level {
+			return false
+		}
+	}
+	return !more
+}
+
+func appendSubscription(dst []byte, s *subscription) []byte {
+	return binary.AppendUvarint(append(varint.AppendBytes(dst, s.Filter), byte(s.Options)), uint64(s.ID))
+}
+
+// parseSubscriptions decodes a session's subscriptions. c may be nil.
+func parseSubscriptions(c *connection, b []byte) (list []*subscription) {
+	for r := varint.NewReader(b); r.Len() > 0 && !r.Failed(); {
+		if s := newSubscription(c, mqtt.Subscription{Filter: r.Text(), Options: mqtt.Options(r.Byte()), ID: uint32(r.Uvarint())}); s != nil {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// index finds the subscriptions whose patterns match a key.
+type index struct {
+	devices.Tree[map[*subscription]struct{}]
+}
+
+func (x *index) add(s *subscription) {
+	set, found := x.Get(s.key)
+	if !found {
+		set = map[*subscription]struct{}{}
+		x.Put(s.key, set)
+	}
+	set[s] = struct{}{}
+}
+
+func (x *index) remove(s *subscription) {
+	set, _ := x.Get(s.key)
+	if delete(set, s); len(set) == 0 {
+		x.Delete(s.key)
+	}
+}
+
+func (x *index) visit(key []byte, f func(*subscription)) {
+	x.VisitPatterns(string(key), func(set map[*subscription]struct{}) {
+		for s := range set {
+			f(s)
+		}
+	})
+}

@@ -1,0 +1,222 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/websocket"
+)
+
+// Conn is the reader's part of a protocol that has no handshake for closing, over TCP or WebSocket:
+//
+//	Open, then Fill until the login has arrived, then Connect
+//	Begin
+//	for { cut a frame from Input; Admit it; handle it, or Await more input }
+//	Finish, Leave
+//
+// The goroutine that calls these methods owns the fields.
+type Conn struct {
+	*messaging.Connection // nil until Connect
+
+	Log       *slog.Logger
+	Socket    Socket
+	Input     stream.Reader
+	Heartbeat Heartbeat
+	Plain     *messaging.Channel // takes the messages that get no answer; the protocol opens it after Begin
+	Farewell  []byte             // the last words, which Leave writes
+
+	server    *Server
+	name      string
+	web       *websocket.Reader // nil without WebSocket
+	held      int               // the bytes of Input's buffer that count as held memory
+	lateBytes int               // see MaxLateBytes
+	released  time.Time         // when the closing connection released the client's resources
+}
+
+// Open takes a socket, and runs the handshakes of TLS and, unless web is nil, of WebSocket. It returns the
+// headers that websocket.Upgrade returns.
+func (c *Conn) Open(ctx context.Context, s *Server, socket net.Conn, web *protocolconf.Web, subprotocols []string) (http.Header, error) {
+	c.server, c.name = s, messaging.ConnectionName(socket.LocalAddr(), socket.RemoteAddr())
+	c.Log, c.Socket.Conn, c.Socket.Input = s.Log.With("connection", c.name), socket, &c.Input
+	socket.SetDeadline(time.Now().Add(LoginTimeout))
+	if err := c.Socket.ShakeHands(ctx); err != nil || web == nil {
+		c.Input.Open(socket)
+		return nil, err
+	}
+	header, err := websocket.Upgrade(socket, web.Path, subprotocols)
+	if err != nil {
+		return nil, fmt.Errorf("websocket: %w", err)
+	}
+	c.web = &websocket.Reader{From: socket}
+	c.Input.Open(c.web)
+	return header, nil
+}
+
+// IsWeb reports whether the client speaks WebSocket. Safe from any goroutine.
+func (c *Conn) IsWeb() bool { return c.web != nil }
+
+// Fill reads once, and answers a ping of WebSocket.
+func (c *Conn) Fill() error {
+	err := c.Input.Fill()
+	if c.web == nil {
+		return err
+	}
+	if pong := c.web.TakePong(); pong != nil && c.Connection == nil {
+		_ = c.Socket.WriteNow(pong) // The next read fails too.
+	} else if pong != nil {
+		c.Send(func(dst []byte) []byte { return append(dst, pong...) })
+	}
+	if err == websocket.ErrNoData {
+		return nil
+	}
+	return err
+}
+
+// Connect is like Service.Connect. It fills in the client's name and log.
+func (c *Conn) Connect(client messaging.Client, peer messaging.Peer) error {
+	c.Socket.Conn.SetDeadline(time.Time{})
+	client.Name, client.Log, client.HearsCancels, client.WholeBodies = c.name, c.Log, true, true
+	connection, refusal := c.server.Service.Connect(client, peer)
+	if refusal != nil {
+		return refusal
+	}
+	c.Connection = connection
+	c.server.Opened(c.Socket.Conn, connection)
+	return nil
+}
+
+// Refuse logs why the handshake has failed, and calls Leave.
+func (c *Conn) Refuse(err error) {
+	c.Socket.LogRefusal(c.Log, err)
+	c.Leave()
+}
+
+// Begin starts the writer and the heartbeats, and takes the reader's turn. It returns the context for requests.
+func (c *Conn) Begin(ctx context.Context) context.Context {
+	ctx = c.Start(ctx)
+	c.Heartbeat.Start(c.Connection, &c.Socket)
+	c.Turn().Begin()
+	c.Input.SetSlot(c.Turn())
+	return ctx
+}
+
+// Finish ends the connection after the last frame. err is nil if it ends in order.
+func (c *Conn) Finish(err error) {
+	c.Flush()
+	c.Input.Release()
+	c.Hold(-c.held)
+	c.End(err, func() {
+		c.Heartbeat.Stop()
+		c.Socket.Conn.SetWriteDeadline(time.Now().Add(CloseTimeout))
+	})
+}
+
+// Leave writes the last words, and lets the client close the socket. Otherwise unread input would reset the
+// TCP connection, and the client could lose those words.
+func (c *Conn) Leave() {
+	if c.web != nil {
+		c.Farewell = websocket.AppendClose(c.Farewell)
+	}
+	c.Socket.Conn.SetWriteDeadline(time.Now().Add(CloseTimeout))
+	if len(c.Farewell) > 0 && c.Socket.WriteNow(c.Farewell) != nil || c.Socket.CloseWrite() != nil {
+		c.Socket.Close()
+		return
+	}
+	c.server.Linger(c.Socket.Conn)
+}
+
+// Next says what the reader is about to handle.
+type Next uint8
+
+const (
+	// Request needs a client that still waits for the answer.
+	Request Next = iota
+	// Message is a publish, or a piece of one.
+	Message
+	// Settlement counts even if its client has left: an ack, for example. So does a wait for more input.
+	Settlement
+)
+
+// Admit waits while the client must not be served, and releases its resources once the connection closes. It
+// returns false if the reader must stop. Otherwise the state may still not be Running: the reader then goes
+// on for the messages on Plain, because their sender would never learn of a loss.
+func (c *Conn) Admit(next Next, size int) bool {
+	if next == Message {
+		c.WillPublish()
+	}
+	if c.MustPause() {
+		c.Pause(func() bool {
+			if next == Message { // A few may stand between the acks of a client that has left.
+				c.lateBytes += size
+				return c.BlockState() == messaging.NoAlarm && c.lateBytes <= MaxLateBytes
+			}
+			return next == Settlement
+		}, func() {
+			c.server.Abandon(&c.Socket, c.Connection, c.Log)
+			c.release()
+		})
+	}
+	state := c.State()
+	if state == messaging.Running {
+		return true
+	}
+	if c.release(); state == messaging.Closing {
+		if c.lateBytes += size; c.lateBytes > MaxLateBytes || time.Since(c.released) >= NoticeTime {
+			return false
+		}
+	}
+	return c.Plain.TakesLatePublishes() && !c.Socket.IsEvicted()
+}
+
+func (c *Conn) release() {
+	if c.released.IsZero() {
+		c.Release()
+		c.released = time.Now()
+		c.setDeadline()
+	}
+}
+
+// setDeadline takes back an interrupt. A client that the broker has closed gets only a little time.
+func (c *Conn) setDeadline() {
+	var deadline time.Time
+	if c.State() == messaging.Closing && !c.released.IsZero() {
+		deadline = c.released.Add(NoticeTime)
+	}
+	c.Socket.Conn.SetReadDeadline(deadline)
+}
+
+// largeInput is the size from which an incomplete frame counts as held memory.
+const largeInput = 64 << 10
+
+// Await submits what the frames so far have asked for, and waits for more input or an interrupt.
+func (c *Conn) Await() error {
+	if c.Unflushed() {
+		c.Flush()
+	}
+	held := 0
+	if len(c.Input.Unread()) > largeInput {
+		held = c.Input.Size()
+	} else if c.held > 0 {
+		c.Input.Shrink()
+	}
+	if held != c.held {
+		c.Hold(held - c.held)
+		c.held = held
+	}
+	if err := c.Fill(); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	if c.setDeadline(); c.State() == messaging.Running {
+		c.Attend()
+	}
+	return nil
+}

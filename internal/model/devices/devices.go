@@ -1,0 +1,219 @@
+// Package devices holds what all brokers know about the MQTT clients of one vhost: their sessions, and
+// the retained messages. State is a pure state machine. It shares the log of the topology's group, because
+// every broker has a copy of that group, but its changes touch no route and no version of the topology.
+//
+// The state machine knows no MQTT. It changes a session only for the session's holder, which fences a
+// connection whose device has moved on. The changes have these layouts; numbers are uvarints, and texts
+// and bytes have their lengths first:
+//
+//	Change    client | IfHolder | parts | the parts that are set, in this order:
+//	          ID | Broker | Tidying (1 byte) | Expiry | Left,  Will | WillDelay,  Subscriptions,  Flights
+//	Retained  Key | Expires | Message
+package devices
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// Holder says who may change a session.
+type Holder struct {
+	ID      uint64 // random and never 0; it changes whenever a connection takes or leaves the session
+	Broker  string // "" while the session waits for its client
+	Tidying bool   // the broker publishes the will or ends the session, and has no client for it
+	Expiry  uint32 // the seconds for which the session outlasts its connection
+	Left    int64  // when the last connection ended, in Unix milliseconds; 0 while it lasts
+}
+
+// Session is the session of one client id. It is immutable. The MQTT server owns the formats of the bytes.
+type Session struct {
+	Client string
+	Holder
+	Will          []byte
+	WillDelay     uint32 // in seconds
+	Subscriptions []byte
+	Flights       []byte // the unfinished exchanges of QoS 2
+}
+
+// Parts is a set of a session's parts.
+type Parts uint8
+
+// The parts of a session. A Change without parts deletes the session.
+const (
+	HolderPart Parts = 1 << iota
+	WillPart
+	SubscriptionsPart
+	FlightsPart
+	AllParts = 1<<iota - 1
+)
+
+// Change sets some parts of a session.
+type Change struct {
+	IfHolder uint64 // the Holder.ID that the session must have; 0 if it must not exist
+	Parts    Parts
+	Session
+}
+
+// Append appends the encoded change.
+func (c *Change) Append(dst []byte) []byte {
+	number := binary.AppendUvarint
+	dst = append(number(varint.AppendBytes(dst, c.Client), c.IfHolder), byte(c.Parts))
+	if c.Parts&HolderPart != 0 {
+		dst = varint.AppendFlags(varint.AppendBytes(number(dst, c.ID), c.Broker), c.Tidying)
+		dst = number(number(dst, uint64(c.Expiry)), uint64(c.Left))
+	}
+	if c.Parts&WillPart != 0 {
+		dst = number(varint.AppendBytes(dst, c.Will), uint64(c.WillDelay))
+	}
+	if c.Parts&SubscriptionsPart != 0 {
+		dst = varint.AppendBytes(dst, c.Subscriptions)
+	}
+	if c.Parts&FlightsPart != 0 {
+		dst = varint.AppendBytes(dst, c.Flights)
+	}
+	return dst
+}
+
+// ParseChange decodes a change. It keeps nothing of the input.
+func ParseChange(r *varint.Reader) (c Change) {
+	c.Client, c.IfHolder, c.Parts = r.Text(), r.Uvarint(), Parts(r.AtMost(AllParts))
+	if c.Parts&HolderPart != 0 {
+		c.ID, c.Broker = r.Uvarint(), r.Text()
+		r.Flags(&c.Tidying)
+		c.Expiry, c.Left = uint32(r.Uvarint()), int64(r.Uvarint())
+	}
+	if c.Parts&WillPart != 0 {
+		c.Will, c.WillDelay = bytes.Clone(r.Bytes()), uint32(r.Uvarint())
+	}
+	if c.Parts&SubscriptionsPart != 0 {
+		c.Subscriptions = bytes.Clone(r.Bytes())
+	}
+	if c.Parts&FlightsPart != 0 {
+		c.Flights = bytes.Clone(r.Bytes())
+	}
+	return c
+}
+
+// Retained is the retained message of a routing key. It is immutable.
+type Retained struct {
+	Key     string
+	Expires int64  // in Unix milliseconds; 0 for never
+	Message []byte // empty to delete the key's message
+}
+
+// Append appends the encoded message.
+func (m *Retained) Append(dst []byte) []byte {
+	return varint.AppendBytes(binary.AppendUvarint(varint.AppendBytes(dst, m.Key), uint64(m.Expires)), m.Message)
+}
+
+// ParseRetained decodes a message. It keeps nothing of the input.
+func ParseRetained(r *varint.Reader) *Retained {
+	return &Retained{Key: r.Text(), Expires: int64(r.Uvarint()), Message: bytes.Clone(r.Bytes())}
+}
+
+// Usage counts sessions and retained messages, with estimates of their memory in bytes.
+type Usage struct{ Sessions, SessionBytes, Retained, RetainedBytes int64 }
+
+// Add adds other counts to u.
+func (u *Usage) Add(more Usage) {
+	*u = Usage{u.Sessions + more.Sessions, u.SessionBytes + more.SessionBytes, u.Retained + more.Retained, u.RetainedBytes + more.RetainedBytes}
+}
+
+// These are the bytes that a session, a retained message and a word of its key take beside their texts.
+const sessionSize, retainedSize, wordSize = 256, 64, 256
+
+// Size estimates the session's memory, in bytes.
+func (s *Session) Size() int64 {
+	return int64(sessionSize + len(s.Client) + len(s.Will) + len(s.Subscriptions) + len(s.Flights))
+}
+
+// Size estimates the message's memory, in bytes, as if its key shared no word with another. m may be nil.
+func (m *Retained) Size() int64 {
+	if m == nil || len(m.Message) == 0 {
+		return 0
+	}
+	return int64(retainedSize + 2*len(m.Key) + wordSize*(1+bytes.Count([]byte(m.Key), []byte("."))) + len(m.Message))
+}
+
+// State holds a vhost's sessions and retained messages. The zero value is empty.
+type State struct {
+	sessions map[string]*Session
+	retained Tree[*Retained]
+	usage    Usage
+}
+
+// Usage returns the state's counts.
+func (s *State) Usage() Usage { return s.usage }
+
+// Session returns a client's session, or nil.
+func (s *State) Session(client string) *Session { return s.sessions[client] }
+
+// Sessions returns all sessions, in no order.
+func (s *State) Sessions() iter.Seq[*Session] { return maps.Values(s.sessions) }
+
+// Apply applies a change, unless the session has another holder.
+func (s *State) Apply(c *Change) (applied bool) {
+	next, old := Session{Client: c.Client}, s.sessions[c.Client]
+	if old != nil {
+		next = *old
+	}
+	if next.ID != c.IfHolder {
+		return false
+	}
+	if old != nil {
+		s.usage.Add(Usage{Sessions: -1, SessionBytes: -old.Size()})
+		delete(s.sessions, c.Client)
+	}
+	if c.Parts&HolderPart != 0 {
+		next.Holder = c.Holder
+	}
+	if c.Parts&WillPart != 0 {
+		next.Will, next.WillDelay = c.Will, c.WillDelay
+	}
+	if c.Parts&SubscriptionsPart != 0 {
+		next.Subscriptions = c.Subscriptions
+	}
+	if c.Parts&FlightsPart != 0 {
+		next.Flights = c.Flights
+	}
+	if c.Parts != 0 && next.ID != 0 {
+		if s.sessions == nil {
+			s.sessions = make(map[string]*Session)
+		}
+		s.sessions[next.Client] = &next
+		s.usage.Add(Usage{Sessions: 1, SessionBytes: next.Size()})
+	}
+	return true
+}
+
+// RetainedAt returns the retained message of a key, or nil.
+func (s *State) RetainedAt(key string) *Retained {
+	m, _ := s.retained.Get(key)
+	return m
+}
+
+// Retained returns the retained messages whose keys a pattern matches, in the order of those keys.
+func (s *State) Retained(pattern string) iter.Seq[*Retained] { return s.retained.Matching(pattern) }
+
+// Retain replaces or deletes the retained message of a key.
+func (s *State) Retain(m *Retained) {
+	if old := s.RetainedAt(m.Key); old != nil {
+		s.usage.Add(Usage{Retained: -1, RetainedBytes: -old.Size()})
+	}
+	if len(m.Message) == 0 {
+		s.retained.Delete(m.Key)
+		return
+	}
+	s.retained.Put(m.Key, m)
+	s.usage.Add(Usage{Retained: 1, RetainedBytes: m.Size()})
+}
+
+// Expired returns the retained messages that have expired by the given time. O(retained messages).
+func (s *State) Expired(now int64) []*Retained {
+	return slices.DeleteFunc(slices.Collect(s.Retained("#")), func(m *Retained) bool { return m.Expires == 0 || m.Expires > now })
+}

@@ -1,0 +1,106 @@
+package devices
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Tree maps routing keys, or patterns, to values. Dots separate the words. In a pattern, "*" stands for one
+// word, and a final "#" for any number. The zero value is empty.
+type Tree[V any] struct {
+	value    V
+	has      bool
+	children map[string]*Tree[V]
+}
+
+// Get returns the value of exactly this key or pattern.
+func (t *Tree[V]) Get(key string) (v V, found bool) {
+	for word := range strings.SplitSeq(key, ".") {
+		if t = t.children[word]; t == nil {
+			return v, false
+		}
+	}
+	return t.value, t.has
+}
+
+// Put sets a value.
+func (t *Tree[V]) Put(key string, v V) {
+	for word := range strings.SplitSeq(key, ".") {
+		if t.children == nil {
+			t.children = make(map[string]*Tree[V])
+		}
+		if t.children[word] == nil {
+			t.children[strings.Clone(word)] = new(Tree[V])
+		}
+		t = t.children[word]
+	}
+	t.value, t.has = v, true
+}
+
+// Delete removes a value, and the nodes that only led to it.
+func (t *Tree[V]) Delete(key string) {
+	word, rest, more := strings.Cut(key, ".")
+	child := t.children[word]
+	switch {
+	case child == nil:
+		return
+	case more:
+		child.Delete(rest)
+	default:
+		*child = Tree[V]{children: child.children}
+	}
+	if !child.has && len(child.children) == 0 {
+		delete(t.children, word)
+	}
+}
+
+// Matching returns the values of the keys that a pattern matches, in the order of their words.
+func (t *Tree[V]) Matching(pattern string) iter.Seq[V] {
+	return func(yield func(V) bool) { t.matching(strings.Split(pattern, "."), yield) }
+}
+
+func (t *Tree[V]) matching(pattern []string, yield func(V) bool) bool {
+	isRest := len(pattern) == 1 && pattern[0] == "#"
+	switch {
+	case t == nil:
+		return true
+	case t.has && (len(pattern) == 0 || isRest) && !yield(t.value):
+		return false
+	case len(pattern) == 0:
+		return true
+	case pattern[0] != "*" && !isRest:
+		return t.children[pattern[0]].matching(pattern[1:], yield)
+	case !isRest:
+		pattern = pattern[1:]
+	}
+	for _, word := range slices.Sorted(maps.Keys(t.children)) {
+		if !t.children[word].matching(pattern, yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// VisitPatterns calls f with the value of each pattern that matches a key.
+func (t *Tree[V]) VisitPatterns(key string, f func(V)) { t.visit(key, true, f) }
+
+func (t *Tree[V]) visit(key string, more bool, f func(V)) {
+	if t == nil {
+		return
+	}
+	if rest := t.children["#"]; rest != nil && rest.has {
+		f(rest.value)
+	}
+	if !more {
+		if t.has {
+			f(t.value)
+		}
+		return
+	}
+	word, key, more := strings.Cut(key, ".")
+	if t.children["*"].visit(key, more, f); word != "*" && word != "#" {
+		t.children[word].visit(key, more, f)
+	}
+}

@@ -1,0 +1,110 @@
+package topology
+
+import (
+	"encoding/binary"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// DevicesLevel is the format level from which the topology's log also carries the state of package devices.
+const DevicesLevel = 4
+
+// Devices returns a vhost's MQTT sessions and retained messages. The caller must not change them.
+func (s *State) Devices(vhost string) *devices.State {
+	if h := s.vhosts[vhost]; h != nil {
+		return &h.devices
+	}
+	return new(devices.State)
+}
+
+// AllDevices returns the result of Devices for each vhost, in no order.
+func (s *State) AllDevices() iter.Seq2[string, *devices.State] {
+	return func(yield func(string, *devices.State) bool) {
+		for name, h := range s.vhosts {
+			if !yield(name, &h.devices) {
+				return
+			}
+		}
+	}
+}
+
+// DevicesUsage sums the usage of all vhosts. O(vhosts).
+func (s *State) DevicesUsage() (sum devices.Usage) {
+	for _, d := range s.AllDevices() {
+		sum.Add(d.Usage())
+	}
+	return sum
+}
+
+// changeDevices is an op of package devices. It changes nothing else, so carryOut skips its bookkeeping.
+type changeDevices struct {
+	vhost  string
+	change func(*devices.State, *Effects) (applied bool)
+}
+
+func (o changeDevices) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: o.vhost}
+	}
+	if !o.change(&h.devices, fx) {
+		return OpResult{Code: InUse}
+	}
+	fx.DevicesChanged = true
+	return OpResult{}
+}
+
+func parseDevicesOp(code opCode, r *varint.Reader) op {
+	o := changeDevices{vhost: r.Text()}
+	switch code {
+	case opChangeSession:
+		c := devices.ParseChange(r)
+		o.change = func(d *devices.State, fx *Effects) bool {
+			applied := d.Apply(&c)
+			if now := d.Session(c.Client); applied && c.IfHolder != 0 && (now == nil || now.ID != c.IfHolder) {
+				fx.FormerHolders = append(fx.FormerHolders, c.IfHolder)
+			}
+			return applied
+		}
+	case opRetain:
+		m := devices.ParseRetained(r)
+		o.change = func(d *devices.State, _ *Effects) bool { d.Retain(m); return true }
+	default:
+		now := int64(r.Uvarint())
+		o.change = func(d *devices.State, _ *Effects) bool {
+			for _, m := range d.Expired(now) {
+				d.Retain(&devices.Retained{Key: m.Key})
+			}
+			return true
+		}
+	}
+	return o
+}
+
+// AppendChangeSession changes an MQTT session. The result is InUse if the session has another holder.
+func AppendChangeSession(dst []byte, vhost string, c *devices.Change) []byte {
+	return c.Append(varint.AppendBytes(append(dst, byte(opChangeSession)), vhost))
+}
+
+// AppendRetain replaces or deletes a retained message.
+func AppendRetain(dst []byte, vhost string, m *devices.Retained) []byte {
+	return m.Append(varint.AppendBytes(append(dst, byte(opRetain)), vhost))
+}
+
+// AppendExpireRetained deletes the retained messages that have expired by the given time, in Unix milliseconds.
+func AppendExpireRetained(dst []byte, vhost string, now int64) []byte {
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opExpireRetained)), vhost), uint64(now))
+}
+
+func (h *vhost) checkpointDevices(w *checkpointWriter) {
+	for _, s := range slices.SortedFunc(h.devices.Sessions(), func(a, b *devices.Session) int { return strings.Compare(a.Client, b.Client) }) {
+		w.record(AppendChangeSession(w.op, h.Name, &devices.Change{Parts: devices.AllParts, Session: *s}))
+	}
+	for m := range h.devices.Retained("#") {
+		w.record(AppendRetain(w.op, h.Name, m))
+	}
+}
