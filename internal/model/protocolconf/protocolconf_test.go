@@ -1,0 +1,35 @@
+package protocolconf
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestParseSetsEachFieldOfSTOMP(t *testing.T) {
+	c, err := Parse(map[string]string{
+		"stomp.default_user": "u", "stomp.default_pass": "", "stomp.default_vhost": "v", "stomp.default_topic_exchange": "x",
+		"stomp.default_nack_requeue": "false", "stomp.ssl_cert_login": "true", "stomp.implicit_connect": "true",
+		"stomp.hide_server_info": "true", "stomp.proxy_protocol": "true",
+		"web_stomp.ws_path": "/", "web_stomp.ws_frame": "binary", "web_stomp.use_http_auth": "true", "web_stomp.proxy_protocol": "true",
+	})
+	want := STOMP{User: "u", Vhost: "v", TopicExchange: "x", CertificateLogin: true, ImplicitConnect: true, HideServer: true, Proxied: true}
+	if web := (Web{Path: "/", Binary: true, HTTPLogin: true, Proxied: true}); err != nil || c.STOMP != want || c.WebSTOMP != web {
+		t.Errorf("got %+v and the error %v, want %+v and %+v", c, err, want, web)
+	}
+}
+
+func TestParseNamesEachWrongKeyAndNoPassword(t *testing.T) {
+	wrong := map[string]string{
+		"stomp.default_user": "", "stomp.default_vhost": strings.Repeat("v", 256), "stomp.implicit_connect": "yes",
+		"web_stomp.ws_path": "ws", "web_stomp.ws_frame": "true", "stomp.default_password": "secret",
+	}
+	_, err := Parse(wrong)
+	for key := range wrong {
+		if err == nil || !strings.Contains(err.Error(), key) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("got the error %v, want one that names %s and no password", err, key)
+		}
+		if got, want := IsKey(key), key != "stomp.default_password"; got != want {
+			t.Errorf("IsKey(%q) is %v, want %v", key, got, want)
+		}
+	}
+}
