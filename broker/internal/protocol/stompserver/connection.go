@@ -242,6 +242,9 @@ func (c *connection) fill(write func([]byte)) error {
 
 // handle handles a frame, and reports its error. It returns errDisconnect or nil.
 func (c *connection) handle(ctx context.Context, f *stomp.Frame) (err error) {
+	if f.Command != nil {
+		c.receiving = nil
+	}
 	var r receipt
 	if id, wanted := f.Header("receipt"); wanted {
 		r = receipt{string(id), true}

@@ -10,7 +10,6 @@ import (
 
 // send handles SEND. The receipt is the message's confirm.
 func (c *connection) send(ctx context.Context, f *stomp.Frame, r receipt) error {
-	c.receiving = nil
 	d, err := c.destinationOf(f)
 	if err != nil {
 		return err
