@@ -141,6 +141,15 @@ func (p *Parser) findHead(b []byte) error {
 	return nil
 }
 
+// Command returns the command of the input's first frame, or nil while its line is incomplete.
+func Command(b []byte) []byte {
+	b = bytes.TrimLeft(b, "\r\n\x00")
+	if line, rest := cutLine(b); rest != nil {
+		return line
+	}
+	return nil
+}
+
 func cutLine(b []byte) (line, rest []byte) {
 	line, rest, _ = bytes.Cut(b, []byte("\n"))
 	return bytes.TrimSuffix(line, []byte("\r")), rest

@@ -78,7 +78,7 @@ var handlers = map[string]func(*connection, context.Context, *stomp.Frame, recei
 
 // serve runs a connection until its socket closes.
 func (c *connection) serve(ctx context.Context, name string) {
-	first, err := c.handshake(ctx, name)
+	err := c.handshake(ctx, name)
 	if err != nil {
 		if !base.IsLogged(err) && !errors.Is(err, io.EOF) {
 			c.log.Info("connection refused", "err", err)
@@ -94,7 +94,7 @@ func (c *connection) serve(ctx context.Context, name string) {
 	c.Turn().Begin()
 	c.input.SetSlot(c.Turn())
 	if c.plain, err = c.openChannel(); err == nil {
-		err = c.read(ctx, first)
+		err = c.read(ctx)
 	} else {
 		c.report(err, receipt{})
 	}
@@ -125,15 +125,13 @@ func (c *connection) leaveSocket() {
 	c.server.Transport.Linger(c.socket.Conn)
 }
 
-// read handles frames, beginning with f unless that is nil. It returns nil if the connection ends in order.
-func (c *connection) read(ctx context.Context, f *stomp.Frame) (err error) {
-	for used := 0; ; f = nil {
-		if f == nil {
-			f, used, err = c.parser.Cut(c.input.Unread())
-			if c.input.Discard(used); err != nil {
-				c.report(&refusal{message: "Bad frame", detail: err.Error(), fatal: true}, receipt{})
-				return nil
-			}
+// read handles frames. It returns nil if the connection ends in order.
+func (c *connection) read(ctx context.Context) error {
+	for {
+		f, used, err := c.parser.Cut(c.input.Unread())
+		if c.input.Discard(used); err != nil {
+			c.report(&refusal{message: "Bad frame", detail: err.Error(), fatal: true}, receipt{})
+			return nil
 		}
 		if c.pause(f, used); c.State() != messaging.Running && !c.takesLate(used) {
 			return nil

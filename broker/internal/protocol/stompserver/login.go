@@ -24,44 +24,45 @@ const maxLogin = 16 << 10
 
 var subprotocols = []string{"v12.stomp", "v11.stomp", "v10.stomp"}
 
-// handshake runs the connection until CONNECTED. It returns the first frame if that is not CONNECT.
-func (c *connection) handshake(ctx context.Context, name string) (first *stomp.Frame, err error) {
+// handshake runs the connection until CONNECTED.
+func (c *connection) handshake(ctx context.Context, name string) (err error) {
 	c.socket.Conn.SetDeadline(time.Now().Add(transport.LoginTimeout))
 	if err := c.socket.ShakeHands(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	var request http.Request
 	if c.input.Open(c.socket.Conn); c.server.Web != nil {
 		if request.Header, err = websocket.Upgrade(c.socket.Conn, c.server.Web.Path, subprotocols); err != nil {
-			return nil, fmt.Errorf("websocket: %w", err)
+			return fmt.Errorf("websocket: %w", err)
 		}
 		c.web = &websocket.Reader{From: c.socket.Conn}
 		c.input.Open(c.web)
 	}
-	if c.parser.Max = maxLogin; c.server.ImplicitConnect {
-		c.parser.Max = stomp.MaxUnsized
-	}
-	f, err := c.readFirst()
+	c.parser.Max = maxLogin
+	f, err := c.readConnect()
 	if err != nil {
-		return nil, err
-	}
-	switch command := string(f.Command); {
-	case command == "CONNECT" || command == "STOMP":
-	case c.server.ImplicitConnect && handlers[command] != nil:
-		first, f = f, new(stomp.Frame)
-	default:
-		return nil, refuse("Illegal command", "You must log in using CONNECT first")
+		return err
 	}
 	c.parser.Max = stomp.MaxUnsized
-	return first, c.connect(ctx, f, messaging.Client{Name: name, Log: c.log, HearsCancels: true, WholeBodies: true}, &request)
+	return c.connect(ctx, f, messaging.Client{Name: name, Log: c.log, HearsCancels: true, WholeBodies: true}, &request)
 }
 
-func (c *connection) readFirst() (*stomp.Frame, error) {
+// readConnect returns the frame CONNECT. If the client may leave it out and does, readConnect returns an
+// empty frame, and the first frame stays unread: it may be large, and no limit counts memory before the login.
+func (c *connection) readConnect() (*stomp.Frame, error) {
 	for {
-		f, used, err := c.parser.Cut(c.input.Unread())
-		if c.input.Discard(used); err != nil {
+		input := c.input.Unread()
+		if c.server.ImplicitConnect && handlers[string(stomp.Command(input))] != nil {
+			c.parser = stomp.Parser{}
+			return new(stomp.Frame), nil
+		}
+		f, used, err := c.parser.Cut(input)
+		switch c.input.Discard(used); {
+		case err != nil:
 			return nil, refuse("Bad frame", "%v", err)
-		} else if f != nil {
+		case f != nil && string(f.Command) != "CONNECT" && string(f.Command) != "STOMP":
+			return nil, refuse("Illegal command", "You must log in using CONNECT first")
+		case f != nil:
 			return f, nil
 		}
 		if err := c.fill(func(pong []byte) { _ = c.socket.WriteNow(pong) }); err != nil { // The next read fails too.
