@@ -5,6 +5,7 @@
 //
 // MIRRORMQ names the mirrormq program; the default is ./mirrormq.
 // The other command sees AMQP_URL, HTTP_URL, BROKER (the broker's name), BROKER_PID and BROKER_DATA.
+// With -listen web-stomp, it also sees WEB_STOMP_ADDRESS, and likewise for MirrorMQ's other listeners.
 // This command exits with the other command's status. If the status is not 0, this command first
 // prints the end of the broker's output. Status 77 means that the broker's program is not installed.
 package main
@@ -23,6 +24,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
@@ -41,6 +43,12 @@ func run() int {
 	flag.IntVar(&config.HTTPPort, "http-port", 0, "HTTP port on 127.0.0.1 (0: a free one)")
 	flag.BoolVar(&config.HTTP, "http", false, "also start RabbitMQ's management plugin")
 	plugins := flag.String("plugins", "", "comma-separated RabbitMQ plugins to enable besides management")
+	flag.Func("listen", "comma-separated further listeners of MirrorMQ, such as stomp; give it after -broker", func(names string) error {
+		if *broker != "mirrormq" {
+			return nil
+		}
+		return listen(&config, strings.Split(names, ","))
+	})
 	flag.Parse()
 	if *plugins != "" {
 		config.Plugins = strings.Split(*plugins, ",")
@@ -69,6 +77,16 @@ func run() int {
 		config.Dir = temporary
 	}
 	return runWith(program, config, flag.Args())
+}
+
+// listen gives each named listener a free address, and exports that address.
+func listen(config *launch.Config, names []string) error {
+	addresses, err := freeport.Addresses(len(names))
+	for i, at := range addresses {
+		config.Args = append(config.Args, "--"+names[i], at)
+		err = errors.Join(err, os.Setenv(strings.ToUpper(strings.ReplaceAll(names[i], "-", "_"))+"_ADDRESS", at))
+	}
+	return err
 }
 
 func runWith(program launch.Program, config launch.Config, command []string) int {
