@@ -20,7 +20,7 @@ import (
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-var vanishingClients = flag.Int("clients", 10_000, "connections that break at once in TestClientsVanish")
+var vanishingClients = flag.Int("clients", 10_000, "connections that break at once in TestClientsVanish and TestBrowsersReconnect")
 
 const (
 	// maxVanishGap is how long other clients may stall when many connections break at once.
