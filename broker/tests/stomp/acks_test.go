@@ -2,7 +2,9 @@ package stomp
 
 import (
 	"testing"
+	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
 )
@@ -104,6 +106,20 @@ func TestADeletedQueueEndsOnlyItsSubscription(t *testing.T) {
 	c.Do("SUBSCRIBE id:s destination:/queue/q")
 	c.Send("SEND destination:/queue/q", "2")
 	c.Expect("MESSAGE", "2")
+}
+
+func TestAConsumerTimeoutEndsOnlyItsSubscription(t *testing.T) {
+	b := start(t, func(c *broker.Config) { c.ConsumerTimeout = time.Second })
+	c := b.login()
+	fill(c, "1")
+	c.Do("SUBSCRIBE id:s destination:/queue/q ack:client")
+	held := c.Expect("MESSAGE")
+	c.Expect("ERROR subscription:s")
+	c.Do("ACK" + idOf(held)) // The broker ignores a late ack, as in AMQP.
+	b.awaitMessages("q", 1, 0)
+	c.Do("SUBSCRIBE id:s destination:/queue/q")
+	c.Expect("MESSAGE redelivered:true", "1")
+	c.ExpectSilence()
 }
 
 func TestTransactionsHoldTheirFrames(t *testing.T) {
