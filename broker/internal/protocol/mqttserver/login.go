@@ -64,10 +64,14 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	if c.server.Store.FormatLevel() < topology.DevicesLevel {
 		return nil, mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
 	}
-	return &connect, c.Connect(messaging.Client{
+	client := messaging.Client{
 		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client,
 		Properties: amqp.Table{"client_id": c.client, "connection_name": c.client},
-	}, peer{&c.Socket, c})
+	}
+	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
+		return nil, refusal
+	}
+	return &connect, nil
 }
 
 // negotiate takes the client's id and limits.

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -12,7 +13,7 @@ type channel struct {
 	*messaging.Channel
 	conn   *connection
 	number uint16
-	failed error // of the latest request; see sink.Failed
+	transport.Requests
 	subscription
 	transaction
 }
@@ -25,7 +26,7 @@ func (c *connection) openChannel() (ch *channel, err error) {
 		c.opened++
 	}
 	ch = &channel{conn: c, number: uint16(c.opened)}
-	if ch.Channel, err = c.OpenChannel(ch.number, sink{ch}); err != nil {
+	if ch.Channel, err = c.OpenChannel(ch.number, sink{ch: ch}); err != nil {
 		return nil, err
 	}
 	put(&c.numbers, ch.number, true)
@@ -41,13 +42,7 @@ func put[K comparable, V any](m *map[K]V, key K, value V) {
 }
 
 // finish takes the result of a request's method, waits for the request, and returns its error.
-func (ch *channel) finish(err error) error {
-	if err == nil {
-		ch.Await()
-		err, ch.failed = ch.failed, nil
-	}
-	return err
-}
+func (ch *channel) finish(err error) error { return ch.Finish(ch.Channel, err) }
 
 // close requeues the channel's unacked messages, and frees it.
 func (ch *channel) close() {

@@ -4,19 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"os"
+	"net"
 	"sync/atomic"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
-	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
 
 // maxName bounds what a client names: queues, keys, properties, subscriptions, transactions and receipts.
@@ -25,15 +19,10 @@ const maxName = 255
 // connection is a client's connection. The goroutine that runs connection.serve is called the reader. It
 // owns all fields that change after the handshake.
 type connection struct {
-	*messaging.Connection // nil during the handshake
+	transport.Conn
 
 	server    *Server
-	log       *slog.Logger
-	socket    transport.Socket
-	web       *websocket.Reader // nil without WebSocket
-	input     stream.Reader
 	parser    stomp.Parser
-	heartbeat transport.Heartbeat
 	session   string
 	mechanism string
 
@@ -46,11 +35,7 @@ type connection struct {
 	numbers       map[uint16]bool // of the open channels
 	opened        uint64          // the number of channels so far
 
-	held      int                     // the bytes of the input's buffer that count as held memory
-	lateBytes int                     // see transport.MaxLateBytes
-	released  time.Time               // when the closing connection released the client's resources
-	farewell  []byte                  // the answer to DISCONNECT
-	fatal     atomic.Pointer[refusal] // why the reader has ended the connection
+	fatal atomic.Pointer[refusal] // why the reader has ended the connection
 }
 
 // refusal is the content of an ERROR. As in RabbitMQ, it leaves the connection open, unless it is fatal.
@@ -77,165 +62,57 @@ var handlers = map[string]func(*connection, context.Context, *stomp.Frame, recei
 }
 
 // serve runs a connection until its socket closes.
-func (c *connection) serve(ctx context.Context, name string) {
-	err := c.handshake(ctx, name)
+func (c *connection) serve(ctx context.Context, socket net.Conn) {
+	err := c.handshake(ctx, socket)
 	if err != nil {
-		if !base.IsLogged(err) && !errors.Is(err, io.EOF) {
-			c.log.Info("connection refused", "err", err)
-		}
 		if r, is := errors.AsType[*refusal](err); is {
-			c.farewell = c.appendError(nil, r)
+			c.Farewell = c.appendError(nil, r)
 		}
-		c.leaveSocket()
+		c.Refuse(err)
 		return
 	}
-	ctx = c.Start(ctx)
-	c.heartbeat.Start(c.Connection, &c.socket)
-	c.Turn().Begin()
-	c.input.SetSlot(c.Turn())
+	ctx = c.Begin(ctx)
 	if c.plain, err = c.openChannel(); err == nil {
+		c.Plain = c.plain.Channel
 		err = c.read(ctx)
 	} else {
 		c.report(err, receipt{})
 	}
-	c.Flush()
-	c.input.Release()
-	c.Hold(-c.held)
 	for _, tx := range c.transactions {
 		c.Hold(-tx.held)
 	}
-	c.End(err, func() {
-		c.heartbeat.Stop()
-		c.socket.Conn.SetWriteDeadline(time.Now().Add(transport.CloseTimeout))
-	})
-	c.leaveSocket()
-}
-
-// leaveSocket writes the last words, and lets the client close the socket. Otherwise unread input would
-// reset the TCP connection, and the client could lose those words.
-func (c *connection) leaveSocket() {
-	if c.web != nil {
-		c.farewell = websocket.AppendClose(c.farewell)
-	}
-	c.socket.Conn.SetWriteDeadline(time.Now().Add(transport.CloseTimeout))
-	if len(c.farewell) > 0 && c.socket.WriteNow(c.farewell) != nil || c.socket.CloseWrite() != nil {
-		c.socket.Close()
-		return
-	}
-	c.server.Transport.Linger(c.socket.Conn)
+	c.Finish(err)
+	c.Leave()
 }
 
 // read handles frames. It returns nil if the connection ends in order.
 func (c *connection) read(ctx context.Context) error {
 	for {
-		f, used, err := c.parser.Cut(c.input.Unread())
-		if c.input.Discard(used); err != nil {
+		f, used, err := c.parser.Cut(c.Input.Unread())
+		switch c.Input.Discard(used); {
+		case err != nil:
 			c.report(&refusal{message: "Bad frame", detail: err.Error(), fatal: true}, receipt{})
 			return nil
-		}
-		if c.pause(f, used); c.State() != messaging.Running && !c.takesLate(used) {
+		case !c.Admit(nextOf(f), used):
 			return nil
-		}
-		if f == nil {
-			err = c.await()
-		} else {
-			err = c.handle(ctx, f)
-		}
-		if err == errDisconnect {
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
-}
-
-// pause waits while the client must not be served, and releases its resources once the connection closes.
-// If the client leaves meanwhile, its acks still count, with a few messages between them.
-func (c *connection) pause(f *stomp.Frame, size int) {
-	if c.MustPause() {
-		c.Pause(func() bool {
-			if f != nil && (f.Command == nil || string(f.Command) == "SEND") {
-				c.lateBytes += size
-				return c.BlockState() == messaging.NoAlarm && c.lateBytes <= transport.MaxLateBytes
+		case f == nil:
+			if err := c.Await(); err != nil {
+				return err
 			}
-			return f == nil || string(f.Command) == "ACK" || string(f.Command) == "NACK"
-		}, func() {
-			c.server.Transport.Abandon(&c.socket, c.Connection, c.log)
-			c.release()
-		})
-	}
-	if c.State() != messaging.Running {
-		c.release()
-	}
-}
-
-func (c *connection) release() {
-	if c.released.IsZero() {
-		c.Release()
-		c.released = time.Now()
-		c.setDeadline()
-	}
-}
-
-// takesLate reports whether a closing connection goes on reading. It does so for the messages without
-// receipts, because their sender would never learn of a loss.
-func (c *connection) takesLate(size int) bool {
-	if c.State() == messaging.Closing {
-		if c.lateBytes += size; c.lateBytes > transport.MaxLateBytes || time.Since(c.released) >= transport.NoticeTime {
-			return false
+		case c.handle(ctx, f) == errDisconnect:
+			return nil
 		}
 	}
-	return c.plain.TakesLatePublishes() && !c.socket.IsEvicted()
 }
 
-// setDeadline takes back an interrupt. A client that the broker has closed gets only a little time.
-func (c *connection) setDeadline() {
-	var deadline time.Time
-	if c.State() == messaging.Closing && !c.released.IsZero() {
-		deadline = c.released.Add(transport.NoticeTime)
+func nextOf(f *stomp.Frame) transport.Next {
+	switch {
+	case f == nil || string(f.Command) == "ACK" || string(f.Command) == "NACK":
+		return transport.Settlement
+	case f.Command == nil || string(f.Command) == "SEND":
+		return transport.Message
 	}
-	c.socket.Conn.SetReadDeadline(deadline)
-}
-
-// await submits what the frames so far have asked for, and waits for more input or an interrupt.
-func (c *connection) await() error {
-	if c.Unflushed() {
-		c.Flush()
-	}
-	// Only a frame without content-length grows the buffer beyond the usual sizes.
-	held := 0
-	if len(c.input.Unread()) > stomp.MaxHead {
-		held = c.input.Size()
-	} else if c.held > 0 {
-		c.input.Shrink()
-	}
-	if held != c.held {
-		c.Hold(held - c.held)
-		c.held = held
-	}
-	err := c.fill(func(pong []byte) { c.Send(func(dst []byte) []byte { return append(dst, pong...) }) })
-	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return err
-	}
-	if c.setDeadline(); c.State() == messaging.Running {
-		c.Attend()
-	}
-	return nil
-}
-
-// fill reads once, and answers a ping of WebSocket.
-func (c *connection) fill(write func([]byte)) error {
-	err := c.input.Fill()
-	if c.web == nil {
-		return err
-	}
-	if pong := c.web.TakePong(); pong != nil {
-		write(pong)
-	}
-	if err == websocket.ErrNoData {
-		return nil
-	}
-	return err
+	return transport.Request
 }
 
 // handle handles a frame, and reports its error. It returns errDisconnect or nil.
@@ -311,7 +188,7 @@ func (c *connection) disconnect(_ context.Context, _ *stomp.Frame, r receipt) er
 	switch {
 	case !r.wanted && !c.receipts.areDue():
 	case c.AwaitStored():
-		c.farewell = c.appendReceipt(nil, r)
+		c.Farewell = c.appendReceipt(nil, r)
 	default:
 		c.report(errNotStored(), r)
 	}

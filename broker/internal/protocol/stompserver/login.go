@@ -4,7 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -13,10 +13,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
-	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
 
 // maxLogin bounds the frame CONNECT, in bytes. It may hold a token.
@@ -25,18 +23,10 @@ const maxLogin = 16 << 10
 var subprotocols = []string{"v12.stomp", "v11.stomp", "v10.stomp"}
 
 // handshake runs the connection until CONNECTED.
-func (c *connection) handshake(ctx context.Context, name string) (err error) {
-	c.socket.Conn.SetDeadline(time.Now().Add(transport.LoginTimeout))
-	if err := c.socket.ShakeHands(ctx); err != nil {
+func (c *connection) handshake(ctx context.Context, socket net.Conn) error {
+	header, err := c.Open(ctx, c.server.Transport, socket, c.server.Web, subprotocols)
+	if err != nil {
 		return err
-	}
-	var request http.Request
-	if c.input.Open(c.socket.Conn); c.server.Web != nil {
-		if request.Header, err = websocket.Upgrade(c.socket.Conn, c.server.Web.Path, subprotocols); err != nil {
-			return fmt.Errorf("websocket: %w", err)
-		}
-		c.web = &websocket.Reader{From: c.socket.Conn}
-		c.input.Open(c.web)
 	}
 	c.parser.Max = maxLogin
 	f, err := c.readConnect()
@@ -44,20 +34,20 @@ func (c *connection) handshake(ctx context.Context, name string) (err error) {
 		return err
 	}
 	c.parser.Max = stomp.MaxUnsized
-	return c.connect(ctx, f, messaging.Client{Name: name, Log: c.log, HearsCancels: true, WholeBodies: true}, &request)
+	return c.connect(ctx, f, &http.Request{Header: header})
 }
 
 // readConnect returns the frame CONNECT. If the client may leave it out and does, readConnect returns an
 // empty frame, and the first frame stays unread: it may be large, and no limit counts memory before the login.
 func (c *connection) readConnect() (*stomp.Frame, error) {
 	for {
-		input := c.input.Unread()
+		input := c.Input.Unread()
 		if c.server.ImplicitConnect && handlers[string(stomp.Command(input))] != nil {
 			c.parser = stomp.Parser{}
 			return new(stomp.Frame), nil
 		}
 		f, used, err := c.parser.Cut(input)
-		switch c.input.Discard(used); {
+		switch c.Input.Discard(used); {
 		case err != nil:
 			return nil, refuse("Bad frame", "%v", err)
 		case f != nil && string(f.Command) != "CONNECT" && string(f.Command) != "STOMP":
@@ -65,33 +55,30 @@ func (c *connection) readConnect() (*stomp.Frame, error) {
 		case f != nil:
 			return f, nil
 		}
-		if err := c.fill(func(pong []byte) { _ = c.socket.WriteNow(pong) }); err != nil { // The next read fails too.
+		if err := c.Fill(); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // connect handles CONNECT.
-func (c *connection) connect(ctx context.Context, f *stomp.Frame, client messaging.Client, request *http.Request) (err error) {
+func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.Request) error {
 	if err := c.negotiate(f); err != nil {
 		return err
 	}
 	given := c.credentials(f, request)
-	client.Identity, err = c.server.Authenticate(ctx, given)
-	c.socket.Conn.SetDeadline(time.Time{}) // The login may have waited behind other logins.
+	identity, err := c.server.Authenticate(ctx, given)
 	switch {
 	case errors.Is(err, base.ErrLoginUnchecked):
 		return base.Logged(refuse("Login not checked", "The broker can't check the login now: try again"))
 	case err != nil:
 		return base.Logged(refuse("Bad CONNECT", "Access refused for user '%.255s'", given.User))
 	}
-	client.User, client.Vhost, client.Heartbeat = client.Identity.Name, f.Text("host", c.server.Vhost), c.heartbeat.Out
-	connection, refusal := c.server.Transport.Service.Connect(client, peer{&c.socket, c})
-	if refusal != nil {
+	client := messaging.Client{User: identity.Name, Identity: identity, Vhost: f.Text("host", c.server.Vhost), Heartbeat: c.Heartbeat.Out}
+	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
 		return refuse("Bad CONNECT", "%s", refusal.Text)
 	}
-	c.Connection, c.session = connection, "session-"+rand.Text()
-	c.server.Transport.Opened(c.socket.Conn, connection)
+	c.session = "session-" + rand.Text()
 	c.Send(c.appendConnected)
 	return nil
 }
@@ -107,7 +94,7 @@ func (c *connection) negotiate(f *stomp.Frame) error {
 	c.parser.Version = versions[i]
 	beats := f.Text("heart-beat", "0,0")
 	sends, wants, _ := strings.Cut(beats, ",")
-	for field, text := range map[*time.Duration]string{&c.heartbeat.In: sends, &c.heartbeat.Out: wants} {
+	for field, text := range map[*time.Duration]string{&c.Heartbeat.In: sends, &c.Heartbeat.Out: wants} {
 		ms, err := strconv.ParseUint(strings.TrimSpace(text), 10, 32)
 		if err != nil {
 			return refuse("Invalid header", "heart-beat %.40q: want two numbers of milliseconds, such as 10000,10000", beats)
@@ -123,7 +110,7 @@ func (c *connection) negotiate(f *stomp.Frame) error {
 // default user stands in.
 func (c *connection) credentials(f *stomp.Frame, request *http.Request) login.Credentials {
 	s := c.server
-	given := login.Credentials{User: f.Text("login", s.User), Remote: c.socket.Conn.RemoteAddr(), Origin: request.Header.Get("Origin")}
+	given := login.Credentials{User: f.Text("login", s.User), Remote: c.Socket.Conn.RemoteAddr(), Origin: request.Header.Get("Origin")}
 	if given.User == s.User {
 		given.Password = s.Password
 	}
@@ -133,7 +120,7 @@ func (c *connection) credentials(f *stomp.Frame, request *http.Request) login.Cr
 	}
 	if user, password, found := request.BasicAuth(); found && s.Web.HTTPLogin {
 		given.User, given.Password = user, password
-	} else if certificate := c.socket.Certificate(); certificate != nil && s.CertificateLogin {
+	} else if certificate := c.Socket.Certificate(); certificate != nil && s.CertificateLogin {
 		given.User, given.Certificate, c.mechanism = certificate.Subject.String(), certificate, "EXTERNAL"
 	}
 	return given

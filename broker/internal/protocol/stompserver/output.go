@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 	"github.com/mirrormq/mirrormq/internal/wire/websocket"
@@ -18,7 +17,7 @@ import (
 // wrap makes the frame at dst[from:] one message of WebSocket, because many clients expect no other split.
 // A large body, with the frame's end, follows later. A browser refuses a text that is not UTF-8.
 func (c *connection) wrap(dst []byte, from int, largeBody []byte) []byte {
-	if c.web == nil {
+	if !c.IsWeb() {
 		return dst
 	}
 	more := 0
@@ -44,7 +43,7 @@ func (c *connection) appendFrame(dst []byte, command, body string, headers ...st
 }
 
 func (c *connection) appendConnected(dst []byte) []byte {
-	beats := fmt.Sprintf("%d,%d", c.heartbeat.Out.Milliseconds(), c.heartbeat.In.Milliseconds())
+	beats := fmt.Sprintf("%d,%d", c.Heartbeat.Out.Milliseconds(), c.Heartbeat.In.Milliseconds())
 	headers := []string{"server", c.server.Product, "session", c.session, "heart-beat", beats, "version", c.parser.Version.String()}
 	if c.server.HideServer {
 		headers = headers[2:]
@@ -79,7 +78,7 @@ type peer struct {
 }
 
 func (p peer) Describe(d *apitypes.Connection) {
-	if d.Protocol, d.AuthMechanism = "STOMP "+p.c.parser.Version.String(), p.c.mechanism; p.c.web != nil {
+	if d.Protocol, d.AuthMechanism = "STOMP "+p.c.parser.Version.String(), p.c.mechanism; p.c.IsWeb() {
 		d.Protocol = "Web " + d.Protocol
 	}
 	p.DescribeTLS(d)
@@ -98,7 +97,10 @@ func (p peer) AppendClose(dst []byte, e *amqp.Error) []byte {
 }
 
 // sink implements messaging.Sink.
-type sink struct{ ch *channel }
+type sink struct {
+	transport.Unused
+	ch *channel
+}
 
 func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 	c := s.ch.conn
@@ -155,10 +157,4 @@ func (s sink) AppendClose(dst []byte, e *amqp.Error) []byte {
 	return s.ch.conn.appendError(dst, refusalOf(e), "subscription", s.ch.id)
 }
 
-// Failed keeps the error for channel.finish.
-func (s sink) Failed(err error) { s.ch.failed = err }
-
-// STOMP has no mandatory messages, no Get, and no answer to Cancel.
-func (sink) AppendReturn(dst []byte, _ entry.Content) []byte { return dst }
-func (sink) AppendEmpty(dst []byte) []byte                   { return dst }
-func (sink) AppendEnded(dst []byte, _ string) []byte         { return dst }
+func (s sink) Failed(err error) { s.ch.Failed(err) }

@@ -126,27 +126,10 @@ func appendProperties(dst []byte, v stomp.Version, p amqp.RawProperties) []byte 
 		case "", "destination", "message-id", "subscription", "ack", "redelivered", "content-length":
 			// Many clients take the last of repeated headers, so a sender could make them ack another message.
 		default:
-			if value, isText := textOf(field); isText {
+			if value, isText := field.AsText(); isText {
 				dst = stomp.AppendHeader(dst, v, name, value)
 			}
 		}
 	}
 	return dst
-}
-
-func textOf(field amqp.RawField) ([]byte, bool) {
-	switch field.Type {
-	case 'S':
-		return field.Bytes, true
-	case 't':
-		return strconv.AppendBool(nil, field.Bytes[0] != 0), true
-	case 'T':
-		seconds, _ := field.Timestamp()
-		return strconv.AppendUint(nil, seconds, 10), true
-	case 'f', 'd', 'D':
-		x, _ := field.Float()
-		return strconv.AppendFloat(nil, x, 'g', -1, 64), true
-	}
-	n, is := field.Integer()
-	return strconv.AppendInt(nil, n, 10), is
 }

@@ -37,9 +37,6 @@ func (c *connection) send(ctx context.Context, f *stomp.Frame, r receipt) error 
 	if err := ch.BeginPublish(exchange, key, false); err != nil {
 		return err
 	}
-	if c.pause(f, 0); !ch.takesMessages() { // An alarm blocks a client only from its first message on.
-		return nil
-	}
 	if ch == c.confirmed {
 		c.receipts.add(r.id)
 	} else if r.wanted {

@@ -19,7 +19,6 @@ import (
 	"net"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
@@ -43,8 +42,5 @@ func (s Server) Over(web protocolconf.Web) *Server {
 
 // ServeConn implements transport.Protocol.
 func (s *Server) ServeConn(ctx context.Context, socket net.Conn) {
-	name := messaging.ConnectionName(socket.LocalAddr(), socket.RemoteAddr())
-	c := &connection{server: s, log: s.Transport.Log.With("connection", name)}
-	c.socket.Conn, c.socket.Input = socket, &c.input
-	c.serve(ctx, name)
+	(&connection{server: s}).serve(ctx, socket)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stream"
 	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
@@ -82,7 +83,7 @@ func (c *Conn) Fill() error {
 }
 
 // Connect is like Service.Connect. It fills in the client's name and log.
-func (c *Conn) Connect(client messaging.Client, peer messaging.Peer) error {
+func (c *Conn) Connect(client messaging.Client, peer messaging.Peer) *amqp.Error {
 	c.Socket.Conn.SetDeadline(time.Time{})
 	client.Name, client.Log, client.HearsCancels, client.WholeBodies = c.name, c.Log, true, true
 	connection, refusal := c.server.Service.Connect(client, peer)
