@@ -16,18 +16,24 @@ import (
 )
 
 // agent is a connection of the broker itself, with all rights and one channel. It implements messaging.Peer
-// and messaging.Sink, and has no output. No alarm blocks it, because it only does what clients have left due.
+// and messaging.Sink, and has no client. No alarm blocks it, because it only does what clients have left due.
 type agent struct {
 	transport.Unused
 	transport.Requests
 	conn    *messaging.Connection
 	channel *messaging.Channel
-	take    func(*messaging.Delivery)
+	to      recipient // nil if the agent only publishes
 	wake    chan struct{}
 	stopped atomic.Bool
 }
 
-func (a *agent) init(take func(*messaging.Delivery)) { a.take, a.wake = take, make(chan struct{}, 1) }
+// recipient takes an agent's deliveries, on the agent's writer. Each batch of them ends with flush.
+type recipient interface {
+	pass(*messaging.Delivery)
+	flush()
+}
+
+func (a *agent) init(to recipient) { a.to, a.wake = to, make(chan struct{}, 1) }
 
 // open connects, and calls f as the connection's reader. The caller must call close, also after an error.
 func (a *agent) open(s *Server, vhost, purpose string, f func(context.Context) error) (err error) {
@@ -82,9 +88,15 @@ func (a *agent) Interrupt() {
 	}
 }
 
+// AppendDelivery appends a byte, so that Write follows.
 func (a *agent) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
-	a.take(&d)
-	return dst
+	a.to.pass(&d)
+	return append(dst, 0)
+}
+
+func (a *agent) Write([]byte, *slots.Slot) error {
+	a.to.flush()
+	return nil
 }
 
 func (a *agent) AppendCancelled(dst []byte, _ string) []byte  { a.stop(); return dst }
@@ -103,7 +115,6 @@ func (*agent) AppendAck(dst []byte, _ uint64, _ bool) []byte { return dst }
 func (*agent) AppendNack(dst []byte, _ uint64) []byte        { return dst }
 func (*agent) AppendHeartbeat(dst []byte) []byte             { return dst }
 func (*agent) AppendBlocked(dst []byte, _ string) []byte     { return dst }
-func (*agent) Write([]byte, *slots.Slot) error               { return nil }
 func (*agent) Traffic() (received, sent uint64)              { return 0, 0 }
 func (*agent) HasHungUp() bool                               { return false }
 func (*agent) HangUp()                                       {}

@@ -41,11 +41,12 @@ type connection struct {
 	inbound       inbound
 	batch         batch
 
-	matched  []*subscription // owned by the hub: see hub.AppendDelivery
-	answers  answers
-	sender   sender
-	accepted atomic.Bool                // CONNACK is queued
-	fatal    atomic.Pointer[mqtt.Error] // why this package has ended the connection
+	matched   []*subscription // see hub.pass
+	isOffered bool
+	answers   answers
+	sender    sender
+	accepted  atomic.Bool                // CONNACK is queued
+	fatal     atomic.Pointer[mqtt.Error] // why this package has ended the connection
 }
 
 // batch collects the changes for which the packets of one read have asked, so that they share a commit.

@@ -27,7 +27,10 @@ type hub struct {
 	ready   chan struct{}
 	err     error                // why the hub has not started; set before ready is closed
 	members map[*connection]bool // guarded by the server's mutex
-	touched []*connection        // owned by the agent's writer
+	// The agent's writer owns these fields, and connection.matched and connection.isOffered.
+	touched []*connection // the members that subscribe to the current message
+	offered []*connection // the members that were offered a message since the last flush
+	passed  int           // the bytes since the last flush
 	mu      struct {
 		sync.RWMutex
 		index    index
@@ -93,7 +96,7 @@ func (c *connection) leaveHub(ctx context.Context) {
 func (s *Server) startHub(vhost string) *hub {
 	h := &hub{server: s, vhost: vhost, queue: "mqtt-hub-" + rand.Text(), ready: make(chan struct{}), members: map[*connection]bool{}}
 	h.mu.bindings, h.mu.bound = map[string]*hubBinding{}, map[*subscription]*hubBinding{}
-	h.init(h.pass)
+	h.init(h)
 	s.mu.hubs[vhost] = h
 	s.steward.tasks.Go(h.run)
 	return h
@@ -147,10 +150,26 @@ func (h *hub) pass(d *messaging.Delivery) {
 		if o, wanted := outgoingFor(m, c.matched); wanted {
 			c.sender.offer(o)
 		}
+		if !c.isOffered {
+			c.isOffered, h.offered = true, append(h.offered, c)
+		}
 		c.matched = c.matched[:0]
 	}
 	clear(h.touched)
 	h.touched = h.touched[:0]
+	if h.passed += outgoingSize + len(m.payload); h.passed >= maxUnwritten {
+		h.flush()
+	}
+}
+
+// flush lets the members send what they were offered. One write for many messages makes a fan-out fast.
+func (h *hub) flush() {
+	for _, c := range h.offered {
+		c.isOffered = false
+		c.sender.written(0)
+	}
+	clear(h.offered)
+	h.offered, h.passed = h.offered[:0], 0
 }
 
 // add returns once all brokers route the subscription's messages to the hub.

@@ -129,12 +129,13 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	}
 	if wanted {
 		s.push(o)
+		s.pump()
 	} else {
 		s.settleSoon(o.from, messaging.Acked)
 	}
 }
 
-// offer takes a message from the hub, which can't wait for one client.
+// offer takes a message from the hub, which can't wait for one client. The hub calls written later.
 func (s *sender) offer(o outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,9 +155,16 @@ func (s *sender) offer(o outgoing) {
 
 // push appends a message. REQUIRES: mu held.
 func (s *sender) push(o outgoing) {
+	if s.mu.waiting == nil {
+		if spare, has := spareLists.Get().(*[]outgoing); has {
+			s.mu.waiting = *spare
+		}
+	}
 	s.mu.waiting, s.mu.bytes = append(s.mu.waiting, o), s.mu.bytes+o.size
-	s.pump()
 }
+
+// spareLists holds the empty lists, of type *[]outgoing, that idle senders have given up.
+var spareLists sync.Pool
 
 func (s *sender) pause() {
 	s.mu.Lock()
@@ -205,12 +213,13 @@ func (s *sender) pump() {
 	for s.mu.admitted < len(s.mu.waiting) && s.admit(&s.mu.waiting[s.mu.admitted]) {
 		s.mu.admitted++
 	}
-	if s.mu.admitted == 0 || s.mu.unwritten >= maxUnwritten {
+	if first := s.mu.waiting[0].flight; s.mu.admitted == 0 || s.mu.unwritten >= maxUnwritten || first != nil && !first.isSaved {
 		return
 	}
 	n := 0
 	s.conn.send(func(dst []byte) []byte {
 		from := len(dst)
+		dst = slices.Grow(dst, min(s.mu.bytes-len(s.mu.waiting)*(outgoingSize-32), maxUnwritten))
 		for ; n < s.mu.admitted && s.mu.unwritten+len(dst)-from < maxUnwritten; n++ {
 			o := &s.mu.waiting[n]
 			if o.flight != nil && !o.flight.isSaved {
@@ -226,7 +235,8 @@ func (s *sender) pump() {
 	clear(s.mu.waiting[:n])
 	if s.mu.admitted -= n; n < len(s.mu.waiting) {
 		s.mu.waiting = s.mu.waiting[n:]
-	} else if s.mu.waiting = s.mu.waiting[:0]; cap(s.mu.waiting) > 1 {
+	} else {
+		spareLists.Put(new(s.mu.waiting[:0]))
 		s.mu.waiting = nil
 	}
 }
