@@ -91,7 +91,7 @@ func (f *flights) end(done *flight) {
 	}
 }
 
-// settleSoon asks the reader to settle a delivery. REQUIRES: mu held; so do the next three methods.
+// settleSoon asks the reader to settle a delivery. REQUIRES: mu held; so do the methods up to noteReceived.
 func (s *sender) settleSoon(from source, to messaging.Outcome) {
 	if c := &s.mu.chores; from.ch != nil {
 		if c.settlements = append(c.settlements, settlement{from, to}); len(c.settlements) == 1 {
@@ -120,9 +120,28 @@ func (s *sender) newFlight(o *outgoing) *flight {
 	return f
 }
 
+// isOnce reports whether a message comes from the session's own queue, and can be told from its copies.
+func (o *outgoing) isOnce() bool {
+	return o.uid != 0 && o.from.ch != nil && o.from.ch.qos != 0 && o.from.ch.share.Load() == nil
+}
+
+// dropCopies drops the waiting copies of a message that the client has finished with. A queue delivers a
+// message to the same connection again if it had counted this broker as lost.
+func (s *sender) dropCopies(uid uint64) {
+	kept := slices.DeleteFunc(s.mu.waiting[s.mu.admitted:], func(o outgoing) bool {
+		isCopy := o.uid == uid && o.isOnce()
+		if isCopy {
+			s.mu.bytes -= o.size
+			s.settleSoon(o.from, messaging.Acked)
+		}
+		return isCopy
+	})
+	s.mu.waiting = s.mu.waiting[:s.mu.admitted+len(kept)]
+}
+
 // rejoin reports whether a message from the session's queue has a flight already, and continues that flight.
 func (s *sender) rejoin(o *outgoing) bool {
-	if o.uid == 0 || o.from.ch == nil || o.from.ch.qos == 0 || o.from.ch.share.Load() != nil {
+	if !o.isOnce() {
 		return false
 	}
 	i := slices.IndexFunc(s.mu.list, func(f *flight) bool { return f.uid == o.uid })
@@ -135,6 +154,7 @@ func (s *sender) rejoin(o *outgoing) bool {
 		o.message = nil
 	case f.isOrphan:
 		f.sources, f.isOrphan, f.isActive, s.mu.active = []source{o.from}, false, true, s.mu.active+1
+		f.isWritten = false // Some clients repeat PUBREC by themselves, and PUBREL must not overtake this PUBLISH.
 		o.flight, o.qos, o.dup = f, 2, true
 	default:
 		f.sources, o.message = append(f.sources, o.from), nil
@@ -158,7 +178,7 @@ func (s *sender) endOrphans() {
 	}
 }
 
-// noteReceived makes a flight's PUBREL due. REQUIRES: mu held.
+// noteReceived makes a flight's PUBREL due.
 func (s *sender) noteReceived(f *flight) {
 	c := &s.mu.chores
 	c.mustSave = c.mustSave || s.conn.lasting && f.step == awaitsRec
@@ -188,6 +208,8 @@ func (s *sender) acknowledge(k mqtt.Kind, id uint16, r mqtt.Reason) {
 	case k == mqtt.KindPubComp && f.step == awaitsComp && len(f.sources) == 0:
 		if f.isOrphan && f.uid != 0 {
 			f.step = awaitsCopy
+		} else if f.uid != 0 && s.conn.lasting {
+			s.dropCopies(f.uid)
 		}
 		s.mu.end(f)
 	}
