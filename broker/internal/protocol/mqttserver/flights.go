@@ -27,8 +27,8 @@ const (
 	// An orphan is a flight from an earlier connection whose message has not come again. The message may be
 	// settled, expired or purged. It counts as gone once a new message comes, orphanTime after CONNECT.
 	orphanTime = time.Minute
-	// maxCopies bounds the flights that await a copy, for a client that keeps reconnecting.
-	maxCopies = 1024
+	// maxOrphans bounds the orphans of a client that keeps reconnecting. It is twice the largest window.
+	maxOrphans = 2000
 )
 
 // flight is a message of QoS 1 or 2 that the client has not finished with.
@@ -292,21 +292,24 @@ func (c *connection) parseFlights(b []byte) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	copies := 0
 	for r.Len() > 0 && !r.Failed() {
-		f := &flight{id: uint16(r.Uvarint()), uid: r.Uvarint(), step: step(r.Uvarint()), isSaved: true, isWritten: true, isOrphan: true}
-		if s.mu.list = append(s.mu.list, f); f.step == awaitsComp {
+		s.mu.list = append(s.mu.list, &flight{id: uint16(r.Uvarint()), uid: r.Uvarint(), step: step(r.Uvarint()), isSaved: true, isWritten: true, isOrphan: true})
+	}
+	// The oldest orphans go first, and those that the client has finished with before all others.
+	for _, takesAny := range [...]bool{false, true} {
+		excess := len(s.mu.list) - maxOrphans
+		s.mu.list = slices.DeleteFunc(s.mu.list, func(f *flight) bool {
+			isExcess := excess > 0 && (f.step == awaitsCopy || takesAny)
+			if isExcess {
+				excess--
+			}
+			return isExcess
+		})
+	}
+	for _, f := range s.mu.list {
+		if f.step == awaitsComp || f.uid == 0 { // No queue holds a retained message, so it never comes again.
 			s.noteReceived(f)
-		} else if f.step == awaitsCopy {
-			copies++
 		}
 	}
-	s.mu.list = slices.DeleteFunc(s.mu.list, func(f *flight) bool {
-		isExcess := f.step == awaitsCopy && copies > maxCopies
-		if isExcess {
-			copies--
-		}
-		return isExcess
-	})
 	s.mu.resumed = time.Now()
 }

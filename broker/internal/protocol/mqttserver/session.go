@@ -216,6 +216,11 @@ func (c *connection) leaveSession(ctx context.Context) {
 	if c.lasting || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
 		change.Parts, change.Holder = devices.HolderPart, devices.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 	}
+	// PUBCOMP saves nothing, so the next connection would keep those flights as orphans. After a failure,
+	// the flights may be ahead of the changes that belong to them.
+	if c.lasting && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
+		change.Parts, change.Flights = change.Parts|devices.FlightsPart, c.appendFlights(nil)
+	}
 	_, err := c.server.change(ctx, c.vhost, change)
 	c.server.forgetHolder(c.holder, err)
 }
