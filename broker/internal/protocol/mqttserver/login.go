@@ -21,9 +21,9 @@ import (
 const (
 	// maxConnect bounds the packet CONNECT, in bytes, as in RabbitMQ.
 	maxConnect = 64 << 10
-	// A transport.Heartbeat waits for at least 2.5 intervals, less its timer's lead. With this share of the
-	// keep-alive as its interval, it waits for the 1.5 keep-alives that MQTT demands.
-	keepAliveShare = 0.7
+	// A transport.Heartbeat waits for at least five half intervals, and each may end 250 ms early. With this share
+	// of the keep-alive and this margin as its interval, it waits for the 1.5 keep-alives that MQTT demands.
+	keepAliveShare, keepAliveMargin = 600 * time.Millisecond, 500 * time.Millisecond
 )
 
 var subprotocols = []string{"mqtt", "mqttv3.1"}
@@ -95,7 +95,9 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		c.expiry = s.MaxExpiry
 	}
 	c.sender.init(c, min(p.Properties.Number(mqtt.ReceiveMaximum, s.Prefetch), s.Prefetch), min(p.Properties.Number(mqtt.AliasMaximum, 0), s.MaxAliases))
-	c.Heartbeat.In = time.Duration(float64(p.KeepAlive) * keepAliveShare * float64(time.Second))
+	if p.KeepAlive > 0 {
+		c.Heartbeat.In = time.Duration(p.KeepAlive)*keepAliveShare + keepAliveMargin
+	}
 	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
 	return nil
 }

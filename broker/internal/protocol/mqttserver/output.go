@@ -94,7 +94,7 @@ func (p peer) Describe(d *apitypes.Connection) {
 	if d.Protocol, d.AuthMechanism = "MQTT "+p.c.version.String(), p.c.mechanism; p.c.IsWeb() {
 		d.Protocol = "Web " + d.Protocol
 	}
-	d.Timeout = int64(p.c.Heartbeat.In.Seconds()/keepAliveShare + 0.5)
+	d.Timeout = int64(p.c.Heartbeat.In / keepAliveShare) // The margin is less than one share.
 	p.DescribeTLS(d)
 }
 
