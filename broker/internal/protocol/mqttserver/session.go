@@ -211,6 +211,7 @@ func (c *connection) leaveSession(ctx context.Context) {
 	s := c.server.session(c.vhost, c.client)
 	if s == nil || s.ID != c.holder {
 		c.server.forgetHolder(c.holder, c.claimError())
+		c.leaveShares(ctx)
 		return
 	}
 	if c.lasting || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
@@ -223,6 +224,15 @@ func (c *connection) leaveSession(ctx context.Context) {
 	}
 	_, err := c.server.change(ctx, c.vhost, change)
 	c.server.forgetHolder(c.holder, err)
+}
+
+// leaveShares follows a takeover. If that has ended the session, the new holder could not delete its
+// shared queues, because this connection still consumed them.
+func (c *connection) leaveShares(ctx context.Context) {
+	shares := slices.DeleteFunc(slices.Collect(maps.Values(c.subscriptions)), func(s *subscription) bool { return !s.isShared })
+	if len(shares) > 0 && c.server.record(ctx, nil) == nil { // This broker must know all members.
+		_ = c.server.discard(ctx, c.vhost, nil, shares) // A queue that stays expires.
+	}
 }
 
 // claimError is not nil if the connection's claim may still be applied.
