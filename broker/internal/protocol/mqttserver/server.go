@@ -41,6 +41,8 @@ type Config struct {
 	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
 	// CallContext bounds a wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
+	// CutOff returns an error while this broker has no majority.
+	CutOff func() error
 }
 
 // Server serves a broker's MQTT clients. A broker without a listener needs one too, because of Run.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -39,6 +41,7 @@ type steward struct {
 
 	// Server.Run owns these fields.
 	due     int64                // when to look again, in Unix milliseconds
+	cutOff  time.Time            // since when this broker has had no majority; zero while it has one
 	swept   time.Time            // when expired retained messages were last looked for
 	serving []string             // nil unless this broker leads
 	absent  map[string]time.Time // since when each holder's broker has been unreachable
@@ -74,6 +77,7 @@ func (s *Server) Run(ctx context.Context) {
 		began := time.Now()
 		var tick <-chan time.Time // Without devices, the steward has no timer.
 		if s.usage() != (devices.Usage{}) {
+			s.checkMajority(began)
 			s.look(ctx, began)
 			tick = time.After(time.Duration(min(max(t.due-time.Now().UnixMilli(), 0), 1000)) * time.Millisecond)
 		}
@@ -85,6 +89,27 @@ func (s *Server) Run(ctx context.Context) {
 			return
 		case <-t.wake:
 		case <-tick:
+		}
+	}
+}
+
+// checkMajority disconnects this broker's clients when the other brokers count them as disconnected. A client
+// that only subscribes would otherwise stay, and get nothing.
+func (s *Server) checkMajority(now time.Time) {
+	t, err := &s.steward, s.CutOff()
+	if err == nil {
+		t.cutOff = time.Time{}
+		return
+	}
+	if t.cutOff = cmp.Or(t.cutOff, now); now.Sub(t.cutOff) < lostTime {
+		return
+	}
+	s.mu.Lock()
+	clients := slices.Collect(maps.Values(s.mu.holders))
+	s.mu.Unlock()
+	for _, c := range clients {
+		if c != nil {
+			c.fail(mqtt.Errorf(mqtt.Unavailable, "%v", err))
 		}
 	}
 }

@@ -19,6 +19,7 @@ type Life interface {
 	Context() context.Context
 	Spawn(func()) bool
 	CallContext(context.Context) (context.Context, context.CancelFunc)
+	CutOff() error
 }
 
 // Config holds what the servers need. The other protocols take the logins and the version from AMQP's.
@@ -64,6 +65,7 @@ func Start(c Config) All {
 
 	m := c.MQTT
 	m.MQTT, m.Transport, m.Authenticate, m.MaxProperties, m.CallContext = settings.MQTT, t, c.AMQP.Authenticate, maxProperties, c.Life.CallContext
+	m.CutOff = c.Life.CutOff
 	mqtt := mqttserver.New(m)
 	c.Life.Spawn(func() { mqtt.Run(c.Life.Context()) })
 	serve(mqtt.Over(nil), listeners.MQTT, listeners.MQTTS)
