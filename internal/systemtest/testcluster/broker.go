@@ -29,6 +29,7 @@ type Broker struct {
 	Name string
 	// AMQP, HTTP and Backbone are the broker's addresses, which stay the same across restarts.
 	AMQP, HTTP, Backbone string
+	MQTT                 string // empty without Config.MQTT
 	// Data is the broker's data directory. Output is the file that collects the broker's output.
 	Data, Output string
 

@@ -34,6 +34,8 @@ type Config struct {
 	// Direct connects the brokers without wires. A wire is a proxy in this process that normally
 	// carries the traffic between two brokers. Without wires, Cut has no effect.
 	Direct bool
+	// MQTT gives each broker a listener for MQTT. It needs brokers on loopback.
+	MQTT bool
 	// Hosts lists one host for each broker. By default all brokers run on loopback, connected by
 	// wires.
 	Hosts []Host
@@ -69,7 +71,7 @@ func prepare(config Config) (*Cluster, error) {
 	if len(config.Hosts) == 0 {
 		// Get all ports in one call: a second call might return a port that the first has released.
 		var err error
-		if addresses, err = freeport.On(host, 3*config.Brokers); err != nil {
+		if addresses, err = freeport.On(host, 4*config.Brokers); err != nil {
 			return nil, err
 		}
 	}
@@ -80,6 +82,9 @@ func prepare(config Config) (*Cluster, error) {
 		b := c.place(config, addresses[3*i:], i)
 		if len(config.Hosts) > 0 {
 			b.mu.host = config.Hosts[i]
+		}
+		if config.MQTT {
+			b.MQTT = addresses[3*config.Brokers+i]
 		}
 		c.Brokers = append(c.Brokers, b)
 	}
@@ -140,7 +145,9 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 		}
 		list = append(list, other.Name+"="+address)
 	}
-	b.args = b.serve(config.Args...)
+	if b.args = b.serve(config.Args...); config.MQTT {
+		b.args = append(b.args, "--mqtt", b.MQTT)
+	}
 	if !config.Alone {
 		b.args = append(b.args, "--cluster", strings.Join(list, ","))
 	}

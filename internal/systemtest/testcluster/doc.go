@@ -23,6 +23,7 @@
 //   - -measure prints how long clients stall (make measure NAME=standstill);
 //   - -catchup prints how clients are affected while a mirror catches up (make measure NAME=catchup);
 //   - -two-sites cuts two federated clusters apart (make suite NAME=two-sites);
+//   - -devices runs MQTT devices with a ledger of their own (make suite NAME=devices);
 //   - -joins adds brokers under load (make suite NAME=members).
 //
 // A Solo is one standalone broker, for the suites crashtest and storagetest. Its Ledger also checks that a

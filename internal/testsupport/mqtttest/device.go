@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -20,7 +21,7 @@ var ErrBroken = errors.New("the broker has broken the session")
 type Device struct {
 	Version uint64
 	Connect string // the fields of CONNECT
-	Filter  string // as for Client.Subscribe
+	Filters string // the fields of SUBSCRIBE
 	// Patience is the silence after which the device sends PINGREQ. After twice that, it gives the connection up.
 	Patience time.Duration
 	// AtRelease delivers a message of QoS 2 at PUBREL. Otherwise the device delivers it at the first PUBLISH.
@@ -104,7 +105,7 @@ func (d *Device) handle(socket net.Conn, p Packet) error {
 	case "CONNACK":
 		return d.resume(socket, p)
 	case "SUBACK":
-		d.mu.subscribed = p.Number("results") <= 2
+		d.mu.subscribed = strings.Trim(p.Get("results"), "012") == ""
 	case "PUBLISH":
 		return d.receive(p)
 	case "PUBREL":
@@ -129,7 +130,7 @@ func (d *Device) resume(socket net.Conn, p Packet) error {
 		return fmt.Errorf("%w: got %v, want a session that is present", ErrBroken, p)
 	}
 	if d.mu.socket = socket; !d.mu.subscribed {
-		d.send(Packet{"SUBSCRIBE", "id=65535", "filter=" + d.Filter})
+		d.send(Parse("SUBSCRIBE id=65535 " + d.Filters))
 	}
 	for _, p := range d.mu.sent {
 		d.send(p)
