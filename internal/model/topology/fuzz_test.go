@@ -36,7 +36,7 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendUpdateMove(AppendPutOwnedParameter(b, move, LinkLevel), move, "2")
 	b = AppendPutMigrationValue(AppendSwapMigration(b, "f", "", "{}", "u"), "f", "count", "1")
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
-	return AppendPutMembers(AppendRaiseFormatLevel(b, 1), sampleMembers(7))
+	return AppendPutMembers(AppendRaiseFormatLevel(appendSampleDevices(b, "v"), 1), sampleMembers(7))
 }
 
 func sampleEnd(t testing.TB) []byte {

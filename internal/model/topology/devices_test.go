@@ -1,0 +1,47 @@
+package topology
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+)
+
+var sampleSession = devices.Session{
+	Client: "c", Holder: devices.Holder{ID: 1, Broker: "b", Tidying: true, Expiry: 2, Left: 3},
+	Will: []byte("will"), WillDelay: 4, Subscriptions: []byte("filters"), Flights: []byte("flights"),
+}
+
+func appendSampleDevices(dst []byte, vhost string) []byte {
+	dst = AppendChangeSession(dst, vhost, &devices.Change{Parts: devices.AllParts, Session: sampleSession})
+	dst = AppendRetain(dst, vhost, &devices.Retained{Key: "a.", Expires: 9, Message: []byte("stays")})
+	return AppendExpireRetained(AppendRetain(dst, vhost, &devices.Retained{Key: "a", Expires: 8, Message: []byte("expires")}), vhost, 8)
+}
+
+func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
+	d := newDriver(t)
+	d.apply(AppendPutVhost(nil, Vhost{Name: "v"}))
+	large := &devices.Retained{Key: "large", Message: bytes.Repeat([]byte("x"), 4<<20)}
+	if d.apply(AppendRetain(appendSampleDevices(nil, "v"), "v", large)); d.fx.Changed || !d.fx.DevicesChanged {
+		t.Errorf("got the effects %+v, want a change of the devices that spares the caches of routes", d.fx)
+	}
+	usage := d.state.DevicesUsage()
+	d.restart()
+	restored := d.state.Devices("v")
+	got := fmt.Sprint(*restored.Session("c"), *restored.RetainedAt("a."), restored.RetainedAt("a"), restored.Usage())
+	if want := fmt.Sprint(sampleSession, devices.Retained{Key: "a.", Expires: 9, Message: []byte("stays")}, nil, usage); got != want || usage.Retained != 2 {
+		t.Errorf("got %s, want %s and two retained messages", got, want)
+	}
+
+	takeover := AppendChangeSession(nil, "v", &devices.Change{IfHolder: 1, Parts: devices.HolderPart, Session: devices.Session{Client: "c", Holder: devices.Holder{ID: 2}}})
+	if expectCode(t, "a takeover", d.do(takeover), OK); !slices.Equal(d.fx.FormerHolders, []uint64{1}) {
+		t.Errorf("the former holders are %v, want 1", d.fx.FormerHolders)
+	}
+	expectCode(t, "a second takeover from the same holder", d.do(takeover), InUse)
+	if d.apply(AppendDeleteVhost(nil, "v")); d.state.DevicesUsage() != (devices.Usage{}) {
+		t.Errorf("the usage is %+v without the vhost, want none", d.state.DevicesUsage())
+	}
+	expectCode(t, "a change without the vhost", d.do(takeover), NoVhost)
+}
