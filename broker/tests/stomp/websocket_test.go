@@ -64,12 +64,17 @@ func TestOnlyUTF8IsSentAsText(t *testing.T) {
 
 func TestNothingInterruptsALargeMessage(t *testing.T) {
 	b := start(t)
-	c, body := b.dialWeb(nil).Login(), strings.Repeat("x", 12<<20)
+	c, body := b.dialWeb(nil).Login("heart-beat:0,1000"), strings.Repeat("x", 12<<20)
 	b.login().Do("SEND destination:/queue/q content-length:12582912", body)
 	c.Do("SUBSCRIBE id:s destination:/queue/q ack:client")
 	b.awaitMessages("q", 0, 1) // The socket can't hold the whole message.
 	bt.Must(t, c.WriteWeb(ws.NewPingFrame(nil)))
 	c.Send("BEGIN transaction:t receipt:r")
+	clock := b.login("heart-beat:0,1000")
+	for range 2 { // Meanwhile, a heartbeat of the first client becomes due.
+		_, err := clock.Read()
+		bt.Must(t, err)
+	}
 	got := map[string]int{}
 	for range 3 {
 		f := c.Next()

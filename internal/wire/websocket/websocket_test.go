@@ -19,7 +19,7 @@ func TestUpgrade(t *testing.T) {
 		path, headers, want string
 		accepted            bool
 	}{
-		{"/ws", headers, "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=", true}, // The keys are those of RFC 6455, 1.3.
+		{"/ws", headers, "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=", true}, // The keys come from RFC 6455, 1.3.
 		{"/ws/?token=1", headers + "Sec-WebSocket-Protocol: x, b, a\r\n", "Sec-WebSocket-Protocol: b\r\n", true},
 		{"/ws", headers + "Cookie: " + strings.Repeat("x", maxRequest/2) + "\r\n", " 101 ", true},
 		{"/ws", headers + "Cookie: " + strings.Repeat("x", maxRequest) + "\r\n", "", false},
