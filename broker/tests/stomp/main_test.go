@@ -84,6 +84,7 @@ func (b served) awaitQueues(n int) {
 // awaitMessages waits until a queue has the given numbers of ready and of unacked messages.
 func (b served) awaitMessages(queue string, ready, unacked int) {
 	b.t.Helper()
+	wait.For(b.t, "the queue "+queue, func() bool { return bt.HasQueue(b.t, b.Broker, queue) })
 	wait.For(b.t, "the numbers of messages in "+queue, func() bool {
 		q := bt.Get[struct {
 			Ready   int `json:"messages_ready"`
