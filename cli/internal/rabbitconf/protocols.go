@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"encoding/json"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -29,13 +30,51 @@ type protocolPlugin struct {
 var protocolPlugins = []protocolPlugin{
 	{name: "stomp", plain: "stomp", secure: "stomps", port: "61613"},
 	{name: "web_stomp", plain: "web-stomp", secure: "web-stomps", port: "15674", over: "stomp"},
+	{name: "mqtt", plain: "mqtt", secure: "mqtts", port: "1883"},
+	{name: "web_mqtt", plain: "web-mqtt", secure: "web-mqtts", port: "15675", over: "mqtt"},
 }
 
 // protocolRules translates the keys of protocolPlugins, except those that protocolconf knows.
 var protocolRules = slices.Concat(socketRules("stomp", "stomp", "stomps"), webRules("web_stomp", "web-stomp", "15674", "web-stomps", "15673"), []rule{
 	{key: "stomp.login_timeout", why: "a client has 10 seconds to log in"},
 	{key: "stomp.max_frame_size", why: "max-message-size limits a frame with content-length, and others may have 4 MiB", notable: true},
+}, socketRules("mqtt", "mqtt", "mqtts"), webRules("web_mqtt", "web-mqtt", "15675", "web-mqtts", "15676"), []rule{
+	{key: "mqtt.login_timeout", why: "a client has 10 seconds to log in"},
+	{key: "mqtt.subscription_ttl", do: subscriptionTTL, yields: sessionExpiry},
+	{key: "mqtt.max_packet_size_unauthenticated", do: warnUnless("65536", "CONNECT may have 64 KiB")},
+	{key: "mqtt.disconnect_on_unauthorized", do: warnUnless("true", "the broker disconnects a client that lacks a right")},
+	{key: "mqtt.sparkplug", do: warnUnless("false", "the dot in a topic such as spBv1.0 stays a dot in the routing key")},
+	{key: "mqtt.retained_message_store", do: warnUnless("rabbit_mqtt_retained_msg_store_dets", "all brokers store the retained messages on disk")},
+	{key: "mqtt.retained_message_store_dets_sync_interval", why: "all brokers store the retained messages on disk"},
+	{key: "mqtt.durable_queue_type", why: "a session's queues have the default queue type, and all durable queues are replicated"},
+	{key: "mqtt.mailbox_soft_limit", why: "messages of QoS 0 are dropped when 4 MiB wait for a clean session"},
+	{key: "mqtt.ssl_cert_client_id_from", why: "a client can take any client id, whatever its certificate says", risky: unless()},
+	{key: "mqtt.ssl_cert_login_san_type", why: "it applies only with mqtt.ssl_cert_client_id_from"},
+	{key: "mqtt.ssl_cert_login_san_index", why: "it applies only with mqtt.ssl_cert_client_id_from"},
+	{key: "mqtt.message_interceptors.*", why: "the broker doesn't add the client id to messages, so a client can forge that header", risky: unless("false")},
 })
+
+const sessionExpiry = "mqtt.max_session_expiry_interval_seconds"
+
+// subscriptionTTL translates the key that RabbitMQ had for sessionExpiry until 3.12. Its unit is the millisecond.
+func subscriptionTTL(t *translator, s Setting) {
+	if ms, err := strconv.ParseUint(s.Value, 10, 63); err == nil {
+		s.Value = strconv.FormatUint(min((ms+999)/1000, math.MaxUint32), 10)
+	} else if s.Value == "undefined" {
+		s.Value = "infinity"
+	}
+	s.Key = sessionExpiry
+	t.protocols = append(t.protocols, s)
+}
+
+// warnUnless is like onlyIf, for a setting whose loss the operator should know.
+func warnUnless(value, why string) func(*translator, Setting) {
+	return func(t *translator, s Setting) {
+		if s.Value != value {
+			t.warn(s, why)
+		}
+	}
+}
 
 // socketRules returns the rules that all plugins for TCP share.
 func socketRules(name, plain, secure string) []rule {
@@ -85,6 +124,9 @@ func (t *translator) addProtocols() {
 	unsafe := map[string]string{} // by plugin: a key that can't be left out safely
 	for i, l := range t.Left {
 		name, _, _ := strings.Cut(l.Key, ".")
+		if strings.HasPrefix(name, "anonymous_login") { // Only MQTT uses these keys.
+			name = "mqtt"
+		}
 		if l.Loss != Risky || !slices.ContainsFunc(protocolPlugins, func(p protocolPlugin) bool { return p.name == name }) {
 			continue
 		}
@@ -130,9 +172,15 @@ func (t *translator) addProtocols() {
 func (t *translator) addProtocolSettings() map[string]string {
 	values := map[string]string{}
 	for _, s := range t.protocols {
-		if _, err := protocolconf.Parse(map[string]string{s.Key: s.Value}); err != nil {
+		_, err := protocolconf.Parse(map[string]string{s.Key: s.Value})
+		switch given := t.given[ProtocolsFlag]; {
+		case err != nil && s.Key == "mqtt.prefetch": // RabbitMQ accepts any number, and the default is safe.
+			t.warn(s, strings.TrimPrefix(err.Error(), "protocols: "+s.Key+" ")+"; the default applies")
+		case err != nil:
 			t.leaveRisky(s, true, strings.TrimPrefix(err.Error(), "protocols: "+s.Key+" "))
-		} else {
+		case given != "" && !strings.Contains(given, s.Key):
+			t.warn(s, "--"+ProtocolsFlag+" replaces all such settings: repeat this one there")
+		default:
 			values[s.Key] = s.Value
 		}
 	}

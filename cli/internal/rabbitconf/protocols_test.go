@@ -1,6 +1,7 @@
 package rabbitconf
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 
@@ -47,22 +48,63 @@ func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
 		"terms": {files{plugins: web, terms: `[{rabbitmq_stomp, [{tcp_listeners, [{"127.0.0.1", 1}]}, {default_user, [{login, "u"}, {passcode, "p"}]}]},
 			{rabbitmq_web_stomp, [{tcp_config, []}]}].`}, `--stomp=127.0.0.1:1|--web-stomp=-|{"stomp.default_pass":"p","stomp.default_user":"u"}`},
 	} {
-		t.Run(name, func(t *testing.T) {
-			got := describe(t, c.files)
-			for want := range strings.SplitSeq(c.want+"|!risky|!error", "|") {
-				text, absent := strings.CutPrefix(want, "!")
-				if absent && strings.HasPrefix(text, "--") {
-					text = "\n" + text // A reason may name the flag.
-				}
-				if strings.Contains("\n"+got, text) == absent {
-					t.Errorf("want %q, got:\n%s", want, got)
-				}
-			}
-		})
+		t.Run(name, func(t *testing.T) { expectProtocols(t, c.files, c.want) })
 	}
 }
 
 func TestAFileAloneOpensOnlyTheListenersThatItNames(t *testing.T) {
 	wantTranslation(t, "stomp.listeners.tcp.default = 61000", "stomp", "0.0.0.0:61000", "")
 	wantTranslation(t, "stomp.default_vhost = v", "stomp", "", "")
+}
+
+// expectProtocols checks the texts between the bars of want. A text after ! must be absent.
+func expectProtocols(t *testing.T, installation files, want string) {
+	t.Helper()
+	got := describe(t, installation)
+	for one := range strings.SplitSeq(want+"|!risky|!error", "|") {
+		text, absent := strings.CutPrefix(one, "!")
+		if absent && strings.HasPrefix(text, "--") {
+			text = "\n" + text // A reason may name the flag.
+		}
+		if strings.Contains("\n"+got, text) == absent {
+			t.Errorf("want %q, got:\n%s", one, got)
+		}
+	}
+}
+
+func TestMQTTOpensItsListenersOnlyIfThatIsSafe(t *testing.T) {
+	const open, closed = "--mqtt=0.0.0.0:1883|--web-mqtt=0.0.0.0:15675|", "!--mqtt|!--web-mqtt|"
+	issued := testcert.NewAuthority(t).Issue("broker")
+	own := func(prefix string) string {
+		return prefix + "certfile = " + issued.CertFile + "\n" + prefix + "keyfile = " + issued.KeyFile + "\n"
+	}
+	mqtts := own(amqpTLS) + "mqtt.listeners.ssl.1 = 8883\nssl_options.verify = verify_peer\nssl_options.cacertfile = " + issued.CertFile + "\n"
+	for name, c := range map[string]struct {
+		files files
+		want  string
+	}{
+		"defaults":      {files{}, open + "!--stomp|!notable"},
+		"no web":        {files{"enabled_plugins": "[rabbitmq_mqtt]."}, "--mqtt=|!--web-mqtt|!notable"},
+		"no plugin":     {files{"enabled_plugins": "[].", conf: "mqtt.listeners.tcp.1 = 1"}, closed + "rabbitmq_mqtt is not enabled"},
+		"tls":           {files{conf: mqtts + "ssl_options.fail_if_no_peer_cert = false\nmqtt.ssl_cert_login = true"}, "--mqtts=0.0.0.0:8883|--tls-client-ca=|--tls-client-optional=true"},
+		"web tls":       {files{conf: own("web_mqtt.ssl.") + "web_mqtt.ssl.ip = 10.0.0.1"}, "--web-mqtts=10.0.0.1:15676|--tls-cert="},
+		"client ids":    {files{conf: mqtts + "mqtt.ssl_cert_client_id_from = distinguished_name"}, closed + "mqtt.ssl_cert_client_id_from can't be applied"},
+		"annotation":    {files{conf: "mqtt.message_interceptors.incoming.set_client_id_annotation.enabled = true"}, closed + "forge"},
+		"anonymous":     {files{conf: "anonymous_login_user = none\nanonymous_login_pass = \"True\" ; x"}, open + `{"anonymous_login_pass":"\"True\" ; x","anonymous_login_user":"none"}`},
+		"bad anonymous": {files{terms: `[{rabbit, [{anonymous_login_user, <<"">>}]}].`}, closed + "anonymous_login_user can't be applied"},
+		"bad switch":    {files{conf: "mqtt.allow_anonymous = no"}, closed + "want true or false"},
+		"replaced":      {files{conf: "mqtt.allow_anonymous = false", "--protocols": "{mqtt.vhost: v}"}, "notable rabbitmq.conf line 1|repeat this one there"},
+		"ttl":           {files{conf: "mqtt.subscription_ttl = 1800001"}, open + `{"` + sessionExpiry + `":"1801"}`},
+		"no ttl":        {files{conf: "mqtt.subscription_ttl = undefined"}, `"infinity"`},
+		"both ttls":     {files{conf: sessionExpiry + " = 5\nmqtt.subscription_ttl = 1000"}, `:"5"}`},
+		"prefetch":      {files{conf: "mqtt.prefetch = 5000"}, open + "!--protocols|the default applies"},
+		"differences":   {files{conf: "mqtt.disconnect_on_unauthorized = false\nmqtt.max_packet_size_unauthenticated = 9\nmqtt.sparkplug = true"}, open + "disconnects|64 KiB|spBv1.0"},
+		"tuning": {files{conf: "mqtt.num_acceptors.ssl = 1\nmqtt.ssl_cert_login_san_type = dns\nmqtt.durable_queue_type = quorum\nmqtt.mailbox_soft_limit = 1\n" +
+			"mqtt.disconnect_on_unauthorized = true\nmqtt.tcp_listen_options.linger.on = true\nweb_mqtt.cowboy_opts.timeout = 1"}, open + "!notable"},
+		"terms": {files{terms: `[{rabbitmq_mqtt, [{tcp_listeners, [{"127.0.0.1", 1}]}, {default_user, <<"u">>}, {allow_anonymous, false}]},
+			{rabbitmq_web_mqtt, [{tcp_config, [{port, 2}]}]}].`}, `--mqtt=127.0.0.1:1|--web-mqtt=0.0.0.0:2|{"mqtt.allow_anonymous":"false","mqtt.default_user":"u"}`},
+	} {
+		c.files["enabled_plugins"] = cmp.Or(c.files["enabled_plugins"], "[rabbitmq_web_mqtt, rabbitmq_management].")
+		t.Run(name, func(t *testing.T) { expectProtocols(t, c.files, c.want) })
+	}
 }

@@ -11,10 +11,11 @@ const amqpTLS = "ssl_options."
 // tlsPrefixes lists the key prefix of each listener's TLS options. A broker has one certificate for
 // all listeners. That certificate comes from the first prefix whose options are in use.
 var tlsPrefixes = []tlsPrefix{
-	{amqpTLS, []string{"amqps", "stomps"}},
+	{amqpTLS, []string{"amqps", "stomps", "mqtts"}},
 	{"management.ssl.", []string{"https"}},
 	{"management.listener.ssl_opts.", []string{"https"}},
 	{"web_stomp.ssl.", []string{"web-stomps"}},
+	{"web_mqtt.ssl.", []string{"web-mqtts"}},
 }
 
 type tlsPrefix struct {

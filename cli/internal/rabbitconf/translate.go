@@ -84,7 +84,9 @@ func (t *translator) translate(settings []Setting) Translation {
 
 var (
 	// freeText matches the keys whose values can hold any character.
-	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
+	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
+	// credential matches the keys of user names and passwords.
+	credential = regexp.MustCompile(`((default|anonymous_login)_(user|pass)|\.password)$`)
 	// commented matches a number, an address or a word before a comment in the style of INI files.
 	commented = regexp.MustCompile(`^([\w.:]+)\s+;.*`)
 	// switches matches the keys that are translated differently for true and for false.
@@ -97,7 +99,7 @@ func (t *translator) tidy(s *Setting) {
 	if !freeText.MatchString(s.Key) {
 		s.Value = commented.ReplaceAllString(s.Value, "$1")
 	}
-	if !strings.HasSuffix(s.Key, "default_user") && !strings.HasSuffix(s.Key, "default_pass") && !strings.HasSuffix(s.Key, ".password") {
+	if !credential.MatchString(s.Key) {
 		s.Value = strings.Trim(s.Value, `"`)
 	}
 	switch lower := strings.ToLower(s.Value); {

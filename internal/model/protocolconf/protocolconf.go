@@ -74,6 +74,10 @@ func (c *Config) setters() map[string]func(string) error {
 		"web_stomp.use_http_auth":      either(&w.HTTPLogin, "true", "false"),
 		"web_stomp.proxy_protocol":     either(&w.Proxied, "true", "false"),
 
+		// Parse sets the keys in alphabetical order, so mqtt.default_user and mqtt.default_pass override these two.
+		"anonymous_login_user": name(&m.User),
+		"anonymous_login_pass": func(v string) error { m.Password = v; return nil },
+
 		"mqtt.allow_anonymous":                     either(&m.Anonymous, "true", "false"),
 		"mqtt.default_user":                        name(&m.User),
 		"mqtt.default_pass":                        func(v string) error { m.Password = v; return nil },
@@ -109,6 +113,9 @@ func Parse(values map[string]string) (Config, error) {
 		} else if err := set(value); err != nil {
 			errs = append(errs, fmt.Errorf("protocols: %s %q: %w", key, value, err))
 		}
+	}
+	if values["anonymous_login_user"] == "none" || values["anonymous_login_pass"] == "none" {
+		c.MQTT.Anonymous = false
 	}
 	return c, errors.Join(errs...)
 }
