@@ -24,6 +24,10 @@ var ListenerProtocols = []ListenerProtocol{
 	{"stomp/ssl", "STOMP over TLS", "rabbitmq_stomp", "stomps stomp+tls stomp+ssl"},
 	{"http/web-stomp", "STOMP over WebSockets", "rabbitmq_web_stomp", "web-stomp web_stomp webstomp"},
 	{"https/web-stomp", "STOMP over WebSockets and TLS (HTTPS)", "rabbitmq_web_stomp", "web-stomps web-stomp/tls web-stomp/ssl web_stomp/tls web_stomp/ssl"},
+	{"mqtt", "MQTT", "rabbitmq_mqtt", "mqtt3.1 mqtt3.1.1 mqtt5.0 mqtt31 mqtt311 mqtt5 mqtt50 mqtt3_1 mqtt3_1_1 mqtt5_0"},
+	{"mqtt/ssl", "MQTT over TLS", "rabbitmq_mqtt", "mqtts mqtt+tls mqtt+ssl"},
+	{"http/web-mqtt", "MQTT over WebSockets", "rabbitmq_web_mqtt", "web-mqtt web_mqtt webmqtt"},
+	{"https/web-mqtt", "MQTT over WebSockets and TLS (HTTPS)", "rabbitmq_web_mqtt", "web-mqtts web-mqtt/tls web-mqtt/ssl web_mqtt/tls web_mqtt/ssl"},
 }
 
 // FindListenerProtocol returns the protocol with the given name or alias, in any case. An unknown protocol

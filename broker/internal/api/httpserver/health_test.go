@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 func TestHealthChecksSayWhatIsWrong(t *testing.T) {
@@ -26,6 +28,9 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check(checks+"protocol-listener/amqp091", 200, `"protocol":"amqp"`)
 	check(checks+"protocol-listener/web-stomp", 503, `"missing":"web-stomp"`)
 	check(checks+"protocol-listener/stomp,amqp", 200, `"protocol":"amqp"`)
+	f.node.Listeners = append(f.node.Listeners, apitypes.Listener{Protocol: "http/web-mqtt"})
+	check(checks+"protocol-listener/web-mqtt", 200, `"protocol":"http/web-mqtt"`)
+	f.node.Listeners = f.node.Listeners[:len(f.node.Listeners)-1]
 	check(checks+"protocol-listener/amqps", 503, `"missing":"amqps","protocols":["amqp"]`)
 	check(checks+"certificate-expiration/1/months", 200, "ok")
 	check(checks+"certificate-expiration/1/Months", 200, "ok")
