@@ -20,6 +20,10 @@ var clusterProtocols = []clusterProtocol{
 	{"STOMP", "stomp", 61613, `printf 'CONNECT\n\n\0SEND\ndestination:/queue/news\n\nhi\0DISCONNECT\nreceipt:1\n\n\0' | curl -s telnet://%s`},
 	{"Web STOMP", "web-stomp", 15682, `node --experimental-websocket -e 'w = new WebSocket("ws://%s/ws"); w.onmessage = m => console.log(m.data); ` +
 		`w.onopen = () => w.send("CONNECT\n\n\0SUBSCRIBE\ndestination:/queue/news\n\n\0")'`},
+	{"MQTT", "mqtt", 1883, `mosquitto_pub -L mqtt://%[1]s/news -q 1 -r -m hi && mosquitto_sub -L mqtt://%[1]s/news -C 1`},
+	// The bytes are a CONNECT, and a SUBSCRIBE to news.
+	{"Web MQTT", "web-mqtt", 15702, `node --experimental-websocket -e 'w = new WebSocket("ws://%s/ws", "mqtt"); w.onmessage = async m => console.log((await m.data.text()).match(/[a-z]+/g) ?? "ok"); ` +
+		`w.onopen = () => w.send(Buffer.from("100c00044d5154540402000000008209000100046e65777300", "hex"))'`},
 }
 
 func (p clusterProtocol) portFlag() string { return p.flag + "-port" }

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"encoding/hex"
 	"fmt"
 	"io"
 	"maps"
@@ -69,6 +70,35 @@ func TestTheClustersLinesToTryWork(t *testing.T) {
 	testsupport.Must(t, err)
 	if response.Body.Close(); response.StatusCode != http.StatusSwitchingProtocols {
 		t.Errorf("the WebSocket handshake got %s, want 101", response.Status)
+	}
+}
+
+func TestTheClustersLinesForMQTTWork(t *testing.T) {
+	t.Parallel()
+	text := clusterAt(t).Stderr.WaitFor(t, `"hex"`)
+	plain, web := regexp.MustCompile(`mosquitto_sub -L mqtt://([^/]+)/news`).FindStringSubmatch(text), regexp.MustCompile(`ws://([^/]+)/ws", "mqtt".*"(\w+)", "hex"`).FindStringSubmatch(text)
+	if plain == nil || web == nil {
+		t.Fatalf("want a line for MQTT and one for Web MQTT in: %s", text)
+	}
+	packets, err := hex.DecodeString(web[2])
+	testsupport.Must(t, err)
+	// A mask of zeros leaves the payload of a WebSocket frame as it is.
+	upgrade := "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: mqtt\r\n" +
+		"Sec-WebSocket-Key: " + strings.Repeat("A", 22) + "==\r\n\r\n" + string([]byte{0x82, 0x80 | byte(len(packets)), 0, 0, 0, 0})
+	for address, before := range map[string]string{plain[1]: "", web[1]: upgrade} {
+		conn, err := net.Dial("tcp", address)
+		testsupport.Must(t, err)
+		defer conn.Close()
+		testsupport.Must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+		_, err = io.WriteString(conn, before+string(packets))
+		const subAck = "\x90\x03\x00\x01\x00"
+		answer, buffer := "", make([]byte, 512)
+		for n := 0; err == nil && !strings.HasSuffix(answer, subAck); answer += string(buffer[:n]) {
+			n, err = conn.Read(buffer)
+		}
+		if err != nil {
+			t.Errorf("%s answered %q and %v, want a SUBACK", address, answer, err)
+		}
 	}
 }
 
