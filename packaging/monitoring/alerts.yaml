@@ -61,6 +61,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} discards messages ({{ $labels.cause }}): see mirrormq queue show"
+      - alert: MirrorMQDropsMQTTMessages
+        # Clients ask for expiry, and a clean session may end at any time.
+        expr: increase(mirrormq_mqtt_messages_dropped_total{reason!~"expired|session_ended"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops messages for MQTT clients ({{ $labels.reason }})"
+      - alert: MirrorMQNearMQTTLimit
+        expr: mirrormq_mqtt_sessions_bytes > 0.9 * mirrormq_mqtt_limit_bytes or mirrormq_mqtt_retained_bytes > 0.9 * mirrormq_mqtt_limit_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "MQTT sessions or retained messages take over 90% of their limit at {{ $labels.instance }}: raise the memory watermark"
       - alert: MirrorMQSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(mirrormq_log_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m

@@ -104,6 +104,8 @@ type Totals struct {
 	ExchangeTypes map[string]ExchangeTraffic // by type; AMQP's own types are not counted
 	Replayed      uint64                     // messages copied from recent histories to new bindings
 
+	MQTT MQTT
+
 	ConnectionsOpened, ConnectionsClosed          uint64
 	ChannelsOpened, ChannelsClosed                uint64
 	QueuesDeclared, QueuesCreated, QueuesDeleted  uint64

@@ -1,7 +1,7 @@
 package figures
 
 // MQTTDrop is a reason for which a broker has not sent a message to an MQTT client.
-type MQTTDrop int
+type MQTTDrop uint8
 
 // The reasons. Each counts a message once for each client.
 const (

@@ -57,7 +57,7 @@ func addOwnMetrics(t *testing.T, page *reference.Page) {
 	titles := map[string]string{
 		"messages": "Messages", "dead": "Messages", "gets": "Messages", "queue": "Each queue",
 		"exchange": "Exchanges", "exchanges": "Exchanges", "history": "Exchanges", "link": "Links", "links": "Links",
-		"broker": "Cluster", "group": "Cluster", "mirror": "Cluster", "promotions": "Cluster",
+		"broker": "Cluster", "group": "Cluster", "mirror": "Cluster", "promotions": "Cluster", "mqtt": "MQTT",
 	}
 	sections := map[string][][]string{}
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
