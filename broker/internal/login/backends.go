@@ -105,7 +105,7 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 func Check(settings map[string]string, hasCA bool) error {
 	b, err := Open(context.Background(), settings, slog.New(slog.DiscardHandler))
 	if err == nil && !hasCA && slices.Equal(b.config.Mechanisms, []string{loginconf.External}) {
-		return errors.New("logins: auth_mechanisms: EXTERNAL is the only mechanism, but amqps has no client CA")
+		return errors.New("logins: auth_mechanisms: EXTERNAL is the only mechanism, but no listener asks for certificates: set tls-client-ca")
 	}
 	return err
 }

@@ -212,7 +212,7 @@ function Listing<T>({
           <Empty title={`You have no ${kind}.`}>You need the tag monitoring to see other users' clients.</Empty>
         ) : (
           <Empty title={`There are no ${kind}.`}>
-            Clients connect with AMQP 0-9-1, as to RabbitMQ. <Address />
+            Clients connect with AMQP 0-9-1, MQTT or STOMP, as to RabbitMQ. <Address />
           </Empty>
         )
       }

@@ -19,7 +19,7 @@ interface Permission {
 }
 
 const tags: [string, string][] = [
-  ["", "none: AMQP only"],
+  ["", "none: messaging only"],
   ["management", "management: sees own virtual hosts and connections"],
   ["policymaker", "policymaker: also sets policies"],
   ["monitoring", "monitoring: also sees all connections and brokers"],
