@@ -33,7 +33,7 @@ type Connection struct {
 // These lists hold parts of the names of the protocols that MirrorMQ serves.
 var (
 	alwaysServed   = []string{"0-9", "0-8"}
-	servedOnDemand = []string{"STOMP"} // Their listeners are off by default.
+	servedOnDemand = []string{"STOMP", "MQTT"} // Their listeners are off by default.
 )
 
 func (c Connection) speaks(protocols []string) bool {
@@ -64,7 +64,7 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 			Host:       object.Get("peer_host").Str, Protocol: object.Get("protocol").Str, Mechanism: object.Get("auth_mechanism").Str,
 		}
 		isDirect := object.Get("type").Str == "direct" || strings.Contains(one.Host, " ") // MirrorMQ shows a link's name as its host.
-		if one.Internal = isDirect && !strings.Contains(one.Protocol, "MQTT") && !strings.Contains(one.Protocol, "STOMP"); one.Internal {
+		if one.Internal = isDirect && !one.speaks(servedOnDemand); one.Internal {
 			one.Host = ""
 		}
 		if one.Bare = !object.Get("type").Exists() && one.Host == "" && one.ClientName == ""; one.Bare {

@@ -49,6 +49,7 @@ func (s *survey) report() apitypes.MigrationReport {
 	s.checkExchanges(&f)
 	s.checkStreams(&f)
 	s.checkClients(&f)
+	s.checkMQTT(&f)
 	s.checkVersion(&f)
 	if s.hasAMQP() {
 		for _, q := range s.queues {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
@@ -137,7 +138,7 @@ func (s *survey) checkClients(f *findings) {
 	f.about(distinct(foreign), leftOut, "protocols", "These clients use a protocol that MirrorMQ doesn't accept from clients.",
 		"Change them to AMQP 0-9-1. Or keep the old broker for them, and connect it with a shovel.")
 	f.about(distinct(optional), warning, "listeners", "These clients use a protocol whose listener is off by default. A migration copies no settings for protocols.",
-		"Before these clients move, start the brokers with the listener's flag, such as --stomp or --web-stomp, or with --rabbitmq-config.")
+		"Before these clients move, start the brokers with the listener's flag, such as --mqtt or --web-stomp, or with --rabbitmq-config.")
 	f.about(distinct(certified), warning, "certificate-logins", "These clients log in with a certificate alone (EXTERNAL). A migration copies no settings for logins.",
 		"Give the brokers the old broker's settings for certificates before these clients move.")
 	f.about(distinct(guests), warning, "remote-guest", "These clients log in as guest from another host. By default, MirrorMQ accepts guest only over loopback.",
@@ -147,6 +148,18 @@ func (s *survey) checkClients(f *findings) {
 	f.about(distinct(internal), note, "internal-clients",
 		"The old broker's own shovels and federation links keep it busy, so the drain waits for the finish.",
 		"To stop them there, the finish needs the tag administrator. Without it, use --drain once all other clients have moved.")
+}
+
+// checkMQTT reports the state of MQTT that stays behind. The old broker's API doesn't show that state, so
+// clients and the queues of sessions stand for it.
+func (s *survey) checkMQTT(f *findings) {
+	sessions := s.bridged(func(q *Queue) bool { return strings.HasPrefix(q.Name, "mqtt-subscription-") })
+	if len(sessions) > 0 || slices.ContainsFunc(s.clients, func(c Connection) bool { return c.speaks([]string{"MQTT"}) }) {
+		f.add(warning, "mqtt-retained", "MQTT's retained messages and wills stay at the old broker.",
+			"Publish the retained messages again in this cluster. A device sets its will anew when it connects.")
+	}
+	f.about(sessions, note, "mqtt-sessions", "These queues of lasting MQTT sessions come with their bindings. A device continues its session when it connects to this cluster.",
+		"Let a device of MQTT 5 subscribe again if it needs its subscriptions' options or identifiers.")
 }
 
 // checkVersion reports how the old broker's version or service affects the migration.

@@ -63,13 +63,13 @@ func TestReportOnRabbitMQ3WithPlugins(t *testing.T) {
 			{"name":"sharding: parts - rabbit@a - 0","messages_ready":0}]`,
 		"exchanges": `[{"name":"later","type":"x-delayed-message","messages_delayed":3},{"name":"seen","type":"x-recent-history"},{"name":"parts","type":"x-modulus-hash"}]`,
 		"consumers": `[{"queue":{"name":"big"},"exclusive":true,"channel_details":[]}]`,
-		"connections": `[{"user":"me","peer_host":"h1","protocol":"MQTT 3.1.1"},{"user":"ldap","peer_host":"h2","protocol":"AMQP 0-9-1"},
+		"connections": `[{"user":"me","peer_host":"h1","protocol":"AMQP 1.0"},{"user":"ldap","peer_host":"h2","protocol":"AMQP 0-9-1"},
 			{"user":"me","peer_host":"h3","auth_mechanism":"EXTERNAL","protocol":"Web STOMP 1.2"},{"name":"shovel","user":"none","type":"direct","protocol":"Direct 0-9-1"}]`,
 		"user-limits": `[{"user":"me","value":{"max-connections":6}}]`,
 	})).report()
 	expectFindings(t, report,
 		"left-out delayed-messages: later (3 waiting messages)", "left-out caches: exchange seen", "left-out shards: parts",
-		"left-out streams: log (7 messages)", "left-out protocols: MQTT 3.1.1: me (h1)", "left-out external-users: ldap", "unread counts: lost",
+		"left-out streams: log (7 messages)", "left-out protocols: AMQP 1.0: me (h1)", "left-out external-users: ldap", "unread counts: lost",
 		"warning permissions: /", "warning hashes: parts", "warning listeners: Web STOMP 1.2: me (h3)",
 		"warning certificate-logins: me (h3)", "warning disk", "warning exclusive-consumers: big",
 		"warning single-active-consumer: one", "warning length-limits: ring", "warning queues-down: lost", "warning connection-limits: user me (limit 6)",
@@ -78,6 +78,13 @@ func TestReportOnRabbitMQ3WithPlugins(t *testing.T) {
 	if report.Comes.Messages != 7 || report.Connections != 4 {
 		t.Errorf("the report has %d messages and %d connections, want 7 and 4", report.Comes.Messages, report.Connections)
 	}
+}
+
+func TestReportSaysWhichPartsOfMQTTMove(t *testing.T) {
+	expectFindings(t, surveyOf(t, played("3.10.8", answers{"connections": `[{"user":"me","peer_host":"h1","type":"direct","protocol":"MQTT 3.1.1"}]`})).report(),
+		"warning listeners: MQTT 3.1.1: me (h1)", "warning mqtt-retained", "note version")
+	expectFindings(t, surveyOf(t, played("3.10.8", answers{"queues": `[{"name":"mqtt-subscription-aqos1","messages_ready":1}]`})).report(),
+		"warning mqtt-retained", "note mqtt-sessions: mqtt-subscription-aqos1", "note version")
 }
 
 func TestReportOnRabbitMQ4(t *testing.T) {
