@@ -17,6 +17,8 @@ spec:
     # Uncomment these together with their flags below.
     # - {name: stomp, port: 61613, targetPort: stomp}
     # - {name: web-stomp, port: 15674, targetPort: web-stomp}
+    # - {name: mqtt, port: 1883, targetPort: mqtt}
+    # - {name: web-mqtt, port: 15675, targetPort: web-mqtt}
 ---
 # This service gives each broker a DNS name for other brokers and clients.
 apiVersion: v1
@@ -101,6 +103,8 @@ spec:
             - --prometheus=0.0.0.0:15692
             # - --stomp=0.0.0.0:61613
             # - --web-stomp=0.0.0.0:15674
+            # - --mqtt=0.0.0.0:1883
+            # - --web-mqtt=0.0.0.0:15675
             - --backbone=0.0.0.0:6222
             # All brokers use the same list of NAME=HOST:PORT. Clients are given these hosts too.
             - >-
@@ -131,6 +135,8 @@ spec:
             - {name: backbone, containerPort: 6222}
             - {name: stomp, containerPort: 61613}
             - {name: web-stomp, containerPort: 15674}
+            - {name: mqtt, containerPort: 1883}
+            - {name: web-mqtt, containerPort: 15675}
           # A starting broker first reads its log. Killing it would only make it start over.
           startupProbe:
             httpGet: {path: /healthz, port: http}
