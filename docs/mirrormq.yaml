@@ -36,7 +36,7 @@ data: /var/lib/mirrormq
 #tls-cert: /etc/mirrormq/cert.pem
 #tls-key: /etc/mirrormq/key.pem
 
-# Clients of amqps and stomps have to show a certificate that this authority has signed.
+# Clients of amqps, stomps and mqtts have to show a certificate that this authority has signed.
 #tls-client-ca: /etc/mirrormq/clients.pem
 
 # With true, clients without such a certificate may log in with a password.
@@ -48,14 +48,20 @@ data: /var/lib/mirrormq
 # AMQP connections from these addresses begin with a header of the PROXY protocol.
 #proxy-from: [10.0.0.5, 10.0.1.0/24]
 
-# STOMP, over TCP and over WebSocket, without and with TLS. See docs/stomp.md.
+# STOMP, over TCP and over WebSocket, without and with TLS. See docs/messaging/stomp.md.
 #stomp: 0.0.0.0:61613
 #stomps: 0.0.0.0:61614
 #web-stomp: 0.0.0.0:15674
 #web-stomps: 0.0.0.0:15673
 
+# MQTT, in the same four ways. See docs/messaging/mqtt.md.
+#mqtt: 0.0.0.0:1883
+#mqtts: 0.0.0.0:8883
+#web-mqtt: 0.0.0.0:15675
+#web-mqtts: 0.0.0.0:15676
+
 # The other settings of these protocols, with the keys of rabbitmq.conf.
-#protocols: {stomp.default_vhost: shop, web_stomp.ws_path: /ws}
+#protocols: {stomp.default_vhost: shop, mqtt.allow_anonymous: false}
 
 # Metrics under RabbitMQ's names, for its dashboards. They need no password.
 #prometheus: 127.0.0.1:15692

@@ -1,5 +1,5 @@
 // Package mqttserver serves the clients of MQTT 3.1, 3.1.1 and 5, over TCP and over WebSocket. It owns the
-// meaning of their packets (docs/mqtt.md). Package transport has the sockets, package messaging moves the
+// meaning of their packets (docs/messaging/mqtt.md). Package transport has the sockets, package messaging moves the
 // messages, and package devices holds the sessions and the retained messages on all brokers.
 //
 //	CONNECT                                  login.go, session.go

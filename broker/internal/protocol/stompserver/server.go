@@ -1,5 +1,5 @@
 // Package stompserver serves the clients of STOMP 1.0 to 1.2, over TCP and over WebSocket. It owns the
-// meaning of their frames, which is RabbitMQ's (docs/stomp.md). Package transport has the sockets, and
+// meaning of their frames, which is RabbitMQ's (docs/messaging/stomp.md). Package transport has the sockets, and
 // package messaging does what the frames ask for.
 //
 //	CONNECT                     login.go
