@@ -145,6 +145,26 @@ func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 	}
 }
 
+// A heartbeat in the middle of a STOMP frame would become a part of its body.
+func TestNoHeartbeatInterruptsAWholeBody(t *testing.T) {
+	for whole, want := range map[bool]bool{false: true, true: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, out := newTestService(nil, nil), new(bytes.Buffer)
+			memory := &s.held.bodies
+			memory.maxBytes = 1
+			memory.bytes.Add(1)
+			c := s.newConnection(Client{Heartbeat: time.Second, WholeBodies: whole}, textPeer{out})
+			w := newWriter(t.Context(), c)
+			w.bodies = &oneBody{}
+			time.AfterFunc(3*time.Second, func() { memory.bytes.Add(-1); memory.wakeNext() })
+			testsupport.Must(t, w.reloadBody(&delivery{to: &consumer{channelQueue: &channelQueue{buffer: &groupBuffer{}}}}))
+			if got := out.Len() > 0; got != want {
+				t.Errorf("WholeBodies is %t, and the writer sent %q while it waited for memory", whole, out)
+			}
+		})
+	}
+}
+
 // slowClient reads 500 kB a second.
 type slowClient struct{ net.Conn }
 
