@@ -115,7 +115,12 @@ func (c *Client) Read() (Frame, error) {
 	if !c.isWeb {
 		return readFrame(c.input)
 	}
-	message, err := ws.ReadFrame(c.input)
+	var message ws.Frame
+	var err error
+	if message.Header, err = ws.ReadHeader(c.input); err == nil {
+		message.Payload = make([]byte, message.Header.Length)
+		_, err = io.ReadFull(c.input, message.Payload)
+	}
 	switch {
 	case err != nil:
 		return Frame{}, errors.New("no close of WebSocket: " + err.Error())

@@ -11,13 +11,13 @@
 //	clean sessions' messages                 hub.go
 //	wills, expiry, a lost broker             steward.go
 //
-// # Where messages wait
+// # Queues
 //
 // All messages pass a topic exchange. A lasting session has RabbitMQ's durable queues, one for its
 // subscriptions of QoS 0 and one for the others. A shared subscription has one queue for all its members.
 // Clean sessions have none: each broker has one queue for all of them, the hub, and matches their filters itself.
 //
-// # Who holds a session
+// # The holder of a session
 //
 // CONNECT replaces the session's holder, on condition that the holder has not changed meanwhile. The
 // former holder's broker sees that change, and closes the former connection. All other changes of a session

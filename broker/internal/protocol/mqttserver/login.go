@@ -117,7 +117,7 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	case s.Anonymous:
 		given.User, given.Password = s.User, s.Password
 	default:
-		return nil, mqtt.Errorf(mqtt.BadLogin, "the client has sent no login, and mqtt.allow_anonymous is false")
+		return nil, mqtt.Errorf(mqtt.BadLogin, "the client has sent no login, and anonymous logins are turned off")
 	}
 	given.Vhost = c.vhost
 	identity, err := s.Authenticate(ctx, given)
