@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"strings"
@@ -255,7 +256,7 @@ func (h *hub) change(ctx context.Context, appendOp func([]byte, *topology.Bindin
 	defer cancel()
 	results, err := s.Store.Change(ctx, ops)
 	if err != nil {
-		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a subscription: %v", err)
+		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a subscription: %v", cmp.Or(context.Cause(ctx), err))
 	}
 	for _, r := range results {
 		if refusal := r.Refusal(h.vhost); refusal != nil {

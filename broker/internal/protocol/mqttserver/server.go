@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -108,7 +109,7 @@ func (s *Server) record(ctx context.Context, ops []byte) error {
 	ctx, cancel := s.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
 	if err := s.Store.Record(ctx, ops); err != nil {
-		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a change: %v", err)
+		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a change: %v", cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
 }

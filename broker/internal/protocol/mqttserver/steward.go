@@ -76,8 +76,13 @@ func (s *Server) Run(ctx context.Context) {
 	for {
 		began := time.Now()
 		var tick <-chan time.Time // Without devices, the steward has no timer.
-		if s.usage() != (devices.Usage{}) {
-			s.checkMajority(began)
+		if s.usage() == (devices.Usage{}) {
+			t.cutOff = time.Time{}
+		} else if err := s.CutOff(); err != nil { // Each task would fail.
+			s.noteCutOff(began, err)
+			tick = time.After(time.Second)
+		} else {
+			t.cutOff = time.Time{}
 			s.look(ctx, began)
 			tick = time.After(time.Duration(min(max(t.due-time.Now().UnixMilli(), 0), 1000)) * time.Millisecond)
 		}
@@ -93,14 +98,10 @@ func (s *Server) Run(ctx context.Context) {
 	}
 }
 
-// checkMajority disconnects this broker's clients when the other brokers count them as disconnected. A client
+// noteCutOff disconnects this broker's clients when the other brokers count them as disconnected. A client
 // that only subscribes would otherwise stay, and get nothing.
-func (s *Server) checkMajority(now time.Time) {
-	t, err := &s.steward, s.CutOff()
-	if err == nil {
-		t.cutOff = time.Time{}
-		return
-	}
+func (s *Server) noteCutOff(now time.Time, err error) {
+	t := &s.steward
 	if t.cutOff = cmp.Or(t.cutOff, now); now.Sub(t.cutOff) < lostTime {
 		return
 	}
