@@ -24,8 +24,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// simSeedsPerDeviceRun scales -sim.seeds down.
-const simSeedsPerDeviceRun = 25
+// simSeedsPerDeviceRun scales -sim.seeds down. A run takes about three seconds.
+const simSeedsPerDeviceRun = 50
 
 // simDevices gives each process the real packages messaging and mqttserver, and connects devices to them.
 //

@@ -221,4 +221,19 @@ func TestAcknowledgementsNeedAMajority(t *testing.T) {
 	for _, client := range clients {
 		client.ExpectSilence()
 	}
+	if why := clients[4].Expect("CONNACK reason=0x88").Get("why"); !strings.Contains(why, "no majority") {
+		t.Errorf("CONNECT was refused with %q, want the missing majority as the cause", why)
+	}
+}
+
+// The cluster can't know the release of a broker that has never started.
+func TestMQTTWaitsForTheFormatLevel(t *testing.T) {
+	t.Parallel()
+	c := &cluster{Cluster: bt.NewCluster(t, 3, listen), t: t}
+	c.Start("b1", "b2")
+	c.at(1).expectRefusal(4, "clean=1", "0x3")
+	c.at(2).expectRefusal(5, "clean=1", "0x88")
+	c.Start("b3")
+	bt.AwaitFormed(t, c.Brokers["b1"])
+	c.at(1).clean()
 }

@@ -40,7 +40,7 @@ func start(t *testing.T, change ...func(*broker.Config)) served {
 
 func startAnother(t *testing.T, change ...func(*broker.Config)) served {
 	t.Helper()
-	b, _ := bt.StartBroker(t, append(change, listen)...)
+	b, _ := bt.StartBroker(t, slices.Insert(change, 0, listen)...)
 	bt.AwaitFormed(t, b)
 	return served{b, t}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestSessionsAcrossBrokers(t *testing.T) {
@@ -177,6 +178,28 @@ func TestQoS2ComesOnceAfterItsBrokerWasCutOff(t *testing.T) {
 	s.Send("PUBREC id="+held[0].Get("id"), "PUBREC id="+held[1].Get("id"))
 	c.at(1).expectOnly(s, "t", "3")
 	c.at(1).awaitMessages("c", 0, 0)
+}
+
+func TestQoS2ComesOnceWhileItsQueueChangesItsGroup(t *testing.T) {
+	b := start(t, func(c *broker.Config) { c.Groups = 2 })
+	for client, reconnects := range map[string]bool{"stays": false, "reconnects": true} {
+		fields := "receive-maximum=1 " + lasting + client
+		s, p := b.connect(fields).Subscribe(client+":2"), b.clean()
+		p.Publish("qos=2 payload=held topic=" + client)
+		p.Publish("qos=2 payload=waits topic=" + client)
+		id := " id=" + s.Expect("PUBLISH payload=held").Get("id")
+		to := 3 - bt.GroupOf(t, b.Broker, queueOf(client))
+		b.request("POST", "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queueOf(client), to))
+		wait.For(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b.Broker, queueOf(client)) == to })
+		if reconnects {
+			s.Socket.Close()
+			s = b.connect(fields, "present=1")
+			s.Expect("PUBLISH payload=held dup=1" + id)
+		}
+		s.Send("PUBREC" + id)
+		b.expectOnly(s, client, "waits")
+		b.awaitMessages(client, 0, 0)
+	}
 }
 
 func TestQoS2SurvivesACrashInBothDirections(t *testing.T) {
