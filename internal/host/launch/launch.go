@@ -69,7 +69,10 @@ type Config struct {
 	HTTP bool
 	// Plugins lists further RabbitMQ plugins to enable if HTTP is set.
 	Plugins []string
-	// Settings are added to RabbitMQ's rabbitmq.conf.
+	// MQTT opens a listener for MQTT at MQTTAddress.
+	MQTT     bool
+	mqttPort int
+	// Settings are added to rabbitmq.conf or mosquitto.conf.
 	Settings string
 	// Args are added to the broker's command line.
 	Args []string
@@ -152,7 +155,11 @@ func (c *Config) fill() error {
 	if c.secret == "" {
 		c.secret = rand.Text()
 	}
-	for _, port := range []*int{&c.AMQPPort, &c.HTTPPort, &c.peerPort, &c.epmdPort} {
+	ports := []*int{&c.AMQPPort, &c.HTTPPort, &c.peerPort, &c.epmdPort}
+	if c.MQTT {
+		ports = append(ports, &c.mqttPort)
+	}
+	for _, port := range ports {
 		if *port != 0 {
 			continue
 		}
@@ -169,6 +176,9 @@ func (c Config) outputFile() string { return filepath.Join(c.Dir, "output.log") 
 
 // DataDir returns the broker's data directory, for measuring its size.
 func (c Config) DataDir() string { return filepath.Join(c.Dir, "data") }
+
+// MQTTAddress returns the HOST:PORT for MQTT. REQUIRES: c is a started broker's, and has MQTT set.
+func (c Config) MQTTAddress() string { return fmt.Sprintf("127.0.0.1:%d", c.mqttPort) }
 
 // FreePort returns a TCP port of 127.0.0.1 that was free a moment ago. Another process may take it
 // before the caller does.
@@ -203,7 +213,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 }
 
 // URL returns the URL that clients connect to. For AMQP it names the default vhost and the user
-// guest.
+// guest. It is empty for mosquitto.
 func (b *Broker) URL() string { return b.Program.url(b.Config) }
 
 func (c Config) amqpURL() string { return fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", c.AMQPPort) }

@@ -40,6 +40,9 @@ func (m MirrorMQ) command(path string, c Config) (*exec.Cmd, error) {
 	if len(c.members) > 0 {
 		args = append(args, "--backbone", fmt.Sprintf("127.0.0.1:%d", c.peerPort), "--cluster", memberList(c.members))
 	}
+	if c.MQTT {
+		args = append(args, "--mqtt", c.MQTTAddress())
+	}
 	return exec.Command(path, append(args, c.Args...)...), nil
 }
 

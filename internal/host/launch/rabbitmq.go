@@ -60,10 +60,15 @@ func (RabbitMQ) find() (string, error) {
 }
 
 func (r RabbitMQ) command(server string, c Config) (*exec.Cmd, error) {
-	plugins, settings := "[].", "# RabbitMQ's defaults\n"
+	var plugins []string
+	settings := "# RabbitMQ's defaults\n"
 	if c.HTTP {
-		plugins = "[" + strings.Join(append([]string{"rabbitmq_management"}, c.Plugins...), ",") + "]."
+		plugins = append([]string{"rabbitmq_management"}, c.Plugins...)
 		settings += fmt.Sprintf("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n", c.HTTPPort)
+	}
+	if c.MQTT {
+		plugins = append(plugins, "rabbitmq_mqtt")
+		settings += "mqtt.listeners.tcp.1 = " + c.MQTTAddress() + "\n"
 	}
 	// The first node starts alone, so it gets no list: RabbitMQ 4 would search for the others 30 times.
 	if len(c.members) > 0 && c.members[0].name != c.name {
@@ -72,7 +77,7 @@ func (r RabbitMQ) command(server string, c Config) (*exec.Cmd, error) {
 			settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", i+1, rabbitNode(m.amqpPort))
 		}
 	}
-	files := map[string]string{"enabled_plugins": plugins, "rabbitmq.conf": settings + c.Settings}
+	files := map[string]string{"enabled_plugins": "[" + strings.Join(plugins, ",") + "].", "rabbitmq.conf": settings + c.Settings}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(c.Dir, name), []byte(text), 0o644); err != nil {
 			return nil, err
@@ -138,6 +143,11 @@ func rabbitEnvironment(c Config) []string {
 func (RabbitMQ) ready(ctx context.Context, c Config) error {
 	if err := greeted(ctx, c.AMQPPort); err != nil {
 		return err
+	}
+	if c.MQTT {
+		if err := listensForMQTT(ctx, c); err != nil {
+			return err
+		}
 	}
 	if c.HTTP {
 		return getOK(ctx, fmt.Sprintf("http://127.0.0.1:%d/api/overview", c.HTTPPort))
