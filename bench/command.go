@@ -69,7 +69,7 @@ func withTarget(c *cli.Context, do func(target Target, dataDir string) error) er
 	if err != nil {
 		return err
 	}
-	return WithCluster(c.Context, peer.Program, c.String("dir"), max(c.Int("brokers"), 1), func(cluster *launch.Cluster) error {
+	return WithCluster(c.Context, peer.Program, launch.Config{Dir: c.String("dir")}, max(c.Int("brokers"), 1), func(cluster *launch.Cluster) error {
 		return do(peer.target(cluster), cluster.Brokers[0].Config.DataDir())
 	})
 }

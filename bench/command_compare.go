@@ -20,6 +20,7 @@ func compareCommand(binary string) *cli.Command {
 		"the next run. The output shows the medians, the ratios of the medians, and the range\n" +
 		"of the ratios over the rounds. RabbitMQ runs with quorum queues. It is the one in the\n" +
 		"directory $RABBIT_PREFIX, as conda-forge installs it, or else the system's. The\n" +
+		"broker 'mosquitto' is the system's too, and takes part only in the scenarios of MQTT. The\n" +
 		"others are built into this program. The broker 'jetstream' is a NATS server that syncs\n" +
 		"its disk every two minutes; 'jetstream-sync' syncs every write. The broker 'null'\n" +
 		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
@@ -115,7 +116,7 @@ func compareAction(c *cli.Context) error {
 }
 
 func connectionsFlag() cli.Flag {
-	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of connections in the scenario named idle"}
+	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of connections in the scenarios idle and mqtt-devices"}
 }
 
 // judgedRounds is the minimum number of rounds for --no-worse. With fewer, one outlier decides the
@@ -167,7 +168,7 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 		if err := apply(c, &s.Scenario); err != nil {
 			return nil, err
 		}
-		if s.Patterns && c.Bool("no-worse") {
+		if (s.Patterns || s.MQTT > MQTTSessions) && c.Bool("no-worse") {
 			return nil, fmt.Errorf("bench: --no-worse has no bounds for the scenario %s: leave one of them out", s.Name)
 		}
 		if c.IsSet("brokers") {

@@ -27,15 +27,17 @@ func inDirectory(dir string, do func(own string) error) error {
 // before a broker binds it.
 const startTries = 3
 
-// WithCluster starts the given number of brokers in a new directory below dir and runs the
+// WithCluster starts the given number of brokers in a new directory below c.Dir and runs the
 // callback. It then stops the brokers and removes the directory, even after an error.
-func WithCluster(ctx context.Context, program launch.Program, dir string, brokers int, do func(*launch.Cluster) error) error {
+func WithCluster(ctx context.Context, program launch.Program, c launch.Config, brokers int, do func(*launch.Cluster) error) error {
 	for try := 1; ; try++ {
 		started := false
-		err := inDirectory(dir, func(own string) error {
+		err := inDirectory(c.Dir, func(own string) error {
+			config := c
+			config.Dir = own
 			startCtx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 			defer cancel()
-			cluster, err := launch.StartCluster(startCtx, program, launch.Config{Dir: own}, brokers)
+			cluster, err := launch.StartCluster(startCtx, program, config, brokers)
 			if err != nil {
 				return err
 			}
@@ -88,7 +90,7 @@ func Compare(ctx context.Context, peers []Peer, dir string, scenario Named, roun
 			if !peer.supports(scenario.Scenario) {
 				continue
 			}
-			err := peer.use(ctx, dir, scenario.Brokers, func(target Target) error {
+			err := peer.use(ctx, dir, scenario, func(target Target) error {
 				result, err := Run(ctx, target, scenario.Scenario)
 				if errors.Is(err, ErrVerification) {
 					if i == 0 && scenario.KillAfter == 0 {

@@ -9,6 +9,7 @@
 // Command is the command line for all of these.
 //
 // The scenario "everyday" measures the patterns of ordinary programs instead (patterns.go).
+// Three scenarios use MQTT, and compare with mosquitto too (mqtt.go).
 //
 // Subpackages: driver has the clients, peer has the built-in brokers to compare with, procstat
 // reads the resource use of processes, and report computes and prints the results.

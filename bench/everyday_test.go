@@ -65,7 +65,7 @@ func TestPatternsReportWrongMessages(t *testing.T) {
 	}
 	ours, err := PeerOf("mirrormq", program(t))
 	testsupport.Must(t, err)
-	testsupport.Must(t, ours.use(t.Context(), t.TempDir(), 1, func(target Target) error {
+	testsupport.Must(t, ours.use(t.Context(), t.TempDir(), Named{Brokers: 1}, func(target Target) error {
 		for want, step := range faults {
 			s := Throughput()
 			s.WarmUp, s.Duration = 0, time.Nanosecond // one step each

@@ -63,5 +63,17 @@ func Scenarios() []Named {
 			s.Patterns, s.QueueType, s.Sizes = true, "classic", Fixed(300)
 			s.WarmUp, s.Duration = 100*time.Millisecond, 700*time.Millisecond
 		}),
+		change("mqtt-sessions", "MQTT at QoS 1: three brokers, 256 bytes, 2 publishers with 500 unconfirmed, 2 lasting sessions with 500 unacked", 3, func(s *Scenario) {
+			s.MQTT, s.Queues, s.Sizes = MQTTSessions, 2, Fixed(256)
+			s.WarmUp, s.Duration = 2*time.Second, 5*time.Second
+		}),
+		change("mqtt-fan-out", "MQTT at QoS 0: one broker, 64 bytes, bursts of 100 messages to 1,000 subscribers", 1, func(s *Scenario) {
+			s.MQTT, s.Consumers, s.Window, s.Sizes = MQTTFanOut, 1000, 100, Fixed(64)
+			s.WarmUp, s.Duration = time.Second, 5*time.Second
+		}),
+		change("mqtt-devices", "MQTT: one broker, 10,000 devices with clean sessions are idle, and then reconnect and subscribe at once", 1, func(s *Scenario) {
+			s.MQTT, s.Connections = MQTTDevices, 10_000
+			s.WarmUp, s.Duration = 2*time.Second, 10*time.Second
+		}),
 	}
 }

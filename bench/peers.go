@@ -27,6 +27,10 @@ type Peer struct {
 	// isNull marks a broker that forms no clusters and stores nothing. One instance stands in for a
 	// cluster of any size.
 	isNull bool
+	// mqtt has the settings for the scenarios of MQTT. It is nil if the peer doesn't take part in them.
+	mqtt *launch.Config
+	// onlyMQTT marks a broker that has no AMQP and forms no clusters.
+	onlyMQTT bool
 	// leader returns the index of the broker that leads a queue. The queue must have been declared at
 	// the first broker.
 	leader func(ctx context.Context, c *launch.Cluster, queue string) (int, error)
@@ -35,10 +39,10 @@ type Peer struct {
 }
 
 // PeerNames lists the names that PeerOf accepts.
-var PeerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null"}
+var PeerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null", "mosquitto"}
 
 // PeerOf returns the named peer. binary is the path of the mirrormq program, which contains every
-// peer except RabbitMQ.
+// peer except RabbitMQ and mosquitto.
 func PeerOf(name, binary string) (Peer, error) {
 	switch name {
 	case "mirrormq":
@@ -46,7 +50,12 @@ func PeerOf(name, binary string) (Peer, error) {
 	case "rabbitmq":
 		// A quorum queue's first leader is the broker at which the queue was declared.
 		first := func(context.Context, *launch.Cluster, string) (int, error) { return 0, nil }
-		return Peer{Program: launch.RabbitMQ{}, leader: first}, nil
+		settings := fmt.Sprintf("mqtt.durable_queue_type = quorum\nmqtt.prefetch = %d\nmqtt.tcp_listen_options.backlog = 4096\n", maxMQTTWindow)
+		return Peer{Program: launch.RabbitMQ{}, leader: first, mqtt: &launch.Config{MQTT: true, Settings: settings}}, nil
+	case "mosquitto":
+		// By default it drops a session's messages when 1,000 wait.
+		settings := fmt.Sprintf("max_inflight_messages %d\nmax_queued_messages 0\n", maxMQTTWindow)
+		return Peer{Program: launch.Mosquitto{}, onlyMQTT: true, mqtt: &launch.Config{MQTT: true, Settings: settings}}, nil
 	case "jetstream", "jetstream-sync":
 		return Peer{
 			Program: launch.JetStream{Binary: binary, SyncAlways: name == "jetstream-sync"},
@@ -61,7 +70,8 @@ func PeerOf(name, binary string) (Peer, error) {
 }
 
 func mirrorMQ(build launch.MirrorMQ) Peer {
-	return Peer{Program: build, leader: mirrorLeader, counters: mirrorCounters}
+	args := []string{"--protocols", fmt.Sprintf("{mqtt.prefetch: %d}", maxMQTTWindow)}
+	return Peer{Program: build, leader: mirrorLeader, counters: mirrorCounters, mqtt: &launch.Config{MQTT: true, Args: args}}
 }
 
 // Name returns the peer's name in reports.
@@ -85,6 +95,9 @@ func (p Peer) version(ctx context.Context) (string, error) {
 // nor failover scenarios. Brokers that were already running must not be killed, which excludes failover.
 // The patterns need a complete AMQP broker.
 func (p Peer) supports(s Scenario) bool {
+	if s.MQTT != 0 || p.onlyMQTT {
+		return s.MQTT != 0 && p.mqtt != nil
+	}
 	if s.Patterns {
 		return !p.isNull && p.driver == nil
 	}
@@ -93,20 +106,30 @@ func (p Peer) supports(s Scenario) bool {
 
 // use passes the peer's brokers to the callback. It starts them first, unless they are already
 // running.
-func (p Peer) use(ctx context.Context, dir string, brokers int, do func(Target) error) error {
+func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) error) error {
 	if p.running != nil {
 		return do(*p.running)
 	}
-	if p.isNull {
-		brokers = 1
+	if p.isNull || p.onlyMQTT {
+		s.Brokers = 1
 	}
-	return WithCluster(ctx, p.Program, dir, brokers, func(c *launch.Cluster) error { return do(p.target(c)) })
+	var config launch.Config
+	if s.MQTT != 0 {
+		config = *p.mqtt
+	}
+	config.Dir = dir
+	return WithCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error { return do(p.target(c)) })
 }
 
 // target returns the Target for a started cluster of the peer.
 func (p Peer) target(cluster *launch.Cluster) Target {
 	t := Target{Name: p.Program.Name(), URLs: cluster.URLs(), PIDs: cluster.PIDs()}
 	t.Kill = func(broker int) { cluster.Brokers[broker].Kill() }
+	for _, b := range cluster.Brokers {
+		if b.Config.MQTT {
+			t.MQTT = append(t.MQTT, b.Config.MQTTAddress())
+		}
+	}
 	if p.driver != nil {
 		t.Driver = p.driver(len(cluster.Brokers))
 	}

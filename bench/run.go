@@ -26,6 +26,8 @@ type Target struct {
 	Name string
 	// URLs holds the client URL of each broker.
 	URLs []string
+	// MQTT holds each broker's address for MQTT, if the scenario needs it.
+	MQTT []string
 	// PIDs holds the process ids of the brokers on this machine. It is empty if they are unknown.
 	PIDs []int
 	// Driver overrides the scenario's driver, unless it is nil.
@@ -120,10 +122,16 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 	if err != nil {
 		return report.Report{}, err
 	}
-	if r.Connections > 0 {
+	switch {
+	case r.MQTT == MQTTSessions:
+		target.URLs, r.Driver = target.MQTT, driver.MQTT{QoS: 1}
+	case r.MQTT == MQTTFanOut:
+		return r.measureRows(ctx, target, r.measureFanOut)
+	case r.MQTT == MQTTDevices:
+		return r.measureRows(ctx, target, r.measureDevices)
+	case r.Connections > 0:
 		return r.measureIdle(ctx, target)
-	}
-	if r.Patterns {
+	case r.Patterns:
 		return r.measurePatterns(ctx, target, patternsOn(r.QueueType))
 	}
 	var result report.Report

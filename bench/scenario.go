@@ -34,6 +34,8 @@ type Scenario struct {
 	// and Duration. It always uses amqp091-go and the largest of Sizes. Of the other fields, only
 	// QueueType, AckQuorum, Transient and Drain apply.
 	Patterns bool
+	// MQTT selects a workload of MQTT (mqtt.go); 0 means none. Its clients don't use Driver.
+	MQTT MQTTLoad
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
 	// Window is the maximum number of unconfirmed publishes per publisher.
@@ -132,6 +134,9 @@ func (s *Scenario) validate() error {
 	}
 	if s.Driver == nil {
 		s.Driver = driver.AMQP091{}
+	}
+	if s.MQTT != 0 {
+		return s.validateMQTT()
 	}
 	return nil
 }

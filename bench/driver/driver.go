@@ -1,6 +1,7 @@
 // Package driver has the load generator's clients. AMQP091 is the client that a Go user would
 // choose. The client Lean uses less CPU time, which leaves more for the broker under test. JetStream
-// talks to NATS servers, which don't speak AMQP. The package measures nothing itself.
+// talks to NATS servers, which don't speak AMQP. MQTT talks to brokers of MQTT 5. The package measures
+// nothing itself.
 package driver
 
 // Driver connects to a broker. Each Open method creates a new connection.

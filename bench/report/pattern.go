@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// Pattern is the result of one pattern of the scenario "everyday".
+// Pattern is the result of one pattern of the scenario "everyday", or another row that only one scenario has.
 type Pattern struct {
 	// Key is the machine-readable name, and Name is the label.
 	Key, Name string
-	// Rate is in steps per second. It is negative if the pattern failed verification.
+	// Rate is in steps per second, unless Name has a unit. It is negative if it is unknown, or if the
+	// pattern failed verification.
 	Rate float64
 }
 
@@ -28,5 +29,5 @@ func (c Comparison) figures() []Figure {
 
 // patternText formats a report with patterns for Write. The rates appear in the comparison's table.
 func (r Report) patternText() string {
-	return fmt.Sprintf("%s (%d): %s, %d patterns\n  verified     %s\n", r.Broker, max(r.Brokers, 1), r.Scenario, len(r.Patterns), r.verdict())
+	return fmt.Sprintf("%s (%d): %s, %d rows\n  verified     %s\n", r.Broker, max(r.Brokers, 1), r.Scenario, len(r.Patterns), r.verdict())
 }

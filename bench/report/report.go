@@ -78,7 +78,7 @@ type Report struct {
 	// field Connected is the use with them.
 	Connections, Queues int
 	Alone, Connected    Idle
-	// Patterns is set only in the scenario "everyday", which leaves the other figures unknown.
+	// Patterns is set only in the scenarios with rows of their own, which leave the other figures unknown.
 	Patterns []Pattern `json:",omitempty"`
 	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1
 	// means unknown.

@@ -1,0 +1,241 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/bench/driver"
+	"github.com/mirrormq/mirrormq/bench/procstat"
+	"github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// MQTTLoad selects a workload of MQTT.
+type MQTTLoad int
+
+// The workloads of MQTT.
+const (
+	// MQTTSessions is the usual workload at QoS 1. Each queue is one consumer's lasting session.
+	MQTTSessions MQTTLoad = 1 + iota
+	// MQTTFanOut has one publisher, which sends bursts of Window messages to all Consumers at QoS 0.
+	MQTTFanOut
+	// MQTTDevices connects Connections devices, leaves them idle for Duration, and reconnects them.
+	MQTTDevices
+)
+
+// maxMQTTWindow is the brokers' limit on a client's unacked messages. The clients ask for less.
+const maxMQTTWindow = 1000
+
+func (s *Scenario) validateMQTT() error {
+	switch {
+	case s.KillAfter > 0 || s.Backlog:
+		return errors.New("bench: the scenarios of MQTT take neither --kill-after nor --fill-first")
+	case max(s.Window, s.Prefetch) > maxMQTTWindow:
+		return fmt.Errorf("bench: with MQTT, --window and --prefetch must be at most %d", maxMQTTWindow)
+	case s.MQTT == MQTTSessions && s.Consumers != s.Queues:
+		return errors.New("bench: a session of MQTT has one client: give --queues and --consumers the same number")
+	case s.MQTT == MQTTFanOut && s.Consumers < 1:
+		return errors.New("bench: a fan-out needs consumers")
+	}
+	return nil
+}
+
+// measureRows runs a workload that has its own rows.
+func (r *run) measureRows(ctx context.Context, target Target, measure func(context.Context, Target, *report.Report) error) (report.Report, error) {
+	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	err := measure(ctx, target, &result)
+	return result, errors.Join(err, fault(result))
+}
+
+// subscribers are clients with clean sessions and one subscription of QoS 0 each.
+type subscribers []driver.Consumer
+
+// subscribe connects all clients at once, and spreads them over the brokers. An empty topic gives each
+// client its own. The function deliver returns a client's callback.
+func subscribe(addresses []string, n int, topic string, deliver func() func(driver.Delivery)) (subscribers, error) {
+	all, errs := make(subscribers, n), make([]error, n)
+	var connecting sync.WaitGroup
+	for i := range all {
+		connecting.Go(func() {
+			route := driver.Route{Exchange: topic, Queue: fmt.Sprint("device-", i)}
+			all[i], errs[i] = driver.MQTT{}.OpenConsumer(addresses[i%len(addresses)], route, maxMQTTWindow, deliver())
+		})
+	}
+	connecting.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		return nil, errors.Join(err, all.close())
+	}
+	return all, nil
+}
+
+// close returns an error if the broker has already closed a connection.
+func (all subscribers) close() (err error) {
+	for _, c := range all {
+		if c == nil {
+			continue
+		}
+		select {
+		case lost := <-c.Failed():
+			err = cmp.Or(err, lost)
+		default:
+		}
+		err = cmp.Or(err, c.Close())
+	}
+	return err
+}
+
+// burstPatience is how long the publisher of a fan-out waits after the last delivery. Then it sends the
+// next burst, because QoS 0 may lose messages.
+const burstPatience = time.Second
+
+// fanOut counts the deliveries of a fan-out.
+type fanOut struct {
+	arrived, wrong atomic.Int64
+	due            atomic.Int64  // the value of arrived that ends the current burst
+	complete       chan struct{} // capacity 1
+}
+
+// subscriber returns one client's callback. Messages may be missing, but not damaged, repeated or out of order.
+func (f *fanOut) subscriber() func(driver.Delivery) {
+	var last uint64
+	return func(d driver.Delivery) {
+		s, err := readStamp(d.Body)
+		if err != nil || s.sequence <= last {
+			f.wrong.Add(1)
+		}
+		if last = s.sequence; f.arrived.Add(1) == f.due.Load() {
+			select {
+			case f.complete <- struct{}{}:
+			default:
+			}
+		}
+	}
+}
+
+// await returns when the burst has arrived, or deliveries have stopped.
+func (f *fanOut) await() {
+	for seen := int64(-1); seen < f.arrived.Load() && f.arrived.Load() < f.due.Load(); {
+		seen = f.arrived.Load()
+		select {
+		case <-f.complete:
+			seen = -1
+		case <-time.After(burstPatience):
+		}
+	}
+}
+
+// measureFanOut waits for each burst before it sends the next. A publisher without such a limit would
+// only measure how fast a broker drops messages.
+func (r *run) measureFanOut(ctx context.Context, target Target, result *report.Report) (err error) {
+	f := &fanOut{complete: make(chan struct{}, 1)}
+	all, err := subscribe(target.MQTT, r.Consumers, "news", f.subscriber)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, all.close()) }()
+	out, err := driver.MQTT{}.OpenPublisher(target.MQTT[0], driver.Route{Exchange: "news"}, func(uint64, bool, bool) {})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.Close()) }()
+	body := newBody(r.Sizes.Largest(), r.id)
+	for _, length := range []time.Duration{r.WarmUp, r.Duration} {
+		before, err := procstat.Of(target.PIDs...)
+		start, sent, arrived := time.Now(), result.Total, f.arrived.Load()
+		for err == nil && (result.Total == sent || time.Since(start) < length) {
+			f.due.Store(f.arrived.Load() + int64(r.Window*r.Consumers))
+			for range r.Window {
+				result.Total++
+				stamp{sequence: result.Total, run: r.id}.put(body)
+				err = cmp.Or(err, out.Publish(false, body))
+			}
+			err = cmp.Or(err, out.Flush(), context.Cause(ctx))
+			f.await()
+		}
+		took, copies := time.Since(start), float64(f.arrived.Load()-arrived)
+		after, reading := procstat.Of(target.PIDs...)
+		if err = errors.Join(err, reading); err != nil {
+			return err
+		}
+		result.Patterns = []report.Pattern{
+			{Key: "delivery_rate", Name: "deliveries/s", Rate: copies / took.Seconds()},
+			{Key: "delivery_cpu_ns", Name: "broker CPU ns/delivery", Rate: float64(after.CPU-before.CPU) / max(copies, 1)},
+			{Key: "dropped", Name: "deliveries dropped", Rate: max(float64(result.Total-sent)*float64(r.Consumers)-copies, 0)},
+		}
+	}
+	if n := f.wrong.Load(); n > 0 {
+		result.Problems = append(result.Problems, fmt.Sprintf("%d deliveries were damaged, repeated or out of order", n))
+	}
+	return nil
+}
+
+// measureDevices measures the memory of idle devices. Then all devices lose their sockets, and connect again.
+func (r *run) measureDevices(ctx context.Context, target Target, result *report.Report) (err error) {
+	var devices subscribers
+	defer func() { err = errors.Join(err, devices.close()) }()
+	var connecting time.Duration
+	connect := func() (err error) {
+		start := time.Now()
+		if devices, err = nil, devices.close(); err == nil {
+			devices, err = subscribe(target.MQTT, r.Connections, "", func() func(driver.Delivery) { return func(driver.Delivery) {} })
+		}
+		connecting = time.Since(start)
+		return err
+	}
+	memoryAfter := func(pause time.Duration) (int64, error) {
+		interrupted := base.Sleep(ctx, pause)
+		usage, err := procstat.Of(target.PIDs...)
+		return usage.RSS, errors.Join(interrupted, err)
+	}
+	alone, err := memoryAfter(r.WarmUp)
+	if err = cmp.Or(err, connect()); err != nil {
+		return err
+	}
+	connected, err := memoryAfter(r.Duration)
+	if err != nil {
+		return err
+	}
+	longest := -time.Millisecond
+	if target.URLs[0] == "" { // The broker has no AMQP.
+		err = connect()
+	} else {
+		err = r.withQueues(ctx, target, func() (err error) {
+			longest, err = r.longestConfirm(ctx, target.URLs[0], connect)
+			return err
+		})
+	}
+	result.Patterns = []report.Pattern{
+		{Key: "device_bytes", Name: "memory, bytes/idle device", Rate: float64(max(connected-alone, 0)) / float64(r.Connections)},
+		{Key: "reconnect_ms", Name: "all reconnect in ms", Rate: connecting.Seconds() * 1000},
+		{Key: "confirm_max_ms", Name: "AMQP confirm max ms, meanwhile", Rate: longest.Seconds() * 1000},
+	}
+	return err
+}
+
+// longestConfirm runs the callback while an AMQP client publishes one message after the other. It
+// returns the longest wait for a confirm.
+func (r *run) longestConfirm(ctx context.Context, url string, disturb func() error) (longest time.Duration, err error) {
+	a, err := r.openApplication(ctx, url)
+	if err != nil {
+		return 0, err
+	}
+	err = cmp.Or(confirming(a), publishConfirmed(a)) // The first confirm may wait for the new queue.
+	disturbing, done := context.WithCancel(ctx)
+	var publishing sync.WaitGroup
+	publishing.Go(func() {
+		for more := err == nil; more; more = err == nil && base.Sleep(disturbing, 10*time.Millisecond) == nil {
+			start := time.Now()
+			err = publishConfirmed(a)
+			longest = max(longest, time.Since(start))
+		}
+	})
+	disturbed := disturb()
+	done()
+	publishing.Wait()
+	return longest, errors.Join(disturbed, err, a.close())
+}
