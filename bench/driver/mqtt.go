@@ -50,7 +50,7 @@ func (noAdmin) Close() error           { return nil }
 
 // OpenPublisher implements Driver.
 func (m MQTT) OpenPublisher(address string, to Route, confirmed func(tag uint64, multiple, ack bool)) (Publisher, error) {
-	c, err := m.dial(address, to, mqtt.Connect{})
+	c, err := m.dial(address, to, "", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -66,11 +66,11 @@ func (m MQTT) OpenPublisher(address string, to Route, confirmed func(tag uint64,
 // OpenConsumer implements Driver.
 func (m MQTT) OpenConsumer(address string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error) {
 	limits := mqtt.Properties(nil).WithNumber(mqtt.ReceiveMaximum, uint32(prefetch)).WithNumber(mqtt.SessionExpiry, uint32(m.QoS)*mqttHour)
-	c, err := m.dial(address, from, mqtt.Connect{ClientID: from.Queue, Properties: limits})
+	c, err := m.dial(address, from, from.Queue, limits)
 	if err != nil {
 		return nil, err
 	}
-	c.out = mqtt.AppendSubscription(c.out, mqtt.V5, mqtt.KindSubscribe, 1, mqtt.Subscription{Filter: string(c.topic), Options: mqtt.Options(m.QoS)})
+	c.out = mqtt.AppendSubscribe(c.out, 1, c.topic, mqtt.Options(m.QoS))
 	if err := c.ask(mqtt.KindSubAck, func(body []byte) bool { return body[len(body)-1] == m.QoS }); err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (m MQTT) OpenConsumer(address string, from Route, prefetch int, deliver fun
 	})
 }
 
-func (m MQTT) dial(address string, route Route, connect mqtt.Connect) (*mqttClient, error) {
+func (m MQTT) dial(address string, route Route, clientID string, p mqtt.Properties) (*mqttClient, error) {
 	socket, err := net.DialTimeout("tcp", address, mqttPatience)
 	if err != nil {
 		return nil, err
@@ -100,8 +100,7 @@ func (m MQTT) dial(address string, route Route, connect mqtt.Connect) (*mqttClie
 	if route.Exchange != "" {
 		c.topic = []byte(route.Exchange)
 	}
-	connect.Version, connect.CleanStart, connect.KeepAlive = mqtt.V5, true, mqttHour
-	c.out = connect.Append(nil)
+	c.out = mqtt.AppendConnect(nil, clientID, mqttHour, p)
 	return c, c.ask(mqtt.KindConnAck, func(body []byte) bool { return body[1] == 0 })
 }
 
