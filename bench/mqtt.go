@@ -45,30 +45,47 @@ func (s *Scenario) validateMQTT() error {
 	return nil
 }
 
-// measureRows runs a workload that has its own rows.
-func (r *run) measureRows(ctx context.Context, target Target, measure func(context.Context, Target, *report.Report) error) (report.Report, error) {
+// measureRows runs a workload that has its own rows. A broker that is too slow for the clients fails
+// verification, and keeps the rows that were measured until then.
+func (r *run) measureRows(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	measure := r.measureFanOut
+	if r.MQTT == MQTTDevices {
+		measure = r.measureDevices
+	}
 	err := measure(ctx, target, &result)
-	return result, errors.Join(err, fault(result))
+	if wrong, ok := errors.AsType[wrongAnswer](err); ok {
+		result.Problems, err = append(result.Problems, string(wrong)), nil
+	}
+	return result, cmp.Or(context.Cause(ctx), err, fault(result))
 }
 
 // subscribers are clients with clean sessions and one subscription of QoS 0 each.
 type subscribers []driver.Consumer
 
-// subscribe connects all clients at once, and spreads them over the brokers. An empty topic gives each
-// client its own. The function deliver returns a client's callback.
-func subscribe(addresses []string, n int, topic string, deliver func() func(driver.Delivery)) (subscribers, error) {
-	all, errs := make(subscribers, n), make([]error, n)
+// subscribe connects n clients, width at a time, and spreads them over the brokers. An empty topic gives
+// each client its own. The function deliver returns a client's callback.
+func subscribe(ctx context.Context, addresses []string, n, width int, topic string, deliver func() func(driver.Delivery)) (subscribers, error) {
+	ctx, cancel := context.WithTimeout(ctx, driver.MQTTPatience)
+	defer cancel()
+	all, errs := make(subscribers, n), make([]error, width)
+	var connected atomic.Int64
 	var connecting sync.WaitGroup
-	for i := range all {
+	for first := range width {
 		connecting.Go(func() {
-			route := driver.Route{Exchange: topic, Queue: fmt.Sprint("device-", i)}
-			all[i], errs[i] = driver.MQTT{}.OpenConsumer(addresses[i%len(addresses)], route, maxMQTTWindow, deliver())
+			for i := first; i < n && errs[first] == nil; i += width {
+				route := driver.Route{Exchange: topic, Queue: fmt.Sprint("device-", i)}
+				all[i], errs[first] = driver.MQTT{}.OpenConsumer(addresses[i%len(addresses)], route, maxMQTTWindow, deliver())
+				if errs[first] = cmp.Or(errs[first], ctx.Err()); errs[first] == nil {
+					connected.Add(1)
+				}
+			}
 		})
 	}
 	connecting.Wait()
 	if err := cmp.Or(errs...); err != nil {
-		return nil, errors.Join(err, all.close())
+		_ = all.close() // The first error says more.
+		return nil, wrongAnswer(fmt.Sprintf("only %d of %d clients connected within %s: %v", connected.Load(), n, driver.MQTTPatience, err))
 	}
 	return all, nil
 }
@@ -132,8 +149,14 @@ func (f *fanOut) await() {
 // measureFanOut waits for each burst before it sends the next. A publisher without such a limit would
 // only measure how fast a broker drops messages.
 func (r *run) measureFanOut(ctx context.Context, target Target, result *report.Report) (err error) {
+	rows := []report.Pattern{
+		{Key: "delivery_rate", Name: "deliveries/s", Rate: -1},
+		{Key: "delivery_cpu_ns", Name: "broker CPU ns/delivery", Rate: -1},
+		{Key: "dropped", Name: "deliveries dropped", Rate: -1},
+	}
+	result.Patterns = rows
 	f := &fanOut{complete: make(chan struct{}, 1)}
-	all, err := subscribe(target.MQTT, r.Consumers, "news", f.subscriber)
+	all, err := subscribe(ctx, target.MQTT, r.Consumers, openers, "news", f.subscriber)
 	if err != nil {
 		return err
 	}
@@ -162,59 +185,62 @@ func (r *run) measureFanOut(ctx context.Context, target Target, result *report.R
 		if err = errors.Join(err, reading); err != nil {
 			return err
 		}
-		result.Patterns = []report.Pattern{
-			{Key: "delivery_rate", Name: "deliveries/s", Rate: copies / took.Seconds()},
-			{Key: "delivery_cpu_ns", Name: "broker CPU ns/delivery", Rate: float64(after.CPU-before.CPU) / max(copies, 1)},
-			{Key: "dropped", Name: "deliveries dropped", Rate: max(float64(result.Total-sent)*float64(r.Consumers)-copies, 0)},
-		}
+		rows[0].Rate, rows[1].Rate = copies/took.Seconds(), float64(after.CPU-before.CPU)/max(copies, 1)
+		rows[2].Rate = max(float64(result.Total-sent)*float64(r.Consumers)-copies, 0)
 	}
 	if n := f.wrong.Load(); n > 0 {
-		result.Problems = append(result.Problems, fmt.Sprintf("%d deliveries were damaged, repeated or out of order", n))
+		return wrongAnswer(fmt.Sprintf("%d deliveries were damaged, repeated or out of order", n))
 	}
 	return nil
 }
 
-// measureDevices measures the memory of idle devices. Then all devices lose their sockets, and connect again.
+// measureDevices measures the memory of idle devices. Then all devices lose their sockets, and connect
+// again at once.
 func (r *run) measureDevices(ctx context.Context, target Target, result *report.Report) (err error) {
-	var devices subscribers
-	defer func() { err = errors.Join(err, devices.close()) }()
-	var connecting time.Duration
-	connect := func() (err error) {
-		start := time.Now()
-		if devices, err = nil, devices.close(); err == nil {
-			devices, err = subscribe(target.MQTT, r.Connections, "", func() func(driver.Delivery) { return func(driver.Delivery) {} })
-		}
-		connecting = time.Since(start)
-		return err
+	rows := []report.Pattern{
+		{Key: "device_bytes", Name: "memory, bytes/idle device", Rate: -1},
+		{Key: "reconnect_ms", Name: "all reconnect in ms", Rate: -1},
+		{Key: "confirm_max_ms", Name: "AMQP confirm max ms, meanwhile", Rate: -1},
 	}
+	result.Patterns = rows
 	memoryAfter := func(pause time.Duration) (int64, error) {
 		interrupted := base.Sleep(ctx, pause)
 		usage, err := procstat.Of(target.PIDs...)
 		return usage.RSS, errors.Join(interrupted, err)
 	}
 	alone, err := memoryAfter(r.WarmUp)
-	if err = cmp.Or(err, connect()); err != nil {
+	if err != nil {
 		return err
 	}
+	ignore := func() func(driver.Delivery) { return func(driver.Delivery) {} }
+	devices, err := subscribe(ctx, target.MQTT, r.Connections, openers, "", ignore)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, devices.close()) }()
 	connected, err := memoryAfter(r.Duration)
 	if err != nil {
 		return err
 	}
-	longest := -time.Millisecond
-	if target.URLs[0] == "" { // The broker has no AMQP.
-		err = connect()
-	} else {
-		err = r.withQueues(ctx, target, func() (err error) {
-			longest, err = r.longestConfirm(ctx, target.URLs[0], connect)
+	rows[0].Rate = float64(max(connected-alone, 0)) / float64(r.Connections)
+	reconnect := func() (err error) {
+		start := time.Now()
+		if devices, err = nil, devices.close(); err != nil {
 			return err
-		})
+		}
+		if devices, err = subscribe(ctx, target.MQTT, r.Connections, r.Connections, "", ignore); err == nil {
+			rows[1].Rate = time.Since(start).Seconds() * 1000
+		}
+		return err
 	}
-	result.Patterns = []report.Pattern{
-		{Key: "device_bytes", Name: "memory, bytes/idle device", Rate: float64(max(connected-alone, 0)) / float64(r.Connections)},
-		{Key: "reconnect_ms", Name: "all reconnect in ms", Rate: connecting.Seconds() * 1000},
-		{Key: "confirm_max_ms", Name: "AMQP confirm max ms, meanwhile", Rate: longest.Seconds() * 1000},
+	if target.URLs[0] == "" { // The broker has no AMQP.
+		return reconnect()
 	}
-	return err
+	return r.withQueues(ctx, target, func() error {
+		longest, err := r.longestConfirm(ctx, target.URLs[0], reconnect)
+		rows[2].Rate = longest.Seconds() * 1000
+		return err
+	})
 }
 
 // longestConfirm runs the callback while an AMQP client publishes one message after the other. It

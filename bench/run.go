@@ -125,10 +125,8 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 	switch {
 	case r.MQTT == MQTTSessions:
 		target.URLs, r.Driver = target.MQTT, driver.MQTT{QoS: 1}
-	case r.MQTT == MQTTFanOut:
-		return r.measureRows(ctx, target, r.measureFanOut)
-	case r.MQTT == MQTTDevices:
-		return r.measureRows(ctx, target, r.measureDevices)
+	case r.MQTT != 0:
+		return r.measureRows(ctx, target)
 	case r.Connections > 0:
 		return r.measureIdle(ctx, target)
 	case r.Patterns:

@@ -20,9 +20,11 @@ type MQTT struct {
 }
 
 const (
-	mqttPatience = 3 * time.Minute // for CONNACK and SUBACK, while thousands of clients connect
-	mqttHour     = 3600            // the keep-alive and the session expiry; the client sends no pings
-	mqttIDs      = 65535           // the number of packet identifiers
+	// MQTTPatience is the time in which a client must connect and subscribe.
+	MQTTPatience = time.Minute
+
+	mqttHour = 3600  // the keep-alive and the session expiry; the client sends no pings
+	mqttIDs  = 65535 // the number of packet identifiers
 )
 
 // mqttClient is a Publisher or a Consumer. One goroutine reads. The output belongs to that goroutine
@@ -92,7 +94,8 @@ func (m MQTT) OpenConsumer(address string, from Route, prefetch int, deliver fun
 }
 
 func (m MQTT) dial(address string, route Route, clientID string, p mqtt.Properties) (*mqttClient, error) {
-	socket, err := net.DialTimeout("tcp", address, mqttPatience)
+	dialer := net.Dialer{Deadline: time.Now().Add(MQTTPatience)}
+	socket, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -100,6 +103,7 @@ func (m MQTT) dial(address string, route Route, clientID string, p mqtt.Properti
 	if route.Exchange != "" {
 		c.topic = []byte(route.Exchange)
 	}
+	_ = socket.SetReadDeadline(dialer.Deadline) // It fails only for a closed socket.
 	c.out = mqtt.AppendConnect(nil, clientID, mqttHour, p)
 	return c, c.ask(mqtt.KindConnAck, func(body []byte) bool { return body[1] == 0 })
 }
@@ -107,7 +111,7 @@ func (m MQTT) dial(address string, route Route, clientID string, p mqtt.Properti
 // ask sends the output, and checks the answer. It closes the socket after an error.
 func (c *mqttClient) ask(want mqtt.Kind, isGood func(body []byte) bool) error {
 	var p mqtt.Packet
-	err := errors.Join(c.socket.SetReadDeadline(time.Now().Add(mqttPatience)), c.Flush())
+	err := c.Flush()
 	if err == nil {
 		p, err = c.read(want)
 	}
