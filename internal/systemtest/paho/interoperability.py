@@ -36,8 +36,9 @@ def main():
     for name, why in SKIPPED.items():
         if hasattr(suite.Test, name):
             setattr(suite.Test, name, unittest.skip(why)(getattr(suite.Test, name)))
-    if hasattr(suite.Test, "test_subscribe_options"):
-        suite.Test.test_subscribe_options = await_second_suback(suite, suite.Test.test_subscribe_options)
+    for name in "test_subscribe_options", "test_request_response":
+        if hasattr(suite.Test, name):
+            setattr(suite.Test, name, await_second_suback(suite, getattr(suite.Test, name)))
     unittest.TestProgram(argv=[path, *arguments], verbosity=2, buffer=True)
 
 
