@@ -35,6 +35,7 @@ var properties = map[byte]property{
 	0x01: {"format", 1}, 0x02: {"expiry", 4}, 0x03: {"content-type", text}, 0x08: {"response", text}, 0x09: {"correlation", text},
 	0x0b: {"subscription", variable}, 0x11: {"session-expiry", 4}, 0x12: {"assigned", text}, 0x15: {"method", text}, 0x18: {"delay", 4},
 	0x1f: {"why", text}, 0x21: {"receive-maximum", 2}, 0x22: {"alias-maximum", 2}, 0x23: {"alias", 2}, 0x26: {"property", pair}, 0x27: {"maximum-size", 4},
+	0x13: {"server-keep-alive", 2}, 0x24: {"maximum-qos", 1}, 0x2a: {"has-shared", 1}, // Only other brokers send these.
 }
 
 // Packet holds a packet's kind, and then its fields as name=value.

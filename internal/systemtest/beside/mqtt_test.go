@@ -1,0 +1,215 @@
+package beside
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+var (
+	//go:embed testdata/mqtt.txt
+	mqttScripts string
+	//go:embed testdata/mosquitto.txt
+	mosquittoScripts string
+)
+
+// TestMQTTSessions plays the scripts of testdata/mqtt.txt, which explains their form.
+func TestMQTTSessions(t *testing.T) {
+	playMQTT(t, mqttScripts, func() launch.Program {
+		program := peer.RabbitMQ(t)
+		if !onRabbitMQ4() {
+			t.Skip("the scripts hold the answers of RabbitMQ 4")
+		}
+		return program
+	})
+}
+
+// TestMQTTSessionsBeyondRabbitMQ has mosquitto as its peer.
+func TestMQTTSessionsBeyondRabbitMQ(t *testing.T) {
+	playMQTT(t, mosquittoScripts, func() launch.Program {
+		if err := launch.Installed(launch.Mosquitto{}); err != nil {
+			systemtest.Impossible(t, err.Error())
+		}
+		return launch.Mosquitto{}
+	})
+}
+
+func playMQTT(t *testing.T, scripts string, thePeer func() launch.Program) {
+	var program launch.Program
+	if *onRabbitMQ {
+		program = thePeer()
+	} else {
+		program = launch.MirrorMQ{Binary: systemtest.Binary(t)}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
+	defer cancel()
+	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true, MQTT: true})
+	testsupport.Must(t, err)
+	t.Cleanup(b.Kill)
+	for i, script := range strings.Split(scripts, "\n\n")[1:] {
+		name, lines, _ := strings.Cut(strings.ReplaceAll(script, "@", fmt.Sprint("s", i)), "\n")
+		t.Run(strings.TrimPrefix(name, "# "), func(t *testing.T) {
+			s := mqttSession{asked: asked{t, b.HTTPURL(), b.URL()}, address: b.Config.MQTTAddress(), word: fmt.Sprint("s", i), clients: map[string]*mqtttest.Client{}}
+			played := ""
+			defer func() {
+				if t.Failed() {
+					t.Logf("the last line was: %s", played)
+				}
+			}()
+			for line := range strings.Lines(lines) {
+				played = strings.TrimSpace(line)
+				s.play(played)
+			}
+		})
+	}
+}
+
+type mqttSession struct {
+	asked
+	address, word string
+	clients       map[string]*mqtttest.Client
+	id            string // of the latest PUBLISH that a line with "<" has got
+	channel       *amqp.Channel
+}
+
+func (s *mqttSession) play(line string) {
+	first, rest, _ := strings.Cut(strings.ReplaceAll(line, "$id", s.id), " ")
+	switch parts := strings.Split(rest, " | "); first {
+	case "ours", "theirs":
+		if *onRabbitMQ == (first == "theirs") {
+			s.play(rest)
+		}
+	case "api":
+		s.become("GET", parts[0], "", 200, parts[1])
+	case "PUT", "POST":
+		if code, answer := s.ask(first, parts[0], strings.Join(parts[1:], "")); code >= 300 {
+			s.Fatalf("got %d %s, want success", code, answer)
+		}
+	case "amqp":
+		s.playAMQP(strings.Fields(rest))
+	default:
+		verb, rest, _ := strings.Cut(rest, " ")
+		s.playClient(first, verb, rest)
+	}
+}
+
+func (s *mqttSession) playClient(name, verb, rest string) {
+	if version, err := strconv.ParseUint(strings.TrimPrefix(verb, "dial"), 10, 8); err == nil {
+		s.clients[name] = mqtttest.Dial(s.TB, s.address, version)
+		if fields, want, _ := strings.Cut(rest, " | "); !strings.HasPrefix(verb, "dial") {
+			s.clients[name].Connect(fields+" client="+s.word+name, want)
+		}
+		return
+	}
+	if s.clients[name] == nil {
+		s.playClient(name, "5", "clean=1")
+	}
+	switch c := s.clients[name]; verb {
+	case ">":
+		c.Send(rest)
+	case "<":
+		if p := c.Expect(rest); p.Kind() == "PUBLISH" {
+			s.id = p.Get("id")
+		}
+	case "subscribe":
+		c.Subscribe(strings.Fields(rest)...)
+	case "publish":
+		c.Publish(rest)
+	case "receive":
+		c.Receive(rest)
+	case "quiet":
+		c.ExpectSilence()
+	case "closed":
+		c.ExpectClosed(rest)
+	case "end":
+		c.ExpectEnd()
+	case "leave":
+		c.Disconnect()
+	case "vanish":
+		s.must(c.Socket.Close())
+	default:
+		s.Fatalf("the verb %q is unknown", verb)
+	}
+}
+
+// playAMQP takes a verb and its fields. The session's queue has the session's word as its name.
+func (s *mqttSession) playAMQP(line mqtttest.Packet) {
+	if s.channel == nil {
+		connection, err := amqp.Dial(s.amqp)
+		s.must(err)
+		s.Cleanup(func() { connection.Close() })
+		s.channel, err = connection.Channel()
+		s.must(err)
+	}
+	switch line.Kind() {
+	case "bind":
+		_, err := s.channel.QueueDeclare(s.word, false, false, true, false, nil)
+		s.must(err)
+		s.must(s.channel.QueueBind(s.word, line[1], "amq.topic", false, nil))
+	case ">":
+		headers := amqp.Table{}
+		for _, header := range line.All("header") {
+			name, value, _ := strings.Cut(header, ":")
+			if headers[name] = value; value == "true" {
+				headers[name] = true
+			} else if n, err := strconv.Atoi(value); err == nil {
+				headers[name] = n
+			}
+		}
+		s.must(s.channel.Publish("amq.topic", line.Get("key"), false, false, amqp.Publishing{
+			Body: []byte(line.Get("body")), DeliveryMode: uint8(line.Number("mode")), ContentType: line.Get("content-type"), Headers: headers,
+			CorrelationId: line.Get("correlation"), Expiration: line.Get("expiration"), ReplyTo: line.Get("reply-to"), MessageId: line.Get("message-id"),
+		}))
+	case "<", "sees":
+		var d amqp.Delivery
+		wait.For(s, "a message", func() bool {
+			var found bool
+			var err error
+			d, found, err = s.channel.Get(s.word, true)
+			s.must(err)
+			return found
+		})
+		maps.DeleteFunc(d.Headers, func(name string, _ any) bool { return line.Kind() == "<" && strings.HasPrefix(name, "x-mqtt") })
+		if got, want := fieldsOf(d), line[1:]; !slices.Equal(got, want) {
+			s.Errorf("got %s, want %s", strings.Join(got, " "), strings.Join(want, " "))
+		}
+	default:
+		s.Fatalf("the verb %q is unknown", line.Kind())
+	}
+}
+
+// fieldsOf returns the fields of a delivery that are not empty. A header that is no text has its type.
+func fieldsOf(d amqp.Delivery) mqtttest.Packet {
+	fields := mqtttest.Packet{
+		"key=" + d.RoutingKey, "body=" + string(d.Body), fmt.Sprint("mode=", d.DeliveryMode), "content-type=" + d.ContentType,
+		"correlation=" + d.CorrelationId, "expiration=" + d.Expiration, "reply-to=" + d.ReplyTo, "message-id=" + d.MessageId,
+	}
+	if !d.Timestamp.IsZero() {
+		fields = append(fields, "timestamp")
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
+		switch value := d.Headers[name].(type) {
+		case string:
+			fields = append(fields, "header="+name+":"+value)
+		case []byte:
+			fields = append(fields, "header="+name+":bytes")
+		default:
+			fields = append(fields, fmt.Sprintf("header=%s:%T(%[2]v)", name, value))
+		}
+	}
+	return slices.DeleteFunc(fields, func(field string) bool { return strings.HasSuffix(field, "=") })
+}
