@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"errors"
+	"net"
 	"strings"
 	"testing"
 
@@ -52,6 +54,23 @@ func TestAFanOutMayDropMessagesButNotRepeatOrDamageThem(t *testing.T) {
 	deliver(driver.Delivery{Body: body[1:]})
 	if f.arrived.Load() != 6 || f.wrong.Load() != 3 {
 		t.Errorf("%d messages arrived and %d are wrong, want 6 and 3", f.arrived.Load(), f.wrong.Load())
+	}
+}
+
+func TestDevicesThatCannotConnectLeaveTheRowsEmpty(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	testsupport.Must(t, err)
+	defer listener.Close()
+	go func() {
+		if socket, err := listener.Accept(); err == nil {
+			socket.Close()
+		}
+	}()
+	list, err := scenarios(t, "--scenario", "mqtt-devices", "--connections", "1", "--warm-up", "0")
+	testsupport.Must(t, err)
+	got, err := Run(t.Context(), Target{URLs: []string{""}, MQTT: []string{listener.Addr().String()}}, list[0].Scenario)
+	if !errors.Is(err, ErrVerification) || !strings.Contains(err.Error(), "only 0 of 1") || got.Patterns[0].Rate >= 0 {
+		t.Errorf("got %+v and the error %v, want no figure and a failed verification", got.Patterns, err)
 	}
 }
 
