@@ -112,9 +112,11 @@ const burstPatience = time.Second
 
 // fanOut counts the deliveries of a fan-out.
 type fanOut struct {
-	arrived, wrong atomic.Int64
-	due            atomic.Int64  // the value of arrived that ends the current burst
-	complete       chan struct{} // capacity 1
+	// passed counts the deliveries that have arrived or were dropped. A delivery counts as dropped when a
+	// later one arrives, so a late one does not.
+	passed, dropped, wrong atomic.Int64
+	due                    atomic.Int64  // the value of passed that ends the current burst
+	complete               chan struct{} // capacity 1
 }
 
 // subscriber returns one client's callback. Messages may be missing, but not damaged, repeated or out of order.
@@ -124,8 +126,13 @@ func (f *fanOut) subscriber() func(driver.Delivery) {
 		s, err := readStamp(d.Body)
 		if err != nil || s.sequence <= last {
 			f.wrong.Add(1)
+			return
 		}
-		if last = s.sequence; f.arrived.Add(1) == f.due.Load() {
+		step := int64(s.sequence - last)
+		if last = s.sequence; step > 1 {
+			f.dropped.Add(step - 1)
+		}
+		if f.passed.Add(step) == f.due.Load() {
 			select {
 			case f.complete <- struct{}{}:
 			default:
@@ -134,10 +141,12 @@ func (f *fanOut) subscriber() func(driver.Delivery) {
 	}
 }
 
+func (f *fanOut) arrived() int64 { return f.passed.Load() - f.dropped.Load() }
+
 // await returns when the burst has arrived, or deliveries have stopped.
 func (f *fanOut) await() {
-	for seen := int64(-1); seen < f.arrived.Load() && f.arrived.Load() < f.due.Load(); {
-		seen = f.arrived.Load()
+	for seen := int64(-1); seen < f.passed.Load() && f.passed.Load() < f.due.Load(); {
+		seen = f.passed.Load()
 		select {
 		case <-f.complete:
 			seen = -1
@@ -169,9 +178,9 @@ func (r *run) measureFanOut(ctx context.Context, target Target, result *report.R
 	body := newBody(r.Sizes.Largest(), r.id)
 	for _, length := range []time.Duration{r.WarmUp, r.Duration} {
 		before, err := procstat.Of(target.PIDs...)
-		start, sent, arrived := time.Now(), result.Total, f.arrived.Load()
+		start, sent, arrived := time.Now(), result.Total, f.arrived()
 		for err == nil && (result.Total == sent || time.Since(start) < length) {
-			f.due.Store(f.arrived.Load() + int64(r.Window*r.Consumers))
+			f.due.Store((int64(result.Total) + int64(r.Window)) * int64(r.Consumers))
 			for range r.Window {
 				result.Total++
 				stamp{sequence: result.Total, run: r.id}.put(body)
@@ -180,13 +189,13 @@ func (r *run) measureFanOut(ctx context.Context, target Target, result *report.R
 			err = cmp.Or(err, out.Flush(), context.Cause(ctx))
 			f.await()
 		}
-		took, copies := time.Since(start), float64(f.arrived.Load()-arrived)
+		took, copies := time.Since(start), float64(f.arrived()-arrived)
 		after, reading := procstat.Of(target.PIDs...)
 		if err = errors.Join(err, reading); err != nil {
 			return err
 		}
 		rows[0].Rate, rows[1].Rate = copies/took.Seconds(), float64(after.CPU-before.CPU)/max(copies, 1)
-		rows[2].Rate = max(float64(result.Total-sent)*float64(r.Consumers)-copies, 0)
+		rows[2].Rate = float64(f.dropped.Load())
 	}
 	if n := f.wrong.Load(); n > 0 {
 		return wrongAnswer(fmt.Sprintf("%d deliveries were damaged, repeated or out of order", n))

@@ -52,8 +52,8 @@ func TestAFanOutMayDropMessagesButNotRepeatOrDamageThem(t *testing.T) {
 		deliver(driver.Delivery{Body: body})
 	}
 	deliver(driver.Delivery{Body: body[1:]})
-	if f.arrived.Load() != 6 || f.wrong.Load() != 3 {
-		t.Errorf("%d messages arrived and %d are wrong, want 6 and 3", f.arrived.Load(), f.wrong.Load())
+	if f.arrived() != 3 || f.dropped.Load() != 1 || f.wrong.Load() != 3 {
+		t.Errorf("%d messages arrived, %d were dropped and %d are wrong, want 3, 1 and 3", f.arrived(), f.dropped.Load(), f.wrong.Load())
 	}
 }
 
