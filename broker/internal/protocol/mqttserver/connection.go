@@ -6,6 +6,7 @@ import (
 	"math"
 	"net"
 	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
@@ -36,6 +37,7 @@ type connection struct {
 	consumers     map[string]*channel      // by the names of their queues
 	subscriptions map[string]*subscription // by their filters
 	hub           *hub
+	sendsOrigin   bool   // the client has a subscription with No Local, or had one
 	key           []byte // see keyOf
 	aliases       map[uint32][]byte
 	inbound       inbound
@@ -45,6 +47,7 @@ type connection struct {
 	isOffered bool
 	answers   answers
 	sender    sender
+	pinged    atomic.Int64               // when the client last got CONNACK or PINGRESP, in Unix seconds
 	accepted  atomic.Bool                // CONNACK is queued
 	fatal     atomic.Pointer[mqtt.Error] // why this package has ended the connection
 }
@@ -57,6 +60,8 @@ type batch struct {
 	catchesUp bool           // commit even without a change
 	then      []func() error // the work that must follow the commit, in order; it may point into the input
 }
+
+func (b *batch) isEmpty() bool { return len(b.ops) == 0 && b.parts == 0 }
 
 // errDisconnect ends the reader's loop after DISCONNECT.
 var errDisconnect = errors.New("disconnect")
@@ -131,6 +136,7 @@ func (c *connection) handle(ctx context.Context, p mqtt.Packet) error {
 	case c.State() != messaging.Running:
 		return nil
 	case p.Kind == mqtt.KindPingReq:
+		c.pinged.Store(time.Now().Unix())
 		c.send(mqtt.AppendPingResp)
 		return nil
 	case p.Kind == mqtt.KindSubscribe || p.Kind == mqtt.KindUnsubscribe:
@@ -196,7 +202,7 @@ func (c *connection) commit(ctx context.Context) error {
 
 // inOrder calls f now, or after the commit if anything waits for one.
 func (c *connection) inOrder(f func() error) error {
-	if len(c.batch.ops) == 0 && c.batch.parts == 0 {
+	if c.batch.isEmpty() {
 		return f()
 	}
 	c.batch.then = append(c.batch.then, f)

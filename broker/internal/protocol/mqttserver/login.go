@@ -166,6 +166,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 		properties = properties.With(mqtt.AssignedID, []byte(c.client))
 	}
 	c.send(func(dst []byte) []byte {
+		c.pinged.Store(time.Now().Unix())
 		c.accepted.Store(true)
 		return mqtt.AppendConnAck(dst, c.version, present, mqtt.Success, properties)
 	})

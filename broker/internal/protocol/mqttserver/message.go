@@ -15,8 +15,8 @@ import (
 
 // The headers of a message in a queue. All but the first are RabbitMQ's, or those of an idempotent producer.
 const (
-	envelopeHeader, qosHeader, responseHeader = "x-mqtt", "x-mqtt-publish-qos", "x-reply-to-topic"
-	producerHeader, sequenceHeader            = "x-producer", "x-producer-sequence"
+	envelopeHeader, responseHeader, correlationHeader = "x-mqtt", "x-reply-to-topic", "x-correlation-id"
+	producerHeader, sequenceHeader                    = "x-producer", "x-producer-sequence"
 )
 
 // message is an application message. Once it is offered to a client it is immutable, because clients share it.
@@ -24,7 +24,7 @@ type message struct {
 	topic, payload []byte
 	properties     mqtt.Properties // see Properties.Content
 	uid            uint64          // random for QoS 2, and otherwise 0
-	origin         uint64          // the hash of the sender's client id, if the sender can ask for No Local
+	origin         uint64          // the hash of the sender's client id, if the sender has asked for No Local
 	born           int64           // in Unix milliseconds, if expires is set
 	lifetime       uint32          // in seconds
 	qos            byte
@@ -75,7 +75,7 @@ func (m *message) retained() *devices.Retained {
 }
 
 // plainProperties are the properties of most messages, by their QoS.
-var plainProperties = [2]amqp.RawProperties{(&message{}).amqpProperties().Append(nil), (&message{qos: 1}).amqpProperties().Append(nil)}
+var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).Append(nil), (&amqp.Properties{DeliveryMode: 2}).Append(nil)}
 
 // encodeProperties returns the message's properties for AMQP. The sequence is 0 unless its sender is idempotent.
 func (m *message) encodeProperties(producer, sequence uint64) amqp.RawProperties {
@@ -92,7 +92,7 @@ func (m *message) encodeProperties(producer, sequence uint64) amqp.RawProperties
 
 // amqpProperties returns the properties that RabbitMQ gives a message.
 func (m *message) amqpProperties() *amqp.Properties {
-	p := &amqp.Properties{DeliveryMode: 1 + min(m.qos, 1), Headers: amqp.Table{qosHeader: int8(m.qos)}}
+	p := &amqp.Properties{DeliveryMode: 1 + min(m.qos, 1), Headers: amqp.Table{}}
 	if m.expires {
 		const tenYears = 315_360_000 // the longest expiration
 		p.Expiration = strconv.FormatUint(1000*uint64(min(m.lifetime, tenYears)), 10)
@@ -104,7 +104,7 @@ func (m *message) amqpProperties() *amqp.Properties {
 		case id == mqtt.CorrelationData && len(v.Data) <= maxKey && mqtt.IsText(v.Data):
 			p.CorrelationID = string(v.Data)
 		case id == mqtt.CorrelationData:
-			p.Headers["x-correlation-id"] = string(v.Data)
+			p.Headers[correlationHeader] = string(v.Data)
 		case id == mqtt.ResponseTopic:
 			p.Headers[responseHeader] = string(appendKey(nil, v.Data))
 		case id != mqtt.UserProperty || len(name) > maxKey || p.Headers[name] != nil:
@@ -122,19 +122,30 @@ func messageOf(d *messaging.Delivery) (m *message) {
 	if envelope, found := headers.Lookup(envelopeHeader); found {
 		m = parseMessage(bytes.Clone(envelope.Bytes))
 	}
-	if m == nil || !bytes.Equal(appendKey(nil, m.topic), d.RoutingKey) {
-		m = &message{topic: withSlashes(d.RoutingKey), properties: propertiesOf(d.Properties)}
+	texts := append(append(append(make([]byte, 0, len(d.RoutingKey)+d.Size), d.RoutingKey...), d.Body...), d.LargeBody...)
+	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
+	if m == nil || !bytes.Equal(appendKey(nil, m.topic), key) {
+		m = &message{topic: appendTopic(key[:0], key), properties: propertiesOf(d.Properties)}
 		if m.hasTopic = mqtt.IsTopic(m.topic); d.Properties.IsPersistent() {
 			m.qos = 1
 		}
 	}
-	m.payload = append(append(make([]byte, 0, d.Size), d.Body...), d.LargeBody...)
+	m.payload = payload
 	return m
 }
 
-func withSlashes(key []byte) []byte { return bytes.ReplaceAll(key, []byte("."), []byte("/")) }
+// appendTopic appends a key with slashes for its dots. It can work in place.
+func appendTopic(dst, key []byte) []byte {
+	for _, c := range key {
+		if c == '.' {
+			c = '/'
+		}
+		dst = append(dst, c)
+	}
+	return dst
+}
 
-// propertiesOf converts the properties of an AMQP client's message. Headers with "x-" are for brokers.
+// propertiesOf converts the properties of an AMQP client's message.
 func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
 	if text, found := from.Text(amqp.FlagContentType); found && mqtt.IsText(text) {
 		p = p.With(mqtt.ContentType, text)
@@ -142,18 +153,19 @@ func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
 	headers, _ := from.Headers()
 	if id, found := from.CorrelationID(); found {
 		p = p.With(mqtt.CorrelationData, id)
-	} else if field, found := headers.Lookup("x-correlation-id"); found && len(field.Bytes) <= 0xffff {
+	} else if field, found := headers.Lookup(correlationHeader); found && len(field.Bytes) <= 0xffff {
 		p = p.With(mqtt.CorrelationData, field.Bytes)
 	}
 	if field, found := headers.Lookup(responseHeader); found && mqtt.IsTopic(field.Bytes) {
-		p = p.With(mqtt.ResponseTopic, withSlashes(field.Bytes))
+		p = p.With(mqtt.ResponseTopic, appendTopic(nil, field.Bytes))
 	}
 	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
-		if bytes.HasPrefix(name, []byte("x-")) {
-			continue
-		}
-		if text, is := field.AsText(); is && mqtt.IsText(name) && mqtt.IsText(text) {
-			p = p.With(mqtt.UserProperty, name, text)
+		switch string(name) {
+		case envelopeHeader, responseHeader, correlationHeader:
+		default:
+			if text, is := field.AsText(); is && mqtt.IsText(name) && mqtt.IsText(text) {
+				p = p.With(mqtt.UserProperty, name, text)
+			}
 		}
 	}
 	return p

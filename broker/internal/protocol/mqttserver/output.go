@@ -3,6 +3,7 @@ package mqttserver
 import (
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
@@ -94,15 +95,20 @@ func (p peer) Describe(d *apitypes.Connection) {
 	if d.Protocol, d.AuthMechanism = "MQTT "+p.c.version.String(), p.c.mechanism; p.c.IsWeb() {
 		d.Protocol = "Web " + d.Protocol
 	}
-	d.Timeout = int64(p.c.Heartbeat.In / keepAliveShare) // The margin is less than one share.
+	d.Timeout = p.c.keepAlive()
 	p.DescribeTLS(d)
 }
 
+// keepAlive returns the client's keep-alive in seconds. The margin is less than one share.
+func (c *connection) keepAlive() int64 { return int64(c.Heartbeat.In / keepAliveShare) }
+
 // AppendHeartbeat is called while the broker does not read. It answers the PINGREQ that may be waiting.
 func (p peer) AppendHeartbeat(dst []byte) []byte {
-	if !p.c.accepted.Load() || p.c.State() != messaging.Running {
+	now, keepAlive := time.Now().Unix(), p.c.keepAlive()
+	if !p.c.accepted.Load() || p.c.State() != messaging.Running || keepAlive == 0 || 2*(now-p.c.pinged.Load()) < keepAlive {
 		return dst
 	}
+	p.c.pinged.Store(now)
 	return p.c.wrap(mqtt.AppendPingResp(dst), len(dst))
 }
 

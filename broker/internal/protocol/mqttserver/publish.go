@@ -38,7 +38,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if err != nil || p.QoS > 0 && c.State() != messaging.Running { // The client misses the answer, and so knows.
 		return err
 	}
-	m := c.messageFrom(&p)
+	m := new(c.messageFrom(&p))
 	routed, err := c.check(m)
 	if err != nil {
 		return err
@@ -55,7 +55,8 @@ func (c *connection) publish(packet mqtt.Packet) error {
 			return err
 		}
 	} else if !c.lasting {
-		return c.inOrder(func() error { c.answers.repeat(c, a); return nil })
+		repeated := a
+		return c.inOrder(func() error { c.answers.repeat(c, repeated); return nil })
 	}
 	properties, err := c.server.propertiesFor(m, c.inbound.producer, sequence)
 	// The message is retained before it is routed. So a new subscriber gets it in at least one of the two ways.
@@ -68,8 +69,11 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		}
 		return err
 	}
-	topic, payload := m.topic, m.payload
-	return c.inOrder(func() error { return c.route(topic, properties, payload, a) })
+	if c.batch.isEmpty() { // This saves the closure's memory.
+		return c.route(m.topic, properties, m.payload, a)
+	}
+	topic, payload, later := m.topic, m.payload, a
+	return c.inOrder(func() error { return c.route(topic, properties, payload, later) })
 }
 
 func (c *connection) resolveAlias(p *mqtt.Publish) error {
@@ -89,8 +93,11 @@ func (c *connection) resolveAlias(p *mqtt.Publish) error {
 }
 
 // messageFrom returns the message of a packet. It points into the packet.
-func (c *connection) messageFrom(p *mqtt.Publish) *message {
-	m := &message{topic: p.Topic, payload: p.Payload, properties: p.Properties.Content(), origin: c.origin, qos: p.QoS, retain: p.Retain}
+func (c *connection) messageFrom(p *mqtt.Publish) message {
+	m := message{topic: p.Topic, payload: p.Payload, properties: p.Properties.Content(), qos: p.QoS, retain: p.Retain}
+	if c.sendsOrigin || p.Retain { // A later subscription can get a retained message.
+		m.origin = c.origin
+	}
 	if v, found := p.Properties.Get(mqtt.MessageExpiry); found {
 		m.expires, m.lifetime, m.born = true, v.Number, time.Now().UnixMilli()
 	}

@@ -109,7 +109,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	m := messageOf(d)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var matched []*subscription
+	matched := make([]*subscription, 0, 4)
 	if share := ch.share.Load(); share != nil {
 		matched = append(matched, share)
 	} else {
@@ -236,7 +236,10 @@ func (s *sender) pump() {
 	if s.mu.admitted -= n; n < len(s.mu.waiting) {
 		s.mu.waiting = s.mu.waiting[n:]
 	} else {
-		spareLists.Put(new(s.mu.waiting[:0]))
+		s.mu.waiting = s.mu.waiting[:0]
+	}
+	if len(s.mu.waiting) == 0 && cap(s.mu.waiting) > 1 {
+		spareLists.Put(new(s.mu.waiting))
 		s.mu.waiting = nil
 	}
 }
@@ -280,7 +283,7 @@ func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	p := mqtt.Publish{Topic: o.topic, QoS: o.qos, Retain: o.retain, Dup: o.dup && o.qos > 0, Payload: o.payload}
 	if o.slashed {
-		p.Topic = withSlashes(p.Topic)
+		p.Topic = appendTopic(nil, p.Topic)
 	}
 	if o.flight != nil {
 		p.ID = o.flight.id

@@ -61,7 +61,7 @@ func (s *Server) checkRoom(more int64) error {
 
 // encodeWill checks a will as if it were published now. The broker publishes it later without the user.
 func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
-	m := c.messageFrom(p)
+	m := new(c.messageFrom(p))
 	if _, err := c.check(m); err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (c *connection) resume(ctx context.Context, session *devices.Session, prese
 			c.batch.parts |= devices.SubscriptionsPart | devices.FlightsPart
 			continue
 		}
-		put(&c.subscriptions, s.Filter, s)
+		c.list(s)
 		c.sender.add(s)
 	}
 	if present {

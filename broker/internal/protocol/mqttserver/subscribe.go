@@ -123,7 +123,7 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	if err := c.MayBind(c.server.Exchange, s.key); err != nil {
 		return err
 	}
-	put(&c.subscriptions, s.Filter, s)
+	c.list(s)
 	if s.isShared { // Save it first: the last member of a shared subscription deletes its queue.
 		if c.batch.parts |= devices.SubscriptionsPart; old == nil {
 			if err := c.commit(ctx); err != nil {
@@ -144,6 +144,11 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 		err = c.unbind(ctx, old)
 	}
 	return err
+}
+
+func (c *connection) list(s *subscription) {
+	put(&c.subscriptions, s.Filter, s)
+	c.sendsOrigin = c.sendsOrigin || s.Options.NoLocal()
 }
 
 // bind makes a subscription's messages reach its queue, and the client.
