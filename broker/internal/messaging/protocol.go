@@ -85,6 +85,7 @@ type Delivery struct {
 	Remaining   uint32 // the messages left in the queue, if Get is set
 
 	Exchange, RoutingKey []byte
+	BCC                  entry.Keys // further keys that have routed the message; no client may see them
 	Properties           amqp.RawProperties
 	Size                 int // of the body, in bytes
 	// Of these two, one is nil. The Sink may look at a large body, but appends it only in AppendPiece.

@@ -199,7 +199,7 @@ func (w *writer) encode(d *delivery) error {
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
-		Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Size: len(content.Body),
+		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Properties: content.Properties, Size: len(content.Body),
 	}
 	if next.Size < largeBody {
 		next.Body = content.Body

@@ -110,6 +110,20 @@ func TestAMQPAndMQTTExchangeMessages(t *testing.T) {
 	}
 }
 
+func TestFurtherKeysOfAMQPReachAllSessions(t *testing.T) {
+	b := start(t)
+	a, subscribers := b.amqp(), b.both("")
+	for _, s := range subscribers {
+		s.Subscribe("copy:1")
+	}
+	a.Send("amq.topic", "cc", amqp091.Publishing{Headers: amqp091.Table{"CC": []any{"other", "copy"}, "trace": "one\ntwo"}})
+	a.Send("amq.topic", "bcc", amqp091.Publishing{Headers: amqp091.Table{"BCC": []any{"copy"}}})
+	for _, s := range subscribers {
+		s.Receive("topic=cc !property")
+		s.Receive("topic=bcc")
+	}
+}
+
 func TestAClientsLimitsHold(t *testing.T) {
 	b := start(t)
 	subscribers, p := b.both("receive-maximum=2 maximum-size=200"), b.clean()

@@ -137,7 +137,7 @@ func (h *hub) consume(ctx context.Context) error {
 // pass offers a delivery to each member that subscribes to it, once.
 func (h *hub) pass(d *messaging.Delivery) {
 	h.mu.RLock()
-	h.mu.index.visit(d.RoutingKey, func(s *subscription) {
+	h.mu.index.visit(d, func(s *subscription) {
 		if s.conn.matched = append(s.conn.matched, s); len(s.conn.matched) == 1 {
 			h.touched = append(h.touched, s.conn)
 		}

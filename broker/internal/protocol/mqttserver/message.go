@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"strconv"
 	"time"
+	"unicode"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
@@ -145,9 +146,13 @@ func appendTopic(dst, key []byte) []byte {
 	return dst
 }
 
+// isPlain reports whether all clients accept a text. Those on mosquitto's library disconnect at a control
+// character, such as the newline in a stack trace, and would then get the same message again.
+func isPlain(b []byte) bool { return mqtt.IsText(b) && !bytes.ContainsFunc(b, unicode.IsControl) }
+
 // propertiesOf converts the properties of an AMQP client's message.
 func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
-	if text, found := from.Text(amqp.FlagContentType); found && mqtt.IsText(text) {
+	if text, found := from.Text(amqp.FlagContentType); found && isPlain(text) {
 		p = p.With(mqtt.ContentType, text)
 	}
 	headers, _ := from.Headers()
@@ -163,7 +168,7 @@ func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
 		switch string(name) {
 		case envelopeHeader, responseHeader, correlationHeader:
 		default:
-			if text, is := field.AsText(); is && mqtt.IsText(name) && mqtt.IsText(text) {
+			if text, is := field.AsText(); is && isPlain(name) && isPlain(text) {
 				p = p.With(mqtt.UserProperty, name, text)
 			}
 		}

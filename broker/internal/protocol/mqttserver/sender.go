@@ -113,7 +113,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	if share := ch.share.Load(); share != nil {
 		matched = append(matched, share)
 	} else {
-		s.mu.index.visit(d.RoutingKey, func(sub *subscription) {
+		s.mu.index.visit(d, func(sub *subscription) {
 			if (sub.Options.QoS() == 0) == (ch.qos == 0) {
 				matched = append(matched, sub)
 			}

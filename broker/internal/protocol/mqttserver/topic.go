@@ -6,7 +6,9 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -137,7 +139,21 @@ func (x *index) remove(s *subscription) {
 	}
 }
 
-func (x *index) visit(key []byte, f func(*subscription)) {
+// visit calls f with each subscription that matches a delivery, once for each of its keys that it matches.
+func (x *index) visit(d *messaging.Delivery, f func(*subscription)) {
+	x.visitKey(d.RoutingKey, f)
+	for _, key := range d.BCC.Strings() {
+		x.visitKey([]byte(key), f)
+	}
+	headers, _ := d.Properties.Headers()
+	if cc, _ := headers.Lookup("CC"); cc.Type == 'A' {
+		for key, rest, ok := amqp.CutField(cc.Bytes); ok; key, rest, ok = amqp.CutField(rest) {
+			x.visitKey(key.Bytes, f)
+		}
+	}
+}
+
+func (x *index) visitKey(key []byte, f func(*subscription)) {
 	x.VisitPatterns(string(key), func(set map[*subscription]struct{}) {
 		for s := range set {
 			f(s)
