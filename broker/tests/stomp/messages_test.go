@@ -139,6 +139,18 @@ func TestDurableSubscriptionsHaveTheQueuesOfRabbitMQ(t *testing.T) {
 	b.awaitQueues(2)
 }
 
+// A page that is reloaded subscribes while its former auto-delete queue is being deleted.
+func TestAClientFindsItsNamedQueueRightAfterLeaving(t *testing.T) {
+	b := start(t)
+	next := b.login()
+	for range 100 {
+		c := next
+		c.Do("SUBSCRIBE id:s destination:/topic/t x-queue-name:reload")
+		next = b.login()
+		c.Socket.Close()
+	}
+}
+
 func TestBodiesOfAllSizesArrive(t *testing.T) {
 	b := start(t)
 	for i, c := range b.both() {

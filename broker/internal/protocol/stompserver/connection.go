@@ -23,6 +23,7 @@ type connection struct {
 
 	server    *Server
 	parser    stomp.Parser
+	vhost     string
 	session   string
 	mechanism string
 

@@ -132,7 +132,7 @@ func wantsDurable(f *stomp.Frame, missing bool) bool {
 
 // declare declares the queue of a destination as the frame's headers describe it, and returns its name.
 func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (string, error) {
-	q := messaging.QueueSpec{Name: d.key, Durable: wantsDurable(f, d.kind == declaredQueue), Arguments: amqp.Table{}, SkipCounts: true}
+	q := messaging.QueueSpec{Name: d.key, Durable: wantsDurable(f, d.kind == declaredQueue), Arguments: amqp.Table{}}
 	q.AutoDelete = flag(f, "auto-delete", d.kind != declaredQueue || !q.Durable)
 	q.Exclusive = flag(f, "exclusive", d.kind == exchangeKey || d.kind == declaredQueue && !q.Durable)
 	if d.kind != declaredQueue {
@@ -154,6 +154,7 @@ func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (
 	if err := addNumbers(q.Arguments, f, numberArguments...); err != nil {
 		return "", err
 	}
+	q.SkipCounts = !q.AutoDelete // The counts come from the queue's group, which is the first to know of a deletion.
 	return q.Name, ch.finish(ch.DeclareQueue(ctx, q, func(messaging.QueueInfo) {}))
 }
 

@@ -78,7 +78,7 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
 		return refuse("Bad CONNECT", "%s", refusal.Text)
 	}
-	c.session = "session-" + rand.Text()
+	c.vhost, c.session = client.Vhost, "session-"+rand.Text()
 	c.Send(c.appendConnected)
 	return nil
 }

@@ -2,6 +2,7 @@ package stompserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -66,18 +67,32 @@ func (c *connection) subscribe(ctx context.Context, f *stomp.Frame, r receipt) e
 		return err
 	}
 	ch.SetPrefetch(uint32(prefetch))
-	if ch.queue, ch.isTopic = d.key, d.kind == topicKey; d.kind != existingQueue {
+	ch.queue, ch.isTopic = d.key, d.kind == topicKey
+	spec := messaging.ConsumerSpec{Tag: tag, NoAck: mode == ackAuto, Arguments: options}
+	// An auto-delete queue may vanish between the steps, when a client comes back just after it has left.
+	const attempts = 5
+	for range attempts {
+		err = ch.start(ctx, f, d, spec, r)
+		if e, is := errors.AsType[*amqp.Error](err); !is || d.kind == existingQueue || e.Text != topology.NoSuchQueue(c.vhost, ch.queue).Text {
+			break
+		}
+	}
+	if err != nil {
+		c.dropSubscription(tag)
+	}
+	return err
+}
+
+// start declares, binds and consumes a subscription's queue.
+func (ch *channel) start(ctx context.Context, f *stomp.Frame, d destination, spec messaging.ConsumerSpec, r receipt) (err error) {
+	if d.kind != existingQueue {
 		ch.queue, err = ch.declare(ctx, f, d)
 	}
 	if err == nil && d.exchange != "" {
 		err = ch.finish(ch.Bind(ctx, topology.Binding{Source: d.exchange, Destination: ch.queue, RoutingKey: d.key}, func() {}))
 	}
-	if err == nil {
-		spec := messaging.ConsumerSpec{Queue: ch.queue, Tag: tag, NoAck: mode == ackAuto, Arguments: options}
-		err = ch.finish(ch.Consume(ctx, spec, func(string) { c.answer(r) }))
-	}
-	if err != nil {
-		c.dropSubscription(tag)
+	if spec.Queue = ch.queue; err == nil {
+		err = ch.finish(ch.Consume(ctx, spec, func(string) { ch.conn.answer(r) }))
 	}
 	return err
 }
