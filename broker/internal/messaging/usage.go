@@ -124,6 +124,9 @@ const crowdedTotal, crowdedShare = 1 << 16, 8
 // SetMemoryAlarm records whether any broker of the cluster is low on memory.
 func (s *Service) SetMemoryAlarm(on bool) { s.memoryAlarm.Store(on) }
 
+// IsLowOnMemory reports what SetMemoryAlarm has recorded.
+func (s *Service) IsLowOnMemory() bool { return s.memoryAlarm.Load() }
+
 // checkCrowded returns an error if the connection may add neither a channel nor a consumer.
 func (c *Connection) checkCrowded() *amqp.Error {
 	if s := c.service; s.memoryAlarm.Load() && s.crowd.Load() >= crowdedTotal && c.channelsAndConsumers() >= crowdedShare {

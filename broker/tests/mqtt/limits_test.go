@@ -167,6 +167,20 @@ func TestAnAlarmBlocksOnlyPublishers(t *testing.T) {
 	}
 }
 
+func TestAMemoryAlarmEndsOnlyStuckClients(t *testing.T) {
+	b := start(t)
+	idle, stuck, p := b.clean().Subscribe("other:1"), b.connect("clean=1 receive-maximum=1").Subscribe("t:1"), b.clean()
+	for range 2 {
+		p.Publish("topic=t qos=1 payload=" + strings.Repeat("x", 1<<20))
+	}
+	stuck.Expect("PUBLISH")
+	b.put("broker/settings", `{"memory_limit":{"bytes":1}}`)
+	stuck.ExpectClosed("0x97")
+	b.put("broker/settings", fmt.Sprintf(`{"memory_limit":{"bytes":%d}}`, 1<<50))
+	p.Publish("topic=other qos=1")
+	idle.Receive("topic=other")
+}
+
 func TestAFullQueueGetsNoFalseAcknowledgement(t *testing.T) {
 	b := start(t)
 	a := b.amqp()

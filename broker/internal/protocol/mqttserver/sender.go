@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -18,9 +19,13 @@ const (
 	maxWaitingQoS0, maxWaiting = 4 << 20, 32 << 20
 	// outgoingSize is the memory of a waiting message, without its texts.
 	outgoingSize = 256
+	// A client is stuck if more than stuckBytes wait for it, and it takes no message for stuckTime.
+	stuckBytes, stuckTime = 256 << 10, 10 * time.Second
 )
 
 var errBacklog = mqtt.Errorf(mqtt.QuotaExceeded, "more than %d MiB of messages wait for the client: a lasting session can hold more", maxWaiting>>20)
+
+var errStuck = mqtt.Errorf(mqtt.QuotaExceeded, "the broker is low on memory, and the client has taken none of its waiting messages for %v", stuckTime)
 
 // outgoing is a message on its way to one client.
 type outgoing struct {
@@ -70,6 +75,7 @@ type sender struct {
 		admitted  int // the length of the admitted beginning of waiting
 		bytes     int // the sizes of the waiting messages
 		unwritten int
+		stuck     time.Time // when isStuck was first called since the last message was sent
 		paused    bool
 		closed    bool
 		aliases   map[string]uint32
@@ -193,6 +199,15 @@ func (s *sender) written(n int) {
 	s.pump()
 }
 
+func (s *sender) isStuck(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.stuck.IsZero() || s.mu.bytes <= stuckBytes {
+		s.mu.stuck = now
+	}
+	return now.Sub(s.mu.stuck) >= stuckTime
+}
+
 // close counts the messages that end with the connection.
 func (s *sender) close() {
 	s.mu.Lock()
@@ -233,6 +248,7 @@ func (s *sender) pump() {
 		return dst
 	})
 	clear(s.mu.waiting[:n])
+	s.mu.stuck = time.Time{}
 	if s.mu.admitted -= n; n < len(s.mu.waiting) {
 		s.mu.waiting = s.mu.waiting[n:]
 	} else {

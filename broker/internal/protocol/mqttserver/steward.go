@@ -42,6 +42,7 @@ type steward struct {
 	// Server.Run owns these fields.
 	due     int64                // when to look again, in Unix milliseconds
 	cutOff  time.Time            // since when this broker has had no majority; zero while it has one
+	freed   time.Time            // when freeMemory last looked at the clients
 	swept   time.Time            // when expired retained messages were last looked for
 	serving []string             // nil unless this broker leads
 	absent  map[string]time.Time // since when each holder's broker has been unreachable
@@ -83,6 +84,7 @@ func (s *Server) Run(ctx context.Context) {
 			tick = time.After(time.Second)
 		} else {
 			t.cutOff = time.Time{}
+			s.freeMemory(began)
 			s.look(ctx, began)
 			tick = time.After(time.Duration(min(max(t.due-time.Now().UnixMilli(), 0), 1000)) * time.Millisecond)
 		}
@@ -105,14 +107,27 @@ func (s *Server) noteCutOff(now time.Time, err error) {
 	if t.cutOff = cmp.Or(t.cutOff, now); now.Sub(t.cutOff) < lostTime {
 		return
 	}
-	s.mu.Lock()
-	clients := slices.Collect(maps.Values(s.mu.holders))
-	s.mu.Unlock()
-	for _, c := range clients {
-		if c != nil {
-			c.fail(mqtt.Errorf(mqtt.Unavailable, "%v", err))
+	for _, c := range s.clients() {
+		c.fail(mqtt.Errorf(mqtt.Unavailable, "%v", err))
+	}
+}
+
+// freeMemory disconnects the stuck clients during a memory alarm. Their waiting messages could keep it on.
+func (s *Server) freeMemory(now time.Time) {
+	if t := &s.steward; s.Transport.Service.IsLowOnMemory() && now.Sub(t.freed) >= time.Second/2 {
+		t.freed = now
+		for _, c := range s.clients() {
+			if c.sender.isStuck(now) {
+				c.fail(errStuck)
+			}
 		}
 	}
+}
+
+func (s *Server) clients() []*connection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(s.mu.holders)), func(c *connection) bool { return c == nil })
 }
 
 // look starts the tasks that are due, if anything has changed that may have made one due.
