@@ -124,6 +124,22 @@ func TestFurtherKeysOfAMQPReachAllSessions(t *testing.T) {
 	}
 }
 
+// The later subscriber stands for a group that does not know the producer, as after a queue has moved.
+func TestAnAnsweredMessageOfQoS2IsNotPublishedAgain(t *testing.T) {
+	b := start(t)
+	p := b.connect(lasting + "p")
+	p.Publish("topic=t qos=2")
+	p.Send("PUBLISH topic=t qos=2 id=7 payload=once")
+	p.Expect("PUBREC id=7")
+	p.Publish("topic=t qos=2") // Any later exchange saves the session, and so does the connection's end.
+	p.Socket.Close()
+	s := b.connect(lasting + "s").Subscribe("t:2")
+	p = b.connect(lasting+"p", "present=1")
+	p.Send("PUBLISH topic=t qos=2 id=7 payload=once dup=1")
+	p.Expect("PUBREC id=7")
+	b.expectOnly(s, "t", "")
+}
+
 func TestAClientsLimitsHold(t *testing.T) {
 	b := start(t)
 	subscribers, p := b.both("receive-maximum=2 maximum-size=200"), b.clean()

@@ -26,7 +26,7 @@ const (
 // inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
 type inbound struct {
 	producer, last uint64            // the name and the latest number under which they are published
-	sequences      map[uint16]uint64 // by packet id
+	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
 }
 
 // publish handles PUBLISH.
@@ -54,10 +54,11 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		if sequence, err = c.receive(p.ID); err != nil {
 			return err
 		}
-	} else if !c.lasting {
+	} else if sequence == 0 {
 		repeated := a
 		return c.inOrder(func() error { c.answers.repeat(c, repeated); return nil })
 	}
+	a.sequence = sequence
 	properties, err := c.server.propertiesFor(m, c.inbound.producer, sequence)
 	// The message is retained before it is routed. So a new subscriber gets it in at least one of the two ways.
 	if err == nil && m.retain && !isRepeated {
@@ -151,6 +152,21 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 	return in.last, nil
 }
 
+// noteStored marks the messages that are known to be stored. A group may have forgotten their producer by the
+// time of a repeated PUBLISH, for example after a queue has moved.
+func (c *connection) noteStored() {
+	c.answers.mu.Lock()
+	stored := c.answers.mu.stored
+	c.answers.mu.stored = nil
+	c.answers.mu.Unlock()
+	slices.Sort(stored)
+	for id, sequence := range c.inbound.sequences {
+		if _, is := slices.BinarySearch(stored, sequence); is {
+			c.inbound.sequences[id] = 0
+		}
+	}
+}
+
 // release handles PUBREL.
 func (c *connection) release(id uint16) {
 	reason := mqtt.UnknownID
@@ -221,6 +237,7 @@ func publishOn(ch *messaging.Channel, exchange, key []byte, properties amqp.RawP
 
 // answer is a PUBACK or a PUBREC.
 type answer struct {
+	sequence uint64 // see inbound.sequences
 	id       uint16
 	kind     mqtt.Kind
 	reason   mqtt.Reason
@@ -233,7 +250,8 @@ type answers struct {
 	mu struct {
 		sync.Mutex
 		due    []answer
-		given  uint64 // the tag of the confirm before due[0]
+		given  uint64   // the tag of the confirm before due[0]
+		stored []uint64 // the sequence numbers that were answered since the last call of noteStored
 		broken bool
 	}
 }
@@ -283,7 +301,9 @@ func (c *connection) appendAnswers(dst []byte, tag uint64, multiple, isStored bo
 				break
 			}
 		}
-		dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+		if dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason); a.sequence > 0 && len(s.mu.stored) < maxOldInbound {
+			s.mu.stored = append(s.mu.stored, a.sequence)
+		}
 	}
 	if len(s.mu.due) == 0 {
 		s.mu.due = nil
