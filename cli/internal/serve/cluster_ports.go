@@ -32,7 +32,7 @@ func clusterPorts(c *cli.Context, n int) (addresses [][]string, err error) {
 	var taken []int
 	free := map[string]int{}
 	for i, flag := range flags {
-		first := firstPort(c, flag)
+		first := firstPort(c, flag, n)
 		if first < 0 || first+n-1 > 65535 {
 			return addresses, exit.Usagef("--%s %d: must be from 0 to %d", flag, first, 65536-n)
 		}

@@ -40,16 +40,16 @@ func protocolPortFlags() (flags []cli.Flag) {
 	for _, p := range clusterProtocols {
 		flags = append(flags, &cli.IntFlag{
 			Name: p.portFlag(), Value: p.port, Usage: "first `PORT` for " + p.name + "; 0 picks free ports",
-			DefaultText: fmt.Sprintf("%d, or free ports if the ports for AMQP, HTTP or the backbone are set", p.port),
+			DefaultText: fmt.Sprintf("%d, or free ports if it is taken, or if the ports for AMQP, HTTP or the backbone are set", p.port),
 		})
 	}
 	return flags
 }
 
 // firstPort returns the value of a flag for ports. A script that moves the usual ports may run several
-// clusters, so the other protocols then take free ports.
-func firstPort(c *cli.Context, flag string) int {
-	if !c.IsSet(flag) && !slices.Contains(portFlags, flag) && slices.ContainsFunc(portFlags, c.IsSet) {
+// clusters, so the other protocols then take free ports. So they do beside a program such as mosquitto.
+func firstPort(c *cli.Context, flag string, n int) int {
+	if !c.IsSet(flag) && !slices.Contains(portFlags, flag) && (slices.ContainsFunc(portFlags, c.IsSet) || len(takenOf(c.Int(flag), n)) > 0) {
 		return 0
 	}
 	return c.Int(flag)

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -107,4 +109,17 @@ func TestAClusterChecksThePortsOfItsProtocols(t *testing.T) {
 	port := holdPort(t)
 	clitest.Run(t, "", "cluster", "--brokers", "1", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0", "--stomp-port", strconv.Itoa(port)).
 		Want(t, exit.Failure, fmt.Sprintf("port %d is taken", port), "take other ports", "--stomp-port ")
+}
+
+func TestABusyDefaultPortOfAProtocolGivesFreePorts(t *testing.T) {
+	t.Parallel()
+	app := cli.App{Flags: []cli.Flag{&cli.IntFlag{Name: "mqtt-port", Value: holdPort(t)}}, Action: func(c *cli.Context) error {
+		if port := firstPort(c, "mqtt-port", 1); port != 0 {
+			t.Errorf("the first port is %d, which is taken; want 0", port)
+		}
+		return nil
+	}}
+	if err := app.Run([]string{"cluster"}); err != nil {
+		t.Fatal(err)
+	}
 }
