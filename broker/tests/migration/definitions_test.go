@@ -232,3 +232,21 @@ func TestChangesThatAreNotCopiedAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// The export doesn't show the types of numbers, so an unbinding over AMQP would miss this binding.
+func TestAnUnbindingWithArgumentsIsCopied(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old := bt.NewClient(t, s.old)
+	old.Declare("q", nil)
+	for _, qos := range []float32{1, 2} {
+		if err := old.QueueBind("q", "a.#", "amq.topic", false, amqp.Table{"options": amqp.Table{"qos": qos}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.start()
+	const path = "bindings/%2f/e/amq.topic/q/q"
+	key := bt.Get[[]map[string]any](t, s.here, path)[0]["properties_key"].(string)
+	bt.Request(t, s.here, bt.Guest, "DELETE", path+"/"+url.PathEscape(key), "", 204)
+	wait.For(t, "one binding to remain at the old broker", func() bool { return len(bt.Get[[]any](t, s.old, path)) == 1 })
+}

@@ -45,6 +45,8 @@ type Config struct {
 	Parse func([]byte) (*definitions.File, error)
 	// Dial connects to a vhost of the old broker. If Dial is nil, nothing is copied to the old broker.
 	Dial func(ctx context.Context, vhost string) (*links.End, error)
+	// Unbind removes a binding through the old broker's management API. It is set if Dial is.
+	Unbind func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
 	// Load returns the bytes that Store has last stored for this migration, or nil. They take 8 bytes
 	// for each object, and must survive a change of the broker that runs the migration.
 	Load  func() []byte

@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -88,6 +89,10 @@ func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 	for _, o := range inOrder(d.old.unbind) {
 		b := d.old.unbind[o].(*topology.Binding)
 		if try(o, "remove", func(ch *amqp091.Channel) error { return unbind(ch, b) }) {
+			if err := c.unbindByAPI(ctx, b); err != nil {
+				c.refuse(o, "the old broker does not remove it: "+err.Error())
+				continue
+			}
 			delete(c.known, o.fingerprint()) // If a client binds again, that binding is new.
 		}
 	}
@@ -101,6 +106,18 @@ func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 		}
 	}
 	return failure
+}
+
+// unbindByAPI removes a binding with arguments. RabbitMQ ignores an unbinding over AMQP unless the arguments
+// have the same types, and nested tables the same order. The export shows neither.
+func (c *Copier) unbindByAPI(ctx context.Context, b *topology.Binding) error {
+	if len(b.Arguments) == 0 {
+		return nil
+	}
+	return c.config.Unbind(ctx, b, func(arguments map[string]any) bool {
+		RestoreVoids(arguments)
+		return bytes.Equal(canonical(arguments), canonical(b.Arguments))
+	})
 }
 
 // probe fails unless the destination of a binding is available.
