@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// copiedNote holds the copier's memory of the objects that both sides have had.
+	// copiedNote holds the copier's memory of the objects that both sides have had. State.HasTwins in
+	// package topology knows its name.
 	copiedNote = "copied"
 	// importTimeout bounds one reading of the old broker's definitions, together with their import.
 	importTimeout = 5 * time.Minute

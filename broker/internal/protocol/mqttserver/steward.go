@@ -25,6 +25,8 @@ const (
 	lostTime = 10 * time.Second
 	// sweepTime is the longest time between two looks at the sessions and the retained messages.
 	sweepTime = time.Minute
+	// shortExpiry is the longest expiry, in seconds, that deletes a session's queues during a migration.
+	shortExpiry = 10
 	// maxTasks bounds the sessions on which the steward works at a time.
 	maxTasks = 256
 )
@@ -214,6 +216,11 @@ func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, i
 	if change.ID, change.Broker, change.Tidying = id, s.Broker, true; ends {
 		change.Expiry, change.Parts = 0, change.Parts|devices.SubscriptionsPart
 	}
+	s.Store.View(func(t *topology.State) {
+		if t.HasTwins() && old.Expiry > shortExpiry { // The device may have continued its session at the old broker.
+			queues, change.Expiry = nil, old.Expiry // A second attempt must keep the queues too. They have x-expires.
+		}
+	})
 	taken, err := s.change(ctx, vhost, &change)
 	if taken == nil {
 		return err
@@ -268,6 +275,7 @@ func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) err
 // discard deletes queues, and those of the given shared subscriptions that no session has any more.
 func (s *Server) discard(ctx context.Context, vhost string, queues []*topology.Queue, ended []*subscription) error {
 	own := len(queues)
+	var marks []byte // They let a migration delete the queues' twins.
 	s.Store.View(func(t *topology.State) {
 		for _, sub := range ended {
 			if sub.isShared && !hasMember(t.Devices(vhost), sub) {
@@ -276,9 +284,16 @@ func (s *Server) discard(ctx context.Context, vhost string, queues []*topology.Q
 				}
 			}
 		}
+		for _, q := range queues {
+			marks = t.AppendMarkEnded(marks, q)
+		}
 	})
 	if len(queues) == 0 {
 		return nil
+	} else if len(marks) > 0 {
+		if err := s.record(ctx, marks); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // idlePolls is how many sweeps may skip the old broker's count of a queue that nobody uses here.
@@ -17,7 +18,7 @@ const idlePolls = 5
 func (s *session) visit(connected context.Context, q *queue) {
 	q.setMode(s.bridges.mode())
 	w, wanted := q.worker(), nowhere
-	if q.record == nil {
+	if q.record == nil || s.twinHasEnded(q) {
 		if w != nil {
 			w.halt()
 		}
@@ -58,6 +59,13 @@ func (s *session) visit(connected context.Context, q *queue) {
 			s.fail(q, problemOf(err))
 		}
 	}
+}
+
+// twinHasEnded reports whether the old broker's queue belongs to an MQTT session that has ended. A new
+// session must not get its messages.
+func (s *session) twinHasEnded(q *queue) (ended bool) {
+	s.config.Attempt.Config.Metadata.View(func(t *topology.State) { ended = t.HasEnded(s.config.Vhost, q.name) })
+	return ended
 }
 
 // count fills in a queue's counts on both sides, and reports whether they are known, or may still come.

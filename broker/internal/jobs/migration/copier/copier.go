@@ -6,7 +6,8 @@
 //   - [Copier.StartOverlap] starts the links that both sides must run for a moment (handover.go).
 //   - [Copier.MakeLinks] imports the shovels and federation settings that Make has held back (links.go).
 //
-// Every call can be repeated. No call deletes a queue or an exchange on either side.
+// Every call can be repeated. No call deletes an exchange, or a queue other than the twin of an MQTT
+// session that has ended in this cluster (twins.go).
 package copier
 
 import (
@@ -84,6 +85,8 @@ type Copier struct {
 	stored []byte // the encoding of known that Config.Store has
 	// missing holds the shared bindings that the previous round found on one side only.
 	missing map[fingerprint]bool
+	// busy counts the rounds in which the twin of an ended queue has had a consumer.
+	busy map[topology.EndedQueue]int
 	// refused holds the objects that a side has refused.
 	refused map[fingerprint]refusal
 	round   int // counts the calls of Sync

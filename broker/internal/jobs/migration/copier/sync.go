@@ -28,7 +28,7 @@ func (c *Copier) refuse(o object, reason string) {
 
 // Sync does one round of copying. Queues, exchanges and bindings go in both directions. Vhosts, users,
 // permissions and policies come only from the old broker. A change of an existing object is not copied,
-// and neither is a deletion. An unbinding is copied in the second round that sees it.
+// and neither is a deletion, except as twins.go says. An unbinding is copied in the second round that sees it.
 //
 // Sync returns the differences that it leaves, and the objects that it can't copy at present. After an
 // error, the next round goes on.
@@ -39,7 +39,11 @@ func (c *Copier) Sync(ctx context.Context) ([]apitypes.LeftOut, error) {
 		return nil, err
 	}
 	c.load()
-	there, here := inventoryOf(old.file), c.here()
+	all, here := inventoryOf(old.file), c.here()
+	there, ended := all, c.endedQueues()
+	if old.live { // A file would bring the twins back.
+		there, here = there.without(ended), here.without(ended)
+	}
 	differences := c.differences(old, there, here)
 	d := compare(there, here, old.live, c.known, c.missing)
 	c.known, c.missing = d.known, d.missing
@@ -48,8 +52,12 @@ func (c *Copier) Sync(ctx context.Context) ([]apitypes.LeftOut, error) {
 	for _, work := range []inventory{d.here.add, d.old.add, d.old.unbind} {
 		maps.DeleteFunc(work, func(o object, _ any) bool { return c.refused[o.fingerprint()].round != 0 })
 	}
-	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, d), c.unbindHere(ctx, d.here.unbind), c.store(ctx))
-	return append(differences, c.notCopied(old.file.LeftOut)...), err
+	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, d), c.unbindHere(ctx, d.here.unbind))
+	last := c.store(ctx)
+	if last == nil {
+		last = c.deleteTwins(ctx, ended, all)
+	}
+	return append(differences, c.notCopied(old.file.LeftOut)...), errors.Join(err, last)
 }
 
 // notCopied returns the refused objects, and those omissions that are new since the first round.

@@ -1,0 +1,75 @@
+package copier
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// busyRounds is the number of rounds for which a twin must have a consumer before it counts as a client's.
+// Until then, the consumer may be the bridge, which is stopping.
+const busyRounds = 3
+
+// endedQueues returns the queues whose twins must go; see topology.EndedQueue.
+func (c *Copier) endedQueues() (ended []topology.EndedQueue) {
+	if c.config.Dial != nil {
+		c.config.Metadata.View(func(s *topology.State) { ended = s.EndedQueues() })
+	}
+	slices.SortFunc(ended, func(a, b topology.EndedQueue) int { return cmp.Compare(a.Vhost, b.Vhost) })
+	return ended
+}
+
+// without returns the inventory without the ended queues and their bindings. So compare forgets them, and
+// once their marks are gone, it copies whatever either side has under their names.
+func (in inventory) without(ended []topology.EndedQueue) inventory {
+	if len(ended) == 0 {
+		return in
+	}
+	queues, rest := make(map[object]bool), maps.Clone(in)
+	for _, e := range ended {
+		queues[queueNamed(e.Vhost, e.Name)] = true
+	}
+	maps.DeleteFunc(rest, func(o object, definition any) bool {
+		b, isBinding := definition.(*topology.Binding)
+		return queues[o] || isBinding && !b.ToExchange && queues[queueNamed(o.vhost, o.name)]
+	})
+	return rest
+}
+
+// deleteTwins deletes the twins of the ended queues, and clears their marks. A twin stays if a client consumes
+// from it, or if the old broker refuses. The next round then copies it to this cluster again.
+// REQUIRES: the stored memory has forgotten the queues.
+func (c *Copier) deleteTwins(ctx context.Context, ended []topology.EndedQueue, there inventory) (failure error) {
+	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
+	defer r.close()
+	var ops []byte
+	busy := make(map[topology.EndedQueue]int)
+	for _, e := range ended {
+		twin, _ := there[queueNamed(e.Vhost, e.Name)].(*topology.Queue)
+		_, err := r.do(ctx, e.Vhost, func(ch *amqp091.Channel) error {
+			q, err := ch.QueueDeclarePassive(e.Name, true, false, false, false, nil)
+			if q.Consumers > 0 {
+				busy[e] = c.busy[e] + 1
+			} else if err == nil { // RabbitMQ's quorum queues refuse the condition if-unused.
+				_, err = ch.QueueDelete(e.Name, twin == nil || twin.Arguments[queueTypeArgument] != "quorum", false, false)
+			}
+			return err
+		})
+		if err != nil {
+			failure = fmt.Errorf("delete the queue '%s' in '%s' at the old broker: %w", e.Name, e.Vhost, err)
+		} else if busy[e] == 0 || busy[e] >= busyRounds {
+			c.config.Metadata.View(func(s *topology.State) { ops = s.AppendClearEnded(ops, e) })
+		}
+	}
+	if c.busy = busy; len(ops) > 0 {
+		_, err := c.config.Metadata.Change(ctx, ops)
+		return cmp.Or(failure, err)
+	}
+	return failure
+}
