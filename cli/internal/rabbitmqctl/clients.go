@@ -20,6 +20,8 @@ import (
 
 var clientCommands = []command{
 	{"list_connections", "[<column>, ...]", "lists connections", 0, -1, 0, connected, listConnections},
+	{"list_mqtt_connections", "[<column>, ...]", "lists MQTT connections", 0, -1, 0, connected, listConnectionsOf("MQTT", "client_id")},
+	{"list_stomp_connections", "[<column>, ...]", "lists STOMP connections", 0, -1, 0, connected, listConnectionsOf("STOMP", "session_id")},
 	{"list_channels", "[<column>, ...]", "lists channels", 0, -1, 0, connected, listChannels},
 	{"list_consumers", "[--vhost <vhost>] [<column>, ...]", "lists consumers", 0, -1, 0, connected, listConsumers},
 	{"close_connection", "<connection pid or name> <explanation>", "closes a connection", 2, 2, 0, connected, closeConnection},
@@ -65,6 +67,16 @@ func fetchConnections(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing connections ...")
 	items, _, err := x.connections(ctx)
 	return items, err
+}
+
+// listConnectionsOf returns the action that lists the connections of a protocol. id names a client property.
+func listConnectionsOf(protocol, id string) action {
+	columns := append(parseColumns(id+"=client_properties."+id+" conn_name=name connection_state=state"), connectionColumns...)
+	return listOf(columns, id+" conn_name", func(ctx context.Context, x *ctl) ([]gjson.Result, error) {
+		x.say("Listing %s connections ...", protocol)
+		items, _, err := x.connections(ctx)
+		return slices.DeleteFunc(items, func(c gjson.Result) bool { return !strings.Contains(c.Get("protocol").Str, protocol) }), err
+	})
 }
 
 var listChannels = listOf(channelColumns, "pid user consumer_count messages_unacknowledged", fetchChannels)

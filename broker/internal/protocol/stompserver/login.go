@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
 
@@ -75,10 +76,11 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 		return base.Logged(refuse("Bad CONNECT", "Access refused for user '%.255s'", given.User))
 	}
 	client := messaging.Client{User: identity.Name, Identity: identity, Vhost: f.Text("host", c.server.Vhost), Heartbeat: c.Heartbeat.Out}
+	c.session = "session-" + rand.Text()
+	client.Properties = amqp.Table{"session_id": c.session}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
 		return refuse("Bad CONNECT", "%s", refusal.Text)
 	}
-	c.session = "session-" + rand.Text()
 	c.Send(c.appendConnected)
 	return nil
 }
