@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -47,14 +48,17 @@ func TestATwinGoesWithItsSession(t *testing.T) {
 	short := s.device("client=short session-expiry=1").Subscribe("a:1")
 	member := s.device("clean=1").Subscribe("$share/g/a:1")
 	awaitOldQueues := func(want int) {
-		wait.For(t, "the twins", func() bool {
-			n := 0
+		wait.Until(t, "the twins", func() error {
+			var names []string
 			for _, q := range bt.Get[[]apitypes.Queue](t, s.old, "queues") {
 				if strings.HasPrefix(q.Name, "mqtt-subscription-") {
-					n++
+					names = append(names, q.Name)
 				}
 			}
-			return n == want
+			if len(names) != want {
+				return fmt.Errorf("the old broker has %q, want %d queues", names, want)
+			}
+			return nil
 		})
 	}
 	awaitOldQueues(4)

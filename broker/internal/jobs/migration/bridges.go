@@ -43,6 +43,12 @@ func newBridges(s *session, vhost string) *bridges {
 	return b
 }
 
+// hasWorker reports whether the bridge of a queue may have a consumer. Safe from any goroutine.
+func (s *session) hasWorker(vhost, queue string) bool {
+	b, found := s.bridges.Load(vhost)
+	return found && b.(*bridges).HasWorker(queue)
+}
+
 func (m mode) ofBridges() bridge.Mode {
 	switch {
 	case m.drain && m.back:

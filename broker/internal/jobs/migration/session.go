@@ -54,6 +54,8 @@ type session struct {
 	own     ownConnections
 	// hasDeadNode comes from the latest survey.
 	hasDeadNode atomic.Bool
+	// bridges holds the latest *bridges of each vhost.
+	bridges sync.Map
 
 	mu struct {
 		sync.Mutex

@@ -40,6 +40,7 @@ func startWorkers(ctx context.Context, s *session) *workers {
 	for _, vhost := range s.vhosts {
 		bridges := newBridges(s, vhost)
 		w.bridges = append(w.bridges, bridges)
+		s.bridges.Store(vhost, bridges)
 		w.keep(ctx, fmt.Sprintf("the bridges of vhost '%s'", vhost), func() error { return bridges.run(ctx) })
 		w.keep(ctx, fmt.Sprintf("the subscriptions of vhost '%s'", vhost), func() error { return runAnswers(ctx, s, vhost) })
 	}

@@ -95,17 +95,30 @@ func (b *Bridges) Status() (queues []Status, problem string) {
 	return queues, problem
 }
 
-// ToStore returns the counts that the next attempt must start from. While messages pass, Twice is ahead
-// of the live count. So the stored bound still holds if this broker is killed.
-func (b *Bridges) ToStore(name string) (counts Counts, found bool) {
+// find returns nil if a queue has no bridge.
+func (b *Bridges) find(name string) *queue {
 	b.mu.Lock()
 	list := b.mu.queues
 	b.mu.Unlock()
-	i, found := slices.BinarySearchFunc(list, name, func(q *queue, name string) int { return strings.Compare(q.name, name) })
-	if !found {
+	if i, found := slices.BinarySearchFunc(list, name, func(q *queue, name string) int { return strings.Compare(q.name, name) }); found {
+		return list[i]
+	}
+	return nil
+}
+
+// HasWorker reports whether a queue has a worker, even one that is stopping.
+func (b *Bridges) HasWorker(name string) bool {
+	q := b.find(name)
+	return q != nil && q.worker() != nil
+}
+
+// ToStore returns the counts that the next attempt must start from. While messages pass, Twice is ahead
+// of the live count. So the stored bound still holds if this broker is killed.
+func (b *Bridges) ToStore(name string) (counts Counts, found bool) {
+	q := b.find(name)
+	if q == nil {
 		return Counts{}, false
 	}
-	q := list[i]
 	q.locked(func() {
 		counts = q.statusLocked().Counts
 		counts.Twice = max(counts.Twice, q.mu.reserved)

@@ -22,7 +22,7 @@ const (
 var errConnectionLost = errors.New("the connection was lost")
 
 // session is the life of one connection to the old broker. The sweeping goroutine owns it. Workers use
-// only config, old.end and the methods awaitTurn and endTurn.
+// only config, old.end and the methods awaitTurn, endTurn and twinHasEnded.
 type session struct {
 	bridges    *Bridges
 	config     *Config
@@ -155,6 +155,7 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 	w := &worker{
 		queue: q, old: old, direction: to, onDemand: to == toHere && !q.mode.drains(), exclusive: exclusive,
 		part: s.config.Attempt.Part(s.config.Vhost, q.name), stop: stop, done: make(chan struct{}),
+		hasEnded: func() bool { return s.twinHasEnded(q) },
 	}
 	s.workers[w] = struct{}{}
 	q.locked(func() { q.mu.worker = w })

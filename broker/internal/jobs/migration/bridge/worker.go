@@ -32,6 +32,7 @@ type worker struct {
 	onDemand  bool // whether the worker waits for demand in this cluster
 	exclusive bool
 	part      *links.Attempt
+	hasEnded  func() bool // see session.twinHasEnded
 	stop      context.CancelFunc
 	done      chan struct{}
 	err       error // set before done is closed
@@ -171,6 +172,10 @@ func (w *worker) pumpOnDemand(ctx, working context.Context, pump *links.Pump) er
 
 // pump runs the pump once, and accounts for the messages that it leaves at the source.
 func (w *worker) pump(ctx context.Context, pump *links.Pump, until <-chan struct{}) error {
+	if w.hasEnded() { // The demand may be a new session's, which has begun since the sweep looked.
+		w.halt()
+		return nil
+	}
 	pump.Until = until
 	w.runs.Add(1)
 	err := pump.Run(ctx, w.part)

@@ -48,6 +48,8 @@ type Config struct {
 	Dial func(ctx context.Context, vhost string) (*links.End, error)
 	// Unbind removes a binding through the old broker's management API. It is set if Dial is.
 	Unbind func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
+	// HasWorker reports whether the bridge of a queue may have a consumer. It is set if Dial is.
+	HasWorker func(vhost, queue string) bool
 	// Load returns the bytes that Store has last stored for this migration, or nil. They take 8 bytes
 	// for each object, and must survive a change of the broker that runs the migration.
 	Load  func() []byte
@@ -85,8 +87,6 @@ type Copier struct {
 	stored []byte // the encoding of known that Config.Store has
 	// missing holds the shared bindings that the previous round found on one side only.
 	missing map[fingerprint]bool
-	// busy counts the rounds in which the twin of an ended queue has had a consumer.
-	busy map[topology.EndedQueue]int
 	// refused holds the objects that a side has refused.
 	refused map[fingerprint]refusal
 	round   int // counts the calls of Sync

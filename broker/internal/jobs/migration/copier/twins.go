@@ -12,10 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// busyRounds is the number of rounds for which a twin must have a consumer before it counts as a client's.
-// Until then, the consumer may be the bridge, which is stopping.
-const busyRounds = 3
-
 // endedQueues returns the queues whose twins must go; see topology.EndedQueue.
 func (c *Copier) endedQueues() (ended []topology.EndedQueue) {
 	if c.config.Dial != nil {
@@ -49,25 +45,25 @@ func (c *Copier) deleteTwins(ctx context.Context, ended []topology.EndedQueue, t
 	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
 	defer r.close()
 	var ops []byte
-	busy := make(map[topology.EndedQueue]int)
 	for _, e := range ended {
+		if c.config.HasWorker(e.Vhost, e.Name) { // The bridge is stopping. Its consumer would count as a client.
+			continue
+		}
 		twin, _ := there[queueNamed(e.Vhost, e.Name)].(*topology.Queue)
 		_, err := r.do(ctx, e.Vhost, func(ch *amqp091.Channel) error {
 			q, err := ch.QueueDeclarePassive(e.Name, true, false, false, false, nil)
-			if q.Consumers > 0 {
-				busy[e] = c.busy[e] + 1
-			} else if err == nil { // RabbitMQ's quorum queues refuse the condition if-unused.
+			if err == nil && q.Consumers == 0 { // RabbitMQ's quorum queues refuse the condition if-unused.
 				_, err = ch.QueueDelete(e.Name, twin == nil || twin.Arguments[queueTypeArgument] != "quorum", false, false)
 			}
 			return err
 		})
 		if err != nil {
 			failure = fmt.Errorf("delete the queue '%s' in '%s' at the old broker: %w", e.Name, e.Vhost, err)
-		} else if busy[e] == 0 || busy[e] >= busyRounds {
+		} else {
 			c.config.Metadata.View(func(s *topology.State) { ops = s.AppendClearEnded(ops, e) })
 		}
 	}
-	if c.busy = busy; len(ops) > 0 {
+	if len(ops) > 0 {
 		_, err := c.config.Metadata.Change(ctx, ops)
 		return cmp.Or(failure, err)
 	}
