@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// copiedNote holds the copier's memory of the objects that both sides have had.
+	// copiedNote holds the copier's memory of the objects that both sides have had. State.HasTwins in
+	// package topology knows its name.
 	copiedNote = "copied"
 	// importTimeout bounds one reading of the old broker's definitions, together with their import.
 	importTimeout = 5 * time.Minute
@@ -39,7 +40,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 		return exportOf(s.oldBroker, text, old.HasAPI()), err
 	}
 	if old.HasAMQP() {
-		c.Dial = s.dialOld
+		c.Dial, c.Unbind, c.HasWorker = s.dialOld, old.Unbind, s.hasWorker
 	}
 	c.Load = func() []byte {
 		data, _ := base64.StdEncoding.DecodeString(s.note(copiedNote)) // Only Store writes the note.

@@ -6,7 +6,8 @@
 //   - [Copier.StartOverlap] starts the links that both sides must run for a moment (handover.go).
 //   - [Copier.MakeLinks] imports the shovels and federation settings that Make has held back (links.go).
 //
-// Every call can be repeated. No call deletes a queue or an exchange on either side.
+// Every call can be repeated. No call deletes an exchange, or a queue other than the twin of an MQTT
+// session that has ended in this cluster (twins.go).
 package copier
 
 import (
@@ -45,6 +46,10 @@ type Config struct {
 	Parse func([]byte) (*definitions.File, error)
 	// Dial connects to a vhost of the old broker. If Dial is nil, nothing is copied to the old broker.
 	Dial func(ctx context.Context, vhost string) (*links.End, error)
+	// Unbind removes a binding through the old broker's management API. It is set if Dial is.
+	Unbind func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
+	// HasWorker reports whether the bridge of a queue may have a consumer. It is set if Dial is.
+	HasWorker func(vhost, queue string) bool
 	// Load returns the bytes that Store has last stored for this migration, or nil. They take 8 bytes
 	// for each object, and must survive a change of the broker that runs the migration.
 	Load  func() []byte
