@@ -5,6 +5,7 @@
 package websocket
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -18,10 +19,10 @@ import (
 // maxRequest bounds the handshake, in bytes. A browser sends all its cookies for the host.
 const maxRequest = 64 << 10
 
-// Upgrade answers a client's handshake for the given path, and returns its headers Origin and Authorization.
-// It chooses the first subprotocol that the client offers and that is in the list.
-func Upgrade(socket io.ReadWriter, path string, subprotocols []string) (http.Header, error) {
-	header := http.Header{}
+// Upgrade answers a client's handshake for the given path, and returns a reader of its messages, and its
+// headers Origin and Authorization. It chooses the first subprotocol that the client offers and that is in the list.
+func Upgrade(socket io.ReadWriter, path string, subprotocols []string) (*Reader, http.Header, error) {
+	header, request := http.Header{}, lines{bufio.NewReaderSize(io.LimitReader(socket, maxRequest), 1<<10)}
 	_, err := ws.Upgrader{
 		Protocol: func(name []byte) bool { return slices.Contains(subprotocols, string(name)) },
 		OnRequest: func(uri []byte) error {
@@ -40,8 +41,26 @@ func Upgrade(socket io.ReadWriter, path string, subprotocols []string) (http.Hea
 	}.Upgrade(struct {
 		io.Reader
 		io.Writer
-	}{io.LimitReader(socket, maxRequest), socket})
-	return header, err
+	}{request, socket})
+	r := &Reader{From: socket}
+	if early, _ := request.Peek(request.Buffered()); len(early) > 0 { // The client has not waited for the answer.
+		r.From = io.MultiReader(bytes.NewReader(early), socket)
+	}
+	return r, header, err
+}
+
+// lines reads at most one line at a time, so that the library reads nothing beyond the request.
+type lines struct{ *bufio.Reader }
+
+func (l lines) Read(p []byte) (int, error) {
+	if _, err := l.Peek(1); err != nil {
+		return 0, err
+	}
+	buffered, _ := l.Peek(l.Buffered())
+	if i := bytes.IndexByte(buffered, '\n'); i >= 0 {
+		p = p[:min(len(p), i+1)]
+	}
+	return l.Reader.Read(p)
 }
 
 // ErrNoData is returned by a Read that got only pings or parts of headers. The caller reads again.

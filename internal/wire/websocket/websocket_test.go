@@ -27,7 +27,7 @@ func TestUpgrade(t *testing.T) {
 		{"/ws", "Host: h\r\n", " 400 ", false},
 	} {
 		var answer strings.Builder
-		header, err := Upgrade(struct {
+		_, header, err := Upgrade(struct {
 			io.Reader
 			io.Writer
 		}{strings.NewReader("GET " + c.path + " HTTP/1.1\r\n" + c.headers + "\r\n"), &answer}, "/ws", []string{"a", "b"})

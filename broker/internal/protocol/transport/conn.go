@@ -53,11 +53,11 @@ func (c *Conn) Open(ctx context.Context, s *Server, socket net.Conn, web *protoc
 		c.Input.Open(socket)
 		return nil, err
 	}
-	header, err := websocket.Upgrade(socket, web.Path, subprotocols)
+	reader, header, err := websocket.Upgrade(socket, web.Path, subprotocols)
 	if err != nil {
 		return nil, fmt.Errorf("websocket: %w", err)
 	}
-	c.web = &websocket.Reader{From: socket}
+	c.web = reader
 	c.Input.Open(c.web)
 	return header, nil
 }
