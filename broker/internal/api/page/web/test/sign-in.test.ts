@@ -97,6 +97,7 @@ test("people sign in through the identity provider, and no token reaches the bro
     await page.getByRole("link", { name: "Queues" }).first().waitFor();
     assert.equal(page.url(), `${origin}/#/exchanges`);
     assert.deepEqual(await page.evaluate(() => fetch("api/whoami").then((answer) => answer.json())), {
+      is_internal_user: false,
       name: "alice",
       tags: ["monitoring"],
     });
