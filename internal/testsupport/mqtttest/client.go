@@ -66,11 +66,16 @@ func (w *webSocket) Write(b []byte) (int, error) {
 // Read returns io.EOF only for a close in order.
 func (w *webSocket) Read(b []byte) (int, error) {
 	if len(w.unread) == 0 {
-		f, err := ws.ReadFrame(w.Conn)
-		if err == nil && f.Header.OpCode == ws.OpClose {
-			return 0, io.EOF
-		} else if w.unread = f.Payload; err != nil || f.Header.OpCode != ws.OpBinary {
-			return 0, fmt.Errorf("got the opcode %d and the error %v, want a binary message", f.Header.OpCode, err)
+		h, err := ws.ReadHeader(w.Conn)
+		if err == nil {
+			w.unread = make([]byte, h.Length)
+			_, err = io.ReadFull(w.Conn, w.unread)
+		}
+		if err != nil || h.OpCode != ws.OpBinary {
+			if w.unread = nil; err == nil && h.OpCode == ws.OpClose {
+				return 0, io.EOF
+			}
+			return 0, fmt.Errorf("got the opcode %d and the error %v, want a binary message", h.OpCode, err)
 		}
 	}
 	n := copy(b, w.unread)
