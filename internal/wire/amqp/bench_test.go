@@ -91,7 +91,7 @@ func BenchmarkProperties(b *testing.B) {
 	b.Run("check", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			if !raw.valid() {
+			if !raw.Valid() {
 				b.Fatal("valid properties were rejected")
 			}
 		}

@@ -19,7 +19,7 @@ func ParseHeader(payload []byte) (class uint16, bodySize uint64, properties []by
 		return 0, 0, nil, UnexpectedFrame("expected content header for class %d, got one for class %d instead", ClassBasic, class)
 	}
 	properties = payload[contentHeadLen:]
-	if !RawProperties(properties).valid() {
+	if !RawProperties(properties).Valid() {
 		return 0, 0, nil, SyntaxError("malformed properties in a content header")
 	}
 	return class, binary.BigEndian.Uint64(payload[4:]), properties, nil

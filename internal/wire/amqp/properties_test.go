@@ -34,8 +34,8 @@ func TestRandomPropertiesRoundTrip(t *testing.T) {
 		}
 		comparePeeks(t, raw, p)
 		for n := range len(raw) {
-			if err := back.Parse(raw[:n]); !isCode(err, CodeSyntaxError) || RawProperties(raw[:n]).valid() {
-				t.Fatalf("seed %d: properties cut to %d of %d bytes: got %v, want a syntax error and valid() = false", seed, n, len(raw), err)
+			if err := back.Parse(raw[:n]); !isCode(err, CodeSyntaxError) || RawProperties(raw[:n]).Valid() {
+				t.Fatalf("seed %d: properties cut to %d of %d bytes: got %v, want a syntax error and Valid() = false", seed, n, len(raw), err)
 			}
 			// On malformed input the accessors only promise not to panic.
 			peekAll(raw[:n])
@@ -147,7 +147,7 @@ func TestAHeaderIsSetWithoutTouchingTheRest(t *testing.T) {
 		raw := RawProperties(p.Append(nil))
 		got := raw.AppendWithInteger([]byte("head"), "x-delivery-count", -3)[4:]
 		var back Properties
-		if err := back.Parse(got); err != nil || !RawProperties(got).valid() {
+		if err := back.Parse(got); err != nil || !RawProperties(got).Valid() {
 			t.Fatalf("seed %d: the changed properties are invalid: %v", seed, err)
 		}
 		if p.Headers == nil {
@@ -175,7 +175,7 @@ func TestReplyToIsSetWithoutTouchingTheRest(t *testing.T) {
 		p := randomProperties(r)
 		got := RawProperties(p.Append(nil)).AppendWithReplyTo([]byte("head"), "to me")[4:]
 		var back Properties
-		if err := back.Parse(got); err != nil || !RawProperties(got).valid() {
+		if err := back.Parse(got); err != nil || !RawProperties(got).Valid() {
 			t.Fatalf("seed %d: the changed properties are invalid: %v", seed, err)
 		}
 		p.ReplyTo = "to me"

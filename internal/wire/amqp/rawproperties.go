@@ -109,7 +109,7 @@ func (p RawProperties) AppendWithout(dst []byte, keys ...string) []byte {
 // appendEdited appends p to dst, without the removed headers and with the headers that add appends.
 func (p RawProperties) appendEdited(dst []byte, removed []string, add func([]byte) []byte) []byte {
 	start, ok := p.offset(FlagHeaders)
-	if !ok || !p.valid() {
+	if !ok || !p.Valid() {
 		return append(dst, p...)
 	}
 	old, _ := p.value(FlagHeaders)
@@ -141,7 +141,7 @@ func (p RawProperties) appendEdited(dst []byte, removed []string, add func([]byt
 // REQUIRES: len(name) ≤ 255.
 func (p RawProperties) AppendWithReplyTo(dst []byte, name string) []byte {
 	start, ok := p.offset(FlagReplyTo)
-	if !ok || !p.valid() {
+	if !ok || !p.Valid() {
 		return append(dst, p...)
 	}
 	old, _ := p.value(FlagReplyTo)
@@ -191,10 +191,10 @@ func (p RawProperties) offset(flag uint16) (int, bool) {
 	return at, true
 }
 
-// valid reports whether p can be decoded. It rejects unknown flags and trailing bytes, which no
+// Valid reports whether p can be decoded. It rejects unknown flags and trailing bytes, which no
 // client sends. RabbitMQ 3.10 rejects them too, but accepts an unknown flag in bit 1. This method
 // rejects even that flag, because a consumer's library might not tolerate it.
-func (p RawProperties) valid() bool {
+func (p RawProperties) Valid() bool {
 	if len(p) < 2 || p.Flags()&^allFlags != 0 {
 		return false
 	}

@@ -120,7 +120,7 @@ func (f RawField) Timestamp() (seconds uint64, ok bool) {
 // validTable reports whether b holds valid table entries, including nested ones. It doesn't
 // allocate.
 func validTable(b []byte, depth int) bool {
-	if depth > maxTableDepth {
+	if depth > MaxTableDepth {
 		return false
 	}
 	for len(b) > 0 {
@@ -138,7 +138,7 @@ func validField(kind byte, value []byte, depth int) bool {
 	case 'F':
 		return validTable(value, depth+1)
 	case 'A':
-		if depth+1 > maxTableDepth {
+		if depth+1 > MaxTableDepth {
 			return false
 		}
 		for len(value) > 0 {

@@ -21,9 +21,9 @@ type Decimal struct {
 	Value int32
 }
 
-// maxTableDepth bounds the nesting of tables and arrays. Without this limit, only the frame size
+// MaxTableDepth bounds the nesting of tables and arrays. Without this limit, only the frame size
 // would bound the decoder's recursion.
-const maxTableDepth = 32
+const MaxTableDepth = 32
 
 var (
 	// ErrTable is returned for bytes that are not a field table.
@@ -45,8 +45,8 @@ func AppendTable(dst []byte, t Table) ([]byte, error) {
 }
 
 func appendTable(dst []byte, t Table, depth int) ([]byte, error) {
-	if depth > maxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrField, maxTableDepth)
+	if depth > MaxTableDepth {
+		return nil, fmt.Errorf("%w: nested deeper than %d", ErrField, MaxTableDepth)
 	}
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -118,8 +118,8 @@ func appendField(dst []byte, value any, depth int) ([]byte, error) {
 }
 
 func appendArray(dst []byte, values []any, depth int) ([]byte, error) {
-	if depth > maxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrField, maxTableDepth)
+	if depth > MaxTableDepth {
+		return nil, fmt.Errorf("%w: nested deeper than %d", ErrField, MaxTableDepth)
 	}
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -148,8 +148,8 @@ func ParseTable(b []byte) (t Table, rest []byte, err error) {
 }
 
 func parseTable(b []byte, depth int) (Table, error) {
-	if depth > maxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrTable, maxTableDepth)
+	if depth > MaxTableDepth {
+		return nil, fmt.Errorf("%w: nested deeper than %d", ErrTable, MaxTableDepth)
 	}
 	t := Table{}
 	for len(b) > 0 {
@@ -170,8 +170,8 @@ func parseTable(b []byte, depth int) (Table, error) {
 }
 
 func parseArray(b []byte, depth int) ([]any, error) {
-	if depth > maxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrTable, maxTableDepth)
+	if depth > MaxTableDepth {
+		return nil, fmt.Errorf("%w: nested deeper than %d", ErrTable, MaxTableDepth)
 	}
 	values := []any{}
 	for len(b) > 0 {

@@ -110,7 +110,7 @@ func TestTableDepthIsLimitedInParseAndAppend(t *testing.T) {
 			value = nest(value)
 			// The outermost table is level 0.
 			encoded, err := AppendTable(nil, Table{"k": value})
-			if depth <= maxTableDepth {
+			if depth <= MaxTableDepth {
 				if err != nil {
 					t.Fatalf("depth %d: %v", depth, err)
 				}
