@@ -1,0 +1,91 @@
+package amqp10
+
+// The descriptors of a message's sections.
+const (
+	SectionHeader = 0x70 + iota
+	SectionDeliveryAnnotations
+	SectionMessageAnnotations
+	SectionProperties
+	SectionApplicationProperties
+	SectionData
+	SectionSequence
+	SectionValue
+	SectionFooter
+)
+
+// sectionTypes has each section's symbolic descriptor and type, in the order of the descriptors.
+var sectionTypes = [...]struct {
+	name string
+	kind Kind
+}{
+	{"amqp:header:list", List},
+	{"amqp:delivery-annotations:map", Map},
+	{"amqp:message-annotations:map", Map},
+	{"amqp:properties:list", List},
+	{"amqp:application-properties:map", Map},
+	{"amqp:data:binary", Binary},
+	{"amqp:amqp-sequence:list", List},
+	{"amqp:amqp-value:*", Null}, // any type
+	{"amqp:footer:map", Map},
+}
+
+// Message holds the sections of a message. An absent section is null.
+type Message struct {
+	Header, DeliveryAnnotations, MessageAnnotations, Properties, ApplicationProperties Value
+	// Body holds the encoded sections of the body, and the footer.
+	Body []byte
+	// IsData is true if the body is one data section, or is absent. Data is then the body's content.
+	IsData bool
+	Data   []byte
+}
+
+// Parse splits an encoded message, and reports whether all of it is well-formed. If not, m is
+// undefined. The sections before the body may come in any order, because streams hold whatever their
+// clients encoded.
+func (m *Message) Parse(encoded []byte) bool {
+	*m = Message{IsData: true}
+	var leading [SectionData - SectionHeader]Value
+	for len(encoded) > 0 {
+		section, v, rest, ok := cutSection(encoded)
+		switch {
+		case !ok, section == SectionFooter && len(rest) > 0:
+			return false
+		case section < SectionData:
+			if m.Body != nil || leading[section-SectionHeader].Kind != Null {
+				return false
+			}
+			leading[section-SectionHeader] = v
+		case section == SectionData && m.Body == nil:
+			m.Data = v.Bytes
+		case section != SectionFooter:
+			m.Data, m.IsData = nil, false
+		}
+		if section >= SectionData && m.Body == nil {
+			m.Body = encoded
+		}
+		encoded = rest
+	}
+	m.Header, m.DeliveryAnnotations, m.MessageAnnotations = leading[0], leading[1], leading[2]
+	m.Properties, m.ApplicationProperties = leading[3], leading[4]
+	return true
+}
+
+// cutSection splits the first section off b. REQUIRES: b is not empty.
+func cutSection(b []byte) (section uint64, v Value, rest []byte, ok bool) {
+	descriptor, rest, ok := cut(b[1:])
+	switch descriptor.Kind {
+	case Ulong:
+		section = descriptor.Uint()
+	case Symbol:
+		for i := range sectionTypes {
+			if sectionTypes[i].name == string(descriptor.Bytes) {
+				section = SectionHeader + uint64(i)
+			}
+		}
+	}
+	if !ok || b[0] != codeDescribed || section < SectionHeader || section > SectionFooter {
+		return 0, Value{}, nil, false
+	}
+	v, rest, ok = Cut(rest)
+	return section, v, rest, ok && (v.Kind == sectionTypes[section-SectionHeader].kind || v.Kind == Null || section == SectionValue)
+}
