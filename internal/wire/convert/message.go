@@ -1,0 +1,30 @@
+package convert
+
+import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+
+// Message is a message as AMQP 0-9-1 has it.
+type Message struct {
+	Exchange, RoutingKey []byte
+	Properties           amqp.RawProperties
+	Body                 []byte
+}
+
+// These annotations don't become headers of the same name.
+const (
+	annotationExchange   = "x-exchange"
+	annotationRoutingKey = "x-routing-key"
+	annotationType       = "x-basic-type"
+	annotationCC         = "x-cc"
+	annotationOriginal   = "x-opt-mirrormq-properties"
+)
+
+const (
+	headerCC = "CC"
+	// typeEncoded is the type of a message whose body holds sections of AMQP 1.0.
+	typeEncoded = "amqp-1.0"
+	// queuePrefix begins the address of a queue.
+	queuePrefix = "/queues/"
+)
+
+// isExtension reports whether a header's or an annotation's key begins with "x-".
+func isExtension(key []byte) bool { return len(key) >= 2 && key[0] == 'x' && key[1] == '-' }
