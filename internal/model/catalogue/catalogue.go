@@ -57,12 +57,13 @@ const (
 	Limit       Traits = 1 << iota // The smaller of a policy's and an operator policy's value applies.
 	Warned                         // A redeclaration with another value gets a warning, so that old programs keep working.
 	OnceIgnored                    // Release 0.2.0 stored any value.
-	Unchecked                      // Kind and the columns don't restrict a declaration. Deduplication has its own check.
+	Unchecked                      // Kind and the columns restrict only a stream's declaration. Deduplication has its own check.
 	AnyValue                       // Kind doesn't restrict a declaration.
 	Dependent                      // A declaration without the argument in Needs gets the Refusal.
 	OrDigits                       // A declaration may write the number as text, as in RabbitMQ. It then has no effect.
 	AckQuorum                      // The value may also be a number of copies.
 	HeaderName                     // The text has 1 to 255 bytes.
+	Age                            // The text is a number and a unit, such as 7D.
 )
 
 // anyType in the column Exchange means that exchanges of all types take the setting.
@@ -74,7 +75,7 @@ type Argument struct {
 	PolicyKey      string   `json:"policy_key"`      // "" if no policy can set it
 	OperatorPolicy bool     `json:"operator_policy"` // an operator policy may set it too
 	Of             []string `json:"of"`              // Queue, Exchange or both; derived from the columns
-	Types          []string `json:"types"`           // the types that take it, empty for all; derived from the columns
+	Types          []string `json:"types"`           // the types that take it, empty for all queues or all exchanges; derived from the columns
 	Kind           Kind     `json:"kind"`
 	Choices        []string `json:"choices"` // the values of a Choice, or the usual values of a Text
 	Min            int64    `json:"min"`     // if it is negative, every negative number means no limit
@@ -83,7 +84,7 @@ type Argument struct {
 	Help           string   `json:"help"`
 	Ignored        bool     `json:"ignored"` // MirrorMQ accepts it, but it has no effect
 
-	Classic, Quorum, Stream Use    `json:"-"` // the columns of the queue types; Stream has only the streams' own settings
+	Classic, Quorum, Stream Use    `json:"-"` // the columns of the queue types
 	Exchange                string `json:"-"` // the exchange type that takes it, anyType, or "" for none
 	Traits                  Traits `json:"-"`
 	Also                    string `json:"-"` // one more value of a Choice, which is accepted but not offered
@@ -104,6 +105,8 @@ func (a *Argument) In(queueType string) Use {
 		return Tolerated
 	case queueType == "quorum":
 		return a.Quorum
+	case queueType == "stream":
+		return a.Stream
 	}
 	return a.Classic
 }
@@ -116,7 +119,7 @@ func (a *Argument) derive() {
 			a.Of, a.Types = []string{Queue}, append(a.Types, []string{"classic", "quorum", "stream"}[i])
 		}
 	}
-	if a.Classic >= Taken && a.Quorum >= Taken {
+	if len(a.Types) == 3 || a.Exchange == anyType {
 		a.Types = []string{}
 	}
 	if a.Exchange != "" {
@@ -129,7 +132,7 @@ func (a *Argument) derive() {
 
 // All returns the table, with the most used settings first. The caller must not change it.
 var All = sync.OnceValue(func() (rows []*Argument) {
-	for _, a := range slices.Concat(usual(), delivery(), features(), routing(), placement(), ignored()) {
+	for _, a := range slices.Concat(usual(), delivery(), features(), ofStreams(), routing(), placement(), ignored()) {
 		a.derive()
 		rows = append(rows, &a)
 	}

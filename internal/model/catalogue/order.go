@@ -13,7 +13,8 @@ const (
 	checkOrder = `
 		x-queue-type x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
 		x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority x-overflow
-		x-queue-mode x-queue-version x-single-active-consumer x-quorum-initial-group-size x-queue-leader-locator
+		x-queue-mode x-queue-version x-single-active-consumer x-quorum-initial-group-size x-max-age
+		x-stream-max-segment-size-bytes x-initial-cluster-size x-queue-leader-locator
 		x-queue-master-locator x-delivery-limit x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max
 		x-delayed-retry-multiplier x-consumer-timeout x-ack-quorum x-copies x-group-header`
 	classicOrder = `
@@ -24,12 +25,16 @@ const (
 		x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy x-expires x-max-length
 		x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-overflow x-single-active-consumer
 		x-queue-type x-quorum-initial-group-size x-delivery-limit x-message-ttl x-queue-leader-locator`
+	streamOrder = `
+		x-max-length-bytes x-queue-type x-max-age x-stream-max-segment-size-bytes x-initial-cluster-size
+		x-queue-leader-locator`
 	warningOrder = `
 		x-group-header x-message-deduplication x-cache-size x-cache-ttl x-deduplication-header x-delayed-retry-type
 		x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier x-consumer-timeout`
 	// flagOrder is the order in the help, and in the output of "mirrormq policy list".
 	flagOrder = `
 		x-queue-type x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-max-length x-max-length-bytes
+		x-max-age x-stream-max-segment-size-bytes
 		x-overflow x-expires x-max-priority x-delivery-limit x-consumer-timeout x-single-active-consumer x-group-header
 		x-ack-quorum x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier
 		alternate-exchange hash-header hash-property x-recent-history-length x-delayed-type x-message-deduplication
@@ -38,8 +43,6 @@ const (
 
 // These functions return parts of the table, each in its own order. The caller must not change the rows.
 var (
-	// Checked returns the arguments that a new queue is checked for.
-	Checked = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue && !a.Has(Unchecked) })
 	// WarnedOf returns the arguments with the trait Warned.
 	WarnedOf = ordered(warningOrder, func(a *Argument) bool { return a.Has(Warned) })
 	// WithFlags returns the settings that have a flag.
@@ -47,12 +50,27 @@ var (
 
 	comparedInClassic = ordered(classicOrder, func(a *Argument) bool { return a.Classic == Compared })
 	comparedInQuorum  = ordered(quorumOrder, func(a *Argument) bool { return a.Quorum == Compared })
+	comparedInStream  = ordered(streamOrder, func(a *Argument) bool { return a.Stream == Compared })
+
+	checkedInQueue  = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue && !a.Has(Unchecked) })
+	checkedInStream = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue })
 )
+
+// CheckedIn returns the arguments that a new queue of this type is checked for.
+func CheckedIn(queueType string) []*Argument {
+	if queueType == "stream" {
+		return checkedInStream()
+	}
+	return checkedInQueue()
+}
 
 // ComparedIn returns the arguments that the redeclaration of a queue of this type must repeat.
 func ComparedIn(queueType string) []*Argument {
-	if queueType == "quorum" {
+	switch queueType {
+	case "quorum":
 		return comparedInQuorum()
+	case "stream":
+		return comparedInStream()
 	}
 	return comparedInClassic()
 }

@@ -25,6 +25,9 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 			flag = reference.Code("--" + a.Flag)
 		}
 		types := cmp.Or(strings.Join(a.Types, ", "), "all")
+		if types == "all" && a.Of[0] == Queue && a.Stream < Taken {
+			types = "all but stream"
+		}
 		sections[title] = append(sections[title], []string{reference.Code(a.Name), key, flag, valuesOf(a), types, reference.Text(a.Help)})
 	}
 	page := reference.New("Arguments and policy keys", "`internal/model/catalogue/table.go`")
@@ -50,6 +53,8 @@ func valuesOf(a *Argument) string {
 		return reference.Code(a.Choices...)
 	case a.Kind == Boolean:
 		return reference.Code("true", "false")
+	case a.Has(Age):
+		return "a number and " + reference.Code("Y", "M", "D", "h", "m", "s")
 	case a.Has(HeaderName):
 		return "text of 1 to 255 bytes"
 	case a.Max != nil:

@@ -37,9 +37,9 @@ func usual() []Argument {
 		Title: "Maximum length", Help: "The queue holds at most this many ready messages.",
 		Flag: "max-length", Usage: "hold at most `N` ready messages",
 	}, {
-		Name: "x-max-length-bytes", Classic: Compared, Quorum: Compared, Kind: Bytes, Traits: Limit,
+		Name: "x-max-length-bytes", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Bytes, Traits: Limit,
 		PolicyKey: "max-length-bytes", OperatorPolicy: true, PolicyRefusal: notValid + "maximum length in bytes",
-		Title: "Maximum size", Help: "The bodies of the ready messages have at most this size in total.",
+		Title: "Maximum size", Help: "The bodies of the ready messages have at most this size in total. A stream removes its oldest segments.",
 		Flag: "max-length-bytes", Usage: "hold at most `SIZE` of ready bodies, such as 500MiB",
 	}, {
 		Name: "x-overflow", Classic: Compared, Quorum: Compared, Kind: Choice,
@@ -50,10 +50,10 @@ func usual() []Argument {
 		Flag:  "overflow",
 		Usage: "when the queue is full, use `MODE`: drop-head (the default), reject-publish or reject-publish-dlx",
 	}, {
-		Name: "x-queue-type", Classic: Compared, Quorum: Compared, Kind: Choice,
-		Choices: []string{"classic", "quorum"}, Refusal: `"unsupported queue type '%v'"`,
-		Title: "Queue type", Help: "MirrorMQ replicates both types. They differ in the arguments that they take.",
-		Flag: "type", Usage: "`TYPE`: classic or quorum; MirrorMQ mirrors both",
+		Name: "x-queue-type", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Choice,
+		Choices: []string{"classic", "quorum", "stream"}, Refusal: `"unsupported queue type '%v'"`,
+		Title: "Queue type", Help: "MirrorMQ replicates all types. They take different arguments, and a stream keeps its messages.",
+		Flag: "type", Usage: "`TYPE`: classic, quorum or stream; MirrorMQ mirrors all",
 	}, {
 		Name: "x-expires", Classic: Compared, Quorum: Compared, Kind: Milliseconds, Min: 1, Max: atMost(tenYears), Traits: Limit,
 		PolicyKey: "expires", OperatorPolicy: true, PolicyRefusal: notValid + "queue expiry",
@@ -85,10 +85,11 @@ func delivery() []Argument {
 		Title: "Alternate exchange", Help: "Messages that match no binding go to this exchange.",
 		Flag: "alternate", Usage: "send messages that match no binding to `EXCHANGE`",
 	}, {
-		Name: "x-consumer-timeout", Classic: Taken, Quorum: Taken, Kind: Milliseconds, Traits: Warned | OnceIgnored | OrDigits,
+		Name: "x-consumer-timeout", Classic: Taken, Quorum: Taken, Stream: Taken, Kind: Milliseconds,
+		Traits:    Warned | OnceIgnored | OrDigits,
 		PolicyKey: "consumer-timeout", PolicyRefusal: notValid + "consumer timeout",
 		Title: "Consumer timeout",
-		Help:  "A consumer loses a message that it holds this long without acknowledging it. 0 sets no limit.",
+		Help:  "A consumer loses a message that it holds this long without acknowledging it. 0 sets no limit. Streams ignore it.",
 		Flag:  "consumer-timeout", Usage: "cancel a consumer that holds a message for `TIME`",
 	}}
 }
@@ -122,7 +123,7 @@ func features() []Argument {
 		Title: "Retry multiplier", Help: "Each retry multiplies the pause by this number.",
 		Flag: "retry-multiplier", Usage: "each retry multiplies the wait by `N`",
 	}, {
-		Name: "x-ack-quorum", Classic: Compared, Quorum: Compared, Kind: Text, Traits: AckQuorum,
+		Name: "x-ack-quorum", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Text, Traits: AckQuorum,
 		Choices: []string{"majority", "all", "leader"},
 		Title:   "Ack quorum", Help: "A publish is confirmed once these copies have it: majority, all, leader or a number.",
 		Flag: "ack-quorum", Usage: "confirm publishes at `QUORUM`: leader, a number, majority or all",
@@ -159,6 +160,27 @@ func features() []Argument {
 	}}
 }
 
+// ofStreams returns the settings that only streams have.
+func ofStreams() []Argument {
+	return []Argument{{
+		Name: "x-max-age", Stream: Compared, Kind: Text, Traits: Unchecked | Age,
+		Choices: []string{"1h", "7D", "1M"}, Refusal: "invalid_max_age",
+		PolicyKey: "max-age", PolicyRefusal: notValid + "max age",
+		Title: "Maximum age", Help: "A stream removes the segments whose messages are all older than this, such as 7D.",
+		Flag: "max-age", Usage: "a stream keeps messages for `AGE`: a number and Y, M, D, h, m or s",
+	}, {
+		Name: "x-stream-max-segment-size-bytes", Stream: Compared, Kind: Bytes, Max: atMost(3_000_000_000), Traits: Unchecked,
+		PolicyKey: "stream-max-segment-size-bytes", PolicyRefusal: notValid + "segment size",
+		Title: "Segment size", Help: "A stream begins a new segment file at this size. The default is 500,000,000 bytes.",
+		Flag: "segment-size", Usage: "a stream begins a new segment file at `SIZE`",
+	}, {
+		Name: "x-stream-filter-size-bytes", Classic: Tolerated, Quorum: Tolerated, Stream: Taken, Kind: Bytes,
+		Min: 16, Max: atMost(255), Traits: Unchecked,
+		PolicyKey: "stream-filter-size-bytes", PolicyRefusal: notValid + "filter size. Valid range is 16-255",
+		Title: "Filter size", Help: "Each chunk of a stream records its filter values in this many bytes. The default is 16.",
+	}}
+}
+
 // routing returns the settings of the special exchanges and of federation.
 func routing() []Argument {
 	return []Argument{{
@@ -183,18 +205,18 @@ func routing() []Argument {
 		Title: "History length", Help: "A new binding gets this many of the latest messages. The default is 20.",
 		Flag: "history-length", Usage: "x-recent-history: keep the latest `N` messages",
 	}, {
-		PolicyKey: "federation-upstream-set", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Text,
+		PolicyKey: "federation-upstream-set", Classic: Taken, Quorum: Taken, Stream: Tolerated, Exchange: anyType, Kind: Text,
 		PolicyRefusal: notValid + "federation upstream set name",
 		Title:         "Federation upstream set",
 		Help:          "Messages come from the upstreams of this set. The set \"all\" has every upstream.",
 		Flag:          "federation-upstream-set", Usage: "federate from the upstreams of the set `NAME`, such as all",
 	}, {
-		PolicyKey: "federation-upstream", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Text,
+		PolicyKey: "federation-upstream", Classic: Taken, Quorum: Taken, Stream: Tolerated, Exchange: anyType, Kind: Text,
 		PolicyRefusal: notValid + "federation upstream name",
 		Title:         "Federation upstream", Help: "Messages come from this upstream.",
 		Flag: "federation-upstream", Usage: "federate from the upstream `NAME`",
 	}, {
-		PolicyKey: "federation-upstream-pattern", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Text,
+		PolicyKey: "federation-upstream-pattern", Classic: Taken, Quorum: Taken, Stream: Tolerated, Exchange: anyType, Kind: Text,
 		PolicyRefusal: notValid + "federation upstream pattern name",
 		Title:         "Federation upstream pattern", Help: "Messages come from the upstreams whose names match this regular expression.",
 	}}
@@ -203,7 +225,7 @@ func routing() []Argument {
 // placement returns the settings that place a queue's leader, and other programs' names for settings.
 func placement() []Argument {
 	return []Argument{{
-		Name: "x-queue-leader-locator", Classic: Taken, Quorum: Compared, Kind: Choice,
+		Name: "x-queue-leader-locator", Classic: Taken, Quorum: Compared, Stream: Compared, Kind: Choice,
 		Choices: []string{"client-local", "balanced", "random", "least-leaders"}, Also: "min-masters",
 		Refusal:   "invalid_queue_locator_arg",
 		PolicyKey: "queue-leader-locator", PolicyRefusal: "invalid queue-leader-locator value",
@@ -224,14 +246,12 @@ func placement() []Argument {
 	}}
 }
 
-// These texts say why a setting has no effect. The first three are for Help, the others for NoEffect.
+// These texts say why a setting has no effect. The first two are for Help, the others for NoEffect.
 const (
 	allMirrored = "Every durable queue has as many copies as the cluster's --copies says."
 	onDisk      = "Messages are on disk, and the latest are in memory too."
-	noStreams   = "MirrorMQ has no streams."
 	mirrored    = "all queues are mirrored, as many times as --copies says"
 	stored      = "messages are on disk, and the latest in memory too"
-	streamless  = "there are no streams"
 )
 
 // ignored returns the settings that have no effect.
@@ -250,7 +270,7 @@ func ofStorage() []Argument {
 		PolicyKey: "queue-mode", PolicyRefusal: notValid + "queue-mode value",
 		Title: "Queue mode", Help: onDisk, NoEffect: stored,
 	}, {
-		Name: "x-queue-version", Classic: Compared, Quorum: Tolerated, Kind: Count, Min: 1, Max: atMost(2),
+		Name: "x-queue-version", Classic: Compared, Quorum: Tolerated, Stream: Tolerated, Kind: Count, Min: 1, Max: atMost(2),
 		Refusal:   `"unsupported queue version '%v'"`,
 		PolicyKey: "queue-version", OperatorPolicy: true, PolicyRefusal: notValid + "queue-version value",
 		Title: "Queue version", Help: "MirrorMQ has one kind of storage.", NoEffect: "there is one kind of storage",
@@ -268,30 +288,13 @@ func ofStorage() []Argument {
 		PolicyKey: "max-in-memory-bytes", OperatorPolicy: true, PolicyRefusal: notValid + "maximum memory in bytes",
 		Title: "Bytes in memory", Help: onDisk, NoEffect: stored,
 	}, {
-		Name: "x-consumer-disconnected-timeout", Classic: Taken, Quorum: Taken, Kind: Milliseconds, Traits: Unchecked,
+		Name: "x-consumer-disconnected-timeout", Classic: Taken, Quorum: Taken, Stream: Taken, Kind: Milliseconds, Traits: Unchecked,
 		PolicyKey: "consumer-disconnected-timeout", PolicyRefusal: notValid + "consumer disconnected timeout",
 		Title: "Disconnected consumer timeout", Help: "A lost broker's consumers lose their messages after a fixed time.",
 		NoEffect: "the time after which a lost broker's consumers lose their messages is fixed",
 	}, {
 		Name: "x-cache-persistence", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Text, Traits: Unchecked,
 		Title: "Key storage", Help: "The keys of deduplication are replicated and on disk.",
-	}, {
-		Name: "x-max-age", Stream: Taken, Kind: Text, Traits: Unchecked,
-		PolicyKey: "max-age", PolicyRefusal: notValid + "max age",
-		Title: "Maximum age", Help: noStreams, NoEffect: streamless,
-	}, {
-		Name: "x-stream-max-segment-size-bytes", Stream: Taken, Kind: Bytes, Traits: Unchecked,
-		PolicyKey: "stream-max-segment-size-bytes", PolicyRefusal: notValid + "segment size",
-		Title: "Segment size", Help: noStreams, NoEffect: streamless,
-	}, {
-		Name: "x-stream-filter-size-bytes", Classic: Tolerated, Quorum: Tolerated, Stream: Taken, Kind: Bytes, Min: 16,
-		Traits:    Unchecked,
-		PolicyKey: "stream-filter-size-bytes", PolicyRefusal: notValid + "filter size",
-		Title: "Filter size", Help: noStreams, NoEffect: streamless,
-	}, {
-		Name: "x-initial-cluster-size", Stream: Taken, Kind: Count, Traits: Unchecked,
-		PolicyKey: "initial-cluster-size", PolicyRefusal: notValid + "cluster size",
-		Title: "Initial cluster size", Help: noStreams, NoEffect: streamless,
 	}}
 }
 
@@ -304,7 +307,11 @@ func ofMirroring() []Argument {
 		PolicyKey: "target-group-size", OperatorPolicy: true, PolicyRefusal: notValid + "qq target count value",
 		Title: "Target group size", Help: allMirrored, NoEffect: mirrored,
 	}, {
-		Name: "x-copies", Classic: Compared, Quorum: Compared, Kind: Count, Min: 1,
+		Name: "x-initial-cluster-size", Stream: Compared, Kind: Count, Min: 1, Traits: Unchecked,
+		PolicyKey: "initial-cluster-size", PolicyRefusal: notValid + "cluster size",
+		Title: "Initial cluster size", Help: allMirrored, NoEffect: mirrored,
+	}, {
+		Name: "x-copies", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Count, Min: 1,
 		Title: "Copies", Help: allMirrored,
 	}, {
 		PolicyKey: "ha-mode", Classic: Taken, Kind: Choice,
@@ -321,7 +328,7 @@ func ofMirroring() []Argument {
 		OperatorPolicy: true, PolicyRefusal: `ha-sync-mode must be "manual" or "automatic"`,
 		Title: "Mirror synchronisation", Help: allMirrored, NoEffect: mirrored,
 	}, {
-		PolicyKey: "ha-sync-batch-size", Classic: Taken, Quorum: Tolerated, Kind: Count, Min: 1,
+		PolicyKey: "ha-sync-batch-size", Classic: Taken, Quorum: Tolerated, Stream: Tolerated, Kind: Count, Min: 1,
 		PolicyRefusal: notValid + "ha-sync-batch-size",
 		Title:         "Mirror synchronisation batch", Help: allMirrored, NoEffect: mirrored,
 	}, {
@@ -335,7 +342,7 @@ func ofMirroring() []Argument {
 		PolicyRefusal: `ha-promote-on-failure must be "always" or "when-synced"`,
 		Title:         "Mirror promotion on failure", Help: allMirrored, NoEffect: mirrored,
 	}, {
-		PolicyKey: "member-placement-tag", Classic: Taken, Quorum: Taken, Kind: Text,
+		PolicyKey: "member-placement-tag", Classic: Taken, Quorum: Taken, Stream: Taken, Kind: Text,
 		OperatorPolicy: true, PolicyRefusal: notValid + "member-placement-tag value",
 		Title: "Placement tag", Help: "Brokers have no tags.", NoEffect: "brokers have no tags",
 	}}

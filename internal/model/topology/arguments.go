@@ -25,7 +25,12 @@ func CheckNewQueue(q *Queue) *amqp.Error {
 		return e
 	}
 	queueType := QueueType(arguments)
-	for _, a := range catalogue.Checked() {
+	if queueType == "stream" {
+		if e := checkStreamSizes(arguments); e != nil {
+			return e
+		}
+	}
+	for _, a := range catalogue.CheckedIn(queueType) {
 		if v, found := arguments[a.Name]; found && a.In(queueType) >= catalogue.Taken {
 			if term := checkValue(a, v, arguments); term != "" {
 				return invalidArgument(a.Name, what, term)
@@ -35,8 +40,8 @@ func CheckNewQueue(q *Queue) *amqp.Error {
 	if e := cmp.Or(checkDeduplication(arguments, false, what), checkForeignArguments(arguments, what, queueType)); e != nil {
 		return e
 	}
-	if queueType == "quorum" {
-		if e := checkQuorumProperties(q, what); e != nil {
+	if queueType != "classic" {
+		if e := checkProperties(q, what, queueType); e != nil {
 			return e
 		}
 	}
@@ -66,7 +71,7 @@ func invalidArgument(name, what, term string) *amqp.Error {
 // wire order. A Table has no order, so the error names the first of them in the alphabet.
 func checkForeignArguments(arguments amqp.Table, what, queueType string) *amqp.Error {
 	var foreign []string
-	for _, a := range catalogue.Checked() {
+	for _, a := range catalogue.CheckedIn(queueType) {
 		if _, found := arguments[a.Name]; found && a.In(queueType) < catalogue.Taken {
 			foreign = append(foreign, a.Name)
 		}
@@ -77,11 +82,11 @@ func checkForeignArguments(arguments amqp.Table, what, queueType string) *amqp.E
 	return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", slices.Min(foreign), what, queueType)
 }
 
-// checkQuorumProperties refuses properties that a quorum queue can't have.
-func checkQuorumProperties(q *Queue, what string) *amqp.Error {
+// checkProperties refuses properties that a quorum queue or a stream can't have.
+func checkProperties(q *Queue, what, queueType string) *amqp.Error {
 	switch {
-	case q.Name == "":
-		return amqp.PreconditionFailed("Cannot declare a server-named queue for type rabbit_quorum_queue")
+	case q.Name == "", queueType == "stream" && strings.HasPrefix(q.Name, "amq.gen-"):
+		return amqp.PreconditionFailed("Cannot declare a server-named queue for type rabbit_%s_queue", queueType)
 	case q.AutoDelete:
 		return amqp.PreconditionFailed("invalid property 'auto-delete' for %s", what)
 	case q.Exclusive:
@@ -157,9 +162,13 @@ func hasType(kind catalogue.Kind, v any) bool {
 	return isText
 }
 
-// isChoice reports whether v is among the argument's choices. It is true for all other kinds than Choice.
+// isChoice reports whether v is among the argument's choices, or is a valid age. It is true for all other texts.
 func isChoice(a *catalogue.Argument, v any) bool {
 	text, _ := v.(string)
+	if a.Has(catalogue.Age) {
+		_, valid := ParseAge(text)
+		return valid
+	}
 	return a.Kind != catalogue.Choice || slices.Contains(a.Choices, text) || a.Also != "" && text == a.Also
 }
 
@@ -217,8 +226,12 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	if v, found := arguments["x-cancel-on-ha-failover"]; found && !isBool(v) {
 		return invalidArgument("x-cancel-on-ha-failover", what, unacceptable(v))
 	}
-	if _, found := arguments["x-stream-offset"]; found {
-		return amqp.PreconditionFailed("invalid arg 'x-stream-offset' for %s of queue type rabbit_%s_queue", what, QueueType(q.Arguments))
+	foreign := "x-stream-offset"
+	if q.IsStream() {
+		foreign = "x-priority" // So the link of a federated queue can't read a stream either.
+	}
+	if _, found := arguments[foreign]; found {
+		return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", foreign, what, QueueType(q.Arguments))
 	}
 	return nil
 }

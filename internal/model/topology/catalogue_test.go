@@ -52,7 +52,10 @@ func declares(a *catalogue.Argument, of string, v any) bool {
 		return CheckNewExchange(&Exchange{Name: "x", Kind: append(slices.Clone(a.Types), "direct")[0], Arguments: arguments}) == nil
 	}
 	if !takes(a, "classic") {
-		arguments["x-queue-type"] = "quorum"
+		arguments["x-queue-type"] = a.Types[0]
+	}
+	if arguments["x-queue-type"] == "stream" || v == "stream" {
+		arguments = amqp.Table{"x-queue-type": "stream"}
 	}
 	arguments[a.Name] = v
 	return CheckNewQueue(&Queue{Name: "q", Durable: true, Arguments: arguments}) == nil

@@ -25,9 +25,11 @@ func (f *federated) noteExchange(x *exchange, policies *Applied) {
 	noteFederated(&f.exchanges, x.Name, &x.Exchange, policies, f.changes)
 }
 
-// noteQueue is like noteExchange.
+// noteQueue is like noteExchange. As in RabbitMQ, a stream is never federated.
 func (f *federated) noteQueue(q *Queue, policies *Applied) {
-	noteFederated(&f.queues, q.Name, q, policies, f.changes)
+	if !q.IsStream() {
+		noteFederated(&f.queues, q.Name, q, policies, f.changes)
+	}
 }
 
 func noteFederated[T any](index *map[string]*T, name string, object *T, policies *Applied, changes *uint64) {

@@ -49,9 +49,10 @@ type Applied struct {
 // policy is a Policy with its compiled pattern.
 type policy struct {
 	Policy
-	matcher         *pattern.Matcher
-	literal         string // see policyIndex
-	classic, quorum bool   // whether classic queues, and whether quorum queues, support all of the policy's settings
+	matcher *pattern.Matcher
+	literal string // see policyIndex
+	// These fields say whether the queue type supports all of the policy's settings.
+	classic, quorum, stream bool
 }
 
 type policyKey struct {
@@ -66,8 +67,8 @@ func newPolicy(p Policy) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	classic, quorum := p.suits("classic"), p.suits("quorum")
-	return &policy{Policy: p, matcher: matcher, literal: literalOf(matcher), classic: classic, quorum: quorum}, nil
+	classic, quorum, stream := p.suits("classic"), p.suits("quorum"), p.suits("stream")
+	return &policy{Policy: p, matcher: matcher, literal: literalOf(matcher), classic: classic, quorum: quorum, stream: stream}, nil
 }
 
 // appliesTo reports whether the policy can apply to the queue type. The type "" means an exchange.
@@ -77,6 +78,8 @@ func (p *policy) appliesTo(queueType string) bool {
 		return p.ApplyTo == "all" || p.ApplyTo == "exchanges"
 	case "quorum":
 		return p.quorum && (p.ApplyTo == "all" || p.ApplyTo == "queues" || p.ApplyTo == "quorum_queues")
+	case "stream":
+		return p.stream && (p.ApplyTo == "all" || p.ApplyTo == "queues" || p.ApplyTo == "streams")
 	default:
 		return p.classic && (p.ApplyTo == "all" || p.ApplyTo == "queues" || p.ApplyTo == "classic_queues")
 	}
@@ -177,7 +180,7 @@ func (q *Queue) Policies() *Applied {
 
 // Argument returns the effective value of an argument such as "x-max-length", or nil. If both the
 // queue and a policy set the argument, the smaller number wins. For values that are not numbers, the
-// queue's value wins, but see OverflowByPolicy.
+// queue's value wins, but see OverflowByPolicy. For a stream the policy's value always wins, as in RabbitMQ.
 func (q *Queue) Argument(name string) any {
 	own, applied := q.Arguments[name], q.Policies()
 	if applied == nil {
@@ -187,7 +190,7 @@ func (q *Queue) Argument(name string) any {
 	switch {
 	case !found:
 		return own
-	case own == nil, name == "x-overflow" && applied.overrules && q.Type == "quorum":
+	case own == nil, q.IsStream(), name == "x-overflow" && applied.overrules && q.Type == "quorum":
 		return set
 	}
 	return smaller(own, set)

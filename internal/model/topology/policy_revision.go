@@ -27,7 +27,7 @@ var formerRules = map[string][]string{
 // suits reports whether the queue type supports all of the policy's settings, under the policy's rules.
 func (p *Policy) suits(queueType string) bool {
 	for name := range p.Definition {
-		if former := formerRules[name]; former != nil && !p.Revised {
+		if former := formerRules[name]; former != nil && !p.Revised && queueType != "stream" {
 			if !slices.Contains(former, queueType) {
 				return false
 			}

@@ -29,7 +29,7 @@ type Queue struct {
 	Broker    string
 	Boot      uint64
 	Arguments amqp.Table
-	// Type is "classic" or "quorum".
+	// Type is "classic", "quorum" or "stream".
 	Type string
 	// AckQuorum is the x-ack-quorum argument, "" for the broker's default.
 	AckQuorum string
@@ -64,7 +64,8 @@ func (v Vhost) QueueType(broker string) string { return cmp.Or(v.DefaultQueueTyp
 // new queue, existing is nil.
 func (q *Queue) TakeDefaultType(standard string, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
-	if given || standard != "quorum" || !q.Durable || q.Exclusive || q.AutoDelete ||
+	if given || standard == "classic" || !q.Durable || q.Exclusive || q.AutoDelete ||
+		standard == "stream" && neverStream(q.Name) ||
 		existing != nil && QueueType(existing.Arguments) == "classic" {
 		return
 	}

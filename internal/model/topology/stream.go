@@ -3,7 +3,11 @@ package topology
 import (
 	"math"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // StreamLevel is the format level from which streams exist.
@@ -11,6 +15,34 @@ const StreamLevel = 4
 
 // IsStream reports whether the queue keeps its messages for any number of readers.
 func (q *Queue) IsStream() bool { return q.Type == "stream" }
+
+// CheckQueueLevel returns error 406 if a cluster of the given format level can't have one of the queues.
+func CheckQueueLevel(level uint64, queues ...*Queue) error {
+	for _, q := range queues {
+		if q.IsStream() && level < StreamLevel {
+			return amqp.PreconditionFailed("%s is a stream, and streams need release 0.4.0: upgrade all brokers first", describe(QueueKind, q.Vhost, q.Name))
+		}
+	}
+	return nil
+}
+
+// neverStream reports whether the broker itself declares the queue and takes messages out of it, as it does
+// for MQTT's sessions and the aliveness check.
+func neverStream(name string) bool {
+	return name == "aliveness-test" || strings.HasPrefix(name, "mqtt-subscription-")
+}
+
+// checkStreamSizes refuses the sizes for which RabbitMQ's text differs from the catalogue's.
+func checkStreamSizes(arguments amqp.Table) *amqp.Error {
+	segment, filter := catalogue.Named("x-stream-max-segment-size-bytes"), catalogue.Named("x-stream-filter-size-bytes")
+	if n, _ := amqp.Integer(arguments[segment.Name]); n > *segment.Max {
+		return amqp.PreconditionFailed("Exceeded max value for %s", segment.Name)
+	}
+	if v, found := arguments[filter.Name]; found && checkNumber(filter, v) != "" {
+		return amqp.PreconditionFailed("Invalid value for  %s", filter.Name) // RabbitMQ writes two spaces.
+	}
+	return nil
+}
 
 // ParseAge parses an age as x-max-age and x-stream-offset give it: a positive number and one of the
 // units Y, M, D, h, m and s. As in RabbitMQ, a month has 30 days and a year 365.
