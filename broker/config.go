@@ -88,7 +88,7 @@ type Config struct {
 	// It should be the same on all brokers. Default: no limit.
 	DefaultDeliveryLimit int
 	// DefaultQueueType is the type of queues that are declared without one, in vhosts that set no default:
-	// "classic" (default) or "quorum". It should be the same on all brokers.
+	// "classic" (default), "quorum" or "stream". It should be the same on all brokers.
 	DefaultQueueType string
 	// ClusterName names the cluster at each start, unless the cluster has federation upstreams. It should
 	// be the same on all brokers. Default: the stored name, or the first broker's name.

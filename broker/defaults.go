@@ -12,8 +12,8 @@ import (
 
 // validateDefaults checks the default queue type and the cluster's name.
 func (c Config) validateDefaults() error {
-	if !slices.Contains([]string{"", "classic", "quorum"}, c.DefaultQueueType) {
-		return fmt.Errorf("default queue type %q: want classic or quorum", c.DefaultQueueType)
+	if !slices.Contains([]string{"", "classic", "quorum", "stream"}, c.DefaultQueueType) {
+		return fmt.Errorf("default queue type %q: want classic, quorum or stream", c.DefaultQueueType)
 	}
 	if problem := topology.CheckName(c.ClusterName); c.ClusterName != "" && problem != "" {
 		return fmt.Errorf("cluster name: %s", problem)

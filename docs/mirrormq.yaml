@@ -98,7 +98,7 @@ data: /var/lib/mirrormq
 # brokers.
 #load-definitions: /etc/mirrormq/definitions.json
 
-# The type of queues that are declared without one, unless their vhost sets it: classic or quorum.
+# The type of queues that are declared without one, unless their vhost sets it: classic, quorum or stream.
 #default-queue-type: classic
 
 # The cluster's name, for federation and metrics. By default, the first broker's name.

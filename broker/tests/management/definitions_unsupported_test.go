@@ -21,7 +21,7 @@ const withUnsupported = `{
   {"name":"behind","vhost":"v","pattern":"(?<!a)b","priority":9,"definition":{"max-length":99}},
   {"name":"short","vhost":"v","pattern":"^o","definition":{"message-ttl":1}}],
 "exchanges":[{"name":"later","vhost":"v","type":"x-jms-topic"},{"name":"shop","vhost":"v","type":"topic"}],
-"queues":[{"name":"events","vhost":"v","arguments":{"x-queue-type":"stream"}},{"name":"orders","vhost":"v"}],
+"queues":[{"name":"events","vhost":"v","arguments":{"x-queue-type":"jms"}},{"name":"orders","vhost":"v","arguments":{"x-queue-type":"classic"}},{"name":"log","vhost":"v"}],
 "bindings":[{"source":"shop","vhost":"v","destination":"events","destination_type":"queue"},{"source":"later","vhost":"v","destination":"orders","destination_type":"queue"},
   {"source":"shop","vhost":"v","destination":"later","destination_type":"exchange"},{"source":"shop","vhost":"v","destination":"orders","destination_type":"queue","routing_key":"kept"}]}`
 
@@ -33,7 +33,7 @@ func TestImportSkipsUnsupportedObjectsOnlyOnRequest(t *testing.T) {
 
 	done := bt.Decode[apitypes.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions?skip-unsupported=true", withUnsupported, 200))
 	want := []string{
-		"tracing of vhost 'v'", "default_queue_type of vhost 'v'", "user 'odd': ", "queue 'events' in 'v': MirrorMQ has no streams",
+		"tracing of vhost 'v'", "user 'odd': ", "queue 'events' in 'v': MirrorMQ has no queues of type",
 		`exchange 'later' in 'v': MirrorMQ has no exchanges of type "x-jms-topic"`, "policy 'behind' in 'v': MirrorMQ does not support the syntax of its regular expression; " +
 			"its queues may lose messages to the TTLs or limits of these policies: 'mixed', 'short'", "shards-per-node of policy 'mixed'",
 		"policy 'plugin' in 'v': shards-per-node", "shards-per-node of policy 'shield'", "shards-per-node of policy 'later'",
@@ -50,7 +50,7 @@ func TestImportSkipsUnsupportedObjectsOnlyOnRequest(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]string{
-		"queues/v/orders": `"policy":"shield"`, "policies/v/mixed": `"definition":{"max-length":5}`,
+		"queues/v/log": `"type":"stream"`, "queues/v/orders": `"policy":"shield"`, "policies/v/mixed": `"definition":{"max-length":5}`,
 		"bindings/v/e/shop/q/orders": `"routing_key":"kept"`, "topic-permissions/v/app": `"write":"^$"`,
 	} {
 		bt.ExpectAnswer(t, b, bt.Guest, "GET", path, "", 200, want)

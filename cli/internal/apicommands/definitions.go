@@ -48,7 +48,7 @@ bindings stay unchanged, and are reported if the file defines them differently. 
 import overwrites existing users, permissions, policies, limits and parameters.
 
 With --skip-unsupported, the import leaves out and lists what MirrorMQ does not
-support, such as streams and the exchange types of plugins. A malformed definition
+support, such as the queue and exchange types of plugins. A malformed definition
 still fails the whole import.
 
 Examples:

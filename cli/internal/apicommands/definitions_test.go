@@ -32,10 +32,10 @@ func TestExportedDefinitionsImportIntoAnotherBroker(t *testing.T) {
 		Want(t, exit.OK, "passed over: queues[0] 'orders' in 'shop': the existing object is kept", "queues[1] 'amq.x'", "made or changed 0")
 	clitest.Run(t, `{"queues":[{"name":"q","durable":1}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).
 		Want(t, exit.Usage, "-: queues[0] 'q' in 'shop': durable: want true or false", "nothing in the file was applied")
-	const withStream = `{"queues":[{"name":"log","arguments":{"x-queue-type":"stream"}},{"name":"jobs"}]}`
-	clitest.Run(t, withStream, "definitions", "import", "-", "--vhost", "shop", "--api", to).Want(t, exit.Usage, "nothing in the file was applied")
-	clitest.Run(t, withStream, "definitions", "import", "-", "--skip-unsupported", "--vhost", "shop", "--api", to).
-		Want(t, exit.OK, "left out: queue 'log' in 'shop': MirrorMQ has no streams", "made or changed 1 definition")
+	const withPlugin = `{"queues":[{"name":"log","arguments":{"x-queue-type":"jms"}},{"name":"jobs"}]}`
+	clitest.Run(t, withPlugin, "definitions", "import", "-", "--vhost", "shop", "--api", to).Want(t, exit.Usage, "nothing in the file was applied")
+	clitest.Run(t, withPlugin, "definitions", "import", "-", "--skip-unsupported", "--vhost", "shop", "--api", to).
+		Want(t, exit.OK, "left out: queue 'log' in 'shop': MirrorMQ has no queues of type", "made or changed 1 definition")
 	clitest.Run(t, "", "definitions", "import", file+"x", "--api", to).Want(t, exit.NotFound)
 	clitest.Run(t, "", "definitions", "export", "--vhost", "none", "--api", to).Want(t, exit.NotFound, `there is no vhost "none"`)
 }

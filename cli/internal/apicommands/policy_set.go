@@ -208,13 +208,13 @@ func (r *policyResult) findObjects(ctx context.Context, a *api.Client) error {
 // whyNot says why an object with a matching name lacks the policy. It returns "" if the user has asked
 // for that with --apply-to.
 func (r *policyResult) whyNot(noun string, o governed) string {
-	if only, is := strings.CutSuffix(r.ApplyTo, "_queues"); is && only != o.Type {
+	if only, is := strings.CutSuffix(r.ApplyTo, "_queues"); is && only != o.Type || r.ApplyTo == "streams" && o.Type != "stream" {
 		return ""
 	}
 	definition, _ := argflags.ParseObject(string(r.Definition))
 	for _, key := range slices.Sorted(maps.Keys(definition)) {
 		if a := catalogue.OfPolicyKey(key); noun == "queue" && a != nil && len(a.Types) > 0 && !slices.Contains(a.Types, o.Type) {
-			return fmt.Sprintf("%s is only for %s queues", key, a.Types[0])
+			return fmt.Sprintf("%s is only for %s queues", key, strings.Join(a.Types, " and "))
 		}
 	}
 	if o.Policy != "" {

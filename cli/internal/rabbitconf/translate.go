@@ -353,8 +353,8 @@ func consumerTimeout(value string) (string, string) {
 
 // queueType converts a queue type. advanced.config may name the type's Erlang module.
 func queueType(value string) (string, string) {
-	if value = strings.TrimSuffix(strings.TrimPrefix(value, "rabbit_"), "_queue"); value != "classic" && value != "quorum" {
-		return "", `the value must be "classic" or "quorum", in lower case, so the default is classic`
+	if value = strings.TrimSuffix(strings.TrimPrefix(value, "rabbit_"), "_queue"); value != "classic" && value != "quorum" && value != "stream" {
+		return "", `the value must be "classic", "quorum" or "stream", in lower case, so the default is classic`
 	}
 	return value, ""
 }

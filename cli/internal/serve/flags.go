@@ -67,7 +67,7 @@ func serveFlags() []cli.Flag {
 		duration("commit-delay", 0, "delay publishes up to `TIME` after the previous batch, to share fsyncs; saves work, and lowers latency under overload"),
 		text("ack-quorum", "majority", "confirm a publish once `QUORUM` has it: leader, a number of copies, majority or all"),
 		&cli.IntFlag{Name: "default-delivery-limit", EnvVars: envName("default-delivery-limit"), Usage: "redeliver a message up to `N` times in quorum queues that set no limit; give each broker the same value", DefaultText: "no limit"},
-		text("default-queue-type", "classic", "`TYPE` of queues that are declared without one, unless their vhost sets it: classic or quorum; give each broker the same value"),
+		text("default-queue-type", "classic", "`TYPE` of queues that are declared without one, unless their vhost sets it: classic, quorum or stream; give each broker the same value"),
 		&cli.StringFlag{
 			Name: "cluster-name", EnvVars: envName("cluster-name"), DefaultText: "the stored name, or the first broker's",
 			Usage: "`NAME` of the cluster, for federation and metrics; give each broker the same value",

@@ -29,7 +29,7 @@ type LeftOut struct {
 	Reason  string `json:"reason"`
 }
 
-// String formats l like this: "queue 'events' in 'shop': MirrorMQ has no streams".
+// String formats l like this: "exchange 'events' in 'shop': MirrorMQ has no exchanges of type …".
 func (l LeftOut) String() string {
 	text := l.Kind + " '" + l.Name + "'"
 	if l.Setting != "" {

@@ -126,11 +126,11 @@ func (v *vhostRequest) problem() string {
 		return ""
 	}
 	switch *v.QueueType {
-	case "", "classic", "quorum":
+	case "", "classic", "quorum", "stream":
 	case "undefined": // In RabbitMQ, this value means that the vhost has no default.
 		*v.QueueType = ""
 	default:
-		return "default_queue_type: want classic or quorum"
+		return "default_queue_type: want classic, quorum or stream"
 	}
 	return ""
 }

@@ -206,10 +206,6 @@ func (r *definitionsReader) addVhost(v *vhostDefinition, at definitions.Position
 		r.LeftOut = append(r.LeftOut, at.LeftOut("tracing", "MirrorMQ does not support message tracing"))
 		v.Tracing = nil
 	}
-	if r.skips != skipNothing && v.QueueType != nil && *v.QueueType == "stream" {
-		r.LeftOut = append(r.LeftOut, at.LeftOut("default_queue_type", "MirrorMQ has no streams"))
-		v.QueueType = nil
-	}
 	if problem := v.problem(); problem != "" {
 		return problem
 	}

@@ -114,6 +114,8 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", apitypes.ErrNotFound, move.To, move.Vhost)
 	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
 		return nil, errExclusive
+	case j.from.IsStream():
+		return nil, fmt.Errorf("%w: queue '%s' is a stream, which keeps its messages: copy them with a shovel", apitypes.ErrRefused, move.From)
 	}
 	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
 		return nil, ErrNotHere

@@ -64,7 +64,8 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		return done, err
 	}
 	level := s.Metadata.FormatLevel()
-	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...)); err != nil {
+	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
+		topology.CheckQueueLevel(level, p.queues...)); err != nil {
 		return done, fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	}
 	if err := checkDelayed(level, &r.Head); err != nil {

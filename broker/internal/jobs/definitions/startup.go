@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
@@ -44,6 +45,9 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 		p.Is.Revise(topology.FormatLevel)
 		wanted = max(wanted, p.Is.FormatLevel())
 	}
+	if f.File.hasStreams(s.DefaultQueueType) {
+		level, wanted = max(level, topology.StreamLevel), max(wanted, topology.StreamLevel)
+	}
 	if f.File.HasLinks() { // Below LinkLevel, links are stored, but stay stopped.
 		wanted = max(wanted, topology.LinkLevel)
 	}
@@ -59,6 +63,13 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 		return nil
 	}
 	return s.apply(ctx, f)
+}
+
+// hasStreams reports whether the file may declare a stream. The argument is the broker's default queue type.
+func (d *File) hasStreams(standard string) bool {
+	return slices.ContainsFunc(d.Queues, func(q Defined[topology.Queue]) bool {
+		return standard == "stream" || topology.QueueType(q.Is.Arguments) == "stream"
+	}) || slices.ContainsFunc(d.Vhosts, func(v Defined[Vhost]) bool { return v.Is.DefaultQueueType == "stream" })
 }
 
 // apply applies a file. If the file has the same hash as the last applied file, only the transient

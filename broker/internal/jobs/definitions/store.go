@@ -70,7 +70,8 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 		return done, err
 	}
 	level := s.Metadata.FormatLevel()
-	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...)); err != nil {
+	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
+		topology.CheckQueueLevel(level, p.queues...)); err != nil {
 		return done, fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	}
 	if o.DryRun {

@@ -13,14 +13,14 @@ import (
 )
 
 // foreignQueueTypes lists the queue types of other brokers. Any other unknown type counts as a typing error.
-var foreignQueueTypes = []string{"stream", "rabbit_mqtt_qos0_queue", "jms", "delayed"}
+var foreignQueueTypes = []string{"rabbit_mqtt_qos0_queue", "jms", "delayed"}
 
 // foreignSyntax matches the features of RabbitMQ's regular expressions that MirrorMQ lacks: lookarounds,
 // atomic groups, backreferences and possessive quantifiers.
 var foreignSyntax = regexp.MustCompile(`\(\?(<?[=!]|>)|\\[1-9]|[*+?]\+`)
 
 // droppingSettings lists the policy settings that make a queue drop messages.
-var droppingSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "delivery-limit"}
+var droppingSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "max-age", "delivery-limit"}
 
 const foreignPattern = "MirrorMQ does not support the syntax of its regular expression"
 
@@ -35,10 +35,7 @@ func hasForeignPattern(patterns ...string) bool {
 // depend on them. It lists all of them in d.LeftOut. Malformed objects stay, so that they fail the import.
 func (d *File) RemoveUnsupported() {
 	remove(d, &d.Queues, func(q *topology.Queue) string {
-		switch kind := topology.QueueType(q.Arguments); {
-		case kind == "stream":
-			return "MirrorMQ has no streams"
-		case slices.Contains(foreignQueueTypes, kind):
+		if kind := topology.QueueType(q.Arguments); slices.Contains(foreignQueueTypes, kind) {
 			return fmt.Sprintf("MirrorMQ has no queues of type %q", kind)
 		}
 		return ""
@@ -169,7 +166,8 @@ func (d *File) QueuesOf(p *topology.Policy) map[string]bool {
 	}
 	m, _ := pattern.NewMatcher(p.Pattern, math.MaxInt32) // CheckPattern has compiled the same text.
 	for _, q := range d.Queues {
-		applies := p.ApplyTo == "all" || p.ApplyTo == "queues" || p.ApplyTo == topology.QueueType(q.Is.Arguments)+"_queues"
+		kind := topology.QueueType(q.Is.Arguments)
+		applies := slices.Contains([]string{"all", "queues", kind + "_queues", kind + "s"}, p.ApplyTo)
 		if applies && q.Is.Vhost == p.Vhost && m.Match(q.Is.Name) {
 			names[q.Is.Name] = true
 		}

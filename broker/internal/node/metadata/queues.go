@@ -26,6 +26,9 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
 	}
+	if err := topology.CheckQueueLevel(m.FormatLevel(), &wanted); err != nil {
+		return nil, false, err
+	}
 	if err := m.awaitRoom(ctx, 0); err != nil {
 		return nil, false, err
 	}

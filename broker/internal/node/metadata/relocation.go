@@ -168,7 +168,7 @@ func (r *replica) releaseHeld() {
 }
 
 // RelocateQueues relocates queues to the given group, and returns the ids of the relocated queues. Their
-// messages follow later. One call relocates queues from only one source group. It skips queues that
+// messages follow later. One call relocates queues from only one source group. It skips streams, and queues that
 // are in memory, already being relocated, or already at the destination.
 func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
 	select {
@@ -188,7 +188,7 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	m.View(func(s *topology.State) {
 		for _, id := range ids {
 			q := s.QueueByID(id)
-			if q == nil || q.Group == to || q.Group >= entry.Volatile || !q.Home().IsSettled() || from != 0 && q.Group != from {
+			if q == nil || q.Group == to || q.Group >= entry.Volatile || q.IsStream() || !q.Home().IsSettled() || from != 0 && q.Group != from {
 				continue
 			}
 			from, some = q.Group, append(some, id)

@@ -76,7 +76,7 @@ func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID
 	}
 	for _, q := range s.AllQueues() {
 		// A queue that is ordered by key delivers nothing during a relocation, until its slowest consumer has acked.
-		stays := queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != ""
+		stays := queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" || q.IsStream()
 		if q.Group == from && q.Home().IsSettled() && !stays && len(queues) < min(more/2, maxSpread) {
 			queues = append(queues, q.ID)
 		}
