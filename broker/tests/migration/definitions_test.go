@@ -78,6 +78,7 @@ const exportOfRabbitMQ4 = `{
   {"name":"capped","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"own","vhost":"/","arguments":{"x-queue-type":"quorum","x-delivery-limit":50}},
   {"name":"events","vhost":"/","arguments":{"x-queue-type":"stream"}},{"name":"listener","vhost":"/","auto_delete":true}],
 "bindings":[{"source":"shop","vhost":"/","destination":"jobs","destination_type":"queue","routing_key":"job"},
+  {"source":"shop","vhost":"/","destination":"events","destination_type":"queue","routing_key":"#"},
   {"source":"shop","vhost":"/","destination":"listener","destination_type":"queue"},{"source":"later","vhost":"/","destination":"jobs","destination_type":"queue"}]}`
 
 func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
@@ -93,18 +94,19 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 
 	m := s.start()
 	want := []string{
-		"exchange 'broken'", "policy 'default_operator_policy_AWS_managed'", "user 'monitoring-AWS", "queue 'events'", "exchange 'later'",
+		"exchange 'broken'", "policy 'default_operator_policy_AWS_managed'", "user 'monitoring-AWS", "exchange 'later'",
 		"permission 'monitoring-AWS", "binding 'jobs'", "policy 'ha'", "x-delivery-limit of queue 'lavin'", "password and tags of user 'guest'",
 	}
 	if !slices.EqualFunc(m.LeftOut, want, strings.HasPrefix) {
 		t.Errorf("the migration left out %q, want texts that begin with %q", m.LeftOut, want)
 	}
-	if want := (apitypes.MigrationTotals{Users: 1, Policies: 3, Exchanges: 1, Queues: 6, Bindings: 1}); m.Made != want {
+	if want := (apitypes.MigrationTotals{Users: 1, Policies: 3, Exchanges: 1, Queues: 7, Bindings: 2}); m.Made != want {
 		t.Errorf("the migration made %+v, want %+v", m.Made, want)
 	}
 	bt.Request(t, s.here, "app:secret", "GET", "whoami", "", 200)
 	expectDefinitions(t, s.here, map[string]string{
 		"permissions/%2f/guest": `"read":".*"`, "global-parameters/team": "shop", "queues/%2f/listener": "", "parameters/shovel/%2f/carry": "",
+		"queues/%2f/events": `"type":"stream"`, "bindings/%2f/e/shop/q/events": "#",
 		"queues/%2f/plain": `"type":"classic"`, "queues/%2f/lavin": `"x-max-length":9`, "bindings/%2f/e/shop/q/jobs/job": "job",
 		"policies/%2f/federate": `"definition":{"alternate-exchange":"amq.fanout"}`, "user-limits/app": `"max-connections":5`,
 	})

@@ -1,5 +1,5 @@
 // Package bridge passes the messages of one vhost between the old broker and this cluster. It bridges
-// each queue of this cluster that is neither exclusive nor auto-delete to the old broker's queue of the
+// each queue of this cluster that is not exclusive, auto-delete or a stream to the old broker's queue of the
 // same name.
 //
 // # When does a message pass?

@@ -166,18 +166,18 @@ func fitArguments(d *definitions.File, one *definitions.Defined[topology.Queue])
 	q.Arguments = trial.Arguments
 }
 
-// keepQueueTypes gives an explicit type to the classic queues of a vhost whose default type is quorum.
+// keepQueueTypes gives an explicit type to the classic queues of a vhost whose default type is not classic.
 // The old broker has put its default into the arguments already, so a queue without a type is classic.
 func keepQueueTypes(d *definitions.File, s *topology.State) {
-	quorum := make(map[string]bool)
+	other := make(map[string]bool)
 	for _, v := range s.Vhosts() {
-		quorum[v.Name] = v.DefaultQueueType == "quorum"
+		other[v.Name] = v.QueueType("") != "classic"
 	}
 	for _, v := range d.Vhosts {
-		quorum[v.Is.Name] = quorum[v.Is.Name] || v.Is.DefaultQueueType == "quorum"
+		other[v.Is.Name] = other[v.Is.Name] || v.Is.QueueType("") != "classic"
 	}
 	for _, q := range d.Queues {
-		if _, given := q.Is.Arguments[queueTypeArgument]; !given && quorum[q.Is.Vhost] {
+		if _, given := q.Is.Arguments[queueTypeArgument]; !given && other[q.Is.Vhost] {
 			q.Is.Arguments[queueTypeArgument] = "classic"
 		}
 	}

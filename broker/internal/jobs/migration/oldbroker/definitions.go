@@ -73,7 +73,7 @@ func (c *Client) addOmittedQueues(ctx context.Context, s sections) error {
 	listed, err := c.Queues(ctx)
 	omitted := make(map[apitypes.QueueName]bool)
 	for _, q := range listed {
-		if q.IsBridged() {
+		if q.IsBridged() || q.Type == "stream" {
 			omitted[q.QueueName] = true
 		}
 	}

@@ -26,15 +26,9 @@ var adviceByKind = map[string]string{
 
 // checkDefinitions reports the result of the trial import.
 func (s *survey) checkDefinitions(f *findings) {
-	streams := make(map[apitypes.QueueName]bool)
-	for _, q := range s.queues {
-		streams[q.QueueName] = q.Type == "stream"
-	}
 	byKind := make(map[string][]string)
 	for _, one := range s.preview.LeftOut {
-		if one.Kind != "queue" || !streams[apitypes.QueueName{Vhost: one.Vhost, Name: one.Name}] { // checkStreams reports streams.
-			byKind[one.Kind] = append(byKind[one.Kind], one.String())
-		}
+		byKind[one.Kind] = append(byKind[one.Kind], one.String())
 	}
 	for kind, objects := range base.InKeyOrder(byKind) {
 		f.about(objects, leftOut, strings.ReplaceAll(kind, " ", "-")+"-definitions", fmt.Sprintf("These %s definitions don't come, or come only in part.", kind),
@@ -103,8 +97,10 @@ func (s *survey) checkStreams(f *findings) {
 			temporary = append(temporary, s.counted(q.QueueName, q.Ready+q.Unacked, "messages"))
 		}
 	}
-	f.about(streams, leftOut, "streams", "MirrorMQ has no streams. These streams and their messages stay at the old broker.",
-		"Keep the old broker for them, or give each reader a queue of its own.")
+	f.about(streams, leftOut, "streams", "These streams come empty, with their arguments and bindings. Their messages and stored offsets stay at the old broker. "+
+		"During the migration, each side's stream keeps only what is published on that side, and the finish does not wait for its readers.",
+		"Move a stream's publishers first. Let each reader finish at the old broker, and then start it here at the offset 'first'. "+
+			"If you need the old messages here, copy them with a shovel before the publishers move.")
 	f.about(temporary, note, "temporary-queues", "Exclusive and auto-delete queues are not copied, and neither are their waiting messages. Clients declare such queues anew.",
 		"Let each client empty its queue before it moves.")
 }
