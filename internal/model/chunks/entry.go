@@ -1,0 +1,88 @@
+package chunks
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/binary"
+	"io"
+)
+
+const (
+	batchFlag = 0x80
+	batchHead = 11
+	// maxUnpacked bounds the bytes of a batch's messages without compression.
+	maxUnpacked = 16 << 20
+)
+
+// The kinds of compression that Messages can undo.
+const (
+	uncompressed = iota
+	gzipped
+)
+
+// Entry is an encoded entry that CutEntry has accepted.
+type Entry []byte
+
+// CutEntry returns the entry at the start of b, and the bytes after it. It returns false if b ends
+// within the entry, or if the entry is a batch without messages.
+func CutEntry(b []byte) (e Entry, rest []byte, ok bool) {
+	head := 4
+	if len(b) > 0 && b[0]&batchFlag != 0 {
+		head = batchHead
+	}
+	if len(b) < head {
+		return nil, b, false
+	}
+	size := uint64(head) + uint64(binary.BigEndian.Uint32(b[head-4:]))
+	if size > uint64(len(b)) || Entry(b).Records() == 0 {
+		return nil, b, false
+	}
+	return Entry(b[:size]), b[size:], true
+}
+
+// Records returns the number of the entry's messages.
+func (e Entry) Records() uint32 {
+	if e[0]&batchFlag == 0 {
+		return 1
+	}
+	return uint32(binary.BigEndian.Uint16(e[1:]))
+}
+
+// Messages appends the entry's messages. If it can't unpack a batch, it appends the batch's bytes as
+// one message, so that a reader still gets them.
+func (e Entry) Messages(dst [][]byte) [][]byte {
+	if e[0]&batchFlag == 0 {
+		return append(dst, e[4:])
+	}
+	messages, rest := dst, e.unpacked()
+	for range e.Records() {
+		inner, after, ok := CutEntry(rest)
+		if !ok || inner[0]&batchFlag != 0 {
+			return append(dst, e[batchHead:])
+		}
+		messages, rest = append(messages, inner[4:]), after
+	}
+	return messages
+}
+
+// unpacked returns a batch's bytes without compression, or nil.
+func (e Entry) unpacked() []byte {
+	switch e[0] >> 4 & 7 {
+	case uncompressed:
+		return e[batchHead:]
+	case gzipped:
+		if r, err := gzip.NewReader(bytes.NewReader(e[batchHead:])); err == nil {
+			if plain, err := io.ReadAll(io.LimitReader(r, maxUnpacked)); err == nil {
+				return plain
+			}
+		}
+	}
+	return nil
+}
+
+// Published is an entry as a client of the stream protocol publishes it.
+type Published struct {
+	ID    uint64 // matters only if the producer has a name
+	Value Value
+	Entry Entry
+}
