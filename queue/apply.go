@@ -51,6 +51,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	if b.Err() != nil {
 		return b.Err()
 	}
+	m.sealAll(fx)
 	b.close()
 	m.op = Op{} // The op points into the payload, and would keep a large payload in memory.
 	if m.current > 0 {
@@ -97,6 +98,9 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	case MarkRedelivered:
 		m.markRedelivered(op.Queue)
 		return nil
+	case Trim:
+		m.trimAll(fx)
+		return nil
 	}
 	q := m.find(op.Queue)
 	switch op.Kind {
@@ -104,6 +108,9 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return m.create(ordinal, q, op, fx)
 	case Adopt:
 		return m.adopt(ordinal, q, op, fx)
+	case Append, StoreOffset:
+		m.applyToStream(ordinal, q, op, fx)
+		return nil
 	}
 	if q == nil {
 		switch op.Kind {
@@ -193,7 +200,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Sequence > 0 && (!m.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
-	before := m.current
+	before := m.puts
 	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
 	// retry, such a publish is enqueued in all of its queues or in none.
 	refused := op.Sequence > 0 && m.refuses(op)
@@ -221,13 +228,17 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	}
 	if refused {
 		m.refuse(ordinal, op, fx)
-	} else if op.Sequence > 0 && m.current > before {
+	} else if op.Sequence > 0 && m.puts > before {
 		m.producers.remember(op, m.now)
 	}
 }
 
 // put adds a message to a queue. A message that is already dropped ignores its delay.
 func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
+	if m.puts++; q.stream != nil {
+		m.putInStream(q, op, fx)
+		return
+	}
 	if op.Delay.For > 0 && deliveries != droppedCount {
 		m.delay(q, op, deliveries, fx)
 		return
@@ -355,9 +366,14 @@ func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 }
 
 // length returns the number of all messages of a queue, including the delayed ones.
-func (q *queueState) length() uint64 { return uint64(q.messages.live) + q.delayedTotals().messages }
+func (q *queueState) length() uint64 {
+	return uint64(q.messages.live) + q.delayedTotals().messages + q.retained()
+}
 
 func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
+	if q.stream != nil {
+		m.seal(q, fx) // The entry's earlier messages count too.
+	}
 	result := OpResult{Op: ordinal, Kind: op.Kind, N: q.length()}
 	if op.Kind == Delete && op.IfEmpty && result.N > 0 || op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges) {
 		result.Code = NotEmpty
@@ -387,7 +403,7 @@ func (q *queueState) hasOtherThan(ranges []entry.Range) (has bool) {
 		id, _, ok := q.messages.next(uint64(r.First))
 		has = has || ok && id <= uint64(r.Last)
 	})
-	return has || q.delayedTotals().messages > 0
+	return has || q.delayedTotals().messages+q.retained() > 0
 }
 
 // eachGap calls fn for each range of ids in 0…upto that the given ranges do not cover. It sorts the

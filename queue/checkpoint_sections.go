@@ -16,6 +16,7 @@ const (
 	sectionRetries
 	sectionDeduplication
 	sectionGroups
+	sectionStream
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -31,6 +32,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if hashes := imageOf(q.orderKeys); hashes.count > 0 {
 		sections = append(sections, orderKeysSection{hashes})
+	}
+	if q.stream != nil {
+		sections = append(sections, q.stream.snapshot())
 	}
 	return sections
 }
@@ -61,6 +65,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.restoreKeys(in, q)
 		case sectionGroups:
 			m.restoreOrderKeys(in, q)
+		case sectionStream:
+			m.restoreStream(in, q)
 		default:
 			in.fail("tag of a section")
 		}

@@ -91,6 +91,11 @@ const (
 	EndDelays Kind = 38
 	// Dated is a Delayed that keeps the order of a stamp across relocations and restores. See Delay.Dated.
 	Dated Kind = 39
+	// Append adds entries of the stream protocol to a stream. StoreOffset stores a reader's offset in a
+	// stream. Trim removes the streams' segments that are too old. See stream.go.
+	Append      Kind = 41
+	StoreOffset Kind = 42
+	Trim        Kind = 43
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -98,7 +103,8 @@ func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "requeue", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring",
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
-		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated"}
+		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "invalid",
+		"append", "store-offset", "trim"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -40,7 +40,7 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number
+	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset: the offset
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
@@ -58,6 +58,9 @@ type Op struct {
 	exchanges     []DeduplicatingExchange // enqueues
 	deduplication deduplicationCache
 	seen          SeenKeys // Remember
+
+	name      []byte // Append, StoreOffset
+	published []byte // Append: see eachPublished
 }
 
 // Queues returns the number of target queues of an enqueue.
@@ -292,7 +295,9 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.UpTo = entry.MessageID(r.Uvarint())
 	case ReportUnacked:
 		op.Messages, op.Bytes, op.Capacity = decodeZigzag(r.Uvarint()), decodeZigzag(r.Uvarint()), r.AtMost(math.MaxUint32)
-	case MarkRedelivered, Arrived, DelayedArrived:
+	case Append, StoreOffset:
+		op.readStreamOp(r)
+	case MarkRedelivered, Arrived, DelayedArrived, Trim:
 	default:
 		r.Fail("kind of op")
 	}

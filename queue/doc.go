@@ -59,6 +59,7 @@
 //	a repeated dead letter is recognized            dead_letter.go: Machine.receive
 //	a queue is relocated from another group         arrival.go, delay_transfer.go
 //	a deleted queue is recreated after a crash      recreate.go
+//	a stream gets a chunk, or loses a segment       stream.go: Machine.seal, Machine.trim
 //
 // # The states of a message
 //
@@ -164,6 +165,10 @@
 //	Sweep                37 | queue(8) | limit(v) | TTL in ms(v)
 //	EndDelays            38 | queue(8) | cancel(1) | ranges
 //	Dated                39 | delay in ms(v) | stamp(v) | due in ms, or 0(v) | as after an op 29
+//	Append               41 | queue(8) | name size(v) | name | entries(v) |
+//	                          { id(v) | filter value's size + 1, or 0(v) | filter value | entry of a chunk }…
+//	StoreOffset          42 | queue(8) | name size(v) | name | offset(v)
+//	Trim                 43 | 0(8)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -308,6 +313,18 @@
 //	field   = after failure + 2 × after return(1) | min in ms(v) | max in ms(v) | multiplier(v)
 //	section = returned(v) | { id - previous id(v) | returns(v) }… |
 //	          paused(v)   | { id - previous id(v) | end of the pause(8) }…
+//
+// # Streams
+//
+// The settings' field (tag 16) and the section of a checkpoint (tag 5) have these layouts. Times are in ms:
+//
+//	field   = segment bytes(v) | max bytes(v) | max age(v) | filter bytes(v)
+//	section = first offset(v) | offset of the last chunk(v) |
+//	          segments(v) | { messages(v) | chunks(v) | bytes(v) | oldest time(v) | newest time(v) }… |
+//	          stored offsets | producers
+//	names   = count(v) | { name size(v) | name | value(v) | index of its entry(v) }…, for each of these two
+//
+// The bytes of a chunk depend on package convert, so a release must not change its output.
 //
 // # Checkpoint
 //

@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // Effects describes the changes that one entry made, so that the broker can act on them. Apply
 // resets and fills it. The next Apply reuses its memory, including all nested slices.
@@ -50,6 +53,8 @@ type Effects struct {
 	Arrived   []entry.QueueID
 	// Unacked lists the changes in unacked counts, as reported by leaders.
 	Unacked []UnackedChange
+	// Streams lists the changes to the streams' files, in order. The chunks are not reused: they belong to the caller.
+	Streams []chunks.Change
 
 	leveled []entry.QueueID // the queues that got their priority levels: see quorum_priority.go
 
@@ -161,7 +166,8 @@ func (fx *Effects) Reset() {
 	fx.Relocated, fx.Arrived = fx.Relocated[:0], fx.Arrived[:0]
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
-	fx.ops, fx.ranges = fx.ops[:0], fx.ranges[:0]
+	clear(fx.Streams)
+	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]
 }
 
 // keep copies ranges out of the decoder's buffer. If the append reallocates fx.ranges, earlier copies

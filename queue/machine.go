@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -40,7 +41,10 @@ type Machine struct {
 	hashes     pool[uint64]
 	batch      Batch
 	op         Op
-	lastUsed   *queueState // the queue looked up last
+	lastUsed   *queueState   // the queue looked up last
+	puts       uint64        // counts the calls of put; not part of the replicated state
+	unsealed   []*queueState // the streams that may have an open chunk
+	trimDue    int64         // see NextTrim; not part of the replicated state
 }
 
 // queueState is one queue.
@@ -74,6 +78,7 @@ type queueState struct {
 	retries  *retries         // nil unless a message has a RetryState
 	delayed  *delayedMessages // nil until a message is delayed
 	keys     *knownKeys       // for deduplication; nil until needed
+	stream   *streamState     // nil unless the queue is a stream
 }
 
 // session is the machine's record of a gateway's session.
@@ -143,13 +148,14 @@ type Message struct {
 func NewMachine() *Machine {
 	m := &Machine{queues: map[entry.QueueID]*queueState{}, sessions: map[entry.SessionID]*session{}, recipients: map[entry.SessionID]struct{}{}}
 	m.entries.pool, m.entryTimes.pool = &m.counts, &m.times
-	m.producers = newProducers()
+	m.producers, m.trimDue = newProducers(), math.MaxInt64
 	return m
 }
 
 func (m *Machine) newQueue(id entry.QueueID, s Settings) *queueState {
 	q := &queueState{id: id, settings: s}
 	q.addLowerLevels()
+	q.initStream()
 	q.messages.pool = &m.records
 	m.queues[id] = q
 	return q
@@ -186,6 +192,9 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 		Number: q.number(), Arriving: q.arriving(), AwaitsDelayed: q.awaitsDelayed(), Level: q.Level, Lower: slices.Clone(q.lower),
 	}
 	info.GetsDeadLetters = !q.received.empty()
+	if q.stream != nil {
+		info.Last = entry.MessageID(q.stream.Next)
+	}
 	q.describeDelayed(&info)
 	q.describePauses(&info)
 	return info, true

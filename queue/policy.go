@@ -26,6 +26,9 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 func (s Settings) Configured(next Settings) Settings {
 	next.QuorumPriorities = s.QuorumPriorities || next.QuorumPriorities && s.MaxPriority == 0
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
+	if next.Stream.Enabled() != s.Stream.Enabled() {
+		next.Stream = s.Stream
+	}
 	return next
 }
 
@@ -52,7 +55,9 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 		q.bodySizes = nil
 	}
 	q.configureKeys(next.Deduplication)
-	q.settings = next
+	if q.settings = next; q.stream != nil {
+		m.trim(q, fx)
+	}
 	fx.Configured = append(fx.Configured, q.id)
 	m.touch(q, fx)
 	return nil

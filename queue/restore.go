@@ -84,6 +84,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 	}
 	q.settings = settings
 	q.addLowerLevels()
+	q.initStream()
 	if version > 7 && in.flag() {
 		q.arrival = q.restoreArrival(in)
 	}

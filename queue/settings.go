@@ -51,6 +51,9 @@ type Settings struct {
 
 	// GroupHeader names the header whose value orders the messages by key.
 	GroupHeader string
+
+	// Stream needs format level 4. A stream has none of the settings above, except its names and its ack quorum.
+	Stream StreamSettings
 }
 
 // maxSettings is the maximum size of a queue's encoded settings, in bytes.
@@ -78,6 +81,8 @@ const (
 	tagDeduplication = 14
 
 	tagGroupHeader = 15
+
+	tagStream = 16
 )
 
 func (s *Settings) append(dst []byte) []byte {
@@ -108,7 +113,7 @@ func (s *Settings) append(dst []byte) []byte {
 		text(tagDeduplication, string(s.Deduplication.append(nil)))
 	}
 	text(tagGroupHeader, s.GroupHeader)
-	return append(dst, s.Extra...)
+	return append(s.Stream.append(dst), s.Extra...)
 }
 
 var errSettings = fmt.Errorf("%w settings", ErrMalformed)
@@ -163,6 +168,8 @@ func parseSettings(b []byte) (s Settings, err error) {
 			s.Deduplication = readDeduplicationSetting(&r)
 		case tagGroupHeader:
 			s.GroupHeader = r.Text()
+		case tagStream:
+			s.Stream = readStreamSettings(&r)
 		default:
 			r.Bytes()
 			s.Extra = append(s.Extra, b[start:r.Offset()]...)

@@ -1,0 +1,253 @@
+package queue
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// A stream is a queue that never has messages for the Dispatcher. The machine turns an entry's messages
+// into chunks, decides where in the stream's segments each chunk lies, and hands the chunks to its owner
+// (Effects.Streams). It keeps only the list of segments, and no reference to the entry.
+
+const (
+	// maxChunkBytes keeps a chunk within the frames that the stream protocol's clients accept.
+	maxChunkBytes = 512 << 10
+	// MaxSegmentBytes is the largest StreamSettings.SegmentBytes.
+	MaxSegmentBytes = 3_000_000_000
+	// maxStreamNames bounds a stream's stored offsets, and also its producers.
+	maxStreamNames = 10_000
+)
+
+// StreamSettings makes a queue a stream, unless it is the zero value.
+type StreamSettings struct {
+	// SegmentBytes is the size from which a segment gets no further chunk.
+	SegmentBytes uint64
+	// MaxBytes bounds all segments but the last one together.
+	MaxBytes uint64
+	// MaxAge is the age of its newest message at which a segment is removed; 0 for never. A segment whose
+	// oldest message has that age gets no further chunk.
+	MaxAge      time.Duration
+	FilterBytes uint8 // the size of a chunk's filter
+}
+
+// Enabled reports whether the settings are those of a stream.
+func (s StreamSettings) Enabled() bool { return s.SegmentBytes > 0 }
+
+// streamState is the extra state of a stream.
+type streamState struct {
+	chunks.Stream
+	bytes     uint64 // of all segments
+	lastChunk uint64 // the first offset of the newest chunk
+	offsets   namedNumbers
+	producers namedNumbers  // the highest id of each producer of the stream protocol
+	open      chunks.Builder // Invariant: it is empty between two entries.
+}
+
+// namedNumbers remembers a number for each of at most maxStreamNames names.
+type namedNumbers map[string]namedNumber
+
+type namedNumber struct {
+	value uint64
+	used  uint64 // the index of the entry that set the value
+}
+
+// set forgets the least recently set name if there are too many, which costs O(names).
+func (n namedNumbers) set(name []byte, number namedNumber) {
+	if n[string(name)] = number; len(n) <= maxStreamNames {
+		return
+	}
+	oldest, used := "", uint64(math.MaxUint64)
+	for other, o := range n {
+		if other != string(name) && (o.used < used || o.used == used && other < oldest) {
+			oldest, used = other, o.used
+		}
+	}
+	delete(n, oldest)
+}
+
+// initStream prepares a queue whose settings are known.
+func (q *queueState) initStream() {
+	if q.settings.Stream.Enabled() {
+		q.stream = &streamState{offsets: namedNumbers{}, producers: namedNumbers{}}
+	}
+}
+
+// retained returns the number of a stream's messages, or 0 for another queue.
+func (q *queueState) retained() uint64 {
+	if q.stream == nil {
+		return 0
+	}
+	return q.stream.Next - q.stream.First()
+}
+
+// builder returns the open chunk of a stream, with room for about this many bytes.
+func (m *Machine) builder(q *queueState, bytes int, fx *Effects) *chunks.Builder {
+	if !q.stream.open.Fits(bytes, int(min(maxChunkBytes, q.settings.Stream.SegmentBytes))) {
+		m.seal(q, fx)
+	}
+	if q.stream.open.Empty() {
+		m.unsealed = append(m.unsealed, q)
+	}
+	return &q.stream.open
+}
+
+// putInStream adds an enqueued message to a stream.
+func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
+	encoded := m.batch.payload[op.Offset : op.Offset+op.Size]
+	content, err := entry.ParseContent(encoded)
+	if err != nil {
+		content = entry.Content{Properties: []byte{0, 0}, Body: encoded}
+	}
+	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Body: content.Body}
+	m.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
+		with := convert.AppendAMQP10(dst, &message)
+		if value, ok := convert.FilterValue(with[len(dst):]); ok {
+			return with, value
+		}
+		return with, nil
+	}, int(q.settings.Stream.FilterBytes))
+}
+
+// applyToStream applies an op Append or StoreOffset. The queue may be nil.
+func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects) {
+	switch {
+	case q == nil || q.stream == nil:
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
+	case op.Kind == Append:
+		m.applyAppend(q, op, fx)
+	default:
+		q.stream.offsets.set(op.name, namedNumber{op.Number, m.applied})
+	}
+}
+
+// applyAppend adds the entries of an op Append, except those that the producer has sent before.
+func (m *Machine) applyAppend(q *queueState, op *Op, fx *Effects) {
+	highest, known := q.stream.producers[string(op.name)]
+	for p := range op.eachPublished {
+		if known && p.ID <= highest.value {
+			fx.Duplicates++
+			continue
+		}
+		m.builder(q, len(p.Entry), fx).Add(p.Entry, p.Value, int(q.settings.Stream.FilterBytes))
+		highest.value, known = p.ID, len(op.name) > 0
+	}
+	if known {
+		q.stream.producers.set(op.name, namedNumber{highest.value, m.applied})
+	}
+}
+
+// sealAll ends the open chunks, at the end of an entry.
+func (m *Machine) sealAll(fx *Effects) {
+	for _, q := range m.unsealed {
+		if m.queues[q.id] == q {
+			m.seal(q, fx)
+		}
+	}
+	clear(m.unsealed)
+	m.unsealed = m.unsealed[:0]
+}
+
+// seal gives a stream's open chunk its offsets and its place.
+func (m *Machine) seal(q *queueState, fx *Effects) {
+	s, now := q.stream, m.now/int64(time.Millisecond)
+	if s.open.Empty() {
+		return
+	}
+	to := chunks.Segment{First: s.Next, Oldest: now}
+	if n := len(s.Segments); n > 0 {
+		if last := s.Segments[n-1]; last.Bytes < q.settings.Stream.SegmentBytes && m.now < q.settings.Stream.expiry(last.Oldest) {
+			to = last
+		}
+	}
+	c := s.open.Seal(s.Next, now)
+	to.Next, to.Newest, to.Chunks, to.Bytes = c.Next(), now, to.Chunks+1, to.Bytes+uint64(len(c))
+	s.Put(to)
+	s.bytes, s.lastChunk = s.bytes+uint64(len(c)), c.First()
+	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Chunk: c, Segment: to})
+	m.trim(q, fx)
+}
+
+// expiry returns when a message of the given time, in milliseconds, is too old, in nanoseconds.
+func (s StreamSettings) expiry(millis int64) int64 {
+	if s.MaxAge == 0 {
+		return math.MaxInt64
+	}
+	return deadline(millis*int64(time.Millisecond), s.MaxAge)
+}
+
+// trim removes the segments that a stream no longer retains.
+func (m *Machine) trim(q *queueState, fx *Effects) {
+	s, limits := q.stream, q.settings.Stream
+	for ; len(s.Segments) > 0; s.Segments = s.Segments[1:] {
+		oldest, why := s.Segments[0], figures.Expired
+		if due := limits.expiry(oldest.Newest); m.now < due {
+			if why = figures.OverLengthLimit; s.bytes-s.Segments[len(s.Segments)-1].Bytes <= limits.MaxBytes {
+				m.trimDue = min(m.trimDue, due)
+				return
+			}
+		}
+		s.bytes -= oldest.Bytes
+		fx.noteRemoved(q.id, why, oldest.Next-oldest.First)
+		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: oldest})
+	}
+}
+
+// trimAll applies an op Trim. It costs O(queues).
+func (m *Machine) trimAll(fx *Effects) {
+	m.trimDue = math.MaxInt64
+	for _, id := range m.Queues() {
+		if q := m.queues[id]; q.stream != nil {
+			m.trim(q, fx)
+		}
+	}
+}
+
+// NextTrim returns a time before which no segment is too old, in Unix nanoseconds on the group's clock.
+// The leader then proposes AppendTrim.
+func (m *Machine) NextTrim() (at int64, any bool) { return m.trimDue, m.trimDue < math.MaxInt64 }
+
+// Streams returns a copy of the segment lists of all streams.
+func (m *Machine) Streams() map[entry.QueueID]*chunks.Stream {
+	streams := make(map[entry.QueueID]*chunks.Stream)
+	for id, q := range m.queues {
+		if q.stream != nil {
+			streams[id] = &chunks.Stream{Segments: slices.Clone(q.stream.Segments), Next: q.stream.Next}
+		}
+	}
+	return streams
+}
+
+// StreamInfo describes a stream, and what it knows about one name.
+type StreamInfo struct {
+	First, Next uint64 // the offsets of the oldest retained message and of the next one; equal if there is none
+	LastChunk   uint64 // the first offset of the newest chunk, or Next if there is none
+	Newest      int64  // the time of the newest chunk, in milliseconds of the Unix epoch; 0 if there is none
+	Bytes       uint64 // the size of the segments
+	Segments    uint64
+	// Offset is the offset that is stored under the name. Sequence is the highest id of the producer with the name.
+	Offset, Sequence       uint64
+	HasOffset, HasSequence bool
+}
+
+// Stream describes a stream. It returns false if the queue does not exist or is no stream.
+func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
+	q := m.find(id)
+	if q == nil || q.stream == nil {
+		return StreamInfo{}, false
+	}
+	s := q.stream
+	info := StreamInfo{First: s.First(), Next: s.Next, LastChunk: s.Next, Bytes: s.bytes, Segments: uint64(len(s.Segments))}
+	if n := len(s.Segments); n > 0 {
+		info.LastChunk, info.Newest = s.lastChunk, s.Segments[n-1].Newest
+	}
+	offset, hasOffset := s.offsets[name]
+	producer, hasSequence := s.producers[name]
+	info.Offset, info.HasOffset, info.Sequence, info.HasSequence = offset.value, hasOffset, producer.value, hasSequence
+	return info, true
+}

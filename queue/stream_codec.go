@@ -1,0 +1,157 @@
+package queue
+
+import (
+	"encoding/binary"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// MaxStreamName is the maximum size of the name of a stored offset or of a stream's producer, in bytes.
+const MaxStreamName = 255
+
+// AppendToStream appends an op that adds entries to a stream. If the producer has a name, the stream
+// ignores each entry whose id is not above that producer's highest. The result is NoQueue if there is no
+// such stream.
+func AppendToStream(dst []byte, q entry.QueueID, producer string, entries []chunks.Published) []byte {
+	dst = binary.AppendUvarint(varint.AppendBytes(appendOp(dst, Append, q), producer), uint64(len(entries)))
+	for _, p := range entries {
+		if dst = binary.AppendUvarint(dst, p.ID); p.Value == nil {
+			dst = append(dst, 0)
+		} else {
+			dst = append(binary.AppendUvarint(dst, uint64(len(p.Value))+1), p.Value...)
+		}
+		dst = append(dst, p.Entry...)
+	}
+	return dst
+}
+
+// AppendStoreOffset appends an op that stores an offset under a name.
+func AppendStoreOffset(dst []byte, q entry.QueueID, name string, offset uint64) []byte {
+	return binary.AppendUvarint(varint.AppendBytes(appendOp(dst, StoreOffset, q), name), offset)
+}
+
+// AppendTrim appends an op that removes the segments of all streams that are too old at the batch's time.
+func AppendTrim(dst []byte) []byte { return appendOp(dst, Trim, 0) }
+
+// readStreamOp reads the fields of an op Append or StoreOffset.
+func (o *Op) readStreamOp(r *varint.Reader) {
+	o.name = r.Take(r.AtMost(MaxStreamName))
+	if o.Kind == StoreOffset {
+		o.Number = r.Uvarint()
+		return
+	}
+	n := r.Count(6)
+	rest, start := r.Rest(), r.Offset()
+	for ; n > 0 && !r.Failed(); n-- {
+		readPublished(r)
+	}
+	if !r.Failed() {
+		o.published = rest[:r.Offset()-start]
+	}
+}
+
+func readPublished(r *varint.Reader) (p chunks.Published) {
+	p.ID = r.Uvarint()
+	if size := r.Uvarint(); size > 0 {
+		p.Value = r.Take(size - 1)
+	}
+	var ok bool
+	if p.Entry, _, ok = chunks.CutEntry(r.Rest()); !ok {
+		r.Fail("entry of a stream")
+	}
+	r.Take(uint64(len(p.Entry)))
+	return p
+}
+
+// eachPublished yields the entries of an op Append.
+func (o *Op) eachPublished(yield func(chunks.Published) bool) {
+	for r := varint.NewReader(o.published); r.Len() > 0 && yield(readPublished(&r)); {
+	}
+}
+
+func (s StreamSettings) append(dst []byte) []byte {
+	if !s.Enabled() {
+		return dst
+	}
+	var value []byte
+	for _, n := range [...]uint64{s.SegmentBytes, s.MaxBytes, milliseconds(s.MaxAge), uint64(s.FilterBytes)} {
+		value = binary.AppendUvarint(value, n)
+	}
+	return varint.AppendBytes(append(dst, tagStream), value)
+}
+
+func readStreamSettings(r *varint.Reader) StreamSettings {
+	v := varint.NewReader(r.Bytes())
+	s := StreamSettings{
+		SegmentBytes: v.AtMost(MaxSegmentBytes), MaxBytes: v.Uvarint(),
+		MaxAge: time.Duration(v.AtMost(maxTTLMillis)) * time.Millisecond, FilterBytes: uint8(v.AtMost(math.MaxUint8)),
+	}
+	if v.Failed() || v.Len() > 0 || !s.Enabled() || s.FilterBytes == 0 {
+		r.Fail("settings of a stream")
+	}
+	return s
+}
+
+// snapshot costs O(segments + names).
+func (s *streamState) snapshot() *streamState {
+	return &streamState{
+		Stream: chunks.Stream{Segments: slices.Clone(s.Segments), Next: s.Next}, lastChunk: s.lastChunk,
+		offsets: maps.Clone(s.offsets), producers: maps.Clone(s.producers),
+	}
+}
+
+func (*streamState) tag() byte { return sectionStream }
+
+func (s *streamState) append(out *blockWriter, b []byte) []byte {
+	numbers := func(all ...uint64) {
+		for _, n := range all {
+			b = binary.AppendUvarint(out.flush(b), n)
+		}
+	}
+	numbers(s.First(), s.lastChunk, uint64(len(s.Segments)))
+	for _, g := range s.Segments {
+		numbers(g.Next-g.First, g.Chunks, g.Bytes, uint64(g.Oldest), uint64(g.Newest))
+	}
+	for _, names := range [...]namedNumbers{s.offsets, s.producers} {
+		numbers(uint64(len(names)))
+		for name, n := range base.InKeyOrder(names) {
+			b = varint.AppendBytes(out.flush(b), name)
+			numbers(n.value, n.used)
+		}
+	}
+	return b
+}
+
+func (m *Machine) restoreStream(in *blockReader, q *queueState) {
+	s := q.stream
+	if s == nil {
+		in.fail("section of a stream")
+		return
+	}
+	s.Next, s.lastChunk = in.atMost(maxMessage), in.uvarint()
+	for n := in.uvarint(); n > 0 && !in.failed(); n-- {
+		g := chunks.Segment{
+			First: s.Next, Next: s.Next + in.atMost(maxMessage), Chunks: in.uvarint(), Bytes: in.uvarint(),
+			Oldest: int64(in.uvarint()), Newest: int64(in.uvarint()),
+		}
+		if g.Next == g.First || g.Next > maxMessage || g.Chunks == 0 {
+			in.fail("segment")
+		}
+		s.Put(g)
+		s.bytes += g.Bytes
+		m.trimDue = min(m.trimDue, q.settings.Stream.expiry(g.Newest))
+	}
+	for _, names := range [...]namedNumbers{s.offsets, s.producers} {
+		for n := in.atMost(maxStreamNames); n > 0 && !in.failed(); n-- {
+			name := string(in.take(in.atMost(MaxStreamName)))
+			names[name] = namedNumber{in.uvarint(), in.uvarint()}
+		}
+	}
+}
