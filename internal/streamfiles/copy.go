@@ -1,0 +1,292 @@
+package streamfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// maxPending is how many bytes of chunks may wait for the writer before Apply waits too.
+const maxPending = 32 << 20
+
+// ErrClosed is returned for a read from a copy that is closed.
+var ErrClosed = errors.New("streamfiles: the copy is closed")
+
+// Streams holds the segment lists of a group's streams.
+type Streams = map[entry.QueueID]*chunks.Stream
+
+// Config configures a Copy.
+type Config struct {
+	Data   string // the broker's data directory
+	Group  entry.GroupID
+	Logger *slog.Logger
+	// Fetch gets chunks from another copy, beginning exactly at the query's hint. If the index is not 0, it
+	// asks a copy that has applied that entry, and returns ErrGone if the copy has removed the segment.
+	Fetch func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error)
+	// OnFailure is called once, if a write or a sync fails. Such a failure is final.
+	OnFailure func(error)
+	// OnDamage is called for each damaged place that a repair finds. It may be nil.
+	OnDamage func()
+}
+
+// Copy is a broker's copy of a group's streams. Its methods are safe from any goroutine.
+type Copy struct {
+	config    Config
+	context   context.Context
+	cancel    context.CancelFunc
+	repairing chan struct{} // holds an element during a repair
+	syncing   sync.Mutex    // makes a Sync wait for files that an earlier Sync has taken
+
+	mu struct {
+		sync.Mutex
+		streams Streams // what is written, and so can be read
+		waiting map[entry.QueueID]chan struct{}
+		// A writer runs while done < queued. Both count the jobs so far.
+		jobs         []func() error
+		queued, done uint64
+		pending      int             // bytes of the chunks in the unfinished jobs
+		unsynced     map[string]bool // files, and with the value true directories
+		suspects     map[segmentKey]struct{}
+		timer        *time.Timer // runs repairSuspects; nil if it is not set
+		err          error
+	}
+	progress sync.Cond // signals a finished job
+}
+
+// Directory returns where a group's streams lie.
+func Directory(data string, g entry.GroupID) string {
+	return filepath.Join(data, "streams", strconv.FormatUint(uint64(g), 10))
+}
+
+// Open takes over the files and the lists of the group's checkpoint. It removes all that the lists don't
+// have, and later repairs the files that are too short.
+func Open(config Config, streams Streams) (*Copy, error) {
+	c := &Copy{config: config, repairing: make(chan struct{}, 1)}
+	c.context, c.cancel = context.WithCancel(context.Background())
+	c.progress.L = &c.mu
+	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]struct{})
+	if err := c.reset(streams); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close waits for the pending writes, and ends all reads and repairs. Sync still works afterwards.
+func (c *Copy) Close() {
+	c.cancel()
+	c.repairing <- struct{}{}
+	<-c.repairing
+	_ = c.Flush() // OnFailure has got the error.
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.timer != nil {
+		c.mu.timer.Stop()
+	}
+}
+
+// Apply makes the changes in the background, and then removes those of the deleted queues that are streams.
+// It takes over the chunks. It waits only if the disk is far behind.
+func (c *Copy) Apply(changes []chunks.Change, deleted []entry.QueueID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, change := range changes {
+		for c.mu.pending > maxPending {
+			c.progress.Wait()
+		}
+		c.mu.pending += cap(change.Chunk)
+		c.enqueue(func() error { return c.change(change) })
+	}
+	for _, q := range deleted {
+		if c.mu.streams[q] != nil || c.mu.done < c.mu.queued {
+			c.enqueue(func() error { return c.delete(q) })
+		}
+	}
+}
+
+// Reset takes over the lists of a checkpoint that CatchUp has prepared.
+func (c *Copy) Reset(streams Streams) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enqueue(func() error { return c.reset(streams) })
+}
+
+// enqueue adds a job, and starts a writer if none runs. REQUIRES: mu held.
+func (c *Copy) enqueue(job func() error) {
+	if c.mu.done == c.mu.queued {
+		go c.work()
+	}
+	c.mu.jobs = append(c.mu.jobs, job)
+	c.mu.queued++
+}
+
+// work runs jobs until none is left. Flush joins it.
+func (c *Copy) work() {
+	for more := true; more; {
+		c.mu.Lock()
+		jobs := c.mu.jobs
+		c.mu.jobs = nil
+		c.mu.Unlock()
+		for _, job := range jobs {
+			_ = c.fail(job())
+		}
+		c.mu.Lock()
+		c.mu.done += uint64(len(jobs))
+		more = c.mu.done < c.mu.queued
+		c.progress.Broadcast()
+		c.mu.Unlock()
+	}
+}
+
+// fail reports the first error of a write or a sync, and returns its argument.
+func (c *Copy) fail(err error) error {
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("writing a stream of group %d: %w", c.config.Group, err)
+	c.mu.Lock()
+	first := c.mu.err == nil
+	if first {
+		c.mu.err = err
+	}
+	c.mu.Unlock()
+	if first {
+		c.config.OnFailure(err)
+	}
+	return err
+}
+
+// Flush waits until all earlier changes can be read.
+func (c *Copy) Flush() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for until := c.mu.queued; c.mu.done < until; {
+		c.progress.Wait()
+	}
+	return c.mu.err
+}
+
+func (c *Copy) change(change chunks.Change) (err error) {
+	key, g, size := segmentKey{change.Queue, change.Segment.First}, change.Segment, cap(change.Chunk)
+	if change.Chunk != nil {
+		at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(change.Chunk))}
+		err = c.write(change.Queue, chunks.Run{Place: at, Data: change.Chunk}, true)
+		change.Chunk.Recycle()
+	}
+	c.mu.Lock()
+	c.mu.pending -= size
+	s := c.mu.streams[change.Queue]
+	if s == nil {
+		s = new(chunks.Stream)
+		c.mu.streams[change.Queue] = s
+	}
+	switch {
+	case err != nil || c.mu.err != nil:
+	case change.Chunk != nil:
+		s.Put(g)
+		c.wake(change.Queue)
+	default:
+		s.Segments = s.Segments[1:]
+	}
+	c.mu.Unlock()
+	if change.Chunk == nil {
+		c.removeSegment(key)
+	}
+	return err
+}
+
+func (c *Copy) delete(q entry.QueueID) error {
+	c.mu.Lock()
+	_, isStream := c.mu.streams[q]
+	delete(c.mu.streams, q)
+	c.wake(q)
+	c.mu.Unlock()
+	if isStream {
+		c.remove(c.streamDirectory(q))
+	}
+	return nil
+}
+
+// wake wakes the readers that wait for a stream. REQUIRES: mu held.
+func (c *Copy) wake(q entry.QueueID) {
+	if waiting := c.mu.waiting[q]; waiting != nil {
+		close(waiting)
+		delete(c.mu.waiting, q)
+	}
+}
+
+// remove only warns of a failure, because the next Open tries again.
+func (c *Copy) remove(path string) {
+	if err := os.RemoveAll(path); err != nil {
+		c.config.Logger.Warn("can't delete a stream's old file", "err", err)
+	}
+}
+
+func (c *Copy) removeSegment(key segmentKey) {
+	c.remove(c.path(key) + segmentSuffix)
+	c.remove(c.path(key) + indexSuffix)
+}
+
+// reset makes the files fit the lists.
+func (c *Copy) reset(streams Streams) error {
+	c.mu.Lock()
+	c.mu.streams = streams
+	for q := range c.mu.waiting {
+		c.wake(q)
+	}
+	c.mu.Unlock()
+	wanted := make(map[string]bool)
+	for q, s := range streams {
+		wanted[c.streamDirectory(q)] = true
+		for _, g := range s.Segments {
+			key := segmentKey{q, g.First}
+			for path, size := range map[string]uint64{c.path(key) + segmentSuffix: g.Bytes, c.path(key) + indexSuffix: g.Chunks * recordSize} {
+				wanted[path] = true
+				if info, err := os.Stat(path); err != nil || uint64(info.Size()) < size {
+					c.suspect(key)
+				} else if uint64(info.Size()) > size {
+					if err := os.Truncate(path, int64(size)); err != nil {
+						return err
+					}
+				}
+			}
+		}
+	}
+	for directories := []string{Directory(c.config.Data, c.config.Group)}; len(directories) > 0; directories = directories[1:] {
+		found, err := os.ReadDir(directories[0])
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		for _, f := range found {
+			if path := filepath.Join(directories[0], f.Name()); !wanted[path] {
+				c.remove(path)
+			} else if f.IsDir() {
+				directories = append(directories, path)
+			}
+		}
+	}
+	return nil
+}
+
+// listed returns a segment as far as it can be read, or false if the copy doesn't have it.
+func (c *Copy) listed(key segmentKey) (chunks.Segment, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := c.mu.streams[key.queue]; s != nil {
+		if i, found := slices.BinarySearchFunc(s.Segments, key.first, compareFirst); found {
+			return s.Segments[i], true
+		}
+	}
+	return chunks.Segment{}, false
+}

@@ -1,0 +1,24 @@
+// Package streamfiles owns the files of a group's streams on one broker. Package chunks has the format of a chunk.
+//
+//	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, without gaps
+//	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
+//
+//	record = offset after the chunk(8) | time(8) | position(4) | CRC-32 of these(4), all big-endian
+//
+// QUEUE is the queue's id in hexadecimal, and FIRST is the segment's first offset.
+//
+// # Why the files are right
+//
+// The group's replicated state decides the bytes and the place of each chunk. So all copies are equal, and
+// writing a chunk twice does no harm. The files are never asked what they hold: they are only checked.
+//
+// The write-ahead log keeps every entry after the group's checkpoint, and the group calls Copy.Sync before it
+// writes a checkpoint. So the files are durable up to the checkpoint. After a crash, Open cuts them back to that
+// point, and the replay of the log writes the rest again.
+//
+// Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another
+// copy. It serves a flipped bit, a lost file, and a new mirror.
+//
+// Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
+// open between two calls.
+package streamfiles

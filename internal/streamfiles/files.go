@@ -1,0 +1,116 @@
+package streamfiles
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+const (
+	segmentSuffix = ".segment"
+	indexSuffix   = ".index"
+	// recordSize is the size of a chunk's record in the index, in bytes.
+	recordSize = 24
+)
+
+// segmentKey names a segment by its stream and its first offset.
+type segmentKey struct {
+	queue entry.QueueID
+	first uint64
+}
+
+func compareFirst(g chunks.Segment, first uint64) int { return cmp.Compare(g.First, first) }
+
+func (c *Copy) streamDirectory(q entry.QueueID) string {
+	return filepath.Join(Directory(c.config.Data, c.config.Group), fmt.Sprintf("%016x", uint64(q)))
+}
+
+// path returns the path of a segment's files, without their suffix.
+func (c *Copy) path(key segmentKey) string {
+	return filepath.Join(c.streamDirectory(key.queue), fmt.Sprintf("%020d", key.first))
+}
+
+// appendRecords appends the index's records for a run.
+func appendRecords(dst []byte, run chunks.Run) []byte {
+	for one, rest, position := chunks.Chunk(nil), run.Data, run.Position; len(rest) > 0; position += uint64(len(one)) {
+		one, rest = chunks.Split(rest)
+		start := len(dst)
+		dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, one.Next()), uint64(one.Time()))
+		dst = binary.BigEndian.AppendUint32(dst, uint32(position))
+		dst = binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[start:]))
+	}
+	return dst
+}
+
+// write writes a run's records to the index, and perhaps its chunks to the segment.
+func (c *Copy) write(q entry.QueueID, run chunks.Run, withChunks bool) error {
+	path := c.path(segmentKey{q, run.Segment})
+	if withChunks {
+		if err := c.writeAt(path+segmentSuffix, run.Data, run.Position); err != nil {
+			return err
+		}
+	}
+	return c.writeAt(path+indexSuffix, appendRecords(nil, run), run.Slot*recordSize)
+}
+
+func (c *Copy) writeAt(path string, b []byte, position uint64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	created := errors.Is(err, fs.ErrNotExist)
+	if created {
+		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+			f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(b, int64(position))
+	c.mu.Lock()
+	c.mu.unsynced[path] = false
+	for level := 0; created && level < 4; level++ { // These are the stream's directory and its parents, up to the data directory.
+		path = filepath.Dir(path)
+		c.mu.unsynced[path] = true
+	}
+	c.mu.Unlock()
+	return errors.Join(err, f.Close())
+}
+
+// Sync makes all earlier changes durable. It costs two fsyncs for each segment that has changed since the last call.
+func (c *Copy) Sync() error {
+	c.syncing.Lock()
+	defer c.syncing.Unlock()
+	if err := c.Flush(); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	unsynced := c.mu.unsynced
+	c.mu.unsynced = make(map[string]bool)
+	c.mu.Unlock()
+	for path, isDirectory := range unsynced {
+		sync := syncFile
+		if isDirectory {
+			sync = base.SyncDirectory
+		}
+		if err := sync(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // Retention may have removed the file.
+			return c.fail(err)
+		}
+	}
+	return nil
+}
+
+func syncFile(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}

@@ -1,0 +1,190 @@
+package streamfiles
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"slices"
+	"sort"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+var (
+	errRecord = errors.New("the record's checksum is wrong")
+	errOffset = errors.New("the chunk has other offsets than expected")
+)
+
+// Damage says that a file can't be read, or doesn't hold what it must.
+type Damage struct {
+	File     string
+	Position uint64 // in bytes
+	Err      error
+	segment  segmentKey
+}
+
+func (d *Damage) Error() string { return fmt.Sprintf("%s at byte %d: %v", d.File, d.Position, d.Err) }
+
+func (d *Damage) Unwrap() error { return d.Err }
+
+// Await waits until a stream has a message at the offset or later, or had one. It also waits for a stream
+// that the copy doesn't know, because the copy may lag.
+//
+// Errors: ErrClosed; ctx.Err().
+func (c *Copy) Await(ctx context.Context, q entry.QueueID, offset uint64) error {
+	for {
+		c.mu.Lock()
+		if s := c.mu.streams[q]; s != nil && s.Next > offset {
+			c.mu.Unlock()
+			return nil
+		}
+		if c.mu.waiting[q] == nil {
+			c.mu.waiting[q] = make(chan struct{})
+		}
+		changed := c.mu.waiting[q]
+		c.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.context.Done():
+			return ErrClosed
+		}
+	}
+}
+
+// Read answers a query. The run lies in the buffer, unless that is too small.
+//
+// Errors: ErrClosed; *Damage, for which the caller should call Repair or RepairSoon.
+func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
+	for c.context.Err() == nil {
+		g, end, found := c.find(q)
+		if !found || q.MaxBytes == 0 {
+			return chunks.Run{End: end}, nil
+		}
+		key := segmentKey{q.Queue, g.First}
+		at, err := c.locate(key, g, q)
+		var run chunks.Run
+		if err == nil {
+			run, err = c.readAt(key, g, at, q, buffer)
+		}
+		if run.End = end; err == nil {
+			return run, nil
+		}
+		if _, still := c.listed(key); still && c.context.Err() == nil { // Otherwise the file was removed meanwhile.
+			return chunks.Run{}, err
+		}
+	}
+	return chunks.Run{}, ErrClosed
+}
+
+// find returns the segment that has a query's first chunk, and the stream's end.
+func (c *Copy) find(q chunks.Query) (g chunks.Segment, end uint64, found bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := c.mu.streams[q.Queue]
+	if s == nil {
+		return g, 0, false
+	}
+	i := sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > q.Offset && s.Segments[i].Newest >= q.Time })
+	if i == len(s.Segments) {
+		return g, s.Next, false
+	}
+	return s.Segments[i], s.Next, true
+}
+
+// locate returns the place of a query's first chunk. It may read log2(chunks) records of the index.
+func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chunks.Place, err error) {
+	switch at.Segment = g.First; {
+	case q.Offset <= g.First && q.Time <= g.Oldest:
+		return at, nil
+	case q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes && q.Time == 0:
+		return q.Hint, nil
+	}
+	path := c.path(key) + indexSuffix
+	f, err := os.Open(path)
+	if err != nil {
+		return at, &Damage{path, 0, err, key}
+	}
+	defer f.Close()
+	for low, high := uint64(0), g.Chunks; low < high; {
+		var r [recordSize]byte
+		slot := low + (high-low)/2
+		if _, err = f.ReadAt(r[:], int64(slot*recordSize)); err == nil && crc32.ChecksumIEEE(r[:20]) != binary.BigEndian.Uint32(r[20:]) {
+			err = errRecord
+		}
+		if err != nil {
+			return at, &Damage{path, slot * recordSize, err, key}
+		}
+		if binary.BigEndian.Uint64(r[:]) > q.Offset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
+			high, at.Slot, at.Position = slot, slot, uint64(binary.BigEndian.Uint32(r[16:]))
+		} else {
+			low = slot + 1
+		}
+	}
+	return at, nil
+}
+
+// readAt reads and verifies chunks. It fails only if the first of them is damaged.
+func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, buffer []byte) (chunks.Run, error) {
+	path := c.path(key) + segmentSuffix
+	data, err := readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, buffer)
+	if err == nil {
+		first := chunks.Chunk(data)
+		if first.Next() <= q.Offset || q.Time == 0 && first.First() > max(q.Offset, g.First) {
+			err = errOffset
+		}
+	}
+	if err != nil {
+		return chunks.Run{}, &Damage{path, at.Position, err, key}
+	}
+	return chunks.Run{Place: at, Data: data}, nil
+}
+
+// readChunks returns the good chunks at a position of a file, at least one. The file should have so many more bytes.
+func readChunks(path string, position, more uint64, maxBytes int, buffer []byte) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data := buffer[:0]
+	fill := func(size int) error {
+		size = int(min(uint64(size), more))
+		data = slices.Grow(data, size-len(data))
+		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
+		if data = data[:len(data)+n]; errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	}
+	if err := fill(max(maxBytes, chunks.HeaderSize)); err != nil {
+		return nil, err
+	}
+	if size, _ := chunks.Size(data); size > len(data) {
+		if err := fill(size); err != nil {
+			return nil, err
+		}
+	}
+	return Verified(data)
+}
+
+// Verified returns the good chunks with which the bytes begin. It fails if there is none.
+func Verified(data []byte) ([]byte, error) {
+	one, rest, err := chunks.Cut(data)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		next, after, err := chunks.Cut(rest)
+		if err != nil || next.First() != one.Next() {
+			return data[:len(data)-len(rest)], nil
+		}
+		one, rest = next, after
+	}
+}

@@ -1,0 +1,159 @@
+package streamfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+)
+
+const (
+	// repairBytes is how much a repair reads or fetches at once.
+	repairBytes = 1 << 20
+	// repairDelay lets a broker that starts reach the others, and replay its log. The replay may remove the segment.
+	repairDelay = 3 * time.Second
+	// repairRetry is the pause after a failed repair.
+	repairRetry = 30 * time.Second
+)
+
+// ErrGone is returned by Config.Fetch for a segment that retention or a deletion has removed.
+var ErrGone = errors.New("streamfiles: the segment was removed")
+
+// Repair checks the whole segment in which Read has found damage. It fetches the damaged chunks from another
+// copy, and rebuilds the index.
+func (c *Copy) Repair(ctx context.Context, d *Damage) error { return c.repair(ctx, d.segment) }
+
+// RepairSoon is like Repair, but works in the background, and retries until it succeeds.
+func (c *Copy) RepairSoon(d *Damage) { c.suspect(d.segment) }
+
+func (c *Copy) suspect(key segmentKey) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.suspects[key] = struct{}{}; c.mu.timer == nil {
+		c.mu.timer = time.AfterFunc(repairDelay, c.repairSuspects)
+	}
+}
+
+func (c *Copy) repairSuspects() {
+	c.mu.Lock()
+	suspects := maps.Clone(c.mu.suspects)
+	c.mu.Unlock()
+	for key := range suspects {
+		if err := c.repair(c.context, key); c.context.Err() != nil {
+			return
+		} else if err != nil {
+			c.config.Logger.Error("a stream's file is damaged, and can't be repaired yet", "err", err)
+			continue
+		}
+		c.mu.Lock()
+		delete(c.mu.suspects, key)
+		c.mu.Unlock()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.timer = nil; len(c.mu.suspects) > 0 {
+		c.mu.timer = time.AfterFunc(repairRetry, c.repairSuspects)
+	}
+}
+
+// exclusively runs one repair at a time. The callback's context also ends when the copy is closed.
+func (c *Copy) exclusively(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.context, cancel)()
+	select {
+	case c.repairing <- struct{}{}:
+		defer func() { <-c.repairing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if c.context.Err() != nil {
+		return ErrClosed
+	}
+	return f(ctx)
+}
+
+func (c *Copy) repair(ctx context.Context, key segmentKey) error {
+	return c.exclusively(ctx, func(ctx context.Context) error {
+		g, there := c.listed(key)
+		if !there {
+			return nil
+		}
+		var damage error
+		err := c.fill(ctx, key, chunks.Segment{}, g, 0, func(found error) {
+			if damage == nil {
+				damage = found
+			}
+		})
+		if _, there = c.listed(key); !there { // The repair may have created the removed files again.
+			c.removeSegment(key)
+			return nil
+		}
+		if damage != nil && c.config.OnDamage != nil {
+			c.config.OnDamage()
+		}
+		if err == nil && damage != nil {
+			c.config.Logger.Warn("repaired a stream's file from another copy", "damage", damage)
+		}
+		if err == nil {
+			err = c.Sync()
+		}
+		return err
+	})
+}
+
+// CatchUp gives the files all that the lists of another broker's checkpoint have, and syncs them. The checkpoint
+// is at the given index of the log. Readers see nothing of it until Reset. A second call keeps the work of a
+// first one that failed.
+func (c *Copy) CatchUp(streams Streams, index uint64) error {
+	if len(streams) == 0 {
+		return nil
+	}
+	return c.exclusively(c.context, func(ctx context.Context) error {
+		if err := c.Flush(); err != nil { // An earlier Reset would remove the new files.
+			return err
+		}
+		for q, s := range base.InKeyOrder(streams) {
+			for _, g := range s.Segments {
+				key := segmentKey{q, g.First}
+				have, _ := c.listed(key)
+				if err := c.fill(ctx, key, have, g, index, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
+					return err
+				}
+			}
+		}
+		return c.Sync()
+	})
+}
+
+// fill makes a segment's files right, from the end of the part "have" up to the end of the part "want".
+func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, index uint64, found func(error)) error {
+	q := chunks.Query{
+		Queue: key.queue, Offset: max(have.Next, key.first), MaxBytes: repairBytes,
+		Hint: chunks.Place{Segment: key.first, Slot: have.Chunks, Position: have.Bytes},
+	}
+	var buffer []byte
+	for q.Hint.Position < want.Bytes {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		run, damage := c.readAt(key, want, q.Hint, q, buffer)
+		if damage != nil {
+			found(damage)
+			var err error
+			if run, err = c.config.Fetch(ctx, c.config.Group, q, index); err != nil {
+				return fmt.Errorf("%v; fetching it from another copy: %w", damage, err)
+			}
+		}
+		if err := c.write(key.queue, run, damage != nil); err != nil {
+			return err // This is not final: the log doesn't rely on these bytes, and a deletion may have removed the directory.
+		}
+		buffer = run.Data
+		q.Offset, q.Hint = run.Tail()
+	}
+	return nil
+}
