@@ -107,7 +107,7 @@ type tuning struct {
 // newBroker returns a broker whose components are not created yet.
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	if t.raft.Recent == nil {
-		t.raft.Recent = recentBudget(c.MemoryLimit)
+		t.raft.Recent = raftgroup.RecentBudget(c.MemoryLimit)
 	}
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),

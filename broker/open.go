@@ -66,7 +66,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	// waits until all brokers have applied the change.
 	c.PiggybackCommits, c.LazyAppends = g != entry.Topology, g != entry.Topology
 	var node *replicate.Node
-	c.OnRecent = func() { expireRecent(l, node) }
+	c.OnRecent = func() { raftgroup.ExpireRecent(l, node) }
 	node, err := replicate.New(c)
 	if err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)

@@ -138,6 +138,9 @@ func (b *Broker) messagingConfig(limits sockets.Shares) messaging.Config {
 		Bodies: func(ctx context.Context, slot *slots.Slot) messaging.Bodies {
 			return b.bodies.Reader(ctx, slot)
 		},
+		Stream: func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) messaging.StreamReader {
+			return b.bodies.StreamReader(g, q, offset, since)
+		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads,
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm,
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
@@ -14,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // openLog opens the broker's log. It creates the data directory if it is absent.
@@ -110,13 +109,19 @@ func (d diskCopies) Open(id entry.GroupID) error {
 		return err
 	}
 	b := d.broker
+	streams, err := streamfiles.Open(streamfiles.Config{
+		Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
+	}, state.Streams())
+	if err != nil {
+		return err
+	}
 	l := b.newGroupLoop(id, b.loopConfig(id, fmt.Sprintf("queues-%d", id)))
 	node, checkpoints, err := b.openRaft(l, id, d.stores, from)
 	if err != nil {
 		return err
 	}
 	b.addGroup(queuegroup.Config{
-		ID: id, Loop: l, State: state, Node: node, Checkpoints: checkpoints,
+		ID: id, Loop: l, State: state, Node: node, Checkpoints: checkpoints, Streams: streams,
 		Bodies: queuegroup.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
 	})
 	return nil
@@ -128,33 +133,8 @@ func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
 	if err := d.promises.Keep(id, reached); err != nil {
 		return err
 	}
-	return d.log.Forget(id)
-}
-
-const (
-	// recentBytes is the size of a group's cache of recent entries. The cache is large enough that the
-	// broker never reads the disk for consumers that keep up. If Config.MemoryLimit/recentShare is
-	// smaller, the cache has that size instead. The caches of all groups together use at most the
-	// size of one cache multiplied by recentGroups.
-	recentBytes  = 20 << 20
-	recentShare  = 16
-	recentGroups = 3
-	// recentTime is the minimum age at which cached entries expire. An idle group's cache is empty
-	// after twice that time.
-	recentTime = 2 * time.Second
-)
-
-// recentBudget returns the cache budget of a broker with the given memory limit.
-func recentBudget(memoryLimit int64) *replicate.Budget {
-	each := min(recentBytes, memoryLimit/recentShare)
-	return replicate.NewBudget(recentGroups*each, each)
-}
-
-// expireRecent expires a node's cached entries every recentTime, until the cache is empty.
-func expireRecent(l *raftgroup.Loop, node *replicate.Node) {
-	l.CallLater(recentTime, func() {
-		if node.ForgetRecent() {
-			expireRecent(l, node)
-		}
-	})
+	if err := d.log.Forget(id); err != nil {
+		return err
+	}
+	return os.RemoveAll(streamfiles.Directory(d.broker.config.Data, id))
 }

@@ -84,6 +84,8 @@ type Group interface {
 	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. The callback
 	// runs when the requeue is applied.
 	CloseChannel(channel queue.ChannelID, done func())
+	// Stream describes a stream, and what it knows about a name. Unlike the other methods, it waits for the leader.
+	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
 	// During a long pause the leader may give the message to another consumer. Each pause starts a new
 	// epoch. The argument arrived is the delivery's epoch, and the argument now is the current epoch;
@@ -103,6 +105,16 @@ type Bodies interface {
 	// Release frees the memory that is kept for the next call of Content. It is called before an idle
 	// period.
 	Release()
+}
+
+// StreamReader reads a stream's chunks in order, for one goroutine: see bodies.StreamReader.
+type StreamReader interface {
+	// Await waits until Read will probably return a chunk. It fails only when ctx ends.
+	Await(ctx context.Context) error
+	// Read returns the next chunks, or none if it would have to wait. An error means that they are lost.
+	Read(ctx context.Context, buffer []byte) ([]byte, error)
+	// Rewind makes the reader continue with the chunk that has the offset.
+	Rewind(offset uint64)
 }
 
 // Cluster is the service's view of the other brokers. Its methods must not block.

@@ -22,7 +22,8 @@ type channelQueue struct {
 	buffer  *groupBuffer // the connection's buffer for the queue's group
 	queue   *topology.Queue
 	channel *Channel
-	get     bool // the messages came from Get, to which prefetch does not apply
+	get     bool            // the messages came from Get, to which prefetch does not apply
+	stream  *streamConsumer // nil unless the queue is a stream; never changes
 	// These fields serve the consumer timeout, and never change.
 	subscription subscription
 	ownTimeout   any // the consumer's argument x-consumer-timeout
@@ -129,6 +130,9 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 	if !s.get {
 		s.channel.freed++
 	}
+	if s.stream != nil {
+		to = Acked
+	}
 	switch {
 	case to == Requeued:
 		s.requeued = entry.AppendID(s.requeued, message)
@@ -156,6 +160,13 @@ func (s *channelQueue) empty() bool {
 // op: they go to the dead-letter worker.
 func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) ([]byte, []gateway.Settlement) {
 	id, q := s.channel.id, s.queue.ID
+	if s.stream != nil {
+		n := entry.Count(s.acked)
+		s.stream.grant(int(n))
+		s.buffer.conn.tally.of(s.channel).Ack += n
+		s.acked = s.acked[:0]
+		return ops, settlements
+	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})

@@ -101,6 +101,9 @@ type Connection struct {
 	relocations  relocations     // tracks queues that are relocated
 	tally        tally           // the reader's local counts, which it later adds to the shared counters
 
+	// streamReads has an element for each consumer that holds chunks. It is nil until a consumer reads a stream.
+	streamReads chan struct{}
+
 	linkProperties  []byte // reused by withoutLinkProducer
 	delayProperties []byte // see takeDelay
 

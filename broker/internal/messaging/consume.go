@@ -38,7 +38,8 @@ type consumer struct {
 	exclusive    bool
 	prefetch     uint32
 	arguments    amqp.Table
-	identities   *identities // nil unless the client asked for them
+	identities   *identities     // nil unless the client asked for them
+	stream       *streamConsumer // nil unless the queue is a stream
 
 	// The field "get" is true for a Get. The field "written" is an optional callback that runs
 	// after its message is written to the socket.
@@ -61,6 +62,7 @@ type ConsumerSpec struct {
 	NoAck     bool   // a message is settled as soon as it is written
 	Exclusive bool
 	Arguments amqp.Table
+	Stream    *StreamSpec // if it is set, the queue must be a stream
 }
 
 // Consume starts a consumer. Output that the callback sends precedes the first delivery.
@@ -83,12 +85,25 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	if b == nil {
 		return notHere(q)
 	}
+	var stream *streamConsumer
+	if q.IsStream() {
+		if stream, err = ch.newStreamConsumer(ctx, q, &m); err != nil {
+			return err
+		}
+	} else if m.Stream != nil {
+		return topology.NoSuchQueue(q.Vhost, q.Name)
+	}
 	ch.withoutAcks = ch.withoutAcks || m.NoAck
 	id := c.service.newConsumerID()
 	s := &consumer{
 		id: id, tag: m.Tag, channel: ch, queue: q, channelQueue: ch.newChannelQueue(q, b, id, m.Arguments),
 		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.Load(), arguments: keptArguments(m.Arguments),
-		identities: identitiesFor(m.Arguments),
+		identities: identitiesFor(m.Arguments), stream: stream,
+	}
+	if stream != nil {
+		s.noAck, s.channelQueue.stream = stream.chunks, stream
+		ch.run(ctx, func(ctx context.Context) error { return s.attachToStream(ctx, started) })
+		return nil
 	}
 	ch.run(ctx, func(ctx context.Context) error { return s.attach(ctx, started) })
 	return nil
@@ -167,7 +182,10 @@ func (c *Connection) addConsumer(s *consumer) {
 
 // removeConsumer forgets a consumer's id, but not its tag. REQUIRES: the outbox's mutex is held.
 func (c *Connection) removeConsumer(id queue.ConsumerID) {
-	if _, known := c.consumers[id]; known {
+	if s := c.consumers[id]; s != nil {
+		if s.stream != nil {
+			s.stream.end()
+		}
 		delete(c.consumers, id)
 		c.service.crowd.Add(-1)
 	}

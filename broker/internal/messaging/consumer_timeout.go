@@ -48,8 +48,8 @@ func (s *Service) PoliciesChanged(queues []*topology.Queue) {
 // the queue's current record.
 func (s *channelQueue) timeout(q *topology.Queue) time.Duration {
 	c := s.channel.conn
-	if c.link {
-		return 0 // A link holds messages for as long as its destination refuses them.
+	if c.link || s.stream != nil {
+		return 0 // A link holds messages for as long as its destination refuses them. A stream's consumer withholds nothing.
 	}
 	return queueargs.ConsumerTimeout(q, s.ownTimeout, c.service.config.ConsumerTimeout)
 }

@@ -15,6 +15,9 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 	if err != nil {
 		return err
 	}
+	if q.IsStream() {
+		return notForStreams("basic.get", q)
+	}
 	c := ch.conn
 	b := c.groupBuffer(q.Group)
 	if b == nil {

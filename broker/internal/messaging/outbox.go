@@ -44,10 +44,10 @@ type segment struct{ control, deliveries int }
 // that interface allocates nothing.
 func (out *outgoing) Len() int { return len(out.deliveries) }
 
-// At returns the location of the i-th delivery's body, or false for a consumer's end.
+// At returns the location of the i-th delivery's body, or false if it is not in the log.
 func (out *outgoing) At(i int) (entry.GroupID, entry.Ref, bool) {
 	d := &out.deliveries[i]
-	if d.isEnd {
+	if d.isEnd || d.to.stream != nil {
 		return 0, entry.Ref{}, false
 	}
 	return d.to.channelQueue.buffer.id, d.ref, true

@@ -274,6 +274,9 @@ func (ch *Channel) PurgeQueue(ctx context.Context, name string, answer func(mess
 	if err != nil {
 		return err
 	}
+	if q.IsStream() {
+		return notForStreams("queue.purge", q)
+	}
 	ch.run(ctx, func(ctx context.Context) error {
 		n, err := ch.conn.service.metadata.PurgeQueue(ctx, q)
 		if err == nil {

@@ -42,6 +42,8 @@ type Config struct {
 	// Bodies returns a reader of message bodies for one goroutine. The reader releases the goroutine's
 	// processor slot while it is blocked. ctx cancels the reader's waits for other brokers.
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
+	// Stream returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
+	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) StreamReader
 	// Unique maps n to a number that no other broker of the cluster uses.
 	Unique func(n uint64) uint64
 	// CallContext bounds how long a request may wait for other brokers. The context's cause

@@ -61,6 +61,14 @@ func (t *tally) published(ch *Channel, r *route, size uint64) {
 	t.sizes.Sizes[sizeClass(size)]++
 }
 
+// appended counts messages of the stream protocol, which have so many bytes together.
+func (t *tally) appended(ch *Channel, messages, size uint64) {
+	e := t.entry(ch, nil)
+	e.Publish, e.queued = e.Publish+messages, e.queued+messages
+	t.sizes.Bytes += size
+	t.sizes.Sizes[sizeClass(size/max(messages, 1))] += messages
+}
+
 // entry returns the last entry if it matches the channel and exchange, or else appends a new one.
 func (t *tally) entry(ch *Channel, exchange *exchangeCounts) *tallied {
 	if n := len(t.entries); n > 0 {

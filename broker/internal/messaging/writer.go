@@ -219,6 +219,9 @@ func (w *writer) encode(d *delivery) error {
 
 // content reads a delivery's content, which is valid until the next call.
 func (w *writer) content(d *delivery) (entry.Content, error) {
+	if d.to.stream != nil {
+		return d.to.stream.content(d), nil
+	}
 	if d.to.identities != nil {
 		return w.identifiedContent(d)
 	}
@@ -295,6 +298,10 @@ func (w *writer) flush() error {
 func (w *writer) written(e *encoded) {
 	d, to := e.delivery, e.delivery.to
 	if d.isEnd {
+		return
+	}
+	if to.stream != nil {
+		w.writtenFromStream(d)
 		return
 	}
 	counts := w.tally.of(to.channel)

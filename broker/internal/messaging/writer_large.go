@@ -75,7 +75,7 @@ func (w *writer) reloadBody(d *delivery) error {
 	if err := w.reserveBody(int(d.ref.Size), beat); err != nil {
 		return err
 	}
-	content, err := w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
+	content, err := w.content(d)
 	w.large.bytes, w.large.timeout = content.Body, min(2*w.large.timeout, maxBodyTime)
 	return err
 }

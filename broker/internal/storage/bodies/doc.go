@@ -23,6 +23,9 @@
 // A Backlog reads all messages of a group for a backup, in log order. If this broker has no copy,
 // the Backlog requests the messages piece by piece from another broker (gateway.MsgCopy).
 //
+// A StreamReader reads a stream's chunks from this broker's files (package streamfiles). If the broker has no
+// copy, or a damaged one, the reader fetches them, also with gateway.MsgFetch.
+//
 // Package cluster creates the Source of a clustered broker and passes the fetch messages to that
 // Source. Package bodies reads from the groups of package queuegroup. Package gateway provides the
 // current leader and the bodies that came with deliveries.

@@ -14,21 +14,34 @@ const (
 	roomPoll = 2 * time.Millisecond
 )
 
-// Serve answers another broker's request to fetch message bodies. A separate goroutine reads the
+// Serve answers another broker's request to fetch message bodies or chunks. A separate goroutine reads the
 // disk and waits until the link can accept the data.
 func (s *Source) Serve(to string, m *gateway.Message) {
 	s.Spawn(func() {
-		select {
-		case s.serving <- struct{}{}:
-			defer func() { <-s.serving }()
-		case <-s.Context.Done():
-			return
+		var err error
+		if request, ofStream := m.ChunkRequest(); ofStream {
+			err = s.sendRun(to, m, request)
+		} else if s.beginServing() {
+			defer s.endServing()
+			err = s.sendBodies(to, m)
 		}
-		if err := s.sendBodies(to, m); err != nil {
+		if err != nil {
 			s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
 		}
 	})
 }
+
+// beginServing waits until fewer than maxFetches requests are served. It returns false if the broker stops.
+func (s *Source) beginServing() bool {
+	select {
+	case s.serving <- struct{}{}:
+		return true
+	case <-s.Context.Done():
+		return false
+	}
+}
+
+func (s *Source) endServing() { <-s.serving }
 
 // sendBodies sends the bodies that a broker asks for, in pieces.
 func (s *Source) sendBodies(to string, m *gateway.Message) error {

@@ -70,6 +70,9 @@ const (
 	MsgDemand
 	MsgBrowse
 	MsgDelayed
+
+	// From a Client to a Server, from format level 4 on.
+	MsgStream
 	msgEnd
 )
 

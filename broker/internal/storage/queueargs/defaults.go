@@ -28,6 +28,9 @@ func (d Defaults) Drops(q *topology.Queue) bool {
 // Settings returns the settings that q has in its group, in a cluster of the given format level.
 func (d Defaults) Settings(q *topology.Queue, formatLevel uint64) queue.Settings {
 	s := Settings(q)
+	if q.IsStream() {
+		return s
+	}
 	if d.limitsDeliveries(q) {
 		s.LimitsDeliveries, s.DeliveryLimit = true, d.DeliveryLimit
 	}

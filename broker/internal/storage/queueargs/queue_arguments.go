@@ -12,6 +12,10 @@ import (
 // Settings returns those of q's settings that every release knows. See also Defaults.Settings.
 func Settings(q *topology.Queue) queue.Settings {
 	s := queue.Settings{Vhost: q.Vhost, Name: q.Name, AckQuorum: q.AckQuorum}
+	if q.IsStream() {
+		s.Stream = streamSettings(q)
+		return s
+	}
 	if ttl, ok := amqp.Integer(q.Argument("x-message-ttl")); ok {
 		s.Expires, s.MessageTTL = true, lifetime(ttl)
 	}

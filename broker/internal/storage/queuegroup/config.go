@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -25,6 +26,8 @@ type Config struct {
 	// for an in-memory group.
 	Node        *replicate.Node
 	Checkpoints *raftgroup.Checkpointer
+	// Streams holds the files of the streams in State. The group closes it. It is nil for an in-memory group.
+	Streams *streamfiles.Copy
 	// Cluster is nil for an in-memory group, which has no mirrors.
 	Cluster     Cluster
 	Metadata    Metadata

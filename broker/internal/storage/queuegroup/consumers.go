@@ -49,6 +49,7 @@ type consumer struct {
 	// is kept while some of its messages are not yet written to the socket. The record of an expelled
 	// consumer is also kept until the client's connection detaches the consumer.
 	detached, expelled bool
+	ofStream           bool // its own broker delivers: see streams.go
 }
 
 // consumers indexes the consumers of a group. Invariant: byChannel and byID hold the same
@@ -123,6 +124,7 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	}
 	g.ttl.used(spec.Queue)
 	c := &consumer{Consumer: spec, session: s, unwritten: unwritten, traffic: g.trafficOf(spec.Queue)}
+	_, c.ofStream = g.state.Stream(spec.Queue, "")
 	g.consumers.add(c)
 	g.dispatcher.Reattach(c.ID, uint32(inFlight))
 	if !s.gateway.Ready() {
@@ -146,6 +148,9 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.dispatcher.Credit(id, uint32(n))
 	c := g.consumers.byID[id]
+	if c != nil && c.ofStream {
+		c.traffic.Delivered += uint64(n)
+	}
 	if c == nil || !c.NoAck {
 		return
 	}

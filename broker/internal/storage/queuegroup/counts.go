@@ -116,6 +116,8 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Delayed, c.Bytes, c.GetsDeadLetters = info.Delayed, c.Bytes+info.DelayedBytes, info.GetsDeadLetters
 	use := g.state.MemoryUse(g.dispatcher, q)
 	c.ExtraMemory = uint64(use.Keys + use.Pauses + use.Lines)
+	stream, _ := g.state.Stream(q, "")
+	c.Ready, c.Bytes = c.Ready+stream.Next-stream.First, c.Bytes+stream.Bytes
 	if g.dispatcher == nil {
 		if c.Delayed > 0 { // Only the leader may read the group's clock.
 			c.DueIn = time.Duration(max(info.NextDue-g.clock.wall().UnixNano(), 0))
@@ -125,7 +127,7 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 	if c.Delayed > 0 {
 		c.DueIn = time.Duration(max(info.NextDue-g.time(), 0))
 	}
-	c.Ready, c.Unacked, c.Consumers = g.dispatcher.Ready(q), g.dispatcher.Unacked(q), g.dispatcher.Consumers(q)+g.expelled(q)
+	c.Ready, c.Unacked, c.Consumers = g.dispatcher.Ready(q)+stream.Next-stream.First, g.dispatcher.Unacked(q), g.dispatcher.Consumers(q)+g.expelled(q)
 	c.HeldKeys = g.dispatcher.HeldKeys(q)
 	if t := g.traffic[q]; t != nil {
 		c.QueueTraffic = *t

@@ -33,6 +33,7 @@
 //	an entry is applied before its fsync                     early.go
 //	a policy changes a queue's settings                      policies.go
 //	a queue is relocated to or from another group            relocation.go
+//	a stream's files are written, synced and trimmed         streams.go
 //
 // # When a leader is lost
 //

@@ -46,6 +46,7 @@ type Group struct {
 	forecast   *forecast // nil unless a queue was redeclared recently
 	ttl        queueTTL
 	due        dueState
+	trimmedAt  int64                      // when the last op Trim was proposed, on the group's clock
 	departing  map[entry.QueueID]struct{} // queues whose consumers are following them to another group
 	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
 	// demandCalls holds the calls in which federation links wait for a queue's demand to change.

@@ -74,7 +74,7 @@ func (g *Group) mayUseLease(id entry.QueueID) (may bool) {
 	}
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
-		may = s.FormatLevel() >= topology.ReadLeaseLevel && q != nil && q.Type != "quorum" && !q.AutoDelete &&
+		may = s.FormatLevel() >= topology.ReadLeaseLevel && q != nil && q.Type != "quorum" && !q.IsStream() && !q.AutoDelete &&
 			q.Group == g.config.ID && q.Group < entry.Volatile && q.Next == 0 && q.Former == 0
 	})
 	return may

@@ -55,6 +55,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		return err
 	}
 	g.setClock(index, payload)
+	g.applyToStreams(fx)
 	for _, q := range fx.Deleted {
 		delete(g.traffic, q)
 		g.forgetDeadLettering(q)
@@ -124,6 +125,7 @@ func (g *Group) AfterRound() {
 			g.warnOfLimited()
 			g.removeDead()
 			g.proposeDue()
+			g.proposeTrim()
 			g.deleteUnused()
 			g.answerDemandCalls()
 			if g.dispatcher.NeedsReserve() {
@@ -166,6 +168,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	}
 	note(g.dispatcher.NextExpiry())
 	note(g.dispatcher.NextDue())
+	note(g.nextTrim())
 	if len(g.ttl.checks) > 0 && (due.IsZero() || g.ttl.checks[0].check.Before(due)) {
 		due = g.ttl.checks[0].check
 	}
@@ -176,25 +179,37 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 // connections end.
 func (g *Group) LoopEnded(err error) {
 	g.applied.end()
+	if g.config.Streams != nil {
+		g.config.Streams.Close()
+	}
 	g.cancelDeadLettering()
 	g.loop.Logger().Debug("group ended", slog.Uint64("group", uint64(g.config.ID)), slog.Any("err", err))
 }
 
 // Snapshot returns a function that writes the current state. The function may run on another
 // goroutine while the state keeps changing.
-func (g *Group) Snapshot() func(io.Writer) error { return g.state.Snapshot().Checkpoint }
+func (g *Group) Snapshot() func(io.Writer) error {
+	return g.afterStreamsSynced(g.state.Snapshot().Checkpoint)
+}
 
-// Restore reads a checkpoint that the leader has sent. It returns a function that replaces the state
-// with the checkpoint; call that function on the loop's goroutine.
+// Restore reads a checkpoint that the leader has sent, and fetches the segments of its streams. It returns a
+// function that replaces the state with the checkpoint; call that function on the loop's goroutine.
 func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error) {
 	state, err := queue.Restore(r)
 	if err == nil && state.Applied() != at.Index {
 		err = fmt.Errorf("%w: its state has a different applied index, %d", queue.ErrMalformed, state.Applied())
 	}
+	if err == nil && g.config.Streams != nil {
+		err = g.config.Streams.CatchUp(state.Streams(), at.Index)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint of group %d at %v: %w", g.config.ID, at, err)
 	}
-	return func() { g.state = state }, nil
+	return func() {
+		if g.state = state; g.config.Streams != nil {
+			g.config.Streams.Reset(state.Streams())
+		}
+	}, nil
 }
 
 // Installed is called when the log has stored the checkpoint from Restore. Only then do the

@@ -1,0 +1,219 @@
+package messaging
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// A stream's consumer is attached at the group's leader, which counts it and cancels it, but delivers nothing.
+// Instead, a goroutine reads the stream while the consumer has credit (stream_pump.go). It puts one batch of
+// deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only
+// give credit.
+
+// maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
+const maxStreamReads = 4
+
+// StreamSpec describes a consumer that gets whole chunks. The body of each delivery is one chunks.Chunk as the
+// stream protocol delivers it, and needs no ack.
+type StreamSpec struct {
+	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
+	Filter chunks.Filter
+	Credit int // how many chunks the consumer may get: see Channel.Credit
+}
+
+// streamConsumer is the extra state of a stream's consumer.
+type streamConsumer struct {
+	filter chunks.Filter
+	chunks bool // each delivery is a chunk, not a message
+	start  *queueargs.StreamStart
+
+	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
+	context context.Context
+	end     context.CancelFunc
+
+	credit   atomic.Int64
+	credited chan struct{} // signals more credit
+	written  chan struct{} // signals that the batch is written
+
+	// Guarded by the outbox's mutex.
+	stop    context.CancelFunc // stops the latest pump; nil before the first one
+	stopped chan struct{}      // closed when that pump has ended
+
+	// The pump sets these fields before it queues a batch. The writer then owns them until it signals written.
+	batch     [][]byte // a delivery's ref.Index is its index here
+	unwritten int
+	decoder   convert.Decoder
+}
+
+// newStreamConsumer checks a request to consume from a stream.
+func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *ConsumerSpec) (*streamConsumer, error) {
+	spec := m.Stream
+	if spec == nil {
+		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, time.Now())
+		switch {
+		case ch.globalPrefetch.Load() > 0:
+			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
+		case m.NoAck:
+			return nil, notForStreams("automatic acknowledgement", q)
+		case ch.prefetch.Load() == 0:
+			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
+		case refusal != nil:
+			return nil, refusal
+		}
+		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
+	}
+	r := &streamConsumer{
+		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+	}
+	r.context, r.end = context.WithCancel(ctx)
+	r.credit.Store(int64(spec.Credit))
+	if ch.conn.streamReads == nil {
+		ch.conn.streamReads = make(chan struct{}, maxStreamReads)
+	}
+	return r, nil
+}
+
+// attachToStream is like attach. It fixes the start before the client is answered, so that the consumer
+// misses nothing that is published after the answer.
+func (s *consumer) attachToStream(ctx context.Context, started func(tag string)) error {
+	r := s.stream
+	if r.start != nil {
+		start, err := s.resolve(ctx, *r.start)
+		if err != nil {
+			r.end()
+			return orNoSuchQueue(err, s.queue)
+		}
+		r.start = &start
+	}
+	err := s.attach(ctx, started)
+	if err == nil && r.start != nil {
+		s.channel.conn.outbox.mu.Lock()
+		defer s.channel.conn.outbox.mu.Unlock()
+		s.startPump(func(context.Context) (queueargs.StreamStart, error) { return *r.start, nil })
+	}
+	return err
+}
+
+// resolve turns a start into an offset, or into a time that the stream has reached. It asks the leader,
+// because this broker's copy may lag.
+func (s *consumer) resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
+	if start.Kind == queueargs.StartOffset {
+		return start, nil
+	}
+	info, err := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, "")
+	switch {
+	case start.Kind == queueargs.StartLast:
+		start.Offset = info.LastChunk
+	case start.Kind == queueargs.StartNext || start.Time > info.Newest:
+		start.Offset = info.Next
+	default:
+		return queueargs.StreamStart{Kind: queueargs.StartTime, Time: start.Time}, err
+	}
+	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: start.Offset}, err
+}
+
+// startPump replaces the consumer's pump. REQUIRES: the outbox's mutex is held.
+func (s *consumer) startPump(resolve func(context.Context) (queueargs.StreamStart, error)) {
+	r, c := s.stream, s.channel.conn
+	if r.context.Err() != nil {
+		return
+	}
+	r.stopPump()
+	ctx, stop := context.WithCancel(r.context)
+	earlier, stopped := r.stopped, make(chan struct{})
+	r.stop, r.stopped = stop, stopped
+	c.work.Go(func() {
+		defer close(stopped)
+		if earlier != nil {
+			<-earlier
+		}
+		if start, err := resolve(ctx); err == nil { // Otherwise the consumer or the broker is ending.
+			s.newPump(start).run(ctx)
+		}
+	})
+}
+
+// stopPump ends the deliveries after those that are in the outbox. REQUIRES: the outbox's mutex is held.
+func (r *streamConsumer) stopPump() {
+	if r.stop != nil {
+		r.stop()
+	}
+}
+
+// withStream calls f under the outbox's mutex, if a stream's consumer has the tag.
+func (ch *Channel) withStream(tag string, f func(*consumer)) (found bool) {
+	ch.conn.outbox.mu.Lock()
+	defer ch.conn.outbox.mu.Unlock()
+	s := ch.tags[tag]
+	if found = s != nil && s.stream != nil; found {
+		f(s)
+	}
+	return found
+}
+
+// Credit lets a consumer of chunks get n more. It returns false if there is no such consumer. Safe from any goroutine.
+func (ch *Channel) Credit(tag string, n int) bool {
+	return ch.withStream(tag, func(s *consumer) { s.stream.grant(n) })
+}
+
+// ReadFrom makes a consumer of chunks continue at another place. It keeps its credit. Safe from any goroutine.
+func (ch *Channel) ReadFrom(tag string, start queueargs.StreamStart) {
+	ch.withStream(tag, func(s *consumer) {
+		s.startPump(func(ctx context.Context) (queueargs.StreamStart, error) { return s.resolve(ctx, start) })
+	})
+}
+
+// StopReading gives a consumer of chunks no delivery after the output that is queued now, until ReadFrom. It
+// keeps its credit. Safe from any goroutine.
+func (ch *Channel) StopReading(tag string) {
+	ch.withStream(tag, func(s *consumer) { s.stream.stopPump() })
+}
+
+func (r *streamConsumer) grant(n int) {
+	r.credit.Add(int64(n))
+	signal(r.credited)
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// content returns a delivery's content, which is valid until the next call. Only the writer calls it.
+func (r *streamConsumer) content(d *delivery) entry.Content {
+	stored := r.batch[d.ref.Index]
+	if r.chunks {
+		return entry.Content{Body: stored}
+	}
+	m := r.decoder.Decode(stored, int64(d.message))
+	if m.RoutingKey == nil { // The message came by the stream protocol.
+		m.RoutingKey = []byte(d.to.queue.Name)
+	}
+	if d.to.identities != nil { // A stream gives no identities, and a stored one would be taken for this message's.
+		m.Properties = m.Properties.AppendWithout(nil, entry.IdentityKey)
+	}
+	return entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body}
+}
+
+// writtenFromStream counts a stream's delivery that was written. After the last one of its batch, it wakes the
+// pump, and tells the leader how many messages to count.
+func (w *writer) writtenFromStream(d *delivery) {
+	to, messages := d.to, max(d.remaining, 1)
+	w.tally.of(to.channel).Deliver += uint64(messages)
+	to.uncredited += int(messages)
+	if to.stream.unwritten--; to.stream.unwritten == 0 {
+		to.channelQueue.buffer.group.Credit(to.id, to.uncredited, nil)
+		to.uncredited = 0
+		signal(to.stream.written)
+	}
+}

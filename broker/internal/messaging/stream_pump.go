@@ -1,0 +1,180 @@
+package messaging
+
+import (
+	"context"
+	"slices"
+	"weak"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// maxStreamBatch bounds the deliveries of one batch.
+const maxStreamBatch = 2048
+
+// pump is the goroutine that reads a stream for one consumer.
+type pump struct {
+	*consumer
+	reader StreamReader
+	offset uint64 // the consumer needs no message before this one
+	// A consumer may wait for credit in the middle of a run, and for any time. The pointer is weak, so that the
+	// garbage collector may take the run meanwhile. If partial is set, the pump then reads it again.
+	kept    weak.Pointer[cursor]
+	partial bool
+}
+
+// cursor holds a run of chunks, and how far the pump has come in it.
+type cursor struct {
+	buffer  []byte
+	chunks  []byte // those after the current chunk
+	entries []byte // those of the current chunk after the current entry
+	// The current entry has the offsets before "end". Of its messages, those in "messages" are left, from the offset "next" on.
+	messages, unpacked [][]byte
+	next, end          uint64
+
+	batch      [][]byte
+	deliveries []delivery
+	decoder    convert.Decoder
+}
+
+func (s *consumer) newPump(start queueargs.StreamStart) *pump {
+	reader := s.channel.conn.service.config.Stream(s.queue.Group, s.queue.ID, start.Offset, start.Time)
+	return &pump{consumer: s, reader: reader, offset: start.Offset}
+}
+
+// run delivers until ctx ends.
+func (p *pump) run(ctx context.Context) {
+	c := p.channel.conn
+	for ctx.Err() == nil {
+		if p.stream.credit.Load() <= 0 {
+			select {
+			case <-p.stream.credited:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		if !p.partial && p.reader.Await(ctx) != nil {
+			return
+		}
+		select {
+		case c.streamReads <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		err := p.deliverBatch(ctx)
+		<-c.streamReads
+		if err != nil && ctx.Err() == nil {
+			q := p.queue
+			c.log.Error("a stream can't be read", "queue", q.Name, "vhost", q.Vhost, "offset", p.offset, "err", err)
+			c.Fail(amqp.InternalError("stream '%s' in vhost '%s' is damaged at or after offset %d", q.Name, q.Vhost, p.offset))
+			return
+		}
+	}
+}
+
+// deliverBatch queues as many deliveries as the credit allows, and waits until they are written.
+func (p *pump) deliverBatch(ctx context.Context) error {
+	at := p.kept.Value()
+	if at == nil {
+		if at = new(cursor); p.partial {
+			p.reader.Rewind(p.offset)
+		}
+		p.kept, p.partial = weak.Make(at), false
+	}
+	if !p.partial {
+		run, err := p.reader.Read(ctx, at.buffer)
+		if len(run) == 0 {
+			return err
+		}
+		at.buffer, at.chunks = run, run
+	}
+	at.batch, at.deliveries = at.batch[:0], at.deliveries[:0]
+	p.collect(at, int(min(p.stream.credit.Load(), maxStreamBatch)))
+	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
+	if len(at.batch) > 0 && p.queueBatch(ctx, at) {
+		select {
+		case <-p.stream.written: // Even a pump that is stopped waits, so that the next one finds no batch.
+			p.stream.batch = nil
+		case <-p.stream.context.Done():
+		}
+	}
+	return nil
+}
+
+// collect fills the batch with up to n deliveries.
+func (p *pump) collect(at *cursor, n int) {
+	add := func(stored []byte, offset uint64, records uint32) {
+		ref := entry.Ref{Index: uint64(len(at.batch)), Size: uint32(len(stored))}
+		at.deliveries = append(at.deliveries, delivery{to: p.consumer, message: entry.MessageID(offset), ref: ref, remaining: records})
+		at.batch = append(at.batch, stored)
+	}
+	for len(at.batch) < n {
+		switch {
+		case len(at.messages) > 0:
+			if at.next >= p.offset && p.selects(at, at.messages[0]) {
+				add(at.messages[0], at.next, 0)
+			}
+			if at.messages, at.next = at.messages[1:], at.next+1; len(at.messages) == 0 {
+				at.next = at.end // A batch that can't be unpacked has only one message.
+			}
+			p.offset = max(p.offset, at.next)
+		case len(at.entries) > 0:
+			var e chunks.Entry
+			e, at.entries, _ = chunks.CutEntry(at.entries)
+			if at.end = at.next + uint64(e.Records()); at.end > p.offset {
+				at.unpacked = e.Messages(at.unpacked[:0])
+				at.messages = at.unpacked
+				if len(at.messages) > 1 {
+					n = min(n, len(at.batch)+len(at.messages)) // This bounds the memory of unpacked batches.
+				}
+			} else {
+				at.next = at.end
+			}
+		case len(at.chunks) > 0:
+			var c chunks.Chunk
+			switch c, at.chunks = chunks.Split(at.chunks); {
+			case !p.stream.filter.MayMatch(c):
+				p.offset = c.Next()
+			case p.stream.chunks:
+				add(c.Delivered(), c.First(), c.Records())
+				p.offset = c.Next()
+			default:
+				at.entries, at.next, p.offset = c.Entries(), c.First(), max(p.offset, c.First())
+			}
+		default:
+			return
+		}
+	}
+}
+
+// selects reports whether the consumer's filter selects a message of a chunk that may match.
+func (p *pump) selects(at *cursor, stored []byte) bool {
+	f := &p.stream.filter
+	if len(f.Values) == 0 {
+		return true
+	}
+	if value, ok := convert.FilterValue(stored); ok {
+		return slices.Contains(f.Values, string(value))
+	}
+	// The stream protocol gives a filter value beside the message, so only the client can judge such a message.
+	return f.Unfiltered || at.decoder.Decode(stored, -1).RoutingKey == nil
+}
+
+// queueBatch puts the batch into the outbox, unless the pump is stopped.
+func (p *pump) queueBatch(ctx context.Context, at *cursor) bool {
+	o, r := &p.channel.conn.outbox, p.stream
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if ctx.Err() != nil {
+		return false
+	}
+	r.batch, r.unwritten = at.batch, len(at.batch)
+	r.credit.Add(-int64(len(at.batch)))
+	for i := range at.deliveries {
+		o.putDelivery(at.deliveries[i])
+	}
+	return true
+}

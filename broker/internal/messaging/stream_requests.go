@@ -1,0 +1,86 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file has the requests that only the stream protocol makes. Other protocols publish to a stream as
+// to any queue. A stream never changes its group.
+
+// FindStream returns a stream on which the user has the given permission. Another kind of queue counts as
+// missing. Call it again when the permission must be checked again.
+func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Queue, error) {
+	q, err := ch.queueFor(name, action)
+	switch {
+	case err != nil:
+		return nil, err
+	case !q.IsStream():
+		return nil, topology.NoSuchQueue(q.Vhost, q.Name)
+	case ch.conn.groupBuffer(q.Group) == nil:
+		return nil, notHere(q)
+	}
+	return q, nil
+}
+
+// AppendToStream publishes entries to a stream that FindStream has returned. They count as one publish, which
+// is nacked if the stream is deleted. If the producer has a name, the stream ignores, and confirms, each entry
+// whose id is not above that producer's highest. The method keeps none of its arguments.
+//
+// REQUIRES: the channel has confirms, and the name has at most queue.MaxStreamName bytes.
+func (ch *Channel) AppendToStream(q *topology.Queue, producer string, entries []chunks.Published) {
+	c, size, messages := ch.conn, 0, uint64(0)
+	c.WillPublish()
+	for i := range entries {
+		size, messages = size+len(entries[i].Entry), messages+uint64(entries[i].Entry.Records())
+	}
+	c.tally.appended(ch, messages, uint64(size))
+	b := c.groupBuffer(q.Group)
+	b.prepare(true, c.service.quorums.Load().OfQueue(q), false, size+publishOverhead)
+	b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer, entries) })
+	b.confirmTo(ch, ch.nextTag(), true, nil)
+	if len(b.ops) >= flushBytes {
+		b.flush()
+	}
+}
+
+// StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer.
+// REQUIRES: the name has at most queue.MaxStreamName bytes.
+func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64) {
+	b := ch.conn.groupBuffer(q.Group)
+	b.addOp(func(ops []byte) []byte { return queue.AppendStoreOffset(ops, q.ID, name, offset) })
+	if len(b.ops) >= flushBytes {
+		b.flush()
+	}
+}
+
+// addOp appends an op that takes the place of a publish.
+func (b *groupBuffer) addOp(encode Encode) {
+	if b.ops == nil {
+		b.ops = raftgroup.TakeOps()
+	}
+	b.ops = encode(b.ops)
+	b.published++
+	b.markDirty()
+}
+
+// AskStream describes a stream that FindStream has returned, and what it knows about a name. The answer
+// reflects the connection's earlier requests. It gets the request's error too, so the channel never fails.
+func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string, answer func(queue.StreamInfo, error)) {
+	group := ch.conn.groupBuffer(q.Group).group
+	ch.run(ctx, func(ctx context.Context) error {
+		info, err := group.Stream(ctx, q.ID, name)
+		answer(info, orNoSuchQueue(err, q))
+		return nil
+	})
+}
+
+// notForStreams returns RabbitMQ's error for a request that a stream can't serve.
+func notForStreams(request string, q *topology.Queue) *amqp.Error {
+	return amqp.NotImplemented("%s not supported by stream queues queue '%s' in vhost '%s'", request, q.Name, q.Vhost)
+}

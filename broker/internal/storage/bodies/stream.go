@@ -1,0 +1,198 @@
+package bodies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+)
+
+const (
+	// runBytes is how much a StreamReader reads at once, unless a chunk is larger.
+	runBytes = 256 << 10
+	// pollTime is how long another broker waits for a new chunk before it answers that it has none.
+	pollTime = time.Second
+	// runTimeout bounds the wait for each piece of an answer with chunks. The other broker may have to read its disk.
+	runTimeout = pollTime + 2*pieceTimeout
+)
+
+// StreamReader reads a stream's chunks in order, for one goroutine. It reads this broker's copy if there is
+// one, and otherwise that of another broker. It can't tell a deleted stream from one without new messages.
+type StreamReader struct {
+	source  *Source
+	group   entry.GroupID
+	query   chunks.Query
+	end     uint64 // the stream has reached this offset
+	attempt int    // how many requests to other brokers have failed in a row
+}
+
+// StreamReader returns a reader that begins with the first chunk that ends after the offset, and is not older than
+// the given time, in milliseconds of the Unix epoch.
+func (s *Source) StreamReader(g entry.GroupID, q entry.QueueID, offset uint64, since int64) *StreamReader {
+	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes}}
+}
+
+// Rewind makes the reader continue with the chunk that has the offset.
+func (r *StreamReader) Rewind(offset uint64) { r.query.Offset, r.query.Hint = offset, chunks.Place{} }
+
+// local returns this broker's copy, or nil if it has none that gets new entries.
+func (r *StreamReader) local() *streamfiles.Copy {
+	s := r.source
+	if g := s.Groups.Get(r.group); g != nil && s.has(r.group) && (s.Peers == nil || s.Peers.KeepsCopy(r.group)) {
+		return g.Streams()
+	}
+	return nil
+}
+
+// Await waits until Read will probably return a chunk. It outlasts the loss of other brokers, and fails only when ctx ends.
+func (r *StreamReader) Await(ctx context.Context) error {
+	for r.end <= r.query.Offset && ctx.Err() == nil {
+		if files := r.local(); files != nil {
+			if err := files.Await(ctx, r.query.Queue, r.query.Offset); !errors.Is(err, streamfiles.ErrClosed) {
+				return err
+			}
+		}
+		poll := gateway.ChunkRequest{Query: chunks.Query{Queue: r.query.Queue, Offset: r.query.Offset}, Wait: true}
+		run, _ := r.readRemote(ctx, poll)
+		r.end = run.End
+	}
+	return ctx.Err()
+}
+
+// Read returns the next chunks, in the buffer unless that is too small. It returns none if it would have to wait
+// for a publish, or if another broker has failed to answer.
+//
+// Errors: *streamfiles.Damage, if no copy that can be reached has the next chunk.
+func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
+	run, err := r.read(ctx, buffer)
+	if r.end = run.End; err != nil {
+		return nil, err
+	}
+	if len(run.Data) == 0 {
+		if run.End > r.query.Offset { // All messages up to the end are too old for the reader, or are removed.
+			r.Rewind(run.End)
+		}
+		return nil, nil
+	}
+	r.query.Offset, r.query.Hint = run.Tail()
+	r.query.Time = 0
+	return run.Data, nil
+}
+
+func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, error) {
+	files, err := r.local(), streamfiles.ErrClosed
+	if files != nil {
+		var run chunks.Run
+		if run, err = files.Read(r.query, buffer); err == nil {
+			return run, nil
+		}
+	}
+	run, answered := r.readRemote(ctx, gateway.ChunkRequest{Query: r.query})
+	damage, damaged := errors.AsType[*streamfiles.Damage](err)
+	if !damaged {
+		return run, nil
+	}
+	if files.RepairSoon(damage); answered {
+		return run, nil
+	}
+	_ = files.Repair(ctx, damage) // It can rebuild an index alone. The next read reports what is left.
+	if run, err = files.Read(r.query, buffer); errors.Is(err, streamfiles.ErrClosed) {
+		return run, nil
+	}
+	return run, err
+}
+
+// readRemote asks one other broker: the leader, or after failures the other copies in turn. It pauses after a failure.
+func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, answered bool) {
+	s, err := r.source, errLinkBroken
+	if s.Peers != nil {
+		if from := s.chooseBroker(r.group, r.attempt); from != "" {
+			run, err = s.fetchRun(ctx, from, r.group, request)
+		}
+	}
+	if err != nil {
+		r.attempt++
+		_ = base.Sleep(ctx, pieceTimeout/10)
+		return chunks.Run{}, false
+	}
+	if len(run.Data) == 0 && run.End <= request.Offset {
+		r.attempt = 0 // That copy may be cut off from the leader.
+	}
+	return run, true
+}
+
+func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, request gateway.ChunkRequest) (chunks.Run, error) {
+	a, err := s.ask(ctx, from, gateway.NewFetchChunks(g, s.lastCall.Add(1), request), 0, runTimeout)
+	if err != nil {
+		return chunks.Run{}, fmt.Errorf("%s: %w", from, err)
+	}
+	run := a.last.Run(a.bytes)
+	if len(run.Data) > 0 {
+		run.Data, err = streamfiles.Verified(run.Data)
+	}
+	return run, err
+}
+
+// FetchChunks implements streamfiles.Config.Fetch. It asks each other copy once.
+func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error) {
+	failure := errors.New("no other copy can be reached")
+	if s.Peers == nil {
+		return chunks.Run{}, failure
+	}
+	for attempt := range len(s.Peers.ReachableCopies(g)) {
+		from := s.chooseBroker(g, attempt)
+		switch run, err := s.fetchRun(ctx, from, g, gateway.ChunkRequest{Query: q, Index: index}); {
+		case err != nil:
+			failure = err
+		case len(run.Data) > 0 && run.Place == q.Hint:
+			return run, nil
+		case index > 0:
+			return chunks.Run{}, streamfiles.ErrGone
+		default:
+			failure = fmt.Errorf("%s doesn't have the chunk", from)
+		}
+	}
+	return chunks.Run{}, failure
+}
+
+// sendRun answers another broker's request for chunks.
+func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkRequest) error {
+	group := s.Groups.Get(m.Group)
+	if group == nil || !s.has(m.Group) || group.Streams() == nil {
+		return errIncompleteCopy
+	}
+	files := group.Streams()
+	if request.Index > 0 {
+		if err := errors.Join(group.AwaitApplied(request.Index), files.Flush()); err != nil {
+			return err
+		}
+	}
+	if request.Wait {
+		waiting, cancel := context.WithTimeout(s.Context, pollTime)
+		_ = files.Await(waiting, request.Queue, request.Offset) // The answer shows whether there is a new chunk.
+		cancel()
+	}
+	if request.MaxBytes > 0 {
+		if !s.beginServing() {
+			return errLinkBroken
+		}
+		defer s.endServing()
+	}
+	run, err := files.Read(request.Query, nil)
+	if damage, damaged := errors.AsType[*streamfiles.Damage](err); damaged {
+		files.RepairSoon(damage)
+	}
+	for from := 0; err == nil; from += pieceBytes {
+		end := min(from+pieceBytes, len(run.Data))
+		if err = s.sendPiece(to, gateway.NewRunPiece(m, run, from, end)); end == len(run.Data) {
+			break
+		}
+	}
+	return err
+}

@@ -1,0 +1,81 @@
+package gateway
+
+import (
+	"context"
+	"math"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file has the messages about streams. All need the format level topology.StreamLevel.
+
+// NewStream asks the leader for a stream's queue.StreamInfo.
+func NewStream(q entry.QueueID, name string) *Message {
+	return &Message{Kind: MsgStream, Queue: q, text: name}
+}
+
+// StreamName reads a MsgStream.
+func (m *Message) StreamName() string { return m.text }
+
+// NewStreamReply answers a MsgStream.
+func NewStreamReply(i queue.StreamInfo) *Message {
+	return &Message{
+		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence),
+		numbers: []uint64{i.First, i.Next, i.LastChunk, uint64(i.Newest), i.Bytes, i.Segments, i.Offset, i.Sequence},
+	}
+}
+
+// Stream describes a stream, and what it knows about a name. The answer reflects all earlier submissions.
+//
+// Errors: queue.ErrNoQueue; ctx.Err().
+func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error) {
+	m, err := c.callAndWait(ctx, NewStream(q, name))
+	var n [8]uint64
+	copy(n[:], m.numbers)
+	return queue.StreamInfo{
+		First: n[0], Next: n[1], LastChunk: n[2], Newest: int64(n[3]), Bytes: n[4], Segments: n[5],
+		Offset: n[6], Sequence: n[7], HasOffset: m.flag(0), HasSequence: m.flag(1),
+	}, err
+}
+
+// ChunkRequest asks a broker with a copy of the group for a stream's chunks.
+type ChunkRequest struct {
+	chunks.Query
+	// Index is an entry that the copy must have applied, or 0.
+	Index uint64
+	// Wait lets the copy wait for a while, if it has no message at the offset yet.
+	Wait bool
+}
+
+// NewFetchChunks returns a MsgFetch that names a queue. The answer is a MsgFetched.
+func NewFetchChunks(g entry.GroupID, call uint64, r ChunkRequest) *Message {
+	return &Message{
+		Kind: MsgFetch, Group: g, Call: call, Queue: r.Queue, n: flagBits(r.Wait), m: r.Index,
+		numbers: []uint64{r.Offset, uint64(r.Time), r.Hint.Segment, r.Hint.Slot, r.Hint.Position, uint64(r.MaxBytes)},
+	}
+}
+
+// ChunkRequest reads a MsgFetch. It returns false if the message asks for bodies instead.
+func (m *Message) ChunkRequest() (ChunkRequest, bool) {
+	var n [6]uint64
+	copy(n[:], m.numbers)
+	return ChunkRequest{Index: m.m, Wait: m.flag(0), Query: chunks.Query{
+		Queue: m.Queue, Offset: n[0], Time: int64(n[1]), Hint: chunks.Place{Segment: n[2], Slot: n[3], Position: n[4]}, MaxBytes: int(min(n[5], math.MaxInt32)),
+	}}, m.Queue != 0
+}
+
+// NewRunPiece returns the piece of an answer that carries the bytes from…to of a run.
+func NewRunPiece(request *Message, run chunks.Run, from, to int) *Message {
+	m := NewPiece(request, from, len(run.Data), run.Data[from:to])
+	m.numbers = []uint64{run.Segment, run.Slot, run.Position, run.End}
+	return m
+}
+
+// Run reads any piece of a run, given the bytes of all its pieces.
+func (m *Message) Run(data []byte) chunks.Run {
+	var n [4]uint64
+	copy(n[:], m.numbers)
+	return chunks.Run{Place: chunks.Place{Segment: n[0], Slot: n[1], Position: n[2]}, End: n[3], Data: data}
+}
