@@ -22,4 +22,5 @@
 // that symbols are ASCII, or that a map's keys differ.
 //
 // The Append functions choose the shortest encoding. Streams store their output, so it must never change.
+// Neither may the set of bodies that Message.Parse accepts, which decides how streams store a body.
 package amqp10
