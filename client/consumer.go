@@ -153,6 +153,8 @@ type consumer struct {
 	// The next two fields are nil without RetryPauses. held receives the deliveries of retrier.hold.
 	retrier *retrier
 	held    chan *Delivery
+	// reader is nil unless the consumer serves Client.Read.
+	reader *reader
 }
 
 func (c *Client) newConsumer(queue string, config ConsumerConfig) (*consumer, error) {
@@ -177,6 +179,9 @@ func (k *consumer) arguments() amqp.Table {
 	table.add("x-priority", int64(k.config.Priority), k.config.Priority != 0)
 	table.addTime("x-consumer-timeout", k.config.Timeout)
 	maps.Copy(table, k.config.Arguments)
+	if k.reader != nil {
+		k.reader.addTo(table, k.current != nil)
+	}
 	return amqp.Table(table)
 }
 

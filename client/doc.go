@@ -13,7 +13,7 @@
 //
 // By default, a [Handler] that always fails is called forever. Set RetryPauses or [ThenDeadLetter] in
 // the [ConsumerConfig] to dead-letter its message. [Client.ConsumeBatches] handles many messages at a
-// time, and [Producer.Call] waits for a reply.
+// time, [Producer.Call] waits for a reply, and [Client.Read] reads a stream.
 //
 // # Reconnects
 //

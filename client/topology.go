@@ -34,6 +34,8 @@ const (
 	// same replicated queue.
 	ClassicQueue = "classic"
 	QuorumQueue  = "quorum"
+	// A StreamQueue keeps its messages for any number of readers: see Client.Read.
+	StreamQueue = "stream"
 )
 
 // Overflow says what a queue does when it is full.
@@ -63,7 +65,7 @@ type DeadLetter struct {
 type Queue struct {
 	// Name is required; UniqueName generates one.
 	Name string
-	// Type is ClassicQueue, QuorumQueue or "".
+	// Type is ClassicQueue, QuorumQueue, StreamQueue or "".
 	Type string
 	// A Transient queue need not survive a broker restart. An Exclusive queue belongs to this client
 	// and is deleted with the client's connection. An AutoDelete queue is deleted when its last consumer
@@ -106,6 +108,10 @@ type Queue struct {
 	ConsumerTimeout time.Duration
 	// Deduplication drops messages whose key the queue remembers.
 	Deduplication *Deduplication
+	// A StreamQueue removes its oldest segments when they are older than MaxAge, or together larger than
+	// MaxBytes. SegmentBytes is the size of a segment. MaxAge is rounded up to seconds.
+	MaxAge       time.Duration
+	SegmentBytes int64
 	// Arguments holds additional x-arguments. They override the fields above.
 	Arguments Headers
 }
@@ -120,7 +126,7 @@ func (q Queue) validate() error {
 	case q.Name == "":
 		return invalid("a queue needs a name; UniqueName generates one")
 	case q.TTL < 0 || q.Expires < 0 || q.MaxLength < 0 || q.MaxBytes < 0 || q.DeliveryLimit < 0 || q.Copies < 0,
-		q.ConsumerTimeout < 0 || !q.Deduplication.valid():
+		q.ConsumerTimeout < 0 || q.MaxAge < 0 || q.SegmentBytes < 0 || !q.Deduplication.valid():
 		return invalid("queue %q: times and limits must not be negative", q.Name)
 	case !q.DelayedRetry.valid():
 		return invalid("queue %q: DelayedRetry %+v: Min must be positive and at most Max, and Multiplier must not be negative", q.Name, *q.DelayedRetry)
@@ -153,6 +159,8 @@ func (q Queue) arguments() amqp.Table {
 	add("x-single-active-consumer", true, q.SingleActive)
 	add("x-group-header", q.GroupHeader, q.GroupHeader != "")
 	table.addTime("x-consumer-timeout", q.ConsumerTimeout)
+	add("x-max-age", fmt.Sprintf("%ds", (q.MaxAge-1)/time.Second+1), q.MaxAge > 0)
+	add("x-stream-max-segment-size-bytes", q.SegmentBytes, q.SegmentBytes > 0)
 	q.DelayedRetry.addTo(table)
 	q.Deduplication.addTo(table)
 	maps.Copy(table, q.Arguments)
