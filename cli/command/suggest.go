@@ -109,7 +109,7 @@ func usageOf(f cli.Flag) string {
 
 // flagWordsOf lists the values of flags that take keywords.
 var flagWordsOf = map[string]string{
-	"output": "body raw json", "ack-quorum": "majority all leader", "tags": "administrator monitoring management",
+	"output": "body raw json offsets", "ack-quorum": "majority all leader", "tags": "administrator monitoring management",
 	"fsync": "always interval never", "log-level": "debug info warn error", "log-format": "text json",
 	"apply-to": "queues exchanges all classic_queues quorum_queues",
 }

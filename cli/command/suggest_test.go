@@ -19,7 +19,7 @@ func TestCompletionSuggestsTheNextWord(t *testing.T) {
 		"get --re":                         "--requeue",
 		"get --requeue --re":               "",
 		"publish -H a=1 --hea":             "--header",
-		"get q --output ":                  "body raw json",
+		"get q --output ":                  "body raw json offsets",
 		"consume q -o j":                   "json",
 		"publish --confirm=":               "--confirm=true --confirm=false",
 		"queue declare --type ":            "classic quorum",

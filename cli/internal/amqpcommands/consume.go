@@ -51,13 +51,18 @@ If the broker is lost, the command reconnects to another broker of --url. It pri
 no duplicates if the publisher numbers its messages, as publish and the Go SDK do.
 --count overrides --no-ack, so that at most N messages leave the queue.
 
+With --offset it reads a stream up to its present end, and the messages stay. After
+a failure it continues at the next offset.
+
 Examples:
    mirrormq consume orders
    mirrormq consume orders --follow | while read -r order; do echo "$order"; done
    mirrormq consume orders --count 10 --timeout 5s --output json
    mirrormq consume orders --requeue          (print the messages, but keep them)
-   mirrormq consume blobs --count 1 --output raw > blob.bin`,
-		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
+   mirrormq consume blobs --count 1 --output raw > blob.bin
+   mirrormq consume events --offset 2h --output offsets
+   mirrormq consume events --offset next --follow --filter eu`,
+		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), streamFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "end after `N` messages"},
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for more messages until interrupted"},
 			&cli.IntFlag{Name: "prefetch", Aliases: []string{"p"}, Value: 200, Usage: "at most `N` messages in flight; 0 means no limit"},
@@ -84,6 +89,10 @@ type consumer struct {
 	printed  printedMessages
 	started  time.Time
 	lastAt   time.Time // when the last message came
+
+	stream     *client.ReaderConfig // nil for a queue
+	lastOffset int64                // of the last printed message of a stream
+	warn       func(format string, args ...any)
 }
 
 func consume(c *cli.Context, queue string) (err error) {
@@ -104,6 +113,10 @@ func consume(c *cli.Context, queue string) (err error) {
 	if k.printer, err = newPrinter(c); err != nil {
 		return err
 	}
+	if k.stream, err = readerConfig(c); err != nil {
+		return err
+	}
+	k.warn = func(format string, args ...any) { ui.Say(c, format, args...) }
 	arguments, err := argflags.ParseTable("arg", c.StringSlice("arg"))
 	if err != nil {
 		return err
@@ -157,6 +170,9 @@ func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, argume
 	if prefetch == 0 {
 		config.Prefetch = -1
 	}
+	if k.stream != nil {
+		k.stream.Prefetch, k.stream.UntilEnd = prefetch, config.UntilEmpty
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if k.timeout > 0 {
@@ -174,13 +190,16 @@ func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, argume
 // loop prints messages and acknowledges each once it is printed. Unacknowledged messages are
 // requeued when the loop ends, so --requeue only has to skip the acks.
 func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came func()) error {
+	if k.stream != nil {
+		return k.read(ctx, came)
+	}
 	for d, err := range k.client.Deliveries(ctx, k.queue, config) {
 		if err != nil {
 			return err
 		}
 		came()
-		if err := k.take(d); errors.Is(err, syscall.EPIPE) || errors.Is(err, os.ErrClosed) {
-			return nil // The reader, such as head(1), has closed the pipe. Unprinted messages are requeued.
+		if err := k.take(d); isClosedPipe(err) {
+			return nil // Unprinted messages are requeued.
 		} else if err != nil {
 			return err
 		}
@@ -191,11 +210,13 @@ func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came 
 	return nil
 }
 
-// take prints a message and then acknowledges it.
-func (k *consumer) take(d *client.Delivery) error {
-	if k.printed.has(d) {
-		return acknowledge(d)
-	}
+// isClosedPipe reports whether the reader of the output, such as head(1), has closed the pipe.
+func isClosedPipe(err error) bool {
+	return errors.Is(err, syscall.EPIPE) || errors.Is(err, os.ErrClosed)
+}
+
+// print prints a message, and counts it.
+func (k *consumer) print(d *client.Delivery) error {
 	if err := k.printer.delivery(d); err != nil {
 		return err
 	}
@@ -204,8 +225,16 @@ func (k *consumer) take(d *client.Delivery) error {
 	}
 	k.received.Add(1)
 	k.lastAt = time.Now()
-	if k.requeue {
-		return nil
+	return nil
+}
+
+// take prints a message and then acknowledges it.
+func (k *consumer) take(d *client.Delivery) error {
+	if k.printed.has(d) {
+		return acknowledge(d)
+	}
+	if err := k.print(d); err != nil || k.requeue {
+		return err
 	}
 	k.printed.add(d)
 	return acknowledge(d)
@@ -225,12 +254,15 @@ func (k *consumer) summary() string {
 	switch {
 	case k.requeue:
 		verb = "put back"
-	case k.noAck:
+	case k.noAck, k.stream != nil:
 		verb = "received"
 	}
 	text := fmt.Sprintf("%s %s", ui.Plural(k.received.Load(), "message"), verb)
 	if k.received.Load() > 1 {
 		text += fmt.Sprintf(" in %v (%s)", took.Round(time.Millisecond), ui.PerSecond(k.received.Load(), took))
+	}
+	if k.stream != nil && k.received.Load() > 0 {
+		text += fmt.Sprintf("; to continue, use --offset %d", k.lastOffset+1)
 	}
 	return text
 }

@@ -22,7 +22,7 @@ func messagesFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, Value: "body",
-			Usage: "`FORMAT`: body (one per line; control characters are escaped on a terminal), raw (bodies and nothing else), json (one object per line)",
+			Usage: "`FORMAT`: body (one per line; control characters are escaped on a terminal), raw (bodies and nothing else), json (one object per line), offsets (as body, behind a stream's offset and a tab)",
 		},
 		&cli.BoolFlag{Name: "json", Usage: "same as --output json"},
 	}
@@ -33,17 +33,21 @@ type printer struct {
 	format string
 	escape bool // escape control characters
 	out    *bufio.Writer
+	offset *int64 // of the next message; nil unless it comes from a stream
 }
 
 func newPrinter(c *cli.Context) (*printer, error) {
-	p := &printer{cmdline.Keyword(c, "output"), ui.ForTerminal(c.App.Writer), bufio.NewWriterSize(c.App.Writer, 64<<10)}
+	p := &printer{format: cmdline.Keyword(c, "output"), escape: ui.ForTerminal(c.App.Writer), out: bufio.NewWriterSize(c.App.Writer, 64<<10)}
 	if c.Bool("json") {
 		if c.IsSet("output") && p.format != "json" {
 			return nil, exit.Usagef("--json and --output %s: choose one", p.format)
 		}
 		p.format = "json"
 	}
-	return p, cmdline.OneOf("output", p.format, "body", "raw", "json")
+	if p.format == "offsets" && !c.IsSet("offset") {
+		return nil, exit.Usagef("--output offsets needs consume --offset")
+	}
+	return p, cmdline.OneOf("output", p.format, "body", "raw", "json", "offsets")
 }
 
 // messageView is a message as JSON, with the field names of RabbitMQ's
@@ -53,6 +57,7 @@ type messageView struct {
 	RoutingKey  string         `json:"routing_key"`
 	Redelivered bool           `json:"redelivered"`
 	Remaining   *uint32        `json:"message_count,omitempty"` // only for the command "get"
+	Offset      *int64         `json:"offset,omitempty"`        // only for a stream
 	Properties  map[string]any `json:"properties"`
 	Bytes       int            `json:"payload_bytes"`
 	Payload     string         `json:"payload"`
@@ -65,6 +70,9 @@ func (p *printer) print(d *amqp.Delivery, remaining *uint32) error {
 	case "raw":
 		_, err := p.out.Write(d.Body)
 		return err
+	case "offsets":
+		_, _ = fmt.Fprintf(p.out, "%d\t", *p.offset) // The next write returns the same error.
+		fallthrough
 	case "body":
 		if err := p.write(d.Body); err != nil {
 			return err
@@ -72,7 +80,7 @@ func (p *printer) print(d *amqp.Delivery, remaining *uint32) error {
 		return p.out.WriteByte('\n')
 	}
 	v := messageView{
-		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Redelivered: d.Redelivered, Remaining: remaining,
+		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Redelivered: d.Redelivered, Remaining: remaining, Offset: p.offset,
 		Properties: properties(d), Bytes: len(d.Body), Payload: string(d.Body), Encoding: "string",
 	}
 	if !utf8.Valid(d.Body) {

@@ -18,7 +18,7 @@ import (
 func printed(t *testing.T, format string, deliveries ...amqp.Delivery) string {
 	t.Helper()
 	var b bytes.Buffer
-	p := &printer{format, false, bufio.NewWriter(&b)}
+	p := &printer{format: format, out: bufio.NewWriter(&b)}
 	for i := range deliveries {
 		if err := p.print(&deliveries[i], nil); err != nil {
 			t.Fatal(err)

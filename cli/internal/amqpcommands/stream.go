@@ -1,0 +1,86 @@
+package amqpcommands
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// streamFlags returns the flags that make "consume" read a stream.
+func streamFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{
+			Name:  "offset",
+			Usage: "read a stream from `WHERE`: first, last, next, an offset, a time such as 2030-01-31T08:00:00Z, or an age such as 2h",
+		},
+		&cli.StringSliceFlag{Name: "filter", Usage: "with --offset: only messages whose header x-stream-filter-value is `VALUE`, repeatable"},
+		&cli.BoolFlag{Name: "match-unfiltered", Usage: "with --filter: also messages without that header"},
+	}
+}
+
+// readerConfig returns what the flags say about reading a stream, or nil without --offset.
+func readerConfig(c *cli.Context) (*client.ReaderConfig, error) {
+	config := &client.ReaderConfig{Name: "mirrormq-consume", Filters: c.StringSlice("filter"), MatchUnfiltered: c.Bool("match-unfiltered")}
+	switch {
+	case config.MatchUnfiltered && len(config.Filters) == 0:
+		return nil, exit.Usagef("--match-unfiltered needs --filter")
+	case !c.IsSet("offset") && len(config.Filters) > 0:
+		return nil, exit.Usagef("--filter needs --offset")
+	case !c.IsSet("offset"):
+		return nil, nil
+	}
+	for _, flag := range []string{"ack", "requeue", "no-ack", "exclusive", "arg"} {
+		if c.IsSet(flag) {
+			return nil, exit.Usagef("--%s is for queues, and --offset for streams, which keep their messages", flag)
+		}
+	}
+	var err error
+	config.From, err = parsePosition(c.String("offset"), time.Now())
+	return config, err
+}
+
+func parsePosition(text string, now time.Time) (client.Position, error) {
+	if p, is := map[string]client.Position{"first": client.First(), "last": client.Last(), "next": client.Next()}[text]; is {
+		return p, nil
+	}
+	if n, err := strconv.ParseUint(text, 10, 63); err == nil {
+		return client.AtOffset(int64(n)), nil
+	}
+	if age, is := topology.ParseAge(text); is {
+		return client.AtTime(now.Add(-age)), nil
+	}
+	if t, err := time.Parse(time.RFC3339, text); err == nil {
+		return client.AtTime(t), nil
+	}
+	return client.Position{}, exit.Usagef("--offset %q: want first, last, next, a number, a time such as 2030-01-31T08:00:00Z, "+
+		"or an age such as 2h (units: Y, M, D, h, m, s)", text)
+}
+
+// read prints the messages of a stream.
+func (k *consumer) read(ctx context.Context, came func()) error {
+	for r, err := range k.client.Read(ctx, k.queue, *k.stream) {
+		if err != nil {
+			return err
+		}
+		if came(); r.Missed > 0 {
+			k.warn("warning: the stream removed %s before offset %d", ui.Plural(r.Missed, "unread message"), r.Offset)
+		}
+		k.printer.offset = &r.Offset
+		if err := k.print(&client.Delivery{Message: r.Message}); isClosedPipe(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if k.lastOffset = r.Offset; k.count > 0 && k.received.Load() >= k.count {
+			return nil
+		}
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+package amqpcommands
+
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+)
+
+func TestConsumeReadsAStream(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	c.Run(t, "", "queue", "declare", "s", "--type", "stream", "--max-age", "7D", "--segment-size", "1MB").Want(t, exit.OK)
+	c.Run(t, "", "consume", "s", "--offset", "first").WantMessages(t, "").Want(t, exit.OK, "0 messages received")
+	c.Run(t, "a\nb\n", "publish", "s").Want(t, exit.OK)
+	c.Run(t, "", "publish", "s", "c", "--header", "x-stream-filter-value=eu").Want(t, exit.OK)
+	c.Run(t, "", "publish", "s", "d", "--header", "x-stream-filter-value=us").Want(t, exit.OK)
+	for offset, want := range map[string]string{
+		"first": "a\nb\nc\nd\n", "last": "d\n", "next": "", "2": "c\nd\n", "9": "", "1h": "a\nb\nc\nd\n", "2001-01-01T00:00:00Z": "a\nb\nc\nd\n",
+	} {
+		c.Run(t, "", "consume", "s", "--offset", offset).WantMessages(t, want).Want(t, exit.OK)
+	}
+	c.Run(t, "", "consume", "s", "--offset", "0", "--filter", "eu", "-o", "offsets").WantMessages(t, "2\tc\n").Want(t, exit.OK, "use --offset 3")
+	c.Run(t, "", "consume", "s", "--offset", "0", "--count", "1", "--json").Want(t, exit.OK, `"offset":0`)
+	c.Run(t, "", "consume", "s", "--offset", "yesterday").Want(t, exit.Usage, "want first, last, next")
+	c.Run(t, "", "consume", "s", "--offset", "0", "--requeue").Want(t, exit.Usage, "--requeue is for queues")
+	c.Run(t, "", "consume", "s", "--filter", "eu").Want(t, exit.Usage, "--filter needs --offset")
+}
