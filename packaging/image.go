@@ -153,6 +153,7 @@ func (r *release) plainContent(p program) ([]layerEntry, v1.Config, error) {
 		link("usr/lib/mirrormq/bin/rabbitmqctl", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-diagnostics", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-queues", "/usr/bin/mirrormq"),
+		link("usr/lib/mirrormq/bin/rabbitmq-streams", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-plugins", "/usr/bin/mirrormq"),
 	}), plainConfig(), nil
 }

@@ -48,6 +48,8 @@ func commandsOf(tool string) []command {
 		)
 	case "rabbitmq-queues":
 		return slices.Concat(replicaCommands, quorumChecks)
+	case "rabbitmq-streams":
+		return []command{streamStatusCommand}
 	case "rabbitmq-plugins":
 		return pluginCommands
 	}

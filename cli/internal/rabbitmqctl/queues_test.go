@@ -21,6 +21,11 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 		t.Errorf("peek printed %+v, want the second message", r)
 	}
 	run(t, "rabbitmq-queues peek q 3").Want(t, exitUnavailable, "does not have a message")
+	run(t, "rabbitmq-queues stream_status q").Want(t, exitUnavailable, "Cannot get stream status of a classic queue")
+	clitest.Run(t, "", "queue", "declare", "s", "--type", "stream", "--url", s.AMQP).Want(t, exit.OK)
+	run(t, "rabbitmq-streams stream_status s").Want(t, exit.OK, "writer")
+	run(t, "rabbitmqctl -s list_queues name type").WantOut(t, "q\tclassic\ns\tstream\n")
+	run(t, "rabbitmqctl delete_queue s").Want(t, exit.OK)
 	run(t, "rabbitmqctl delete_queue q --if-empty").Want(t, exitUsage, "Queue is not empty")
 	run(t, "rabbitmqctl purge_queue q --if-empty").Want(t, exitUsage, "Invalid options") // The option belongs to another command.
 	run(t, "rabbitmqctl -s list_queues").WantOut(t, "q\t2\n")

@@ -16,11 +16,11 @@ var replacements = []struct{ commands, instead string }{
 	{"update_cluster_nodes discover_peers", "a broker remembers its cluster; mirrormq status shows the members"},
 	{"sync_queue cancel_sync_queue", "copies catch up on their own; mirrormq status shows their lag"},
 	{"check_if_new_quorum_queue_replicas_have_finished_initial_sync metadata_store_status schema_info", "mirrormq status shows the groups and the lag of their copies"},
-	{"add_member delete_member", "to move the group that holds the queue, run mirrormq move group GROUP BROKER…"},
+	{"add_member delete_member add_replica delete_replica", "to move the group that holds the queue, run mirrormq move group GROUP BROKER…"},
 	{"grow", "a new broker gets its share of copies on its own; for more copies, run mirrormq set copies N"},
 	{"shrink", "run mirrormq drain BROKER"},
 	{"reclaim_quorum_memory", "run rabbitmqctl force_gc"},
-	{"stream_status", "a queue is never a stream: run rabbitmq-queues quorum_status"},
+	{"set_stream_retention_policy", "run mirrormq policy set NAME PATTERN --apply-to streams --max-age AGE"},
 	{"trace_on", "bind a queue to the exchange, and read it with mirrormq consume"},
 	{"rotate_logs log_location log_tail log_tail_stream consume_event_stream", "the broker logs to standard error: use journalctl -u mirrormq, or the container's log"},
 	{

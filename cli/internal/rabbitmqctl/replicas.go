@@ -17,12 +17,16 @@ import (
 // replicates classic queues too.
 var replicaCommands = []command{
 	{"quorum_status", "[--vhost <vhost>] <queue>", "lists the brokers that hold a queue", 1, 1, 0, connected, quorumStatus},
+	streamStatusCommand,
 	{"peek", "[--vhost <vhost>] <queue> <position>", "shows a ready message, and leaves it in its queue", 2, 2, 0, connected, peek},
 	{
-		"rebalance", "<all | classic | quorum> [--vhost-pattern <pattern>] [--queue-pattern <pattern>]",
+		"rebalance", "<all | classic | quorum | stream> [--vhost-pattern <pattern>] [--queue-pattern <pattern>]",
 		"shows how many queues each broker leads; the cluster balances leaders on its own", 1, 1, 0, connected, rebalance,
 	},
 }
+
+// streamStatusCommand belongs to rabbitmq-streams too.
+var streamStatusCommand = command{"stream_status", "[--vhost <vhost>] <queue>", "lists the brokers that hold a stream", 1, 1, 0, connected, streamStatus}
 
 // writeBoxed prints a list whose default formatter is pretty_table.
 func (x *ctl) writeBoxed(items []gjson.Result, names ...string) error {
@@ -45,6 +49,26 @@ func quorumStatus(ctx context.Context, x *ctl, args []string) error {
 		return x.noQueue(err)
 	}
 	return x.writeBoxed(items, "Node Name", "Raft State", "Membership")
+}
+
+func streamStatus(ctx context.Context, x *ctl, args []string) error {
+	x.say("Status of stream %s on node %s ...", args[0], x.broker)
+	var q apitypes.Queue
+	if err := x.api.Get(ctx, x.pathOf("queues", args[0]), &q); err != nil {
+		return x.noQueue(err)
+	}
+	if q.Type != "stream" {
+		return fail(exitUnavailable, "Cannot get stream status of a %s queue", q.Type)
+	}
+	var items []gjson.Result
+	for _, broker := range q.Members {
+		role := "replica"
+		if broker == q.Node {
+			role = "writer"
+		}
+		items = append(items, itemOf(object{"role": role, "node": broker}))
+	}
+	return x.writeBoxed(items, "role", "node")
 }
 
 func peek(ctx context.Context, x *ctl, args []string) error {
@@ -86,8 +110,8 @@ func (x *ctl) writeMessage(m *apitypes.BrowsedMessage) error {
 }
 
 func rebalance(ctx context.Context, x *ctl, args []string) error {
-	if !slices.Contains([]string{"all", "classic", "quorum"}, args[0]) {
-		return fail(exitUnavailable, "type %s is not supported. Try one of all, classic, quorum.", args[0])
+	if !slices.Contains([]string{"all", "classic", "quorum", "stream"}, args[0]) {
+		return fail(exitUnavailable, "type %s is not supported. Try one of all, classic, quorum, stream.", args[0])
 	}
 	x.say("The cluster balances leaders on its own; mirrormq transfer moves one by hand. Leaders of all queues ...")
 	queues, err := x.fetch(ctx, "queues?columns=node")
