@@ -202,7 +202,7 @@ func TestBehaviour03InvalidArguments(t *testing.T) {
 		{quorum("x-queue-mode", "lazy"), "x-queue-mode@ of queue type rabbit_quorum_queue"},
 		{T{"x-queue-type": "zz"}, `x-queue-type@: "unsupported queue type 'zz'"`},
 		{T{"x-queue-type": int32(1)}, "x-queue-type@: {unacceptable_type,signedint}"},
-		{T{"x-queue-type": "jms"}, `x-queue-type@: "unsupported queue type 'jms'"`}, // Only MirrorMQ refuses this; RabbitMQ has streams.
+		{T{"x-queue-type": "jms"}, `x-queue-type@: "unsupported queue type 'jms'"`},
 		{T{"x-overflow": "zz"}, "x-overflow@: invalid_overflow"},
 		{T{"x-overflow": true}, "x-overflow@: {unacceptable_type,bool}"},
 		{quorum("x-overflow", "reject-publish-dlx"), ""},

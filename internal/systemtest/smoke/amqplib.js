@@ -50,6 +50,8 @@ async function main() {
   other.on('error', () => {});
   await assert.rejects(other.checkQueue(`${queue}-missing`), /404|NOT_FOUND/);
 
+  await stream(conn);
+
   // Delete.
   assert.strictEqual((await ch.get(queue)), false);
   assert.strictEqual((await ch.deleteQueue(queue)).messageCount, 0);
@@ -78,6 +80,35 @@ async function consumeAndNack(ch) {
   await ch.cancel(tag);
   assert.strictEqual(seen.filter((text) => text === 'message 1').length, 2);
   assert.strictEqual(seen.length, count);
+}
+
+// A stream is read from a time, from an offset and with a filter. It refuses a consumer without a prefetch.
+async function stream(conn) {
+  const name = `${queue}-stream`;
+  const ch = await conn.createConfirmChannel();
+  await ch.assertQueue(name, { durable: true, arguments: { 'x-queue-type': 'stream', 'x-max-length-bytes': 2e10 } });
+  for (const value of 'abc') {
+    ch.sendToQueue(name, Buffer.from(value), { headers: { 'x-stream-filter-value': value } });
+    await ch.waitForConfirms();
+  }
+  await ch.prefetch(1);
+  const read = (args) => new Promise((resolve, reject) => {
+    let seen = '';
+    ch.consume(name, (m) => {
+      if (!m) return; // The stream was deleted.
+      seen += `${m.properties.headers['x-stream-offset']}${m.content}`;
+      ch.ack(m);
+      if (seen.endsWith('c')) resolve(seen);
+    }, { arguments: args }).catch(reject);
+  });
+  assert.strictEqual(await read({ 'x-stream-offset': { '!': 'timestamp', value: 1 } }), '0a1b2c');
+  assert.strictEqual(await read({ 'x-stream-offset': 1 }), '1b2c');
+  assert.strictEqual(await read({ 'x-stream-offset': 'first', 'x-stream-filter': ['a', 'c'] }), '0a2c');
+  const other = await conn.createChannel();
+  other.on('error', () => {});
+  await assert.rejects(other.consume(name, () => {}), /406.*consumer prefetch count is not set/);
+  await ch.deleteQueue(name);
+  await ch.close();
 }
 
 main().catch((err) => { console.error(err); process.exit(1); });

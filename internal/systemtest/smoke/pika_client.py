@@ -74,6 +74,33 @@ def errors(connection):
         raise AssertionError("a missing queue was found")
 
 
+def stream(connection):
+    """Reads a stream twice: from an offset, and with a filter."""
+    name, channel = QUEUE + "-stream", connection.channel()
+    channel.queue_declare(name, durable=True, arguments={"x-queue-type": "stream", "x-max-age": "1h"})
+    channel.confirm_delivery()
+    for value in "abcb":
+        channel.basic_publish("", name, value.encode(), pika.BasicProperties(headers={"x-stream-filter-value": value}))
+    channel.basic_qos(prefetch_count=1)
+    for arguments, wanted in (({"x-stream-offset": 2}, [2, 3]), ({"x-stream-offset": "first", "x-stream-filter": "b"}, [1, 3])):
+        offsets = []
+        for method, properties, _ in channel.consume(name, arguments=arguments, inactivity_timeout=20):
+            assert method is not None, f"no message within 20 s after {offsets}"
+            offsets.append(properties.headers["x-stream-offset"])
+            channel.basic_ack(method.delivery_tag)
+            if offsets[-1] == 3:
+                break
+        channel.cancel()
+        assert offsets == wanted, (arguments, offsets)
+    channel.queue_delete(name)
+    try:
+        channel.queue_declare(name, durable=True, arguments={"x-queue-type": "stream", "x-message-ttl": 1})
+    except pika.exceptions.ChannelClosedByBroker as error:
+        assert error.reply_code == 406 and error.reply_text.endswith("of queue type rabbit_stream_queue"), error
+    else:
+        raise AssertionError("a stream took a TTL")
+
+
 def main():
     connection = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
     channel = connection.channel()
@@ -83,6 +110,7 @@ def main():
     consume_and_nack(channel)
     returned(channel)
     errors(connection)
+    stream(connection)
     assert channel.basic_get(QUEUE) == (None, None, None)
     assert channel.queue_delete(QUEUE).method.message_count == 0
     channel.exchange_delete(EXCHANGE)
