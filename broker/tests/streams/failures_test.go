@@ -1,0 +1,135 @@
+package streams
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// fill gives a new stream the messages 0…199, in several segments of several chunks.
+func fill(c bt.Client) {
+	c.T.Helper()
+	declare(c, "x-stream-max-segment-size-bytes", smallSegments)
+	for i := 0; i < 200; i += 5 {
+		publish(c, i, i+4)
+	}
+}
+
+// awaitEqualFiles waits until the brokers have the same files with the same bytes.
+func awaitEqualFiles(c *bt.Cluster, t *testing.T, names ...string) {
+	t.Helper()
+	all := func(name string) (content []byte) {
+		for _, path := range files(t, c.Configs[name].Data, "") {
+			b, _ := os.ReadFile(path)
+			content = append(append(content, filepath.Base(path)...), b...)
+		}
+		return content
+	}
+	wait.Until(t, "equal files", func() error {
+		for _, name := range names[1:] {
+			if first := all(names[0]); len(first) == 0 || !bytes.Equal(first, all(name)) {
+				return fmt.Errorf("%s and %s differ", names[0], name)
+			}
+		}
+		return nil
+	})
+}
+
+func TestTheLogRewritesWhatAPowerCutTakes(t *testing.T) {
+	b, c, data := start(t)
+	fill(c)
+	bt.StopBroker(t, b)
+	synced := len(files(t, data, ".segment"))
+	c = bt.NewClient(t, bt.StartIn(t, data))
+	publish(c, 200, 399)
+	wait.For(t, "new files", func() bool { return len(files(t, data, ".index")) > synced+1 })
+	crashed := bt.CrashCopy(t, data)
+	bt.Must(t, os.WriteFile(files(t, crashed, ".segment")[synced], []byte("torn"), 0o600))
+	bt.Must(t, os.Remove(files(t, crashed, ".index")[synced+1]))
+	b = bt.StartIn(t, crashed)
+	readFrom(t, b, "first").expect(0, 399)
+	readFrom(t, b, 333).expect(333, 399)
+}
+
+func TestALoneBrokerRebuildsAnIndexButServesNoDamagedChunk(t *testing.T) {
+	b, c, data := start(t)
+	fill(c)
+	readFrom(t, b, 199).expect(199, 199)
+	for _, path := range files(t, data, ".index") {
+		flip(t, path)
+	}
+	readFrom(t, b, 17).expect(17, 199)
+	flip(t, files(t, data, ".segment")[0])
+	connection := bt.Dial(t, b.AMQPAddr().String())
+	closed := connection.NotifyClose(make(chan *amqp091.Error, 1))
+	ch := bt.OpenChannel(t, connection)
+	bt.Must(t, ch.Qos(1000, 0, false))
+	deliveries, err := ch.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
+	bt.Must(t, err)
+	n := 0
+	for d := range deliveries {
+		if string(d.Body) != fmt.Sprint(n) {
+			t.Fatalf("got %q, want message %d", d.Body, n)
+		}
+		n++
+	}
+	if e := <-closed; e == nil || !strings.Contains(e.Reason, "is damaged at or after offset") {
+		t.Errorf("got %v after %d messages, want an error that names the damage", e, n)
+	}
+	readFrom(t, b, 100).expect(100, 199)
+}
+
+func TestAFlippedBitIsRepairedFromAnotherCopy(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	fill(bt.NewClient(t, c.Brokers["b1"]))
+	awaitEqualFiles(c, t, c.Names...)
+	segments := files(t, c.Configs["b2"].Data, ".segment")
+	flip(t, segments[1])
+	bt.Must(t, os.Remove(segments[3]))
+	readFrom(t, c.Brokers["b2"], "first").expect(0, 199)
+	awaitEqualFiles(c, t, c.Names...)
+}
+
+func TestReadersOutliveTheLeaderWithOrWithoutACopy(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 4, func(c *broker.Config) { c.Copies = 3 })
+	outsider, leader := c.Outsider(1), c.Leader(1)
+	publisher := bt.NewClient(t, c.Brokers[outsider])
+	fill(publisher)
+	var readers []reader
+	for _, name := range c.Others(leader) {
+		readers = append(readers, readFrom(t, c.Brokers[name], 3))
+		readers[len(readers)-1].expect(3, 50)
+	}
+	c.Stop(leader)
+	publish(publisher, 200, 299)
+	for _, r := range readers {
+		r.expect(51, 299)
+	}
+	c.Start(leader)
+	awaitEqualFiles(c, t, c.Others(outsider)...)
+}
+
+func TestANewMirrorGetsTheSegments(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	fill(bt.NewClient(t, c.Brokers["b1"]))
+	c.Stop(c.Names...) // The checkpoints now hold the stream, and the logs don't.
+	c.Start(c.Names...)
+	c.Join("b4")
+	c.Remove("b3")
+	c.AwaitRemoval("b3")
+	publish(bt.NewClient(t, c.Brokers["b4"]), 200, 209)
+	awaitEqualFiles(c, t, "b1", "b2", "b4")
+	readFrom(t, c.Brokers["b4"], "first").expect(0, 209)
+}
