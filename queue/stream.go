@@ -36,7 +36,7 @@ type StreamSettings struct {
 	FilterBytes uint8 // the size of a chunk's filter
 }
 
-// Enabled reports whether the settings are those of a stream.
+// Enabled reports whether the settings make a stream.
 func (s StreamSettings) Enabled() bool { return s.SegmentBytes > 0 }
 
 // streamState is the extra state of a stream.
