@@ -46,12 +46,12 @@ func show(v Value) string {
 }
 
 func list(elements int, content []byte) []byte {
-	b, start := Begin(nil)
+	b, start := BeginCompound(nil)
 	return EndList(append(b, content...), start, elements)
 }
 
 func mapOf(keys int, content []byte) []byte {
-	b, start := Begin(nil)
+	b, start := BeginCompound(nil)
 	return EndMap(append(b, content...), start, keys)
 }
 

@@ -150,8 +150,8 @@ func AppendDescriptor(dst []byte, descriptor uint64) []byte {
 	return AppendUlong(append(dst, codeDescribed), descriptor)
 }
 
-// Begin begins a list or a map. The caller appends the elements, and passes start to EndList or EndMap.
-func Begin(dst []byte) (out []byte, start int) { return append(dst, 0, 0, 0), len(dst) }
+// BeginCompound begins a list or a map. The caller appends the elements, and passes start to EndList or EndMap.
+func BeginCompound(dst []byte) (out []byte, start int) { return append(dst, 0, 0, 0), len(dst) }
 
 // EndList ends a list with the given number of elements.
 func EndList(dst []byte, start, elements int) []byte {
@@ -164,7 +164,7 @@ func EndList(dst []byte, start, elements int) []byte {
 // EndMap ends a map with the given number of keys.
 func EndMap(dst []byte, start, keys int) []byte { return end(dst, start, codeMap, 2*keys) }
 
-// end fills in code, size and count. Begin left room for the short form, so the elements of a long
+// end fills in code, size and count. BeginCompound left room for the short form, so the elements of a long
 // value move by six bytes.
 func end(dst []byte, start int, code byte, count int) []byte {
 	size := len(dst) - start - 3

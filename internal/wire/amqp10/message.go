@@ -37,13 +37,22 @@ type Message struct {
 	// IsData is true if the body is one data section, or is absent. Data is then the body's content.
 	IsData bool
 	Data   []byte
+	// AfterData is what follows Data, if IsData is true.
+	AfterData []byte
+	// Bare holds the encoded sections from the properties on, or from the first of them that is there.
+	Bare []byte
+	// EncodedAnnotations is the encoding of MessageAnnotations, or nil.
+	EncodedAnnotations []byte
+	// Ordered is true if the sections before the body are in the order of the specification.
+	Ordered bool
 }
 
 // Parse splits an encoded message, and reports whether all of it is well-formed. If not, m is
 // undefined. The sections before the body may come in any order, because streams hold whatever their
 // clients encoded.
 func (m *Message) Parse(encoded []byte) bool {
-	*m = Message{IsData: true}
+	*m = Message{IsData: true, Ordered: true}
+	previous := uint64(0)
 	var leading [SectionData - SectionHeader]Value
 	for len(encoded) > 0 {
 		section, v, rest, ok := cutSection(encoded)
@@ -54,14 +63,21 @@ func (m *Message) Parse(encoded []byte) bool {
 			if m.Body != nil || leading[section-SectionHeader].Kind != Null {
 				return false
 			}
-			leading[section-SectionHeader] = v
+			leading[section-SectionHeader], m.Ordered, previous = v, m.Ordered && section > previous, section
+			if section == SectionMessageAnnotations {
+				_, value, _ := cut(encoded[1:])
+				m.EncodedAnnotations = value[:len(value)-len(rest)]
+			}
 		case section == SectionData && m.Body == nil:
-			m.Data = v.Bytes
+			m.Data, m.AfterData = v.Bytes, rest
 		case section != SectionFooter:
 			m.Data, m.IsData = nil, false
 		}
 		if section >= SectionData && m.Body == nil {
 			m.Body = encoded
+		}
+		if section >= SectionProperties && m.Bare == nil {
+			m.Bare = encoded
 		}
 		encoded = rest
 	}

@@ -223,7 +223,7 @@ func FuzzRoundTrip(f *testing.F) {
 		f.Add(c.m.RoutingKey, []byte(c.m.Properties), c.m.Body)
 	}
 	f.Fuzz(func(t *testing.T, key, properties, body []byte) {
-		if m := (Message{key, key, properties, body}); len(key) <= 255 && len(properties) <= maxProperties && m.Properties.Valid() {
+		if m := (Message{Exchange: key, RoutingKey: key, Properties: properties, Body: body}); len(key) <= 255 && len(properties) <= maxProperties && m.Properties.Valid() {
 			expectRoundTrip(t, new(Decoder), m)
 		}
 	})
