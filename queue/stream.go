@@ -45,7 +45,7 @@ type streamState struct {
 	bytes     uint64 // of all segments
 	lastChunk uint64 // the first offset of the newest chunk
 	offsets   namedNumbers
-	producers namedNumbers  // the highest id of each producer of the stream protocol
+	producers namedNumbers   // the highest id of each producer of the stream protocol
 	open      chunks.Builder // Invariant: it is empty between two entries.
 }
 
@@ -104,7 +104,7 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	if err != nil {
 		content = entry.Content{Properties: []byte{0, 0}, Body: encoded}
 	}
-	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Body: content.Body}
+	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Sections: content.Sections, Body: content.Body}
 	m.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
 		with := convert.AppendAMQP10(dst, &message)
 		if value, ok := convert.FilterValue(with[len(dst):]); ok {

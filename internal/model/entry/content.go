@@ -18,6 +18,10 @@ import (
 // From format level 2 on, the properties field of a message with BCC keys is:
 //
 //	0x00 0x01 | keys length | keys | properties
+//
+// From format level 4 on, the properties of a message with sections are, also within that field:
+//
+//	0x00 0x03 | sections length | sections | properties
 type Content struct {
 	Exchange   []byte
 	RoutingKey []byte
@@ -26,6 +30,9 @@ type Content struct {
 	// BCC holds the routing keys of the publisher's BCC header. The keys are used if the message is
 	// dead-lettered, and must never be shown to a client.
 	BCC Keys
+	// Sections holds what a client of AMQP 1.0 has sent besides the body: see convert.Message. Only
+	// other clients of AMQP 1.0 get it.
+	Sections []byte
 }
 
 // ErrContent is returned for bytes that are not an encoded Content.
@@ -46,8 +53,11 @@ func AppendContentHead(dst, exchange, key, properties []byte) []byte {
 
 // Append appends the content's encoding.
 func (c *Content) Append(dst []byte) []byte {
-	return append(AppendContentHead(dst, c.Exchange, c.RoutingKey, WithBCC(c.Properties, c.BCC)), c.Body...)
+	return append(AppendContentHead(dst, c.Exchange, c.RoutingKey, c.Field()), c.Body...)
 }
+
+// Field returns the properties with the BCC keys and the sections, as the encoding has them.
+func (c *Content) Field() []byte { return WithBCC(WithSections(c.Properties, c.Sections), c.BCC) }
 
 // ParseContent decodes b without copying: the result aliases b.
 func ParseContent(b []byte) (Content, error) {
@@ -66,6 +76,9 @@ func ParseContent(b []byte) (Content, error) {
 		if c.Properties, c.BCC = CutBCC(c.Properties); len(c.BCC) == 0 {
 			return Content{}, fmt.Errorf("%w: BCC keys", ErrContent)
 		}
+	}
+	if c.Properties, c.Sections = cutSections(c.Properties); c.Properties == nil {
+		return Content{}, fmt.Errorf("%w: sections", ErrContent)
 	}
 	c.Body = b
 	return c, nil

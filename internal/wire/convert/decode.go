@@ -25,6 +25,7 @@ type Decoder struct {
 	values     []byte // holds the properties that are not slices of the message
 	headers    []byte // the entries of the table of headers
 	encoded    []byte // the result's properties
+	sections   []byte // the result's sections
 	hasOffset  bool
 	dropped    int64 // counts the properties and headers that were left out
 }
@@ -38,21 +39,26 @@ type Decoder struct {
 // too deeply, and each header that would push the properties beyond a frame of 128 KiB. The header
 // x-mirrormq-dropped then says how many are missing.
 func (d *Decoder) Decode(encoded []byte, offset int64) Message {
-	d.properties.Present, d.values, d.headers, d.hasOffset, d.dropped = 0, d.values[:0], d.headers[:0], offset >= 0, 0
-	m := Message{Body: encoded}
 	var sections amqp10.Message
-	if sections.Parse(encoded) {
-		if original := d.readAnnotations(sections.MessageAnnotations, &m); original.Valid() {
-			d.readOriginal(original)
-		} else {
-			d.readHeader(sections.Header)
-			d.readProperties(sections.Properties)
-			d.readApplicationProperties(sections.ApplicationProperties)
-		}
-		if m.Body = sections.Data; !sections.IsData {
-			m.Body = sections.Body
-			d.setValue(amqp.FlagType, append(d.values, typeEncoded...))
-		}
+	if !sections.Parse(encoded) {
+		sections = amqp10.Message{IsData: true, Data: encoded}
+	}
+	return d.convert(&sections, offset, true)
+}
+
+// convert is like Decode. Only a stored message may bring its original properties, because these pass no check.
+func (d *Decoder) convert(sections *amqp10.Message, offset int64, stored bool) (m Message) {
+	d.properties.Present, d.values, d.headers, d.hasOffset, d.dropped = 0, d.values[:0], d.headers[:0], offset >= 0, 0
+	if original := d.readAnnotations(sections.MessageAnnotations, &m); stored && original.Valid() {
+		d.readOriginal(original)
+	} else {
+		d.readHeader(sections.Header)
+		d.readProperties(sections.Properties)
+		d.readApplicationProperties(sections.ApplicationProperties)
+	}
+	if m.Body = sections.Data; !sections.IsData {
+		m.Body = sections.Body
+		d.setValue(amqp.FlagType, append(d.values, typeEncoded...))
 	}
 	if m.Properties = d.finish(offset); len(m.Properties) > maxProperties {
 		d.shrinkHeaders(len(d.headers) - (len(m.Properties) - maxProperties) - integerSize(headerDropped))
@@ -186,7 +192,7 @@ func (d *Decoder) readProperties(properties amqp10.Value) {
 	replyTo := r.Next()
 	if queue, ok := bytes.CutPrefix(replyTo.Bytes, []byte(queuePrefix)); ok && len(queue) <= 3*math.MaxUint8 {
 		start := len(d.values)
-		d.values = appendUnescaped(d.values, queue)
+		d.values = AppendUnescaped(d.values, queue)
 		replyTo.Bytes = d.values[start:]
 	}
 	d.setText(amqp.FlagReplyTo, replyTo)
@@ -280,6 +286,16 @@ func appendEntry(dst, key []byte, v amqp10.Value, depth int) (out []byte, ok boo
 		return dst, false
 	}
 	return appendField(append(append(dst, byte(len(key))), key...), v, depth)
+}
+
+// ToField converts a value to that of a table's field. It returns nil if AMQP 0-9-1 can't express it.
+func ToField(v amqp10.Value) any {
+	encoded, ok := appendEntry(nil, nil, v, 0)
+	table, err := amqp.RawTable(encoded).Parse()
+	if !ok || err != nil {
+		return nil
+	}
+	return table[""]
 }
 
 // fieldTypes has the field type of the values whose bytes need no change.

@@ -18,18 +18,25 @@ func AppendAMQP10(dst []byte, m *Message) []byte {
 	start := len(dst)
 	// The annotations precede most of what can be inexact. Few messages need the second attempt.
 	for keepOriginal := e.inexact; ; keepOriginal = true {
-		dst = e.appendHeader(dst[:start])
-		dst = e.appendAnnotations(dst, m, keepOriginal)
-		dst = e.appendProperties(dst)
-		dst = e.appendApplicationProperties(dst)
-		if keepOriginal || !e.inexact {
-			break
+		head, after := e.appendHead(dst[:start], m, keepOriginal)
+		if dst = head; keepOriginal || !e.inexact {
+			return append(append(dst, m.Body...), after...)
 		}
 	}
-	if kind, _ := e.properties.Get(amqp.FlagType); string(kind) == typeEncoded && isEncodedBody(m.Body) {
-		return append(dst, m.Body...)
+}
+
+// appendHead appends all that precedes the bytes of m.Body, and returns what follows them.
+func (e *encoder) appendHead(dst []byte, m *Message, keepOriginal bool) (out, after []byte) {
+	sent, isSent := m.original()
+	dst = e.appendAnnotations(e.appendHeader(dst), m, &sent, isSent, keepOriginal)
+	if isSent {
+		return append(dst, sent.before...), sent.after
 	}
-	return amqp10.AppendBinary(amqp10.AppendDescriptor(dst, amqp10.SectionData), m.Body)
+	dst = e.appendApplicationProperties(e.appendProperties(dst))
+	if kind, _ := e.properties.Get(amqp.FlagType); string(kind) == typeEncoded && isEncodedBody(m.Body) {
+		return dst, nil
+	}
+	return amqp10.AppendBinaryHead(amqp10.AppendDescriptor(dst, amqp10.SectionData), len(m.Body)), nil
 }
 
 // isEncodedBody reports whether the Decoder could have made body from a message that isn't plain data.
@@ -43,6 +50,8 @@ type encoder struct {
 	properties amqp.PropertiesView
 	// inexact is true once the Decoder could not restore a property or a header from the sections.
 	inexact bool
+	// These are set for AppendDelivery.
+	delivers, redelivered bool
 }
 
 // fields writes a section that is a list. It leaves out trailing nulls, and a section without values.
@@ -52,7 +61,7 @@ type fields struct {
 }
 
 func beginFields(dst []byte, descriptor uint64) ([]byte, fields) {
-	out, list := amqp10.Begin(amqp10.AppendDescriptor(dst, descriptor))
+	out, list := amqp10.BeginCompound(amqp10.AppendDescriptor(dst, descriptor))
 	return out, fields{section: len(dst), list: list}
 }
 
@@ -92,6 +101,9 @@ func (e *encoder) appendHeader(dst []byte) []byte {
 			dst = amqp10.AppendUint(f.at(dst, 2), ttl)
 		}
 	}
+	if e.delivers {
+		dst = e.appendAcquisition(dst, &f)
+	}
 	return f.end(dst)
 }
 
@@ -106,7 +118,7 @@ func (e *encoder) appendProperties(dst []byte) []byte {
 	}
 	if queue, ok := e.properties.Get(amqp.FlagReplyTo); ok {
 		var address [len(queuePrefix) + 3*math.MaxUint8]byte
-		dst = amqp10.AppendString(f.at(dst, 4), appendEscaped(append(address[:0], queuePrefix...), queue))
+		dst = amqp10.AppendString(f.at(dst, 4), AppendQueueAddress(address[:0], queue))
 	}
 	if id, ok := e.properties.Get(amqp.FlagCorrelationID); ok {
 		dst = e.appendID(f.at(dst, 5), id)
@@ -126,18 +138,24 @@ func (e *encoder) appendProperties(dst []byte) []byte {
 	return f.end(dst)
 }
 
-func (e *encoder) appendAnnotations(dst []byte, m *Message, keepOriginal bool) []byte {
-	dst, start := amqp10.Begin(amqp10.AppendDescriptor(dst, amqp10.SectionMessageAnnotations))
+func (e *encoder) appendAnnotations(dst []byte, m *Message, sent *original, isSent, keepOriginal bool) []byte {
+	dst, start := amqp10.BeginCompound(amqp10.AppendDescriptor(dst, amqp10.SectionMessageAnnotations))
 	dst = e.appendText(amqp10.AppendSymbol(dst, annotationExchange), m.Exchange)
 	dst = e.appendText(amqp10.AppendSymbol(dst, annotationRoutingKey), m.RoutingKey)
-	keys := 2
-	if kind, ok := e.properties.Get(amqp.FlagType); ok {
+	dst, keys := e.appendOwnAnnotations(dst, sent.annotations)
+	keys += 2
+	if kind, ok := e.properties.Get(amqp.FlagType); ok && !isSent {
 		dst = e.appendText(amqp10.AppendSymbol(dst, annotationType), kind)
 		keys++
 	}
 	headers, _ := e.properties.Get(amqp.FlagHeaders)
 	for key, value, rest, ok := amqp.RawTable(headers).Cut(); ok; key, value, rest, ok = rest.Cut() {
 		switch {
+		case isSent && !isBrokers(key), e.delivers && string(key) == headerDeliveries:
+			continue
+		case e.delivers && value.Type == 'A' && string(key) == headerDeath:
+			dst, keys = appendDeaths(amqp10.AppendSymbol(dst, annotationDeaths), value), keys+1
+			continue
 		case isCC(key, value):
 			dst = amqp10.AppendSymbol(dst, annotationCC)
 		case isExtension(key) && e.exactIf(isASCII(key) && !isReserved(key)):
@@ -172,7 +190,7 @@ func (e *encoder) appendApplicationProperties(dst []byte) []byte {
 	if !ok {
 		return dst
 	}
-	dst, start := amqp10.Begin(amqp10.AppendDescriptor(dst, amqp10.SectionApplicationProperties))
+	dst, start := amqp10.BeginCompound(amqp10.AppendDescriptor(dst, amqp10.SectionApplicationProperties))
 	keys := 0
 	for key, value, rest, ok := amqp.RawTable(headers).Cut(); ok; key, value, rest, ok = rest.Cut() {
 		if !isExtension(key) && !isCC(key, value) && e.exactIf(value.Type != 'A' && value.Type != 'F' && utf8.Valid(key)) {
@@ -228,7 +246,7 @@ func (e *encoder) appendValue(dst []byte, f amqp.RawField) []byte {
 }
 
 func (e *encoder) appendList(dst, array []byte) []byte {
-	dst, start := amqp10.Begin(dst)
+	dst, start := amqp10.BeginCompound(dst)
 	elements := 0
 	for value, rest, ok := amqp.CutField(array); ok; value, rest, ok = amqp.CutField(rest) {
 		dst = e.appendValue(dst, value)
@@ -238,7 +256,7 @@ func (e *encoder) appendList(dst, array []byte) []byte {
 }
 
 func (e *encoder) appendMap(dst []byte, table amqp.RawTable) []byte {
-	dst, start := amqp10.Begin(dst)
+	dst, start := amqp10.BeginCompound(dst)
 	keys := 0
 	for key, value, rest, ok := table.Cut(); ok; key, value, rest, ok = rest.Cut() {
 		switch {

@@ -7,6 +7,10 @@ type Message struct {
 	Exchange, RoutingKey []byte
 	Properties           amqp.RawProperties
 	Body                 []byte
+	// Sections is nil, or holds what a client of AMQP 1.0 has sent besides the body. Numbers are uvarints:
+	//
+	//	body's size | size | message annotations, or null | size | bare message before the body | what follows the body
+	Sections []byte
 }
 
 // These annotations don't become headers of the same name.

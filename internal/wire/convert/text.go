@@ -57,8 +57,13 @@ func appendEscaped(dst, text []byte) []byte {
 	return dst
 }
 
-// appendUnescaped reverses appendEscaped. It keeps a percent sign that no two digits follow.
-func appendUnescaped(dst, text []byte) []byte {
+// AppendQueueAddress appends the address of a queue.
+func AppendQueueAddress(dst, queue []byte) []byte {
+	return appendEscaped(append(dst, queuePrefix...), queue)
+}
+
+// AppendUnescaped reverses percent-encoding. It keeps a percent sign that no two digits follow.
+func AppendUnescaped(dst, text []byte) []byte {
 	for i := 0; i < len(text); i++ {
 		c := text[i]
 		if c == '%' {

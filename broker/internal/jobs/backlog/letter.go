@@ -61,7 +61,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 		queueargs.MarkDeaths(p.Headers) // A move counts as a new publish, so dead-lettering the message again is not a cycle.
 		l.properties = p.Append(nil)
 	}
-	l.properties = entry.WithBCC(l.properties, c.BCC)
+	l.properties = entry.WithBCC(entry.WithSections(l.properties, c.Sections), c.BCC)
 	return l
 }
 

@@ -155,7 +155,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 		}
 		if !m.Unacked {
 			ids = entry.AppendID(ids, m.ID)
-			size += len(content.Body) + len(content.Properties) + len(content.BCC)
+			size += len(content.Body) + len(content.Properties) + len(content.BCC) + len(content.Sections)
 		}
 		return entry.Count(ids) < maxBatch && size < partBytes
 	})

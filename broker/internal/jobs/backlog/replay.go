@@ -203,7 +203,7 @@ func (j *replayJob) route(c *entry.Content) (to map[entry.GroupID][]*topology.Qu
 func (j *replayJob) add(p *republish.Publisher, c *entry.Content) bool {
 	to, deduplicated := j.route(c)
 	appendOp := func(ops []byte, to []entry.QueueID) []byte {
-		properties := entry.WithBCC(c.Properties, c.BCC)
+		properties := c.Field()
 		ops = queueargs.AppendPublish(append(ops, deduplicated...), to, c.Exchange, c.RoutingKey, properties, len(c.Body))
 		return append(ops, c.Body...)
 	}

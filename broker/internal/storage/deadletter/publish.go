@@ -108,7 +108,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if len(queues) == 0 {
 		d.fates.discard(ifNone)
 	} else {
-		d.append(m, exchange, key, entry.WithBCC(p.Append(nil), bcc), content.Body)
+		d.append(m, exchange, key, entry.WithBCC(entry.WithSections(p.Append(nil), content.Sections), bcc), content.Body)
 	}
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }) {
 		d.settleAfter = entry.AppendID(d.settleAfter, m.ID)

@@ -14,7 +14,7 @@ import (
 // include BCC keys (entry.WithBCC).
 func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
 	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
-	visible, _ := entry.CutBCC(properties)
+	visible := entry.Visible(properties)
 	return entry.AppendContentHead(appendEnqueue(ops, queues, visible, size), exchange, key, properties)
 }
 

@@ -90,7 +90,7 @@ func streamStart(v any, now time.Time) (StreamStart, bool) {
 	}
 	switch v := v.(type) {
 	case time.Time:
-		return StreamStart{Kind: StartTime, Time: min(v.Unix(), math.MaxInt64/1000) * 1000}, true
+		return StreamStart{Kind: StartTime, Time: min(v.Unix(), math.MaxInt64/2000)*1000 + int64(v.Nanosecond()/1e6)}, true
 	case string:
 		age, ok := topology.ParseAge(v)
 		return StreamStart{Kind: StartTime, Time: now.Add(-age).UnixMilli()}, ok

@@ -1,0 +1,34 @@
+package entry
+
+// sectionsMark is like bccMark, for a Content that has Sections.
+const sectionsMark = "\x00\x03"
+
+// WithSections encodes properties and Content.Sections. Call it before WithBCC. If there are no sections,
+// it returns the properties unchanged. REQUIRES: the format level is 4 or more if there are sections.
+func WithSections(properties, sections []byte) []byte {
+	if len(sections) == 0 {
+		return properties
+	}
+	return AppendWithSections(nil, properties, sections)
+}
+
+// AppendWithSections is like WithSections. REQUIRES: there are sections.
+func AppendWithSections(dst, properties, sections []byte) []byte {
+	return append(appendBytes(append(dst, sectionsMark...), sections), properties...)
+}
+
+// cutSections is the reverse of WithSections. Its results are nil if the argument is malformed.
+func cutSections(field []byte) (properties, sections []byte) {
+	if len(field) < len(sectionsMark) || string(field[:len(sectionsMark)]) != sectionsMark {
+		return field, nil
+	}
+	sections, properties, _ = cutBytes(field[len(sectionsMark):])
+	return properties, sections
+}
+
+// Visible returns the properties in a content's properties field, without BCC keys and sections.
+func Visible(field []byte) []byte {
+	field, _ = CutBCC(field)
+	properties, _ := cutSections(field)
+	return properties
+}
