@@ -28,6 +28,9 @@ type Consumer struct {
 	// NeedsDurable is set if the consumer must not get a message before its fsync. The dispatcher ignores
 	// the field, and brokers don't send it to each other, because a cluster delivers only durable messages.
 	NeedsDurable bool
+	// Pulls is set if the consumer begins without credit, as if MaxUnwritten deliveries were unwritten. Only its
+	// own broker's gateway reads the field.
+	Pulls bool
 }
 
 // consumer is a Consumer and its delivery state. Messages fetched with Dispatcher.Get belong to a

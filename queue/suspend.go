@@ -42,14 +42,18 @@ func (d *Dispatcher) Unpause(id ConsumerID) {
 	}
 }
 
-// Reattach records that a suspended consumer still exists, and that n of its deliveries are waiting
+// Reattach records that a consumer still exists, and that n of its deliveries are waiting
 // for a call of Credit. It reports whether the consumer is known.
 func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	c := d.consumers[id]
-	if c != nil {
-		c.unwritten = n
+	if c == nil {
+		return false
 	}
-	return c != nil
+	if c.unwritten = n; !c.canReceive() {
+		d.noteUnackedChange(c.queue)
+		c.leaveList()
+	}
+	return true
 }
 
 // Resume lifts the suspension of channels whose gateway has reconnected, and resends lost deliveries.

@@ -73,6 +73,9 @@ type Group interface {
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
 	// consumer, written lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
+	// Reclaim takes back the credit of a consumer that pulls. With drain, the consumer first gets what it can have now.
+	// No delivery follows the callback until the next Credit.
+	Reclaim(id queue.ConsumerID, drain bool, done func())
 	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller

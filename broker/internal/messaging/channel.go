@@ -52,8 +52,9 @@ type Channel struct {
 	mode      atomic.Uint32 // a channelMode
 	incoming  incoming
 	tx        *transaction
-	lastQueue string    // the last declared queue, which an empty name stands for
-	replies   *consumer // the last consumer of direct replies
+	lastQueue string      // the last declared queue, which an empty name stands for
+	replies   *consumer   // the last consumer of direct replies
+	link      *linkCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool
 

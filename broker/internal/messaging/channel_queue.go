@@ -35,8 +35,8 @@ type channelQueue struct {
 	pace ackPace // guarded by the mutex of channel.unacked
 
 	// Messages that are settled but not yet submitted, by outcome.
-	acked, requeued, nacked []entry.Range
-	rejected                bool // channel.rejections may hold messages of this queue
+	acked, requeued, nacked, released []entry.Range
+	rejected                          bool // channel.rejections may hold messages of this queue
 	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
 	// deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
@@ -136,6 +136,8 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 	switch {
 	case to == Requeued:
 		s.requeued = entry.AppendID(s.requeued, message)
+	case to == Released:
+		s.released = entry.AppendID(s.released, message)
 	case to == Nacked:
 		s.nacked = entry.AppendID(s.nacked, message)
 	case to == Rejected && s.deadLetters():
@@ -153,7 +155,7 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 
 // empty reports whether there is nothing to submit.
 func (s *channelQueue) empty() bool {
-	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked) == 0 && !s.rejected
+	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released) == 0 && !s.rejected
 }
 
 // appendOps appends the ops and the settlements for the settled messages. Rejected messages need no
@@ -162,7 +164,9 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {
 		n := entry.Count(s.acked)
-		s.stream.grant(int(n))
+		if s.channel.link == nil {
+			s.stream.grant(int(n))
+		}
 		s.buffer.conn.tally.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
 		return ops, settlements
@@ -184,11 +188,15 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 		ops = queue.AppendReturn(ops, q, s.reasonOfNacks(), s.nacked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true})
 	}
+	if len(s.released) > 0 {
+		ops = queue.AppendReturn(ops, q, queue.Released, s.released)
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.released, Requeued: true})
+	}
 	if s.rejected {
 		s.channel.rejections.handOver()
 	}
 	s.lastAcked = len(s.acked)
 	// The group owns the ranges now.
-	s.acked, s.refused, s.requeued, s.nacked, s.rejected = nil, nil, nil, nil, false
+	s.acked, s.refused, s.requeued, s.nacked, s.released, s.rejected = nil, nil, nil, nil, nil, false
 	return ops, settlements
 }

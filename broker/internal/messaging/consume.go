@@ -53,6 +53,7 @@ type consumer struct {
 	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
 	stale      int           // deliveries that the writer holds back (see stale.go)
 	listed     bool          // whether this consumer is in writer.credited
+	pulled
 }
 
 // ConsumerSpec describes a new consumer.
@@ -63,10 +64,17 @@ type ConsumerSpec struct {
 	Exclusive bool
 	Arguments amqp.Table
 	Stream    *StreamSpec // if it is set, the queue must be a stream
+	// Puller makes the consumer pull: see Channel.SetCredit. It must then be the channel's first and only one.
+	Puller Puller
+	// Selects is a further filter for a stream's messages, as they are stored. One goroutine at a time calls it.
+	Selects func(stored []byte) bool
 }
 
 // Consume starts a consumer. Output that the callback sends precedes the first delivery.
 func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag string)) error {
+	if m.Puller != nil {
+		ch.link = &linkCredit{Puller: m.Puller}
+	}
 	if m.Queue == replyTo {
 		return ch.consumeReplyTo(ctx, m, started)
 	}
@@ -101,7 +109,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 		identities: identitiesFor(m.Arguments), stream: stream,
 	}
 	if stream != nil {
-		s.noAck, s.channelQueue.stream = stream.chunks, stream
+		s.noAck, s.channelQueue.stream = stream.chunks || m.NoAck, stream
 		ch.run(ctx, func(ctx context.Context) error { return s.attachToStream(ctx, started) })
 		return nil
 	}
@@ -156,6 +164,9 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		}
 	}
 	if err == nil {
+		if s.stream == nil {
+			s.beginPulling()
+		}
 		return nil
 	}
 	c.outbox.mu.Lock()

@@ -129,7 +129,7 @@ func (b *groupBuffer) flush() {
 	mayLinger, early := b.published == 0, b.early == b.published
 	for _, s := range b.settled {
 		s.listed, early = false, early && s.early
-		mayLinger = mayLinger && len(s.requeued)+len(s.nacked) == 0
+		mayLinger = mayLinger && len(s.requeued)+len(s.nacked)+len(s.released) == 0
 		if b.ops == nil {
 			b.ops = raftgroup.TakeOps()
 		}

@@ -28,7 +28,7 @@ type outgoing struct {
 	control    []byte
 	deliveries []delivery
 	segments   []segment // the order in which control bytes and deliveries are written
-	ends       int       // number of consumers' ends in deliveries
+	ends       int       // number of consumers' ends in deliveries, and of calls of SendInTurn
 	// The writer holds back some deliveries (see stale.go). recheckStale is set when a group's leader
 	// has reported who owns those deliveries.
 	recheckStale bool
@@ -36,9 +36,12 @@ type outgoing struct {
 	tally tally
 }
 
-// segment is a run of control bytes or a run of deliveries (a count).
-// Invariant: one of the two fields is 0.
-type segment struct{ control, deliveries int }
+// segment is a run of control bytes, a run of deliveries (a count), or an argument of SendInTurn.
+// Invariant: exactly one field is set.
+type segment struct {
+	control, deliveries int
+	inTurn              Encode
+}
 
 // Len and At implement gateway.UpcomingBodies. They have pointer receivers, so the conversion to
 // that interface allocates nothing.
@@ -60,6 +63,7 @@ func (out *outgoing) uncredited() int { return len(out.control) + out.ends*endBy
 // reset empties the batch and keeps its memory.
 func (out *outgoing) reset() {
 	clear(out.deliveries)
+	clear(out.segments)
 	out.control, out.deliveries, out.segments = out.control[:0], out.deliveries[:0], out.segments[:0]
 	out.ends, out.recheckStale = 0, false
 }
@@ -122,6 +126,8 @@ type outbox struct {
 	checkRead atomic.Bool
 	// follow asks the reader to call followQueues: see relocation.go.
 	follow atomic.Bool
+	// ignoresAlarms is Client.ClosesWindows.
+	ignoresAlarms bool
 }
 
 func (o *outbox) init() {
@@ -156,7 +162,7 @@ func (o *outbox) put(encode Encode) {
 	if n == 0 {
 		return
 	}
-	if last := len(o.mu.next.segments) - 1; last >= 0 && o.mu.next.segments[last].deliveries == 0 {
+	if last := len(o.mu.next.segments) - 1; last >= 0 && o.mu.next.segments[last].control > 0 {
 		o.mu.next.segments[last].control += n
 	} else {
 		o.mu.next.segments = append(o.mu.next.segments, segment{control: n})
@@ -188,7 +194,7 @@ func (o *outbox) putDelivery(d delivery) {
 		o.mu.next.ends++
 		o.checkUncredited()
 	}
-	if last := len(o.mu.next.segments) - 1; last >= 0 && o.mu.next.segments[last].control == 0 {
+	if last := len(o.mu.next.segments) - 1; last >= 0 && o.mu.next.segments[last].deliveries > 0 {
 		o.mu.next.segments[last].deliveries++
 	} else {
 		o.mu.next.segments = append(o.mu.next.segments, segment{deliveries: 1})

@@ -86,6 +86,7 @@ type Delivery struct {
 
 	Exchange, RoutingKey []byte
 	BCC                  entry.Keys // further keys that have routed the message; no client may see them
+	Sections             []byte     // see entry.Content
 	Properties           amqp.RawProperties
 	Size                 int // of the body, in bytes
 	// Of these two, one is nil. The Sink may look at a large body, but appends it only in AppendPiece.

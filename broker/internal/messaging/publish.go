@@ -132,7 +132,12 @@ func (in *incoming) keepOptions(o queueargs.PublishOptions) {
 // SetProperties takes a publish's properties, in their stored form, and the size of its body in bytes.
 // If the size is 0, the publish is complete. REQUIRES: the channel expects PropertiesPart, and the
 // properties are well-formed.
-func (ch *Channel) SetProperties(properties amqp.RawProperties, size uint64) (err error) {
+func (ch *Channel) SetProperties(properties amqp.RawProperties, size uint64) error {
+	return ch.SetPropertiesWith(properties, nil, size)
+}
+
+// SetPropertiesWith is like SetProperties, for a message that has entry.Content.Sections.
+func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []byte, size uint64) (err error) {
 	in, c := &ch.incoming, ch.conn
 	if size > uint64(c.service.config.MaxMessageSize) {
 		return amqp.PreconditionFailed("message size %d is larger than configured max size %d", size, c.service.config.MaxMessageSize)
@@ -168,6 +173,10 @@ func (ch *Channel) SetProperties(properties amqp.RawProperties, size uint64) (er
 	}
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
+	}
+	if sections != nil {
+		c.withSections = entry.AppendWithSections(c.withSections[:0], properties, sections)
+		properties = c.withSections
 	}
 	properties = c.withBCC(properties, bcc)
 	in.size, in.got = size, 0
@@ -389,6 +398,6 @@ func (ch *Channel) countUnroutable(r *route, mandatory bool) {
 
 // appendReturn appends a returned message.
 func (ch *Channel) appendReturn(dst []byte, r *route, properties, body []byte) []byte {
-	properties, _ = entry.CutBCC(properties)
+	properties = entry.Visible(properties)
 	return ch.sink.AppendReturn(dst, entry.Content{Exchange: r.exchange, RoutingKey: r.key, Properties: properties, Body: body})
 }

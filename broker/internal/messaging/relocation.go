@@ -178,6 +178,7 @@ func (c *Connection) followQueue(s *consumer) {
 			if err != nil {
 				c.consumerCancelled(next.id) // The queue was deleted, or has an exclusive consumer.
 			}
+			next.beginPulling()
 			then()
 		})
 	}
@@ -225,6 +226,7 @@ func (s *consumer) spec() queue.Consumer {
 		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
 		OfLink:       c.link && c.service.metadata.FormatLevel() >= topology.ReleaseLevel,
 		NeedsDurable: c.link || s.identities != nil,
+		Pulls:        s.channel.link != nil && s.stream == nil,
 	}
 }
 

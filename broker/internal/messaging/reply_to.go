@@ -45,7 +45,7 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 	switch {
 	case !m.NoAck:
 		return amqp.PreconditionFailed("reply consumer cannot acknowledge")
-	case ch.replyQueue() != "":
+	case ch.ReplyQueue() != "":
 		return amqp.PreconditionFailed("reply consumer already set")
 	}
 	c := ch.conn
@@ -71,9 +71,9 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 	return nil
 }
 
-// replyQueue returns the name of the channel's reply queue, or "" if the channel has no reply
+// ReplyQueue returns the name of the channel's reply queue, or "" if the channel has no reply
 // consumer.
-func (ch *Channel) replyQueue() string {
+func (ch *Channel) ReplyQueue() string {
 	s := ch.replies
 	if s == nil {
 		return ""
@@ -111,7 +111,7 @@ func (ch *Channel) withReplyQueue(properties amqp.RawProperties) (amqp.RawProper
 	if name, _ := properties.ReplyTo(); string(name) != replyTo {
 		return properties, nil
 	}
-	to := ch.replyQueue()
+	to := ch.ReplyQueue()
 	if to == "" {
 		return nil, amqp.PreconditionFailed("fast reply consumer does not exist")
 	}

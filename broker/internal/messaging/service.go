@@ -111,6 +111,9 @@ func (s *Service) newConsumerID() queue.ConsumerID {
 	return queue.ConsumerID(s.config.Unique(s.consumers.Add(1)))
 }
 
+// FormatLevel returns the cluster's format level.
+func (s *Service) FormatLevel() uint64 { return s.metadata.FormatLevel() }
+
 // Slots returns the slots that all connections share. A protocol needs them for work outside a connection.
 func (s *Service) Slots() *slots.Slots { return s.slots }
 

@@ -15,6 +15,8 @@ const (
 	// Rejected means that the message is dead-lettered. If the queue has no dead-letter exchange, the
 	// message is deleted, as after an ack.
 	Rejected
+	// Released puts the message back as if it had not been delivered, except that it is marked as redelivered.
+	Released
 )
 
 // Settle settles the delivery with the given tag. If multiple is set, it also settles all earlier

@@ -23,12 +23,12 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // holds the delivery back or skips it.
 func (w *writer) stillOwned(d *delivery) bool {
 	to := d.to
-	if to.stream != nil {
-		return true // A stream's messages have no owner.
-	}
 	if to.stale > 0 {
 		w.holdBack(d)
 		return false
+	}
+	if to.stream != nil {
+		return true // A stream's messages have no owner.
 	}
 	key := gateway.OwnershipKey{Channel: to.channel.id, Queue: to.queue.ID}
 	switch to.channelQueue.buffer.group.OwnershipOf(key, d.message, d.epoch, w.epoch) {
@@ -99,7 +99,7 @@ func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
 		e := &w.encoded[i]
-		if e.from == e.to || e.delivery.to.stream != nil {
+		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.link != nil { // A link has numbered its transfers already.
 			w.written(e)
 			continue
 		}

@@ -31,9 +31,11 @@ type StreamSpec struct {
 
 // streamConsumer is the extra state of a stream's consumer.
 type streamConsumer struct {
-	filter chunks.Filter
-	chunks bool // each delivery is a chunk, not a message
-	start  *queueargs.StreamStart
+	filter  chunks.Filter
+	selects func(stored []byte) bool // see ConsumerSpec
+	pump    *pump                    // the first one; a consumer that pulls keeps it across its goroutines
+	chunks  bool                     // each delivery is a chunk, not a message
+	start   *queueargs.StreamStart
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
@@ -59,6 +61,9 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	if spec == nil {
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, time.Now())
 		switch {
+		case m.Puller != nil && refusal == nil:
+		case m.Puller != nil:
+			return nil, refusal
 		case ch.globalPrefetch.Load() > 0:
 			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
 		case m.NoAck:
@@ -71,7 +76,7 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
 	}
 	r := &streamConsumer{
-		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+		filter: spec.Filter, selects: m.Selects, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
 	}
 	r.context, r.end = context.WithCancel(ctx)
 	r.credit.Store(int64(spec.Credit))
@@ -94,12 +99,36 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 		r.start = &start
 	}
 	err := s.attach(ctx, started)
-	if err == nil && r.start != nil {
-		s.channel.conn.outbox.mu.Lock()
-		defer s.channel.conn.outbox.mu.Unlock()
-		s.startPump(func(context.Context) (queueargs.StreamStart, error) { return *r.start, nil })
+	if err != nil || r.start == nil {
+		return err
 	}
-	return err
+	r.pump = s.newPump(*r.start)
+	s.withOutbox(func() { s.replacePump(func(ctx context.Context) { r.pump.run(ctx, 0) }) })
+	s.beginPulling()
+	return nil
+}
+
+func (s *consumer) withOutbox(f func()) {
+	s.channel.conn.outbox.mu.Lock()
+	defer s.channel.conn.outbox.mu.Unlock()
+	f()
+}
+
+// reclaimFromStream is like Group.Reclaim.
+func (s *consumer) reclaimFromStream(drain bool, done func()) {
+	r := s.stream
+	s.withOutbox(func() {
+		s.replacePump(func(ctx context.Context) {
+			if drain {
+				if info, _ := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, ""); info.First < info.Next {
+					r.pump.run(ctx, info.Next)
+				}
+			}
+			r.credit.Store(0)
+			done()
+			r.pump.run(ctx, 0)
+		})
+	})
 }
 
 // resolve turns a start into an offset, or into a time that the stream has reached. It asks the leader,
@@ -120,8 +149,8 @@ func (s *consumer) resolve(ctx context.Context, start queueargs.StreamStart) (qu
 	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: start.Offset}, err
 }
 
-// startPump replaces the consumer's pump. REQUIRES: the outbox's mutex is held.
-func (s *consumer) startPump(resolve func(context.Context) (queueargs.StreamStart, error)) {
+// replacePump stops the consumer's goroutine, and then runs another. REQUIRES: the outbox's mutex is held.
+func (s *consumer) replacePump(run func(context.Context)) {
 	r, c := s.stream, s.channel.conn
 	if r.context.Err() != nil {
 		return
@@ -135,9 +164,7 @@ func (s *consumer) startPump(resolve func(context.Context) (queueargs.StreamStar
 		if earlier != nil {
 			<-earlier
 		}
-		if start, err := resolve(ctx); err == nil { // Otherwise the consumer or the broker is ending.
-			s.newPump(start).run(ctx)
-		}
+		run(ctx)
 	})
 }
 
@@ -167,7 +194,11 @@ func (ch *Channel) Credit(tag string, n int) bool {
 // ReadFrom makes a consumer of chunks continue at another place. It keeps its credit. Safe from any goroutine.
 func (ch *Channel) ReadFrom(tag string, start queueargs.StreamStart) {
 	ch.withStream(tag, func(s *consumer) {
-		s.startPump(func(ctx context.Context) (queueargs.StreamStart, error) { return s.resolve(ctx, start) })
+		s.replacePump(func(ctx context.Context) {
+			if start, err := s.resolve(ctx, start); err == nil { // Otherwise the consumer or the broker is ending.
+				s.newPump(start).run(ctx, 0)
+			}
+		})
 	})
 }
 
@@ -195,14 +226,18 @@ func (r *streamConsumer) content(d *delivery) entry.Content {
 	if r.chunks {
 		return entry.Content{Body: stored}
 	}
-	m := r.decoder.Decode(stored, int64(d.message))
+	decode := (*convert.Decoder).Decode
+	if d.to.channel.link != nil {
+		decode = (*convert.Decoder).DecodeWhole
+	}
+	m := decode(&r.decoder, stored, int64(d.message))
 	if m.RoutingKey == nil { // The message came by the stream protocol.
 		m.RoutingKey = []byte(d.to.queue.Name)
 	}
 	if d.to.identities != nil { // A stream gives no identities, and a stored one would be taken for this message's.
 		m.Properties = m.Properties.AppendWithout(nil, entry.IdentityKey)
 	}
-	return entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body}
+	return entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Sections: m.Sections, Body: m.Body}
 }
 
 // writtenFromStream counts a stream's delivery that was written. After the last one of its batch, it wakes the
@@ -214,6 +249,8 @@ func (w *writer) writtenFromStream(d *delivery) {
 	if to.stream.unwritten--; to.stream.unwritten == 0 {
 		to.channelQueue.buffer.group.Credit(to.id, to.uncredited, nil)
 		to.uncredited = 0
-		signal(to.stream.written)
+		if signal(to.stream.written); to.channel.link != nil {
+			w.list(to)
+		}
 	}
 }

@@ -45,10 +45,10 @@ func (s *consumer) newPump(start queueargs.StreamStart) *pump {
 	return &pump{consumer: s, reader: reader, offset: start.Offset}
 }
 
-// run delivers until ctx ends.
-func (p *pump) run(ctx context.Context) {
+// run delivers until ctx ends. If "until" is not 0, it also ends at that offset, and when the credit is used up.
+func (p *pump) run(ctx context.Context, until uint64) {
 	c := p.channel.conn
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && (until == 0 || p.offset < until && p.stream.credit.Load() > 0) {
 		if p.stream.credit.Load() <= 0 {
 			select {
 			case <-p.stream.credited:
@@ -153,6 +153,9 @@ func (p *pump) collect(at *cursor, n int) {
 // selects reports whether the consumer's filter selects a message of a chunk that may match.
 func (p *pump) selects(at *cursor, stored []byte) bool {
 	f := &p.stream.filter
+	if p.stream.selects != nil && !p.stream.selects(stored) {
+		return false
+	}
 	if len(f.Values) == 0 {
 		return true
 	}
@@ -168,6 +171,9 @@ func (p *pump) queueBatch(ctx context.Context, at *cursor) bool {
 	o, r := &p.channel.conn.outbox, p.stream
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if p.channel.link != nil { // The next goroutine continues after this batch.
+		ctx = r.context
+	}
 	if ctx.Err() != nil {
 		return false
 	}

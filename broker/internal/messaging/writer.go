@@ -135,6 +135,9 @@ func (w *writer) writeSegments(out *outgoing) error {
 				return err
 			}
 		}
+		if s.inTurn != nil {
+			w.buffer = s.inTurn(w.buffer)
+		}
 		for i := range deliveries[:s.deliveries] {
 			if err := w.encode(&deliveries[i]); err != nil {
 				return err
@@ -163,6 +166,10 @@ func (w *writer) encode(d *delivery) error {
 	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
 		return nil
 	}
+	if channel.link != nil && !channel.link.HasRoom() {
+		w.holdBack(d)
+		return nil
+	}
 	if d.ref.Size >= largeBody {
 		if err := w.flush(); err != nil { // Flush first: reserveBody may block for a long time.
 			return err
@@ -188,6 +195,15 @@ func (w *writer) encode(d *delivery) error {
 			return err
 		}
 	}
+	return w.appendDelivery(d, content)
+}
+
+// appendDelivery gives a delivery its tag, and lets the protocol append it.
+func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
+	to, channel := d.to, d.to.channel
+	if channel.link != nil {
+		channel.link.sent, to.granted = channel.link.sent+1, max(to.granted-1, 0)
+	}
 	e := encoded{delivery: d, from: len(w.buffer)}
 	if to.noAck {
 		e.tag = channel.unacked.skip()
@@ -199,7 +215,8 @@ func (w *writer) encode(d *delivery) error {
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
-		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Properties: content.Properties, Size: len(content.Body),
+		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
+		Properties: content.Properties, Size: len(content.Body),
 	}
 	if next.Size < largeBody {
 		next.Body = content.Body
@@ -256,6 +273,7 @@ func (w *writer) answerGetEmpty(to *consumer) {
 // skip gives credit back for a delivery that is not written, so that the group can deliver another
 // message.
 func (w *writer) skip(to *consumer) {
+	to.granted = max(to.granted-1, 0)
 	w.addCredit(to)
 	if channel := to.channel; !to.noAck && channel.globalPrefetch.Load() > 0 {
 		w.conn.outbox.mu.Lock()
@@ -327,7 +345,13 @@ func (w *writer) written(e *encoded) {
 
 // addCredit notes that one delivery of a consumer no longer waits for the socket.
 func (w *writer) addCredit(to *consumer) {
-	if to.uncredited++; !to.listed {
+	to.uncredited++
+	w.list(to)
+}
+
+// list makes the end of the batch call credit for a consumer.
+func (w *writer) list(to *consumer) {
+	if !to.listed {
 		to.listed = true
 		w.credited = append(w.credited, to)
 	}
@@ -340,7 +364,9 @@ func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil
 		to.listed = false
-		if to.noAck || to.uncredited >= to.maxUnwritten/4 {
+		if to.channel.link != nil {
+			to.afterPull()
+		} else if to.noAck || to.uncredited >= to.maxUnwritten/4 {
 			to.channelQueue.buffer.group.Credit(to.id, to.uncredited, to.unsettled)
 			to.uncredited, to.unsettled = 0, nil
 		}

@@ -41,7 +41,11 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		done(err)
 		return
 	}
-	c.callLocked(NewAttach(consumed, 0, nil), func(m *Message) {
+	uncredited := 0
+	if consumed.Pulls {
+		uncredited = int(consumed.MaxUnwritten)
+	}
+	c.callLocked(NewAttach(consumed, uncredited, nil), func(m *Message) {
 		err := m.Err()
 		if err != nil {
 			c.mu.Lock()
@@ -50,7 +54,7 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		}
 		done(err)
 	})
-	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to})
+	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to, uncredited: uncredited})
 	if consumed.OfLink {
 		c.channel(consumed.Channel).ofLink = true
 	}

@@ -73,6 +73,7 @@ const (
 
 	// From a Client to a Server, from format level 4 on.
 	MsgStream
+	MsgReclaim
 	msgEnd
 )
 

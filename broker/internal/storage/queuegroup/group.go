@@ -55,6 +55,8 @@ type Group struct {
 	deadLettering deadLettering
 	// receivers lists the sessions with deliveries to send at the end of the round.
 	receivers []*sessionChannels
+	// afterDispatch holds the replies that must follow the deliveries of this round.
+	afterDispatch []func()
 	// ownOps holds the ops that the group itself will propose in the next entry.
 	ownOps []byte
 	// hadEarly is set if an entry may have been applied before its fsync: see early.go.

@@ -66,6 +66,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgDelayed:
 		number, first := m.Delayed()
 		reply(gateway.NewDelayedReply(g.time(), g.state.DepartedDelayed(m.Queue, number, first, gateway.MaxDelayed)))
+	case gateway.MsgReclaim:
+		g.serveReclaim(from, m)
 	case gateway.MsgStream:
 		from.AfterReadIndex(func() { g.serveStream(m, reply) })
 	case gateway.MsgDeadLetter:

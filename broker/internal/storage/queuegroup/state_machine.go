@@ -105,7 +105,7 @@ func (g *Group) Follow() {
 	g.consumers.clear()
 	clear(g.onArrival)
 	clear(g.departing)
-	g.closing, g.demandCalls, g.forecast = nil, nil, nil
+	g.closing, g.demandCalls, g.forecast, g.afterDispatch = nil, nil, nil, nil
 	clear(g.receivers)
 	g.receivers, g.ownOps = g.receivers[:0], g.ownOps[:0]
 }
@@ -133,6 +133,7 @@ func (g *Group) AfterRound() {
 			}
 		}
 		g.sendDeliveries()
+		g.finishDispatch()
 		g.startDeadLettering()
 		if len(g.ownOps) > 0 {
 			g.proposeOwn()

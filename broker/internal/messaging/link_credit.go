@@ -1,0 +1,142 @@
+package messaging
+
+// A consumer of AMQP 1.0 pulls: it gets only as many messages as its client has asked for, and settling
+// gives no credit. The connection's writer keeps that account, because it knows what was really sent. It passes
+// the credit on to the group in portions, in place of the credit for written deliveries.
+
+// Puller is the protocol's side of a consumer that pulls. Only the connection's writer calls its methods.
+type Puller interface {
+	// HasRoom reports whether a delivery may be appended now. If not, the consumer's deliveries wait until
+	// Connection.Resume, and other output goes on.
+	HasRoom() bool
+	// AppendCredit answers Channel.SetCredit with the number of deliveries so far, and the credit that is left.
+	// It returns false if the answer must wait until Channel.ResumeCredit.
+	AppendCredit(dst []byte, count, credit uint32, drained bool) (extended []byte, done bool)
+}
+
+// linkCredit is the account of a channel's one consumer that pulls. The writer owns it. The counts wrap around.
+type linkCredit struct {
+	Puller
+	consumer    *consumer // nil until it is attached; a relocation replaces it
+	sent, limit uint32
+	drain       bool
+	answerDue   bool
+}
+
+// pulled is a consumer's part of the account. The writer owns it.
+type pulled struct {
+	granted   int  // credit that the group has got, and whose deliveries are not appended yet
+	asking    bool // the group has yet to answer a Reclaim
+	exhausted bool // a drain has found no more messages
+}
+
+// left returns how many more messages the client wants.
+func (l *linkCredit) left() int { return int(max(int32(l.limit-l.sent), 0)) }
+
+// SetCredit lets the channel's consumer get messages until it has had so many in all. With drain, the consumer
+// gets what the queue has now, and loses the rest of its credit. If drain or echo is set, Puller.AppendCredit
+// follows the deliveries. REQUIRES: the channel's consumer pulls, and limit is less than 2^31 ahead of the deliveries.
+func (ch *Channel) SetCredit(limit uint32, drain, echo bool) {
+	l := ch.link
+	ch.conn.SendInTurn(func(dst []byte) []byte {
+		l.limit, l.drain, l.answerDue = limit, drain, drain || echo || l.answerDue && !l.drain
+		if l.consumer != nil {
+			l.consumer.exhausted = false
+		}
+		return ch.ResumeCredit(dst)
+	})
+}
+
+// ResumeCredit brings the group's credit up to date, and appends an answer that is due. Only the writer may call it.
+func (ch *Channel) ResumeCredit(dst []byte) []byte {
+	l := ch.link
+	s := l.consumer
+	if s == nil || !ch.IsOpen() {
+		return dst
+	}
+	if s.regulate(); !s.mayAnswer() {
+		return dst
+	}
+	if l.drain {
+		l.sent += uint32(l.left())
+	}
+	dst, done := l.AppendCredit(dst, l.sent, uint32(l.left()), l.drain)
+	l.answerDue = !done
+	return dst
+}
+
+func (s *consumer) mayAnswer() bool {
+	l := s.channel.link
+	return l.answerDue && !s.asking && (!l.drain || s.granted == 0)
+}
+
+// beginPulling makes an attached consumer the one that gets its channel's credit. Safe from any goroutine.
+func (s *consumer) beginPulling() {
+	if ch := s.channel; ch.link != nil {
+		ch.conn.SendInTurn(func(dst []byte) []byte {
+			ch.link.consumer = s
+			return ch.ResumeCredit(dst)
+		})
+	}
+}
+
+// regulate gives the group more credit or takes it back, and settles the written deliveries that need no ack.
+func (s *consumer) regulate() {
+	l, grant := s.channel.link, 0
+	free := l.consumer == s && !s.asking && !s.exhausted
+	if wanted := min(l.left(), s.maxUnwritten); free && (wanted == l.left() || wanted-s.granted >= s.maxUnwritten/4 || l.drain) {
+		grant = max(wanted-s.granted, 0)
+	}
+	s.granted += grant
+	if s.stream != nil {
+		s.stream.grant(grant)
+	} else if grant > 0 || len(s.unsettled) > 0 {
+		s.channelQueue.buffer.group.Credit(s.id, grant, s.unsettled)
+	}
+	s.unsettled = nil
+	if coming := s.granted - s.stale; free && coming > 0 && (l.drain || coming > l.left()) {
+		s.reclaim(l.drain && coming <= l.left())
+	}
+}
+
+// reclaim takes the unused credit back from the group.
+func (s *consumer) reclaim(drain bool) {
+	s.asking = true
+	ch := s.channel
+	done := func() {
+		ch.conn.SendInTurn(func(dst []byte) []byte { // All deliveries are appended by now, or held back.
+			s.asking, s.exhausted, s.granted = false, drain && ch.link.drain && s.granted > s.stale, s.stale
+			return ch.ResumeCredit(dst)
+		})
+	}
+	if s.stream != nil {
+		s.reclaimFromStream(drain, done)
+	} else {
+		s.channelQueue.buffer.group.Reclaim(s.id, drain, done)
+	}
+}
+
+// afterPull takes the place of the credit for written deliveries.
+func (s *consumer) afterPull() {
+	if s.regulate(); s.mayAnswer() {
+		s.channel.conn.SendInTurn(s.channel.ResumeCredit)
+	}
+}
+
+// Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
+func (c *Connection) Resume() { c.outbox.recheckStale() }
+
+// SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
+// may use what the Sink's AppendDelivery uses, and may call this package. Safe from any goroutine.
+func (c *Connection) SendInTurn(encode Encode) {
+	o := &c.outbox
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.dead || o.mu.ending {
+		return
+	}
+	o.mu.next.segments = append(o.mu.next.segments, segment{inTurn: encode})
+	o.mu.next.ends++
+	o.checkUncredited()
+	o.ready.Signal()
+}
