@@ -12,6 +12,7 @@ type Connection struct {
 	State            string         `json:"state"`
 	Type             string         `json:"type"`
 	Protocol         string         `json:"protocol"`
+	ContainerID      string         `json:"container_id,omitempty"` // only for AMQP 1.0
 	AuthMechanism    string         `json:"auth_mechanism"`
 	Host             string         `json:"host"`
 	Port             int            `json:"port"`

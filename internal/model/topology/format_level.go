@@ -58,6 +58,7 @@ import (
 //	    owners whose rights are not in the topology (outside_owner.go)
 //	    MQTT sessions and retained messages (devices.go)
 //	    streams: their ops, settings and files, gateway.MsgStream, and chunks in gateway.MsgFetch
+//	    AMQP 1.0: sections in the content of a message (entry.WithSections), and gateway.MsgReclaim
 //	    streams (stream.go)
 const FormatLevel = 4
 
@@ -75,6 +76,9 @@ const ReleaseLevel = 4
 // ReadLeaseLevel is the format level from which a leader may answer under its read lease. Every broker
 // then waits for former leases after it has won an election.
 const ReadLeaseLevel = 4
+
+// AMQP10Level is the format level from which clients may speak AMQP 1.0.
+const AMQP10Level = 4
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

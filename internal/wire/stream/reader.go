@@ -33,6 +33,13 @@ type Reader struct {
 // descriptor. Deadlines and Close work as usual.
 func (r *Reader) Open(from io.Reader) { r.source, r.slot = newSource(from), noSlot{} }
 
+// TakeOver takes the unread bytes of another Reader of the same stream, which is not used again.
+// REQUIRES: r has read nothing.
+func (r *Reader) TakeOver(from *Reader) {
+	r.buffer, r.start, r.end, from.buffer = from.buffer, from.start, from.end, nil
+	r.received.Store(from.Received())
+}
+
 // SetSlot gives the Reader a slot (a permission to run), which it releases while it waits for data.
 // The Reader also releases and retakes the slot before each read, so that a busy peer can't monopolize
 // the slot. The caller must hold the slot when it calls SetSlot, and holds it again after every Fill.

@@ -37,7 +37,10 @@ type connection struct {
 
 // serve runs a connection, from the protocol header until the socket closes.
 func (c *connection) serve(ctx context.Context, name string) {
-	if err := c.handshake(ctx, name); err != nil {
+	if err := c.handshake(ctx, name); err == errAMQP10 {
+		c.server.config.AMQP10(ctx, c.socket.Conn, c.socket.Input)
+		return
+	} else if err != nil {
 		if !errors.Is(err, errNoLogin) {
 			c.socket.LogRefusal(c.log, err)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
 
 const (
@@ -32,6 +33,9 @@ const (
 // errNoLogin is returned when a client leaves after connection.start. The command line does that to
 // learn the broker's ports.
 var errNoLogin = errors.New("the client left without a login")
+
+// errAMQP10 is returned for a client of another server.
+var errAMQP10 = errors.New("the client speaks AMQP 1.0")
 
 // session holds the parameters negotiated in the handshake.
 type session struct {
@@ -125,6 +129,9 @@ func (c *connection) handshake(ctx context.Context, name string) error {
 	}
 	if err := c.reader.ProtocolHeader(); err != nil {
 		if errors.Is(err, amqp.ErrProtocolHeader) {
+			if header := string(c.reader.Unread()[:len(amqp10.SASLHeader)]); c.server.config.AMQP10 != nil && (header == amqp10.SASLHeader || header == amqp10.ProtocolHeader) {
+				return errAMQP10
+			}
 			c.socket.Conn.Write([]byte(amqp.ProtocolHeader))
 			c.awaitClose()
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/stream"
 )
 
 // Config configures a Server.
@@ -28,6 +29,8 @@ type Config struct {
 	// ClientAddresses returns the URLs at which the given client can reach the cluster's brokers. It
 	// returns no URLs for a standalone broker, and must not block.
 	ClientAddresses func(client net.Addr) []any
+	// AMQP10 serves a client whose input begins with a protocol header of AMQP 1.0. It may be nil.
+	AMQP10 func(context.Context, net.Conn, *stream.Reader)
 }
 
 // Server serves AMQP connections.

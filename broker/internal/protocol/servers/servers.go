@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp10server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/stompserver"
@@ -53,6 +54,10 @@ func Start(c Config) All {
 			})
 		}
 	}
+	c.AMQP.AMQP10 = (&amqp10server.Server{
+		Transport: t, Broker: c.MQTT.Broker, Version: c.AMQP.Version, Authenticate: c.AMQP.Authenticate, Mechanisms: c.AMQP.Mechanisms,
+		AnonymousUser: settings.MQTT.User, AnonymousPassword: settings.MQTT.Password, IdleTimeout: c.AMQP.Heartbeat, MaxMessage: c.MQTT.MaxMessage,
+	}).Serve
 	amqp := amqp091.New(t, c.AMQP)
 	serve(amqp, listeners.AMQP, listeners.AMQPS)
 

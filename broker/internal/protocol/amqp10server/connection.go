@@ -1,0 +1,210 @@
+package amqp10server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+	"github.com/mirrormq/mirrormq/internal/wire/stream"
+)
+
+// connection is a client's connection. The goroutine that runs connection.serve is called the reader.
+type connection struct {
+	transport.Conn
+
+	// These fields are constant after the handshake.
+	server                      *Server
+	mechanism, container, vhost string
+	frameSize                   int // of the frames that the broker sends
+
+	frame    amqp10.Frame // the current one
+	sessions [maxSessions]*session
+	numbers  map[uint16]bool // of the open channels
+	number   uint16          // the last one given
+	decoder  convert.Decoder
+	route    []byte // the exchange and the key of a message that names them itself
+
+	alarmed   atomic.Bool           // an alarm blocks publishers
+	attention atomic.Bool           // the reader must call attend
+	fatal     atomic.Pointer[fault] // why the reader has closed the connection
+	closed    atomic.Bool           // the broker has sent close, so no frame may follow
+}
+
+// errClosed ends the reader's loop after the client's close.
+var errClosed = errors.New("closed")
+
+func (c *connection) serve(ctx context.Context, socket net.Conn, input *stream.Reader) {
+	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
+	if c.Input.TakeOver(input); err == nil {
+		err = c.handshake(ctx)
+	}
+	if err != nil {
+		c.Refuse(err)
+		return
+	}
+	ctx = c.Begin(ctx)
+	plain := &link{conn: c}
+	if err = plain.openChannel(); err == nil {
+		c.Plain = plain.Channel
+		err = c.read(ctx)
+	} else {
+		c.close(c.explain(err))
+	}
+	for _, s := range c.sessions {
+		if s != nil {
+			s.dropParts()
+		}
+	}
+	c.Finish(err)
+	for _, s := range c.sessions { // The writer has ended.
+		if s != nil {
+			s.out.dropBacklog(nil)
+		}
+	}
+	c.Leave()
+}
+
+// read handles frames. It returns nil if the connection ends in order.
+func (c *connection) read(ctx context.Context) error {
+	for {
+		if c.attention.Load() && c.State() == messaging.Running {
+			c.attend(ctx)
+		}
+		size, err := c.frame.Cut(c.Input.Unread(), maxFrame)
+		switch c.Input.Discard(size); {
+		case err != nil:
+			c.close(faultf(ofConnection, "connection:framing-error", "%v", err))
+			return nil
+		case !c.Admit(c.next(size), size):
+			return nil
+		case size == 0:
+			if err := c.Await(); err != nil {
+				return err
+			}
+		case c.handle(ctx) == errClosed:
+			return nil
+		}
+	}
+}
+
+func (c *connection) next(size int) transport.Next {
+	switch {
+	case size == 0 || c.frame.Descriptor == amqp10.Disposition:
+		return transport.Settlement
+	case c.frame.Descriptor == amqp10.Transfer:
+		return transport.Message
+	}
+	return transport.Request
+}
+
+// handle handles the current frame, and reports its error. It returns errClosed or nil.
+func (c *connection) handle(ctx context.Context) error {
+	f, running := &c.frame, c.State() == messaging.Running
+	var s *session
+	if f.Channel < maxSessions {
+		s = c.sessions[f.Channel]
+	}
+	switch {
+	case f.Descriptor == amqp10.Close:
+		if c.AwaitStored(); running { // The client gets the outcomes of its last messages.
+			c.Farewell = appendClose(nil, nil)
+		}
+		return errClosed
+	case f.Descriptor == 0, !running && (f.Descriptor != amqp10.Transfer || s == nil):
+	case f.Type != amqp10.FrameAMQP:
+		c.close(faultf(ofConnection, "connection:framing-error", "a frame has the type %d", f.Type))
+	case f.Channel >= maxSessions:
+		c.close(faultf(ofConnection, "connection:framing-error", "channel number (%d) exceeds maximum channel number (%d)", f.Channel, maxSessions-1))
+	case s == nil && f.Descriptor == amqp10.Begin:
+		c.begin()
+	case s == nil || f.Descriptor == amqp10.Begin:
+		c.close(faultf(ofConnection, "illegal-state", "the performative %#x is not expected on channel %d", f.Descriptor, f.Channel))
+	default:
+		if l, err := s.handle(ctx, f); err != nil && running {
+			s.report(ctx, l, c.explain(err))
+		}
+	}
+	return nil
+}
+
+// close ends the connection because of an error.
+func (c *connection) close(f *fault) {
+	c.Flush()
+	c.fatal.Store(f)
+	c.Fail(amqp.NotAllowed("%v", f))
+}
+
+func appendClose(dst []byte, f *fault) []byte {
+	return amqp10.NewFrame(dst, amqp10.FrameAMQP, 0, amqp10.Close).Encoded(f.encoded()).EndFrame()
+}
+
+// inTurn queues output behind the deliveries so far.
+func (c *connection) inTurn(encode messaging.Encode) {
+	c.SendInTurn(func(dst []byte) []byte {
+		if c.closed.Load() {
+			return dst
+		}
+		return encode(dst)
+	})
+}
+
+// callAttend makes the reader call attend. Safe from any goroutine.
+func (c *connection) callAttend() {
+	c.attention.Store(true)
+	c.Socket.Interrupt()
+}
+
+// attend ends the links that have failed meanwhile, and follows the alarms. It costs O(links).
+func (c *connection) attend(ctx context.Context) {
+	c.attention.Store(false)
+	for _, s := range c.sessions {
+		if s == nil {
+			continue
+		}
+		for _, l := range s.links {
+			if f := l.failure.Load(); f != nil && !l.detached {
+				s.report(ctx, l, f)
+			}
+		}
+		if !s.ended && s.shut != s.mustShut() {
+			s.sendFlow(nil)
+		}
+	}
+}
+
+// peer implements messaging.Peer. Its methods must not use connection.Connection, which may not be set yet.
+type peer struct {
+	*transport.Socket
+	c *connection
+}
+
+func (p peer) Describe(d *apitypes.Connection) {
+	d.Protocol, d.AuthMechanism, d.ContainerID = "AMQP 1-0", p.c.mechanism, p.c.container
+	p.DescribeTLS(d)
+}
+
+func (peer) AppendHeartbeat(dst []byte) []byte {
+	return amqp10.AppendFrameHeader(dst, amqp10.FrameAMQP, 0)
+}
+
+// AppendBlocked makes the reader close or open the windows.
+func (p peer) AppendBlocked(dst []byte, reason string) []byte {
+	p.c.alarmed.Store(reason != "")
+	p.c.callAttend()
+	return dst
+}
+
+func (p peer) AppendClose(dst []byte, e *amqp.Error) []byte {
+	p.c.closed.Store(true)
+	if f := p.c.fatal.Load(); f != nil {
+		return appendClose(dst, f)
+	}
+	return appendClose(dst, faultOf(e))
+}

@@ -1,0 +1,87 @@
+package amqp10server
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+)
+
+// scope says what an error ends.
+type scope uint8
+
+const (
+	ofLink scope = iota
+	ofSession
+	ofConnection
+)
+
+// maxDescription keeps a frame with an error within the 512 bytes that every client accepts.
+const maxDescription = 350
+
+// fault is an error of section 2.8.14.
+type fault struct {
+	scope                  scope
+	condition, description string
+}
+
+func (f *fault) Error() string { return f.condition + ": " + f.description }
+
+func faultf(ends scope, condition, format string, args ...any) *fault {
+	description := fmt.Sprintf(format, args...)
+	return &fault{ends, "amqp:" + condition, strings.ToValidUTF8(description[:min(len(description), maxDescription)], "?")}
+}
+
+// encoded returns the error as a field, or nil for a nil fault.
+func (f *fault) encoded() []byte {
+	if f == nil {
+		return nil
+	}
+	return amqp10.NewComposite(nil, amqp10.Error).Symbol(f.condition).Text(f.description).End()
+}
+
+// faultOf translates an error of package messaging.
+func faultOf(e *amqp.Error) *fault {
+	ends, condition := ofLink, "internal-error"
+	switch e.Code {
+	case amqp.CodeNotFound:
+		condition = "not-found"
+	case amqp.CodeResourceLocked:
+		condition = "resource-locked"
+	case amqp.CodePreconditionFailed:
+		if condition = "precondition-failed"; strings.Contains(e.Text, "user_id property") {
+			ends, condition = ofSession, "unauthorized-access"
+		}
+	case amqp.CodeAccessRefused:
+		ends, condition = ofSession, "unauthorized-access"
+	case amqp.CodeNotAllowed:
+		condition = "not-allowed"
+	case amqp.CodeResourceError:
+		condition = "resource-limit-exceeded"
+	case amqp.CodeNotImplemented:
+		condition = "not-implemented"
+	case amqp.CodeConnectionForced:
+		ends, condition = ofConnection, "connection:forced"
+	}
+	_, reason, _ := strings.Cut(e.Text, " - ")
+	return faultf(ends, condition, "%s", reason)
+}
+
+// explain returns the fault for any error.
+func (c *connection) explain(err error) *fault {
+	if f, is := errors.AsType[*fault](err); is {
+		return f
+	}
+	if e := c.Explain("AMQP 1.0", err); e != nil {
+		return faultOf(e)
+	}
+	return faultf(ofConnection, "connection:forced", "the client has left")
+}
+
+// hasCode reports whether err is an error of package messaging with the reply code.
+func hasCode(err error, code uint16) bool {
+	e, is := errors.AsType[*amqp.Error](err)
+	return is && e.Code == code
+}

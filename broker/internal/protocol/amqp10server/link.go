@@ -1,0 +1,193 @@
+package amqp10server
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+)
+
+// The values of snd-settle-mode and rcv-settle-mode.
+const (
+	modeUnsettled = 0
+	modeSettled   = 1
+	modeMixed     = 2
+	modeSecond    = 1
+)
+
+// link is a client's link. The reader owns it, except where its parts say otherwise.
+type link struct {
+	*messaging.Channel // nil if the link was refused early
+	transport.Requests
+
+	// These fields are constant once the link is attached.
+	conn     *connection
+	session  *session
+	handle   uint32
+	number   uint16 // the channel's
+	name     string
+	consumes bool   // the client receives
+	settled  bool   // all messages are settled by their sender
+	own      string // the queue that is deleted with the link, or ""
+
+	detached bool                  // the broker has sent detach, and waits for the client's
+	failure  atomic.Pointer[fault] // what another goroutine has found
+	incoming
+	outgoing
+}
+
+// attach handles the client's attach. It answers even if it fails, because only an attached link can be refused.
+func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
+	l := &link{
+		conn: s.conn, session: s, name: strings.ToValidUTF8(string(f[0].Bytes), "?"), handle: f[1].Or(maxLinks), consumes: f[2].IsTrue(),
+		settled: f[3].Or(modeMixed) == modeSettled,
+	}
+	switch {
+	case l.handle >= maxLinks:
+		return nil, faultf(ofConnection, "connection:framing-error", "link handle value (%d) exceeds maximum link handle value (%d)", l.handle, maxLinks-1)
+	case s.links[l.handle] != nil:
+		return nil, faultf(ofSession, "session:handle-in-use", "handle %d is already associated with a link", l.handle)
+	}
+	s.links[l.handle] = l
+	// The client's fields alias the input, which stays unchanged while the reader waits for a request.
+	source, target, mode := f[5].Encoded(), f[6].Encoded(), uint8(f[3].Or(modeMixed))
+	err := l.openChannel()
+	switch {
+	case err != nil && l.consumes:
+		source = nil
+	case err != nil:
+		target = nil
+	case l.consumes:
+		if source, err = l.attachSource(ctx, f); !l.settled {
+			mode = modeUnsettled
+		}
+	default:
+		target, err = l.attachTarget(ctx, f)
+	}
+	s.conn.inTurn(func(dst []byte) []byte {
+		b := s.frame(dst, amqp10.Attach).Text(l.name).Uint(l.handle).Bool(!l.consumes).Ubyte(mode).Ubyte(0).Encoded(source).Encoded(target).Null(2)
+		if l.consumes {
+			return b.Uint(0).EndFrame()
+		}
+		return b.Null(1).Ulong(uint64(s.conn.server.MaxMessage)).EndFrame()
+	})
+	if err == nil && !l.consumes {
+		s.sendFlow(l)
+	}
+	return l, err
+}
+
+func (l *link) openChannel() (err error) {
+	c := l.conn
+	for c.number++; c.number == 0 || c.numbers[c.number]; { // The limits on sessions and links leave numbers free.
+		c.number++
+	}
+	if l.Channel, err = c.OpenChannel(c.number, sink{link: l}); err == nil {
+		l.number = c.number
+		base.Put(&c.numbers, l.number, true)
+	}
+	return err
+}
+
+// finish takes the result of a request's method, waits for the request, and returns its error.
+func (l *link) finish(err error) error { return l.Finish(l.Channel, err) }
+
+// detach releases the link and sends detach, unless the broker has done so.
+func (l *link) detach(ctx context.Context, f *fault, closed bool) {
+	if l.detached {
+		return
+	}
+	s := l.session
+	s.release(ctx, l)
+	l.conn.inTurn(func(dst []byte) []byte {
+		s.out.dropBacklog(l)
+		return s.out.resume(s.frame(dst, amqp10.Detach).Uint(l.handle).Bool(closed).Encoded(f.encoded()).EndFrame())
+	})
+}
+
+// release requeues the links' unsettled messages, and deletes the queues that they own.
+func (s *session) release(ctx context.Context, links ...*link) {
+	var open []*link
+	for _, l := range links {
+		if !l.detached && l.Channel != nil {
+			open = append(open, l)
+		}
+		l.detached = true
+	}
+	for _, l := range open {
+		l.dropParts()
+		l.Await()
+		if l.awaitsOutcomes() {
+			s.conn.AwaitStored()
+		}
+		l.Close(func(dst []byte) []byte { return dst })
+	}
+	for _, l := range open {
+		l.Await()
+		l.Forget()
+		delete(s.conn.numbers, l.number)
+		if l.own != "" { // If this fails, the queue goes with the connection.
+			_ = s.conn.Plain.DeleteQueue(ctx, l.own, false, false, func(uint32) {})
+			s.conn.Plain.Await()
+		}
+	}
+	s.unsettled.dropDetached()
+}
+
+// fail makes the reader end the link. Safe from any goroutine.
+func (l *link) fail(f *fault) {
+	l.failure.CompareAndSwap(nil, f)
+	l.conn.callAttend()
+}
+
+// declareOwn declares a queue with a generated name, which lasts as long as the link.
+func (l *link) declareOwn(ctx context.Context) error {
+	spec := messaging.QueueSpec{Exclusive: true, SkipCounts: true, Arguments: amqp.Table{"x-queue-type": "classic"}}
+	return l.finish(l.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { l.own = q.Name }))
+}
+
+// declareMissing declares the queue of an address of version 1, unless it exists with any settings.
+func (l *link) declareMissing(ctx context.Context, name string, terminus *amqp10.Fields) error {
+	spec := messaging.QueueSpec{Name: name, Passive: true, SkipCounts: true}
+	err := l.finish(l.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {}))
+	if hasCode(err, amqp.CodeResourceLocked) { // Anybody may send to an exclusive queue. A consumer is refused later.
+		return nil
+	}
+	if hasCode(err, amqp.CodeNotFound) {
+		spec.Passive, spec.Durable = false, terminus[1].Or(0) > 0
+		err = l.finish(l.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {}))
+	}
+	return err
+}
+
+// dynamicTerminus returns the source or the target that names a link's own queue.
+func dynamicTerminus(descriptor uint64, queue, capability string) []byte {
+	policy, start := amqp10.BeginCompound(nil)
+	policy = amqp10.NewComposite(amqp10.AppendSymbol(policy, "lifetime-policy"), amqp10.DeleteOnClose).End()
+	b := amqp10.NewComposite(nil, descriptor).Text(queueAddress(queue)).Uint(0).Symbol("link-detach").Uint(0).Bool(true).Encoded(amqp10.EndMap(policy, start, 1))
+	if descriptor == amqp10.Source {
+		b = b.Symbol("move").Null(3)
+	}
+	return b.Symbols(capability).End()
+}
+
+// sink implements messaging.Sink. The files incoming.go and outgoing.go have its other methods.
+type sink struct {
+	transport.Unused
+	*link
+}
+
+func (s sink) AppendCancelled(dst []byte, _ string) []byte {
+	s.fail(faultf(ofLink, "resource-deleted", "the queue is deleted, or the consumer has held a message beyond its timeout"))
+	return dst
+}
+
+func (s sink) AppendClose(dst []byte, e *amqp.Error) []byte {
+	s.fail(faultOf(e))
+	return dst
+}

@@ -1,0 +1,227 @@
+package amqp10server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// The capabilities with which a client asks for a queue of its own.
+const (
+	temporaryQueue = "temporary-queue"
+	volatileQueue  = "rabbitmq:volatile-queue" // for direct replies
+)
+
+// outgoing is the part of a link on which the client receives. The writer owns it.
+type outgoing struct {
+	large transfer // continues a large body
+	after []byte   // follows that body
+}
+
+// unsettled maps a session's delivery ids to the deliveries of its links' channels. The writer adds, and the reader removes.
+type unsettled struct {
+	sync.Mutex
+	byID  map[uint32]delivered
+	taken []delivered // owned by the reader
+}
+
+type delivered struct {
+	link *link
+	tag  uint64
+}
+
+// take removes the deliveries first…last. The result is valid until the next call.
+func (u *unsettled) take(first, last uint32) []delivered {
+	u.Lock()
+	defer u.Unlock()
+	u.taken = u.taken[:0]
+	remove := func(id uint32) {
+		if d, ok := u.byID[id]; ok && id-first <= last-first {
+			u.taken = append(u.taken, d)
+			delete(u.byID, id)
+		}
+	}
+	if uint64(last-first) >= uint64(len(u.byID)) {
+		for _, id := range slices.Sorted(maps.Keys(u.byID)) {
+			remove(id)
+		}
+		return u.taken
+	}
+	for id := first; id != last+1; id++ {
+		remove(id)
+	}
+	return u.taken
+}
+
+func (u *unsettled) dropDetached() {
+	u.Lock()
+	defer u.Unlock()
+	maps.DeleteFunc(u.byID, func(_ uint32, d delivered) bool { return d.link.detached })
+}
+
+// attachSource attaches a link on which the client receives. It returns the source for the answer.
+func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer []byte, err error) {
+	var source amqp10.Fields
+	attach[5].Composite(&source)
+	spec := messaging.ConsumerSpec{NoAck: l.settled, Puller: sink{link: l}, Arguments: amqp.Table{}}
+	if len(l.name) <= 255 {
+		spec.Tag = l.name
+	}
+	if priority, ok := amqp.Integer(convert.ToField(attach[13].Lookup("rabbitmq:priority"))); ok {
+		spec.Arguments["x-priority"] = priority
+	}
+	switch dynamic := source[4].IsTrue(); {
+	case attach[4].Or(0) == modeSecond:
+		err = faultf(ofLink, "not-implemented", "rcv-settle-mode second is not supported")
+	case dynamic && source[10].Has(volatileQueue):
+		spec.Queue = "amq.rabbitmq.reply-to"
+	case dynamic:
+		err = l.declareOwn(ctx)
+		spec.Queue, answer = l.own, dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
+	default:
+		if spec.Queue, err = l.findSource(ctx, &source); err == nil {
+			answer, err = l.describeSource(&source, &spec)
+		}
+	}
+	if err == nil {
+		err = l.finish(l.Consume(ctx, spec, func(string) {}))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if answer == nil {
+		answer = dynamicTerminus(amqp10.Source, l.ReplyQueue(), volatileQueue)
+	}
+	return answer, nil
+}
+
+// findSource returns the queue of a source. For an exchange, it binds a queue of the link's own.
+func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue string, err error) {
+	a, _, bad := parseAddress(source[0].Bytes, nil)
+	switch {
+	case bad != nil:
+		return "", bad
+	case a.declares:
+		return string(a.key), l.declareMissing(ctx, string(a.key), source)
+	case a.isQueue:
+		return string(a.key), nil
+	case len(a.exchange) == 0 || string(source[0].Bytes[:min(len(source[0].Bytes), 11)]) == "/exchanges/":
+		return "", faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[0].Bytes)
+	}
+	if err = l.conn.MayBind(string(a.exchange), string(a.key)); err == nil {
+		err = l.declareOwn(ctx)
+	}
+	if err == nil {
+		err = l.finish(l.Bind(ctx, topology.Binding{Vhost: l.conn.vhost, Source: string(a.exchange), Destination: l.own, RoutingKey: string(a.key)}, func() {}))
+	}
+	return l.own, err
+}
+
+// describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.
+func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) (answer []byte, err error) {
+	var applied []byte
+	mode := "move"
+	if _, notStream := l.FindStream(spec.Queue, topology.Read); notStream == nil {
+		mode = "copy"
+		applied, err = applyFilters(source[7], spec)
+	}
+	released := amqp10.NewComposite(nil, amqp10.Released).End()
+	return amqp10.NewComposite(nil, amqp10.Source).Text(string(source[0].Bytes)).Uint(source[1].Or(0)).Null(4).Symbol(mode).Encoded(applied).
+		Encoded(released).Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), err
+}
+
+// dispose handles the client's disposition.
+func (s *session) dispose(f *amqp10.Fields) error {
+	var state amqp10.Fields
+	first, settled, descriptor := f[1].Or(0), f[3].IsTrue(), f[4].Composite(&state)
+	last, outcome := f[2].Or(first), messaging.Released
+	switch {
+	case !f[0].IsTrue(): // The client settles what it has sent.
+		return nil
+	case int32(last-first) < 0:
+		return faultf(ofSession, "invalid-field", "a disposition's last (%d) precedes its first (%d)", last, first)
+	case descriptor == amqp10.Accepted:
+		outcome = messaging.Acked
+	case descriptor == amqp10.Rejected, descriptor == amqp10.Modified && state[1].IsTrue():
+		outcome = messaging.Rejected
+	case descriptor == amqp10.Modified && state[0].IsTrue():
+		outcome = messaging.Requeued
+	case descriptor != amqp10.Released && descriptor != amqp10.Modified && !settled: // This is no outcome yet.
+		return nil
+	}
+	for _, d := range s.unsettled.take(first, last) {
+		if d.link.Await(); d.link.IsOpen() {
+			_ = d.link.Settle(d.tag, false, outcome) // It fails only for a delivery that has timed out.
+		}
+	}
+	if !settled {
+		outcome := f[4].Encoded()
+		s.conn.inTurn(func(dst []byte) []byte {
+			return s.frame(dst, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(outcome).EndFrame()
+		})
+	}
+	return nil
+}
+
+func (s sink) HasRoom() bool {
+	o := &s.session.out
+	o.stopped = o.stopped || !o.hasRoom()
+	return o.hasRoom()
+}
+
+func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]byte, bool) {
+	o := &s.session.out
+	if len(o.backlog) > 0 { // The answer must follow the link's last transfer.
+		if !slices.Contains(o.owed, s.link) {
+			o.owed = append(o.owed, s.link)
+		}
+		return dst, false
+	}
+	if s.conn.closed.Load() {
+		return dst, true
+	}
+	return o.beginFlow(dst).Uint(s.handle).Uint(count).Uint(credit).Null(1).Bool(drained).EndFrame(), true
+}
+
+func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
+	o, start := &s.session.out, len(dst)
+	t := o.beginDelivery(s.link)
+	if u := &s.session.unsettled; !s.settled {
+		u.Lock()
+		base.Put(&u.byID, t.id, delivered{s.link, d.Tag})
+		u.Unlock()
+	}
+	m := convert.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Sections: d.Sections, Body: d.Body}
+	if t.more = d.LargeBody != nil; t.more {
+		m.Body = d.LargeBody
+	}
+	dst = o.appendHead(dst, t)
+	payload := len(dst)
+	dst, after := convert.AppendDelivery(dst, &m, d.Redelivered)
+	if t.more {
+		s.large, s.after = transfer{link: s.link, id: t.id}, append(s.after[:0], after...)
+	} else {
+		dst = append(append(dst, d.Body...), after...)
+	}
+	return o.endTransfer(dst, start, payload, t)
+}
+
+func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
+	o, t, size := &s.session.out, s.large, s.conn.frameSize-transferOverhead
+	n := min(len(rest), size)
+	t.more = n < len(rest)
+	head := o.appendHead(dst, t)
+	frame := append(head, rest[:n]...)
+	if !t.more {
+		frame, s.after = append(frame, s.after...), nil
+	}
+	return o.endTransfer(frame, len(dst), len(head), t), n
+}

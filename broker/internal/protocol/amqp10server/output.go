@@ -1,0 +1,128 @@
+package amqp10server
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+)
+
+// transferOverhead bounds the bytes of a transfer's frame without its payload.
+const transferOverhead = 48
+
+// output is the part of a session that the connection's writer owns. The ids wrap around.
+type output struct {
+	session          *session
+	next, limit      uint32 // the ids of the next transfer, and of the first one beyond the client's window
+	nextDelivery     uint32
+	incoming, window uint32 // as the broker has last announced them
+
+	backlog []waitingFrame // transfers beyond the client's window; their bytes count as held memory
+	stopped bool           // a delivery has found no room
+	owed    []*link        // the links whose credit is answered after the backlog
+}
+
+type waitingFrame struct {
+	of    *link
+	bytes []byte
+}
+
+func (o *output) hasRoom() bool { return len(o.backlog) == 0 && int32(o.limit-o.next) > 0 }
+
+// beginFlow appends the fields of a flow that concern the session.
+func (o *output) beginFlow(dst []byte) amqp10.Builder {
+	return o.session.frame(dst, amqp10.Flow).Uint(o.incoming).Uint(o.window).Uint(o.next).Uint(math.MaxInt32)
+}
+
+// setLimit takes the client's new window, and appends what has waited for it.
+func (o *output) setLimit(dst []byte, limit uint32) []byte {
+	for o.limit = limit; len(o.backlog) > 0 && int32(o.limit-o.next) > 0; o.next++ {
+		dst = append(dst, o.backlog[0].bytes...)
+		o.session.conn.Hold(-len(o.backlog[0].bytes))
+		o.backlog[0], o.backlog = waitingFrame{}, o.backlog[1:]
+	}
+	return o.resume(dst)
+}
+
+// resume lets the answers and the deliveries go on that the backlog or the window has stopped.
+func (o *output) resume(dst []byte) []byte {
+	if len(o.backlog) > 0 {
+		return dst
+	}
+	owed := o.owed
+	o.owed = nil
+	for _, l := range owed {
+		dst = l.ResumeCredit(dst)
+	}
+	if o.stopped && o.hasRoom() {
+		o.stopped = false
+		o.session.conn.Resume()
+	}
+	return dst
+}
+
+// dropBacklog drops the waiting transfers of a link, or with nil those of all links.
+func (o *output) dropBacklog(of *link) {
+	o.backlog = slices.DeleteFunc(o.backlog, func(f waitingFrame) bool {
+		dropped := of == nil || f.of == of
+		if dropped {
+			o.session.conn.Hold(-len(f.bytes))
+		}
+		return dropped
+	})
+}
+
+// transfer describes the frames that carry a message, or a part of one.
+type transfer struct {
+	link  *link
+	id    uint32 // the delivery's; it also serves as the delivery's tag
+	first bool   // the frame begins the message
+	more  bool   // another frame of the message follows
+}
+
+// beginDelivery returns the first transfer of a link's next message.
+func (o *output) beginDelivery(l *link) transfer {
+	o.nextDelivery++
+	return transfer{link: l, id: o.nextDelivery - 1, first: true}
+}
+
+// appendHead appends a transfer's frame without its payload.
+func (o *output) appendHead(dst []byte, t transfer) []byte {
+	b := o.session.frame(dst, amqp10.Transfer).Uint(t.link.handle).Uint(t.id)
+	if t.first {
+		var tag [4]byte
+		binary.BigEndian.PutUint32(tag[:], t.id)
+		b = b.Binary(tag[:]).Uint(0).Bool(t.link.settled)
+	} else {
+		b = b.Null(3)
+	}
+	return b.Bool(t.more).End()
+}
+
+// endTransfer ends the frame that appendHead has begun at dst[start:], and whose payload begins at dst[payload:].
+// It splits a frame that is too large, and moves what exceeds the client's window to the backlog.
+func (o *output) endTransfer(dst []byte, start, payload int, t transfer) []byte {
+	if size := o.session.conn.frameSize; len(dst)-start > size {
+		rest := slices.Clone(dst[payload:])
+		for dst = dst[:start]; len(rest) > 0; t.first = false {
+			n, part := min(len(rest), size-transferOverhead), t
+			part.more = t.more || n < len(rest)
+			dst, rest = o.appendTransfer(dst, part, rest[:n]), rest[n:]
+		}
+		return dst
+	}
+	if dst = amqp10.EndFrame(dst, start); o.hasRoom() {
+		o.next++
+		return dst
+	}
+	o.backlog = append(o.backlog, waitingFrame{t.link, slices.Clone(dst[start:])})
+	o.session.conn.Hold(len(dst) - start)
+	return dst[:start]
+}
+
+// appendTransfer appends the frames for a payload.
+func (o *output) appendTransfer(dst []byte, t transfer, payload []byte) []byte {
+	head := o.appendHead(dst, t)
+	return o.endTransfer(append(head, payload...), len(dst), len(head), t)
+}

@@ -1,0 +1,45 @@
+package amqp10server
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/wire/stream"
+)
+
+// CompatibleVersion is the RabbitMQ version whose AMQP 1.0 clients can expect. They choose features by it.
+const CompatibleVersion = "4.2.5"
+
+// The limits that the broker announces.
+const (
+	maxFrame    = 128 << 10
+	maxSessions = 64
+	maxLinks    = 256 // in a session
+	// window is how many transfers a session may send, and also how many messages a link may send, until
+	// the broker has read half of them.
+	window = 2048
+)
+
+// Server serves connections of AMQP 1.0.
+type Server struct {
+	Transport *transport.Server
+	Broker    string // the broker's name
+	Version   string
+	// Authenticate checks a login. Mechanisms lists the configured SASL mechanisms; nil for the default.
+	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
+	Mechanisms   []string
+	// A client that chooses ANONYMOUS logs in with these.
+	AnonymousUser, AnonymousPassword string
+	// IdleTimeout is how long a client may be silent; 0 for no limit.
+	IdleTimeout time.Duration
+	MaxMessage  int // in bytes, with all sections
+}
+
+// Serve serves one connection until it has ended. It takes over the input, which begins with a protocol header.
+func (s *Server) Serve(ctx context.Context, socket net.Conn, input *stream.Reader) {
+	c := &connection{server: s}
+	c.serve(ctx, socket, input)
+}

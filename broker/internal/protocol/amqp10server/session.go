@@ -1,0 +1,158 @@
+package amqp10server
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+)
+
+// session is a client's session. The reader owns it, except for the fields out and unsettled.
+type session struct {
+	conn    *connection
+	channel uint16
+	links   map[uint32]*link
+	ended   bool // the broker has sent end, and waits for the client's
+
+	// The ids of the next transfer from the client, and of the first one beyond all windows that were announced.
+	nextIncoming, incomingLimit uint32
+	publishes                   bool // the client has sent a message for a queue
+	shut                        bool // the last announced window is 0, because of an alarm
+
+	out       output
+	unsettled unsettled
+}
+
+// begin handles the client's begin.
+func (c *connection) begin() {
+	f := &c.frame.Fields
+	s := &session{conn: c, channel: c.frame.Channel, links: make(map[uint32]*link), nextIncoming: f[1].Or(0)}
+	s.incomingLimit, s.out = s.nextIncoming+window, output{session: s, limit: min(f[2].Or(0), math.MaxInt32), incoming: s.nextIncoming, window: window}
+	c.sessions[s.channel] = s
+	c.inTurn(func(dst []byte) []byte {
+		return s.frame(dst, amqp10.Begin).Ushort(s.channel).Uint(0).Uint(window).Uint(math.MaxInt32).Uint(maxLinks - 1).EndFrame()
+	})
+}
+
+func (s *session) frame(dst []byte, performative uint64) amqp10.Builder {
+	return amqp10.NewFrame(dst, amqp10.FrameAMQP, s.channel, performative)
+}
+
+// handle handles a frame. With an error it returns the link that the frame is about, or nil.
+func (s *session) handle(ctx context.Context, f *amqp10.Frame) (*link, error) {
+	switch {
+	case f.Descriptor == amqp10.End:
+		s.end(ctx, nil)
+		s.conn.sessions[s.channel] = nil
+	case s.ended:
+	case f.Descriptor == amqp10.Transfer:
+		return s.transfer(ctx, f)
+	case f.Descriptor == amqp10.Disposition:
+		return nil, s.dispose(&f.Fields)
+	case f.Descriptor == amqp10.Flow:
+		return s.flow(&f.Fields)
+	case f.Descriptor == amqp10.Attach:
+		return s.attach(ctx, &f.Fields)
+	case f.Descriptor == amqp10.Detach:
+		l, err := s.link(f.Fields[0])
+		if err == nil {
+			l.detach(ctx, nil, f.Fields[1].IsTrue())
+			delete(s.links, l.handle)
+		}
+		return nil, err
+	default:
+		return nil, faultf(ofConnection, "not-implemented", "the performative %#x is not expected", f.Descriptor)
+	}
+	return nil, nil
+}
+
+func (s *session) link(handle amqp10.Value) (*link, error) {
+	if l := s.links[handle.Or(maxLinks)]; l != nil {
+		return l, nil
+	}
+	return nil, faultf(ofSession, "session:unattached-handle", "no link has the handle %d", handle.Uint())
+}
+
+// report ends what a fault concerns. The link may be nil.
+func (s *session) report(ctx context.Context, l *link, f *fault) {
+	if f.scope == ofConnection {
+		s.conn.close(f)
+		return
+	}
+	s.conn.AwaitStored() // The client gets the outcomes of its earlier messages.
+	if f.scope == ofLink && l != nil {
+		s.conn.Log.Info("link closed", "channel", s.channel, "link", l.name, "err", f)
+		l.detach(ctx, f, true)
+	} else {
+		s.conn.Log.Info("session ended", "channel", s.channel, "err", f)
+		s.end(ctx, f)
+	}
+}
+
+// end closes all links, and sends end, unless the broker has done so.
+func (s *session) end(ctx context.Context, f *fault) {
+	if s.ended {
+		return
+	}
+	s.ended = true
+	s.release(ctx, slices.Collect(maps.Values(s.links))...)
+	s.links = nil
+	s.conn.inTurn(func(dst []byte) []byte {
+		s.out.dropBacklog(nil)
+		return s.frame(dst, amqp10.End).Encoded(f.encoded()).EndFrame()
+	})
+}
+
+// dropParts forgets the messages that have partly arrived.
+func (s *session) dropParts() {
+	for _, l := range s.links {
+		l.dropParts()
+	}
+}
+
+// mustShut reports whether an alarm stops the session. The client may still consume on it.
+func (s *session) mustShut() bool { return s.publishes && s.conn.alarmed.Load() }
+
+// sendFlow announces a new window, and new credit for a link on which the client sends. The link may be nil.
+func (s *session) sendFlow(l *link) {
+	incoming, room := s.nextIncoming, uint32(0)
+	if s.shut = s.mustShut(); !s.shut {
+		room, s.incomingLimit = window, incoming+window
+	}
+	var count uint32
+	if l != nil {
+		count, l.credit = l.count, window
+	}
+	s.conn.inTurn(func(dst []byte) []byte {
+		s.out.incoming, s.out.window = incoming, room
+		flow := s.out.beginFlow(dst)
+		if l != nil {
+			flow = flow.Uint(l.handle).Uint(count).Uint(window)
+		}
+		return flow.EndFrame()
+	})
+}
+
+// flow handles the client's flow.
+func (s *session) flow(f *amqp10.Fields) (*link, error) {
+	limit, echo := f[0].Or(0)+min(f[1].Or(0), math.MaxInt32), f[9].IsTrue()
+	s.conn.inTurn(func(dst []byte) []byte { return s.out.setLimit(dst, limit) })
+	if f[4].Kind == amqp10.Null {
+		if echo {
+			s.sendFlow(nil)
+		}
+		return nil, nil
+	}
+	l, err := s.link(f[4])
+	switch {
+	case err != nil || l.detached:
+	case l.consumes:
+		l.SetCredit(f[5].Or(0)+min(f[6].Or(0), math.MaxInt32/2), f[8].IsTrue(), echo)
+	case echo || f[5].Or(l.count) != l.count: // A sender may give up its credit by advancing its count.
+		l.count = f[5].Or(l.count)
+		s.sendFlow(l)
+	}
+	return l, err
+}

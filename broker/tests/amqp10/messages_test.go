@@ -1,0 +1,127 @@
+package amqp10
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"testing"
+	"time"
+
+	azure "github.com/Azure/go-amqp"
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+func TestMessagesOutlastWindowsAndCredit(t *testing.T) {
+	b, _, c := start(t)
+	c.sendRange(c.sender("/queues/q"), 1, 5000)
+	c.expectRange(c.receiver("/queues/q", azure.ReceiverOptions{Credit: 2000}), 1, 5000)
+	bt.AwaitEmpty(t, b, "q")
+}
+
+func TestTheBareMessageStaysTheSame(t *testing.T) {
+	b, old, _ := start(t)
+	old.Declare("s", amqp091.Table{"x-queue-type": "stream"})
+	c := connect(t, b, azure.ConnOptions{MaxFrameSize: 1000})
+	properties := &azure.MessageProperties{MessageID: uint64(7), Subject: new("s"), GroupSequence: new(uint32(3)), CreationTime: new(time.UnixMilli(1234567))}
+	for _, queue := range []string{"/queues/q", "/queues/s"} {
+		s, r := c.sender(queue), c.receiver(queue, azure.ReceiverOptions{})
+		for _, sent := range []*azure.Message{
+			{Properties: properties, ApplicationProperties: map[string]any{"x-a": uint16(1)}, Data: [][]byte{[]byte("one")}},
+			{Value: map[string]any{"k": "v"}, Footer: azure.Annotations{"x-sum": "f"}},
+			{Data: [][]byte{{1}, {2}}, Annotations: azure.Annotations{"x-opt-mine": uint64(9)}},
+			{Data: [][]byte{bytes.Repeat([]byte("large"), 60_000)}, Footer: azure.Annotations{"x-sum": "f"}},
+		} {
+			bt.Must(t, s.Send(c.context(), sent, nil))
+			got := c.next(r)
+			bt.Must(t, r.AcceptMessage(c.context(), got))
+			bare := func(m *azure.Message) []any {
+				return []any{m.Properties, m.ApplicationProperties, m.Data, m.Value, m.Footer, m.Annotations["x-opt-mine"]}
+			}
+			if !reflect.DeepEqual(bare(got), bare(sent)) || !got.Header.FirstAcquirer || got.Annotations["x-routing-key"] != queue[len("/queues/"):] {
+				t.Errorf("%s: got %.100v with %v, want %.100v", queue, bare(got), got.Annotations, bare(sent))
+			}
+		}
+	}
+}
+
+func TestPublishersLearnTheFateOfEachMessage(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("full", amqp091.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	anonymous := c.sender("")
+	for to, want := range map[string]azure.DeliveryState{
+		"/queues/q": &azure.StateAccepted{}, "/exchanges/amq.direct/none": &azure.StateReleased{}, "/queues/full": &azure.StateRejected{},
+		"/exchanges/none": &azure.StateRejected{}, "/wrong": &azure.StateRejected{},
+	} {
+		m := &azure.Message{Properties: &azure.MessageProperties{To: &to}, Data: [][]byte{[]byte("m")}}
+		if got := c.outcome(anonymous, m); reflect.TypeOf(got) != reflect.TypeOf(want) {
+			t.Errorf("%s: got %T, want %T", to, got, want)
+		}
+	}
+	old.ExpectQueue("q", "m")
+	_, err := c.NewSender(c.context(), "/queues/none", nil)
+	if e, is := errors.AsType[*azure.Error](err); !is || e.Condition != azure.ErrCondNotFound {
+		t.Errorf("got %v, want not-found", err)
+	}
+	c.sendRange(c.sender("/queues/q"), 1, 1)
+}
+
+func TestOutcomesCountAndDeadLetter(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("w", amqp091.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"})
+	bt.Must(t, c.sender("/queues/w").Send(c.context(), &azure.Message{Value: "v"}, nil))
+	r := c.receiver("/queues/w", azure.ReceiverOptions{})
+	bt.Must(t, r.ReleaseMessage(c.context(), c.next(r)))
+	m := c.next(r)
+	if m.Header.FirstAcquirer || m.Header.DeliveryCount != 0 {
+		t.Errorf("after a release: got %+v, want a count of 0", m.Header)
+	}
+	bt.Must(t, r.ModifyMessage(c.context(), m, &azure.ModifyMessageOptions{DeliveryFailed: true}))
+	if m = c.next(r); m.Header.DeliveryCount != 1 {
+		t.Errorf("after a failure: got %+v, want a count of 1", m.Header)
+	}
+	bt.Must(t, r.RejectMessage(c.context(), m, nil))
+	if m = c.next(c.receiver("/queues/q", azure.ReceiverOptions{})); m.Value != "v" || m.Annotations["x-opt-deaths"] == nil || m.Annotations["x-first-death-queue"] != "w" {
+		t.Errorf("got %v with %v, want a dead letter", m.Value, m.Annotations)
+	}
+}
+
+func TestAConsumerGetsOnlyItsCreditAndCanDrainIt(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("s", amqp091.Table{"x-queue-type": "stream"})
+	for _, queue := range []string{"/queues/q", "/queues/s"} {
+		s, r := c.sender(queue), c.receiver(queue, azure.ReceiverOptions{Credit: -1})
+		c.sendRange(s, 1, 1500)
+		bt.Must(t, r.IssueCredit(2))
+		c.expectRange(r, 1, 2)
+		if queue == "/queues/q" {
+			old.ExpectReady("q", 1498)
+		}
+		bt.Must(t, r.IssueCredit(2000))
+		c.expectRange(r, 3, 1500)
+		bt.Must(t, r.DrainCredit(c.context(), nil))
+		c.sendRange(s, 1501, 1501)
+		c.sendRange(s, 1502, 1502)
+		if m := r.Prefetched(); m != nil {
+			t.Fatalf("%s: got %q after the drain", queue, m.GetData())
+		}
+		bt.Must(t, r.IssueCredit(1))
+		c.expectRange(r, 1501, 1501)
+	}
+}
+
+func TestLinksOutliveTheLeader(t *testing.T) {
+	t.Parallel()
+	cluster := bt.StartFormedCluster(t, 3)
+	leader := cluster.Leader(1)
+	b := cluster.Brokers[cluster.Others(leader)[0]]
+	bt.NewClient(t, b).Declare("q", nil)
+	c := connect(t, b, azure.ConnOptions{})
+	s, r := c.sender("/queues/q"), c.receiver("/queues/q", azure.ReceiverOptions{Credit: 10})
+	c.sendRange(s, 1, 100)
+	c.expectRange(r, 1, 50)
+	cluster.Stop(leader)
+	c.sendRange(s, 101, 200)
+	c.expectRange(r, 51, 200)
+}
