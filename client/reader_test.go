@@ -100,17 +100,32 @@ func TestAReaderReportsRemovedMessagesAndAReplacedStream(t *testing.T) {
 	}
 	url := start(t)
 	direct, c := dial(t, url, quick()), dial(t, url, logged(t))
-	small := client.Queue{Name: "q", Type: client.StreamQueue, SegmentBytes: 1, MaxBytes: 1}
+	small := client.Queue{Name: "q", Type: client.StreamQueue, SegmentBytes: 1, MaxBytes: 300} // Each message is a segment.
 	declare(t, direct, small)
-	publish(t, direct, "q", "0", "1", "2", "3")
+	publish(t, direct, "q", "0")
+	slow := pull(t, c, client.ReaderConfig{From: client.First(), Prefetch: 1})
+	if _, err := slow(); err != nil {
+		t.Fatal(err)
+	}
+	large := strings.Repeat("x", 300<<10) // The broker reads no more than one of these ahead.
+	publish(t, direct, "q", large, large, large, large, large)
 	wait.For(t, "retention", func() bool {
 		info, err := direct.Inspect(deadline(t), "q")
-		return err == nil && info.Messages <= 1
+		return err == nil && info.Messages <= 2
 	})
 	next := pull(t, c, client.ReaderConfig{From: client.AtOffset(1)})
-	publish(t, direct, "q", "4")
+	publish(t, direct, "q", "6")
+	for read, missed := int64(1), int64(0); read+missed < 7; read++ {
+		r, err := slow()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if missed += r.Missed; r.Offset != read+missed || r.Offset == 6 && missed == 0 {
+			t.Fatalf("the slow reader is at offset %d, with %d read and %d missed; want a gap that adds up", r.Offset, read, missed)
+		}
+	}
 	r, err := next()
-	if err != nil || r.Offset < 3 || r.Missed != r.Offset-1 {
+	if err != nil || r.Offset < 4 || r.Missed != r.Offset-1 {
 		t.Fatalf("got %+v and error %v, want a late message, and the others since offset 1 as missed", r, err)
 	}
 	if err := direct.Delete(deadline(t), small); err != nil {

@@ -20,6 +20,8 @@ type delivery struct {
 	// isEnd marks the answer to Cancel, which is queued after the consumer's last delivery.
 	// Such a delivery has no message.
 	isEnd bool
+	// isMark says that a stream's consumer gets a mark instead of a message: see stream_marks.go.
+	isMark bool
 }
 
 // withCounts adds the headers that count a message's returns, as RabbitMQ's quorum queues do.

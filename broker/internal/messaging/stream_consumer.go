@@ -34,6 +34,7 @@ type streamConsumer struct {
 	filter chunks.Filter
 	chunks bool // each delivery is a chunk, not a message
 	start  *queueargs.StreamStart
+	marks  *marks
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
@@ -59,12 +60,12 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	if spec == nil {
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, time.Now())
 		switch {
-		case ch.globalPrefetch.Load() > 0:
-			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
-		case m.NoAck:
-			return nil, notForStreams("automatic acknowledgement", q)
 		case ch.prefetch.Load() == 0:
 			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
+		case m.NoAck:
+			return nil, amqp.NotImplemented("automatic acknowledgement not supported by stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
+		case ch.globalPrefetch.Load() > 0:
+			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
 		case refusal != nil:
 			return nil, refusal
 		}
@@ -72,6 +73,9 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	}
 	r := &streamConsumer{
 		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+	}
+	if !r.chunks {
+		r.marks = marksFor(m.Arguments)
 	}
 	r.context, r.end = context.WithCancel(ctx)
 	r.credit.Store(int64(spec.Credit))
@@ -87,6 +91,9 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	r := s.stream
 	if r.start != nil {
 		start, err := s.resolve(ctx, *r.start)
+		if err == nil {
+			err = r.marks.begin(ctx, s, &start)
+		}
 		if err != nil {
 			r.end()
 			return orNoSuchQueue(err, s.queue)
@@ -194,6 +201,9 @@ func (r *streamConsumer) content(d *delivery) entry.Content {
 	stored := r.batch[d.ref.Index]
 	if r.chunks {
 		return entry.Content{Body: stored}
+	}
+	if d.isMark {
+		return entry.Content{Properties: stored}
 	}
 	m := r.decoder.Decode(stored, int64(d.message))
 	if m.RoutingKey == nil { // The message came by the stream protocol.

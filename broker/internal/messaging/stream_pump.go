@@ -56,7 +56,7 @@ func (p *pump) run(ctx context.Context) {
 			}
 			continue
 		}
-		if !p.partial && p.reader.Await(ctx) != nil {
+		if !p.partial && !p.stream.marks.isDue(p.offset) && p.reader.Await(ctx) != nil {
 			return
 		}
 		select {
@@ -84,7 +84,7 @@ func (p *pump) deliverBatch(ctx context.Context) error {
 		}
 		p.kept, p.partial = weak.Make(at), false
 	}
-	if !p.partial {
+	if !p.partial && !p.stream.marks.isDue(p.offset) {
 		run, err := p.reader.Read(ctx, at.buffer)
 		if len(run) == 0 {
 			return err
@@ -113,6 +113,9 @@ func (p *pump) collect(at *cursor, n int) {
 	}
 	for len(at.batch) < n {
 		switch {
+		case p.stream.marks.isDue(p.offset):
+			add(p.stream.marks.take(p.queue.ID, p.offset), p.offset, 0)
+			at.deliveries[len(at.deliveries)-1].isMark = true
 		case len(at.messages) > 0:
 			if at.next >= p.offset && p.selects(at, at.messages[0]) {
 				add(at.messages[0], at.next, 0)
@@ -135,7 +138,8 @@ func (p *pump) collect(at *cursor, n int) {
 			}
 		case len(at.chunks) > 0:
 			var c chunks.Chunk
-			switch c, at.chunks = chunks.Split(at.chunks); {
+			c, at.chunks = chunks.Split(at.chunks)
+			switch p.stream.marks.reach(p.offset, c.First()); {
 			case !p.stream.filter.MayMatch(c):
 				p.offset = c.Next()
 			case p.stream.chunks:

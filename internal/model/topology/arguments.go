@@ -226,6 +226,11 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	if v, found := arguments["x-cancel-on-ha-failover"]; found && !isBool(v) {
 		return invalidArgument("x-cancel-on-ha-failover", what, unacceptable(v))
 	}
+	if text, is := arguments["x-stream-offset"].(string); is && q.IsStream() && !slices.Contains([]string{"first", "last", "next"}, text) {
+		if _, isAge := ParseAge(text); !isAge {
+			return invalidArgument("x-stream-offset", what, fmt.Sprintf("{invalid_stream_offset_arg,{longstr,%s}}", appendTerm(nil, text)))
+		}
+	}
 	foreign := "x-stream-offset"
 	if q.IsStream() {
 		foreign = "x-priority" // So the link of a federated queue can't read a stream either.

@@ -1,0 +1,72 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A consumer with the argument x-stream-marks also gets marks: deliveries without a body and without
+// x-stream-offset, whose headers say where the consumer is. It acks them like messages. AMQP has no other way to
+// tell which offset "next" means, or whether retention or a filter has caused a gap. A mark comes:
+//
+//   - before the first message,
+//   - after retention has removed messages that the consumer had not reached,
+//   - once the consumer has passed the messages that the stream had at its start.
+
+// marks is the state of a consumer's marks. The pump owns it. A nil value asks for none.
+type marks struct {
+	fromFirst bool   // the consumer asked for the oldest message, so it has not missed older ones
+	end       uint64 // the stream's next offset when the consumer started
+	located   bool   // the pump's offset is known; a start at a time knows it only with the first chunk
+	removed   uint64 // the missed messages since the last mark
+	due       bool   // a mark is due, whatever the offset is
+	ended     bool   // a mark has reported the end
+}
+
+func marksFor(arguments amqp.Table) *marks {
+	if arguments["x-stream-marks"] != true {
+		return nil
+	}
+	return &marks{fromFirst: arguments["x-stream-offset"] == "first"}
+}
+
+// begin prepares the first mark. It moves a resolved start past the removed messages.
+func (m *marks) begin(ctx context.Context, s *consumer, start *queueargs.StreamStart) error {
+	if m == nil {
+		return nil
+	}
+	info, err := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, "")
+	if m.end = info.Next; start.Kind == queueargs.StartOffset {
+		m.located, m.due = !m.fromFirst, true
+		m.reach(start.Offset, info.First)
+		start.Offset = max(start.Offset, info.First)
+	}
+	return err
+}
+
+// reach notes that a consumer that wants the given offset gets a chunk that begins at first.
+func (m *marks) reach(offset, first uint64) {
+	switch {
+	case m == nil:
+	case !m.located:
+		m.located, m.due = true, true
+	case first > offset:
+		m.removed, m.due = m.removed+first-offset, true
+	}
+}
+
+func (m *marks) isDue(offset uint64) bool {
+	return m != nil && (m.due || m.located && !m.ended && offset >= m.end)
+}
+
+// take returns the encoded properties of the mark for a consumer that is about to read the given offset.
+func (m *marks) take(stream entry.QueueID, offset uint64) []byte {
+	headers := amqp.Table{
+		"x-stream-id": int64(stream), "x-stream-position": int64(offset), "x-stream-removed": int64(m.removed), "x-stream-end": offset >= m.end,
+	}
+	m.removed, m.due, m.ended = 0, false, offset >= m.end
+	return (&amqp.Properties{Headers: headers}).Append(nil)
+}
