@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -167,6 +169,10 @@ func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, argume
 		Name: "mirrormq-consume", Prefetch: prefetch, Exclusive: exclusive, NoAck: k.noAck, Arguments: arguments,
 		UntilEmpty: !k.follow && k.count == 0,
 	}
+	if arguments["x-stream-offset"] == nil { // Only a stream refuses this default. The command would wait there for ever.
+		config.Arguments = client.Headers{"x-priority": 0}
+		maps.Copy(config.Arguments, arguments)
+	}
 	if prefetch == 0 {
 		config.Prefetch = -1
 	}
@@ -194,7 +200,9 @@ func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came 
 		return k.read(ctx, came)
 	}
 	for d, err := range k.client.Deliveries(ctx, k.queue, config) {
-		if err != nil {
+		if err != nil && strings.Contains(err.Error(), "rabbit_stream_queue") {
+			return exit.Errorf(exit.Usage, "say where to begin, such as with --offset first", "%q is a stream", k.queue)
+		} else if err != nil {
 			return err
 		}
 		came()

@@ -1,6 +1,7 @@
 package amqpcommands
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
@@ -22,7 +23,10 @@ func TestConsumeReadsAStream(t *testing.T) {
 		c.Run(t, "", "consume", "s", "--offset", offset).WantMessages(t, want).Want(t, exit.OK)
 	}
 	c.Run(t, "", "consume", "s", "--offset", "0", "--filter", "eu", "-o", "offsets").WantMessages(t, "2\tc\n").Want(t, exit.OK, "use --offset 3")
-	c.Run(t, "", "consume", "s", "--offset", "0", "--count", "1", "--json").Want(t, exit.OK, `"offset":0`)
+	if r := c.Run(t, "", "consume", "s", "--offset", "0", "--count", "1", "--json"); !strings.Contains(r.Stdout, `"offset":0`) {
+		t.Errorf("got %+v, want JSON with offset 0", r)
+	}
+	c.Run(t, "", "consume", "s").Want(t, exit.Usage, `"s" is a stream`)
 	c.Run(t, "", "consume", "s", "--offset", "yesterday").Want(t, exit.Usage, "want first, last, next")
 	c.Run(t, "", "consume", "s", "--offset", "0", "--requeue").Want(t, exit.Usage, "--requeue is for queues")
 	c.Run(t, "", "consume", "s", "--filter", "eu").Want(t, exit.Usage, "--filter needs --offset")

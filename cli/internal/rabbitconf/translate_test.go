@@ -175,7 +175,7 @@ func TestOnlySettingsWithoutEffectOnClientsAreHarmless(t *testing.T) {
 	if value, why := queueType("Quorum"); value != "" || !strings.Contains(why, `"quorum", in lower case`) {
 		t.Errorf("Quorum gives %q with the reason %q, want no value and the right spelling", value, why)
 	}
-	wantTranslation(t, "default_queue_type = stream", "default-queue-type", "stream")
+	wantTranslation(t, "default_queue_type = stream", "default-queue-type", "stream", "")
 	wantTranslation(t, "default_queue_type = jms", "default-queue-type", "", "default_queue_type")
 	wantTranslation(t, "hipe_compile = true\nnet_ticktime = 60\nraft.wal_max_entries = 1", "", "", "")
 	wantTranslation(t, "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673", "amqp", "0.0.0.0:5672", "listeners.tcp.2")

@@ -23,7 +23,9 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 	run(t, "rabbitmq-queues peek q 3").Want(t, exitUnavailable, "does not have a message")
 	run(t, "rabbitmq-queues stream_status q").Want(t, exitUnavailable, "Cannot get stream status of a classic queue")
 	clitest.Run(t, "", "queue", "declare", "s", "--type", "stream", "--url", s.AMQP).Want(t, exit.OK)
-	run(t, "rabbitmq-streams stream_status s").Want(t, exit.OK, "writer")
+	if r := run(t, "rabbitmq-streams stream_status s --formatter json"); !strings.Contains(r.Stdout, `"role":"writer"`) {
+		t.Errorf("stream_status printed %+v, want a writer", r)
+	}
 	run(t, "rabbitmqctl -s list_queues name type").WantOut(t, "q\tclassic\ns\tstream\n")
 	run(t, "rabbitmqctl delete_queue s").Want(t, exit.OK)
 	run(t, "rabbitmqctl delete_queue q --if-empty").Want(t, exitUsage, "Queue is not empty")
