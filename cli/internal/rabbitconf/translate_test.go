@@ -172,7 +172,7 @@ func TestTheConsoleDecidesTheLogAndAHugeLimitStopsNoStart(t *testing.T) {
 func TestOnlySettingsWithoutEffectOnClientsAreHarmless(t *testing.T) {
 	wantTranslation(t, "cluster_name = east", "cluster-name", "east", "")
 	wantTranslation(t, "default_queue_type = quorum", "default-queue-type", "quorum", "")
-	if value, why := queueType("Quorum"); value != "" || !strings.Contains(why, `"quorum", in lower case`) {
+	if value, why := queueType("Quorum"); value != "" || !strings.Contains(why, `"quorum" or "stream", in lower case`) {
 		t.Errorf("Quorum gives %q with the reason %q, want no value and the right spelling", value, why)
 	}
 	wantTranslation(t, "default_queue_type = stream", "default-queue-type", "stream", "")
