@@ -110,8 +110,11 @@ func appendSegment(dst, name []byte) []byte {
 // These headers become a queue's arguments. A further one would make an old client's declaration differ
 // from its queue, because RabbitMQ ignores all others.
 var (
-	numberArguments = []string{"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority"}
-	textArguments   = []string{"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type"}
+	numberArguments = []string{
+		"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority",
+		"x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes",
+	}
+	textArguments = []string{"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type", "x-max-age"}
 )
 
 // flag returns the value of a header that is true or false.
