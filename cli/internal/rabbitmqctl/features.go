@@ -17,7 +17,8 @@ var featureCommands = []command{
 // is always on, or a detail of RabbitMQ's storage that no client sees.
 var featureFlags = strings.Fields(`classic_mirrored_queue_version classic_queue_type_delivery_support direct_exchange_routing_v2
 	drop_unroutable_metric empty_basic_get_metric feature_flags_v2 implicit_default_bindings listener_records_in_ets
-	maintenance_mode_status message_containers quorum_queue tracking_records_in_ets user_limits virtual_host_metadata`)
+	maintenance_mode_status message_containers quorum_queue stream_filtering stream_queue tracking_records_in_ets
+	user_limits virtual_host_metadata`)
 
 func describeFlag(name string) object {
 	return object{"name": name, "state": "enabled", "stability": "stable", "provided_by": "rabbit"}
