@@ -105,7 +105,7 @@ func (b *Broker) anyAlarm() string {
 // startServers accepts the clients of all protocols.
 func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	all := servers.Start(servers.Config{
-		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(),
+		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(), Home: b.operations.Home,
 		MQTT: mqttserver.Config{Store: b.metadata, Broker: b.config.Name, MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxTopology / 2},
 	})
 	b.server = all.Transport

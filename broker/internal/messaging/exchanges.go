@@ -137,6 +137,18 @@ func (ch *Channel) Unbind(ctx context.Context, b topology.Binding, answer func()
 	return ch.bind(ctx, false, topology.AppendUnbind, b, answer)
 }
 
+// BindingsLike returns the bindings that differ from b at most in their arguments. No permission is needed.
+func (c *Connection) BindingsLike(b topology.Binding) (found []topology.Binding) {
+	c.service.metadata.View(func(s *topology.State) {
+		for other := range s.UnsortedBindingsTo(c.vhost, b.Destination, b.ToExchange) {
+			if other.Source == b.Source && other.RoutingKey == b.RoutingKey {
+				found = append(found, other)
+			}
+		}
+	})
+	return found
+}
+
 // resolve completes a binding that a client has sent.
 func (ch *Channel) resolve(b *topology.Binding) error {
 	b.Vhost, b.Source = ch.conn.vhost, topology.StripName(b.Source)

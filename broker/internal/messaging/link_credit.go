@@ -38,7 +38,7 @@ func (l *linkCredit) left() int { return int(max(int32(l.limit-l.sent), 0)) }
 // follows the deliveries. REQUIRES: the channel's consumer pulls, and limit is less than 2^31 ahead of the deliveries.
 func (ch *Channel) SetCredit(limit uint32, drain, echo bool) {
 	l := ch.link
-	ch.conn.SendInTurn(func(dst []byte) []byte {
+	ch.conn.SendInTurn(0, func(dst []byte) []byte {
 		l.limit, l.drain, l.answerDue = limit, drain, drain || echo || l.answerDue && !l.drain
 		if l.consumer != nil {
 			l.consumer.exhausted = false
@@ -73,7 +73,7 @@ func (s *consumer) mayAnswer() bool {
 // beginPulling makes an attached consumer the one that gets its channel's credit. Safe from any goroutine.
 func (s *consumer) beginPulling() {
 	if ch := s.channel; ch.link != nil {
-		ch.conn.SendInTurn(func(dst []byte) []byte {
+		ch.conn.SendInTurn(0, func(dst []byte) []byte {
 			ch.link.consumer = s
 			return ch.ResumeCredit(dst)
 		})
@@ -104,7 +104,7 @@ func (s *consumer) reclaim(drain bool) {
 	s.asking = true
 	ch := s.channel
 	done := func() {
-		ch.conn.SendInTurn(func(dst []byte) []byte { // All deliveries are appended by now, or held back.
+		ch.conn.SendInTurn(0, func(dst []byte) []byte { // All deliveries are appended by now, or held back.
 			s.asking, s.exhausted, s.granted = false, drain && ch.link.drain && s.granted > s.stale, s.stale
 			return ch.ResumeCredit(dst)
 		})
@@ -119,7 +119,7 @@ func (s *consumer) reclaim(drain bool) {
 // afterPull takes the place of the credit for written deliveries.
 func (s *consumer) afterPull() {
 	if s.regulate(); s.mayAnswer() {
-		s.channel.conn.SendInTurn(s.channel.ResumeCredit)
+		s.channel.conn.SendInTurn(0, s.channel.ResumeCredit)
 	}
 }
 
@@ -127,8 +127,9 @@ func (s *consumer) afterPull() {
 func (c *Connection) Resume() { c.outbox.recheckStale() }
 
 // SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
-// may use what the Sink's AppendDelivery uses, and may call this package. Safe from any goroutine.
-func (c *Connection) SendInTurn(encode Encode) {
+// may use what the Sink's AppendDelivery uses, and may call this package. The size is that of the memory which
+// encode keeps, in bytes; it counts as unread output. Safe from any goroutine.
+func (c *Connection) SendInTurn(size int, encode Encode) {
 	o := &c.outbox
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -136,7 +137,7 @@ func (c *Connection) SendInTurn(encode Encode) {
 		return
 	}
 	o.mu.next.segments = append(o.mu.next.segments, segment{inTurn: encode})
-	o.mu.next.ends++
+	o.mu.next.ends += 1 + size/endBytes
 	o.checkUncredited()
 	o.ready.Signal()
 }

@@ -28,7 +28,7 @@ type outgoing struct {
 	control    []byte
 	deliveries []delivery
 	segments   []segment // the order in which control bytes and deliveries are written
-	ends       int       // number of consumers' ends in deliveries, and of calls of SendInTurn
+	ends       int       // number of consumers' ends in deliveries, plus the calls of SendInTurn, weighted by their sizes
 	// The writer holds back some deliveries (see stale.go). recheckStale is set when a group's leader
 	// has reported who owns those deliveries.
 	recheckStale bool

@@ -37,6 +37,8 @@ type QueueSpec struct {
 type QueueInfo struct {
 	Name                string
 	Messages, Consumers uint32 // the ready messages, and the consumers on all brokers
+	Created             bool
+	Queue               *topology.Queue // nil for the queue of direct replies
 }
 
 // DeclareQueue creates a queue, or checks that the existing one is equivalent.
@@ -188,7 +190,7 @@ func (ch *Channel) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 // counts even if the client needs none, because that request restarts the expiry timer.
 func (ch *Channel) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
 	ch.lastQueue = q.Name
-	info := QueueInfo{Name: q.Name}
+	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
 	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil) {
 		ready, consumers, err := ch.conn.service.metadata.QueueCounts(ctx, q, ch.readingFor(q, m))
 		if err != nil {

@@ -124,7 +124,7 @@ func (t *translator) addProtocols() {
 	unsafe := map[string]string{} // by plugin: a key that can't be left out safely
 	for i, l := range t.Left {
 		name, _, _ := strings.Cut(l.Key, ".")
-		if strings.HasPrefix(name, "anonymous_login") { // Only MQTT uses these keys.
+		if strings.HasPrefix(name, "anonymous_login") { // Without these keys, AMQP 1.0 admits only guest, as PLAIN does.
 			name = "mqtt"
 		}
 		if l.Loss != Risky || !slices.ContainsFunc(protocolPlugins, func(p protocolPlugin) bool { return p.name == name }) {

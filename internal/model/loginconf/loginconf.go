@@ -20,9 +20,10 @@ const (
 
 // The SASL mechanisms.
 const (
-	Plain    = "PLAIN"
-	AMQPlain = "AMQPLAIN"
-	External = "EXTERNAL"
+	Plain     = "PLAIN"
+	AMQPlain  = "AMQPLAIN"
+	External  = "EXTERNAL"
+	Anonymous = "ANONYMOUS" // only for AMQP 1.0
 )
 
 // Config holds the parsed settings. The settings of a backend are nil unless the chain names it.
@@ -183,17 +184,17 @@ func (r *reader) backend(keys ...string) string {
 func (r *reader) mechanisms() (offered []string) {
 	places := r.below("auth_mechanisms.")
 	for _, place := range places {
-		if name := strings.ToUpper(r.text("auth_mechanisms." + place)); name == Plain || name == AMQPlain || name == External {
+		if name := strings.ToUpper(r.text("auth_mechanisms." + place)); name == Plain || name == AMQPlain || name == External || name == Anonymous {
 			offered = append(offered, name)
 		} else {
-			r.problems = append(r.problems, Problem{"auth_mechanisms." + place, "the mechanisms are PLAIN, AMQPLAIN and EXTERNAL", true})
+			r.problems = append(r.problems, Problem{"auth_mechanisms." + place, "the mechanisms are PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS", true})
 		}
 	}
 	if len(places) == 0 {
-		return []string{Plain, AMQPlain}
+		return []string{Plain, AMQPlain, Anonymous}
 	}
-	if len(offered) == 0 {
-		r.refuse("auth_mechanisms."+places[0], "no client could log in: add PLAIN, AMQPLAIN or EXTERNAL")
+	if !slices.ContainsFunc(offered, func(name string) bool { return name != Anonymous }) {
+		r.refuse("auth_mechanisms."+places[0], "no client of AMQP 0-9-1 could log in: add PLAIN, AMQPLAIN or EXTERNAL")
 	}
 	return offered
 }

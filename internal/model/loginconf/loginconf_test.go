@@ -60,7 +60,7 @@ func TestASettingThatCannotBeAppliedIsNamed(t *testing.T) {
 		withOAuth + "auth_backends.2.authz=oauth2":                          "auth_backends.2.authz",
 		withLDAP + "auth_ldap.log=network":                                  "harmless auth_ldap.log",
 		"auth_ldap.servers.1=h":                                             "harmless auth_ldap.servers.1",
-		"auth_mechanisms.1=PLAIN; auth_mechanisms.2=ANONYMOUS":              "harmless auth_mechanisms.2",
+		"auth_mechanisms.1=PLAIN; auth_mechanisms.2=RABBIT-CR":              "harmless auth_mechanisms.2",
 	} {
 		_, problems := parse(text)
 		if key, harmless := strings.CutPrefix(want, "harmless "); len(problems) != 1 || problems[0].Key != key || problems[0].Harmless != harmless {

@@ -1,4 +1,4 @@
-// Package protocolconf parses the settings of the protocols beside AMQP. They have the keys and the
+// Package protocolconf parses the settings of the protocols beside AMQP 0-9-1. They have the keys and the
 // defaults of rabbitmq.conf. The addresses of the listeners are not among them.
 package protocolconf
 
@@ -18,7 +18,12 @@ type Config struct {
 	MQTT  MQTT
 	// WebSTOMP and WebMQTT have what differs over WebSocket.
 	WebSTOMP, WebMQTT Web
+	// Anonymous is the login of an AMQP 1.0 client that chooses the mechanism ANONYMOUS. An empty user refuses it.
+	Anonymous Login
 }
+
+// Login is a user with its password.
+type Login struct{ User, Password string }
 
 // STOMP holds the settings of STOMP.
 type STOMP struct {
@@ -74,9 +79,9 @@ func (c *Config) setters() map[string]func(string) error {
 		"web_stomp.use_http_auth":      either(&w.HTTPLogin, "true", "false"),
 		"web_stomp.proxy_protocol":     either(&w.Proxied, "true", "false"),
 
-		// Parse sets the keys in alphabetical order, so mqtt.default_user and mqtt.default_pass override these two.
-		"anonymous_login_user": name(&m.User),
-		"anonymous_login_pass": func(v string) error { m.Password = v; return nil },
+		// Parse sets the keys in alphabetical order, so mqtt.default_user and mqtt.default_pass override these two for MQTT.
+		"anonymous_login_user": func(v string) error { m.User = v; return name(&c.Anonymous.User)(v) },
+		"anonymous_login_pass": func(v string) error { m.Password, c.Anonymous.Password = v, v; return nil },
 
 		"mqtt.allow_anonymous":                     either(&m.Anonymous, "true", "false"),
 		"mqtt.default_user":                        name(&m.User),
@@ -100,10 +105,11 @@ func IsKey(key string) bool { return new(Config).setters()[key] != nil }
 // Parse returns the defaults, changed by the given values. The error names each wrong key, and shows no password.
 func Parse(values map[string]string) (Config, error) {
 	c := Config{
-		STOMP:    STOMP{User: "guest", Password: "guest", Vhost: "/", TopicExchange: "amq.topic", NackRequeues: true},
-		WebSTOMP: Web{Path: "/ws"},
-		MQTT:     MQTT{Anonymous: true, User: "guest", Password: "guest", Vhost: "/", Exchange: "amq.topic", MaxExpiry: 86400, Prefetch: 10, MaxAliases: 16},
-		WebMQTT:  Web{Path: "/ws"},
+		STOMP:     STOMP{User: "guest", Password: "guest", Vhost: "/", TopicExchange: "amq.topic", NackRequeues: true},
+		WebSTOMP:  Web{Path: "/ws"},
+		MQTT:      MQTT{Anonymous: true, User: "guest", Password: "guest", Vhost: "/", Exchange: "amq.topic", MaxExpiry: 86400, Prefetch: 10, MaxAliases: 16},
+		WebMQTT:   Web{Path: "/ws"},
+		Anonymous: Login{"guest", "guest"},
 	}
 	var errs []error
 	setters := c.setters()
@@ -114,8 +120,8 @@ func Parse(values map[string]string) (Config, error) {
 			errs = append(errs, fmt.Errorf("protocols: %s %q: %w", key, value, err))
 		}
 	}
-	if values["anonymous_login_user"] == "none" || values["anonymous_login_pass"] == "none" {
-		c.MQTT.Anonymous = false
+	if c.Anonymous.User == "none" || c.Anonymous.Password == "none" {
+		c.MQTT.Anonymous, c.Anonymous = false, Login{}
 	}
 	return c, errors.Join(errs...)
 }

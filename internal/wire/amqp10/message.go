@@ -55,7 +55,7 @@ func (m *Message) Parse(encoded []byte) bool {
 	previous := uint64(0)
 	var leading [SectionData - SectionHeader]Value
 	for len(encoded) > 0 {
-		section, v, rest, ok := cutSection(encoded)
+		section, v, rest, ok := CutSection(encoded)
 		switch {
 		case !ok, section == SectionFooter && len(rest) > 0:
 			return false
@@ -86,8 +86,11 @@ func (m *Message) Parse(encoded []byte) bool {
 	return true
 }
 
-// cutSection splits the first section off b. REQUIRES: b is not empty.
-func cutSection(b []byte) (section uint64, v Value, rest []byte, ok bool) {
+// CutSection splits the first section off b. ok is false if b is empty, or the section is malformed.
+func CutSection(b []byte) (section uint64, v Value, rest []byte, ok bool) {
+	if len(b) == 0 {
+		return 0, Value{}, nil, false
+	}
 	descriptor, rest, ok := cut(b[1:])
 	switch descriptor.Kind {
 	case Ulong:

@@ -296,3 +296,15 @@ func (e *encoder) appendTime(dst, encoded []byte) []byte {
 	}
 	return amqp10.AppendTimestamp(dst, 1000*seconds)
 }
+
+// AppendTable appends the arguments of a queue, an exchange or a binding, as a map whose keys are strings.
+// REQUIRES: amqp.AppendTable accepts the table.
+func AppendTable(dst []byte, table amqp.Table) []byte {
+	encoded, _ := amqp.AppendTable(nil, table)
+	dst, start := amqp10.BeginCompound(dst)
+	var e encoder
+	for key, value, rest, ok := amqp.RawTable(encoded[4:]).Cut(); ok; key, value, rest, ok = rest.Cut() {
+		dst = e.appendValue(e.appendText(dst, key), value)
+	}
+	return amqp10.EndMap(dst, start, len(table))
+}

@@ -34,7 +34,7 @@ func (s *Source) LedQueues() []apitypes.Queue {
 	leads := make(map[entry.GroupID]bool)
 	records = slices.DeleteFunc(messaging.WithoutHiddenQueues(records), func(q *topology.Queue) bool {
 		if _, known := leads[q.Group]; !known {
-			leader, _ := s.home(q.Group)
+			leader, _ := s.Home(q.Group)
 			leads[q.Group] = leader == s.Name
 		}
 		return !leads[q.Group]
@@ -175,7 +175,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 	living := s.Membership.Living()
 	var asking sync.WaitGroup
 	for id, indexes := range byGroup {
-		leader, members := s.home(id)
+		leader, members := s.Home(id)
 		members = slices.Clone(members) // The group's queues share this copy.
 		state := stateOf(leader, members, living)
 		ids := make([]entry.QueueID, len(indexes))
@@ -244,8 +244,8 @@ func addMessages(q *apitypes.Queue, c *gateway.QueueCounts) {
 	}
 }
 
-// home returns a group's current or last known leader, and the brokers that have a copy.
-func (s *Source) home(id entry.GroupID) (leader string, members []string) {
+// Home returns a group's current or last known leader, and the brokers that have a copy.
+func (s *Source) Home(id entry.GroupID) (leader string, members []string) {
 	members = s.Layout.BrokersOf(id)
 	if id >= entry.Volatile && len(members) > 0 {
 		return members[0], members
@@ -272,7 +272,7 @@ func stateOf(leader string, members, living []string) string {
 // counts asks the group's leader for the counts of queues, and also returns the leader's
 // term. The term is 0 if no leader answered, or if the term changed during the call.
 func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
-	leader, _ := s.home(id)
+	leader, _ := s.Home(id)
 	w := s.Gateways.Get(id)
 	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
 		return s.ownCounts(id, ids, (*queuegroup.Group).Count)

@@ -22,10 +22,9 @@ func (c *connection) mechanisms() []string {
 	if _, isLink := c.socket.Conn.(inProcessConn); isLink || configured == nil {
 		return passwordMechanisms
 	}
-	if c.socket.Certificate() != nil {
-		return configured
-	}
-	return slices.DeleteFunc(slices.Clone(configured), func(name string) bool { return name == loginconf.External })
+	return slices.DeleteFunc(slices.Clone(configured), func(name string) bool {
+		return name == loginconf.Anonymous || name == loginconf.External && c.socket.Certificate() == nil
+	})
 }
 
 // credentials takes the credentials out of a SASL response. REQUIRES: the mechanism was offered.

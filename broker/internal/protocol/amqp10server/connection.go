@@ -31,10 +31,11 @@ type connection struct {
 	decoder  convert.Decoder
 	route    []byte // the exchange and the key of a message that names them itself
 
-	alarmed   atomic.Bool           // an alarm blocks publishers
-	attention atomic.Bool           // the reader must call attend
-	fatal     atomic.Pointer[fault] // why the reader has closed the connection
-	closed    atomic.Bool           // the broker has sent close, so no frame may follow
+	alarmed    atomic.Bool           // an alarm blocks publishers
+	attention  atomic.Bool           // the reader must call attend
+	fatal      atomic.Pointer[fault] // why the reader has closed the connection
+	closed     atomic.Bool           // the broker has sent close, so no frame may follow
+	heldOutput int                   // the bytes that wait for windows and credit, in all sessions; owned by the writer
 }
 
 // errClosed ends the reader's loop after the client's close.
@@ -63,11 +64,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, input *stream.R
 		}
 	}
 	c.Finish(err)
-	for _, s := range c.sessions { // The writer has ended.
-		if s != nil {
-			s.out.dropBacklog(nil)
-		}
-	}
+	c.Hold(-c.heldOutput) // The writer has ended.
 	c.Leave()
 }
 
@@ -98,19 +95,23 @@ func (c *connection) next(size int) transport.Next {
 	switch {
 	case size == 0 || c.frame.Descriptor == amqp10.Disposition:
 		return transport.Settlement
-	case c.frame.Descriptor == amqp10.Transfer:
+	case c.frame.Descriptor == amqp10.Transfer && c.session() != nil && c.session().publishes:
 		return transport.Message
 	}
 	return transport.Request
 }
 
+// session returns the current frame's session, or nil.
+func (c *connection) session() *session {
+	if c.frame.Channel >= maxSessions {
+		return nil
+	}
+	return c.sessions[c.frame.Channel]
+}
+
 // handle handles the current frame, and reports its error. It returns errClosed or nil.
 func (c *connection) handle(ctx context.Context) error {
-	f, running := &c.frame, c.State() == messaging.Running
-	var s *session
-	if f.Channel < maxSessions {
-		s = c.sessions[f.Channel]
-	}
+	f, s, running := &c.frame, c.session(), c.State() == messaging.Running
 	switch {
 	case f.Descriptor == amqp10.Close:
 		if c.AwaitStored(); running { // The client gets the outcomes of its last messages.
@@ -145,14 +146,25 @@ func appendClose(dst []byte, f *fault) []byte {
 	return amqp10.NewFrame(dst, amqp10.FrameAMQP, 0, amqp10.Close).Encoded(f.encoded()).EndFrame()
 }
 
-// inTurn queues output behind the deliveries so far.
-func (c *connection) inTurn(encode messaging.Encode) {
-	c.SendInTurn(func(dst []byte) []byte {
+// inTurn queues output behind the deliveries so far. The size is as for SendInTurn.
+func (c *connection) inTurn(size int, encode messaging.Encode) {
+	c.SendInTurn(size, func(dst []byte) []byte {
 		if c.closed.Load() {
 			return dst
 		}
 		return encode(dst)
 	})
+}
+
+// sendFrame queues a frame behind the deliveries so far.
+func (c *connection) sendFrame(frame []byte) {
+	c.inTurn(len(frame), func(dst []byte) []byte { return append(dst, frame...) })
+}
+
+// holdOutput counts output that must wait as held memory. Only the writer calls it.
+func (c *connection) holdOutput(n int) {
+	c.heldOutput += n
+	c.Hold(n)
 }
 
 // callAttend makes the reader call attend. Safe from any goroutine.

@@ -8,6 +8,7 @@
 //	attach, detach, a link's errors    link.go, address.go
 //	a client's messages, and outcomes  incoming.go
 //	a client's consumer, and settling  outgoing.go, filters.go
+//	the management node                management.go, requests.go
 //	frames with a message              output.go
 //
 // Each link has a channel of package messaging. The broker answers with the channel numbers and the handles that

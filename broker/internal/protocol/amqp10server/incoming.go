@@ -49,11 +49,16 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 			return nil, err
 		}
 		l.target, answer = &address{key: []byte(l.own), isQueue: true}, dynamicTerminus(amqp10.Target, l.own, temporaryQueue)
+	case string(target[0].Bytes) == managementNode:
+		l.manages, l.count = true, attach[9].Or(0)
+		return answer, nil
 	case len(target[0].Bytes) > 0:
 		if err := l.findTarget(ctx, &target); err != nil {
 			return nil, err
 		}
 	}
+	l.session.publishes = true
+	l.conn.WillPublish() // During an alarm, the link's first credit comes with a closed window.
 	if l.count = attach[9].Or(0); l.settled {
 		return answer, nil
 	}
@@ -82,7 +87,7 @@ func (l *link) findTarget(ctx context.Context, target *amqp10.Fields) error {
 }
 
 // transfer handles a frame with a message, or with a part of one.
-func (s *session) transfer(_ context.Context, f *amqp10.Frame) (*link, error) {
+func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) {
 	if s.nextIncoming == s.incomingLimit {
 		return nil, faultf(ofSession, "session:window-violation", "the client has sent more transfers than the session's window allows")
 	}
@@ -92,9 +97,8 @@ func (s *session) transfer(_ context.Context, f *amqp10.Frame) (*link, error) {
 	case err != nil:
 	case l.consumes:
 		err = faultf(ofSession, "illegal-state", "the link with the handle %d only sends to the client", l.handle)
-	case !l.detached && (l.IsOpen() || l.TakesLatePublishes()):
-		s.publishes = true
-		err = l.receive(f)
+	case !l.detached && (l.IsOpen() || l.TakesLatePublishes() && !l.manages):
+		err = l.receive(ctx, f)
 	}
 	if err == nil && !l.detached && l.credit <= window/2 {
 		s.sendFlow(l)
@@ -105,7 +109,7 @@ func (s *session) transfer(_ context.Context, f *amqp10.Frame) (*link, error) {
 }
 
 // receive collects a message's frames.
-func (l *link) receive(f *amqp10.Frame) error {
+func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
 	if !l.continues {
 		if f.Fields[1].Kind != amqp10.Uint {
 			return faultf(ofLink, "invalid-field", "a message's first transfer has no delivery-id")
@@ -126,7 +130,7 @@ func (l *link) receive(f *amqp10.Frame) error {
 	case l.settled && !l.continues && !l.delivery.answered:
 		return faultf(ofLink, "not-allowed", "the link's snd-settle-mode is settled, but a message is not")
 	case !l.continues && l.parts == nil:
-		return l.publish(f.Payload)
+		return l.publish(ctx, f.Payload)
 	}
 	before := cap(l.parts)
 	if size > before { // Doubling leaves less garbage than the steps of append.
@@ -137,7 +141,7 @@ func (l *link) receive(f *amqp10.Frame) error {
 		return nil
 	}
 	defer l.dropParts()
-	return l.publish(l.parts)
+	return l.publish(ctx, l.parts)
 }
 
 func (l *link) dropParts() {
@@ -146,10 +150,13 @@ func (l *link) dropParts() {
 }
 
 // publish publishes a whole message. A message that is wrong by itself is rejected, and the link goes on.
-func (l *link) publish(encoded []byte) error {
+func (l *link) publish(ctx context.Context, encoded []byte) error {
 	var sections amqp10.Message
 	if !sections.Parse(encoded) || !sections.Ordered {
 		return l.reject(faultf(ofLink, "decode-error", "the message's sections are malformed, or in the wrong order"))
+	}
+	if l.manages {
+		return l.manage(ctx, &sections)
 	}
 	to, bad := l.addressOf(&sections)
 	if bad != nil {

@@ -20,6 +20,9 @@ const (
 	modeSecond    = 1
 )
 
+// maxName bounds what a link keeps of its name. A longer name is too long for a consumer's tag.
+const maxName = 256
+
 // link is a client's link. The reader owns it, except where its parts say otherwise.
 type link struct {
 	*messaging.Channel // nil if the link was refused early
@@ -32,6 +35,7 @@ type link struct {
 	number   uint16 // the channel's
 	name     string
 	consumes bool   // the client receives
+	manages  bool   // the other end is the management node
 	settled  bool   // all messages are settled by their sender
 	own      string // the queue that is deleted with the link, or ""
 
@@ -39,12 +43,14 @@ type link struct {
 	failure  atomic.Pointer[fault] // what another goroutine has found
 	incoming
 	outgoing
+	responder
 }
 
 // attach handles the client's attach. It answers even if it fails, because only an attached link can be refused.
 func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
+	name := strings.ToValidUTF8(string(f[0].Bytes), "?")
 	l := &link{
-		conn: s.conn, session: s, name: strings.ToValidUTF8(string(f[0].Bytes), "?"), handle: f[1].Or(maxLinks), consumes: f[2].IsTrue(),
+		conn: s.conn, session: s, name: strings.Clone(name[:min(len(name), maxName)]), handle: f[1].Or(maxLinks), consumes: f[2].IsTrue(),
 		settled: f[3].Or(modeMixed) == modeSettled,
 	}
 	switch {
@@ -63,20 +69,24 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	case err != nil:
 		target = nil
 	case l.consumes:
-		if source, err = l.attachSource(ctx, f); !l.settled {
-			mode = modeUnsettled
+		mode = modeUnsettled
+		if source, err = l.attachSource(ctx, f); l.settled {
+			mode = modeSettled
 		}
 	default:
 		target, err = l.attachTarget(ctx, f)
 	}
-	s.conn.inTurn(func(dst []byte) []byte {
-		b := s.frame(dst, amqp10.Attach).Text(l.name).Uint(l.handle).Bool(!l.consumes).Ubyte(mode).Ubyte(0).Encoded(source).Encoded(target).Null(2)
-		if l.consumes {
-			return b.Uint(0).EndFrame()
-		}
-		return b.Null(1).Ulong(uint64(s.conn.server.MaxMessage)).EndFrame()
-	})
-	if err == nil && !l.consumes {
+	b := s.frame(nil, amqp10.Attach).Text(name).Uint(l.handle).Bool(!l.consumes).Ubyte(mode).Ubyte(0).Encoded(source).Encoded(target).Null(2)
+	if l.consumes {
+		b = b.Uint(0).Null(1)
+	} else {
+		b = b.Null(1).Ulong(uint64(s.conn.server.MaxMessage))
+	}
+	if l.manages {
+		paired, start := amqp10.BeginCompound(nil)
+		b = b.Null(2).Encoded(amqp10.EndMap(amqp10.AppendBool(amqp10.AppendSymbol(paired, "paired"), true), start, 1))
+	}
+	if s.conn.sendFrame(b.EndFrame()); err == nil && !l.consumes {
 		s.sendFlow(l)
 	}
 	return l, err
@@ -104,7 +114,7 @@ func (l *link) detach(ctx context.Context, f *fault, closed bool) {
 	}
 	s := l.session
 	s.release(ctx, l)
-	l.conn.inTurn(func(dst []byte) []byte {
+	l.conn.inTurn(0, func(dst []byte) []byte {
 		s.out.dropBacklog(l)
 		return s.out.resume(s.frame(dst, amqp10.Detach).Uint(l.handle).Bool(closed).Encoded(f.encoded()).EndFrame())
 	})

@@ -27,7 +27,6 @@ const (
 	minFrame      = 512
 	// minIdleTimeout bounds how often a client can make the broker send a heartbeat.
 	minIdleTimeout = 200 * time.Millisecond
-	anonymous      = "ANONYMOUS"
 )
 
 // The codes of a SASL outcome.
@@ -99,13 +98,9 @@ func (c *connection) readFrame(kind byte, performative uint64) error {
 }
 
 func (c *connection) mechanisms() []string {
-	offered := []string{loginconf.Plain, anonymous}
-	if c.server.Mechanisms != nil {
-		offered = slices.Clone(c.server.Mechanisms)
-	}
-	return slices.DeleteFunc(offered, func(name string) bool {
+	return slices.DeleteFunc(slices.Clone(c.server.Mechanisms), func(name string) bool {
 		return name == loginconf.AMQPlain || name == loginconf.External && c.Socket.Certificate() == nil ||
-			name == anonymous && c.server.AnonymousUser == "none"
+			name == loginconf.Anonymous && c.server.Anonymous.User == ""
 	})
 }
 
@@ -126,8 +121,8 @@ func (c *connection) authenticate(ctx context.Context) (*login.Identity, error) 
 	switch parts := bytes.Split(c.frame.Fields[1].Bytes, []byte{0}); {
 	case !slices.Contains(offered, c.mechanism):
 		return nil, fmt.Errorf("the authentication mechanism %.32q is not among those offered to this client, %q", c.mechanism, offered)
-	case c.mechanism == anonymous:
-		given.User, given.Password = c.server.AnonymousUser, c.server.AnonymousPassword
+	case c.mechanism == loginconf.Anonymous:
+		given.User, given.Password = c.server.Anonymous.User, c.server.Anonymous.Password
 	case c.mechanism == loginconf.External:
 		given.Certificate = c.Socket.Certificate()
 	case len(parts) == 3 && (len(parts[0]) == 0 || bytes.Equal(parts[0], parts[1])): // No user may act for another.

@@ -81,6 +81,9 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 	switch dynamic := source[4].IsTrue(); {
 	case attach[4].Or(0) == modeSecond:
 		err = faultf(ofLink, "not-implemented", "rcv-settle-mode second is not supported")
+	case !dynamic && string(source[0].Bytes) == managementNode:
+		l.manages, l.settled = true, true
+		return attach[5].Encoded(), nil
 	case dynamic && source[10].Has(volatileQueue):
 		spec.Queue = "amq.rabbitmq.reply-to"
 	case dynamic:
@@ -163,10 +166,7 @@ func (s *session) dispose(f *amqp10.Fields) error {
 		}
 	}
 	if !settled {
-		outcome := f[4].Encoded()
-		s.conn.inTurn(func(dst []byte) []byte {
-			return s.frame(dst, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(outcome).EndFrame()
-		})
+		s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(f[4].Encoded()).EndFrame())
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]by
 	if s.conn.closed.Load() {
 		return dst, true
 	}
-	return o.beginFlow(dst).Uint(s.handle).Uint(count).Uint(credit).Null(1).Bool(drained).EndFrame(), true
+	return o.appendCredit(dst, s.link, count, credit, drained), true
 }
 
 func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {

@@ -18,12 +18,14 @@ type output struct {
 	nextDelivery     uint32
 	incoming, window uint32 // as the broker has last announced them
 
-	backlog []waitingFrame // transfers beyond the client's window; their bytes count as held memory
-	stopped bool           // a delivery has found no room
-	owed    []*link        // the links whose credit is answered after the backlog
+	backlog   []waiting // the frames of transfers beyond the client's window
+	responses []waiting // the messages of the management node that have not begun
+	stopped   bool      // a delivery has found no room
+	owed      []*link   // the links whose credit is answered after the backlog
 }
 
-type waitingFrame struct {
+// waiting is output whose bytes count as held memory.
+type waiting struct {
 	of    *link
 	bytes []byte
 }
@@ -35,19 +37,24 @@ func (o *output) beginFlow(dst []byte) amqp10.Builder {
 	return o.session.frame(dst, amqp10.Flow).Uint(o.incoming).Uint(o.window).Uint(o.next).Uint(math.MaxInt32)
 }
 
+// appendCredit appends the flow of a link on which the client receives.
+func (o *output) appendCredit(dst []byte, l *link, count, credit uint32, drained bool) []byte {
+	return o.beginFlow(dst).Uint(l.handle).Uint(count).Uint(credit).Null(1).Bool(drained).EndFrame()
+}
+
 // setLimit takes the client's new window, and appends what has waited for it.
 func (o *output) setLimit(dst []byte, limit uint32) []byte {
 	for o.limit = limit; len(o.backlog) > 0 && int32(o.limit-o.next) > 0; o.next++ {
 		dst = append(dst, o.backlog[0].bytes...)
-		o.session.conn.Hold(-len(o.backlog[0].bytes))
-		o.backlog[0], o.backlog = waitingFrame{}, o.backlog[1:]
+		o.session.conn.holdOutput(-len(o.backlog[0].bytes))
+		o.backlog[0], o.backlog = waiting{}, o.backlog[1:]
 	}
 	return o.resume(dst)
 }
 
 // resume lets the answers and the deliveries go on that the backlog or the window has stopped.
 func (o *output) resume(dst []byte) []byte {
-	if len(o.backlog) > 0 {
+	if dst = o.appendResponses(dst); len(o.backlog) > 0 {
 		return dst
 	}
 	owed := o.owed
@@ -62,15 +69,16 @@ func (o *output) resume(dst []byte) []byte {
 	return dst
 }
 
-// dropBacklog drops the waiting transfers of a link, or with nil those of all links.
+// dropBacklog drops the waiting output of a link, or with nil that of all links.
 func (o *output) dropBacklog(of *link) {
-	o.backlog = slices.DeleteFunc(o.backlog, func(f waitingFrame) bool {
-		dropped := of == nil || f.of == of
+	drop := func(w waiting) bool {
+		dropped := of == nil || w.of == of
 		if dropped {
-			o.session.conn.Hold(-len(f.bytes))
+			o.session.conn.holdOutput(-len(w.bytes))
 		}
 		return dropped
-	})
+	}
+	o.backlog, o.responses = slices.DeleteFunc(o.backlog, drop), slices.DeleteFunc(o.responses, drop)
 }
 
 // transfer describes the frames that carry a message, or a part of one.
@@ -116,8 +124,8 @@ func (o *output) endTransfer(dst []byte, start, payload int, t transfer) []byte 
 		o.next++
 		return dst
 	}
-	o.backlog = append(o.backlog, waitingFrame{t.link, slices.Clone(dst[start:])})
-	o.session.conn.Hold(len(dst) - start)
+	o.backlog = append(o.backlog, waiting{t.link, slices.Clone(dst[start:])})
+	o.session.conn.holdOutput(len(dst) - start)
 	return dst[:start]
 }
 

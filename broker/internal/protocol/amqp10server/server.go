@@ -7,6 +7,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/stream"
 )
 
@@ -28,11 +30,12 @@ type Server struct {
 	Transport *transport.Server
 	Broker    string // the broker's name
 	Version   string
-	// Authenticate checks a login. Mechanisms lists the configured SASL mechanisms; nil for the default.
+	// Authenticate checks a login. Mechanisms lists the configured SASL mechanisms.
 	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
 	Mechanisms   []string
-	// A client that chooses ANONYMOUS logs in with these.
-	AnonymousUser, AnonymousPassword string
+	Anonymous    protocolconf.Login
+	// Home returns a group's leader or "", and the brokers that have a copy.
+	Home func(entry.GroupID) (leader string, members []string)
 	// IdleTimeout is how long a client may be silent; 0 for no limit.
 	IdleTimeout time.Duration
 	MaxMessage  int // in bytes, with all sections

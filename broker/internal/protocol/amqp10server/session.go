@@ -18,7 +18,7 @@ type session struct {
 
 	// The ids of the next transfer from the client, and of the first one beyond all windows that were announced.
 	nextIncoming, incomingLimit uint32
-	publishes                   bool // the client has sent a message for a queue
+	publishes                   bool // the client has attached a link on which it publishes
 	shut                        bool // the last announced window is 0, because of an alarm
 
 	out       output
@@ -31,9 +31,7 @@ func (c *connection) begin() {
 	s := &session{conn: c, channel: c.frame.Channel, links: make(map[uint32]*link), nextIncoming: f[1].Or(0)}
 	s.incomingLimit, s.out = s.nextIncoming+window, output{session: s, limit: min(f[2].Or(0), math.MaxInt32), incoming: s.nextIncoming, window: window}
 	c.sessions[s.channel] = s
-	c.inTurn(func(dst []byte) []byte {
-		return s.frame(dst, amqp10.Begin).Ushort(s.channel).Uint(0).Uint(window).Uint(math.MaxInt32).Uint(maxLinks - 1).EndFrame()
-	})
+	c.sendFrame(s.frame(nil, amqp10.Begin).Ushort(s.channel).Uint(0).Uint(window).Uint(math.MaxInt32).Uint(maxLinks - 1).EndFrame())
 }
 
 func (s *session) frame(dst []byte, performative uint64) amqp10.Builder {
@@ -99,7 +97,7 @@ func (s *session) end(ctx context.Context, f *fault) {
 	s.ended = true
 	s.release(ctx, slices.Collect(maps.Values(s.links))...)
 	s.links = nil
-	s.conn.inTurn(func(dst []byte) []byte {
+	s.conn.inTurn(0, func(dst []byte) []byte {
 		s.out.dropBacklog(nil)
 		return s.frame(dst, amqp10.End).Encoded(f.encoded()).EndFrame()
 	})
@@ -125,7 +123,7 @@ func (s *session) sendFlow(l *link) {
 	if l != nil {
 		count, l.credit = l.count, window
 	}
-	s.conn.inTurn(func(dst []byte) []byte {
+	s.conn.inTurn(0, func(dst []byte) []byte {
 		s.out.incoming, s.out.window = incoming, room
 		flow := s.out.beginFlow(dst)
 		if l != nil {
@@ -138,7 +136,7 @@ func (s *session) sendFlow(l *link) {
 // flow handles the client's flow.
 func (s *session) flow(f *amqp10.Fields) (*link, error) {
 	limit, echo := f[0].Or(0)+min(f[1].Or(0), math.MaxInt32), f[9].IsTrue()
-	s.conn.inTurn(func(dst []byte) []byte { return s.out.setLimit(dst, limit) })
+	s.conn.inTurn(0, func(dst []byte) []byte { return s.out.setLimit(dst, limit) })
 	if f[4].Kind == amqp10.Null {
 		if echo {
 			s.sendFlow(nil)
@@ -146,10 +144,13 @@ func (s *session) flow(f *amqp10.Fields) (*link, error) {
 		return nil, nil
 	}
 	l, err := s.link(f[4])
+	creditLimit, drain := f[5].Or(0)+min(f[6].Or(0), math.MaxInt32/2), f[8].IsTrue()
 	switch {
 	case err != nil || l.detached:
+	case l.consumes && l.manages:
+		l.creditResponses(creditLimit, drain, echo)
 	case l.consumes:
-		l.SetCredit(f[5].Or(0)+min(f[6].Or(0), math.MaxInt32/2), f[8].IsTrue(), echo)
+		l.SetCredit(creditLimit, drain, echo)
 	case echo || f[5].Or(l.count) != l.count: // A sender may give up its credit by advancing its count.
 		l.count = f[5].Or(l.count)
 		s.sendFlow(l)

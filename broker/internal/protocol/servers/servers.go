@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/stompserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Life runs the broker's goroutines. lifecycle.State documents the methods.
@@ -32,6 +33,7 @@ type Config struct {
 	Logger    *slog.Logger
 	AMQP      amqp091.Config
 	MQTT      mqttserver.Config // Start fills in what the other fields determine
+	Home      func(entry.GroupID) (leader string, members []string)
 }
 
 // All holds the running servers. Transport stops them.
@@ -56,7 +58,7 @@ func Start(c Config) All {
 	}
 	c.AMQP.AMQP10 = (&amqp10server.Server{
 		Transport: t, Broker: c.MQTT.Broker, Version: c.AMQP.Version, Authenticate: c.AMQP.Authenticate, Mechanisms: c.AMQP.Mechanisms,
-		AnonymousUser: settings.MQTT.User, AnonymousPassword: settings.MQTT.Password, IdleTimeout: c.AMQP.Heartbeat, MaxMessage: c.MQTT.MaxMessage,
+		Anonymous: settings.Anonymous, Home: c.Home, IdleTimeout: c.AMQP.Heartbeat, MaxMessage: c.MQTT.MaxMessage,
 	}).Serve
 	amqp := amqp091.New(t, c.AMQP)
 	serve(amqp, listeners.AMQP, listeners.AMQPS)
