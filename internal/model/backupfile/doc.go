@@ -17,6 +17,7 @@
 //	     5 broken    text: why the backup failed; written instead of the end section
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
+//	   129 AMQP 1.0  the same for entry.Content.Sections
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires |
@@ -30,7 +31,7 @@
 // all preceding bytes except earlier sums. There is one head, then the topology, then messages.
 // A message has one "copy" for each queue that holds it, and refers to the queues by their ids in the
 // topology. If the topology lacks an id, that queue was deleted during the backup. The content is an
-// encoded entry.Content without BCC keys.
+// encoded entry.Content without BCC keys and sections.
 //
 // A message without copies carries deduplication keys if its content has the exchange "keys". The
 // content's routing key is then an encoded queue.SeenKeys. Older releases skip such a message.

@@ -18,7 +18,7 @@ type Reader struct {
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
-	bcc      []byte // the BCC keys of the unread messages, if any
+	hidden   hidden // the hidden parts of the unread messages, if any
 	counts   counts
 	err      error // once set, Next keeps returning this error
 }
@@ -73,7 +73,7 @@ func (r *Reader) Next(m *Message) error {
 	var err error
 	if r.rest, err = cutMessage(r.rest, m); err == nil {
 		r.counts.add(m)
-		r.bcc, err = joinBCC(r.bcc, m)
+		err = r.hidden.join(m)
 	}
 	if err != nil {
 		r.err = r.sections.damaged(r.sections.at, "preceded by "+err.Error())
@@ -83,11 +83,11 @@ func (r *Reader) Next(m *Message) error {
 }
 
 // next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
-// above, but stores any BCC keys that they contain.
+// above, but stores any hidden parts that they contain.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
-		if k == kindBCC {
-			r.bcc = bytes.Clone(payload)
+		if k <= kindAMQP10 {
+			r.hidden[k-kindBCC] = bytes.Clone(payload)
 		}
 		k, payload, err = r.sections.next()
 	}

@@ -75,19 +75,25 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 // Messages writes the next encoded messages of one group.
 func (w *Writer) Messages(encoded []byte) error {
 	var m Message
-	hasBCC := false
+	hasHidden := false
 	for rest := encoded; len(rest) > 0; {
 		var err error
 		if rest, err = cutMessage(rest, &m); err != nil {
 			return fmt.Errorf("backup: %w", err)
 		}
-		hasBCC = m.CutBCC() != nil || hasBCC
+		_, found := m.cutHidden()
+		hasHidden = hasHidden || found
 		w.counts.add(&m)
 	}
-	if hasBCC {
-		var keys []byte
-		encoded, keys = splitBCC(encoded)
-		if err := w.sections.write(kindBCC, keys); err != nil {
+	var parts hidden
+	if hasHidden {
+		encoded, parts = splitHidden(encoded)
+	}
+	for i, payload := range parts {
+		if payload == nil {
+			continue
+		}
+		if err := w.sections.write(kindBCC+kind(i), payload); err != nil {
 			return err
 		}
 	}

@@ -109,9 +109,7 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 	if e.overfull {
 		return nil
 	}
-	if len(content.BCC) > 0 && e.Metadata.FormatLevel() < 2 {
-		m.CutBCC() // A broker that runs version 0.2.0 would send the BCC routing keys to consumers.
-	}
+	e.dropNewerParts(m, content)
 	priority := queueargs.AppendPriority(nil, content.Properties)
 	for i := range m.Copies {
 		first := m.Copies[i]
@@ -174,4 +172,16 @@ func (e *enqueuer) awaitAlarm() error {
 		return cmp.Or(e.context.Err(), fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	return nil
+}
+
+// dropNewerParts removes the parts of a message's content that a broker of an older release would send to consumers.
+func (e *enqueuer) dropNewerParts(m *backupfile.Message, content entry.Content) {
+	level := e.Metadata.FormatLevel()
+	if level >= topology.AMQP10Level || len(content.BCC)+len(content.Sections) == 0 {
+		return
+	}
+	if content.Sections = nil; level < 2 {
+		content.BCC = nil
+	}
+	m.Content = content.Append(nil)
 }

@@ -10,15 +10,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-func TestBCCKeysAreKeptInASectionThatOlderReleasesSkip(t *testing.T) {
+func TestHiddenPartsAreKeptInSectionsThatOlderReleasesSkip(t *testing.T) {
 	var out bytes.Buffer
 	w, err := NewWriter(&out, Head{}, withQueues(t, 1))
 	testsupport.Must(t, err)
 	var contents [][]byte
-	for _, section := range [][][]string{{nil, {"secret", ""}, nil}, {nil}, {{"secret too"}}} {
+	keys, sent := entry.EncodeKeys([]string{"secret", ""}), []byte("secret too")
+	for _, section := range [][]entry.Content{{{}, {BCC: keys}, {}}, {{}}, {{Sections: sent}, {}}, {{BCC: keys}, {BCC: keys, Sections: sent}}} {
 		var encoded []byte
-		for _, keys := range section {
-			c := entry.Content{Properties: []byte{0, 0}, Body: []byte("m"), BCC: entry.EncodeKeys(keys)}
+		for _, c := range section {
+			c.Properties, c.Body = []byte{0, 0}, []byte("m")
 			contents = append(contents, c.Append(nil))
 			encoded = AppendMessage(encoded, &Message{Copies: []Copy{{Queue: 1}}, Content: c.Append(nil)})
 		}
@@ -37,7 +38,7 @@ func TestBCCKeysAreKeptInASectionThatOlderReleasesSkip(t *testing.T) {
 	testsupport.ExpectError(t, "after the last message, Next", r.Next(&m), io.EOF)
 	for k, payload, err := sections.next(); err == nil; k, payload, err = sections.next() {
 		if k < kindsToSkip && bytes.Contains(payload, []byte("secret")) {
-			t.Errorf("a section of kind %d has BCC keys, want them only in kinds from %d on", k, kindsToSkip)
+			t.Errorf("a section of kind %d has hidden parts, want them only in kinds from %d on", k, kindsToSkip)
 		}
 	}
 }

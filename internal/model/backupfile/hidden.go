@@ -1,0 +1,68 @@
+package backupfile
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Two parts of a message's content are hidden from consumers: its BCC keys, and its sections of AMQP 1.0. Each
+// is kept in a section of its own, which older releases skip. Within the content, those releases would restore
+// such a part and send it to consumers.
+
+// hidden holds the hidden parts of a message, or the payloads of their sections. The index is the kind minus kindBCC.
+type hidden [kindAMQP10 - kindBCC + 1][]byte
+
+// cutHidden removes the hidden parts from the message's content, and returns them.
+func (m *Message) cutHidden() (parts hidden, found bool) {
+	c, err := entry.ParseContent(m.Content)
+	if err != nil || len(c.BCC)+len(c.Sections) == 0 {
+		return parts, false
+	}
+	parts, c.BCC, c.Sections = hidden{c.BCC, c.Sections}, nil, nil
+	m.Content = c.Append(nil)
+	return parts, true
+}
+
+// splitHidden returns the encoded messages without their hidden parts, and the sections that hold those parts.
+// A section is nil if no message has its part. REQUIRES: cutMessage can decode the messages.
+func splitHidden(encoded []byte) (messages []byte, sections hidden) {
+	var m Message
+	var all hidden
+	for len(encoded) > 0 {
+		encoded, _ = cutMessage(encoded, &m)
+		parts, _ := m.cutHidden()
+		for i, part := range parts {
+			if all[i] = append(binary.AppendUvarint(all[i], uint64(len(part))), part...); len(part) > 0 || sections[i] != nil {
+				sections[i] = all[i]
+			}
+		}
+		messages = AppendMessage(messages, &m)
+	}
+	return messages, sections
+}
+
+// join takes m's hidden parts off the start of the sections, and puts them back into m.
+func (sections *hidden) join(m *Message) error {
+	var parts hidden
+	for i, section := range sections {
+		if len(section) == 0 {
+			continue
+		}
+		size, w := binary.Uvarint(section)
+		if w <= 0 || size > uint64(len(section)-w) {
+			return errMessage
+		}
+		parts[i], sections[i] = section[w:][:size], section[w:][size:]
+	}
+	if len(parts[0])+len(parts[1]) == 0 {
+		return nil
+	}
+	c, err := entry.ParseContent(m.Content)
+	if err != nil {
+		return errMessage
+	}
+	c.BCC, c.Sections = parts[0], parts[1]
+	m.Content = c.Append(nil)
+	return nil
+}
