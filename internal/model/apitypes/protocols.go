@@ -15,8 +15,8 @@ type ListenerProtocol struct {
 
 // ListenerProtocols lists all values of Listener.Protocol.
 var ListenerProtocols = []ListenerProtocol{
-	{"amqp", "AMQP 0-9-1", "", "amqp091 amqp0.9.1 amqp0-9-1 amqp0_9_1"},
-	{"amqp/ssl", "AMQP 0-9-1 over TLS", "", "amqps"},
+	{"amqp", "AMQP 0-9-1 and AMQP 1.0", "", "amqp091 amqp0.9.1 amqp0-9-1 amqp0_9_1 amqp10 amqp1.0 amqp1-0 amqp1_0"},
+	{"amqp/ssl", "AMQP 0-9-1 and AMQP 1.0 over TLS", "", "amqps"},
 	{"http", "HTTP API", "rabbitmq_management", "http1 http1.1 http_api management management_ui ui"},
 	{"https", "HTTP API over TLS (HTTPS)", "rabbitmq_management", ""},
 	{"http/prometheus", "Prometheus exporter API over HTTP", "rabbitmq_prometheus", "prometheus"},

@@ -136,7 +136,7 @@ func (s *survey) checkClients(f *findings) {
 		}
 	}
 	f.about(distinct(foreign), leftOut, "protocols", "These clients use a protocol that MirrorMQ doesn't accept from clients.",
-		"Change them to AMQP 0-9-1. Or keep the old broker for them, and connect it with a shovel.")
+		"Change them to AMQP. Or keep the old broker for them, and connect it with a shovel.")
 	f.about(distinct(optional), warning, "listeners", "These clients use a protocol whose listener is off by default. A migration copies no settings for protocols.",
 		"Before these clients move, start the brokers with the listener's flag, such as --mqtt or --web-stomp, or with --rabbitmq-config.")
 	f.about(distinct(certified), warning, "certificate-logins", "These clients log in with a certificate alone (EXTERNAL). A migration copies no settings for logins.",
