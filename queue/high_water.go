@@ -51,6 +51,12 @@ func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 // NeedsReserve reports whether ready messages are waiting for the ops that AppendReserves appends.
 func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 
+// AwaitsReserve reports whether a consumer could take a message, but its queue's next one waits for a higher mark.
+func (d *Dispatcher) AwaitsReserve(id ConsumerID) bool {
+	c := d.consumers[id]
+	return c != nil && c.canReceive() && c.queue.awaitsReserve
+}
+
 // mayDeliver reports whether a message is at or below the high-water mark and is not withheld for a
 // relocation. If the result is false, the queue's ready messages wait, either for a higher mark or for
 // older messages to arrive from the queue's former group.

@@ -1,9 +1,12 @@
 package queuegroup
 
-import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/queue"
+)
 
 // serveReclaim answers a gateway.MsgReclaim. A drain waits until the earlier publishes are applied, and until
-// the dispatcher has had a round with them.
+// the dispatcher has delivered them.
 func (g *Group) serveReclaim(from *gateway.Session, m *gateway.Message) {
 	answer := from.IfServed(func() {
 		if c := g.consumers.byID[m.Consumer.ID]; c != nil {
@@ -17,11 +20,19 @@ func (g *Group) serveReclaim(from *gateway.Session, m *gateway.Message) {
 			return
 		}
 		from.AfterReadIndex(func() {
-			if g.ownOps = g.dispatcher.AppendReserves(g.ownOps); len(g.ownOps) > 0 {
-				g.proposeOwn() // Messages above the high-water mark count too.
-			}
-			g.loop.After(func() { g.afterDispatch = append(g.afterDispatch, answer) })
+			g.loop.After(func() { g.afterDrain(m.Consumer.ID, answer) })
 		})
+	})
+}
+
+// afterDrain calls done after the first round in which no message for the consumer waits for the high-water mark.
+func (g *Group) afterDrain(id queue.ConsumerID, done func()) {
+	g.afterDispatch = append(g.afterDispatch, func() {
+		if g.dispatcher.AwaitsReserve(id) {
+			g.afterDrain(id, done)
+		} else {
+			done()
+		}
 	})
 }
 
