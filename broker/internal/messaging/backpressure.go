@@ -291,6 +291,6 @@ func (o *outbox) unread() int {
 
 // mustNotRead reports whether reading must pause: see awaitReadable. REQUIRES: mu held.
 func (o *outbox) mustNotRead() bool {
-	return o.mu.blocked != "" && o.mu.publishing && !o.ignoresAlarms ||
+	return o.mu.blocked != "" && o.mu.publishing && !o.mu.ignoresAlarms ||
 		o.mu.next.uncredited()+o.mu.unwritten > maxControlBytes
 }

@@ -47,9 +47,6 @@ type Client struct {
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
-	// ClosesWindows says that the protocol itself stops the client's publishes after Peer.AppendBlocked. So the
-	// reader goes on during an alarm.
-	ClosesWindows bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
@@ -161,7 +158,6 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.localLink = c.inProcess && remote.Network() == entry.LinkNetwork
 	c.bridge = c.localLink && c.properties[entry.BridgeProperty] == true
 	c.outbox.init()
-	c.outbox.ignoresAlarms = client.ClosesWindows
 	c.timeouts.Init(timedConnection{c})
 	return c
 }

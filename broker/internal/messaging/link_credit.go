@@ -18,6 +18,7 @@ type Puller interface {
 type linkCredit struct {
 	Puller
 	consumer    *consumer // nil until it is attached; a relocation replaces it
+	former      *consumer // a replaced consumer, whose held-back deliveries come first
 	sent, limit uint32
 	drain       bool
 	answerDue   bool
@@ -67,13 +68,23 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 
 func (s *consumer) mayAnswer() bool {
 	l := s.channel.link
-	return l.answerDue && !s.asking && (!l.drain || s.granted == 0)
+	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || !l.drain && s.granted <= l.left())
+}
+
+// isCurrent reports whether the consumer may get its channel's credit.
+func (s *consumer) isCurrent() bool {
+	l := s.channel.link
+	return l.consumer == s && (l.former == nil || l.former.stale == 0)
 }
 
 // beginPulling makes an attached consumer the one that gets its channel's credit. Safe from any goroutine.
+// REQUIRES: the consumer that it replaces gets no more deliveries.
 func (s *consumer) beginPulling() {
 	if ch := s.channel; ch.link != nil {
 		ch.conn.SendInTurn(0, func(dst []byte) []byte {
+			if old := ch.link.consumer; old != nil && old.stale > 0 {
+				ch.link.former = old
+			}
 			ch.link.consumer = s
 			return ch.ResumeCredit(dst)
 		})
@@ -83,7 +94,7 @@ func (s *consumer) beginPulling() {
 // regulate gives the group more credit or takes it back, and settles the written deliveries that need no ack.
 func (s *consumer) regulate() {
 	l, grant := s.channel.link, 0
-	free := l.consumer == s && !s.asking && !s.exhausted
+	free := s.isCurrent() && !s.asking && !s.exhausted
 	if wanted := min(l.left(), s.maxUnwritten); free && (wanted == l.left() || wanted-s.granted >= s.maxUnwritten/4 || l.drain) {
 		grant = max(wanted-s.granted, 0)
 	}
@@ -94,8 +105,8 @@ func (s *consumer) regulate() {
 		s.channelQueue.buffer.group.Credit(s.id, grant, s.unsettled)
 	}
 	s.unsettled = nil
-	if coming := s.granted - s.stale; free && coming > 0 && (l.drain || coming > l.left()) {
-		s.reclaim(l.drain && coming <= l.left())
+	if coming := s.granted - s.stale; free && coming > 0 && (l.drain || s.granted > l.left()) {
+		s.reclaim(l.drain && s.granted <= l.left())
 	}
 }
 
@@ -118,13 +129,22 @@ func (s *consumer) reclaim(drain bool) {
 
 // afterPull takes the place of the credit for written deliveries.
 func (s *consumer) afterPull() {
-	if s.regulate(); s.mayAnswer() {
+	if s.regulate(); s.mayAnswer() || s == s.channel.link.former && s.stale == 0 {
 		s.channel.conn.SendInTurn(0, s.channel.ResumeCredit)
 	}
 }
 
 // Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
 func (c *Connection) Resume() { c.outbox.recheckStale() }
+
+// ReadDuringAlarms says whether the reader goes on while an alarm blocks publishers. The protocol itself must
+// then stop the client's publishes after Peer.AppendBlocked.
+func (c *Connection) ReadDuringAlarms(goesOn bool) {
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	c.outbox.mu.ignoresAlarms = goesOn
+	c.updateBlocked()
+}
 
 // SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
 // may use what the Sink's AppendDelivery uses, and may call this package. The size is that of the memory which

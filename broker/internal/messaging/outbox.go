@@ -109,9 +109,10 @@ type outbox struct {
 		// window of their own because dead-lettering may take long.
 		deadLetters gateway.Window
 
-		blocked     string // why publishers are blocked, "" when they are not
-		publishing  bool   // the client has published, so it can be blocked
-		sentBlocked bool   // the client was told that it is blocked
+		blocked       string // why publishers are blocked, "" when they are not
+		publishing    bool   // the client has published, so it can be blocked
+		sentBlocked   bool   // the client was told that it is blocked
+		ignoresAlarms bool   // see Connection.ReadDuringAlarms
 
 		failed       bool // a submission has failed: see awaitStored
 		recheckStale bool
@@ -126,8 +127,6 @@ type outbox struct {
 	checkRead atomic.Bool
 	// follow asks the reader to call followQueues: see relocation.go.
 	follow atomic.Bool
-	// ignoresAlarms is Client.ClosesWindows.
-	ignoresAlarms bool
 }
 
 func (o *outbox) init() {

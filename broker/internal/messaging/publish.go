@@ -175,8 +175,9 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		properties = ch.takeDelay(properties)
 	}
 	if sections != nil {
-		c.withSections = entry.AppendWithSections(c.withSections[:0], properties, sections)
-		properties = c.withSections
+		if properties = entry.AppendWithSections(c.withSections[:0], properties, sections); cap(properties) <= largeContent {
+			c.withSections = properties
+		}
 	}
 	properties = c.withBCC(properties, bcc)
 	in.size, in.got = size, 0

@@ -178,21 +178,25 @@ func (c *Connection) followQueue(s *consumer) {
 			if err != nil {
 				c.consumerCancelled(next.id) // The queue was deleted, or has an exclusive consumer.
 			}
-			next.beginPulling()
 			then()
 		})
 	}
 	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single {
 		// Attach to the new group before leaving the former one, so that the consumer stays active.
 		s.transferTag(next)
-		attach(func() { former.Leave(s.id, func() { c.forgetConsumer(s) }) })
+		attach(func() {
+			former.Leave(s.id, func() {
+				c.forgetConsumer(s)
+				next.beginPulling()
+			})
+		})
 		return
 	}
 	done := ch.begin()
 	former.Leave(s.id, func() { // The former group has stopped delivering.
 		c.forgetConsumer(s)
 		if s.transferTag(next) {
-			attach(func() {})
+			attach(next.beginPulling)
 		}
 		done()
 	})

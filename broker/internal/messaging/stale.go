@@ -44,7 +44,9 @@ func (w *writer) stillOwned(d *delivery) bool {
 
 func (w *writer) holdBack(d *delivery) {
 	w.stale = append(w.stale, *d)
-	d.to.stale++
+	if d.to.stale++; d.to.stream != nil {
+		signal(d.to.stream.heldBack)
+	}
 }
 
 // skipReassigned skips a delivery whose message was given to another consumer.

@@ -45,6 +45,7 @@ type streamConsumer struct {
 	credit   atomic.Int64
 	credited chan struct{} // signals more credit
 	written  chan struct{} // signals that the batch is written
+	heldBack chan struct{} // signals that the batch waits for the client: see Puller.HasRoom
 
 	// Guarded by the outbox's mutex.
 	stop    context.CancelFunc // stops the latest pump; nil before the first one
@@ -77,7 +78,8 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
 	}
 	r := &streamConsumer{
-		filter: spec.Filter, selects: m.Selects, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+		filter: spec.Filter, selects: m.Selects, chunks: m.Stream != nil, start: spec.Start,
+		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
 	}
 	if !r.chunks {
 		r.marks = marksFor(m.Arguments)

@@ -64,9 +64,8 @@ func (p *pump) run(ctx context.Context, until uint64) {
 		case <-ctx.Done():
 			return
 		}
-		err := p.deliverBatch(ctx)
-		<-c.streamReads
-		if err != nil && ctx.Err() == nil {
+		queued, err := p.deliverBatch(ctx)
+		if p.endRead(queued); err != nil && ctx.Err() == nil {
 			q := p.queue
 			c.log.Error("a stream can't be read", "queue", q.Name, "vhost", q.Vhost, "offset", p.offset, "err", err)
 			c.Fail(amqp.InternalError("stream '%s' in vhost '%s' is damaged at or after offset %d", q.Name, q.Vhost, p.offset))
@@ -75,8 +74,32 @@ func (p *pump) run(ctx context.Context, until uint64) {
 	}
 }
 
-// deliverBatch queues as many deliveries as the credit allows, and waits until they are written.
-func (p *pump) deliverBatch(ctx context.Context) error {
+// endRead waits until the cursor's batch is written, and gives the place in streamReads back. A batch that
+// waits for a closed window must not stop the other consumers, so it counts as held memory instead. The cursor may be nil.
+func (p *pump) endRead(at *cursor) {
+	c, r := p.channel.conn, p.stream
+	release := func() { <-c.streamReads }
+	for heldBack := r.heldBack; at != nil; {
+		select {
+		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
+			r.batch, at = nil, nil
+		case <-r.context.Done():
+			at = nil
+		case <-heldBack:
+			size := cap(at.buffer)
+			for _, m := range at.unpacked {
+				size += len(m)
+			}
+			release()
+			c.Hold(size)
+			heldBack, release = nil, func() { c.Hold(-size) }
+		}
+	}
+	release()
+}
+
+// deliverBatch queues as many deliveries as the credit allows. It returns their cursor, or nil if there are none.
+func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 	at := p.kept.Value()
 	if at == nil {
 		if at = new(cursor); p.partial {
@@ -87,7 +110,7 @@ func (p *pump) deliverBatch(ctx context.Context) error {
 	if !p.partial && !p.stream.marks.isDue(p.offset) {
 		run, err := p.reader.Read(ctx, at.buffer)
 		if len(run) == 0 {
-			return err
+			return nil, err
 		}
 		at.buffer, at.chunks = run, run
 	}
@@ -95,13 +118,9 @@ func (p *pump) deliverBatch(ctx context.Context) error {
 	p.collect(at, int(min(p.stream.credit.Load(), maxStreamBatch)))
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
 	if len(at.batch) > 0 && p.queueBatch(ctx, at) {
-		select {
-		case <-p.stream.written: // Even a pump that is stopped waits, so that the next one finds no batch.
-			p.stream.batch = nil
-		case <-p.stream.context.Done():
-		}
+		return at, nil
 	}
-	return nil
+	return nil, nil
 }
 
 // collect fills the batch with up to n deliveries.

@@ -175,7 +175,9 @@ func TestAMessageIsSplitIntoSections(t *testing.T) {
 		{"long descriptor", "00 800000000000000070 c0020141" + properties, data, true, "a"},
 		{"data and footer", header + properties, data + footer, true, "a"},
 		{"no body", header + properties, "", true, ""},
-		{"two data sections", header + properties, data + data, false, ""},
+		{"two data sections", header + properties, data + data, true, "a"},
+		{"too many data sections", header + properties, strings.Repeat(data, maxDataSections+1), false, ""},
+		{"data and a value", header + properties, data + value, false, ""},
 		{"value and footer", header + properties, value + footer, false, ""},
 		{"sequences", header + properties, sequence + sequence, false, ""},
 	} {

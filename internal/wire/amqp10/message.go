@@ -29,12 +29,16 @@ var sectionTypes = [...]struct {
 	{"amqp:footer:map", Map},
 }
 
+// maxDataSections bounds what it costs to join a message's data sections, and to split them again.
+const maxDataSections = 4096
+
 // Message holds the sections of a message. An absent section is null.
 type Message struct {
 	Header, DeliveryAnnotations, MessageAnnotations, Properties, ApplicationProperties Value
 	// Body holds the encoded sections of the body, and the footer.
 	Body []byte
-	// IsData is true if the body is one data section, or is absent. Data is then the body's content.
+	// IsData is true if the body is absent, or consists of up to maxDataSections data sections. Data is then the
+	// content of the first one.
 	IsData bool
 	Data   []byte
 	// AfterData is what follows Data, if IsData is true.
@@ -52,7 +56,7 @@ type Message struct {
 // clients encoded.
 func (m *Message) Parse(encoded []byte) bool {
 	*m = Message{IsData: true, Ordered: true}
-	previous := uint64(0)
+	previous, data := uint64(0), 1
 	var leading [SectionData - SectionHeader]Value
 	for len(encoded) > 0 {
 		section, v, rest, ok := CutSection(encoded)
@@ -70,6 +74,8 @@ func (m *Message) Parse(encoded []byte) bool {
 			}
 		case section == SectionData && m.Body == nil:
 			m.Data, m.AfterData = v.Bytes, rest
+		case section == SectionData && data < maxDataSections:
+			data++
 		case section != SectionFooter:
 			m.Data, m.IsData = nil, false
 		}

@@ -54,9 +54,11 @@ func (d *Decoder) convert(sections *amqp10.Message, offset int64, stored bool) (
 	} else {
 		d.readHeader(sections.Header)
 		d.readProperties(sections.Properties)
-		d.readApplicationProperties(sections.ApplicationProperties)
+		d.readApplicationProperties(sections.ApplicationProperties, stored)
 	}
-	if m.Body = sections.Data; !sections.IsData {
+	if sections.IsData {
+		m.Body = joinData(sections)
+	} else {
 		m.Body = sections.Body
 		d.setValue(amqp.FlagType, append(d.values, typeEncoded...))
 	}
@@ -68,6 +70,7 @@ func (d *Decoder) convert(sections *amqp10.Message, offset int64, stored bool) (
 }
 
 // FilterValue returns the text of the annotation x-stream-filter-value of an AMQP 1.0 message, if it has one.
+// An empty text counts as none, as in RabbitMQ.
 func FilterValue(encoded []byte) (value []byte, ok bool) {
 	var sections amqp10.Message
 	if !sections.Parse(encoded) {
@@ -76,7 +79,8 @@ func FilterValue(encoded []byte) (value []byte, ok bool) {
 	for r := sections.MessageAnnotations.Elements(); r.More(); {
 		key, _ := r.Next().Text()
 		if v := r.Next(); string(key) == "x-stream-filter-value" {
-			return v.Text()
+			value, _ = v.Text()
+			return value, len(value) > 0
 		}
 	}
 	return nil, false
@@ -206,16 +210,17 @@ func (d *Decoder) readProperties(properties amqp10.Value) {
 	d.setText(amqp.FlagAppID, r.Next())
 }
 
-func (d *Decoder) readApplicationProperties(properties amqp10.Value) {
+func (d *Decoder) readApplicationProperties(properties amqp10.Value, stored bool) {
 	if properties.Kind == amqp10.Map {
 		d.properties.Set(amqp.FlagHeaders, nil)
 	}
 	for r := properties.Elements(); r.More(); {
 		key, ok := r.Next().Text()
-		if v := r.Next(); ok {
-			d.addHeader(key, v)
-		} else {
+		switch v := r.Next(); {
+		case !ok, !stored && (string(key) == headerCC || string(key) == headerBCC): // They would route the message.
 			d.dropped++
+		default:
+			d.addHeader(key, v)
 		}
 	}
 }

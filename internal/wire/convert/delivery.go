@@ -16,8 +16,8 @@ const (
 )
 
 // AppendDelivery appends the sections of a message for a consumer, up to the bytes of m.Body. The caller
-// appends these, and then the bytes in "after". Unlike the output of AppendAMQP10, this one is never stored.
-func AppendDelivery(dst []byte, m *Message, redelivered bool) (out, after []byte) {
+// appends these with Gaps.AppendBody. Unlike the output of AppendAMQP10, this one is never stored.
+func AppendDelivery(dst []byte, m *Message, redelivered bool) ([]byte, Gaps) {
 	e := encoder{delivers: true, redelivered: redelivered}
 	e.properties.Load(m.Properties)
 	return e.appendHead(dst, m, false)

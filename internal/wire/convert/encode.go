@@ -18,25 +18,25 @@ func AppendAMQP10(dst []byte, m *Message) []byte {
 	start := len(dst)
 	// The annotations precede most of what can be inexact. Few messages need the second attempt.
 	for keepOriginal := e.inexact; ; keepOriginal = true {
-		head, after := e.appendHead(dst[:start], m, keepOriginal)
+		head, gaps := e.appendHead(dst[:start], m, keepOriginal)
 		if dst = head; keepOriginal || !e.inexact {
-			return append(append(dst, m.Body...), after...)
+			return gaps.AppendBody(dst, m.Body)
 		}
 	}
 }
 
-// appendHead appends all that precedes the bytes of m.Body, and returns what follows them.
-func (e *encoder) appendHead(dst []byte, m *Message, keepOriginal bool) (out, after []byte) {
+// appendHead appends all that precedes the bytes of m.Body.
+func (e *encoder) appendHead(dst []byte, m *Message, keepOriginal bool) ([]byte, Gaps) {
 	sent, isSent := m.original()
 	dst = e.appendAnnotations(e.appendHeader(dst), m, &sent, isSent, keepOriginal)
 	if isSent {
-		return append(dst, sent.before...), sent.after
+		return append(dst, sent.before...), sent.gaps
 	}
 	dst = e.appendApplicationProperties(e.appendProperties(dst))
 	if kind, _ := e.properties.Get(amqp.FlagType); string(kind) == typeEncoded && isEncodedBody(m.Body) {
-		return dst, nil
+		return dst, Gaps{}
 	}
-	return amqp10.AppendBinaryHead(amqp10.AppendDescriptor(dst, amqp10.SectionData), len(m.Body)), nil
+	return amqp10.AppendBinaryHead(amqp10.AppendDescriptor(dst, amqp10.SectionData), len(m.Body)), Gaps{}
 }
 
 // isEncodedBody reports whether the Decoder could have made body from a message that isn't plain data.

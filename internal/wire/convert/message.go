@@ -9,7 +9,11 @@ type Message struct {
 	Body                 []byte
 	// Sections is nil, or holds what a client of AMQP 1.0 has sent besides the body. Numbers are uvarints:
 	//
-	//	body's size | size | message annotations, or null | size | bare message before the body | what follows the body
+	//	body's size | size | message annotations, or null | size | bare message before the body | gap…
+	//
+	// A gap is the head of a further data section, or the footer:
+	//
+	//	the body's bytes since the previous gap | size | bytes
 	Sections []byte
 }
 
@@ -23,7 +27,8 @@ const (
 )
 
 const (
-	headerCC = "CC"
+	headerCC  = "CC"
+	headerBCC = "BCC"
 	// typeEncoded is the type of a message whose body holds sections of AMQP 1.0.
 	typeEncoded = "amqp-1.0"
 	// queuePrefix begins the address of a queue.

@@ -24,12 +24,13 @@ type connection struct {
 	mechanism, container, vhost string
 	frameSize                   int // of the frames that the broker sends
 
-	frame    amqp10.Frame // the current one
-	sessions [maxSessions]*session
-	numbers  map[uint16]bool // of the open channels
-	number   uint16          // the last one given
-	decoder  convert.Decoder
-	route    []byte // the exchange and the key of a message that names them itself
+	frame      amqp10.Frame // the current one
+	sessions   [maxSessions]*session
+	numbers    map[uint16]bool // of the open channels
+	number     uint16          // the last one given
+	decoder    convert.Decoder
+	route      []byte // the exchange and the key of a message that names them itself
+	alarmBytes int    // see maxAlarmBytes
 
 	alarmed    atomic.Bool           // an alarm blocks publishers
 	attention  atomic.Bool           // the reader must call attend
@@ -51,6 +52,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, input *stream.R
 		return
 	}
 	ctx = c.Begin(ctx)
+	c.ReadDuringAlarms(true)
 	plain := &link{conn: c}
 	if err = plain.openChannel(); err == nil {
 		c.Plain = plain.Channel
@@ -176,6 +178,10 @@ func (c *connection) callAttend() {
 // attend ends the links that have failed meanwhile, and follows the alarms. It costs O(links).
 func (c *connection) attend(ctx context.Context) {
 	c.attention.Store(false)
+	if c.alarmBytes > 0 && !c.alarmed.Load() {
+		c.alarmBytes = 0
+		c.ReadDuringAlarms(true)
+	}
 	for _, s := range c.sessions {
 		if s == nil {
 			continue

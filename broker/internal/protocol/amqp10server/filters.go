@@ -1,6 +1,7 @@
 package amqp10server
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -12,11 +13,12 @@ import (
 // maxSelectors bounds the filters by properties and by SQL of one link.
 const maxSelectors = 8
 
-// applyFilters gives a stream's consumer the filters of a source. It returns the map of those that it knows, or nil.
-func applyFilters(filters amqp10.Value, spec *messaging.ConsumerSpec) ([]byte, error) {
+// applyFilters gives a stream's consumer the filters of a source. It returns the map of those that apply, or nil.
+// A client finds out from that map that a filter is unknown or invalid (section 3.5.3).
+func (l *link) applyFilters(filters amqp10.Value, spec *messaging.ConsumerSpec) []byte {
 	var selectors []selector.Selector
 	applied, start := amqp10.BeginCompound(nil)
-	keys := 0
+	keys, refusal := 0, error(nil)
 	for r := filters.Elements(); filters.Kind == amqp10.Map && r.More(); {
 		_, key := r.NextEncoded()
 		filter, encoded := r.NextEncoded()
@@ -33,25 +35,29 @@ func applyFilters(filters amqp10.Value, spec *messaging.ConsumerSpec) ([]byte, e
 			spec.Arguments["x-stream-match-unfiltered"] = convert.ToField(value)
 		default:
 			s, known, err := selector.Parse(filter)
-			if !known {
+			if known && len(selectors) == maxSelectors {
+				err = fmt.Errorf("a link may have at most %d filters by properties or by SQL", maxSelectors)
+			}
+			if err != nil {
+				refusal = err
+			}
+			if !known || err != nil {
 				continue
 			}
-			if selectors = append(selectors, s); err != nil {
-				return nil, faultf(ofLink, "invalid-field", "bad filter: %v", err)
-			}
-			if len(selectors) > maxSelectors {
-				return nil, faultf(ofLink, "invalid-field", "a link may have at most %d filters by properties or by SQL", maxSelectors)
-			}
+			selectors = append(selectors, s)
 		}
 		applied, keys = append(append(applied, key...), encoded...), keys+1
+	}
+	if refusal != nil {
+		l.conn.Log.Warn("a filter is invalid, and does not apply", "link", l.name, "err", refusal)
 	}
 	if selectors != nil {
 		spec.Selects = allOf(selectors)
 	}
 	if keys == 0 {
-		return nil, nil
+		return nil
 	}
-	return amqp10.EndMap(applied, start, keys), nil
+	return amqp10.EndMap(applied, start, keys)
 }
 
 func allOf(selectors []selector.Selector) func(stored []byte) bool {

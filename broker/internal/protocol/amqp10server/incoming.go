@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
 // incoming is the part of a link on which the client sends.
@@ -34,6 +35,9 @@ type sent struct {
 	id       uint32
 	answered bool // the client needs no outcome, or has got it
 }
+
+// follows reports whether one disposition may cover both messages. Some clients can't read a range that wraps around.
+func (s sent) follows(earlier sent) bool { return !s.answered && s.id == earlier.id+1 && s.id != 0 }
 
 // attachTarget attaches a link on which the client sends. It returns the target for the answer.
 func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte, error) {
@@ -71,7 +75,7 @@ func (l *link) findTarget(ctx context.Context, target *amqp10.Fields) error {
 	if l.target = &a; bad != nil {
 		return bad
 	}
-	if a.bySubject {
+	if a.bySubject && len(a.exchange) > 0 {
 		return l.FindExchange(string(a.exchange))
 	}
 	if a.declares {
@@ -91,7 +95,11 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 	if s.nextIncoming == s.incomingLimit {
 		return nil, faultf(ofSession, "session:window-violation", "the client has sent more transfers than the session's window allows")
 	}
-	s.nextIncoming++
+	if s.nextIncoming++; s.shut {
+		if s.conn.alarmBytes += len(f.Payload); s.conn.alarmBytes > maxAlarmBytes {
+			s.conn.ReadDuringAlarms(false)
+		}
+	}
 	l, err := s.link(f.Fields[0])
 	switch {
 	case err != nil:
@@ -162,7 +170,8 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	if bad != nil {
 		return l.reject(bad)
 	}
-	if err := l.BeginPublish(to.exchange, to.key, !l.delivery.answered); l.target == nil && hasCode(err, amqp.CodeNotFound) {
+	ofQueue := l.target != nil && l.target.isQueue
+	if err := l.BeginPublish(to.exchange, to.key, ofQueue || !l.delivery.answered); l.target == nil && hasCode(err, amqp.CodeNotFound) {
 		return l.reject(l.conn.explain(err))
 	} else if hasCode(err, amqp.CodeNotFound) {
 		return faultf(ofLink, "resource-deleted", "%s", l.conn.explain(err).description)
@@ -175,11 +184,14 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 		l.confirms.Unlock()
 	}
 	m := l.conn.decoder.Publish(&sections)
+	if len(m.Sections) > maxFrame { // The connection must not keep such a buffer.
+		l.conn.decoder = convert.Decoder{}
+	}
 	err := l.SetPropertiesWith(m.Properties, m.Sections, uint64(len(m.Body)))
 	if err == nil && len(m.Body) > 0 {
 		err = l.AddBody(m.Body)
 	}
-	if err == nil && l.returned && l.target != nil && l.target.isQueue {
+	if err == nil && l.returned && ofQueue {
 		return faultf(ofLink, "resource-deleted", "queue '%s' in vhost '%s' is deleted", l.target.key, l.conn.vhost)
 	}
 	return err
@@ -254,7 +266,7 @@ func (l *link) answer(dst []byte, tag uint64, multiple bool, outcome uint64, why
 	}
 	for i := 0; i < len(covered); i++ {
 		if first := covered[i]; !first.answered {
-			for covered[i].answered = true; i+1 < len(covered) && covered[i+1] == (sent{id: covered[i].id + 1}); i++ {
+			for covered[i].answered = true; i+1 < len(covered) && covered[i+1].follows(covered[i]); i++ {
 				covered[i+1].answered = true
 			}
 			dst = l.appendOutcome(dst, first.id, covered[i].id, outcome, why)

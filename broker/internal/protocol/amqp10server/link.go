@@ -37,6 +37,7 @@ type link struct {
 	consumes bool   // the client receives
 	manages  bool   // the other end is the management node
 	settled  bool   // all messages are settled by their sender
+	acks     bool   // the client's outcomes reach a queue
 	own      string // the queue that is deleted with the link, or ""
 
 	detached bool                  // the broker has sent detach, and waits for the client's
@@ -147,6 +148,7 @@ func (s *session) release(ctx context.Context, links ...*link) {
 		}
 	}
 	s.unsettled.dropDetached()
+	s.conn.Resume() // The writer drops the deliveries that it holds back for these links.
 }
 
 // fail makes the reader end the link. Safe from any goroutine.

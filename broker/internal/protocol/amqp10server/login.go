@@ -162,7 +162,7 @@ func (c *connection) open(identity *login.Identity) *fault {
 	}
 	properties, _ := convert.ToField(f[9]).(amqp.Table)
 	client := messaging.Client{
-		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out, Properties: properties, ClosesWindows: true,
+		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out, Properties: properties,
 	}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
 		return faultOf(refusal)

@@ -22,8 +22,8 @@ const (
 
 // outgoing is the part of a link on which the client receives. The writer owns it.
 type outgoing struct {
-	large transfer // continues a large body
-	after []byte   // follows that body
+	large transfer     // continues a large body
+	gaps  convert.Gaps // of that body
 }
 
 // unsettled maps a session's delivery ids to the deliveries of its links' channels. The writer adds, and the reader removes.
@@ -91,10 +91,10 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		spec.Queue, answer = l.own, dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
 	default:
 		if spec.Queue, err = l.findSource(ctx, &source); err == nil {
-			answer, err = l.describeSource(&source, &spec)
+			answer = l.describeSource(&source, &spec)
 		}
 	}
-	if err == nil {
+	if l.acks = !spec.NoAck; err == nil {
 		err = l.finish(l.Consume(ctx, spec, func(string) {}))
 	}
 	if err != nil {
@@ -129,16 +129,16 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 }
 
 // describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.
-func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) (answer []byte, err error) {
+func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) []byte {
 	var applied []byte
 	mode := "move"
 	if _, notStream := l.FindStream(spec.Queue, topology.Read); notStream == nil {
-		mode = "copy"
-		applied, err = applyFilters(source[7], spec)
+		mode, applied = "copy", l.applyFilters(source[7], spec)
+		spec.NoAck = true // An outcome changes nothing in a stream, and unsettled deliveries would have no bound.
 	}
 	released := amqp10.NewComposite(nil, amqp10.Released).End()
 	return amqp10.NewComposite(nil, amqp10.Source).Text(string(source[0].Bytes)).Uint(source[1].Or(0)).Null(4).Symbol(mode).Encoded(applied).
-		Encoded(released).Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), err
+		Encoded(released).Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End()
 }
 
 // dispose handles the client's disposition.
@@ -194,7 +194,7 @@ func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]by
 func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	o, start := &s.session.out, len(dst)
 	t := o.beginDelivery(s.link)
-	if u := &s.session.unsettled; !s.settled {
+	if u := &s.session.unsettled; s.acks {
 		u.Lock()
 		base.Put(&u.byID, t.id, delivered{s.link, d.Tag})
 		u.Unlock()
@@ -205,11 +205,11 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	}
 	dst = o.appendHead(dst, t)
 	payload := len(dst)
-	dst, after := convert.AppendDelivery(dst, &m, d.Redelivered)
+	dst, gaps := convert.AppendDelivery(dst, &m, d.Redelivered)
 	if t.more {
-		s.large, s.after = transfer{link: s.link, id: t.id}, append(s.after[:0], after...)
+		s.large, s.gaps = transfer{link: s.link, id: t.id}, gaps.Clone()
 	} else {
-		dst = append(append(dst, d.Body...), after...)
+		dst = gaps.AppendBody(dst, d.Body)
 	}
 	return o.endTransfer(dst, start, payload, t)
 }
@@ -219,9 +219,9 @@ func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
 	n := min(len(rest), size)
 	t.more = n < len(rest)
 	head := o.appendHead(dst, t)
-	frame := append(head, rest[:n]...)
+	frame := s.gaps.AppendBody(head, rest[:n])
 	if !t.more {
-		frame, s.after = append(frame, s.after...), nil
+		s.gaps = convert.Gaps{}
 	}
 	return o.endTransfer(frame, len(dst), len(head), t), n
 }

@@ -1,6 +1,7 @@
 package amqp10server
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -165,13 +166,10 @@ func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (s
 
 func (r *request) declareExchange(ctx context.Context, name string) error {
 	spec := messaging.ExchangeSpec{
-		Name: name, Type: r.text("type"), Durable: r.flag("durable", true), AutoDelete: r.flag("auto_delete", false), Internal: r.flag("internal", false),
+		Name: name, Type: cmp.Or(r.text("type"), "direct"), Durable: r.flag("durable", true), AutoDelete: r.flag("auto_delete", false), Internal: r.flag("internal", false),
 		Arguments: r.arguments(),
 	}
-	if spec.Type == "" {
-		spec.Type = "direct"
-	}
-	if r.bad != nil {
+	if r.require(topology.IsKnownKind(spec.Type), "unknown exchange type %.100q", spec.Type); r.bad != nil {
 		return r.bad
 	}
 	return r.finish(r.DeclareExchange(ctx, spec, func() {}))

@@ -25,6 +25,10 @@ const (
 	window = 2048
 )
 
+// maxAlarmBytes bounds the messages that may arrive after an alarm has closed the windows. Beyond it, the
+// broker stops reading, as it does for the other protocols.
+const maxAlarmBytes = 4 << 20
+
 // Server serves connections of AMQP 1.0.
 type Server struct {
 	Transport *transport.Server
