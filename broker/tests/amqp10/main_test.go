@@ -3,6 +3,7 @@ package amqp10
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"testing"
@@ -22,17 +23,20 @@ type client struct {
 }
 
 // start starts a broker with the queue "q", for a parallel test.
-func start(t *testing.T) (*broker.Broker, bt.Client, client) {
+func start(t *testing.T, change ...func(*broker.Config)) (*broker.Broker, bt.Client, client) {
 	t.Helper()
 	t.Parallel()
-	b, old := bt.StartWithClient(t)
+	b, _ := bt.StartBroker(t, change...)
+	old := bt.NewClient(t, b)
 	old.Declare("q", nil)
 	return b, old, connect(t, b, azure.ConnOptions{})
 }
 
 func connect(t *testing.T, b *broker.Broker, options azure.ConnOptions) client {
 	t.Helper()
-	options.SASLType = azure.SASLTypePlain("guest", "guest")
+	if options.SASLType == nil {
+		options.SASLType = azure.SASLTypeAnonymous()
+	}
 	c := client{t: t}
 	conn := bt.ValueOf[*azure.Conn](t)(azure.Dial(c.context(), "amqp://"+b.AMQPAddr().String(), &options))
 	t.Cleanup(func() { conn.Close() })
@@ -95,3 +99,31 @@ func (c client) expectRange(r *azure.Receiver, first, last int) {
 		bt.Must(c.t, r.AcceptMessage(c.context(), m))
 	}
 }
+
+// send sends messages one by one, and waits for their outcomes.
+func (c client) send(target string, messages ...*azure.Message) {
+	c.t.Helper()
+	s := c.sender(target)
+	for _, m := range messages {
+		bt.Must(c.t, s.Send(c.context(), m, nil))
+	}
+}
+
+func (c client) expectBodies(r *azure.Receiver, bodies ...string) {
+	c.t.Helper()
+	for _, want := range bodies {
+		if got := c.next(r).GetData(); string(got) != want {
+			c.t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// expectCondition checks an error of the broker, whatever it has ended.
+func expectCondition(t *testing.T, err error, want azure.ErrCond) {
+	t.Helper()
+	if e, is := errors.AsType[*azure.Error](err); !is || e.Condition != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func message(body string) *azure.Message { return azure.NewMessage([]byte(body)) }

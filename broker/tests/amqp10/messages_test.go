@@ -2,7 +2,6 @@ package amqp10
 
 import (
 	"bytes"
-	"errors"
 	"reflect"
 	"testing"
 	"time"
@@ -25,13 +24,15 @@ func TestTheBareMessageStaysTheSame(t *testing.T) {
 	old.Declare("s", amqp091.Table{"x-queue-type": "stream"})
 	c := connect(t, b, azure.ConnOptions{MaxFrameSize: 1000})
 	properties := &azure.MessageProperties{MessageID: uint64(7), Subject: new("s"), GroupSequence: new(uint32(3)), CreationTime: new(time.UnixMilli(1234567))}
+	large := bytes.Repeat([]byte("large"), 20_000)
 	for _, queue := range []string{"/queues/q", "/queues/s"} {
 		s, r := c.sender(queue), c.receiver(queue, azure.ReceiverOptions{})
 		for _, sent := range []*azure.Message{
 			{Properties: properties, ApplicationProperties: map[string]any{"x-a": uint16(1)}, Data: [][]byte{[]byte("one")}},
 			{Value: map[string]any{"k": "v"}, Footer: azure.Annotations{"x-sum": "f"}},
 			{Data: [][]byte{{1}, {2}}, Annotations: azure.Annotations{"x-opt-mine": uint64(9)}},
-			{Data: [][]byte{bytes.Repeat([]byte("large"), 60_000)}, Footer: azure.Annotations{"x-sum": "f"}},
+			{Data: [][]byte{{}, large, {}, large[1:], {3}}, Footer: azure.Annotations{"x-sum": "f"}},
+			{Data: [][]byte{large}, Footer: azure.Annotations{"x-sum": "f"}},
 		} {
 			bt.Must(t, s.Send(c.context(), sent, nil))
 			got := c.next(r)
@@ -61,9 +62,7 @@ func TestPublishersLearnTheFateOfEachMessage(t *testing.T) {
 	}
 	old.ExpectQueue("q", "m")
 	_, err := c.NewSender(c.context(), "/queues/none", nil)
-	if e, is := errors.AsType[*azure.Error](err); !is || e.Condition != azure.ErrCondNotFound {
-		t.Errorf("got %v, want not-found", err)
-	}
+	expectCondition(t, err, azure.ErrCondNotFound)
 	c.sendRange(c.sender("/queues/q"), 1, 1)
 }
 
@@ -124,4 +123,43 @@ func TestLinksOutliveTheLeader(t *testing.T) {
 	cluster.Stop(leader)
 	c.sendRange(s, 101, 200)
 	c.expectRange(r, 51, 200)
+}
+
+func TestAConsumerOf091GetsTheDataSectionsJoined(t *testing.T) {
+	_, old, c := start(t)
+	// The second property is no routing key, as it would be in AMQP 0-9-1.
+	c.send("/queues/q", &azure.Message{Data: [][]byte{[]byte("o"), []byte("ne")}, ApplicationProperties: map[string]any{"k": "v", "CC": "boss"}})
+	if d := bt.Next(t, old.Subscribe("q")); string(d.Body) != "one" || d.Type != "" || d.Headers["k"] != "v" {
+		t.Errorf("got %q of the type %q with %v, want a plain body and the header k", d.Body, d.Type, d.Headers)
+	}
+}
+
+func TestTheFeaturesOfQueuesApply(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("w", amqp091.Table{"x-max-priority": 9, "x-message-deduplication": true, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"})
+	with := func(body string, header azure.MessageHeader, annotations azure.Annotations) *azure.Message {
+		return &azure.Message{Data: [][]byte{[]byte(body)}, Header: &header, Annotations: annotations}
+	}
+	dead := c.receiver("/queues/q", azure.ReceiverOptions{})
+	c.send("/queues/w", with("expires", azure.MessageHeader{TTL: time.Millisecond}, nil))
+	if m := c.next(dead); string(m.GetData()) != "expires" || m.Header.TTL != 0 || m.Annotations["x-first-death-reason"] != "expired" {
+		t.Errorf("got %q with %+v and %v, want a dead letter without a TTL", m.GetData(), m.Header, m.Annotations)
+	}
+	key := azure.Annotations{"x-deduplication-header": "k"}
+	c.send("/queues/w",
+		with("delayed", azure.MessageHeader{Priority: 9}, azure.Annotations{"x-delay": 3_600_000}),
+		with("low", azure.MessageHeader{Priority: 1}, key), with("duplicate", azure.MessageHeader{Priority: 9}, key), with("high", azure.MessageHeader{Priority: 8}, nil))
+	c.expectBodies(c.receiver("/queues/w", azure.ReceiverOptions{Credit: 9}), "high", "low")
+}
+
+func TestABackupKeepsTheSections(t *testing.T) {
+	b, _, c := start(t)
+	sent := &azure.Message{Properties: &azure.MessageProperties{Subject: new("s")}, Value: "v"}
+	c.send("/queues/q", sent)
+	other, _ := bt.StartBroker(t)
+	bt.RestoreTo(t, other, "", bt.BackupOf(t, b, ""), 200)
+	c = connect(t, other, azure.ConnOptions{})
+	if got := c.next(c.receiver("/queues/q", azure.ReceiverOptions{})); got.Value != "v" || !reflect.DeepEqual(got.Properties, sent.Properties) {
+		t.Errorf("got %v with %+v, want the message as it was sent", got.Value, got.Properties)
+	}
 }

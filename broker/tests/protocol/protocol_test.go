@@ -231,7 +231,7 @@ func TestBehaviour19UnknownVhost(t *testing.T) {
 func TestBehaviour20WrongProtocolHeader(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
-	for _, header := range []string{"AMQP\x00\x01\x00\x00", "AMQP\x00\x00\x09\x02", "GET / HTTP/1.1\r\nHost: x\r\n\r\n"} {
+	for _, header := range []string{"AMQP\x00\x02\x00\x00", "AMQP\x00\x00\x09\x02", "GET / HTTP/1.1\r\nHost: x\r\n\r\n"} {
 		socket, err := net.Dial("tcp", address)
 		bt.Must(t, err)
 		defer socket.Close()

@@ -1,0 +1,175 @@
+package amqp10
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	azure "github.com/Azure/go-amqp"
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
+)
+
+func TestAddressesOfVersion1(t *testing.T) {
+	_, old, c := start(t)
+	old.Bind("q", "k", "amq.direct")
+	for target, subject := range map[string]string{"q": "", "/queue/q": "", "/amq/queue/q": "", "/queue": "q", "/exchange/amq.direct/k": "", "/exchange/amq.direct": "k"} {
+		c.send(target, &azure.Message{Properties: &azure.MessageProperties{Subject: &subject}, Data: [][]byte{[]byte(target)}})
+		old.ExpectQueue("q", target)
+	}
+	c.send("/queue/new", message("declared"))
+	c.expectBodies(c.receiver("new", azure.ReceiverOptions{}), "declared")
+	r := c.receiver("/topic/a.*", azure.ReceiverOptions{})
+	c.send("/topic/a.b", message("bound"))
+	c.expectBodies(r, "bound")
+	_, err := c.NewReceiver(c.context(), "/amq/queue/none", nil)
+	expectCondition(t, err, azure.ErrCondNotFound)
+	_, err = c.NewReceiver(c.context(), "/exchanges/amq.topic/a", nil)
+	expectCondition(t, err, azure.ErrCondInvalidField)
+}
+
+func TestADynamicQueueLastsAsLongAsItsLink(t *testing.T) {
+	b, _, c := start(t)
+	s := bt.ValueOf[*azure.Sender](t)(c.NewSender(c.context(), "", &azure.SenderOptions{DynamicAddress: true}))
+	c.sendRange(s, 1, 1)
+	c.expectRange(c.receiver(s.Address(), azure.ReceiverOptions{}), 1, 1)
+	r, other := c.receiver("", azure.ReceiverOptions{DynamicAddress: true}), connect(t, b, azure.ConnOptions{})
+	other.send(r.Address(), message("m"))
+	c.expectBodies(r, "m")
+	_, err := other.NewReceiver(c.context(), r.Address(), nil)
+	expectCondition(t, err, azure.ErrCondResourceLocked)
+	bt.Must(t, s.Close(c.context()))
+	bt.AwaitDeleted(t, b, strings.TrimPrefix(s.Address(), "/queues/"))
+	bt.Must(t, c.Close(c.context()))
+	bt.AwaitDeleted(t, b, strings.TrimPrefix(r.Address(), "/queues/"))
+}
+
+func TestDirectRepliesCrossProtocols(t *testing.T) {
+	b, old, c := start(t)
+	r := c.receiver("", azure.ReceiverOptions{
+		DynamicAddress: true, SourceCapabilities: []string{"rabbitmq:volatile-queue"}, RequestedSenderSettleMode: azure.SenderSettleModeSettled.Ptr(),
+	})
+	c.send("/queues/q", &azure.Message{Properties: &azure.MessageProperties{ReplyTo: new(r.Address())}})
+	old.Send("", bt.Next(t, old.Subscribe("q")).ReplyTo, amqp091.Publishing{Body: []byte("reply")})
+	c.expectBodies(r, "reply")
+
+	old.Declare("w", nil)
+	requester := bt.Requester(t, b.AMQPAddr().String())
+	requester.Publish("", "w", "request", bt.WantsReply)
+	c.send(*c.next(c.receiver("/queues/w", azure.ReceiverOptions{})).Properties.ReplyTo, message("reply"))
+	if _, body := requester.Delivery(); body != "reply" {
+		t.Errorf("got %q, want the reply", body)
+	}
+}
+
+func TestTheAnswerListsTheFiltersThatApply(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("s", stream)
+	for n, body := range []string{"zero", "one", "two", "three"} {
+		c.send("/queues/s", &azure.Message{
+			Data: [][]byte{[]byte(body)}, Properties: &azure.MessageProperties{Subject: &body}, ApplicationProperties: map[string]any{"n": n},
+			Annotations: azure.Annotations{"x-stream-filter-value": body},
+		})
+	}
+	from := azure.NewLinkFilter("rabbitmq:stream-offset-spec", 0, uint64(1))
+	for _, f := range []struct {
+		name    string
+		code    uint64
+		value   any
+		applies bool
+		first   string
+	}{
+		{"rabbitmq:stream-filter", 0, "three", true, "three"},
+		{"properties", 0x173, map[azure.Symbol]any{"subject": "&p:th"}, true, "three"},
+		{"application", 0x174, map[string]any{"n": 2}, true, "two"},
+		{"sql", 0x120, "n % 2 = 0", true, "two"},
+		{"invalid", 0x120, "n %", false, "one"},
+		{"unknown", 0x999, "n", false, "one"},
+	} {
+		r := c.receiver("/queues/s", azure.ReceiverOptions{Filters: []azure.LinkFilter{from, azure.NewLinkFilter(f.name, f.code, f.value)}})
+		if got := r.LinkSourceFilterValue(f.name); (got != nil) != f.applies {
+			t.Errorf("%s: the answer has %v, want the filter there: %t", f.name, got, f.applies)
+		}
+		c.expectBodies(r, f.first)
+	}
+}
+
+func TestAMissingPermissionEndsTheSession(t *testing.T) {
+	b, old, _ := start(t)
+	bt.AddUser(t, b, "^$", "^amq.direct$", "^$")
+	sender := func(c client, target string, m *azure.Message) error {
+		s, err := c.NewSender(c.context(), target, nil)
+		if err != nil {
+			return err
+		}
+		return s.Send(c.context(), m, nil)
+	}
+	for name, try := range map[string]func(client) error{
+		"consume": func(c client) error { _, err := c.NewReceiver(c.context(), "/queues/q", nil); return err },
+		"publish": func(c client) error { return sender(c, "/queues/q", message("m")) },
+		"declare": func(c client) error { return sender(c, "/queue/new", message("m")) },
+		"relay": func(c client) error {
+			return sender(c, "", &azure.Message{Properties: &azure.MessageProperties{To: new("/queues/q")}})
+		},
+		"user-id": func(c client) error {
+			return sender(c, "/exchanges/amq.direct", &azure.Message{Properties: &azure.MessageProperties{UserID: []byte("guest")}})
+		},
+		"manage": func(c client) error { _, _, err := c.manager().try("DELETE", "/queues/q", nil); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			expectCondition(t, try(connect(t, b, azure.ConnOptions{SASLType: azure.SASLTypePlain("u", "u")})), azure.ErrCondUnauthorizedAccess)
+		})
+	}
+	old.ExpectReady("q", 0)
+}
+
+func TestLogins(t *testing.T) {
+	t.Parallel()
+	ca := testcert.NewAuthority(t)
+	own := ca.Issue("broker")
+	b, address := bt.StartBroker(t, func(c *broker.Config) {
+		c.AMQPS, c.TLSCert, c.TLSKey, c.TLSClientCA, c.TLSClientOptional = "127.0.0.1:0", own.CertFile, own.KeyFile, ca.CAFile, true
+		c.Logins = map[string]string{"auth_mechanisms.1": "EXTERNAL", "auth_mechanisms.2": "PLAIN", "auth_mechanisms.3": "ANONYMOUS", "ssl_cert_login_from": "common_name"}
+		c.Protocols = map[string]string{"anonymous_login_user": "none"}
+	})
+	bt.AddUser(t, b, ".*", ".*", ".*")
+	for name, c := range map[string]struct {
+		certificate tls.Certificate
+		options     azure.ConnOptions
+		want        bool
+	}{
+		"a certificate":    {ca.Issue("u").TLS, azure.ConnOptions{SASLType: azure.SASLTypeExternal("")}, true},
+		"no certificate":   {options: azure.ConnOptions{SASLType: azure.SASLTypeExternal("")}},
+		"a password":       {options: azure.ConnOptions{SASLType: azure.SASLTypePlain("u", "u"), HostName: "vhost:/"}, want: true},
+		"a wrong password": {options: azure.ConnOptions{SASLType: azure.SASLTypePlain("u", "wrong")}},
+		"a missing vhost":  {options: azure.ConnOptions{SASLType: azure.SASLTypePlain("u", "u"), HostName: "vhost:none"}},
+		"anonymous":        {options: azure.ConnOptions{SASLType: azure.SASLTypeAnonymous()}},
+	} {
+		c.options.TLSConfig = &tls.Config{
+			RootCAs: ca.Roots(), ServerName: "127.0.0.1", GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.certificate, nil },
+		}
+		conn, err := azure.Dial(t.Context(), "amqps://"+b.AMQPSAddr().String(), &c.options)
+		if err == nil {
+			_, err = conn.NewSession(t.Context(), nil)
+			conn.Close()
+		}
+		if (err == nil) != c.want {
+			t.Errorf("%s: got %v, want a session: %t", name, err, c.want)
+		}
+	}
+
+	socket := bt.ValueOf[net.Conn](t)(net.Dial("tcp", address))
+	defer socket.Close()
+	socket.SetDeadline(time.Now().Add(bt.Timeout))
+	bt.ValueOf[int](t)(io.WriteString(socket, wire.ProtocolHeader))
+	if answer, err := io.ReadAll(socket); err != nil || string(answer) != wire.SASLHeader {
+		t.Errorf("a client without SASL got %q and %v, want the header of SASL", answer, err)
+	}
+}
