@@ -57,7 +57,7 @@ import (
 //	    read leases, and the wait of a new leader for them (raftgroup.ReadLease)
 //	    owners whose rights are not in the topology (outside_owner.go)
 //	    MQTT sessions and retained messages (devices.go)
-//	    streams: their ops, settings and files, gateway.MsgStream, and chunks in gateway.MsgFetch
+//	    streams: their ops, settings and files, gateway.MsgStream, gateway.MsgTurn, and chunks in gateway.MsgFetch
 //	    streams (stream.go)
 const FormatLevel = 4
 

@@ -124,6 +124,7 @@ type consumer struct {
 	unwritten idset.Set
 	// detached is set if the consumer was detached before all those messages were written.
 	detached bool
+	turn     *turn // nil unless the consumer takes turns
 }
 
 // channel is an AMQP channel's state in this group.

@@ -65,6 +65,8 @@ func (c *Client) Receive(from string, m *Message) {
 		if f != nil {
 			f.to.Cancelled(m.Consumer.ID)
 		}
+	case MsgTurn:
+		c.turnChanged(m)
 	case MsgResults:
 		c.mu.Unlock()
 		c.takeResults(m.Term, m.Results)

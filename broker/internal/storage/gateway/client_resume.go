@@ -185,6 +185,9 @@ func (c *Client) sendConsumers() {
 		m := NewAttach(f.Consumer, f.uncredited, held)
 		m.Call = attaching[id]
 		c.toLeader(m)
+		if f.turn != nil {
+			c.toLeader(NewTurn(id, f.turn.Turn))
+		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.mu.channels)) {
 		ch := c.mu.channels[id]

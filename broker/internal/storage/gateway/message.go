@@ -73,6 +73,9 @@ const (
 
 	// From a Client to a Server, from format level 4 on.
 	MsgStream
+
+	// Between a Client and a Server, from format level 4 on.
+	MsgTurn
 	msgEnd
 )
 

@@ -47,6 +47,7 @@ var examples = map[string]*Message{
 	"unacked":              NewUnacked(2, 3, someRanges),
 	"reassigned":           NewReassigned(2, 3, someRanges),
 	"cancelled":            NewCancelled(2),
+	"turn":                 NewTurn(2, Turn{Name: "n", Partition: 3, Joined: 4, Active: true}),
 	"reply":                NewReply(nil),
 	"reply-failed":         NewReply(errors.New("why")),
 	"reply-no-queue":       NewReply(queue.ErrNoQueue),

@@ -49,7 +49,8 @@ type consumer struct {
 	// is kept while some of its messages are not yet written to the socket. The record of an expelled
 	// consumer is also kept until the client's connection detaches the consumer.
 	detached, expelled bool
-	ofStream           bool // its own broker delivers: see streams.go
+	ofStream           bool          // its own broker delivers: see streams.go
+	turn               *gateway.Turn // nil unless the consumer takes turns
 }
 
 // consumers indexes the consumers of a group. Invariant: byChannel and byID hold the same
@@ -60,6 +61,7 @@ type consumers struct {
 	ofLinks   map[queue.ChannelID]bool // the open channels that belong to links
 	// needDurable holds the open channels that must get only durable messages: see early.go.
 	needDurable map[queue.ChannelID]struct{}
+	teams       teams
 }
 
 func newConsumers() consumers {
@@ -74,6 +76,7 @@ func (s *consumers) clear() {
 	clear(s.byChannel)
 	clear(s.ofLinks)
 	clear(s.needDurable)
+	s.teams = teams{}
 }
 
 func (s *consumers) add(c *consumer) {
@@ -83,6 +86,7 @@ func (s *consumers) add(c *consumer) {
 
 func (s *consumers) remove(c *consumer) {
 	delete(s.byID, c.ID)
+	s.teams.remove(c)
 	list := s.byChannel[c.Channel]
 	if i := slices.Index(list, c); i >= 0 {
 		list[i] = list[len(list)-1]
@@ -104,6 +108,7 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	delete(s.needDurable, channel)
 	for _, c := range list {
 		delete(s.byID, c.ID)
+		s.teams.remove(c)
 	}
 	return list
 }

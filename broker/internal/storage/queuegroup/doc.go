@@ -34,6 +34,7 @@
 //	a policy changes a queue's settings                      policies.go
 //	a queue is relocated to or from another group            relocation.go
 //	a stream's files are written, synced and trimmed         streams.go
+//	a stream's single active consumer is chosen              turns.go
 //
 // # When a leader is lost
 //

@@ -128,6 +128,7 @@ func (g *Group) AfterRound() {
 			g.proposeTrim()
 			g.deleteUnused()
 			g.answerDemandCalls()
+			g.consumers.teams.passTurns()
 			if g.dispatcher.NeedsReserve() {
 				g.ownOps = g.dispatcher.AppendReserves(g.ownOps)
 			}
