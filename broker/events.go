@@ -71,6 +71,13 @@ func (b events) OnDeleted(users, vhosts []string) {
 	}
 }
 
+// OnQueuesDeleted tells the clients of the stream protocol.
+func (b events) OnQueuesDeleted(queues []*topology.Queue) {
+	if b.life.Ready() {
+		b.messaging.QueuesDeleted(queues)
+	}
+}
+
 // OnPolicies lets the clients' connections apply new consumer timeouts.
 func (b events) OnPolicies(queues []*topology.Queue) {
 	if b.life.Ready() {

@@ -73,6 +73,9 @@ type Group interface {
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
 	// consumer, written lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
+	// TakeTurns and EndTurn serve the single active consumers of streams: see gateway.Client.TakeTurns.
+	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool))
+	EndTurn(id queue.ConsumerID)
 	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller
@@ -113,6 +116,8 @@ type StreamReader interface {
 	Await(ctx context.Context) error
 	// Read returns the next chunks, or none if it would have to wait. An error means that they are lost.
 	Read(ctx context.Context, buffer []byte) ([]byte, error)
+	// End returns an offset that the stream had reached at the last Read.
+	End() uint64
 	// Rewind makes the reader continue with the chunk that has the offset.
 	Rewind(offset uint64)
 }

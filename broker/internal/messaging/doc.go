@@ -32,7 +32,7 @@
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go
 //	transactions                  tx.go
-//	streams                       stream_consumer.go, stream_requests.go
+//	streams                       stream_consumer.go, stream_requests.go, stream_protocol.go
 //
 // # Output
 //

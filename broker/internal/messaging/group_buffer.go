@@ -32,6 +32,7 @@ type groupBuffer struct {
 	confirms  []confirmRange   // confirm tags of the publishes in ops
 	quorum    replicate.Quorum // the ack quorum of those publishes
 	mix       raftgroup.Mix    // of those publishes
+	patient   bool             // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // whether this buffer is in conn.dirty
 }
@@ -141,11 +142,12 @@ func (b *groupBuffer) flush() {
 		return
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.mix.HasDelayed()
-	b.mix = raftgroup.Mix{}
+	timesOut := len(confirms) > 0 && !b.patient
+	b.mix, b.patient = raftgroup.Mix{}, false
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
 	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
-		NoTimeout: len(settlements) > 0 || len(confirms) == 0, WantsConfirm: len(confirms) > 0,
+		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.conn.outbox.arePipelining(confirms), Delays: delays, Early: early,
 	}}, &b.conn.slot, &b.conn.tally)
 }

@@ -78,6 +78,7 @@ type Service struct {
 	exchanges   countedExchanges
 	incidents   incidents.Log
 	ignored     ignoredArguments
+	deletions   deletionWatches
 	// The number of channels and of consumers created so far.
 	channels, consumers atomic.Uint64
 }

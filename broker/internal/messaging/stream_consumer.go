@@ -27,13 +27,16 @@ type StreamSpec struct {
 	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
 	Filter chunks.Filter
 	Credit int // how many chunks the consumer may get: see Channel.Credit
+	// End gets an offset that the stream has reached, before each batch of deliveries.
+	End *atomic.Uint64
 }
 
 // streamConsumer is the extra state of a stream's consumer.
 type streamConsumer struct {
-	filter chunks.Filter
-	chunks bool // each delivery is a chunk, not a message
-	start  *queueargs.StreamStart
+	filter  chunks.Filter
+	chunks  bool // each delivery is a chunk, not a message
+	start   *queueargs.StreamStart
+	reached *atomic.Uint64 // StreamSpec.End; nil for messages
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
@@ -71,7 +74,8 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
 	}
 	r := &streamConsumer{
-		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, reached: spec.End,
+		credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
 	}
 	r.context, r.end = context.WithCancel(ctx)
 	r.credit.Store(int64(spec.Credit))

@@ -89,7 +89,9 @@ func (p *pump) deliverBatch(ctx context.Context) error {
 		if len(run) == 0 {
 			return err
 		}
-		at.buffer, at.chunks = run, run
+		if at.buffer, at.chunks = run, run; p.stream.reached != nil {
+			p.stream.reached.Store(p.reader.End())
+		}
 	}
 	at.batch, at.deliveries = at.batch[:0], at.deliveries[:0]
 	p.collect(at, int(min(p.stream.credit.Load(), maxStreamBatch)))

@@ -30,7 +30,8 @@ func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Qu
 
 // AppendToStream publishes entries to a stream that FindStream has returned. They count as one publish, which
 // is nacked if the stream is deleted. If the producer has a name, the stream ignores, and confirms, each entry
-// whose id is not above that producer's highest. The method keeps none of its arguments.
+// whose id is not above that producer's highest. Such a publish never times out: if a later one were stored without
+// it, the stream would take its repetition for a duplicate. The method keeps none of its arguments.
 //
 // REQUIRES: the channel has confirms, and the name has at most queue.MaxStreamName bytes.
 func (ch *Channel) AppendToStream(q *topology.Queue, producer string, entries []chunks.Published) {
@@ -44,6 +45,7 @@ func (ch *Channel) AppendToStream(q *topology.Queue, producer string, entries []
 	b.prepare(true, c.service.quorums.Load().OfQueue(q), false, size+publishOverhead)
 	b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer, entries) })
 	b.confirmTo(ch, ch.nextTag(), true, nil)
+	b.patient = b.patient || producer != ""
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}

@@ -192,6 +192,9 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if fx.LimitsChanged {
 		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
+	if len(fx.QueuesDeleted) > 0 {
+		r.store.Observer.OnQueuesDeleted(fx.QueuesDeleted)
+	}
 	if len(fx.UsersDeleted)+len(fx.VhostsDeleted) > 0 {
 		r.store.Observer.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
 	}
@@ -330,6 +333,7 @@ func (r *replica) adopt(state *topology.State) {
 		r.store.applyPolicies(state.AllQueues())
 	}
 	r.store.Observer.OnDeleted(nil, nil)
+	r.store.Observer.OnQueuesDeleted(deleted)
 	r.store.devicesChanged(nil, true)
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }

@@ -48,6 +48,8 @@ type Observer interface {
 	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
+	// OnQueuesDeleted is called on the topology's loop.
+	OnQueuesDeleted([]*topology.Queue)
 	// OnPolicies is called on the topology's loop with the queues whose policies have changed.
 	OnPolicies([]*topology.Queue)
 	// OnRelocated is called with queues that have changed groups. It returns once this broker's

@@ -38,6 +38,9 @@ func (s *Source) StreamReader(g entry.GroupID, q entry.QueueID, offset uint64, s
 	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes}}
 }
 
+// End returns an offset that the stream had reached at the last Read.
+func (r *StreamReader) End() uint64 { return r.end }
+
 // Rewind makes the reader continue with the chunk that has the offset.
 func (r *StreamReader) Rewind(offset uint64) { r.query.Offset, r.query.Hint = offset, chunks.Place{} }
 
