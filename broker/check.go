@@ -134,6 +134,7 @@ func (o *Outlook) checkAddresses() error {
 		{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"backbone", o.Backbone},
 		{"stomp", c.STOMP}, {"stomps", c.STOMPS}, {"web-stomp", c.WebSTOMP}, {"web-stomps", c.WebSTOMPS},
 		{"mqtt", c.MQTT}, {"mqtts", c.MQTTS}, {"web-mqtt", c.WebMQTT}, {"web-mqtts", c.WebMQTTS},
+		{"stream", c.Stream}, {"streams", c.Streams},
 	} {
 		if l.address == "" || l.address == "-" {
 			continue

@@ -54,12 +54,14 @@ type Config struct {
 	STOMP, STOMPS, WebSTOMP, WebSTOMPS string
 	// MQTT, MQTTS, WebMQTT and WebMQTTS are the same for MQTT.
 	MQTT, MQTTS, WebMQTT, WebMQTTS string
-	// Protocols holds the other settings of STOMP and MQTT, with the keys of rabbitmq.conf, such as stomp.default_user.
+	// Stream and Streams are the addresses of the listeners for the stream protocol, without and with TLS.
+	Stream, Streams string
+	// Protocols holds the other settings of these protocols, with the keys of rabbitmq.conf, such as stomp.default_user.
 	Protocols map[string]string
 	// TLSCert and TLSKey are PEM files, required with TLS. A running broker reloads these
 	// and all other certificate files when they change.
 	TLSCert, TLSKey string
-	// TLSClientCA is a PEM file. If it is set, clients of AMQPS, STOMPS and MQTTS must present a certificate that this CA
+	// TLSClientCA is a PEM file. If it is set, clients of AMQPS, STOMPS, MQTTS and Streams must present a certificate that this CA
 	// signed, unless TLSClientOptional is set.
 	TLSClientCA       string
 	TLSClientOptional bool
@@ -289,6 +291,7 @@ func (c Config) listeners() listeners.Config {
 		listeners.AMQP: c.AMQP, listeners.AMQPS: c.AMQPS, listeners.HTTP: c.HTTP, listeners.HTTPS: c.HTTPS, listeners.Prometheus: c.Prometheus,
 		listeners.STOMP: c.STOMP, listeners.STOMPS: c.STOMPS, listeners.WebSTOMP: c.WebSTOMP, listeners.WebSTOMPS: c.WebSTOMPS,
 		listeners.MQTT: c.MQTT, listeners.MQTTS: c.MQTTS, listeners.WebMQTT: c.WebMQTT, listeners.WebMQTTS: c.WebMQTTS,
+		listeners.Stream: c.Stream, listeners.Streams: c.Streams,
 	}
 	maps.DeleteFunc(all, func(_ listeners.Kind, at string) bool { return at == "" || at == "-" })
 	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.

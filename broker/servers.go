@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/streamserver"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -107,6 +108,10 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	all := servers.Start(servers.Config{
 		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(),
 		MQTT: mqttserver.Config{Store: b.metadata, Broker: b.config.Name, MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxTopology / 2},
+		Stream: streamserver.Server{
+			Broker: b.config.Name, Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf, MaxMessage: int(b.config.largestMessage(machine.Memory())),
+			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
+		},
 	})
 	b.server = all.Transport
 	b.operations.Serve(b.messaging, all)

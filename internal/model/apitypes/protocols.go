@@ -28,6 +28,8 @@ var ListenerProtocols = []ListenerProtocol{
 	{"mqtt/ssl", "MQTT over TLS", "rabbitmq_mqtt", "mqtts mqtt+tls mqtt+ssl"},
 	{"http/web-mqtt", "MQTT over WebSockets", "rabbitmq_web_mqtt", "web-mqtt web_mqtt webmqtt"},
 	{"https/web-mqtt", "MQTT over WebSockets and TLS (HTTPS)", "rabbitmq_web_mqtt", "web-mqtts web-mqtt/tls web-mqtt/ssl web_mqtt/tls web_mqtt/ssl"},
+	{"stream", "Stream protocol", "rabbitmq_stream", ""},
+	{"stream/ssl", "Stream protocol over TLS", "rabbitmq_stream", "streams stream+tls stream+ssl"},
 }
 
 // FindListenerProtocol returns the protocol with the given name or alias, in any case. An unknown protocol

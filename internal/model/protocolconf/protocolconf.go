@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/netip"
 	"strconv"
 	"strings"
 
@@ -14,8 +15,9 @@ import (
 
 // Config holds all settings.
 type Config struct {
-	STOMP STOMP
-	MQTT  MQTT
+	STOMP  STOMP
+	MQTT   MQTT
+	Stream Stream
 	// WebSTOMP and WebMQTT have what differs over WebSocket.
 	WebSTOMP, WebMQTT Web
 }
@@ -46,6 +48,15 @@ type MQTT struct {
 	MaxPacket        uint32 // in bytes; 0 for the broker's limit on messages
 	CertificateLogin bool   // as in STOMP
 	Proxied          bool
+}
+
+// Stream holds the settings of the stream protocol.
+type Stream struct {
+	// The broker tells clients to connect to these hosts and ports. They are "" and 0 unless they are set.
+	Host, TLSHost string
+	Port, TLSPort uint32
+	FrameMax      uint32 // in bytes; 0 for the broker's limit on messages
+	Heartbeat     uint32 // in seconds; 0 for none
 }
 
 // Web holds the settings of a protocol over WebSocket.
@@ -91,6 +102,13 @@ func (c *Config) setters() map[string]func(string) error {
 		"mqtt.proxy_protocol":                      either(&m.Proxied, "true", "false"),
 		"web_mqtt.ws_path":                         path(&c.WebMQTT.Path),
 		"web_mqtt.proxy_protocol":                  either(&c.WebMQTT.Proxied, "true", "false"),
+
+		"stream.advertised_host":     host(&c.Stream.Host),
+		"stream.advertised_tls_host": host(&c.Stream.TLSHost),
+		"stream.advertised_port":     number(&c.Stream.Port, 1, math.MaxUint16),
+		"stream.advertised_tls_port": number(&c.Stream.TLSPort, 1, math.MaxUint16),
+		"stream.frame_max":           number(&c.Stream.FrameMax, 0, math.MaxInt32),
+		"stream.heartbeat":           number(&c.Stream.Heartbeat, 0, math.MaxUint16),
 	}
 }
 
@@ -104,6 +122,7 @@ func Parse(values map[string]string) (Config, error) {
 		WebSTOMP: Web{Path: "/ws"},
 		MQTT:     MQTT{Anonymous: true, User: "guest", Password: "guest", Vhost: "/", Exchange: "amq.topic", MaxExpiry: 86400, Prefetch: 10, MaxAliases: 16},
 		WebMQTT:  Web{Path: "/ws"},
+		Stream:   Stream{FrameMax: 1 << 20, Heartbeat: 60},
 	}
 	var errs []error
 	setters := c.setters()
@@ -124,6 +143,16 @@ func name(field *string) func(string) error {
 	return func(v string) error {
 		if *field = v; v == "" || len(v) > 255 {
 			return errors.New("want a name of 1 to 255 bytes")
+		}
+		return nil
+	}
+}
+
+func host(field *string) func(string) error {
+	return func(v string) error {
+		*field = strings.Trim(v, "[]")
+		if _, err := netip.ParseAddr(*field); err != nil && (v == "" || len(v) > 255 || strings.ContainsAny(v, ":/@ ")) {
+			return errors.New("want a host without a port")
 		}
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 )
 
 // maxAddressBytes bounds the list of broker addresses sent to a client: connection.start must fit
@@ -59,7 +60,7 @@ func (c *Cluster) ClientAddresses(client net.Addr) []any {
 	var urls []string
 	for _, name := range names {
 		addresses, _ := c.statuses.get(name)
-		urls = append(urls, addresses...)
+		urls = append(urls, forAMQP(addresses)...)
 	}
 	var told []any
 	room := maxAddressBytes
@@ -72,4 +73,23 @@ func (c *Cluster) ClientAddresses(client net.Addr) []any {
 		}
 	}
 	return told
+}
+
+// forAMQP returns those of a broker's URLs that are for AMQP.
+func forAMQP(urls []string) []string {
+	return slices.DeleteFunc(slices.Clone(urls), func(u string) bool { return !strings.HasPrefix(u, "amqp") })
+}
+
+// Advertised returns HOST:PORT of each reachable broker that has a URL with the given scheme, by name.
+func (c *Cluster) Advertised(scheme string) map[string]string {
+	found := map[string]string{}
+	for _, name := range append([]string{c.Layout.self}, c.Layout.Names()...) { // The layout may not have this broker's name yet.
+		urls, _ := c.statuses.get(name)
+		for _, u := range urls {
+			if at, is := strings.CutPrefix(u, scheme+"://"); is && (name == c.Layout.self || c.Trusted(name)) {
+				found[name] = at
+			}
+		}
+	}
+	return found
 }

@@ -26,7 +26,11 @@ func (c *Cluster) Announced() Announced {
 	s := c.statuses
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Announced{Groups: c.peers.mostGroups(), Backbones: c.link.Load().Peers, AMQP: maps.Clone(s.mu.addresses)}
+	amqp := maps.Clone(s.mu.addresses)
+	for name, urls := range amqp {
+		amqp[name] = forAMQP(urls)
+	}
+	return Announced{Groups: c.peers.mostGroups(), Backbones: c.link.Load().Peers, AMQP: amqp}
 }
 
 // Align returns the topology's members, updated to match the topology's raft configuration and the

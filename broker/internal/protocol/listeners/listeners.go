@@ -10,6 +10,9 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,6 +41,8 @@ const (
 	MQTTS      Kind = "mqtts"
 	WebMQTT    Kind = "web-mqtt"
 	WebMQTTS   Kind = "web-mqtts"
+	Stream     Kind = "stream"
+	Streams    Kind = "streams"
 )
 
 // traits describes a kind of listener.
@@ -59,6 +64,8 @@ var kinds = map[Kind]traits{
 	MQTTS:      {protocol: "mqtt/ssl", messages: true, tls: true, clientCert: true},
 	WebMQTT:    {protocol: "http/web-mqtt", messages: true},
 	WebMQTTS:   {protocol: "https/web-mqtt", messages: true, tls: true},
+	Stream:     {protocol: "stream", messages: true},
+	Streams:    {protocol: "stream/ssl", messages: true, tls: true, clientCert: true},
 	HTTP:       {protocol: "http"},
 	HTTPS:      {protocol: "https", tls: true},
 	Prometheus: {protocol: "http/prometheus"},
@@ -118,7 +125,7 @@ func (c Config) Check(files certificates.Files) error {
 	}
 	switch {
 	case !asking && files.CA != "":
-		refuse("a client CA is given, but no amqps address, and none for stomps or mqtts")
+		refuse("a client CA is given, but no amqps address, and none for stomps, mqtts or streams")
 	case c.OptionalCertificate && files.CA == "":
 		refuse("tls client optional: no client CA is given")
 	case !secure && (files.Cert != "" || files.Key != ""):
@@ -224,7 +231,7 @@ func (s *Set) Ports() map[string]int {
 // Attr returns the listeners' addresses for the log. Those of AMQP and HTTP are always there, with "-" for none.
 func (s *Set) Attr() slog.Attr {
 	var all []slog.Attr
-	for i, kind := range []Kind{AMQP, AMQPS, HTTP, HTTPS, STOMP, STOMPS, WebSTOMP, WebSTOMPS, MQTT, MQTTS, WebMQTT, WebMQTTS} {
+	for i, kind := range []Kind{AMQP, AMQPS, HTTP, HTTPS, STOMP, STOMPS, WebSTOMP, WebSTOMPS, MQTT, MQTTS, WebMQTT, WebMQTTS, Stream, Streams} {
 		if at := s.Addr(kind); at != nil {
 			all = append(all, slog.String(string(kind), at.String()))
 		} else if i < 4 {
@@ -279,14 +286,31 @@ func (s *Set) Resume() error {
 	return nil
 }
 
-// Advertised returns the URLs at which clients reach the AMQP listeners. backbone is the address at
-// which other brokers reach this broker, or "".
+// Advertised returns the URLs at which clients reach the listeners for AMQP and for the stream protocol.
+// backbone is the address at which other brokers reach this broker, or "".
 func (s *Set) Advertised(backbone string) []string {
 	plain, secure := s.config.AdvertiseAMQP, s.config.AdvertiseAMQPS
 	if plain != "-" {
 		secure = cmp.Or(secure, address.Host(plain), plain)
 	}
-	return append(s.advertised(AMQP, plain, backbone), s.advertised(AMQPS, secure, backbone)...)
+	stream := s.config.Protocols.Stream
+	return slices.Concat(s.advertised(AMQP, plain, backbone), s.advertised(AMQPS, secure, backbone),
+		s.advertisedStream(Stream, stream.Host, stream.Port, backbone),
+		s.advertisedStream(Streams, cmp.Or(stream.TLSHost, stream.Host), stream.TLSPort, backbone))
+}
+
+// advertisedStream is like advertised. The clients of the stream protocol can't work without an address, so
+// the last resort is the machine's name, as in RabbitMQ.
+func (s *Set) advertisedStream(kind Kind, host string, port uint32, backbone string) []string {
+	at, listens := s.Addr(kind).(*net.TCPAddr)
+	if !listens {
+		return nil
+	}
+	if address.IsWildcard(backbone) {
+		name, _ := os.Hostname()
+		backbone = net.JoinHostPort(cmp.Or(name, "localhost"), "0")
+	}
+	return s.advertised(kind, net.JoinHostPort(host, strconv.Itoa(cmp.Or(int(port), at.Port))), backbone)
 }
 
 // advertised returns at most one URL. It uses the first of these addresses that is not a wildcard:

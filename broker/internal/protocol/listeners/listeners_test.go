@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 )
@@ -49,6 +50,17 @@ func TestBrokerAdvertisesTheAddressesThatClientsCanReach(t *testing.T) {
 			if _, err := url.Parse(u); err != nil {
 				t.Error(err)
 			}
+		}
+	}
+}
+
+func TestAWildcardListenerForStreamsHasAnAddressEvenWithoutACluster(t *testing.T) {
+	s := Set{config: Config{Addresses: map[Kind]string{Stream: "0.0.0.0:0"}}}
+	s.bound.Put(Stream, fakeListener{address: net.TCPAddr{Port: 5}})
+	machine, _ := os.Hostname()
+	for backbone, host := range map[string]string{"b1.example:6222": "b1.example", "": machine} {
+		if got, want := strings.Join(s.Advertised(backbone), " "), "stream://"+host+":5"; got != want {
+			t.Errorf("with the backbone %q, the broker advertises %s, want %s", backbone, got, want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/stompserver"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/streamserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 )
@@ -30,7 +31,8 @@ type Config struct {
 	Life      Life
 	Logger    *slog.Logger
 	AMQP      amqp091.Config
-	MQTT      mqttserver.Config // Start fills in what the other fields determine
+	MQTT      mqttserver.Config   // Start fills in what the other fields determine
+	Stream    streamserver.Server // likewise
 }
 
 // All holds the running servers. Transport stops them.
@@ -70,5 +72,12 @@ func Start(c Config) All {
 	c.Life.Spawn(func() { mqtt.Run(c.Life.Context()) })
 	serve(mqtt.Over(nil), listeners.MQTT, listeners.MQTTS)
 	serve(mqtt.Over(&settings.WebMQTT), listeners.WebMQTT, listeners.WebMQTTS)
+
+	stream := c.Stream
+	stream.Stream, stream.Transport, stream.Authenticate, stream.Mechanisms = settings.Stream, t, c.AMQP.Authenticate, c.AMQP.Mechanisms
+	stream.CompatibleVersion, stream.Version = amqp091.CompatibleVersion, c.AMQP.Version
+	for _, kind := range []listeners.Kind{listeners.Stream, listeners.Streams} {
+		serve(stream.For(string(kind)), kind)
+	}
 	return All{t, amqp, mqtt}
 }

@@ -1,0 +1,88 @@
+package streamserver
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
+)
+
+// The number of a channel in lists and logs is one of these plus the id of its publisher or subscription.
+const firstPublisher, firstSubscription = 1000, 2000
+
+// channel is what publishers and subscriptions share. It implements messaging.Sink, and they override the
+// methods for their output.
+type channel struct {
+	*messaging.Channel
+	transport.Requests
+	transport.Unused
+	conn    *connection
+	id      uint8
+	stream  *topology.Queue
+	unwatch func() // stops watching for the stream's deletion
+	closed  bool
+}
+
+// open opens the channel of a publisher or a subscription.
+func (ch *channel) open(first uint16, sink messaging.Sink) (err error) {
+	if ch.Channel, err = ch.conn.OpenChannel(first+uint16(ch.id), sink); err == nil {
+		ch.unwatch = ch.conn.AfterDeletion(ch.stream, ch.lost)
+	}
+	return err
+}
+
+// finish takes the result of a request's method, waits for the request, and returns its error.
+func (ch *channel) finish(err error) error { return ch.Finish(ch.Channel, err) }
+
+func (ch *channel) close() {
+	ch.closed = true
+	ch.unwatch()
+	if ch.IsOpen() {
+		ch.Close(func(dst []byte) []byte { return dst })
+		ch.Await()
+	}
+	ch.Forget()
+}
+
+// lost says that the channel can't use its stream any more. Safe from any goroutine.
+func (ch *channel) lost() {
+	ch.conn.later(func() {
+		if !ch.closed {
+			ch.conn.dropStream(ch.stream.Name)
+		}
+	})
+}
+
+// dropStream tells the client that a stream is unavailable. The client then forgets all its publishers and
+// subscriptions for that name, so the broker does too.
+func (c *connection) dropStream(name string) {
+	for _, p := range c.publishers {
+		if p.stream.Name == name {
+			p.close()
+		}
+	}
+	for _, s := range c.subscriptions {
+		if s.stream.Name == name {
+			s.close()
+		}
+	}
+	c.send(proto.MetadataUpdate, proto.StreamUnavailable, name)
+}
+
+func (ch *channel) AppendCancelled(dst []byte, _ string) []byte {
+	ch.lost()
+	return dst
+}
+
+// AppendClose ends a subscription whose right is revoked.
+func (ch *channel) AppendClose(dst []byte, _ *amqp.Error) []byte { return ch.AppendCancelled(dst, "") }
+
+func (*channel) AppendAck(dst []byte, _ uint64, _ bool) []byte          { return dst }
+func (*channel) AppendNack(dst []byte, _ uint64) []byte                 { return dst }
+func (*channel) AppendDelivery(dst []byte, _ messaging.Delivery) []byte { return dst }
+
+func (*channel) AppendPiece(dst, rest []byte) ([]byte, int) {
+	n := min(len(rest), messaging.MaxPiece)
+	return append(dst, rest[:n]...), n
+}

@@ -1,0 +1,153 @@
+package streamserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
+)
+
+// maxLogin bounds the frames of the handshake, in bytes. One may hold a token.
+const maxLogin = 16 << 10
+
+// handshake runs the connection until it has answered Open.
+func (c *connection) handshake(ctx context.Context, socket net.Conn) error {
+	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
+	var client messaging.Client
+	for err == nil && c.Connection == nil {
+		var used int
+		if used, err = c.cut(maxLogin); err == nil && used == 0 {
+			err = c.Fill()
+		} else if err == nil {
+			err = c.greet(ctx, &client)
+		}
+	}
+	return err
+}
+
+// greet handles a frame of the handshake.
+func (c *connection) greet(ctx context.Context, client *messaging.Client) error {
+	r, s := &c.request, c.server
+	switch loggedIn := client.Identity != nil; {
+	case r.Key == proto.Heartbeat:
+		return nil
+	case r.Key == proto.PeerProperties && !loggedIn:
+		client.Properties = shownProperties(r.Properties)
+		return c.Socket.WriteNow(c.appendAnswer(nil, proto.OK, map[string]string{
+			"product": "RabbitMQ", "version": s.CompatibleVersion, "broker": "MirrorMQ", "mirrormq_version": s.Version,
+			"platform": runtime.Version(), "cluster_name": s.Transport.Service.Greeting().ClusterName,
+		}))
+	case r.Key == proto.SASLHandshake:
+		return c.Socket.WriteNow(c.appendAnswer(nil, proto.OK, c.mechanisms()))
+	case r.Key == proto.SASLAuthenticate && !loggedIn:
+		if err := c.authenticate(ctx, client); err != nil {
+			c.Farewell = c.appendAnswer(nil, codeOf(err))
+			return err
+		}
+		return c.Socket.WriteNow(proto.AppendFrame(c.appendAnswer(nil, proto.OK), proto.Tune, uint32(s.frameMax()), s.Heartbeat))
+	case r.Key&^proto.Response == proto.Tune && loggedIn:
+		client.Heartbeat = time.Duration(min(r.Heartbeat, 1<<16)) * time.Second
+		c.Heartbeat.In, c.Heartbeat.Out = client.Heartbeat, client.Heartbeat
+		return nil
+	case r.Key == proto.Open && loggedIn:
+		client.Vhost = r.Text
+		if refusal := c.Connect(*client, peer{&c.Socket, c}); refusal != nil {
+			c.Farewell = c.appendAnswer(nil, proto.VhostRefused)
+			return refusal
+		}
+		host, port, _ := net.SplitHostPort(s.Advertised(s.scheme)[s.Broker])
+		c.answer(proto.OK, map[string]string{"advertised_host": host, "advertised_port": port})
+		return nil
+	}
+	return fmt.Errorf("the command %#x is out of place in the handshake", uint16(r.Key))
+}
+
+// shownProperties returns the properties that the HTTP API shows.
+func shownProperties(given map[string]string) amqp.Table {
+	shown := amqp.Table{}
+	for key, value := range given {
+		if len(key) <= maxName {
+			shown[key] = value
+		}
+	}
+	return shown
+}
+
+// mechanisms returns the SASL mechanisms for this client. EXTERNAL needs a verified certificate.
+func (c *connection) mechanisms() []string {
+	if c.server.Mechanisms == nil {
+		return []string{loginconf.Plain}
+	}
+	return slices.DeleteFunc(slices.Clone(c.server.Mechanisms), func(name string) bool {
+		return name != loginconf.Plain && (name != loginconf.External || c.Socket.Certificate() == nil)
+	})
+}
+
+// credentials reads the request SASLAuthenticate.
+func (c *connection) credentials() (given login.Credentials, err error) {
+	given.Remote = c.Socket.Conn.RemoteAddr()
+	switch mechanism, parts := c.request.Text, strings.SplitN(string(c.request.Secret), "\x00", 4); {
+	case !slices.Contains(c.mechanisms(), mechanism):
+		err = fmt.Errorf("the mechanism %.40q is not offered: %w", mechanism, proto.UnknownMechanism)
+	case mechanism == loginconf.External:
+		given.Certificate = c.Socket.Certificate()
+	case len(parts) != 3 || parts[0] != "" && parts[0] != parts[1]: // No user may act for another one.
+		err = fmt.Errorf("malformed credentials: %w", proto.SASLError)
+	default:
+		given.User, given.Password = parts[1], parts[2]
+	}
+	return given, err
+}
+
+func (c *connection) authenticate(ctx context.Context, client *messaging.Client) error {
+	given, err := c.credentials()
+	if err != nil {
+		return err
+	}
+	identity, err := c.server.Authenticate(ctx, given)
+	switch {
+	case errors.Is(err, base.ErrLoginUnchecked): // Clients give up after LoginRefused.
+		return base.Logged(proto.InternalError)
+	case err != nil:
+		return base.Logged(proto.LoginRefused)
+	}
+	client.User, client.Identity = identity.Name, identity
+	c.mechanism, c.user = c.request.Text, cmp.Or(given.User, identity.Name)
+	c.hasToken = identity.Step.Authn == loginconf.OAuth
+	return nil
+}
+
+// renew handles SASLAuthenticate on an open connection. A refusal ends the connection.
+func (c *connection) renew(ctx context.Context) {
+	given, err := c.credentials()
+	switch {
+	case c.request.Text != c.mechanism:
+		err = proto.MechanismChanged
+	case err != nil:
+	case c.hasToken:
+		if c.Renew(given.Password) != nil {
+			err = proto.LoginRefused
+		}
+	case given.Certificate == nil && given.User != c.user:
+		err = proto.UserChanged
+	default:
+		if c.WaitFor(func() { _, err = c.server.Authenticate(ctx, given) }); err != nil {
+			err = proto.LoginRefused
+		}
+	}
+	if c.answer(codeOf(err)); err != nil {
+		c.Fail(amqp.NotAllowed("the new secret is refused: %v", err))
+	}
+}

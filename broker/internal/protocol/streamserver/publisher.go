@@ -1,0 +1,151 @@
+package streamserver
+
+import (
+	"encoding/binary"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
+)
+
+// publisher is a channel on which each frame Publish is one publish.
+type publisher struct {
+	channel
+	name string // "" for no deduplication
+	mu   struct {
+		sync.Mutex
+		byTag     map[uint64]ids // the frames that await their confirms
+		low, last uint64         // all tags up to low are answered
+	}
+}
+
+// ids holds the encoded ids of a frame's entries.
+type ids []byte
+
+const idSize = 8
+
+// maxKeptEntries bounds the list that a connection keeps between two frames.
+const maxKeptEntries = 1024
+
+func (c *connection) declarePublisher(r *proto.Request) error {
+	q, err := c.find(r.Stream, topology.Write)
+	if err != nil {
+		return err
+	}
+	for id, other := range c.publishers {
+		if id == r.ID || r.Text != "" && other.name == r.Text && other.stream.ID == q.ID {
+			return proto.PreconditionFailed
+		}
+	}
+	if len(r.Text) > maxName {
+		return proto.PreconditionFailed
+	}
+	p := &publisher{channel: channel{conn: c, id: r.ID, stream: q}, name: r.Text}
+	if err := p.open(firstPublisher, p); err != nil {
+		return err
+	}
+	c.publishers[p.id], p.mu.byTag = p, map[uint64]ids{}
+	return c.done(p.EnableConfirms())
+}
+
+func (c *connection) deletePublisher(r *proto.Request) error {
+	p := c.publishers[r.ID]
+	if p == nil {
+		return proto.NoPublisher
+	}
+	p.close()
+	return c.done(nil)
+}
+
+func (p *publisher) close() {
+	p.channel.close()
+	delete(p.conn.publishers, p.id)
+}
+
+// publish stores or refuses a frame as a whole.
+func (c *connection) publish(r *proto.Request) {
+	entries, largest := c.entries, 0
+	err := r.Entries(func(e proto.Entry) {
+		entries, largest = append(entries, chunks.Published{ID: e.ID, Value: e.Filter, Entry: e.Bytes}), max(largest, len(e.Bytes))
+	})
+	if err != nil {
+		c.Fail(&amqp.Error{Code: amqp.CodeSyntaxError, Text: err.Error()})
+	}
+	if err != nil || len(entries) == 0 {
+		return
+	}
+	all := make(ids, 0, idSize*len(entries))
+	for i := range entries {
+		all = binary.BigEndian.AppendUint64(all, entries[i].ID)
+	}
+	if p := c.publishers[r.ID]; p == nil {
+		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, proto.NoPublisher) })
+	} else if err := p.check(largest); err != nil {
+		code := c.explain(err)
+		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, code) })
+	} else {
+		p.await(all)
+		p.AppendToStream(p.stream, p.name, entries)
+	}
+	if clear(entries); cap(entries) <= maxKeptEntries {
+		c.entries = entries[:0]
+	}
+}
+
+// check returns why the publisher can't send a frame whose largest entry has the given size.
+func (p *publisher) check(size int) error {
+	const aroundBody = 64 // The limit on messages is for bodies, but the broker doesn't decode an entry.
+	if limit := p.conn.server.MaxMessage; size > limit+aroundBody {
+		return amqp.PreconditionFailed("message size %d is larger than configured max size %d", size, limit)
+	}
+	_, err := p.FindStream(p.stream.Name, topology.Write)
+	return err
+}
+
+// await keeps the ids of the next publish.
+func (p *publisher) await(all ids) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.last++
+	p.mu.byTag[p.mu.last] = all
+}
+
+// take removes the ids with the given tag, and with multiple all earlier ones. It passes each frame's to f.
+func (p *publisher) take(tag uint64, multiple bool, f func(ids)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first := tag
+	if multiple || tag == p.mu.low+1 {
+		first, p.mu.low = p.mu.low+1, tag
+	}
+	for ; first <= tag; first++ {
+		if all, due := p.mu.byTag[first]; due {
+			delete(p.mu.byTag, first)
+			f(all)
+		}
+	}
+}
+
+// AppendAck answers each frame with one that is smaller, and so fits the client's limit.
+func (p *publisher) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
+	p.take(tag, multiple, func(all ids) {
+		dst = proto.AppendFrame(dst, proto.PublishConfirm, p.id, len(all)/idSize, proto.Raw(all))
+	})
+	return dst
+}
+
+func (p *publisher) AppendNack(dst []byte, tag uint64) []byte {
+	p.take(tag, false, func(all ids) { dst = all.appendError(dst, p.id, proto.StreamUnavailable) })
+	return dst
+}
+
+func (all ids) appendError(dst []byte, publisher uint8, code proto.Code) []byte {
+	from := len(dst)
+	dst = proto.Append(proto.Begin(dst, proto.PublishError, 1), publisher, len(all)/idSize)
+	for ; len(all) > 0; all = all[idSize:] {
+		dst = proto.Append(append(dst, all[:idSize]...), code)
+	}
+	return proto.End(dst, from, 0)
+}

@@ -1,0 +1,64 @@
+// Package streamserver serves the clients of RabbitMQ's stream protocol (docs/messaging/stream-protocol.md).
+// It owns the meaning of their frames. Package transport has the sockets, and package messaging does what
+// the frames ask for.
+//
+//	the handshake, new secrets                 login.go
+//	the reader's loop, answers, errors         connection.go
+//	publishers and their confirms              publisher.go
+//	subscriptions, single active consumers     subscription.go
+//	streams, super streams, metadata, offsets  streams.go
+//	the end of publishers and subscriptions    channel.go
+//
+// A connection has a channel for each publisher and each subscription, and one for all other requests. The
+// reader waits for each request, so frames take effect in order. Other goroutines pass their news to the
+// reader with connection.later.
+package streamserver
+
+import (
+	"context"
+	"net"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+)
+
+// Server serves the connections of a listener.
+type Server struct {
+	Transport *transport.Server
+	protocolconf.Stream
+	Broker string // this broker's name
+	// Advertised returns HOST:PORT of each reachable broker that has a URL with the given scheme, by name.
+	Advertised func(scheme string) map[string]string
+	Copies     func(entry.GroupID) []string // returns the brokers that have a copy of the group
+	Leader     func(entry.GroupID) string   // returns "" if the group's leader is unknown
+	// Clients choose their features by CompatibleVersion, which is a version of RabbitMQ.
+	Version, CompatibleVersion string
+	MaxMessage                 int // in bytes
+	// Authenticate and Mechanisms are described in amqp091.Config.
+	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
+	Mechanisms   []string
+
+	scheme string
+}
+
+// For returns a server like s for the listener whose advertised URLs have the given scheme.
+func (s Server) For(scheme string) *Server {
+	s.scheme = scheme
+	return &s
+}
+
+// ServeConn implements transport.Protocol.
+func (s *Server) ServeConn(ctx context.Context, socket net.Conn) {
+	(&connection{server: s}).serve(ctx, socket)
+}
+
+// frameMax returns the limit for the size of a client's frames.
+func (s *Server) frameMax() int {
+	const aroundMessage = 64 << 10
+	if s.FrameMax == 0 {
+		return s.MaxMessage + aroundMessage
+	}
+	return min(max(int(s.FrameMax), maxLogin), s.MaxMessage+aroundMessage)
+}

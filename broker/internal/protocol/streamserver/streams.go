@@ -1,0 +1,229 @@
+package streamserver
+
+import (
+	"context"
+	"maps"
+	"math"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
+)
+
+// maxPartitions bounds the streams that one request creates.
+const maxPartitions = 1000
+
+// isName reports whether a new stream or super stream may have the name.
+func isName(name string) bool {
+	return name != "" && len(name) <= maxName && name == topology.StripName(name) && topology.CheckNewQueueName(name) == nil
+}
+
+// arguments returns a stream's arguments in the form of AMQP. As in RabbitMQ, unknown ones are ignored.
+func arguments(given map[string]string) (amqp.Table, error) {
+	table := amqp.Table{"x-queue-type": "stream"}
+	for key, value := range given {
+		switch key {
+		case "max-age", "queue-leader-locator":
+			table["x-"+key] = value
+		case "max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size":
+			n, err := strconv.ParseInt(value, 10, 64)
+			if err != nil {
+				return nil, amqp.PreconditionFailed("%s %.40q: want a number", key, value)
+			}
+			table["x-"+key] = n
+		}
+	}
+	return table, nil
+}
+
+// create returns StreamExists for a stream with the same arguments, and PreconditionFailed for others.
+func (c *connection) create(ctx context.Context, name string, given map[string]string) error {
+	if !isName(name) {
+		return proto.PreconditionFailed
+	}
+	table, err := arguments(given)
+	if err != nil {
+		return err
+	}
+	existed, spec := c.Queue(name) != nil, messaging.QueueSpec{Name: name, Durable: true, Arguments: table, SkipCounts: true}
+	if err = c.control.finish(c.control.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {})); err == nil && existed {
+		return proto.StreamExists
+	}
+	return err
+}
+
+func (c *connection) delete(ctx context.Context, name string) error {
+	if _, err := c.find(name, topology.Configure); err != nil {
+		return err
+	}
+	return c.control.finish(c.control.DeleteQueue(ctx, name, false, false, func(uint32) {}))
+}
+
+// createSuperStream creates a direct exchange, and the streams that it is bound to. After a refusal, it
+// deletes what it has created.
+func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) error {
+	if !isName(r.Stream) || len(r.Streams) == 0 || len(r.Streams) > maxPartitions || len(r.Keys) != len(r.Streams) ||
+		slices.ContainsFunc(r.Keys, func(key string) bool { return len(key) > maxName }) {
+		return proto.PreconditionFailed
+	}
+	ch := c.control
+	if err := c.MayConfigureExchange(r.Stream); err != nil {
+		return err
+	}
+	if ch.FindExchange(r.Stream) == nil || slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) != nil }) {
+		return proto.StreamExists
+	}
+	spec := messaging.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{"x-super-stream": true}}
+	if err := ch.finish(ch.DeclareExchange(ctx, spec, func() {})); err != nil {
+		return err
+	}
+	var created []string
+	for i, name := range r.Streams {
+		err := c.create(ctx, name, r.Properties)
+		if err == nil {
+			created = append(created, name)
+		}
+		if err == nil || err == proto.StreamExists { // A stream may have two keys, and another client may do the same.
+			order := amqp.Table{messaging.PartitionOrder: int32(i)}
+			err = ch.finish(ch.Bind(ctx, topology.Binding{Source: r.Stream, Destination: name, RoutingKey: r.Keys[i], Arguments: order}, func() {}))
+		}
+		if err != nil {
+			_ = c.deleteAll(ctx, r.Stream, created) // The first error says more.
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
+	if err := c.MayConfigureExchange(name); err != nil {
+		return err
+	}
+	streams, exists := c.streamsOf(name, nil)
+	if !exists {
+		return proto.NoStream
+	}
+	for _, stream := range streams {
+		if err := c.May(stream, topology.Configure); err != nil {
+			return err
+		}
+	}
+	return c.deleteAll(ctx, name, streams)
+}
+
+// deleteAll deletes the exchange last, so that a client can repeat a deletion that has failed midway.
+func (c *connection) deleteAll(ctx context.Context, exchange string, streams []string) error {
+	ch := c.control
+	for _, name := range streams {
+		if err := ch.finish(ch.DeleteQueue(ctx, name, false, false, func(uint32) {})); err != nil {
+			return err
+		}
+	}
+	return ch.finish(ch.DeleteExchange(ctx, exchange, false, func() {}))
+}
+
+// streamsOf returns a super stream's partitions in order: those with the given key, or for nil all.
+func (c *connection) streamsOf(super string, key *string) (streams []string, exists bool) {
+	bindings, exists := c.Partitions(super)
+	for _, b := range bindings {
+		if key == nil || b.RoutingKey == *key {
+			streams = append(streams, b.Destination)
+		}
+	}
+	return streams, exists
+}
+
+// partitions handles Partitions and Route.
+func (c *connection) partitions(r *proto.Request) error {
+	var key *string
+	if r.Key == proto.Route {
+		key = &r.Text
+	}
+	streams, exists := c.streamsOf(r.Stream, key)
+	if !exists {
+		return proto.NoStream
+	}
+	c.answer(proto.OK, streams)
+	return nil
+}
+
+// metadata says at which brokers clients should use streams. Any broker would do, but the leader saves a
+// publisher one hop, and a copy saves a consumer one. This broker stands in for a leader without an address.
+func (c *connection) metadata(r *proto.Request) {
+	s := c.server
+	addresses := s.Advertised(s.scheme)
+	brokers := slices.Sorted(maps.Keys(addresses))
+	fields := proto.Append(nil, r.Correlation, len(brokers))
+	for i, name := range brokers {
+		host, text, _ := net.SplitHostPort(addresses[name])
+		port, _ := strconv.ParseUint(text, 10, 16)
+		fields = proto.Append(fields, uint16(i), host, uint32(port))
+	}
+	fields = proto.Append(fields, len(r.Streams))
+	for _, name := range r.Streams {
+		q := c.Queue(name)
+		if q == nil || !q.IsStream() {
+			fields = proto.Append(fields, name, proto.NoStream, ^uint16(0), 0)
+			continue
+		}
+		leader := s.Leader(q.Group)
+		if addresses[leader] == "" {
+			leader = s.Broker
+		}
+		copies := slices.DeleteFunc(slices.Sorted(slices.Values(s.Copies(q.Group))), func(name string) bool { return name == leader || addresses[name] == "" })
+		fields = proto.Append(fields, name, proto.OK, uint16(slices.Index(brokers, leader)), len(copies))
+		for _, name := range copies {
+			fields = proto.Append(fields, uint16(slices.Index(brokers, name)))
+		}
+	}
+	c.send(proto.Metadata|proto.Response, proto.Raw(fields))
+}
+
+// find returns a stream on which the user has a permission.
+func (c *connection) find(name string, action topology.Action) (*topology.Queue, error) {
+	if name == "" || len(name) > maxName { // For a channel, "" would name the queue that it has declared last.
+		return nil, proto.NoStream
+	}
+	return c.control.FindStream(name, action)
+}
+
+// storeOffset can't tell the client of a refusal.
+func (c *connection) storeOffset(r *proto.Request) {
+	if q, err := c.find(r.Stream, topology.Write); err != nil {
+		c.explain(err)
+	} else if len(r.Text) <= maxName {
+		c.control.StoreOffset(q, r.Text, r.Offset.Value)
+	}
+}
+
+// query handles QuerySequence, QueryOffset and Stats.
+func (c *connection) query(ctx context.Context, r *proto.Request) error {
+	q, err := c.find(r.Stream, topology.Read)
+	if err != nil {
+		return err
+	} else if len(r.Text) > maxName {
+		return proto.PreconditionFailed
+	}
+	var info messaging.StreamInfo
+	c.control.AskStream(ctx, q, r.Text, func(answer messaging.StreamInfo, failure error) { info, err = answer, failure })
+	switch c.control.Await(); {
+	case err != nil:
+		return err
+	case r.Key == proto.QuerySequence:
+		c.answer(proto.OK, info.Sequence)
+	case r.Key == proto.QueryOffset && !info.HasOffset:
+		return proto.NoOffset
+	case r.Key == proto.QueryOffset:
+		c.answer(proto.OK, info.Offset)
+	default:
+		if info.First == info.Next {
+			info.First, info.LastChunk = math.MaxUint64, math.MaxUint64 // -1 for clients
+		}
+		c.answer(proto.OK, 3, "first_chunk_id", info.First, "committed_chunk_id", info.LastChunk, "last_chunk_id", info.LastChunk)
+	}
+	return nil
+}
