@@ -36,7 +36,7 @@ data: /var/lib/mirrormq
 #tls-cert: /etc/mirrormq/cert.pem
 #tls-key: /etc/mirrormq/key.pem
 
-# Clients of amqps, stomps and mqtts have to show a certificate that this authority has signed.
+# Clients of amqps, stomps, mqtts and streams have to show a certificate that this authority has signed.
 #tls-client-ca: /etc/mirrormq/clients.pem
 
 # With true, clients without such a certificate may log in with a password.
@@ -59,6 +59,10 @@ data: /var/lib/mirrormq
 #mqtts: 0.0.0.0:8883
 #web-mqtt: 0.0.0.0:15675
 #web-mqtts: 0.0.0.0:15676
+
+# The stream protocol, without and with TLS. See docs/messaging/stream-protocol.md.
+#stream: 0.0.0.0:5552
+#streams: 0.0.0.0:5551
 
 # The other settings of these protocols, with the keys of rabbitmq.conf.
 #protocols: {stomp.default_vhost: shop, mqtt.allow_anonymous: false}

@@ -19,6 +19,7 @@ spec:
     # - {name: web-stomp, port: 15674, targetPort: web-stomp}
     # - {name: mqtt, port: 1883, targetPort: mqtt}
     # - {name: web-mqtt, port: 15675, targetPort: web-mqtt}
+    # - {name: stream, port: 5552, targetPort: stream}
 ---
 # This service gives each broker a DNS name for other brokers and clients.
 apiVersion: v1
@@ -105,6 +106,7 @@ spec:
             # - --web-stomp=0.0.0.0:15674
             # - --mqtt=0.0.0.0:1883
             # - --web-mqtt=0.0.0.0:15675
+            # - --stream=0.0.0.0:5552
             - --backbone=0.0.0.0:6222
             # All brokers use the same list of NAME=HOST:PORT. Clients are given these hosts too.
             - >-
@@ -137,6 +139,7 @@ spec:
             - {name: web-stomp, containerPort: 15674}
             - {name: mqtt, containerPort: 1883}
             - {name: web-mqtt, containerPort: 15675}
+            - {name: stream, containerPort: 5552}
           # A starting broker first reads its log. Killing it would only make it start over.
           startupProbe:
             httpGet: {path: /healthz, port: http}

@@ -70,6 +70,7 @@ var termKeys = map[string]string{
 	"rabbitmq_stomp.tcp_listeners": "stomp.listeners.tcp", "rabbitmq_stomp.ssl_listeners": "stomp.listeners.ssl",
 	"rabbitmq_web_stomp.tcp_config": "web_stomp.tcp", "rabbitmq_web_stomp.ssl_config": "web_stomp.ssl",
 	"rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp", "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
+	"rabbitmq_stream.tcp_listeners": "stream.listeners.tcp", "rabbitmq_stream.ssl_listeners": "stream.listeners.ssl",
 	"rabbitmq_web_mqtt.tcp_config": "web_mqtt.tcp", "rabbitmq_web_mqtt.ssl_config": "web_mqtt.ssl",
 	"rabbitmq_web_stomp.cowboy_ws_opts": "web_stomp.ws_opts", "rabbitmq_web_mqtt.cowboy_ws_opts": "web_mqtt.ws_opts",
 	"kernel.inet_dist_use_interface": distributionHost, "kernel.inet_dist_listen_min": distributionPort,

@@ -19,7 +19,7 @@ var builtIn = []string{
 	"consistent_hash_exchange", "random_exchange", "recent_history_exchange", "delayed_message_exchange", "message_deduplication",
 	"exchange_federation", "queue_federation", "federation_common",
 	"auth_mechanism_ssl", "auth_backend_oauth2", "auth_backend_ldap", "auth_backend_http", "auth_backend_cache",
-	"stomp", "web_stomp", "mqtt", "web_mqtt",
+	"stomp", "web_stomp", "mqtt", "web_mqtt", "stream", "stream_management",
 }
 
 // BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.

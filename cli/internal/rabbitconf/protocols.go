@@ -32,6 +32,7 @@ var protocolPlugins = []protocolPlugin{
 	{name: "web_stomp", plain: "web-stomp", secure: "web-stomps", port: "15674", over: "stomp"},
 	{name: "mqtt", plain: "mqtt", secure: "mqtts", port: "1883"},
 	{name: "web_mqtt", plain: "web-mqtt", secure: "web-mqtts", port: "15675", over: "mqtt"},
+	{name: "stream", plain: "stream", secure: "streams", port: "5552"},
 }
 
 // protocolRules translates the keys of protocolPlugins, except those that protocolconf knows.
@@ -52,6 +53,10 @@ var protocolRules = slices.Concat(socketRules("stomp", "stomp", "stomps"), webRu
 	{key: "mqtt.ssl_cert_login_san_type", why: "it applies only with mqtt.ssl_cert_client_id_from"},
 	{key: "mqtt.ssl_cert_login_san_index", why: "it applies only with mqtt.ssl_cert_client_id_from"},
 	{key: "mqtt.message_interceptors.*", why: "the broker doesn't add the client id to messages, so a client can forge that header", risky: unless("false")},
+}, socketRules("stream", "stream", "streams"), []rule{
+	{key: "stream.initial_credits", why: tuned},
+	{key: "stream.credits_required_for_unblocking", why: tuned},
+	{key: "stream.ssl_cert_login", why: "a client logs in with its certificate if auth_mechanisms has EXTERNAL"},
 })
 
 const sessionExpiry = "mqtt.max_session_expiry_interval_seconds"
@@ -197,7 +202,7 @@ func (t *translator) enabling(p protocolPlugin) (_ Setting, enabled bool) {
 	}
 	for _, s := range t.installation.plugins {
 		for _, q := range protocolPlugins {
-			if s.Key == "rabbitmq_"+q.name && (q.name == p.name || q.over == p.name) {
+			if strings.TrimSuffix(s.Key, "_management") == "rabbitmq_"+q.name && (q.name == p.name || q.over == p.name) {
 				return s, true
 			}
 		}

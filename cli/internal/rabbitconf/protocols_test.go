@@ -45,6 +45,9 @@ func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
 		"web tls":         {files{plugins: web, conf: webs}, "--web-stomps=0.0.0.0:15673|--tls-cert=" + cert},
 		"web beside":      {files{plugins: web, conf: webs + amqps + "ssl_options.keyfile = /k"}, "--web-stomps=|--tls-cert=/amqp.pem|notable rabbitmq.conf line 1"},
 		"weaker web tls":  {files{plugins: web, conf: webs + "web_stomp.ssl.versions.1 = tlsv1.3"}, "!--web-stomps|--web-stomp=|!--tls"},
+		"stream":          {files{plugins: "[rabbitmq_stream_management].", conf: "stream.advertised_host = a\nstream.initial_credits = 1"}, `--stream=0.0.0.0:5552|{"stream.advertised_host":"a"}|!notable`},
+		"streams":         {files{plugins: "[rabbitmq_stream].", conf: own(amqpTLS) + "stream.listeners.tcp = none\nstream.listeners.ssl.1 = 5551"}, "--stream=-|--streams=0.0.0.0:5551|--tls-cert="},
+		"no stream":       {files{plugins: stomp, conf: "stream.listeners.tcp.1 = 1"}, "!--stream|rabbitmq_stream is not enabled"},
 		"terms": {files{plugins: web, terms: `[{rabbitmq_stomp, [{tcp_listeners, [{"127.0.0.1", 1}]}, {default_user, [{login, "u"}, {passcode, "p"}]}]},
 			{rabbitmq_web_stomp, [{tcp_config, []}]}].`}, `--stomp=127.0.0.1:1|--web-stomp=-|{"stomp.default_pass":"p","stomp.default_user":"u"}`},
 	} {

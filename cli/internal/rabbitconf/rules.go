@@ -202,7 +202,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "msg_store_file_size_limit", why: tuned},
 	{key: "queue_index_embed_msgs_below", why: tuned},
 	{key: "proxy_protocol", do: proxyProtocol},
-	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
+	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
 	{key: "shovel.*", why: "there are no static shovels: define each shovel as a parameter, for example in the definitions", notable: true},
 	{key: "federation.*", why: "each upstream has its settings in its parameter"},
 })

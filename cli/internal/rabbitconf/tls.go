@@ -11,7 +11,7 @@ const amqpTLS = "ssl_options."
 // tlsPrefixes lists the key prefix of each listener's TLS options. A broker has one certificate for
 // all listeners. That certificate comes from the first prefix whose options are in use.
 var tlsPrefixes = []tlsPrefix{
-	{amqpTLS, []string{"amqps", "stomps", "mqtts"}},
+	{amqpTLS, []string{"amqps", "stomps", "mqtts", "streams"}},
 	{"management.ssl.", []string{"https"}},
 	{"management.listener.ssl_opts.", []string{"https"}},
 	{"web_stomp.ssl.", []string{"web-stomps"}},

@@ -25,7 +25,7 @@ func dependenciesOf(name string) []string {
 		return []string{strings.Replace(name, "web_", "", 1)}
 	case name == "rabbitmq_management", name == "rabbitmq_prometheus":
 		return []string{"rabbitmq_management_agent", "rabbitmq_web_dispatch"}
-	case name == "rabbitmq_shovel_management", name == "rabbitmq_federation_management":
+	case name == "rabbitmq_shovel_management", name == "rabbitmq_federation_management", name == "rabbitmq_stream_management":
 		return withDependencies([]string{strings.TrimSuffix(name, "_management"), "rabbitmq_management"})
 	case strings.HasSuffix(name, "_management"), name == "rabbitmq_top", name == "rabbitmq_tracing":
 		return append([]string{"rabbitmq_management"}, dependenciesOf("rabbitmq_management")...)

@@ -28,9 +28,10 @@ func TestPluginsAreEditedWithoutABroker(t *testing.T) {
 		{both, "disable rabbitmq_web_dispatch", 0, "", "[].\n"},
 		{both, "disable --all", 0, "", "[].\n"},
 		{"[].", "set rabbitmq_prometheus rabbitmq_management", 0, "", both},
-		{"[].", "enable rabbitmq_stream", 0, "does not have rabbitmq_stream", "[rabbitmq_stream].\n"},
-		{"[rabbitmq_stream].", "is_enabled --offline rabbitmq_stream", exitUnavailable, "not enabled", "[rabbitmq_stream]."},
+		{"[].", "enable rabbitmq_sharding", 0, "does not have rabbitmq_sharding", "[rabbitmq_sharding].\n"},
+		{"[rabbitmq_sharding].", "is_enabled --offline rabbitmq_sharding", exitUnavailable, "not enabled", "[rabbitmq_sharding]."},
 		{"[rabbitmq_web_mqtt].", "is_enabled --offline rabbitmq_mqtt", 0, "", "[rabbitmq_web_mqtt]."},
+		{"[rabbitmq_stream_management].", "is_enabled --offline rabbitmq_stream", 0, "", "[rabbitmq_stream_management]."},
 		{both, "is_enabled --offline rabbitmq_web_dispatch", 0, "", both},
 		{"[].", "enable --online rabbitmq_management", exitUnavailable, "no broker", "[]."},
 		{"[].", "enable a]b", exitFailed, "not found", "[]."},
@@ -64,9 +65,9 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
-	run(t, "rabbitmq-plugins enable rabbitmq_stream").Want(t, exitUnavailable, "does not have rabbitmq_stream")
-	run(t, "rabbitmq-plugins enable --offline rabbitmq_stream").Want(t, exit.OK)
-	if r := run(t, "rabbitmq-plugins disable rabbitmq_stream"); !strings.Contains(r.Stdout, "nothing to do") {
+	run(t, "rabbitmq-plugins enable rabbitmq_sharding").Want(t, exitUnavailable, "does not have rabbitmq_sharding")
+	run(t, "rabbitmq-plugins enable --offline rabbitmq_sharding").Want(t, exit.OK)
+	if r := run(t, "rabbitmq-plugins disable rabbitmq_sharding"); !strings.Contains(r.Stdout, "nothing to do") {
 		t.Errorf("disable printed %+v, want nothing to do for a plugin that never ran", r)
 	}
 	if r := run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus"); !strings.Contains(r.Stdout, "at broker restart") {

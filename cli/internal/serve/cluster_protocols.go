@@ -24,6 +24,10 @@ var clusterProtocols = []clusterProtocol{
 	// The bytes are a CONNECT, and a SUBSCRIBE to news.
 	{"Web MQTT", "web-mqtt", 15702, `node --experimental-websocket -e 'w = new WebSocket("ws://%s/ws", "mqtt"); w.onmessage = async m => console.log((await m.data.text()).match(/[a-z]+/g) ?? "ok"); ` +
 		`w.onopen = () => w.send(Buffer.from("100c00044d5154540402000000008209000100046e65777300", "hex"))'`},
+	{"RabbitMQ Stream", "stream", 5552, `npm i rabbitmq-stream-js-client && node -e '[hostname, port] = "%s".split(":"); stream = "log"; r = require("rabbitmq-stream-js-client"); ` +
+		`r.connect({hostname, port: +port, username: "guest", password: "guest", vhost: "/"}).then(async c => { ` +
+		`await c.createStream({stream}); await c.declareConsumer({stream, offset: r.Offset.next()}, m => { console.log(m.offset, m.content + ""); process.exit() }); ` +
+		`(await c.declarePublisher({stream})).send(Buffer.from("hi")) })'`},
 }
 
 func (p clusterProtocol) portFlag() string { return p.flag + "-port" }

@@ -22,6 +22,8 @@ var protocolListeners = []struct {
 	{"mqtts", "MQTT clients with TLS", func(c *broker.Config) *string { return &c.MQTTS }},
 	{"web-mqtt", "MQTT clients over WebSocket", func(c *broker.Config) *string { return &c.WebMQTT }},
 	{"web-mqtts", "MQTT clients over WebSocket with TLS", func(c *broker.Config) *string { return &c.WebMQTTS }},
+	{"stream", "clients of the stream protocol", func(c *broker.Config) *string { return &c.Stream }},
+	{"streams", "clients of the stream protocol with TLS", func(c *broker.Config) *string { return &c.Streams }},
 }
 
 // protocolFlags returns the flags for the protocols beside AMQP.

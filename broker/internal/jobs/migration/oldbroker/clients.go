@@ -33,7 +33,7 @@ type Connection struct {
 // These lists hold parts of the names of the protocols that MirrorMQ serves.
 var (
 	alwaysServed   = []string{"0-9", "0-8"}
-	servedOnDemand = []string{"STOMP", "MQTT"} // Their listeners are off by default.
+	servedOnDemand = []string{"STOMP", "MQTT", "stream"} // Their listeners are off by default.
 )
 
 func (c Connection) speaks(protocols []string) bool {
