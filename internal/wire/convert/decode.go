@@ -17,6 +17,10 @@ const (
 
 	// maxProperties is what a frame of 128 KiB holds after its own 8 bytes and the content header's 12.
 	maxProperties = 128<<10 - 8 - 12
+	// maxRemembered bounds Decoder.leading.
+	maxRemembered = 1 << 10
+	// dataSection is how a data section begins.
+	dataSection = "\x00\x53\x75"
 )
 
 // Decoder converts AMQP 1.0 messages to 0-9-1, and reuses its buffers. The zero value is ready.
@@ -27,6 +31,12 @@ type Decoder struct {
 	encoded    []byte // the result's properties
 	hasOffset  bool
 	dropped    int64 // counts the properties and headers that were left out
+
+	// Neighbours in a stream often differ only in their bodies, so the Decoder remembers the sections before
+	// the last body. If hasLeading is set, the fields above and route hold their conversion.
+	leading    []byte
+	hasLeading bool
+	route      Message
 }
 
 // Decode converts one message. If offset >= 0 it sets the header x-stream-offset (a signed 64-bit
@@ -38,10 +48,38 @@ type Decoder struct {
 // too deeply, and each header that would push the properties beyond a frame of 128 KiB. The header
 // x-mirrormq-dropped then says how many are missing.
 func (d *Decoder) Decode(encoded []byte, offset int64) Message {
+	body, repeats := d.cutLeading(encoded)
+	if !repeats {
+		m, leading := d.convert(encoded, offset)
+		if d.hasLeading = false; len(leading) <= maxRemembered {
+			d.leading = append(d.leading[:0], leading...)
+		}
+		return m
+	}
+	if !d.hasLeading || d.hasOffset != (offset >= 0) {
+		d.route, _ = d.convert(d.leading, offset)
+		d.hasLeading = true
+	}
+	return Message{Exchange: d.route.Exchange, RoutingKey: d.route.RoutingKey, Properties: d.finish(offset), Body: body}
+}
+
+// cutLeading returns the body of a message that consists of d.leading and one data section.
+func (d *Decoder) cutLeading(encoded []byte) (body []byte, ok bool) {
+	rest, ok := bytes.CutPrefix(encoded, d.leading)
+	if !ok || !bytes.HasPrefix(rest, []byte(dataSection)) {
+		return nil, false
+	}
+	data, rest, _ := amqp10.Cut(rest[len(dataSection):])
+	return data.Bytes, data.Kind == amqp10.Binary && len(rest) == 0
+}
+
+// convert is like Decode, but remembers nothing. It also returns the sections before the body.
+func (d *Decoder) convert(encoded []byte, offset int64) (m Message, leading []byte) {
 	d.properties.Present, d.values, d.headers, d.hasOffset, d.dropped = 0, d.values[:0], d.headers[:0], offset >= 0, 0
-	m := Message{Body: encoded}
+	m.Body = encoded
 	var sections amqp10.Message
 	if sections.Parse(encoded) {
+		leading = encoded[:len(encoded)-len(sections.Body)]
 		if original := d.readAnnotations(sections.MessageAnnotations, &m); original.Valid() {
 			d.readOriginal(original)
 		} else {
@@ -58,8 +96,11 @@ func (d *Decoder) Decode(encoded []byte, offset int64) Message {
 		d.shrinkHeaders(len(d.headers) - (len(m.Properties) - maxProperties) - integerSize(headerDropped))
 		m.Properties = d.finish(offset)
 	}
-	return m
+	return m, leading
 }
+
+// FilterKey is the header, and the annotation, that holds a message's filter value.
+const FilterKey = "x-stream-filter-value"
 
 // FilterValue returns the text of the annotation x-stream-filter-value of an AMQP 1.0 message, if it has one.
 func FilterValue(encoded []byte) (value []byte, ok bool) {
@@ -69,7 +110,7 @@ func FilterValue(encoded []byte) (value []byte, ok bool) {
 	}
 	for r := sections.MessageAnnotations.Elements(); r.More(); {
 		key, _ := r.Next().Text()
-		if v := r.Next(); string(key) == "x-stream-filter-value" {
+		if v := r.Next(); string(key) == FilterKey {
 			return v.Text()
 		}
 	}

@@ -177,6 +177,20 @@ func TestFilterValue(t *testing.T) {
 	}
 }
 
+// expectNoMemory checks that earlier messages don't change a Decoder's result, even if their bytes are gone.
+func expectNoMemory(t *testing.T, encoded []byte) {
+	var used Decoder
+	twoBodies := append(bytes.Clone(encoded), dataSection+"\xa0\x01b"...)
+	otherEnd := append(bytes.Clone(encoded[:max(len(encoded), 1)-1]), '?')
+	for i, next := range [][]byte{encoded, encoded, otherEnd, encoded, encoded, twoBodies, encoded, encoded, encoded[:len(encoded)/2], encoded} {
+		offset, own := int64(i%4-1), bytes.Clone(next)
+		if got, want := canonical(used.Decode(own, offset)), canonical(new(Decoder).Decode(next, offset)); got != want {
+			t.Fatalf("message %d: got %s, want %s", i, got, want)
+		}
+		clear(own)
+	}
+}
+
 func FuzzDecode(f *testing.F) {
 	for _, c := range published {
 		f.Add(AppendAMQP10(nil, &c.m))
@@ -195,6 +209,7 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("got %s, want a deliverable message with offset 7", canonical(m))
 		}
 		expectRoundTrip(t, new(Decoder), m)
+		expectNoMemory(t, encoded)
 		if value, _ := FilterValue(encoded); !bytes.Contains(encoded, value) || !bytes.Equal(encoded, before) {
 			t.Fatalf("the filter value is %q and the input %x, want a part of the unchanged input", value, encoded)
 		}
