@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"math"
 	"slices"
 	"time"
@@ -107,6 +108,9 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Body: content.Body}
 	m.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
 		with := convert.AppendAMQP10(dst, &message)
+		if !bytes.Contains(message.Properties, []byte(convert.FilterKey)) { // This is far cheaper than parsing.
+			return with, nil
+		}
 		if value, ok := convert.FilterValue(with[len(dst):]); ok {
 			return with, value
 		}
