@@ -20,6 +20,9 @@ const (
 	indexSuffix   = ".index"
 	// recordSize is the size of a chunk's record in the index, in bytes.
 	recordSize = 24
+	// writeBackBytes is the size of the pieces in which a file goes to the disk while it grows. Otherwise Sync
+	// would write all chunks since the last checkpoint at once, and the log's fsyncs would wait behind them.
+	writeBackBytes = 1 << 20
 )
 
 // segmentKey names a segment by its stream and its first offset.
@@ -74,6 +77,9 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 		return err
 	}
 	_, err = f.WriteAt(b, int64(position))
+	if from, to := position/writeBackBytes, (position+uint64(len(b)))/writeBackBytes; to > from {
+		startWriteBack(f, from*writeBackBytes, to*writeBackBytes)
+	}
 	c.mu.Lock()
 	c.mu.unsynced[path] = false
 	for level := 0; created && level < 4; level++ { // These are the stream's directory and its parents, up to the data directory.
