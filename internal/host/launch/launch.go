@@ -72,6 +72,9 @@ type Config struct {
 	// MQTT opens a listener for MQTT at MQTTAddress.
 	MQTT     bool
 	mqttPort int
+	// Stream opens a listener for the stream protocol at StreamAddress.
+	Stream     bool
+	streamPort int
 	// Settings are added to rabbitmq.conf or mosquitto.conf.
 	Settings string
 	// Args are added to the broker's command line.
@@ -159,6 +162,9 @@ func (c *Config) fill() error {
 	if c.MQTT {
 		ports = append(ports, &c.mqttPort)
 	}
+	if c.Stream {
+		ports = append(ports, &c.streamPort)
+	}
 	for _, port := range ports {
 		if *port != 0 {
 			continue
@@ -179,6 +185,9 @@ func (c Config) DataDir() string { return filepath.Join(c.Dir, "data") }
 
 // MQTTAddress returns the HOST:PORT for MQTT. REQUIRES: c is a started broker's, and has MQTT set.
 func (c Config) MQTTAddress() string { return fmt.Sprintf("127.0.0.1:%d", c.mqttPort) }
+
+// StreamAddress is like MQTTAddress, for the stream protocol.
+func (c Config) StreamAddress() string { return fmt.Sprintf("127.0.0.1:%d", c.streamPort) }
 
 // FreePort returns a TCP port of 127.0.0.1 that was free a moment ago. Another process may take it
 // before the caller does.

@@ -43,6 +43,9 @@ func (m MirrorMQ) command(path string, c Config) (*exec.Cmd, error) {
 	if c.MQTT {
 		args = append(args, "--mqtt", c.MQTTAddress())
 	}
+	if c.Stream {
+		args = append(args, "--stream", c.StreamAddress())
+	}
 	return exec.Command(path, append(args, c.Args...)...), nil
 }
 

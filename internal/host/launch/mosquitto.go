@@ -36,10 +36,10 @@ func (Mosquitto) command(path string, c Config) (*exec.Cmd, error) {
 	return exec.Command(path, "-c", file), os.WriteFile(file, []byte(settings), 0o644)
 }
 
-func (Mosquitto) ready(ctx context.Context, c Config) error { return listensForMQTT(ctx, c) }
+func (Mosquitto) ready(ctx context.Context, c Config) error { return listens(ctx, c.MQTTAddress()) }
 
-func listensForMQTT(ctx context.Context, c Config) error {
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", c.MQTTAddress())
+func listens(ctx context.Context, address string) error {
+	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}

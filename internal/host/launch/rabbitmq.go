@@ -70,6 +70,10 @@ func (r RabbitMQ) command(server string, c Config) (*exec.Cmd, error) {
 		plugins = append(plugins, "rabbitmq_mqtt")
 		settings += "mqtt.listeners.tcp.1 = " + c.MQTTAddress() + "\n"
 	}
+	if c.Stream {
+		plugins = append(plugins, "rabbitmq_stream")
+		settings += fmt.Sprintf("stream.listeners.tcp.1 = %s\nstream.advertised_host = 127.0.0.1\nstream.advertised_port = %d\n", c.StreamAddress(), c.streamPort)
+	}
 	// The first node starts alone, so it gets no list: RabbitMQ 4 would search for the others 30 times.
 	if len(c.members) > 0 && c.members[0].name != c.name {
 		settings += "cluster_formation.peer_discovery_backend = classic_config\n"
@@ -145,7 +149,12 @@ func (RabbitMQ) ready(ctx context.Context, c Config) error {
 		return err
 	}
 	if c.MQTT {
-		if err := listensForMQTT(ctx, c); err != nil {
+		if err := listens(ctx, c.MQTTAddress()); err != nil {
+			return err
+		}
+	}
+	if c.Stream {
+		if err := listens(ctx, c.StreamAddress()); err != nil {
 			return err
 		}
 	}
