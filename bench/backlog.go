@@ -46,10 +46,6 @@ func (r BacklogReport) Write(w io.Writer) error {
 	if r.Killed {
 		how = "killed"
 	}
-	verdict := "all there, once each, in order, intact"
-	if len(r.Problems) > 0 {
-		verdict = "WRONG: " + strings.Join(r.Problems, "; ")
-	}
 	rate := func(d time.Duration) float64 { return float64(r.Messages) / d.Seconds() }
 	_, err := fmt.Fprintf(w, "%s: a backlog of %d messages of %d bytes\n"+
 		"  filled       %.0f msgs/s; RSS %s, peak %s; disk %s\n"+
@@ -61,8 +57,15 @@ func (r BacklogReport) Write(w io.Writer) error {
 		rate(r.Filling), procstat.MiB(r.Filled.RSS), procstat.MiB(r.Filled.PeakRSS), procstat.MiB(r.Disk),
 		how, r.Stopping.Seconds(),
 		r.Serving.Seconds(), r.FirstMessage.Seconds(), procstat.MiB(r.Restarted.RSS),
-		rate(r.Draining), procstat.MiB(r.Drained.RSS), verdict)
+		rate(r.Draining), procstat.MiB(r.Drained.RSS), r.verdict())
 	return err
+}
+
+func (r BacklogReport) verdict() string {
+	if len(r.Problems) > 0 {
+		return "WRONG: " + strings.Join(r.Problems, "; ")
+	}
+	return "all there, once each, in order, intact"
 }
 
 // BacklogOptions configures Backlog.

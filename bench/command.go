@@ -30,7 +30,7 @@ func Command(binary string) *cli.Command {
 		Subcommands: []*cli.Command{
 			runCommand(binary, "run", "measure throughput: publish and consume at full speed", Throughput()),
 			runCommand(binary, "latency", "measure latency: wait for each confirm", Latency()),
-			idleCommand(binary), backlogCommand(binary), pinnedCommand(binary),
+			idleCommand(binary), backlogCommand(binary), longStreamCommand(binary), pinnedCommand(binary),
 			compareCommand(binary), peerCommand(),
 		},
 	}

@@ -39,6 +39,8 @@ func compareCommand(binary string) *cli.Command {
 		"The scenario everyday has a row for each pattern. --warm-up and --duration apply to each\n" +
 		"row. It repeats some patterns on quorum queues, because RabbitMQ's classic queues don't\n" +
 		"sync. Its clients use the broker that leads the queue. It skips jetstream and null.\n\n" +
+		"The scenario streams runs twice: with --driver, and over the stream protocol. JetStream has\n" +
+		"one protocol, so its figures stand in both halves. --consumers is the number of all readers.\n\n" +
 		"Scenarios:\n"
 	for _, s := range Scenarios() {
 		text += fmt.Sprintf("   %-15s %s\n", s.Name, s.What)
@@ -168,7 +170,7 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 		if err := apply(c, &s.Scenario); err != nil {
 			return nil, err
 		}
-		if (s.Patterns || s.MQTT > MQTTSessions) && c.Bool("no-worse") {
+		if (s.Patterns || s.Streams || s.MQTT > MQTTSessions) && c.Bool("no-worse") {
 			return nil, fmt.Errorf("bench: --no-worse has no bounds for the scenario %s: leave one of them out", s.Name)
 		}
 		if c.IsSet("brokers") {

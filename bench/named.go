@@ -63,6 +63,11 @@ func Scenarios() []Named {
 			s.Patterns, s.QueueType, s.Sizes = true, "classic", Fixed(300)
 			s.WarmUp, s.Duration = 100*time.Millisecond, 700*time.Millisecond
 		}),
+		change("streams", "one stream, 100 bytes: 2 publishers with 5,000 unconfirmed and a reader that follows; then a replay by 1 reader, and by 4", 1, func(s *Scenario) {
+			s.Streams, s.QueueType, s.Sizes, s.Consumers = true, "stream", Fixed(100), 4
+			s.Window, s.Prefetch, s.AckEvery = 5000, 5000, 500
+			s.WarmUp, s.Duration = time.Second, 3*time.Second
+		}),
 		change("mqtt-sessions", "MQTT at QoS 1: three brokers, 256 bytes, 2 publishers with 500 unconfirmed, 2 lasting sessions with 500 unacked", 3, func(s *Scenario) {
 			s.MQTT, s.Queues, s.Sizes = MQTTSessions, 2, Fixed(256)
 			s.WarmUp, s.Duration = 2*time.Second, 5*time.Second

@@ -98,6 +98,9 @@ func (p Peer) supports(s Scenario) bool {
 	if s.MQTT != 0 || p.onlyMQTT {
 		return s.MQTT != 0 && p.mqtt != nil
 	}
+	if s.Streams {
+		return !p.isNull
+	}
 	if s.Patterns {
 		return !p.isNull && p.driver == nil
 	}
@@ -117,17 +120,20 @@ func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) erro
 	if s.MQTT != 0 {
 		config = *p.mqtt
 	}
-	config.Dir = dir
+	config.Dir, config.Stream = dir, s.Streams && p.driver == nil
 	return WithCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error { return do(p.target(c)) })
 }
 
 // target returns the Target for a started cluster of the peer.
 func (p Peer) target(cluster *launch.Cluster) Target {
-	t := Target{Name: p.Program.Name(), URLs: cluster.URLs(), PIDs: cluster.PIDs()}
+	t := Target{Name: p.Program.Name(), URLs: cluster.URLs(), PIDs: cluster.PIDs(), Stream: map[string]string{}}
 	t.Kill = func(broker int) { cluster.Brokers[broker].Kill() }
 	for _, b := range cluster.Brokers {
 		if b.Config.MQTT {
 			t.MQTT = append(t.MQTT, b.Config.MQTTAddress())
+		}
+		if b.Config.Stream {
+			t.Stream[b.URL()] = b.Config.StreamAddress()
 		}
 	}
 	if p.driver != nil {

@@ -28,6 +28,8 @@ type Target struct {
 	URLs []string
 	// MQTT holds each broker's address for MQTT, if the scenario needs it.
 	MQTT []string
+	// Stream maps each URL to that broker's address for the stream protocol, if the scenario needs it.
+	Stream map[string]string
 	// PIDs holds the process ids of the brokers on this machine. It is empty if they are unknown.
 	PIDs []int
 	// Driver overrides the scenario's driver, unless it is nil.
@@ -97,7 +99,11 @@ func (r *run) route(id int) driver.Route {
 }
 
 func (r *run) source(id int) driver.Route {
-	return driver.Route{Exchange: r.topology().Exchange, Queue: r.queueName(id)}
+	route := driver.Route{Exchange: r.topology().Exchange, Queue: r.queueName(id)}
+	if r.QueueType == "stream" {
+		route.Start = "first"
+	}
+	return route
 }
 
 func (r *run) topology() driver.Topology {
@@ -127,6 +133,8 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 		target.URLs, r.Driver = target.MQTT, driver.MQTT{QoS: 1}
 	case r.MQTT != 0:
 		return r.measureRows(ctx, target)
+	case r.Streams:
+		return r.measureStreams(ctx, target)
 	case r.Connections > 0:
 		return r.measureIdle(ctx, target)
 	case r.Patterns:

@@ -36,6 +36,9 @@ type Scenario struct {
 	Patterns bool
 	// MQTT selects a workload of MQTT (mqtt.go); 0 means none. Its clients don't use Driver.
 	MQTT MQTTLoad
+	// Streams makes the run fill a stream while one reader follows, and then replay it with one reader and
+	// with Consumers readers (streams.go). It does so with Driver, and over the stream protocol.
+	Streams bool
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
 	// Window is the maximum number of unconfirmed publishes per publisher.
@@ -134,6 +137,9 @@ func (s *Scenario) validate() error {
 	}
 	if s.Driver == nil {
 		s.Driver = driver.AMQP091{}
+	}
+	if s.Streams {
+		return s.validateStreams()
 	}
 	if s.MQTT != 0 {
 		return s.validateMQTT()

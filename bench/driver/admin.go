@@ -34,6 +34,14 @@ func (r Route) published() Route {
 	return r
 }
 
+// arguments returns the arguments of basic.consume.
+func (r Route) arguments() map[string]any {
+	if r.Start == nil {
+		return nil
+	}
+	return map[string]any{"x-stream-offset": r.Start}
+}
+
 // Arguments returns the arguments with which t's queues are declared over AMQP.
 func (t Topology) Arguments() amqp.Table {
 	arguments := amqp.Table{}

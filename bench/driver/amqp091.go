@@ -115,7 +115,7 @@ func (AMQP091) OpenConsumer(url string, from Route, prefetch int, deliver func(D
 	if err := c.ch.Qos(prefetch, 0, false); err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: qos: %w", err), c.Close())
 	}
-	deliveries, err := c.ch.Consume(from.Queue, "", false, false, false, false, nil)
+	deliveries, err := c.ch.Consume(from.Queue, "", false, false, false, false, from.arguments())
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.Close())
 	}

@@ -1,7 +1,7 @@
 // Package driver has the load generator's clients. AMQP091 is the client that a Go user would
 // choose. The client Lean uses less CPU time, which leaves more for the broker under test. JetStream
-// talks to NATS servers, which don't speak AMQP. MQTT talks to brokers of MQTT 5. The package measures
-// nothing itself.
+// talks to NATS servers, which don't speak AMQP. MQTT talks to brokers of MQTT 5, and Stream uses
+// RabbitMQ's stream protocol. The package measures nothing itself.
 package driver
 
 // Driver connects to a broker. Each Open method creates a new connection.
@@ -33,7 +33,12 @@ type Topology struct {
 
 // Route is a message's destination: the Exchange, or the Queue if Exchange is "". Consumers always
 // read from the Queue.
-type Route struct{ Exchange, Queue string }
+type Route struct {
+	Exchange, Queue string
+	// Start is where a stream's consumer begins: "first", an int64 offset or a time.Time. It is nil for a
+	// queue. JetStream always begins with the first message.
+	Start any
+}
 
 // Admin declares and deletes a Topology. It is not safe for concurrent use.
 type Admin interface {

@@ -15,11 +15,12 @@ import (
 )
 
 // JetStream is the Driver for NATS servers. It uses nats.go in the usual way, with asynchronous
-// publishes and pull consumers. It ignores queue types and ack quorums.
+// publishes and pull consumers. It ignores ack quorums, and queue types but "stream".
 //
 // A queue becomes a stream with work queue retention and one shared durable consumer, so an acked
 // message is removed. An exchange becomes a stream with one durable consumer per queue. That stream
-// keeps a message until all its consumers have acked it.
+// keeps a message until all its consumers have acked it. The queue type "stream" keeps all messages, and
+// each of its readers has an ordered consumer, which needs no acks.
 type JetStream struct {
 	// Replicas is the number of replicas of each stream and consumer: 1 or 3.
 	Replicas int
@@ -129,6 +130,9 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 		}
 		if t.Exchange != "" {
 			config.Retention = jetstream.InterestPolicy
+		}
+		if t.QueueType == "stream" {
+			config.Retention, consumers = jetstream.LimitsPolicy, nil
 		}
 		err := retried(ctx, func() error {
 			_, err := a.js.CreateOrUpdateStream(ctx, config)
@@ -314,6 +318,9 @@ func (j JetStream) OpenConsumer(url string, from Route, prefetch int, deliver fu
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
+	if from.Start != nil {
+		return c.read(ctx, from.Queue, prefetch, deliver)
+	}
 	durable, err := c.js.Consumer(ctx, from.stream(), from.Queue)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.Close())
@@ -328,6 +335,32 @@ func (j JetStream) OpenConsumer(url string, from Route, prefetch int, deliver fu
 	}
 	return consumer, nil
 }
+
+// jetStreamReader is an ordered consumer.
+type jetStreamReader struct{ jetStreamConsumer }
+
+func (c *natsConn) read(ctx context.Context, stream string, prefetch int, deliver func(Delivery)) (Consumer, error) {
+	r := &jetStreamReader{jetStreamConsumer{natsConn: c}}
+	var ordered jetstream.Consumer
+	err := retried(ctx, func() (err error) { // This server may not know the stream yet.
+		ordered, err = c.js.OrderedConsumer(ctx, stream, jetstream.OrderedConsumerConfig{})
+		return err
+	})
+	if err == nil {
+		var tag uint64
+		r.consuming, err = ordered.Consume(func(m jetstream.Msg) {
+			tag++
+			deliver(Delivery{Tag: tag, Body: m.Data()})
+		}, jetstream.PullMaxMessages(prefetch))
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.Close())
+	}
+	return r, nil
+}
+
+// Ack does nothing.
+func (*jetStreamReader) Ack(uint64, bool) error { return nil }
 
 func (c *jetStreamConsumer) take(m jetstream.Msg) Delivery {
 	metadata, err := m.Metadata()

@@ -106,7 +106,7 @@ func (Lean) OpenConsumer(url string, from Route, prefetch int, deliver func(Deli
 	if _, err := call[*amqp.BasicQosOk](c); err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: qos: %w", err), c.conn.Close())
 	}
-	c.method(leanChannel, &amqp.BasicConsume{Queue: from.Queue})
+	c.method(leanChannel, &amqp.BasicConsume{Queue: from.Queue, Arguments: from.arguments()})
 	if _, err := call[*amqp.BasicConsumeOk](c); err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.conn.Close())
 	}

@@ -1,0 +1,191 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/bench/driver"
+	"github.com/mirrormq/mirrormq/bench/procstat"
+	"github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+)
+
+// searches is how many random offsets LongStream finds, and how many times.
+const searches = 21
+
+// LongStreamReport holds the results of LongStream. It leaves the figures about draining empty.
+type LongStreamReport struct {
+	BacklogReport
+	// Offsets and Times hold how long each new reader waited for its first message, in ascending order.
+	// The wait includes connecting.
+	Offsets, Times []time.Duration
+	// Alone and Disturbed are the confirm latencies of a quorum queue, without and with a replay.
+	Alone, Disturbed report.Latency
+	// Replayed is the rate of the first replay, in messages per second.
+	Replayed float64
+}
+
+// Write prints the report as human-readable text.
+func (r LongStreamReport) Write(w io.Writer) error {
+	spread := func(d []time.Duration) string {
+		return fmt.Sprintf("p50 %.2f ms  max %.2f ms", d[len(d)/2].Seconds()*1000, d[len(d)-1].Seconds()*1000)
+	}
+	_, err := fmt.Fprintf(w, "%s: a stream of %d messages of %d bytes\n"+
+		"  filled           %.0f msgs/s; peak RSS %s; disk %s\n"+
+		"  restarted        ended in %.2f s, serving after %.2f s; RSS %s\n"+
+		"  find an offset   %s\n"+
+		"  find a time      %s\n"+
+		"  queue's confirm  %s\n"+
+		"  beside a replay  %s\n"+
+		"  replayed         %.0f msgs/s\n"+
+		"  verified         %s\n",
+		r.Broker, r.Messages, r.Size, float64(r.Messages)/r.Filling.Seconds(), procstat.MiB(r.Filled.PeakRSS), procstat.MiB(r.Disk),
+		r.Stopping.Seconds(), r.Serving.Seconds(), procstat.MiB(r.Restarted.RSS),
+		spread(r.Offsets), spread(r.Times), r.Alone, r.Disturbed, r.Replayed, r.verdict())
+	return err
+}
+
+// LongStream starts a broker, fills a stream over the stream protocol, and restarts the broker. It then
+// finds places in the stream, and measures a queue's confirms for the given duration, twice.
+func LongStream(ctx context.Context, program launch.Program, dir string, o BacklogOptions, duration time.Duration) (result LongStreamReport, err error) {
+	result.BacklogReport = BacklogReport{Broker: program.Name(), Messages: o.Messages, Size: o.Size, Killed: o.Kill}
+	addresses := map[string]string{}
+	r, err := newRun(Scenario{
+		Publishers: 1, Queues: 1, QueueType: "stream", Sizes: Fixed(o.Size), Count: o.Messages,
+		Window: 20_000, Prefetch: 1000, AckEvery: 1000, Driver: driver.Stream{Addresses: addresses},
+	})
+	if err != nil {
+		return result, err
+	}
+	broker, err := launch.Start(ctx, program, launch.Config{Dir: dir, Stream: true})
+	if err != nil {
+		return result, err
+	}
+	defer func() { broker.Kill() }() // The restart assigns a new value to broker.
+	addresses[broker.URL()] = broker.Config.StreamAddress()
+	if err := r.fill(ctx, broker, &result.BacklogReport); err != nil {
+		return result, err
+	}
+	if broker, err = restart(ctx, broker, &result.BacklogReport); err != nil {
+		return result, err
+	}
+	if err := r.search(ctx, broker.URL(), &result); err != nil {
+		return result, err
+	}
+	if result.Restarted, err = procstat.Of(broker.PID()); err != nil {
+		return result, err
+	}
+	if err := r.disturb(ctx, Target{URLs: []string{broker.URL()}}, duration, &result); err != nil {
+		return result, err
+	}
+	return result, verificationError(result.Problems)
+}
+
+// search finds random offsets, and the times at which their messages were sent.
+func (r *run) search(ctx context.Context, url string, result *LongStreamReport) error {
+	for range searches {
+		offset := rand.Int64N(int64(r.Count))
+		found, err := r.firstAt(ctx, url, offset, &result.Offsets)
+		if err != nil {
+			return err
+		}
+		near, err := r.firstAt(ctx, url, epoch.Add(time.Duration(found.sentAt)), &result.Times)
+		if err != nil {
+			return err
+		}
+		// The messages that were in flight at that time may be stored after it. Times are rounded to milliseconds.
+		if found.sequence != uint64(offset)+1 || near.sequence > found.sequence || found.sequence-near.sequence > 2*uint64(r.Window) {
+			problem := fmt.Sprintf("offset %d led to message %d, and its time to message %d", offset, found.sequence, near.sequence)
+			result.Problems = append(result.Problems, problem)
+		}
+	}
+	slices.Sort(result.Offsets)
+	slices.Sort(result.Times)
+	return nil
+}
+
+// firstAt returns the stamp of the first message that a new reader gets, and appends the wait to the list.
+func (r *run) firstAt(ctx context.Context, url string, start any, waits *[]time.Duration) (first stamp, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Drain)
+	defer cancel()
+	began, arrived := time.Now(), make(chan error, 1)
+	in, err := r.Driver.OpenConsumer(url, driver.Route{Queue: r.queueName(0), Start: start}, r.Prefetch, func(d driver.Delivery) {
+		if d.Tag == 1 {
+			s, err := readStamp(d.Body)
+			first, *waits = s, append(*waits, time.Since(began))
+			arrived <- err
+		}
+	})
+	if err != nil {
+		return first, err
+	}
+	select {
+	case err = <-arrived:
+	case err = <-in.Failed():
+	case <-ctx.Done():
+		err = fmt.Errorf("bench: no message at %v: %w", start, ctx.Err())
+	}
+	err = errors.Join(err, in.Close())
+	return first, err
+}
+
+// disturb measures a quorum queue's confirms alone, and then while a reader replays the stream again and again.
+func (r *run) disturb(ctx context.Context, target Target, duration time.Duration, result *LongStreamReport) error {
+	queue := Latency()
+	queue.WarmUp, queue.Duration, queue.Driver = duration/10, duration, driver.Lean{}
+	alone, err := Run(ctx, target, queue)
+	if err != nil {
+		return err
+	}
+	var replayErr error
+	var replaying sync.WaitGroup
+	measuring, done := context.WithCancel(ctx)
+	replaying.Go(func() {
+		for more := true; more; more = replayErr == nil && measuring.Err() == nil {
+			var cost streamCost
+			cost, replayErr = r.replay(ctx, target, 1, &result.Problems)
+			result.Replayed = cmp.Or(result.Replayed, cost.rate)
+		}
+	})
+	disturbed, err := Run(ctx, target, queue)
+	done()
+	replaying.Wait()
+	result.Alone, result.Disturbed = alone.Confirm, disturbed.Confirm
+	return errors.Join(err, replayErr)
+}
+
+func longStreamCommand(binary string) *cli.Command {
+	return &cli.Command{
+		Name: "long-stream", Usage: "fill a stream, restart the broker, search the stream, and replay it beside a queue",
+		Flags: append(brokerFlags(binary),
+			&cli.IntFlag{Name: "messages", Value: 10_000_000, Usage: "length of the stream"},
+			&cli.StringFlag{Name: "size", Value: "32", Usage: "body size: 1024, 1KiB"},
+			&cli.DurationFlag{Name: "duration", Value: 3 * time.Second, Usage: "time to measure the queue's confirms, without and with the replay"},
+			&cli.BoolFlag{Name: "kill", Usage: "kill the broker (SIGKILL) instead of stopping it"},
+		),
+		Action: func(c *cli.Context) error {
+			peer, err := PeerOf(c.String("broker"), c.String("binary"))
+			size, sizeErr := parseSize(c.String("size"))
+			if err = cmp.Or(err, sizeErr); err != nil {
+				return err
+			}
+			if peer.driver != nil || !peer.supports(Scenario{Streams: true}) {
+				return fmt.Errorf("bench: %s doesn't have the stream protocol: use --broker mirrormq or rabbitmq", peer.Name())
+			}
+			return inDirectory(c.String("dir"), func(own string) error {
+				options := BacklogOptions{Messages: c.Int("messages"), Size: size, Kill: c.Bool("kill")}
+				report, err := LongStream(c.Context, peer.Program, own, options, c.Duration("duration"))
+				return show(c, report, err)
+			})
+		},
+	}
+}
