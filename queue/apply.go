@@ -205,6 +205,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			if missing++; missing == op.Queues() {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 			}
+		case q.hasTracked(op):
+			fx.Duplicates++
 		case q.deduplicates(op) && m.isDuplicate(q, op):
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
 		case q.settings.Refuses() && q.full(m.enqueuedBodySize(op)):
@@ -214,6 +216,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		case op.Sequence > 0 && q.hadPublish(op):
 			fx.Duplicates++
 		default:
+			m.track(q, op)
 			if m.put(q, op, 0, fx); q.deduplicates(op) {
 				m.rememberKeys(q, op, fx)
 			}
@@ -374,7 +377,7 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 	m.remove(q, 0, math.MaxUint64, fx)
 	q.messages.clear()
 	q.expirations, q.bodySizes = nil, nil
-	m.streamRuns -= q.received.countRuns()
+	m.countStreams(q, -1)
 	delete(m.queues, q.id)
 	m.lastUsed = nil
 	fx.Deleted = append(fx.Deleted, q.id)

@@ -100,8 +100,11 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
 	buf := a.append(out, out.buf)
 	q.eachLevel(func(l *Level, base uint64) { buf = binary.AppendUvarint(out.flush(buf), uint64(l.RedeliverTo)-base) })
-	if !q.received.empty() { // q.received is always empty below format level 2.
-		buf = q.received.append(out, buf)
+	// Empty records at the end are omitted, because brokers at lower format levels don't know them.
+	if letters, tracked := &q.received[deadLetters], &q.received[publishers]; !tracked.empty() {
+		buf = tracked.append(out, letters.append(out, buf))
+	} else if !letters.empty() {
+		buf = letters.append(out, buf)
 	}
 	out.write(buf)
 	dst = appendOp(dst, Adopt, id)
@@ -178,7 +181,7 @@ func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error
 	m.lastUsed = nil
 	fx.Created = append(fx.Created, op.Queue)
 	err = q.restoreAdopted(op.arrival, m.now)
-	m.streamRuns += q.received.countRuns()
+	m.countStreams(q, 1)
 	return err
 }
 
@@ -199,8 +202,10 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 		l.Last, l.RedeliverTo = a.limits[rank], entry.MessageID(base+in.uvarint())
 		rank++
 	})
-	if in.next().Len() > 0 {
-		q.received.restore(in)
+	for from := range origins {
+		if in.next().Len() > 0 {
+			q.received[from].restore(in)
+		}
 	}
 	q.arrival = a
 	return in.done()

@@ -87,7 +87,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		image := queueImage{count: q.messages.live, chunks: q.messages.snapshot(), expirations: imageOf(q.expirations), sizes: imageOf(q.bodySizes)}
 		image.id, image.settings, image.Level, image.lower = q.id, q.settings, q.Level, slices.Clone(q.lower)
 		image.unacked, image.capacity, image.bytes = q.unacked, q.capacity, q.bytes
-		image.departed, image.dead, image.received = q.departed, imageOf(q.deaths), q.received.clone()
+		image.departed, image.dead, image.received[deadLetters] = q.departed, imageOf(q.deaths), q.received[deadLetters].clone()
 		image.sections = q.snapshotSections()
 		if q.arrival != nil {
 			copied := *q.arrival
@@ -149,7 +149,7 @@ func (s *Snapshot) version() byte {
 	switch {
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
 		return checkpointVersion
-	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received.empty() }):
+	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received[deadLetters].empty() }):
 		return 9
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.arrival != nil }):
 		return 8
@@ -203,7 +203,7 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 		return b
 	}
 	b = q.dead.append(out, varint.AppendFlags(b, q.departed), appendLoggedDeath)
-	b = q.received.append(out, b)
+	b = q.received[deadLetters].append(out, b)
 	if version < 10 {
 		return b
 	}

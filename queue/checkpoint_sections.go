@@ -16,6 +16,7 @@ const (
 	sectionRetries
 	sectionDeduplication
 	sectionGroups
+	sectionTracked
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -31,6 +32,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if hashes := imageOf(q.orderKeys); hashes.count > 0 {
 		sections = append(sections, orderKeysSection{hashes})
+	}
+	if r := &q.received[publishers]; !r.empty() {
+		sections = append(sections, &trackedSection{r.clone()})
 	}
 	return sections
 }
@@ -61,6 +65,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.restoreKeys(in, q)
 		case sectionGroups:
 			m.restoreOrderKeys(in, q)
+		case sectionTracked:
+			q.received[publishers].restore(in)
 		default:
 			in.fail("tag of a section")
 		}

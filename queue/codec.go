@@ -91,6 +91,8 @@ const (
 	EndDelays Kind = 38
 	// Dated is a Delayed that keeps the order of a stamp across relocations and restores. See Delay.Dated.
 	Dated Kind = 39
+	// Tracked precedes a producer's op, and makes each target queue record the publish. See tracked.go.
+	Tracked Kind = 40
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -98,7 +100,8 @@ func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "requeue", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring",
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
-		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated"}
+		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated",
+		"tracked"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -44,7 +44,7 @@ type Op struct {
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
-	settled  uint64          // dead letters: see AppendDeadLetter
+	settled  uint64          // enqueues: see AppendDeadLetter and AppendTracked
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
@@ -53,6 +53,7 @@ type Op struct {
 	producer, withoutUser []byte
 
 	delayOffset int  // enqueues with a delay: where Delay.For is in the payload
+	tracked     bool // enqueues: an op Tracked precedes, and Death.Stream holds its stream
 	HasPriority bool // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
@@ -164,11 +165,11 @@ func (b *Batch) NextOp(op *Op) bool {
 		return false
 	}
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
-	op.Death.Sequence = 0
+	op.Death.Sequence, op.tracked = 0, false
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
-	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried:
+	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried, Tracked:
 		op.readOrigin(r)
 		op.Kind = Kind(r.Byte())
 		op.readEnqueue(r)
@@ -195,6 +196,8 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		r.Flags(&o.Restored.redelivered)
 	case Retried:
 		o.readRetried(r)
+	case Tracked:
+		o.readTracked(r)
 	case DeadLetter:
 		o.Death = Death{Stream: r.Uint64(), Sequence: readSequence(r), At: int64(r.Uint64())}
 		o.settled = r.AtMost(maxSequence)

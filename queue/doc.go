@@ -56,7 +56,8 @@
 //	a message dies, or a new leader finds it dead   death.go
 //	a publish with a known key is ignored           deduplication.go: Machine.isDuplicate
 //	expired keys are freed without a publish        deduplication_sweep.go
-//	a repeated dead letter is recognized            dead_letter.go: Machine.receive
+//	a repeated dead letter is recognized            dead_letter.go, received.go
+//	a repeated publish follows a relocation         tracked.go: queueState.hasTracked
 //	a queue is relocated from another group         arrival.go, delay_transfer.go
 //	a deleted queue is recreated after a crash      recreate.go
 //
@@ -144,7 +145,8 @@
 //	UserProducerSequence 19 | producer | user size(v) | user | sequence(v) | an op 1, 9 or 16
 //	Restored             20 | deliveries(v) | redelivered(1) | an op 1, 9 or 16
 //	Adopt                21 | queue(8) | settings size(v) | settings | size(v) | arrival |
-//	                          redelivery mark(v) for each rank | received (omitted if it is empty)
+//	                          redelivery mark(v) for each rank | received dead letters |
+//	                          received tracked publishes (empty records at the end are omitted)
 //	Relocated            22 | former id(v) | the fields of Restored
 //	Arrived              23 | queue(8)
 //	Abandon              24 | queue(8) | number(8)
@@ -164,6 +166,7 @@
 //	Sweep                37 | queue(8) | limit(v) | TTL in ms(v)
 //	EndDelays            38 | queue(8) | cancel(1) | ranges
 //	Dated                39 | delay in ms(v) | stamp(v) | due in ms, or 0(v) | as after an op 29
+//	Tracked              40 | stream(8) | settled(v) | an op 10 or 19
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -199,6 +202,16 @@
 //
 // A producer is forgotten after a day without a publish. If there are more than 100,000 producers, or
 // their records take more than 64 MiB, the least recently active producers are forgotten.
+//
+// # Tracked publishes
+//
+// The producers' records belong to the group, and a relocated queue takes only the newest ones along. That
+// is too little for MQTT, whose devices are many and may retry hours later. So the op Tracked makes each
+// target queue also record the publish, in the form that it uses for dead letters (see below). The queue
+// takes that whole record to its next group, and ignores a publish that it has received, even if it is full.
+//
+// The group's record still applies. It needs one entry for each producer, where the queues need one for
+// each pair of producer and queue, so it lasts longer if many producers publish to many queues.
 //
 // # Dead letters
 //
@@ -325,6 +338,7 @@
 //	             departed(1) | deaths(v) | { id - previous id(v) | death | cause(v) }… | received |
 //	             { tag(1) | section }… | 0, tags ascending
 //	section 4  = keys(v) | { id - previous id(v) | hash of the message's key(8) }…
+//	section 5  = received, for tracked publishes
 //	received   = forgotten(8) | streams(v) |
 //	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
 //	arrival    = number(8) | since(8) | flags(1): 1 all have arrived, 2 delayed ones will come |

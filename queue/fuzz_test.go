@@ -83,6 +83,7 @@ func featureOps() [][]byte {
 		withKey(AppendDueTime(AppendRelocated(nil, FirstDelayed, 0, false), 5), "b", 8),
 		withKey(AppendStampedDueTime(AppendRelocated(nil, FirstDelayed+1, 0, false), 5, 7), "c", 8),
 		withKey(AppendDelay(nil, Delay{For: time.Second, Stamp: 7, Dated: true}), "g", 7, 8),
+		withKey(AppendProducerSequence(AppendTracked(nil, 5, 1), "/", "u", []byte("device"), 3), "h", 7),
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
 		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),
@@ -90,8 +91,8 @@ func featureOps() [][]byte {
 }
 
 func TestSampleHasEverySection(t *testing.T) {
-	if sections := sampleMachine().find(7).snapshotSections(); len(sections) != sectionGroups {
-		t.Errorf("queue 7 has %d sections, want %d", len(sections), sectionGroups)
+	if sections := sampleMachine().find(7).snapshotSections(); len(sections) != sectionTracked {
+		t.Errorf("queue 7 has %d sections, want %d", len(sections), sectionTracked)
 	}
 }
 

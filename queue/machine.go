@@ -29,7 +29,7 @@ type Machine struct {
 	entryTimes table[int64]  // batch times, by entry index; noteTime decides which entries are included
 	needsTime  bool          // true if the entry being applied has messages that expire by a queue's TTL
 	producers  producers
-	streamRuns int // number of sequence ranges kept for dead letters, in all queues: see maxStreamRuns
+	streamRuns [origins]int // number of sequence ranges in the records of all queues: see maxStreamRuns
 	deathPool  pool[loggedDeath]
 	keyPools   *keyPools // nil until a queue deduplicates
 	records    pool[record]
@@ -70,7 +70,7 @@ type queueState struct {
 	departed bool     // see AppendDepart
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
-	received receivedLetters
+	received [origins]received
 	retries  *retries         // nil unless a message has a RetryState
 	delayed  *delayedMessages // nil until a message is delayed
 	keys     *knownKeys       // for deduplication; nil until needed
@@ -185,7 +185,7 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 		ID: q.id, Settings: q.settings, Messages: uint64(q.messages.live), Bytes: q.bytes,
 		Number: q.number(), Arriving: q.arriving(), AwaitsDelayed: q.awaitsDelayed(), Level: q.Level, Lower: slices.Clone(q.lower),
 	}
-	info.GetsDeadLetters = !q.received.empty()
+	info.GetsDeadLetters = !q.received[deadLetters].empty()
 	q.describeDelayed(&info)
 	q.describePauses(&info)
 	return info, true

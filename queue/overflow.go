@@ -175,7 +175,7 @@ func (m *Machine) refuse(ordinal int, op *Op, fx *Effects) {
 // refuses reports whether any target queue of an enqueue refuses the message.
 func (m *Machine) refuses(op *Op) bool {
 	for i := range op.Queues() {
-		if q := m.find(op.QueueAt(i)); q != nil && q.settings.Refuses() && q.full(m.enqueuedBodySize(op)) && !m.isDuplicate(q, op) {
+		if q := m.find(op.QueueAt(i)); q != nil && q.settings.Refuses() && q.full(m.enqueuedBodySize(op)) && !m.isDuplicate(q, op) && !q.hasTracked(op) {
 			return true
 		}
 	}

@@ -59,12 +59,12 @@ func (m *Machine) restore(in *blockReader) {
 		if version > 8 {
 			q.departed = in.flag()
 			m.restoreDeaths(in, q)
-			q.received.restore(in)
-			m.streamRuns += q.received.countRuns()
+			q.received[deadLetters].restore(in)
 		}
 		if version > 9 {
 			m.restoreSections(in, q)
 		}
+		m.countStreams(q, 1)
 		previous = id
 	}
 	readTable(in, &m.entryTimes, m.Live, in.time)

@@ -1,0 +1,196 @@
+package queue
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"sort"
+	"time"
+)
+
+const (
+	// streamMemory is how long a queue remembers a stream (see Death.Stream) after the time of the
+	// stream's last message. streamSweep is how often a Machine looks for streams that are older than that.
+	streamMemory = 24 * time.Hour
+	streamSweep  = time.Hour
+	// maxStreamRuns bounds the number of runs (ranges of consecutive sequence numbers) in a group's streams of one
+	// origin. Most streams have one run, and take about 100 bytes. If the bound is exceeded, the older half
+	// of the runs is forgotten.
+	maxStreamRuns = 1 << 17
+)
+
+// origin says where a stream's messages come from. Each origin has its own records and its own bound, so
+// that many devices can't make a group forget its dead letters.
+type origin uint8
+
+const (
+	deadLetters origin = iota
+	publishers         // see AppendTracked
+	origins
+)
+
+// received records which numbered messages of one origin a queue has received.
+type received struct {
+	streams map[uint64]receivedStream // by Death.Stream
+	// The latest Death.At of all forgotten streams, or 0. The queue can't detect duplicates of dead
+	// letters that died at or before that time.
+	forgotten int64
+}
+
+// receivedStream records the messages of one Death.Stream. It is not enough to record the highest
+// sequence number: after bindings change, a retry may bring a dead letter that has a lower number but
+// is new to this queue.
+type receivedStream struct {
+	latest int64 // the highest Death.At
+	// runs holds the sequence numbers that the queue has received, or that their source has settled.
+	// Invariant: the runs ascend, and are neither adjacent nor overlapping.
+	runs []sequenceRun
+}
+
+type sequenceRun struct{ first, last uint64 }
+
+// from returns the index of the first run that ends at or after the given sequence number.
+func (s *receivedStream) from(sequence uint64) int {
+	return sort.Search(len(s.runs), func(i int) bool { return s.runs[i].last >= sequence })
+}
+
+func (s *receivedStream) has(sequence uint64) bool {
+	i := s.from(sequence)
+	return i < len(s.runs) && s.runs[i].first <= sequence
+}
+
+// add adds a run, and joins it with the runs that it touches. REQUIRES: r.first > 0.
+func (s *receivedStream) add(r sequenceRun) {
+	start := s.from(r.first - 1)
+	end := start
+	for ; end < len(s.runs) && s.runs[end].first <= r.last+1; end++ {
+		r = sequenceRun{min(r.first, s.runs[end].first), max(r.last, s.runs[end].last)}
+	}
+	if end == start+1 {
+		s.runs[start] = r
+	} else if s.runs = slices.Replace(s.runs, start, end, r); cap(s.runs) > 8+4*len(s.runs) {
+		s.runs = slices.Clone(s.runs)
+	}
+}
+
+// receive records that a message came to a queue, and reports whether it came for the first time.
+func (m *Machine) receive(q *queueState, from origin, id Death, settled uint64) bool {
+	s := q.received[from].streams[id.Stream]
+	if s.has(id.Sequence) {
+		return false
+	}
+	m.streamRuns[from] -= len(s.runs)
+	if settled > 0 {
+		s.add(sequenceRun{1, settled})
+	}
+	s.add(sequenceRun{id.Sequence, id.Sequence})
+	m.streamRuns[from] += len(s.runs)
+	s.latest = max(s.latest, id.At)
+	q.received[from].put(id.Stream, s)
+	return true
+}
+
+// countStreams adds (sign 1) or subtracts (sign -1) a queue's runs.
+func (m *Machine) countStreams(q *queueState, sign int) {
+	for from := range origins {
+		for _, s := range q.received[from].streams {
+			m.streamRuns[from] += sign * len(s.runs)
+		}
+	}
+}
+
+// sweepStreams forgets old streams once per streamSweep. The argument "before" is the time of the
+// previous batch.
+func (m *Machine) sweepStreams(before int64) {
+	for from := range origins {
+		if m.streamRuns[from] > 0 && m.now/int64(streamSweep) != before/int64(streamSweep) {
+			m.forgetStreams(from, m.now-int64(streamMemory))
+		}
+	}
+}
+
+// limitStreams forgets at least the older half of the runs if there are more than maxStreamRuns.
+func (m *Machine) limitStreams(from origin) {
+	if m.streamRuns[from] <= maxStreamRuns {
+		return
+	}
+	times := make([]int64, 0, m.streamRuns[from])
+	for _, q := range m.queues {
+		for _, s := range q.received[from].streams {
+			for range s.runs {
+				times = append(times, s.latest)
+			}
+		}
+	}
+	slices.Sort(times)
+	m.forgetStreams(from, times[len(times)/2])
+}
+
+// forgetStreams forgets the streams whose last message is from upTo or earlier. O(queues + streams).
+func (m *Machine) forgetStreams(from origin, upTo int64) {
+	for _, q := range m.queues {
+		r := &q.received[from]
+		streams := r.streams
+		r.streams = nil // Build a new map, because a Go map never shrinks.
+		for id, s := range streams {
+			if s.latest > upTo {
+				r.put(id, s)
+				continue
+			}
+			r.forgotten = max(r.forgotten, s.latest)
+			m.streamRuns[from] -= len(s.runs)
+		}
+	}
+}
+
+func (r *received) put(id uint64, s receivedStream) {
+	if r.streams == nil {
+		r.streams = make(map[uint64]receivedStream)
+	}
+	r.streams[id] = s
+}
+
+func (r *received) empty() bool { return len(r.streams) == 0 && r.forgotten == 0 }
+
+func (r *received) clone() received {
+	streams := maps.Clone(r.streams)
+	for id, s := range streams {
+		streams[id] = receivedStream{s.latest, slices.Clone(s.runs)}
+	}
+	return received{streams, r.forgotten}
+}
+
+// append encodes the record for a checkpoint or an Adopt.
+func (r *received) append(out *blockWriter, b []byte) []byte {
+	b = binary.AppendUvarint(appendTime(out.flush(b), r.forgotten), uint64(len(r.streams)))
+	for _, id := range slices.Sorted(maps.Keys(r.streams)) {
+		s := r.streams[id]
+		b = appendTime(binary.LittleEndian.AppendUint64(out.flush(b), id), s.latest)
+		b = binary.AppendUvarint(b, uint64(len(s.runs)))
+		for _, run := range s.runs {
+			b = binary.AppendUvarint(binary.AppendUvarint(out.flush(b), run.first), run.last-run.first)
+		}
+	}
+	return b
+}
+
+// restore decodes the data that received.append wrote.
+func (r *received) restore(in *blockReader) {
+	r.forgotten = in.time()
+	for range in.uvarint() {
+		id, s, next := in.uint64(), receivedStream{latest: in.time()}, uint64(1)
+		for range in.uvarint() {
+			first, more := in.uvarint(), in.uvarint()
+			if in.failed() || first < next || first > maxSequence || more > maxSequence-first {
+				in.fail("sequences of a stream")
+				return
+			}
+			s.runs, next = append(s.runs, sequenceRun{first, first + more}), first+more+2
+		}
+		if _, twice := r.streams[id]; twice || len(s.runs) == 0 {
+			in.fail("stream")
+			return
+		}
+		r.put(id, s)
+	}
+}
