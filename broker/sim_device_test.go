@@ -64,7 +64,8 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	b.life.Spawn(func() { server.Run(b.life.Context()) })
 	b.life.SetReady()
 	context.AfterFunc(b.life.Context(), func() {
-		if p.dead { // The connections' goroutines must end. Nothing that they do has an effect any more.
+		b.messaging.CloseAll(stopReason) // A publisher that waits for a relocation does not read its socket.
+		if p.dead {                      // The connections' goroutines must end. Nothing that they do has an effect any more.
 			b.stopFailed(b.life.Context())
 		}
 	})
@@ -123,7 +124,9 @@ func (v *simDevices) queued(devices int) (name string) {
 		b.process.broker.metadata.View(func(t *topology.State) {
 			for i := range devices {
 				q := t.Queue("/", fmt.Sprintf("mqtt-subscription-%dqos1", i))
-				if g := b.process.groups[q.Group]; g != nil {
+				if g := b.process.groups[q.Group]; !q.Home().IsSettled() {
+					name = q.Name
+				} else if g != nil {
 					if info, _ := g.State().Queue(q.ID); info.Messages > 0 {
 						name = q.Name
 					}
@@ -132,6 +135,21 @@ func (v *simDevices) queued(devices int) (name string) {
 		})
 	}
 	return name
+}
+
+// relocate asks a random broker to move a random device's queue.
+func (v *simDevices) relocate(devices int) {
+	s := v.s
+	if p := s.brokers[s.random.IntN(len(s.brokers))].process; v.servers[p] != nil && !p.paused && !p.stopping {
+		p.broker.metadata.View(func(t *topology.State) {
+			if q := t.Queue("/", fmt.Sprintf("mqtt-subscription-%dqos1", s.random.IntN(devices))); q != nil {
+				s.relocate(p, q.ID)
+			}
+		})
+	}
+	if !s.calm {
+		s.after(s.between(0, time.Second), func() { v.relocate(devices) })
+	}
 }
 
 func (s *simulation) untilNil(what string, check func() error) {
@@ -188,6 +206,7 @@ func (s *simulation) playDevices(devices int) {
 	go fleet.Serve(serving, 8*time.Second, v.dial)
 	s.untilNil("all devices have subscribed", fleet.Subscribed)
 	go fleet.Publish(publishing, 10*devices)
+	v.relocate(devices)
 	for range 12 {
 		s.troubleDevices()
 	}

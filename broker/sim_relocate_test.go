@@ -37,8 +37,11 @@ type simObserver struct {
 }
 
 // OnRelocated simulates how a broker's connections react when queues are relocated.
-func (e simObserver) OnRelocated(context.Context, uint64, []topology.RelocatedQueue) {
+func (e simObserver) OnRelocated(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	p := e.p
+	if p.broker.life.Ready() { // Only simDevices starts real connections.
+		p.broker.messaging.SettleRelocations(ctx, count, queues)
+	}
 	p.s.posted.post(p.of.name+" follows", func() {
 		for _, c := range slices.Clone(p.s.clients) {
 			if ch, is := c.(*simChannel); is && ch.p == p && !p.dead {

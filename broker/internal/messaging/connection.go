@@ -43,7 +43,8 @@ type Client struct {
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
 	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
-	// names of such a client, so they are not stored with its messages.
+	// names of such a client, so they are not stored with its messages, and its queues track them:
+	// see queue.AppendTracked.
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
@@ -101,6 +102,7 @@ type Connection struct {
 	relocations  relocations     // tracks queues that are relocated
 	tally        tally           // the reader's local counts, which it later adds to the shared counters
 
+	settled         uint64 // see SetSettled
 	linkProperties  []byte // reused by withoutLinkProducer
 	delayProperties []byte // see takeDelay
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -25,6 +26,9 @@ import (
 // after an upgrade or a new binding. A link never uses its plain name for a publish to several queues.
 // A link's retry may come days later, when the other queues have been unbound. That retry goes to a
 // single queue, so it has the plain name, and it must not count as a duplicate.
+//
+// The same holds for an MQTT client. But its publishes are tracked, so each queue recognizes a retry
+// under any name.
 func (c *Connection) appendProducer(ops []byte, o *queueargs.PublishOptions, r *route, t *target) []byte {
 	if o.Sequence == 0 {
 		return ops
@@ -36,12 +40,35 @@ func (c *Connection) appendProducer(ops []byte, o *queueargs.PublishOptions, r *
 	if isLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && c.localLink {
 		user = queue.MoveUser
 	}
-	if r.movable > 1 && (t.arrival != 0 || isLinkProducer(o.Producer)) {
+	if c.isTracked(o) {
+		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), c.settled)
+	}
+	if r.movable > 1 && (t.arrival != 0 || c.isTracked(o) || isLinkProducer(o.Producer)) {
 		var name [queueargs.MaxProducer]byte
 		return queue.AppendProducerSequence(ops, c.vhost, user, appendArrivalName(name[:0], o.Producer, t.arrival), o.Sequence)
 	}
 	return o.AppendProducerSequence(ops, c.vhost, user)
 }
+
+// isTracked reports whether the queues record a publish themselves: see queue.AppendTracked.
+func (c *Connection) isTracked(o *queueargs.PublishOptions) bool {
+	return o.Sequence > 0 && c.clientID != ""
+}
+
+// refuseLate refuses a tracked publish of a closing connection, which can't wait for a relocation. The queue's
+// next group may have taken the queue's record already, and would then not recognize the retry.
+func (ch *Channel) refuseLate(tag uint64) {
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.failed = true; tag != 0 {
+		o.putConfirms(ch, tag, tag, true)
+	}
+}
+
+// SetSettled says that an MQTT client will never repeat a publish with a sequence number up to the given one,
+// unless that publish is stored. This keeps the queues' records small.
+func (c *Connection) SetSettled(sequence uint64) { c.settled = sequence }
 
 // appendArrivalName appends a producer's name with an arrival (see topology.Queue.Arrival) as its
 // suffix. A zero byte before the suffix keeps the result distinct from the names that clients choose.

@@ -264,6 +264,9 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	case len(r.targets) == 0:
 		ch.unroutable(r, mandatory, tag, properties, body)
 		return nil
+	case r.relocating && c.isTracked(&options):
+		ch.refuseLate(tag)
+		return nil
 	}
 	var shared *sharedConfirm
 	if tag != 0 && len(r.targets) > 1 {

@@ -124,7 +124,7 @@ func TestFurtherKeysOfAMQPReachAllSessions(t *testing.T) {
 	}
 }
 
-// The later subscriber stands for a group that does not know the producer, as after a queue has moved.
+// The later subscriber stands for a queue that has forgotten the message.
 func TestAnAnsweredMessageOfQoS2IsNotPublishedAgain(t *testing.T) {
 	b := start(t)
 	p := b.connect(lasting + "p")

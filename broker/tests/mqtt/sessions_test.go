@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -188,10 +189,7 @@ func TestQoS2ComesOnceWhileItsQueueChangesItsGroup(t *testing.T) {
 		p.Publish("qos=2 payload=held topic=" + client)
 		p.Publish("qos=2 payload=waits topic=" + client)
 		id := " id=" + s.Expect("PUBLISH payload=held").Get("id")
-		to := 3 - bt.GroupOf(t, b.Broker, queueOf(client))
-		b.request("POST", "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queueOf(client), to))
-		wait.For(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b.Broker, queueOf(client)) == to })
-		if reconnects {
+		if b.relocate(queueOf(client)); reconnects {
 			s.Socket.Close()
 			s = b.connect(fields, "present=1")
 			s.Expect("PUBLISH payload=held dup=1" + id)
@@ -200,6 +198,63 @@ func TestQoS2ComesOnceWhileItsQueueChangesItsGroup(t *testing.T) {
 		b.expectOnly(s, client, "waits")
 		b.awaitMessages(client, 0, 0)
 	}
+}
+
+// relocate moves a queue to the other one of two groups.
+func (b served) relocate(queue string) {
+	b.t.Helper()
+	to := 3 - bt.GroupOf(b.t, b.Broker, queue)
+	b.request("POST", "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, to))
+	wait.For(b.t, "the queue to change its group", func() bool { return bt.GroupOf(b.t, b.Broker, queue) == to })
+}
+
+// The crash leaves all messages in doubt. There are more devices than the producers that a queue takes along.
+func TestQoS2InDoubtComesOnceAfterItsQueuesHaveMoved(t *testing.T) {
+	data, twoGroups := t.TempDir(), func(c *broker.Config) { c.Groups, c.Fsync = 2, "always" }
+	b, devices := start(t, in(data), twoGroups), bt.Numbers(120)
+	filters := map[string]string{"stays": "all:2", "moves": "all:2", "moves-too": "all:2", "alone": "one:2"}
+	for client, filter := range filters {
+		b.connect(lasting + client).Subscribe(filter).Disconnect()
+	}
+	publish := func(b served, dup string) {
+		for _, id := range devices {
+			p := b.connect(lasting + id)
+			p.Send("PUBLISH qos=2 id=1 topic=all payload="+id+dup, "PUBLISH qos=2 id=2 topic=one payload="+id+dup)
+			p.Expect("PUBREC id=1 reason=0x0")
+			p.Expect("PUBREC id=2 reason=0x0")
+		}
+	}
+	publish(b, "")
+
+	b = startAnother(t, in(bt.CrashCopy(t, data)), twoGroups)
+	for _, client := range []string{"moves", "moves-too", "alone"} {
+		b.relocate(queueOf(client))
+	}
+	publish(b, " dup=1")
+	for client, filter := range filters {
+		b.expectOnly(b.connect(lasting+client, "present=1"), strings.TrimSuffix(filter, ":2"), strings.Join(devices, " "))
+	}
+}
+
+// Later messages must not settle one that a full queue has refused, nor one whose PUBREL comes early.
+func TestQoS2InDoubtIsNotSettledByLaterMessages(t *testing.T) {
+	b := start(t)
+	a := b.amqp()
+	a.Declare("q", map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"})
+	a.Bind("q", "t.limited", "amq.topic")
+	s, p := b.connect(lasting+"s").Subscribe("t/#:2"), b.connect(lasting+"p")
+	p.Publish("topic=t/limited qos=2 payload=fits")
+	p.Send("PUBLISH topic=t/limited qos=2 id=9 payload=refused")
+	p.ExpectClosed("0x97")
+	p = b.connect(lasting+"p", "present=1")
+	p.Publish("topic=t qos=2 payload=1")
+	p.Publish("topic=t qos=2 payload=2")
+	a.ExpectQueue("q", "fits")
+	p.Send("PUBLISH topic=t qos=2 id=7 payload=3", "PUBLISH topic=t/limited qos=2 id=9 payload=refused dup=1", "PUBREL id=7", "PUBREL id=9")
+	for range 4 {
+		p.Expect("reason=0x0")
+	}
+	b.expectOnly(s, "t", "fits 1 2 3 refused")
 }
 
 func TestQoS2SurvivesACrashInBothDirections(t *testing.T) {

@@ -197,6 +197,7 @@ func (c *connection) commit(ctx context.Context) error {
 			return err
 		}
 	}
+	c.SetSettled(c.inbound.settled) // Not earlier: a client may send PUBREL before its message is published.
 	return c.sender.finish(chores)
 }
 

@@ -29,6 +29,7 @@
 //
 //	from the client   PUBLISH: save the packet id with a new sequence number, then publish as an idempotent
 //	                  producer under that number, then PUBREC. A repeated PUBLISH has the same number.
+//	                  Each queue records the number too, and takes it along to another group.
 //	                  The next save notes that the message is stored, and a repeat then gets only PUBREC.
 //	                  PUBREL: save that the id is free, then PUBCOMP.
 //	to the client     Save a packet id with the message's uid, then PUBLISH. A redelivery has the same id.

@@ -26,6 +26,7 @@ const (
 // inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
 type inbound struct {
 	producer, last uint64            // the name and the latest number under which they are published
+	settled        uint64            // no message up to this number is in doubt
 	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
 }
 
@@ -152,19 +153,23 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 	return in.last, nil
 }
 
-// noteStored marks the messages that are known to be stored. A group may have forgotten their producer by the
-// time of a repeated PUBLISH, for example after a queue has moved.
-func (c *connection) noteStored() {
+// noteStored marks the messages that are known to be stored, because their queues may have forgotten them by
+// the time of a repeated PUBLISH. It returns the sequence number before the first message that is in doubt.
+func (c *connection) noteStored() (settled uint64) {
 	c.answers.mu.Lock()
 	stored := c.answers.mu.stored
 	c.answers.mu.stored = nil
 	c.answers.mu.Unlock()
 	slices.Sort(stored)
+	settled = c.inbound.last
 	for id, sequence := range c.inbound.sequences {
 		if _, is := slices.BinarySearch(stored, sequence); is {
 			c.inbound.sequences[id] = 0
+		} else if sequence > 0 {
+			settled = min(settled, sequence-1)
 		}
 	}
+	return settled
 }
 
 // release handles PUBREL.

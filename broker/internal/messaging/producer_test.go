@@ -1,0 +1,28 @@
+package messaging
+
+import (
+	"io"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Only a closing connection gets a route whose queue is about to be relocated.
+func TestATrackedPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
+	for _, isHeld := range []bool{false, true} {
+		g := &recordingGroup{}
+		c := newClient(newTestService(nil, g), io.Discard)
+		c.clientID = "device"
+		ch := &Channel{conn: c}
+		ch.incoming.options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
+		ch.incoming.route = &route{relocating: isHeld, targets: []target{{buffer: c.groupBuffer(1), queues: []entry.QueueID{1}}}}
+		if err := ch.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {
+			t.Fatal(err)
+		}
+		if c.flush(); isHeld != (len(g.taken) == 0) || isHeld && c.outbox.awaitStored() {
+			t.Errorf("held: %v; %d submissions, want none and a failure only if the queue is held", isHeld, len(g.taken))
+		}
+	}
+}
