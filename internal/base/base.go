@@ -44,6 +44,14 @@ func InKeyOrder[K cmp.Ordered, V any](of map[K]V) iter.Seq2[K, V] {
 	}
 }
 
+// Put sets a key of a map, and makes the map if it is nil. So an unused map takes no memory.
+func Put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = make(map[K]V)
+	}
+	(*m)[key] = value
+}
+
 // IsClosed reports whether c is closed. REQUIRES: nothing is ever sent on c.
 func IsClosed(c <-chan struct{}) bool {
 	select {

@@ -241,11 +241,3 @@ func (c *connection) openChannel() (ch *channel, err error) {
 
 // finish takes the result of a request's method, waits for the request, and returns its error.
 func (ch *channel) finish(err error) error { return ch.Requests.Finish(ch.Channel, err) }
-
-// put makes a map only when it is needed, to keep idle connections small.
-func put[K comparable, V any](m *map[K]V, key K, value V) {
-	if *m == nil {
-		*m = make(map[K]V)
-	}
-	(*m)[key] = value
-}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -289,7 +290,7 @@ func (c *connection) parseFlights(b []byte) {
 	r, s := varint.NewReader(b), &c.sender
 	c.inbound.producer, c.inbound.last = r.Uvarint(), r.Uvarint()
 	for range r.Count(2) {
-		put(&c.inbound.sequences, uint16(r.Uvarint()), r.Uvarint())
+		base.Put(&c.inbound.sequences, uint16(r.Uvarint()), r.Uvarint())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

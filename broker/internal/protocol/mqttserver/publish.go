@@ -85,7 +85,7 @@ func (c *connection) resolveAlias(p *mqtt.Publish) error {
 	case alias == 0 || alias > c.server.MaxAliases:
 		return mqtt.Errorf(mqtt.BadAlias, "the topic alias %d is not from 1 to %d", alias, c.server.MaxAliases)
 	case len(p.Topic) > 0:
-		put(&c.aliases, alias, bytes.Clone(p.Topic))
+		base.Put(&c.aliases, alias, bytes.Clone(p.Topic))
 	case c.aliases[alias] == nil:
 		return mqtt.Errorf(mqtt.ProtocolError, "the topic alias %d stands for no topic yet", alias)
 	default:
@@ -149,7 +149,7 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 		}
 		c.batch.parts |= devices.FlightsPart
 	}
-	put(&in.sequences, id, in.last)
+	base.Put(&in.sequences, id, in.last)
 	return in.last, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -325,7 +326,7 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 		if alias := s.mu.aliases[string(p.Topic)]; alias > 0 {
 			p.Topic, p.Properties = nil, p.Properties.WithNumber(mqtt.TopicAlias, alias)
 		} else if alias := uint32(len(s.mu.aliases) + 1); int(alias) <= s.maxAliases {
-			put(&s.mu.aliases, string(p.Topic), alias)
+			base.Put(&s.mu.aliases, string(p.Topic), alias)
 			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
 		}
 	}

@@ -147,7 +147,7 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 }
 
 func (c *connection) list(s *subscription) {
-	put(&c.subscriptions, s.Filter, s)
+	base.Put(&c.subscriptions, s.Filter, s)
 	c.sendsOrigin = c.sendsOrigin || s.Options.NoLocal()
 }
 
@@ -214,7 +214,7 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 			return nil, err
 		}
 		ch.qos = qosOfQueue(name)
-		put(&c.consumers, name, ch)
+		base.Put(&c.consumers, name, ch)
 	}
 	if isShared {
 		ch.share.Store(s)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -29,16 +30,8 @@ func (c *connection) openChannel() (ch *channel, err error) {
 	if ch.Channel, err = c.OpenChannel(ch.number, sink{ch: ch}); err != nil {
 		return nil, err
 	}
-	put(&c.numbers, ch.number, true)
+	base.Put(&c.numbers, ch.number, true)
 	return ch, nil
-}
-
-// put makes a map only when it is needed, to keep idle connections small.
-func put[K comparable, V any](m *map[K]V, key K, value V) {
-	if *m == nil {
-		*m = make(map[K]V)
-	}
-	(*m)[key] = value
 }
 
 // finish takes the result of a request's method, waits for the request, and returns its error.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
@@ -86,7 +87,7 @@ func setProperty(p *amqp.Properties, h stomp.Header) error {
 			return err
 		}
 	}
-	put((*map[string]any)(&p.Headers), string(h.Name), value)
+	base.Put((*map[string]any)(&p.Headers), string(h.Name), value)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
 
@@ -97,7 +98,7 @@ func (s *receipts) add(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.last++
-	put(&s.mu.byTag, s.mu.last, id)
+	base.Put(&s.mu.byTag, s.mu.last, id)
 }
 
 // take removes the receipt with the given tag, and with multiple all earlier ones. It passes each to f.

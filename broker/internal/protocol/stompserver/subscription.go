@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
@@ -101,7 +102,7 @@ func (c *connection) openSubscription(tag, id, mode string) (*channel, error) {
 	ch, err := c.openChannel()
 	if err == nil {
 		ch.id, ch.mode, ch.prefix = id, mode, fmt.Sprintf("%s@@%s.%d@@", tag, c.session, c.opened)
-		put(&c.subscriptions, tag, ch)
+		base.Put(&c.subscriptions, tag, ch)
 	}
 	return ch, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
 
@@ -51,7 +52,7 @@ func (c *connection) begin(_ context.Context, f *stomp.Frame, r receipt) error {
 	if err != nil {
 		return err
 	}
-	put(&c.transactions, string(name), tx)
+	base.Put(&c.transactions, string(name), tx)
 	c.answer(r)
 	return tx.EnableTransactions()
 }
