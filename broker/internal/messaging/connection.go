@@ -51,6 +51,9 @@ type Client struct {
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
+	// Essential exempts a connection of the broker itself from the broker's limit on connections too. A will
+	// is due even at that limit.
+	Essential bool
 }
 
 // ConnectionName returns a connection's name in RabbitMQ's format.
@@ -73,6 +76,7 @@ type Connection struct {
 	hearsCancels bool
 	wholeBodies  bool
 	inProcess    bool
+	essential    bool
 	link         bool // the client is a link: see entry.LinkProperty
 	localLink    bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
@@ -145,7 +149,8 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{
 		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
+		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
+		link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {

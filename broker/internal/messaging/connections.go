@@ -50,7 +50,7 @@ func (r *connections) add(c *Connection) *amqp.Error {
 	switch {
 	case r.mu.closing != nil:
 		return r.mu.closing
-	case r.limit > 0 && r.mu.places >= r.limit && !(c.inProcess && c.clientID != ""): // A will is due even at the limit.
+	case r.limit > 0 && r.mu.places >= r.limit && !c.essential:
 		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit)
 	}
 	r.mu.open[c.id] = c

@@ -39,7 +39,8 @@ func (a *agent) init(to recipient) { a.to, a.wake = to, make(chan struct{}, 1) }
 func (a *agent) open(s *Server, vhost, purpose string, f func(context.Context) error) (err error) {
 	conn, refusal := s.Transport.Service.Connect(messaging.Client{
 		Name: messaging.ConnectionName(&net.UnixAddr{Name: "pipe"}, &net.UnixAddr{Name: purpose + " " + rand.Text()[:8]}), Log: slog.New(slog.DiscardHandler),
-		User: topology.Operator, Vhost: vhost, ClientID: purpose, InProcess: true, HearsCancels: true, Properties: amqp.Table{"connection_name": purpose},
+		User: topology.Operator, Vhost: vhost, ClientID: purpose, InProcess: true, Essential: true, HearsCancels: true,
+		Properties: amqp.Table{"connection_name": purpose},
 	}, a)
 	if refusal != nil {
 		return refusal
