@@ -313,14 +313,17 @@ func (s *Server) discard(ctx context.Context, vhost string, queues []*topology.Q
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
 	for i, q := range queues {
-		// A shared queue with a consumer has just got a new member.
-		if _, err := s.Store.DeleteQueue(ctx, q, i >= own, false); err != nil && !errors.As(err, new(*amqp.Error)) {
+		// A shared queue with a consumer has just got a new member. A queue that is gone already causes no error.
+		_, err := s.Store.DeleteQueue(ctx, q, i >= own, false)
+		if e, is := errors.AsType[*amqp.Error](err); err != nil && (!is || e.Text != topology.QueueInUse(vhost, q.Name).Text) {
 			return err
 		}
 	}
 	return nil
 }
 
+// hasMember reports whether a session has a shared subscription. It stops at the first one, so only the end of
+// the last member looks at all sessions.
 func hasMember(d *devices.State, shared *subscription) bool {
 	filter := varint.AppendBytes(nil, shared.Filter)
 	for s := range d.Sessions() {
