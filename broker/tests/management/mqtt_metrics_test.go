@@ -30,5 +30,6 @@ func TestMetricsCountMQTTSessionsRetainedMessagesAndDrops(t *testing.T) {
 	expectSeries(t, b, "mqtt_sessions", "1")
 	expectSeries(t, b, "mqtt_retained_messages", "1")
 	expectSeries(t, b, "mqtt_messages_dropped_total",
-		`{reason="no_topic"} 1`, `{reason="slow_client"} 0`, `{reason="expired"} 0`, `{reason="too_large"} 0`, `{reason="session_ended"} 0`)
+		`{reason="no_topic"} 1`, `{reason="slow_client"} 0`, `{reason="expired"} 0`, `{reason="too_large"} 0`, `{reason="session_ended"} 0`,
+		`{reason="will_refused"} 0`)
 }

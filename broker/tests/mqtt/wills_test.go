@@ -1,11 +1,13 @@
 package mqtt
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func willOn(topic string) string { return " will-qos=1 will-payload=gone will-topic=" + topic + " " }
@@ -102,4 +104,16 @@ func TestDevicesOutliveAStoppedBrokerAndReachANewOne(t *testing.T) {
 	device = c.at(4).connect(lasting+"device", "present=1")
 	c.at(3).expectOnly(device, "t", "missed")
 	device.Subscribe("kept:1").Receive("payload=1 retain=1")
+}
+
+func TestARefusedWillIsCounted(t *testing.T) {
+	b := start(t, settings("exchange=x"))
+	b.amqp().DeclareExchange("x", "topic")
+	device := b.connect("clean=1" + willOn("w"))
+	b.request("DELETE", "exchanges/%2f/x", "")
+	device.Socket.Close()
+	wait.For(t, "the metric to count the will", func() bool {
+		_, metrics := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", "")
+		return strings.Contains(metrics, `{reason="will_refused"} 1`)
+	})
 }

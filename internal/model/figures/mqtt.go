@@ -5,16 +5,17 @@ type MQTTDrop uint8
 
 // The reasons. Each counts a message once for each client.
 const (
-	MQTTSlow     MQTTDrop = iota // a clean session's client does not keep up with messages of QoS 0
-	MQTTExpired                  // the message's expiry interval has passed
-	MQTTTooLarge                 // the packet would exceed the client's limit
-	MQTTNoTopic                  // the routing key is no topic of MQTT
-	MQTTEnded                    // a clean session has ended before the message was sent
-	MQTTDrops                    // the number of reasons
+	MQTTSlow        MQTTDrop = iota // a clean session's client does not keep up with messages of QoS 0
+	MQTTExpired                     // the message's expiry interval has passed
+	MQTTTooLarge                    // the packet would exceed the client's limit
+	MQTTNoTopic                     // the routing key is no topic of MQTT
+	MQTTEnded                       // a clean session has ended before the message was sent
+	MQTTWillRefused                 // the exchange has refused a will; it counts once
+	MQTTDrops                       // the number of reasons
 )
 
 func (d MQTTDrop) String() string {
-	return [...]string{"slow_client", "expired", "too_large", "no_topic", "session_ended"}[d]
+	return [...]string{"slow_client", "expired", "too_large", "no_topic", "session_ended", "will_refused"}[d]
 }
 
 // MQTT holds the figures of MQTT. Dropped is this broker's count; the others hold for the whole cluster.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -279,6 +280,7 @@ func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) err
 		defer context.AfterFunc(ctx, func() { a.conn.GiveUp(ctx.Err()) })()
 		// A will of QoS 2 has a producer, so that a second attempt adds no copy.
 		if err := publishOn(a.channel, exchange, appendKey(nil, m.topic), m.encodeProperties(m.uid, min(m.uid, 1)), m.payload); err != nil {
+			s.dropped[figures.MQTTWillRefused].Add(1)
 			s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
 		} else if !a.conn.AwaitStored() {
 			return errNotStored
