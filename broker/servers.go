@@ -70,7 +70,7 @@ func (b *Broker) components() operations.Components {
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
-			Clock: b.config.Clock,
+			Clock: b.config.Clock, MaxDevices: b.metadata.MaxDevices(),
 		}),
 		Messages: b.newMessages(),
 	}
@@ -106,7 +106,7 @@ func (b *Broker) anyAlarm() string {
 func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	all := servers.Start(servers.Config{
 		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(),
-		MQTT: mqttserver.Config{Store: b.metadata, Broker: b.config.Name, MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxTopology / 2},
+		MQTT: mqttserver.Config{Store: b.metadata, Broker: b.config.Name, MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxDevices()},
 	})
 	b.server = all.Transport
 	b.operations.Serve(b.messaging, all)

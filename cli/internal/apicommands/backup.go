@@ -106,11 +106,18 @@ func makeBackup(c *cli.Context, path string) error {
 
 // inWords describes the contents of a backup.
 func inWords(s *backupfile.Summary) string {
-	text := ui.Plural(s.Messages, "message") + " in " + ui.Plural(len(s.Queues), "queue") + ", " + bytesize.Format(s.Size)
+	text := ui.Plural(s.Messages, "message") + " in " + ui.Plural(len(s.Queues), "queue") + ", " + bytesize.Format(s.Size) + devicesInWords(s.Sessions, s.Retained)
 	if s.LeftOut > 0 {
 		text += "; left out, because they last only as long as a connection or a broker: " + ui.Plural(s.LeftOut, "queue")
 	}
 	return text
+}
+
+func devicesInWords(sessions, retained int) string {
+	if sessions+retained == 0 {
+		return ""
+	}
+	return "; " + ui.Plural(sessions, "MQTT session") + " and " + ui.Plural(retained, "retained message")
 }
 
 // receiveBackup requests a backup from a broker, and verifies it while copying it to w.

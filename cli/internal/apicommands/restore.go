@@ -71,11 +71,11 @@ func restore(c *cli.Context, path string) error {
 	for _, d := range restored.Dropped {
 		warnDropped(c, d.Vhost, d.Queue, d.Messages, "restore", d.Reason)
 	}
-	kept := ""
+	more := devicesInWords(restored.Sessions, restored.Retained)
 	if restored.Kept > 0 {
-		kept = "; " + ui.Thousands(restored.Kept) + " vhosts, queues and other objects were there already"
+		more += "; " + ui.Thousands(restored.Kept) + " vhosts, queues and other objects were there already"
 	}
-	return ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), kept)
+	return ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), more)
 }
 
 // sendBackup uploads a backup for a broker to restore. size is its length, or 0 if unknown.

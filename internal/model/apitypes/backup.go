@@ -10,6 +10,9 @@ type Restored struct {
 	Permissions int    `json:"permissions"`
 	Messages    uint64 `json:"messages"`
 	Bytes       uint64 `json:"bytes"`
+	// Sessions and Retained count MQTT's lasting sessions and retained messages.
+	Sessions int `json:"mqtt_sessions,omitempty"`
+	Retained int `json:"mqtt_retained_messages,omitempty"`
 	// Kept counts the objects that already existed unchanged.
 	Kept int `json:"kept"`
 	// Dropped lists the messages that the restored queues removed on their own during the restore.

@@ -141,7 +141,7 @@ func TestReadErrorIsNotReportedAsCorruption(t *testing.T) {
 // A later release may add optional sections, which this release skips.
 func TestReaderSkipsOptionalSections(t *testing.T) {
 	more := func(w *Writer) {
-		testsupport.Must(t, w.sections.write(kindsToSkip+1, []byte("new")))
+		testsupport.Must(t, w.sections.write(255, []byte("new")))
 		whole(w)
 	}
 	if _, all, err := read(bytes.NewReader(sample(t, more))); err != nil || len(all) != len(samples) {

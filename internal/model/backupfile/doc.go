@@ -17,6 +17,8 @@
 //	     5 broken    text: why the backup failed; written instead of the end section
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
+//	   129 devices   { vhost size(v) | vhost | 0(1) and a devices.Change, or 1(1) and a devices.Retained }…;
+//	                 MQTT's lasting sessions and retained messages, between the topology and the messages
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires |

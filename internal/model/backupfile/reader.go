@@ -15,6 +15,7 @@ import (
 type Reader struct {
 	Head     Head
 	Topology *topology.State
+	Devices  map[string]Devices // by vhost
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
@@ -27,7 +28,7 @@ type Reader struct {
 //
 // Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
 func NewReader(r io.Reader) (*Reader, error) {
-	b := &Reader{sections: sectionReader{r: r}}
+	b := &Reader{sections: sectionReader{r: r}, Devices: make(map[string]Devices)}
 	if err := b.sections.begin(); err != nil {
 		return nil, err
 	}
@@ -83,11 +84,16 @@ func (r *Reader) Next(m *Message) error {
 }
 
 // next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
-// above, but stores any BCC keys that they contain.
+// above, but stores any BCC keys and devices that they contain.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
-		if k == kindBCC {
+		switch k {
+		case kindBCC:
 			r.bcc = bytes.Clone(payload)
+		case kindDevices:
+			if err := r.takeDevices(payload); err != nil {
+				return 0, nil, err
+			}
 		}
 		k, payload, err = r.sections.next()
 	}

@@ -18,6 +18,9 @@ type Summary struct {
 	Bindings  int     `json:"bindings"`
 	Users     int     `json:"users"`
 	Queues    []Queue `json:"queues"` // sorted by vhost and name
+	// Sessions and Retained count MQTT's lasting sessions and retained messages.
+	Sessions int `json:"mqtt_sessions,omitempty"`
+	Retained int `json:"mqtt_retained_messages,omitempty"`
 }
 
 // Queue is a queue of a backup.
@@ -35,6 +38,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	byID := make(map[entry.QueueID]*Queue)
 	for _, v := range r.Topology.Vhosts() {
 		s.Vhosts++
+		s.Sessions, s.Retained = s.Sessions+len(r.Devices[v.Name].Sessions), s.Retained+len(r.Devices[v.Name].Retained)
 		s.Bindings += len(r.Topology.Bindings(v.Name))
 		for _, x := range r.Topology.Exchanges(v.Name) {
 			if !x.Predeclared {

@@ -39,8 +39,8 @@ func (h *Head) version() byte {
 	return 1
 }
 
-// Writer writes a backup. Call NewWriter, then the method Messages any number of times, and finally
-// either End or Break.
+// Writer writes a backup. Call NewWriter, then Devices, then the method Messages any number of times, and
+// finally either End or Break.
 type Writer struct {
 	sections sectionWriter
 	counts   counts
@@ -65,7 +65,7 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 	if err := b.sections.write(kindHead, text); err != nil {
 		return nil, err
 	}
-	pieces := &pieceWriter{sections: &b.sections}
+	pieces := &pieceWriter{sections: &b.sections, kind: kindTopology}
 	if err := state.Checkpoint(pieces); err != nil {
 		return nil, err
 	}
@@ -102,9 +102,10 @@ func (w *Writer) End() error {
 // Break ends the backup as failed and records the reason.
 func (w *Writer) Break(why error) { _ = w.sections.write(kindBroken, []byte(why.Error())) }
 
-// pieceWriter splits the topology into sections.
+// pieceWriter collects bytes into sections of one kind. It never splits the bytes of one Write.
 type pieceWriter struct {
 	sections *sectionWriter
+	kind     kind
 	piece    []byte
 }
 
@@ -116,7 +117,7 @@ func (p *pieceWriter) Write(b []byte) (int, error) {
 }
 
 func (p *pieceWriter) flush() error {
-	err := p.sections.write(kindTopology, p.piece)
+	err := p.sections.write(p.kind, p.piece)
 	p.piece = p.piece[:0]
 	return err
 }

@@ -51,7 +51,11 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	head.Vhost, head.Queue = apitypes.OrNull(selected.Vhost), apitypes.OrNull(selected.Queue)
 	var state *topology.State
 	var leftOut []*topology.Queue
-	s.Metadata.View(func(now *topology.State) { state, leftOut = now.Extract(selected) })
+	var devices map[string]backupfile.Devices
+	s.Metadata.View(func(now *topology.State) {
+		state, leftOut = now.Extract(selected)
+		devices = devicesOf(now, selected)
+	})
 	for _, q := range leftOut {
 		if !strings.HasPrefix(q.Name, replyQueues) {
 			head.LeftOut++
@@ -63,6 +67,9 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 		head.Delayed, head.Returned = head.Delayed+size.Delayed, head.Returned+size.Returned
 	}
 	out, err := backupfile.NewWriter(w, head, state)
+	if err == nil {
+		err = out.Devices(devices)
+	}
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -24,6 +25,7 @@ type plan struct {
 	users       []topology.User
 	permissions []topology.Permission
 	rules       rules
+	devices     map[string]backupfile.Devices // by vhost
 	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
 	// has no guest, but has another user that can manage users.
 	dropsGuest bool

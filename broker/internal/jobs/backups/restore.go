@@ -50,7 +50,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	var p *plan
 	s.Metadata.View(func(now *topology.State) {
 		p = compare(wanted, now, o.By)
-		err = p.findTighter(r, wanted, now)
+		err = cmp.Or(p.findTighter(r, wanted, now), s.compareDevices(p, r.Devices, o.Selected, now))
 	})
 	if err != nil {
 		return done, err
@@ -123,6 +123,9 @@ func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
 		return err
 	}
 	if err := j.findDropped(ctx); err != nil {
+		return err
+	}
+	if err := j.addDevices(ctx); err != nil {
 		return err
 	}
 	return j.grantAccess(ctx)
@@ -232,6 +235,7 @@ func (j *restoration) undo(ctx context.Context) string {
 type changes struct {
 	*restoration
 	context context.Context
+	allowed topology.Code // one more result that is no error
 	ops     []byte
 	count   int
 	err     error // the first error
@@ -268,7 +272,7 @@ func (c *changes) flush() error {
 		err = context.Cause(ctx)
 	}
 	for _, r := range results {
-		if r.Code != topology.OK && r.Code != topology.Exists && r.Code != topology.Missing {
+		if r.Code != topology.OK && r.Code != topology.Exists && r.Code != topology.Missing && r.Code != c.allowed {
 			return fmt.Errorf("%s: %s", r.Name, r.Code)
 		}
 	}

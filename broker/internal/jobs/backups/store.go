@@ -3,11 +3,12 @@
 //
 //	backup   1. capture all queue groups, each at one committed index (bodies.Source.Backlog)
 //	         2. then capture the topology, so that it has a record of every captured queue
-//	         3. write the topology, and the groups' messages one after the other
+//	         3. write the topology, MQTT's state, and the groups' messages one after the other
 //	restore  1. read the topology, and compare it with the current one to make a plan
 //	         2. declare vhosts, exchanges, queues and bindings
 //	         3. enqueue the messages, through the groups' gateways like any publish
-//	         4. create users and permissions last, so that clients see only complete data
+//	         4. create MQTT's sessions and retained messages
+//	         5. create users and permissions last, so that clients see only complete data
 //
 // The groups are captured at almost the same time. The entries that a capture refers to stay in the
 // log until they are read: see queuegroup.Capture.
@@ -45,10 +46,12 @@ type Config struct {
 	AckQuorum string
 	// MaxMessageSize bounds a message's body, in bytes.
 	MaxMessageSize int64
-	Layout         *cluster.Layout
-	Gateways       *base.Table[entry.GroupID, *gateway.Client]
-	Metadata       *metadata.Store
-	Bodies         *bodies.Source
+	// MaxDevices bounds the memory of all MQTT sessions, and also that of all retained messages, in bytes.
+	MaxDevices int64
+	Layout     *cluster.Layout
+	Gateways   *base.Table[entry.GroupID, *gateway.Client]
+	Metadata   *metadata.Store
+	Bodies     *bodies.Source
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
 	Alarm func() string
 	// Clock is the wall clock, by which a backup is dated and restored messages are due.

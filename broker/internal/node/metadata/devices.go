@@ -6,6 +6,9 @@ import (
 
 // The methods in this file serve the state of package devices.
 
+// MaxDevices bounds the memory of all sessions, and also that of all retained messages, in bytes.
+func (m *Store) MaxDevices() int64 { return m.MaxTopology / 2 }
+
 // Record is like Change, but does not wait for the other brokers. Without ops, it is like CatchUp.
 func (m *Store) Record(ctx context.Context, ops []byte) error {
 	_, err := m.commit(ctx, ops)

@@ -1,0 +1,57 @@
+package backupfile
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// Devices holds a vhost's MQTT sessions and retained messages.
+type Devices struct {
+	Sessions []*devices.Session // a backup keeps only their client ids, expiries and subscriptions
+	Retained []*devices.Retained
+}
+
+// Devices writes the MQTT sessions and retained messages, by vhost. Call it before Messages.
+func (w *Writer) Devices(byVhost map[string]Devices) error {
+	pieces := &pieceWriter{sections: &w.sections, kind: kindDevices}
+	var record []byte
+	for _, vhost := range slices.Sorted(maps.Keys(byVhost)) {
+		for _, s := range byVhost[vhost].Sessions {
+			c := devices.Change{Parts: devices.HolderPart | devices.SubscriptionsPart}
+			c.Client, c.Expiry, c.Subscriptions = s.Client, s.Expiry, s.Subscriptions
+			record = c.Append(varint.AppendFlags(varint.AppendBytes(record[:0], vhost), false))
+			_, _ = pieces.Write(record) // The error is sticky.
+		}
+		for _, m := range byVhost[vhost].Retained {
+			record = m.Append(varint.AppendFlags(varint.AppendBytes(record[:0], vhost), true))
+			_, _ = pieces.Write(record)
+		}
+	}
+	if len(pieces.piece) == 0 {
+		return w.sections.err
+	}
+	return pieces.flush()
+}
+
+// takeDevices adds the records of one section to r.Devices.
+func (r *Reader) takeDevices(payload []byte) error {
+	in := varint.NewReader(payload)
+	for in.Len() > 0 && !in.Failed() {
+		vhost, isRetained := in.Text(), false
+		d := r.Devices[vhost]
+		if in.Flags(&isRetained); isRetained {
+			d.Retained = append(d.Retained, devices.ParseRetained(&in))
+		} else {
+			d.Sessions = append(d.Sessions, new(devices.ParseChange(&in).Session))
+		}
+		r.Devices[vhost] = d
+	}
+	if err := in.Err(errors.New("a malformed section of MQTT")); err != nil {
+		return r.sections.damaged(r.sections.at, "preceded by "+err.Error())
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+package backupfile
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+func TestDevicesAreReadFromSeveralSections(t *testing.T) {
+	session := &devices.Session{Client: "c", Holder: devices.Holder{Expiry: 60}, Subscriptions: []byte("s")}
+	large := &devices.Retained{Key: "a.b", Expires: 7, Message: make([]byte, sectionBytes)}
+	want := map[string]Devices{"/": {Retained: []*devices.Retained{large, large}}, "shop": {Sessions: []*devices.Session{session}}}
+	var out bytes.Buffer
+	w, err := NewWriter(&out, Head{}, withQueues(t, 1))
+	testsupport.Must(t, err)
+	testsupport.Must(t, w.Devices(want))
+	testsupport.Must(t, w.End())
+	r, err := NewReader(&out)
+	if testsupport.Must(t, err); !reflect.DeepEqual(r.Devices, want) {
+		t.Errorf("got %+v, want %+v", r.Devices, want)
+	}
+	if err := r.takeDevices([]byte("\x01/\x01\x05a")); !errors.Is(err, ErrDamaged) {
+		t.Errorf("a record that is cut off gives %v, want ErrDamaged", err)
+	}
+}
