@@ -201,15 +201,17 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	defer cancel()
 	here, held, there := topology.Home{Group: from}, topology.Home{Group: from, Next: to}, topology.Home{Group: to, Former: from}
 	number := base.RandomID()
-	var relocated []entry.QueueID
-	waiting, index, err := m.setHome(ctx, some, here, held)
+	var adopted, relocated []entry.QueueID
+	ours, index, err := m.setHome(ctx, some, here, held)
 	if err == nil {
-		waiting, err = m.adopt(ctx, waiting, from, to, index, number)
+		adopted, err = m.adopt(ctx, ours, from, to, index, number)
 	}
 	if err == nil {
-		relocated, _, err = m.setHome(ctx, waiting, held, there)
+		relocated, _, err = m.setHome(ctx, adopted, held, there)
 	}
-	if rest := slices.DeleteFunc(some, func(id entry.QueueID) bool { return slices.Contains(relocated, id) }); len(rest) > 0 {
+	// Another broker may hold the other queues. If this broker released one, a third relocation could hold it
+	// again. Both would then go on, and the later one would drop the queue that the earlier one has put in use.
+	if rest := slices.DeleteFunc(ours, func(id entry.QueueID) bool { return slices.Contains(relocated, id) }); len(rest) > 0 {
 		relocated = append(relocated, m.release(rest, held, number)...)
 	}
 	if len(relocated) > 0 {
@@ -232,7 +234,7 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	if err != nil {
 		return nil, 0, err // The change may still have been applied.
 	}
-	for i, r := range o.Topology { // The list is empty if an earlier leader applied the ops. In that case, RelocateQueues undoes step 1.
+	for i, r := range o.Topology { // The list is empty if an earlier leader applied the ops. In that case, the topology's leader undoes step 1.
 		if r.Code == topology.OK {
 			changed = append(changed, ids[i])
 		}
