@@ -50,7 +50,7 @@ func (o *outbox) putConfirms(ch *Channel, first, last uint64, nack bool) {
 		c.listed = true
 		o.mu.confirms = append(o.mu.confirms, ch)
 	}
-	o.ready.Signal()
+	o.signal()
 }
 
 // arePipelining reports whether all publishers in a submission keep sending without waiting for a

@@ -115,9 +115,13 @@ type outbox struct {
 		closing      bool // the reader must not wait: the connection has failed, or the client has left and none of its publishes remain
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
+		rests        bool // the writer has no goroutine. Invariant: nothing waits, and neither ending nor dead is set
 	}
-	ready sync.Cond // there is something to write, or mu.ending or mu.dead is set
-	room  sync.Cond // the reader should recheck whether it has to wait
+	// restart starts the writer's goroutine again. It is nil unless the writer may rest: see Client.MostlyIdle.
+	restart func()
+	started time.Time
+	ready   sync.Cond // there is something to write, or mu.ending or mu.dead is set
+	room    sync.Cond // the reader should recheck whether it has to wait
 	// checkRead asks the reader to call awaitReadable before it handles more input.
 	checkRead atomic.Bool
 	// follow asks the reader to call followQueues: see relocation.go.
@@ -127,6 +131,22 @@ type outbox struct {
 func (o *outbox) init() {
 	o.ready.L = &o.mu
 	o.room.L = &o.mu
+}
+
+// signal tells the writer that it has work. REQUIRES: mu held.
+func (o *outbox) signal() {
+	if o.mu.rests {
+		o.mu.rests = false
+		o.restart()
+	}
+	o.ready.Signal()
+}
+
+// mayRest reports whether the idle writer should give up its goroutine, which takes about 5 KiB. A new goroutine
+// has to grow its stack, so a writer with more than one batch per second keeps its own. REQUIRES: mu held.
+func (o *outbox) mayRest() bool {
+	const firstBatches = 8 // the answers to a client's first requests
+	return o.restart != nil && o.mu.takes <= firstBatches+uint64(time.Since(o.started)/time.Second)
 }
 
 // Send queues output for the client. Safe from any goroutine.
@@ -162,7 +182,7 @@ func (o *outbox) put(encode Encode) {
 		o.mu.next.segments = append(o.mu.next.segments, segment{control: n})
 	}
 	o.checkUncredited()
-	o.ready.Signal()
+	o.signal()
 }
 
 // checkUncredited asks the reader to check for back-pressure once half of maxControlBytes is
@@ -193,10 +213,10 @@ func (o *outbox) putDelivery(d delivery) {
 	} else {
 		o.mu.next.segments = append(o.mu.next.segments, segment{deliveries: 1})
 	}
-	o.ready.Signal()
+	o.signal()
 }
 
-// take waits for something to write and returns it. It returns false when the writer must end.
+// take waits for something to write and returns it. It returns false when the writer's goroutine must end.
 // last is the previous batch: it has been written, and its memory is reused.
 //
 // Confirms are put behind everything that was queued before, so that a returned message
@@ -214,6 +234,10 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 		}
 		last.trim()
 		o.mu.next.trim()
+		if o.mayRest() {
+			o.mu.rests = true
+			return outgoing{}, false
+		}
 		o.ready.Wait()
 	}
 	if o.mu.dead {
@@ -263,14 +287,14 @@ func (o *outbox) awaitWritten() {
 func (o *outbox) recheckStale() {
 	o.mu.Lock()
 	o.mu.recheckStale = true
-	o.ready.Signal()
+	o.signal()
 	o.mu.Unlock()
 }
 
 // end lets the writer drain the outbox and then exit. Anything queued later is dropped.
 func (o *outbox) end() {
 	o.mu.Lock()
-	o.mu.ending = true
+	o.mu.ending, o.mu.rests = true, false
 	o.ready.Broadcast()
 	o.room.Broadcast()
 	o.mu.Unlock()
@@ -279,7 +303,7 @@ func (o *outbox) end() {
 // kill makes the writer exit at once, and makes the reader stop waiting.
 func (o *outbox) kill() {
 	o.mu.Lock()
-	o.mu.dead = true
+	o.mu.dead, o.mu.rests = true, false
 	o.mu.next = outgoing{}
 	o.ready.Broadcast()
 	o.room.Broadcast()

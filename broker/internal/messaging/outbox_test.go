@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"sync"
@@ -214,5 +215,32 @@ func TestIdleOutboxFreesItsBuffers(t *testing.T) {
 			t.Errorf("the idle outbox keeps a capacity of %d, want at most %d", kept, idleControl+idleDeliveries)
 		}
 		o.kill()
+	})
+}
+
+func TestAWriterRestsOnlyWhileItHasLittleToWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var written bytes.Buffer
+		c := newClient(newTestService(nil, nil), &written)
+		c.mostlyIdle = true
+		c.Start(t.Context())
+		send := func(batches int, wantRest bool) {
+			t.Helper()
+			written.Reset()
+			for range batches {
+				c.Send(text("a"))
+				synctest.Wait()
+			}
+			if written.Len() != 2*batches || c.outbox.mu.rests != wantRest {
+				t.Errorf("wrote %q and rests: %v, want %d words and %v", &written, c.outbox.mu.rests, batches, wantRest)
+			}
+		}
+		send(2, true)
+		send(20, false)
+		<-time.After(time.Minute)
+		send(1, true)
+		c.outbox.end()
+		c.outbox.recheckStale()
+		c.writing.Wait()
 	})
 }

@@ -64,9 +64,8 @@ func newWriter(ctx context.Context, c *Connection) *writer {
 	return w
 }
 
-// run writes until the outbox ends or the socket fails.
+// run writes until the outbox ends, the socket fails, or the writer rests.
 func (w *writer) run() {
-	defer w.conn.writing.Done()
 	var out outgoing
 	for {
 		var ok bool
