@@ -16,6 +16,7 @@ const (
 	sectionRetries
 	sectionDeduplication
 	sectionGroups
+	sectionTracked
 	sectionStream
 )
 
@@ -32,6 +33,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if hashes := imageOf(q.orderKeys); hashes.count > 0 {
 		sections = append(sections, orderKeysSection{hashes})
+	}
+	if r := &q.received[publishers]; !r.empty() {
+		sections = append(sections, &trackedSection{r.clone()})
 	}
 	if q.stream != nil {
 		sections = append(sections, q.stream.snapshot())
@@ -65,6 +69,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.restoreKeys(in, q)
 		case sectionGroups:
 			m.restoreOrderKeys(in, q)
+		case sectionTracked:
+			q.received[publishers].restore(in)
 		case sectionStream:
 			m.restoreStream(in, q)
 		default:

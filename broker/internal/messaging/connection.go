@@ -43,13 +43,17 @@ type Client struct {
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
 	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
-	// names of such a client, so they are not stored with its messages.
+	// names of such a client, so they are not stored with its messages, and its queues track them:
+	// see queue.AppendTracked.
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
+	// Essential exempts a connection of the broker itself from the broker's limit on connections too. A will
+	// is due even at that limit.
+	Essential bool
 }
 
 // ConnectionName returns a connection's name in RabbitMQ's format.
@@ -72,6 +76,7 @@ type Connection struct {
 	hearsCancels bool
 	wholeBodies  bool
 	inProcess    bool
+	essential    bool
 	link         bool // the client is a link: see entry.LinkProperty
 	localLink    bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
@@ -104,6 +109,7 @@ type Connection struct {
 	// streamReads has an element for each consumer that holds chunks. It is nil until a consumer reads a stream.
 	streamReads chan struct{}
 
+	settled         uint64 // see SetSettled
 	linkProperties  []byte // reused by withoutLinkProducer
 	delayProperties []byte // see takeDelay
 
@@ -146,7 +152,8 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{
 		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
+		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
+		link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {

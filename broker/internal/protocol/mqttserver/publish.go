@@ -26,6 +26,7 @@ const (
 // inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
 type inbound struct {
 	producer, last uint64            // the name and the latest number under which they are published
+	settled        uint64            // no message up to this number is in doubt
 	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
 }
 
@@ -84,7 +85,7 @@ func (c *connection) resolveAlias(p *mqtt.Publish) error {
 	case alias == 0 || alias > c.server.MaxAliases:
 		return mqtt.Errorf(mqtt.BadAlias, "the topic alias %d is not from 1 to %d", alias, c.server.MaxAliases)
 	case len(p.Topic) > 0:
-		put(&c.aliases, alias, bytes.Clone(p.Topic))
+		base.Put(&c.aliases, alias, bytes.Clone(p.Topic))
 	case c.aliases[alias] == nil:
 		return mqtt.Errorf(mqtt.ProtocolError, "the topic alias %d stands for no topic yet", alias)
 	default:
@@ -148,23 +149,27 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 		}
 		c.batch.parts |= devices.FlightsPart
 	}
-	put(&in.sequences, id, in.last)
+	base.Put(&in.sequences, id, in.last)
 	return in.last, nil
 }
 
-// noteStored marks the messages that are known to be stored. A group may have forgotten their producer by the
-// time of a repeated PUBLISH, for example after a queue has moved.
-func (c *connection) noteStored() {
+// noteStored marks the messages that are known to be stored, because their queues may have forgotten them by
+// the time of a repeated PUBLISH. It returns the sequence number before the first message that is in doubt.
+func (c *connection) noteStored() (settled uint64) {
 	c.answers.mu.Lock()
 	stored := c.answers.mu.stored
 	c.answers.mu.stored = nil
 	c.answers.mu.Unlock()
 	slices.Sort(stored)
+	settled = c.inbound.last
 	for id, sequence := range c.inbound.sequences {
 		if _, is := slices.BinarySearch(stored, sequence); is {
 			c.inbound.sequences[id] = 0
+		} else if sequence > 0 {
+			settled = min(settled, sequence-1)
 		}
 	}
+	return settled
 }
 
 // release handles PUBREL.
