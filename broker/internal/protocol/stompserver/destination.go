@@ -1,6 +1,7 @@
 package stompserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/rand"
@@ -151,7 +152,7 @@ func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (
 			q.Arguments[name] = string(value)
 		}
 	}
-	if err := addNumbers(q.Arguments, f, numberArguments...); err != nil {
+	if err := cmp.Or(addNumbers(q.Arguments, f, numberArguments...), addStreamArguments(q.Arguments, f)); err != nil {
 		return "", err
 	}
 	q.SkipCounts = !q.AutoDelete // The counts come from the queue's group, which is the first to know of a deletion.

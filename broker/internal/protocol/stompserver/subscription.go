@@ -1,6 +1,7 @@
 package stompserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func (c *connection) subscribe(ctx context.Context, f *stomp.Frame, r receipt) e
 	case old != nil:
 		c.dropSubscription(tag)
 	}
-	if err := addNumbers(options, f, "x-priority"); err != nil {
+	if err := cmp.Or(addNumbers(options, f, "x-priority"), addStreamOptions(options, f)); err != nil {
 		return err
 	}
 	ch, err := c.openSubscription(tag, f.Text("id", ""), mode)
