@@ -108,7 +108,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return m.create(ordinal, q, op, fx)
 	case Adopt:
 		return m.adopt(ordinal, q, op, fx)
-	case Append, StoreOffset:
+	case Append, StoreOffset, RestoreStream:
 		m.applyToStream(ordinal, q, op, fx)
 		return nil
 	}

@@ -21,6 +21,7 @@ type Backlog struct {
 	entryTimes        tableImage[int64]
 	cursors           cursorHeap // ordered by the log position of each cursor's message
 	windows           windowReader
+	streams           []BackloggedStream
 	messages          uint64
 	bytes             uint64
 	revisited         uint64
@@ -76,6 +77,7 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 		b.bytes += q.bytes
 		b.windows.add(q)
 		b.addWaiting(q)
+		b.addStream(q)
 		for chunks := q.chunks; len(chunks) > 0; {
 			// Each priority level (rank) has its own range of ids. The ranges are so far apart that no chunk
 			// has messages of two ranks.

@@ -98,6 +98,8 @@ const (
 	Append      Kind = 41
 	StoreOffset Kind = 42
 	Trim        Kind = 43
+	// RestoreStream gives a stream a part of a backup. See stream_backup.go.
+	RestoreStream Kind = 44
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -106,7 +108,7 @@ func (k Kind) String() string {
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
-		"append", "store-offset", "trim"}
+		"append", "store-offset", "trim", "restore-stream"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -40,7 +41,7 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset: the offset
+	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset, RestoreStream: an offset
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
@@ -60,8 +61,9 @@ type Op struct {
 	deduplication deduplicationCache
 	seen          SeenKeys // Remember
 
-	name      []byte // Append, StoreOffset
-	published []byte // Append: see eachPublished
+	name      []byte       // Append, StoreOffset
+	published []byte       // Append: see eachPublished
+	part      *chunks.Part // RestoreStream
 }
 
 // Queues returns the number of target queues of an enqueue.
@@ -300,6 +302,8 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Messages, op.Bytes, op.Capacity = decodeZigzag(r.Uvarint()), decodeZigzag(r.Uvarint()), r.AtMost(math.MaxUint32)
 	case Append, StoreOffset:
 		op.readStreamOp(r)
+	case RestoreStream:
+		op.Number, op.part = r.Uvarint(), chunks.ReadPart(r, op.Queue)
 	case MarkRedelivered, Arrived, DelayedArrived, Trim:
 	default:
 		r.Fail("kind of op")

@@ -172,6 +172,8 @@
 //	                          { id(v) | filter value's size + 1, or 0(v) | filter value | entry of a chunk }…
 //	StoreOffset          42 | queue(8) | name size(v) | name | offset(v)
 //	Trim                 43 | 0(8)
+//	RestoreStream        44 | queue(8) | expected offset(v) | offset(v) | size(v) | chunks |
+//	                          names(v) | { is a producer(1) | name size(v) | name | number(v) }…
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -45,7 +45,7 @@ type streamState struct {
 	bytes     uint64 // of all segments
 	lastChunk uint64 // the first offset of the newest chunk
 	offsets   namedNumbers
-	producers namedNumbers  // the highest id of each producer of the stream protocol
+	producers namedNumbers   // the highest id of each producer of the stream protocol
 	open      chunks.Builder // Invariant: it is empty between two entries.
 }
 
@@ -114,13 +114,15 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	}, int(q.settings.Stream.FilterBytes))
 }
 
-// applyToStream applies an op Append or StoreOffset. The queue may be nil.
+// applyToStream applies an op Append, StoreOffset or RestoreStream. The queue may be nil.
 func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects) {
 	switch {
 	case q == nil || q.stream == nil:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	case op.Kind == Append:
 		m.applyAppend(q, op, fx)
+	case op.Kind == RestoreStream:
+		m.applyStreamPart(ordinal, q, op, fx)
 	default:
 		q.stream.offsets.set(op.name, namedNumber{op.Number, m.applied})
 	}
@@ -153,20 +155,32 @@ func (m *Machine) sealAll(fx *Effects) {
 	m.unsealed = m.unsealed[:0]
 }
 
-// seal gives a stream's open chunk its offsets and its place.
+// seal gives a stream's open chunk its offsets and its time.
 func (m *Machine) seal(q *queueState, fx *Effects) {
-	s, now := q.stream, m.now/int64(time.Millisecond)
-	if s.open.Empty() {
-		return
+	if s := q.stream; !s.open.Empty() {
+		// A restored chunk may be newer than the group's clock, and the search by time needs times that never fall.
+		m.place(q, s.open.Seal(s.Next, max(m.now/int64(time.Millisecond), s.newest())), fx)
 	}
-	to := chunks.Segment{First: s.Next, Oldest: now}
+}
+
+// newest returns the time of the newest chunk in milliseconds, or 0 if there is none.
+func (s *streamState) newest() int64 {
+	if len(s.Segments) == 0 {
+		return 0
+	}
+	return s.Segments[len(s.Segments)-1].Newest
+}
+
+// place adds a chunk to the last segment, or to a new one.
+func (m *Machine) place(q *queueState, c chunks.Chunk, fx *Effects) {
+	s, limits := q.stream, q.settings.Stream
+	to := chunks.Segment{First: s.Next, Oldest: c.Time()}
 	if n := len(s.Segments); n > 0 {
-		if last := s.Segments[n-1]; last.Bytes < q.settings.Stream.SegmentBytes && m.now < q.settings.Stream.expiry(last.Oldest) {
+		if last := s.Segments[n-1]; last.Bytes < limits.SegmentBytes && c.Time()*int64(time.Millisecond) < limits.expiry(last.Oldest) {
 			to = last
 		}
 	}
-	c := s.open.Seal(s.Next, now)
-	to.Next, to.Newest, to.Chunks, to.Bytes = c.Next(), now, to.Chunks+1, to.Bytes+uint64(len(c))
+	to.Next, to.Newest, to.Chunks, to.Bytes = c.Next(), c.Time(), to.Chunks+1, to.Bytes+uint64(len(c))
 	s.Put(to)
 	s.bytes, s.lastChunk = s.bytes+uint64(len(c)), c.First()
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Chunk: c, Segment: to})

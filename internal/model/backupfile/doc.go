@@ -15,6 +15,8 @@
 //	     3 messages  some messages of one group, in queue order
 //	     4 end       messages(v) | bytes(v): the message count and the total content size
 //	     5 broken    text: why the backup failed; written instead of the end section
+//	     6 stream    a chunks.Part: some chunks of a stream, or its stored offsets and producers.
+//	                 These sections precede all messages, and don't count in the end section
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
 //	   129 devices   { vhost size(v) | vhost | 0(1) and a devices.Change, or 1(1) and a devices.Retained }…;
@@ -26,7 +28,9 @@
 //	flags:    1 the message may have been delivered; 2 it waits to be dead-lettered; 4 it expires;
 //	          8 it is delayed; 16 the delay is the pause before a retry; 32 its returns are counted
 //
-// The version is 2 if the backup needs the flags from 8 on, and 1 otherwise.
+//	stream  = queue(8) | what follows the expected offset in the op RestoreStream of package queue
+//
+// The version is 3 if the topology has a stream, else 2 if the backup needs the flags from 8 on, and else 1.
 //
 // (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of
 // all preceding bytes except earlier sums. There is one head, then the topology, then messages.

@@ -20,6 +20,8 @@ type Reader struct {
 	sections sectionReader
 	rest     []byte // unread messages of the current section
 	bcc      []byte // the BCC keys of the unread messages, if any
+	atStream bool   // more parts of streams may follow
+	stream   []byte // the unread part of a stream, if any
 	counts   counts
 	err      error // once set, Next keeps returning this error
 }
@@ -52,7 +54,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if b.Topology, err = topology.Restore(&state); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	b.take(k, payload)
+	b.begin(k, payload)
 	return b, nil
 }
 

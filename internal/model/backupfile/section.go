@@ -13,7 +13,7 @@ import (
 const (
 	backupMagic = "MQBACKUP"
 	// backupVersion is the newest version. Head.version chooses the version to write.
-	backupVersion = 2
+	backupVersion = 3
 	// sectionBytes is the target size of a section. A single message may exceed it.
 	sectionBytes = 512 << 10
 	// headBytes is the size of a section's head without its checksum.
@@ -30,6 +30,7 @@ const (
 	kindMessages kind = 3
 	kindEnd      kind = 4
 	kindBroken   kind = 5
+	kindStream   kind = 6
 	// kindsToSkip is the lowest kind of the optional sections, which a reader may skip.
 	kindsToSkip kind = 128
 	kindBCC     kind = 128

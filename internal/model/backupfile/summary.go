@@ -50,6 +50,10 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 		byID[q.ID] = &Queue{Vhost: q.Vhost, Name: q.Name}
 	}
 	s.Messages, s.Bytes = 0, 0 // Recount, leaving out queues that were deleted during the backup.
+	inStreams, err := r.countStreams(s, byID, progress)
+	if err != nil {
+		return nil, err
+	}
 	var m Message
 	for {
 		err := r.Next(&m)
@@ -66,7 +70,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 				s.Bytes += uint64(len(m.Content))
 			}
 		}
-		progress(r.counts.messages)
+		progress(inStreams + r.counts.messages)
 	}
 	s.Queues, s.Size = make([]Queue, 0, len(byID)), r.Read()
 	for _, q := range byID {
@@ -79,4 +83,22 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 		return strings.Compare(a.Name, b.Name)
 	})
 	return s, nil
+}
+
+// countStreams reads the parts of all streams, and returns the number of their messages.
+func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progress func(uint64)) (read uint64, err error) {
+	var next uint64
+	p, err := r.NextStreamPart()
+	for ; p != nil; p, err = r.NextStreamPart() {
+		n, size := p.Next-p.First, uint64(len(p.Chunks))
+		if q := byID[p.Queue]; q != nil {
+			if p.First != next { // A restore drops the stream's earlier parts.
+				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages-q.Messages, s.Bytes-q.Bytes, 0, 0
+			}
+			s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages+n, s.Bytes+size, q.Messages+n, q.Bytes+size
+		}
+		next, read = p.Next, read+n
+		progress(read)
+	}
+	return read, err
 }

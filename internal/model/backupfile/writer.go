@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -31,10 +32,14 @@ type Head struct {
 }
 
 // version returns the oldest format version that can hold the backup. An older release must refuse a
-// backup with delayed messages, because that release would deliver them early.
-func (h *Head) version() byte {
-	if h.Delayed > 0 || h.Returned > 0 {
+// backup with delayed messages, because that release would deliver them early. It must
+// also refuse a backup with a stream, even an empty one.
+func (h *Head) version(state *topology.State) byte {
+	if slices.ContainsFunc(state.UnsortedQueues(), (*topology.Queue).IsStream) {
 		return backupVersion
+	}
+	if h.Delayed > 0 || h.Returned > 0 {
+		return 2
 	}
 	return 1
 }
@@ -61,7 +66,7 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 		return nil, err
 	}
 	b := &Writer{sections: sectionWriter{w: w}}
-	b.sections.begin(head.version())
+	b.sections.begin(head.version(state))
 	if err := b.sections.write(kindHead, text); err != nil {
 		return nil, err
 	}
@@ -72,8 +77,12 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 	return b, pieces.flush()
 }
 
-// Messages writes the next encoded messages of one group.
+// Messages writes the next encoded messages of one group, or a part of a stream. The parts of all streams
+// must come before the first message.
 func (w *Writer) Messages(encoded []byte) error {
+	if IsStreamPart(encoded) {
+		return w.sections.write(kindStream, encoded[len(streamMark):])
+	}
 	var m Message
 	hasBCC := false
 	for rest := encoded; len(rest) > 0; {

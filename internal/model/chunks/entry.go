@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"encoding/binary"
 	"io"
+	"iter"
 )
 
 const (
@@ -63,6 +64,35 @@ func (e Entry) Messages(dst [][]byte) [][]byte {
 		messages, rest = append(messages, inner[4:]), after
 	}
 	return messages
+}
+
+// Messages yields the chunk's messages with their offsets, from the given offset on. See Entry.Messages.
+func (c Chunk) Messages(from uint64) iter.Seq2[uint64, []byte] {
+	return func(yield func(uint64, []byte) bool) {
+		var messages [][]byte
+		offset := c.First()
+		for e, rest, ok := CutEntry(c.Entries()); ok; e, rest, ok = CutEntry(rest) {
+			if offset+uint64(e.Records()) > from {
+				messages = e.Messages(messages[:0])
+				for i, m := range messages {
+					if at := offset + uint64(i); at >= from && !yield(at, m) {
+						return
+					}
+				}
+			}
+			offset += uint64(e.Records())
+		}
+	}
+}
+
+// wellFormed reports whether the chunk consists of whole entries with as many messages as its header says.
+func (c Chunk) wellFormed() bool {
+	var records uint64
+	e, rest, ok := CutEntry(c.Entries())
+	for ; ok; e, rest, ok = CutEntry(rest) {
+		records += uint64(e.Records())
+	}
+	return len(rest) == 0 && records > 0 && records == uint64(c.Records())
 }
 
 // unpacked returns a batch's bytes without compression, or nil.

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -193,26 +194,53 @@ func (s *Store) capture(
 	return append(dst, slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil })...), errors.Join(errs...)
 }
 
+// write writes the streams of all groups, and then their messages. A restore then has filled the streams
+// before a restored message can be dead-lettered into one.
 func (s *Store) write(ctx context.Context, out *backupfile.Writer, backlogs []bodies.Backlog) error {
-	for _, b := range backlogs {
-		for {
-			messages, err := b.Next()
-			if errors.Is(err, io.EOF) {
-				break
-			} else if err == nil {
-				err = out.Messages(messages)
-			}
-			switch {
-			case err != nil:
-				return err
-			case ctx.Err() != nil:
-				return context.Cause(ctx)
-			}
-			if alarm := s.Alarm(); strings.Contains(alarm, "disk") {
-				return fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm)
-			}
+	first := make([][]byte, len(backlogs)) // each backlog's first messages, or nil if it has none
+	for i, b := range backlogs {
+		piece, err := nextOf(b)
+		for err == nil && backupfile.IsStreamPart(piece) {
+			piece, err = s.writeAndRead(ctx, out, piece, b)
 		}
+		if err == nil {
+			first[i] = piece
+		} else if !errors.Is(err, errEnd) {
+			return err
+		}
+	}
+	for i, b := range backlogs {
+		var err error
+		for piece := first[i]; piece != nil && err == nil; {
+			piece, err = s.writeAndRead(ctx, out, piece, b)
+		}
+		if err != nil && !errors.Is(err, errEnd) {
+			return err
+		}
+		first[i] = nil
 		b.Close() // Release this backlog's log entries before writing the next group's backlog.
 	}
 	return nil
+}
+
+// writeAndRead writes one piece of a backlog, and returns the next one.
+func (s *Store) writeAndRead(ctx context.Context, out *backupfile.Writer, piece []byte, b bodies.Backlog) ([]byte, error) {
+	if err := cmp.Or(out.Messages(piece), context.Cause(ctx)); err != nil {
+		return nil, err
+	}
+	if alarm := s.Alarm(); strings.Contains(alarm, "disk") {
+		return nil, fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm)
+	}
+	return nextOf(b)
+}
+
+// errEnd marks the end of a backlog. It is not io.EOF, because a failed write may wrap that.
+var errEnd = errors.New("the backlog has ended")
+
+func nextOf(b bodies.Backlog) ([]byte, error) {
+	piece, err := b.Next()
+	if errors.Is(err, io.EOF) {
+		err = errEnd
+	}
+	return piece, err
 }

@@ -38,7 +38,7 @@ type enqueuer struct {
 	overfull bool                    // a room is exceeded, so the remaining messages are only counted
 }
 
-// enqueue enqueues all remaining messages of a backup.
+// enqueue fills the streams, creates the bindings, and enqueues all messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
 	quorums := queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum)
 	e := &enqueuer{restoration: j, context: ctx}
@@ -46,6 +46,12 @@ func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
 	e.clocks, e.rooms = make(map[entry.GroupID]int64), make(map[entry.QueueID]*room)
 	for _, one := range j.plan.tighter {
 		e.rooms[one.of.ID] = one
+	}
+	if err := e.fillStreams(r); err != nil {
+		return err
+	}
+	if err := j.bind(ctx); err != nil {
+		return err
 	}
 	var m backupfile.Message
 	for {
@@ -149,7 +155,12 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 // publish adds an op for queues of one group, and submits the group's batch if that is full. The op's
 // result says nothing: no queue refuses a restored message, and updateTargets finds missing queues.
 func (e *enqueuer) publish(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte) error {
-	if e.publisher.Add(to, appendOp, nil) < submissionBytes {
+	return e.publishWith(to, appendOp, nil)
+}
+
+// publishWith is like publish, and passes the op's result to the callback.
+func (e *enqueuer) publishWith(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte, onResult func(queue.Code)) error {
+	if e.publisher.Add(to, appendOp, onResult) < submissionBytes {
 		return nil
 	}
 	if err := e.awaitAlarm(); err != nil {

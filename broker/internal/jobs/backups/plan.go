@@ -212,11 +212,14 @@ func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Conte
 	return context.Cause(ctx)
 }
 
-// findMessages records a conflict for each existing queue that is not empty.
+func compareNames(a, b *topology.Queue) int {
+	return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name)
+}
+
+// findMessages records a conflict for each existing queue that is not empty. For streams, see findUsedStreams.
 func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	var mu sync.Mutex
-	there := slices.Collect(maps.Values(p.existing))
-	slices.SortFunc(there, func(a, b *topology.Queue) int { return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name) })
+	there := slices.SortedFunc(maps.Values(p.existing), compareNames)
 	found := make(map[*topology.Queue]uint64)
 	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := s.CallContext(ctx)
@@ -231,7 +234,7 @@ func (s *Store) findMessages(ctx context.Context, p *plan) error {
 		return nil
 	})
 	for _, q := range there {
-		if n := found[q]; n > 0 {
+		if n := found[q]; n > 0 && !q.IsStream() {
 			p.conflict("queue %q in vhost %q has %d messages", q.Name, q.Vhost, n)
 		}
 	}

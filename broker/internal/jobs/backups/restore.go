@@ -21,6 +21,7 @@ type Options struct {
 	// Selected is the part of the backup to restore.
 	Selected topology.Selection
 	// Append allows restoring into non-empty queues. The restored messages follow the existing ones.
+	// It doesn't apply to streams: see findUsedStreams.
 	Append bool
 	// By is the name of the user that runs the restore.
 	By string
@@ -60,7 +61,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 			return done, err
 		}
 	}
-	if err := p.err(); err != nil {
+	if err := cmp.Or(s.findUsedStreams(ctx, p), p.err()); err != nil {
 		return done, err
 	}
 	level := s.Metadata.FormatLevel()
@@ -115,9 +116,6 @@ func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
 	if err := j.declare(ctx); err != nil {
 		return err
 	}
-	if err := j.bind(ctx); err != nil {
-		return err
-	}
 	if err := j.enqueue(ctx, r); errors.Is(err, context.Canceled) {
 		return cmp.Or(context.Cause(ctx), err)
 	} else if err != nil {
@@ -170,7 +168,8 @@ func (j *restoration) declare(ctx context.Context) error {
 }
 
 // bind creates the bindings. It must run before the messages are enqueued, because they may expire
-// immediately and their dead letters need routes.
+// immediately and their dead letters need routes. It must run after the streams are filled, because a
+// message that is routed to a stream takes an offset.
 func (j *restoration) bind(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for i := range j.plan.bindings {

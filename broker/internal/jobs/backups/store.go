@@ -3,9 +3,9 @@
 //
 //	backup   1. capture all queue groups, each at one committed index (bodies.Source.Backlog)
 //	         2. then capture the topology, so that it has a record of every captured queue
-//	         3. write the topology, MQTT's state, and the groups' messages one after the other
+//	         3. write the topology, MQTT's state, the streams, and the groups' messages one after the other
 //	restore  1. read the topology, and compare it with the current one to make a plan
-//	         2. declare vhosts, exchanges, queues and bindings
+//	         2. declare vhosts, exchanges and queues, fill the streams, and create the bindings
 //	         3. enqueue the messages, through the groups' gateways like any publish
 //	         4. create MQTT's sessions and retained messages
 //	         5. create users and permissions last, so that clients see only complete data
@@ -13,7 +13,8 @@
 // The groups are captured at almost the same time. The entries that a capture refers to stay in the
 // log until they are read: see queuegroup.Capture.
 //
-// A backup does not include producers' sequence numbers. Each group tracks these numbers for its own
+// A backup has the highest ids of a stream's own producers, but not the sequence numbers of
+// idempotent producers. Each group tracks these numbers for its own
 // queues, and a restored queue may be assigned to another group. Suppose that the numbers were
 // restored, and that a publish had reached only some of that group's queues. If the producer resent
 // the publish, the group could drop it as a duplicate, and the other queues would never get it.

@@ -11,8 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -21,7 +23,7 @@ import (
 type Backlog interface {
 	Size() gateway.BacklogSize
 	// Next returns the next messages in package backupfile's encoding, or io.EOF at the end. The bytes
-	// are valid until the next call.
+	// are valid until the next call. The parts of streams come first: see backupfile.IsStreamPart.
 	Next() ([]byte, error)
 	Close()
 }
@@ -71,7 +73,7 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 	if err != nil {
 		return nil, err
 	}
-	b := &localBacklog{Capture: c, id: id, source: s, taken: time.Now()}
+	b := &localBacklog{Capture: c, id: id, source: s, taken: time.Now(), files: g.Streams(), streams: c.Streams()}
 	b.more = c.Next(&b.next)
 	return b, nil
 }
@@ -89,6 +91,10 @@ type localBacklog struct {
 	message backupfile.Message
 	keys    queue.SeenKeys
 	encoded []byte
+
+	files   *streamfiles.Copy
+	streams []queue.BackloggedStream // those that are left; First advances
+	run     chunks.Run               // the last chunks that were read
 }
 
 // Size implements Backlog.
@@ -100,6 +106,9 @@ func (b *localBacklog) Size() gateway.BacklogSize {
 func (b *localBacklog) Next() ([]byte, error) {
 	if cap(b.encoded) > 4*backlogBytes {
 		b.encoded = nil // Drop a buffer that grew for a large message.
+	}
+	if len(b.streams) > 0 {
+		return b.nextOfStream()
 	}
 	for b.encoded = b.encoded[:0]; b.more && len(b.encoded) < backlogBytes; {
 		if err := b.take(); err != nil {
@@ -114,6 +123,43 @@ func (b *localBacklog) Next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	return b.encoded, nil
+}
+
+// nextOfStream returns the next part of the first stream that is left. Retention runs meanwhile, and a part
+// then begins after the removed segments: see chunks.Part.
+func (b *localBacklog) nextOfStream() (_ []byte, err error) {
+	s := &b.streams[0]
+	part := chunks.Part{Queue: s.Last.Queue}
+	if s.First < s.Last.Next {
+		if b.run, err = b.readStream(chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes}); err != nil {
+			return nil, fmt.Errorf("group %d: %w", b.id, err)
+		}
+		// Chunks from after the capture stay out, because the producers' highest ids don't cover them.
+		for rest := b.run.Data; len(rest) > 0 && chunks.Chunk(rest).First() < s.Last.Next; {
+			s.First = chunks.Chunk(rest).Next()
+			_, rest = chunks.Split(rest)
+			part.First, part.Chunks = chunks.Chunk(b.run.Data).First(), b.run.Data[:len(b.run.Data)-len(rest)]
+		}
+	}
+	if part.Chunks == nil {
+		part, b.streams, b.run = s.Last, b.streams[1:], chunks.Run{}
+	}
+	b.encoded = backupfile.AppendStreamPart(b.encoded[:0], &part)
+	return b.encoded, nil
+}
+
+// readStream returns no chunks only if retention or a deletion has removed them.
+func (b *localBacklog) readStream(q chunks.Query) (chunks.Run, error) {
+	if err := b.files.Flush(); err != nil {
+		return chunks.Run{}, err
+	}
+	run, err := b.files.Read(q, b.run.Data)
+	if damage, damaged := errors.AsType[*streamfiles.Damage](err); damaged {
+		if err = b.files.Repair(b.source.Context, damage); err == nil {
+			return b.files.Read(q, nil)
+		}
+	}
+	return run, err
 }
 
 // take reads the next message, and records every queue that holds this message.

@@ -1,0 +1,94 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// A stream is restored with its offsets, because its readers remember them. So only a stream that has never
+// had a message can take a backup.
+
+// findUsedStreams records a conflict for each existing stream that has had a message.
+func (s *Store) findUsedStreams(ctx context.Context, p *plan) error {
+	for _, q := range slices.SortedFunc(maps.Values(p.existing), compareNames) {
+		if !q.IsStream() {
+			continue
+		}
+		next, err := s.nextOffset(ctx, q)
+		if err != nil {
+			return err
+		}
+		if next > 0 {
+			p.conflict("stream %q in vhost %q has had %d messages, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, next)
+		}
+	}
+	return nil
+}
+
+func (s *Store) nextOffset(ctx context.Context, q *topology.Queue) (uint64, error) {
+	ctx, cancel := s.CallContext(ctx)
+	defer cancel()
+	group := s.Gateways.Get(q.Group)
+	if group == nil {
+		return 0, fmt.Errorf("no gateway to group %d", q.Group)
+	}
+	info, err := group.Stream(ctx, q.ID, "")
+	if err != nil {
+		return 0, fmt.Errorf("stream %q in vhost %q: %w", q.Name, q.Vhost, err)
+	}
+	return info.Next, nil
+}
+
+func disturbed(q *topology.Queue) error {
+	return Conflict{fmt.Errorf("stream %q in vhost %q got other messages or was deleted during the restore: stop its clients first", q.Name, q.Vhost)}
+}
+
+// fillStreams restores the parts of all streams, and waits until they are stored.
+func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
+	var refused error
+	for refused == nil {
+		p, err := r.NextStreamPart()
+		if err != nil {
+			return err
+		} else if p == nil {
+			break
+		}
+		to, wanted := e.targets[p.Queue]
+		if !wanted {
+			continue
+		}
+		if p.First > to.next { // The stream drops the earlier parts.
+			e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages-to.messages, e.done.Bytes-to.bytes, 0, 0
+		}
+		n, size := p.Next-p.First, uint64(len(p.Chunks))
+		e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages+n, e.done.Bytes+size, to.messages+n, to.bytes+size
+		appendOp := func(ops []byte, _ []entry.QueueID) []byte { return queue.AppendRestoreStream(ops, to.ID, to.next, p) }
+		err = e.publishWith([]*topology.Queue{to.Queue}, appendOp, func(code queue.Code) {
+			if code != queue.OK {
+				refused = disturbed(to.Queue)
+			}
+		})
+		if to.next = p.Next; err != nil {
+			return err
+		}
+	}
+	if err := e.flush(); err != nil || refused != nil {
+		return cmp.Or(err, refused)
+	}
+	for _, to := range e.targets { // A new leader doesn't know the results of repeated submissions.
+		if to.next > 0 {
+			if next, err := e.nextOffset(e.context, to.Queue); err != nil || next != to.next {
+				return cmp.Or(err, disturbed(to.Queue))
+			}
+		}
+	}
+	return nil
+}

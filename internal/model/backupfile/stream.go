@@ -1,0 +1,51 @@
+package backupfile
+
+import (
+	"bytes"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+)
+
+// streamMark begins a part of a stream on its way between brokers. No encoded messages begin like this, because
+// it would be a message without copies and without content.
+const streamMark = "\x00\x00"
+
+// AppendStreamPart appends a part of a stream, for Writer.Messages. REQUIRES: dst is empty.
+func AppendStreamPart(dst []byte, p *chunks.Part) []byte {
+	return p.Append(append(dst, streamMark...))
+}
+
+// IsStreamPart reports whether AppendStreamPart has written the bytes.
+func IsStreamPart(encoded []byte) bool { return bytes.HasPrefix(encoded, []byte(streamMark)) }
+
+// NextStreamPart returns the next part of a stream, which is valid until the next call, or nil after the last
+// one. Call it until then before Next. The errors are the same as for NewReader.
+func (r *Reader) NextStreamPart() (*chunks.Part, error) {
+	if !r.atStream {
+		return nil, nil
+	}
+	if r.stream == nil {
+		k, payload, err := r.next()
+		if r.err = err; err != nil {
+			return nil, err
+		}
+		if r.begin(k, payload); !r.atStream {
+			return nil, nil
+		}
+	}
+	p, err := chunks.ParsePart(r.stream)
+	if r.stream = nil; err != nil {
+		r.err = r.sections.damaged(r.sections.at, "preceded by "+err.Error())
+		return nil, r.err
+	}
+	return p, nil
+}
+
+// begin processes a section that may still belong to the streams.
+func (r *Reader) begin(k kind, payload []byte) {
+	if r.atStream = k == kindStream; r.atStream {
+		r.stream = payload
+	} else {
+		r.take(k, payload)
+	}
+}

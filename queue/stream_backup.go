@@ -1,0 +1,71 @@
+package queue
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// AppendRestoreStream appends an op that gives a stream a part of a backup, with its offsets and times. The op
+// changes nothing, and its result is Full, unless the stream's next offset is the expected one. So it is
+// harmless when it is repeated, and never removes a message that a client has published.
+func AppendRestoreStream(dst []byte, to entry.QueueID, expected uint64, p *chunks.Part) []byte {
+	return p.AppendFields(binary.AppendUvarint(appendOp(dst, RestoreStream, to), expected))
+}
+
+func (m *Machine) applyStreamPart(ordinal int, q *queueState, op *Op, fx *Effects) {
+	m.seal(q, fx)
+	s, p := q.stream, op.part
+	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest() {
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
+		return
+	}
+	if p.First > s.Next {
+		for _, g := range s.Segments {
+			fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: g})
+		}
+		s.Stream, s.bytes = chunks.Stream{Next: p.First}, 0
+	}
+	for c, rest := chunks.Chunk(nil), p.Chunks; len(rest) > 0; {
+		c, rest = chunks.Split(rest)
+		m.place(q, slices.Clone(c), fx) // The files take over the chunk.
+	}
+	for _, n := range p.Names {
+		names := s.offsets
+		if n.Producer {
+			names = s.producers
+		}
+		names.set([]byte(n.Name), namedNumber{n.Value, m.applied})
+	}
+}
+
+// BackloggedStream describes a stream for a backup.
+type BackloggedStream struct {
+	First uint64      // the offset of the oldest message
+	Last  chunks.Part // follows the chunks, and has the stored offsets and the producers
+}
+
+// Streams returns the streams. Next doesn't return their messages, because those are not in the log.
+func (b *Backlog) Streams() []BackloggedStream { return b.streams }
+
+func (b *Backlog) addStream(q *queueImage) {
+	for _, section := range q.sections {
+		s, isStream := section.(*streamState)
+		if !isStream {
+			continue
+		}
+		last := chunks.Part{Queue: q.id, First: s.Next, Next: s.Next}
+		for i, names := range [...]namedNumbers{s.offsets, s.producers} {
+			for name, n := range base.InKeyOrder(names) {
+				last.Names = append(last.Names, chunks.Named{Producer: i == 1, Name: name, Value: n.value})
+			}
+		}
+		for _, g := range s.Segments {
+			b.messages, b.bytes = b.messages+g.Next-g.First, b.bytes+g.Bytes
+		}
+		b.streams = append(b.streams, BackloggedStream{s.First(), last})
+	}
+}
