@@ -111,6 +111,7 @@ func (d diskCopies) Open(id entry.GroupID) error {
 	b := d.broker
 	streams, err := streamfiles.Open(streamfiles.Config{
 		Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
+		OnDamage: func() { b.counters.StreamDamage.Add(1) },
 	}, state.Streams())
 	if err != nil {
 		return err
@@ -137,4 +138,9 @@ func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
 		return err
 	}
 	return os.RemoveAll(streamfiles.Directory(d.broker.config.Data, id))
+}
+
+// VerifyStreams checks a stopped broker's stream files against the checkpoints that log.Verify has found.
+func VerifyStreams(data string, states []log.State) (streamfiles.Report, error) {
+	return queuegroup.VerifyStreams(data, states)
 }

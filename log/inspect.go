@@ -3,9 +3,11 @@ package log
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -32,6 +34,24 @@ type Report struct {
 	LiveBytes   int64   // upper bound of the bytes that are still needed
 	TornBytes   int64   // size of the torn tail (a partly written end), which Open would cut off
 	Damaged     []error // each error is a *DamagedError
+	States      []State // by ascending group
+}
+
+// State is a group's newest intact checkpoint in a stopped log.
+type State struct {
+	Group entry.GroupID
+	// Outdated is set if the log has entries after the checkpoint.
+	Outdated bool
+	path     string
+}
+
+// Open returns the bytes that the callback of Log.Checkpoint wrote.
+func (s State) Open() (io.ReadCloser, error) {
+	c, f, err := openCheckpointFile(s.path)
+	if err != nil {
+		return nil, err
+	}
+	return &checkpointReader{io.LimitReader(f, c.size), f}, nil
 }
 
 // stoppedLog is a data directory that is opened for reading only.
@@ -149,6 +169,12 @@ func Verify(dir string) (report Report, err error) {
 	}
 	if err := v.segments(); err != nil {
 		return v.report, err
+	}
+	for id, g := range base.InKeyOrder(v.catalog.groups) {
+		if g.floor != (entry.Position{}) {
+			path := filepath.Join(dir, checkpointsName, checkpointName(id, g.floor))
+			v.report.States = append(v.report.States, State{Group: id, Outdated: g.last > g.floor.Index, path: path})
+		}
 	}
 	return v.report, nil
 }

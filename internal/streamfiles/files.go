@@ -114,3 +114,15 @@ func syncFile(path string) error {
 	}
 	return errors.Join(f.Sync(), f.Close())
 }
+
+// Bytes returns the size of all segments and indexes. It costs O(segments).
+func (c *Copy) Bytes() (size int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.mu.streams {
+		for _, g := range s.Segments {
+			size += int64(g.Bytes + g.Chunks*recordSize)
+		}
+	}
+	return size
+}

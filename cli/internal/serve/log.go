@@ -10,11 +10,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 	"github.com/mirrormq/mirrormq/log"
 )
@@ -40,6 +42,7 @@ Examples:
 			Name: "verify", Usage: "check every checksum", ArgsUsage: "DIR",
 			Description: `DIR is the data directory of a stopped broker. Nothing in it is changed. A torn tail
 does not count as damage: it was never confirmed, and is cut off at the next start.
+The files of streams are checked up to the last checkpoint, since the log rewrites the rest.
 Exit code 9 means that confirmed data is damaged.
 
 Examples:
@@ -99,6 +102,8 @@ func logError(err error) error {
 
 const damagedHint = "if the broker has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; otherwise restore a copy of the directory"
 
+const damagedStreamHint = "delete the damaged files and start the broker: it rebuilds an index, and fetches a segment from a mirror. Without a mirror, keep a damaged segment, or restore a backup"
+
 // recordView is a record as JSON.
 type recordView struct {
 	File   string        `json:"file"`
@@ -152,12 +157,15 @@ func printRecord(w *bufio.Writer, r *log.RecordInfo) error {
 
 // reportView is a log.Report as JSON.
 type reportView struct {
-	Segments    int      `json:"segments"`
-	Records     int      `json:"records"`
-	Checkpoints int      `json:"checkpoints"`
-	Bytes       int64    `json:"bytes"`
-	TornBytes   int64    `json:"torn_bytes"`
-	Damaged     []string `json:"damaged"`
+	Segments       int      `json:"segments"`
+	Records        int      `json:"records"`
+	Checkpoints    int      `json:"checkpoints"`
+	Bytes          int64    `json:"bytes"`
+	TornBytes      int64    `json:"torn_bytes"`
+	Damaged        []string `json:"damaged"`
+	StreamSegments int      `json:"stream_segments"`
+	StreamBytes    int64    `json:"stream_bytes"`
+	StreamsAbsent  int      `json:"stream_segments_absent"`
 }
 
 func logVerify(c *cli.Context) error {
@@ -169,18 +177,27 @@ func logVerify(c *cli.Context) error {
 	if err != nil {
 		return logError(err)
 	}
-	if err := printReport(c, &report); err != nil {
+	data, hint := filepath.Join(dir, ".."), damagedHint
+	streams, err := broker.VerifyStreams(data, report.States)
+	if err != nil {
+		return logError(err)
+	}
+	if len(report.Damaged) == 0 {
+		dir, hint = data, damagedStreamHint
+	}
+	report.Damaged = append(report.Damaged, streams.Damaged...)
+	if err := printReport(c, &report, &streams); err != nil {
 		return err
 	}
 	if n := len(report.Damaged); n > 0 {
-		return exit.Errorf(exit.Damaged, damagedHint, "%s is damaged in %s", dir, ui.Plural(n, "place"))
+		return exit.Errorf(exit.Damaged, hint, "%s is damaged in %s", dir, ui.Plural(n, "place"))
 	}
 	return nil
 }
 
-func printReport(c *cli.Context, r *log.Report) error {
+func printReport(c *cli.Context, r *log.Report, streams *streamfiles.Report) error {
 	if c.Bool("json") {
-		v := reportView{r.Segments, r.Records, r.Checkpoints, r.Bytes, r.TornBytes, []string{}}
+		v := reportView{r.Segments, r.Records, r.Checkpoints, r.Bytes, r.TornBytes, []string{}, streams.Segments, streams.Bytes, streams.Absent}
 		for _, d := range r.Damaged {
 			v.Damaged = append(v.Damaged, d.Error())
 		}
@@ -191,6 +208,12 @@ func printReport(c *cli.Context, r *log.Report) error {
 		ui.Plural(r.Checkpoints, "checkpoint"), bytesize.Format(r.Bytes))
 	if r.TornBytes > 0 {
 		p.Line("%s after the last whole record will be cut off at the next start (preallocated space, or data that was never confirmed)", ui.Plural(r.TornBytes, "byte"))
+	}
+	if streams.Segments > 0 {
+		p.Line("streams: %s, %s", ui.Plural(streams.Segments, "segment"), bytesize.Format(streams.Bytes))
+	}
+	if streams.Absent > 0 {
+		p.Line("streams: %s absent, which retention or a deletion after the last checkpoint can explain", ui.Plural(streams.Absent, "old segment"))
 	}
 	for _, d := range r.Damaged {
 		p.Line("%v", d)

@@ -28,6 +28,8 @@ func TestServeKeepsMessagesAcrossACleanStop(t *testing.T) {
 	if !strings.Contains(r.Stdout, "2 ready, 0 unacknowledged") || !strings.Contains(r.Stdout, "leader") {
 		t.Errorf("mirrormq status printed %s, want 2 ready messages and a leader", r.Stdout)
 	}
+	clitest.Run(t, "", "queue", "declare", "s", "--type", "stream", "--url", s.AMQP).Want(t, exit.OK)
+	clitest.Run(t, "", "publish", "s", "x", "--url", s.AMQP).Want(t, exit.OK)
 	clitest.Run(t, "", "log", "verify", data).Want(t, exit.Failure, "hint: stop the broker first")
 	s.End(t)
 
@@ -36,6 +38,13 @@ func TestServeKeepsMessagesAcrossACleanStop(t *testing.T) {
 	}
 	if r := clitest.Run(t, "", "log", "inspect", data).Want(t, exit.OK); !strings.Contains(r.Stdout, "entry") {
 		t.Errorf("log inspect printed %s, want an entry", r.Stdout)
+	}
+	segments, _ := filepath.Glob(filepath.Join(data, "streams", "*", "*", "*.segment"))
+	if err := os.Truncate(segments[0], 1); err != nil {
+		t.Fatal(err)
+	}
+	if r := clitest.Run(t, "", "log", "verify", data).Want(t, exit.Damaged, "hint: delete the damaged"); !strings.Contains(r.Stdout, segments[0]+" at byte 0") {
+		t.Errorf("log verify printed %s, want the stream's file and the position", r.Stdout)
 	}
 	s = clitest.ServeAt(t, data)
 	clitest.Run(t, "", "consume", "q", "--url", s.AMQP).WantMessages(t, "a\nb\n").Want(t, exit.OK)

@@ -38,6 +38,8 @@ type QueueCounts struct {
 	ExtraMemory uint64
 	// GetsDeadLetters is set if the queue has ever received a dead letter.
 	GetsDeadLetters bool
+	// FirstOffset and Segments describe a stream, whose retained messages count as ready.
+	FirstOffset, Segments uint64
 	QueueTraffic
 }
 
@@ -47,9 +49,10 @@ func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed
 // countFields is the number of values in the counts of one queue. Release 0.2.0 knows only the first
 // minCountFields, and release 0.3.0 the first fieldsWithoutReasons. Each request says how many values
 // its sender knows, and the reply has no more.
-const countFields, minCountFields, fieldsWithoutReasons = 38, 13, 20
+const countFields, minCountFields, fieldsWithoutReasons = 40, 13, 20
 
-// The values of figures.Removed and figures.Discarded begin at these indexes. ExtraMemory follows them.
+// The values of figures.Removed and figures.Discarded begin at these indexes. ExtraMemory and a
+// stream's values follow them.
 const removedAt, discardedAt, extraMemoryAt = 22, 32, 37
 
 // NewCount asks for a queue's counts. The counts reflect all earlier submissions: see
@@ -100,7 +103,7 @@ func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err 
 			c.Ready, c.Unacked, uint64(c.Consumers), c.Bytes, c.Published,
 			c.Delivered, c.DeliveredNoAck, c.Redelivered, c.Got, c.Acked, c.GotNoAck, c.Number, uint64(c.Oldest),
 			c.Delayed, uint64(c.DueIn), c.Deduplicated, c.Retried, c.ConsumerTimeouts, c.HeldKeys, c.OverDeliveryLimit,
-			flagBits(c.GetsDeadLetters), c.DeadLettered, extraMemoryAt: c.ExtraMemory,
+			flagBits(c.GetsDeadLetters), c.DeadLettered, extraMemoryAt: c.ExtraMemory, c.FirstOffset, c.Segments,
 		}
 		copy(all[removedAt:discardedAt], c.Removed[:])
 		copy(all[discardedAt:], c.Discarded[:])
@@ -122,6 +125,7 @@ func (m *Message) Counts(counts []QueueCounts) error {
 		counts[i] = QueueCounts{
 			Ready: n[0], Unacked: n[1], Consumers: int(n[2]), Bytes: n[3], Published: n[4], Number: n[11], Oldest: int64(n[12]),
 			Delayed: n[13], DueIn: time.Duration(n[14]), HeldKeys: n[18], GetsDeadLetters: n[20] != 0, ExtraMemory: n[extraMemoryAt],
+			FirstOffset: n[extraMemoryAt+1], Segments: n[extraMemoryAt+2],
 			QueueTraffic: QueueTraffic{
 				Delivered: n[5], DeliveredNoAck: n[6], Redelivered: n[7], Got: n[8], Acked: n[9], GotNoAck: n[10],
 				Events: figures.Events{

@@ -23,6 +23,8 @@ type Counters struct {
 	// These fields hold the figures.Deaths.
 	deaths    [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
 	confirmed atomic.Uint64
+	// StreamDamage counts how often a repair has found damage in a stream's files, also at a mirror.
+	StreamDamage atomic.Uint64
 	// Unlike the other fields, Totals covers all queues, whichever broker leads them.
 	Totals Totals
 }
@@ -118,6 +120,7 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 	c.ExtraMemory = uint64(use.Keys + use.Pauses + use.Lines)
 	stream, _ := g.state.Stream(q, "")
 	c.Ready, c.Bytes = c.Ready+stream.Next-stream.First, c.Bytes+stream.Bytes
+	c.FirstOffset, c.Segments = stream.First, stream.Segments
 	if g.dispatcher == nil {
 		if c.Delayed > 0 { // Only the leader may read the group's clock.
 			c.DueIn = time.Duration(max(info.NextDue-g.clock.wall().UnixNano(), 0))

@@ -1,0 +1,40 @@
+package queuegroup
+
+import (
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// VerifyStreams checks the files of a stopped broker's streams against its checkpoints. It loads one group's
+// state at a time.
+func VerifyStreams(data string, states []log.State) (report streamfiles.Report, err error) {
+	for _, s := range states {
+		if s.Group == entry.Topology {
+			continue
+		}
+		state, err := readState(s)
+		if err != nil {
+			return report, fmt.Errorf("checkpoint of group %d: %w", s.Group, err)
+		}
+		report.Verify(data, s.Group, state.Streams(), s.Outdated)
+	}
+	return report, nil
+}
+
+func readState(s log.State) (*queue.Machine, error) {
+	r, err := s.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	_, in, err := raftgroup.ReadMembers(r)
+	if err != nil {
+		return nil, err
+	}
+	return queue.Restore(in)
+}

@@ -1,0 +1,71 @@
+package streamfiles
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+var errIndex = errors.New("the record doesn't describe its chunk")
+
+// Report is the result of Verify.
+type Report struct {
+	Segments int
+	Bytes    int64
+	// Absent counts the missing segments that the log's newer entries may have removed.
+	Absent  int
+	Damaged []error // the first *Damage of each file
+}
+
+// Verify compares the files of a stopped broker's group with the lists of its checkpoint, and adds to the
+// report. It changes nothing, and ignores what the lists don't have: Open removes that.
+//
+// A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments.
+func (r *Report) Verify(data string, group entry.GroupID, streams Streams, outdated bool) {
+	c := &Copy{config: Config{Data: data, Group: group}}
+	for q, s := range base.InKeyOrder(streams) {
+		removable := outdated
+		for _, g := range s.Segments {
+			key := segmentKey{q, g.First}
+			_, err := os.Stat(c.path(key) + segmentSuffix)
+			if removable = removable && errors.Is(err, fs.ErrNotExist); removable {
+				r.Absent++
+				continue
+			}
+			r.Segments, r.Bytes = r.Segments+1, r.Bytes+int64(g.Bytes)
+			r.Damaged = append(r.Damaged, c.verify(key, g)...)
+		}
+	}
+}
+
+// verify reads a segment up to its first damaged chunk, and the index up to its first wrong record.
+func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
+	path := c.path(key) + indexSuffix
+	index, err := os.Open(path)
+	if err == nil {
+		defer index.Close()
+	} else {
+		damaged = append(damaged, &Damage{path, 0, err, key})
+	}
+	var run chunks.Run
+	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
+		if run, err = c.readAt(key, g, q.Hint, q, run.Data); err != nil {
+			return append(damaged, err)
+		}
+		want, start := appendRecords(nil, run), run.Slot*recordSize
+		got := make([]byte, len(want))
+		n, err := index.ReadAt(got, int64(start))
+		for at := 0; at < len(want) && len(damaged) == 0; at += recordSize {
+			if end := at + recordSize; end > n || !bytes.Equal(got[at:end], want[at:end]) {
+				damaged = append(damaged, &Damage{path, start + uint64(at), cmp.Or(err, errIndex), key})
+			}
+		}
+	}
+	return damaged
+}
