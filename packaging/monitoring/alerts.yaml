@@ -73,6 +73,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "MQTT sessions or retained messages take over 90% of their limit at {{ $labels.instance }}: raise the memory watermark"
+      - alert: MirrorMQStreamDamaged
+        expr: increase(mirrormq_stream_files_damaged_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A stream's file at {{ $labels.instance }} was damaged: check the disk, and see in the broker's log whether the repair worked"
       - alert: MirrorMQSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(mirrormq_log_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m

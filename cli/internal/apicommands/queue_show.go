@@ -86,6 +86,9 @@ func (q *shownQueue) printState(out *ui.Lines) {
 		{"size", bytesize.Format(int64(q.Bytes))},
 		{"published", ui.Thousands(q.Stats().Publish.Total)},
 	}
+	if q.QueueStream != nil {
+		rows = append(rows, []string{"first offset", fmt.Sprint(q.First)}, []string{"next offset", fmt.Sprint(q.Next)}, []string{"segments", ui.Thousands(q.Segments)})
+	}
 	settings := func(title string, table map[string]json.RawMessage) {
 		for _, key := range slices.Sorted(maps.Keys(table)) {
 			rows = append(rows, []string{title, ui.PrintableName(key) + " = " + string(table[key]) + q.overruled(key)})
@@ -113,7 +116,7 @@ func (q *shownQueue) overruled(name string) string {
 	m, ownErr := strconv.ParseInt(own, 10, 64)
 	n, setErr := strconv.ParseInt(set, 10, 64)
 	policyWins := ownErr == nil && setErr == nil && n >= 0 && (n < m || m < 0) ||
-		key == "overflow" && q.OverflowByPolicy || key == "delayed-retry-type"
+		q.Type == "stream" || key == "overflow" && q.OverflowByPolicy || key == "delayed-retry-type"
 	switch {
 	case policyWins && isArgument:
 		return " (overruled by a policy)"

@@ -179,6 +179,9 @@ func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []ap
 			p.Line("Log          %s on disk, %s live, %s, %s", bytesize.Format(n.Log.DiskBytes), bytesize.Format(n.Log.LiveBytes),
 				ui.Plural(n.Log.Segments, "segment"), ui.Plural(n.Log.Fsyncs, "fsync"))
 		}
+		if n.Log != nil && n.Log.StreamBytes > 0 {
+			p.Line("Streams      %s on disk", bytesize.Format(n.Log.StreamBytes))
+		}
 		if len(n.Groups) == 0 || !groups {
 			continue
 		}

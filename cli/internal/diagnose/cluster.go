@@ -85,7 +85,7 @@ func inView(v *apitypes.Cluster, publishes bool, queueRuns func() bool) *Cause {
 	}
 	cause := &Cause{Text: "an alarm blocks publishers: " + strings.Join(alarms, ", ")}
 	if cause.Hint = "consume or purge queues, or raise --memory-high-watermark of mirrormq serve"; strings.Contains(cause.Text, "disk") {
-		cause.Hint = "free disk space, or consume or purge queues; mirrormq status shows the limit"
+		cause.Hint = "free disk space, consume or purge queues, or shorten the retention of streams; mirrormq status shows the limit"
 	}
 	return cause
 }

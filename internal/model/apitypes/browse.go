@@ -22,6 +22,9 @@ type BrowsedMessage struct {
 	Size        int    `json:"payload_bytes"`
 	Payload     string `json:"payload"`
 	Encoding    string `json:"payload_encoding"` // "string" or "base64"
+	// A stream's message has an offset, and the time at which it was stored, in ms since 1970.
+	Offset *uint64 `json:"offset,omitempty"`
+	Stored int64   `json:"stored_at,omitempty"`
 }
 
 // Moved is the result of moving one batch of messages. It is a MirrorMQ extension.

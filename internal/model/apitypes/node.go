@@ -70,6 +70,10 @@ type Log struct {
 	Segments    int    `json:"segments"`
 	Compactions uint64 `json:"compactions"`
 	Fsyncs      uint64 `json:"fsyncs"`
+	// StreamBytes is the size of the streams' files, which lie beside the log. StreamDamage counts how often
+	// a repair has found damage in them.
+	StreamBytes  int64  `json:"stream_bytes"`
+	StreamDamage uint64 `json:"stream_damage"`
 }
 
 // RoleNone is the role of a broker that has no copy of a group.

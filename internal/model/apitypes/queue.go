@@ -37,6 +37,7 @@ type Queue struct {
 	BytesReady      uint64   `json:"message_bytes_ready"`
 	BytesUnacked    uint64   `json:"message_bytes_unacknowledged"`
 	*QueueStorage
+	*QueueStream // nil for the other types
 	// Capacity is the fraction of time in which consumers could take more messages. Utilisation is
 	// the same value under its older name.
 	Capacity    float64 `json:"consumer_capacity"`
@@ -86,6 +87,23 @@ func (q *Queue) Stats() *MessageStats { return cmp.Or(q.MessageStats, &MessageSt
 
 // Key returns the queue's vhost and name.
 func (q *Queue) Key() QueueName { return QueueName{Vhost: q.Vhost, Name: q.Name} }
+
+// Backlog returns the number of messages that wait for a consumer. A stream has none: its messages
+// count as ready, but stay whether they are read or not.
+func (q *Queue) Backlog() uint64 {
+	if q.Type == "stream" {
+		return 0
+	}
+	return q.Ready
+}
+
+// QueueStream describes a stream. First and Next are MirrorMQ extensions.
+type QueueStream struct {
+	First     uint64 `json:"first_offset"`     // of the oldest message; Next if there is none
+	Next      uint64 `json:"next_offset"`      // of the next message that is published
+	Committed int64  `json:"committed_offset"` // Next - 1
+	Segments  uint64 `json:"segments"`
+}
 
 // QueueStorage counts a queue's messages that are only in memory, and the messages that are on disk.
 type QueueStorage struct {

@@ -27,8 +27,15 @@ const (
 
 // browse lists messages of a queue without consuming them.
 func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
-	after, err := messageID(r.URL.Query().Get("after"))
-	s.serveBrowse(w, r, args, backlog.Selection{After: after}, err)
+	query := r.URL.Query()
+	after, err := messageID(query.Get("after"))
+	offset, offsetErr := messageID(query.Get("offset")) // A stream's message follows the id that equals its offset.
+	since, sinceErr := strconv.ParseUint(cmp.Or(query.Get("since"), "0"), 10, 63)
+	if offsetErr != nil || sinceErr != nil {
+		badRequest(w, "offset: want a whole number from 0 on; since: want milliseconds since 1970")
+		return
+	}
+	s.serveBrowse(w, r, args, backlog.Selection{After: max(after, offset), Since: int64(since), StreamOnly: offset > 0 || since > 0}, err)
 }
 
 // browseDelayed lists the messages that wait for their time or for a retry.
@@ -130,6 +137,9 @@ func browsedView(m *backlog.Message, tag string) (apitypes.BrowsedMessage, error
 	if m.EnqueuedAt > 0 {
 		age := max(time.Since(time.Unix(0, m.EnqueuedAt)), 0).Milliseconds()
 		v.Age = &age
+	}
+	if m.InStream {
+		v.Offset, v.Stored = new(uint64(m.ID)-1), m.EnqueuedAt/int64(time.Millisecond)
 	}
 	v.Payload, v.Encoding = payloadView(m.Body, m.Size)
 	return v, nil

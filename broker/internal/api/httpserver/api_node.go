@@ -113,7 +113,7 @@ func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates apitypes.
 		if mayAccess(q.Vhost) {
 			totals.Queues++
 			totals.Consumers += q.Consumers
-			totals.MessagesReady += q.Ready
+			totals.MessagesReady += q.Backlog()
 			totals.MessagesUnacked += q.Unacked
 			totals.MessagesDelayed += q.Delayed
 			totals.MessagesBytes += q.Bytes

@@ -68,7 +68,7 @@ func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	if q.BrokenExchange != nil {
 		a |= brokenExchange
 	}
-	if q.Ready == 0 && q.Unacked == 0 && q.Delayed == 0 {
+	if q.Backlog() == 0 && q.Unacked == 0 && q.Delayed == 0 {
 		return a
 	}
 	if q.Ready+q.Unacked > 0 && !q.Oldest.IsZero() && now.Sub(q.Oldest) > oldAge {

@@ -55,7 +55,7 @@ func (h *clusterHistory) add(tick int64, seconds float64, queues []apitypes.Queu
 		return rows[vhost]
 	}
 	for i := range queues {
-		if q := &queues[i]; q.Ready+q.Unacked+q.Delayed > 0 {
+		if q := &queues[i]; q.Backlog()+q.Unacked+q.Delayed > 0 {
 			row := rowOf(q.Vhost)
 			row[0], row[1], row[2] = row[0]+q.Ready, row[1]+q.Unacked, row[2]+q.Delayed
 		}

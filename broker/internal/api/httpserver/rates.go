@@ -209,7 +209,7 @@ func (r *rates) sampleQueue(q *apitypes.Queue, now time.Time, seconds float64) {
 	sample.needs = attentionOf(q, now) | m.cases.attentionOf(q)
 	s := sampleInto(m.queues, q.Key(), sample, seconds, m.round)
 	s.after.known = knownRatesOf(&s.rate, m.round == 1 && len(q.Members) > 1 && q.Publish > 0)
-	if s.trend.add(now, q.Ready) {
+	if s.trend.add(now, q.Backlog()) {
 		s.after.needs |= growing
 	}
 	if s.after.discards = s.before.discards; s.after.discards == nil && q.Discarded.Sum() > 0 {

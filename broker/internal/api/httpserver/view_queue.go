@@ -43,10 +43,16 @@ func (s *Server) queueView(q *apitypes.Queue, w windows) apitypes.Queue {
 // messageMemory is the approximate memory overhead of a message, in bytes; see package queue.
 const messageMemory = 28
 
+// segmentMemory is the memory of a stream's segment, in bytes. A stream needs none for a message.
+const segmentMemory = 96
+
 // storageOf counts a queue's messages in memory and on disk. Exclusive, auto-delete and non-durable
 // queues keep their messages in memory.
 func storageOf(q *apitypes.Queue) *apitypes.QueueStorage {
 	overhead := q.Messages*messageMemory + q.ExtraMemory
+	if q.QueueStream != nil {
+		overhead = q.Segments * segmentMemory
+	}
 	if q.Durable && !q.Exclusive && !q.AutoDelete {
 		return &apitypes.QueueStorage{Memory: overhead, MessagesPersistent: q.Messages, BytesPersistent: q.Bytes}
 	}

@@ -39,7 +39,7 @@ func (s *Source) Totals(queues []apitypes.Queue) figures.Totals {
 	}
 	for i := range queues {
 		q := &queues[i]
-		totals.MessagesReady += q.Ready
+		totals.MessagesReady += q.Backlog()
 		totals.MessagesUnacked += q.Unacked
 		totals.MessagesDelayed += q.Delayed
 		totals.MessagesBytes += q.Bytes

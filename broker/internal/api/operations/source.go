@@ -176,9 +176,16 @@ func (s *Source) Node() apitypes.Node {
 
 func (s *Source) Log() apitypes.Log {
 	stats := s.Store.Stats()
-	return apitypes.Log{
+	log := apitypes.Log{
 		DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions,
+		StreamDamage: s.Counters.StreamDamage.Load(),
 	}
+	for _, g := range s.QueueGroups.All() {
+		if files := g.Streams(); files != nil {
+			log.StreamBytes += files.Bytes()
+		}
+	}
+	return log
 }
 
 func (s *Source) Exchanges() (exchanges []apitypes.Exchange) {

@@ -78,8 +78,9 @@ func New(c Config) *Store {
 // Message is a browsed message.
 type Message struct {
 	queue.Browsed
-	entry.Content     // a copy, owned by the caller
-	Size          int // size of the whole body, in bytes
+	entry.Content      // a copy, owned by the caller
+	Size          int  // size of the whole body, in bytes
+	InStream      bool // the message's offset is its id minus 1, because no message has the id 0
 }
 
 // Selection selects messages of a queue.
@@ -89,6 +90,10 @@ type Selection struct {
 	// Delayed selects the delayed and paused messages instead of the others. Tag is the tag of After: see CutTag.
 	Delayed bool
 	Tag     string
+	// Since selects only the messages that a stream has stored from this time on, in ms since 1970.
+	Since int64
+	// StreamOnly refuses another type of queue. Set it if After is an offset, or with Since.
+	StreamOnly bool
 }
 
 // Part reports the progress of one request.
@@ -107,12 +112,20 @@ func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection,
 		return nil, part, err
 	}
 	size := 0
-	part, err = s.each(ctx, q, wanted, false, func(m *queue.Browsed, content *entry.Content) bool {
-		one := Message{Browsed: *m, Content: clone(content, bytes), Size: len(content.Body)}
+	keep := func(m *queue.Browsed, content *entry.Content) bool {
+		one := Message{Browsed: *m, Content: clone(content, bytes), Size: len(content.Body), InStream: q.IsStream()}
 		size += len(one.Body) + len(one.Properties)
 		list = append(list, one)
 		return len(list) < limit && size < partBytes
-	})
+	}
+	switch {
+	case q.IsStream() && !wanted.Delayed:
+		part, err = s.eachInStream(ctx, q, wanted, keep)
+	case wanted.StreamOnly:
+		err = errNoStream
+	default:
+		part, err = s.each(ctx, q, wanted, false, keep)
+	}
 	return list, part, err
 }
 
