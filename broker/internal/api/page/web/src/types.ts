@@ -93,6 +93,9 @@ export interface Queue {
   messages_delayed: number;
   messages_delayed_details: Details;
   next_delayed_at?: number;
+  first_offset?: number; // only a stream has these three
+  next_offset?: number;
+  segments?: number;
   messages_retried: number;
   messages_removed?: Record<string, number>;
   dead_letters_delivered: number;
@@ -213,6 +216,8 @@ export interface Message {
   id: string;
   state: "ready" | "unacknowledged" | "delayed";
   due_at?: number;
+  offset?: number; // only a stream's message has these two
+  stored_at?: number;
   redelivered: boolean;
   delivery_count: number;
   age: number | null;
@@ -384,7 +389,7 @@ export interface Node {
   disk_free_alarm: boolean;
   sockets_used?: number;
   sockets_total?: number;
-  log?: { disk_bytes: number; live_bytes: number };
+  log?: { disk_bytes: number; live_bytes: number; stream_bytes?: number };
 }
 
 export interface Account {

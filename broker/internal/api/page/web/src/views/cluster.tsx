@@ -11,7 +11,7 @@ import { Badge, Empty, List, Loaded, Section, type Tone } from "../ui";
 /** advice returns a text that explains how to clear an alarm. */
 export function advice(alarm: string): string {
   if (alarm.includes("disk")) {
-    return "Publishers wait until its disk has free space: consume or purge queues, remove other files, or lower --disk-free-limit.";
+    return "Publishers wait until its disk has free space: consume or purge queues, shorten the retention of streams, remove other files, or lower --disk-free-limit.";
   }
   if (alarm.includes("memory")) {
     return "Publishers wait until memory is free: give the broker more memory, raise --memory-high-watermark, or have clients do less at a time.";
@@ -186,6 +186,7 @@ function BrokerCard({
           ["Memory", n?.mem_used !== undefined && <Meter used={n.mem_used} of={n.mem_limit} />],
           ["Disk free", n?.disk_free !== undefined && `${size(n.disk_free)} (alarm below ${size(n.disk_free_limit)})`],
           ["Log", n?.log && `${size(n.log.disk_bytes)}, ${size(n.log.live_bytes)} of it needed`],
+          ["Streams", !!n?.log?.stream_bytes && size(n.log.stream_bytes)],
           ["Sockets", n?.sockets_total && `${count(n.sockets_used ?? 0)} of ${count(n.sockets_total)}`],
           ["Version", n?.version],
           ["Address", b.address],

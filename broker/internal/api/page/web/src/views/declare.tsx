@@ -8,6 +8,7 @@ import { Settings, useDraft } from "../settings/settings";
 import type { Vhost } from "../types";
 
 const usualForQueues = ["x-message-ttl", "x-dead-letter-exchange", "x-max-length"];
+const usualForStreams = ["x-max-age", "x-max-length-bytes", "x-stream-max-segment-size-bytes"];
 
 export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () => void; done: () => void }) {
   const [name, setName] = useState("");
@@ -16,7 +17,9 @@ export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () 
   const [durable, setDurable] = useState(true);
   const [autoDelete, setAutoDelete] = useState(false);
   const defaults = usePoll<Vhost[]>("vhosts?columns=name,default_queue_type", 60_000).data;
-  const usualType = defaults?.find((v) => v.name === vhost)?.default_queue_type === "quorum" ? "quorum" : "classic";
+  const vhostType = defaults?.find((v) => v.name === vhost)?.default_queue_type;
+  const usualType = vhostType === "quorum" || vhostType === "stream" ? vhostType : "classic";
+  const usual = (type || usualType) === "stream" ? usualForStreams : usualForQueues;
   const draft = useDraft(argumentsOf(useCatalogue(), "queue", type || (defaults ? usualType : "")));
   const make = async () => {
     const fields = draft.table();
@@ -24,7 +27,8 @@ export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () 
       throw new Error("Type and x-queue-type differ. Set only one.");
     if (type) fields["x-queue-type"] = type;
     await mustBeNew(at`queues/${vhost}/${name}`, `a queue “${name}”`);
-    await call("PUT", at`queues/${vhost}/${name}`, { durable, auto_delete: autoDelete, arguments: fields });
+    const lifetime = type === "stream" ? { durable: true } : { durable, auto_delete: autoDelete };
+    await call("PUT", at`queues/${vhost}/${name}`, { ...lifetime, arguments: fields });
     done();
   };
   return (
@@ -40,17 +44,20 @@ export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () 
               ["", defaults ? `${usualType} (default)` : "default"],
               ["classic", "classic"],
               ["quorum", "quorum"],
+              ["stream", "stream"],
             ]}
           />
         </div>
         {vhosts.length > 1 && (
           <Choice label="Virtual host" value={vhost} set={setVhost} options={vhosts.map((v) => [v, v])} />
         )}
-        <Settings title="Arguments" draft={draft} pinned={usualForQueues} add="Add an argument" vhost={vhost} />
-        <div class="bar">
-          <Check label="Durable" value={durable} set={setDurable} />
-          <Check label="Delete it when its last consumer leaves" value={autoDelete} set={setAutoDelete} />
-        </div>
+        <Settings title="Arguments" draft={draft} pinned={usual} add="Add an argument" vhost={vhost} />
+        {type !== "stream" && (
+          <div class="bar">
+            <Check label="Durable" value={durable} set={setDurable} />
+            <Check label="Delete it when its last consumer leaves" value={autoDelete} set={setAutoDelete} />
+          </div>
+        )}
       </Form>
     </Dialog>
   );

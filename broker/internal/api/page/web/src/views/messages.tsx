@@ -22,9 +22,12 @@ interface MessagesProps {
 export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps) {
   const { rights } = useApp();
   const [match, setMatch] = useState("");
+  const stream = queue.type === "stream";
+  const [offset, setOffset] = useState("");
+  const [since, setSince] = useState("");
   const [found, set] = useState<{ messages: Message[]; looked: number; next: string | null; match: string }>();
   const [selected, select] = useState<Set<string>>(new Set());
-  const [moving, move] = useState(retry && rights.may("write", queue.vhost, "amq.default"));
+  const [moving, move] = useState(retry && !stream && rights.may("write", queue.vhost, "amq.default"));
   const [ending, end] = useState<Ending>();
   const { busy, failure, run } = useAction();
   const path = at`queues/${queue.vhost}/${queue.name}/${delayed ? "delayed" : "messages"}`;
@@ -34,6 +37,8 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
       const before = anew ? undefined : found;
       const text = before?.match ?? match;
       const query = new URLSearchParams({ count: "50", truncate: "20000", match: text, after: before?.next ?? "" });
+      if (!before && offset) query.set("offset", offset);
+      if (!before && since) query.set("since", String(Math.max(new Date(since).getTime(), 0)));
       const page = await call<Browsed>("GET", `${path}?${query}`);
       set({
         messages: [...(before?.messages ?? []), ...page.messages],
@@ -72,6 +77,26 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
             value={match}
             onInput={(e) => setMatch(e.currentTarget.value)}
           />
+          {stream && (
+            <>
+              <input
+                type="number"
+                min={0}
+                placeholder="From offset"
+                aria-label="From offset"
+                value={offset}
+                onInput={(e) => setOffset(e.currentTarget.value)}
+              />
+              <input
+                type="datetime-local"
+                step={1}
+                title="From time"
+                aria-label="From time"
+                value={since}
+                onInput={(e) => setSince(e.currentTarget.value)}
+              />
+            </>
+          )}
           <button type="submit" disabled={busy}>
             {found ? "Look again" : delayed ? "Look at delayed messages" : "Look at messages"}
           </button>
@@ -81,7 +106,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
                 {verb}…
               </button>
             ))}
-          {!delayed && rights.may("write", queue.vhost, "amq.default") && queue.messages_ready > 0 && (
+          {!delayed && !stream && rights.may("write", queue.vhost, "amq.default") && queue.messages_ready > 0 && (
             <button type="button" onClick={() => move(true)}>
               Retry or move…
             </button>
@@ -140,7 +165,9 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
                     ? "No message is delayed."
                     : queue.messages_delayed > 0
                       ? "No message is due yet."
-                      : "This queue is empty."
+                      : stream && queue.messages > 0
+                        ? "The stream has no message from there on."
+                        : "This queue is empty."
               }
             />
           )}
@@ -244,19 +271,22 @@ function Row({
   return (
     <li class={selected ? "selected" : undefined}>
       <div class="line">
-        <input
-          type="checkbox"
-          aria-label={`Select message ${place}`}
-          checked={selected}
-          disabled={m.state === "unacknowledged"}
-          onChange={(e) => select(e.currentTarget.checked)}
-        />
+        {m.offset === undefined && (
+          <input
+            type="checkbox"
+            aria-label={`Select message ${place}`}
+            checked={selected}
+            disabled={m.state === "unacknowledged"}
+            onChange={(e) => select(e.currentTarget.checked)}
+          />
+        )}
         <button type="button" class="message" aria-expanded={open} onClick={() => set(!open)}>
+          {m.offset !== undefined && <Badge>offset {m.offset}</Badge>}
           <span class="key">{m.routing_key || <span class="muted">no key</span>}</span>
           <span class="excerpt">{m.payload_encoding === "string" ? m.payload.slice(0, 200) : "binary"}</span>
           <span class="muted">
             {size(m.payload_bytes)}
-            {m.age !== null && ` · ${age(m.age)} old`}
+            {m.stored_at ? ` · ${moment(m.stored_at)}` : m.age !== null && ` · ${age(m.age)} old`}
           </span>
           {death && <Badge>{death}</Badge>}
           {m.state === "unacknowledged" && <Badge>with a consumer</Badge>}

@@ -10,9 +10,12 @@ import { Matches } from "./matches";
 
 export type Edited = { policy: Partial<Policy>; kind: "policies" | "operator-policies" };
 
-const queueTypes = ["classic", "quorum"];
+const queueTypes = ["classic", "quorum", "stream"];
 
-/** narrows reports whether a setting limits its whole policy to one queue type. Some do so only as arguments. */
+/** targetOf returns the value of apply-to for one type of queue. */
+const targetOf = (type: string) => (type === "stream" ? "streams" : `${type}_queues`);
+
+/** narrows reports whether a setting limits its whole policy to some queue types. Some do so only as arguments. */
 const narrows = (s: Setting) => !!s.types?.length && !/^(ha-sync-batch|queue-version|stream-filter)/.test(s.name);
 
 /** useKeys returns the settings that such a policy can have. */
@@ -20,7 +23,7 @@ function useKeys(operator: boolean, to: string): Setting[] {
   const of = to === "exchanges" ? "exchange" : "queue";
   const cautionFor = (a: Setting & { of: string[] }) => {
     if (to !== "all" && !a.of.includes(of)) return `This has no effect on ${of}s.`;
-    if (narrows(a) && !a.ignored && to !== `${a.types}_queues`) {
+    if (narrows(a) && a.types?.length === 1 && !a.ignored && to !== targetOf(`${a.types}`)) {
       return `With this setting, the whole policy applies only to ${a.types} queues.`;
     }
     return undefined;
@@ -52,10 +55,10 @@ export function EditPolicy({
   const draft = useDraft(useKeys(operator, to), p.definition);
   const [asked, ask] = useState<{ about: string; agreed: boolean }>(); // The consent holds only for the same input.
   const name = typedName || nameFor(pattern);
-  const targets = ["queues", "classic_queues", "quorum_queues", ...(operator ? [] : ["exchanges", "all"])];
+  const targets = ["queues", ...queueTypes.map(targetOf), ...(operator ? [] : ["exchanges", "all"])];
   const narrowing = draft.known.filter((s) => narrows(s) && draft.entries.some((e) => e.name === s.name && e.text));
   const types = queueTypes.filter(
-    (t) => ["all", "queues", `${t}_queues`].includes(to) && narrowing.every((s) => takes(t, s)),
+    (t) => ["all", "queues", targetOf(t)].includes(to) && narrowing.every((s) => takes(t, s)),
   );
   const preview = {
     policy: { vhost, name, pattern, priority: +priority },

@@ -59,7 +59,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                     Publish
                   </button>
                 )}
-                {may("read") && (
+                {may("read") && q.type !== "stream" && (
                   <button type="button" onClick={() => open("purge")}>
                     Purge
                   </button>
@@ -78,7 +78,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 title="Messages"
                 show={count}
                 lines={[
-                  { name: "Ready", points: lengths(q.messages_ready_details) },
+                  { name: q.type === "stream" ? "Retained" : "Ready", points: lengths(q.messages_ready_details) },
                   { name: "Unacked", points: lengths(q.messages_unacknowledged_details) },
                   ...[{ name: "Delayed", points: lengths(q.messages_delayed_details) }].filter((line) =>
                     line.points.some(([, n]) => n > 0),
@@ -116,6 +116,10 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                     ["Type", q.type],
                     ["Durability", lasts(q)],
                     ["Size", size(q.message_bytes)],
+                    ["First offset", q.messages > 0 && q.first_offset?.toString()],
+                    ["Next offset", q.next_offset?.toString()],
+                    ["Segments", q.segments !== undefined && count(q.segments)],
+                    ["Retention", q.type === "stream" && retention(q)],
                     ["Oldest message", q.messages > 0 && q.oldest_message_age > 0 && age(q.oldest_message_age)],
                     ["Delayed messages", q.messages_delayed > 0 && count(q.messages_delayed)],
                     ["Next due", !!q.next_delayed_at && `${until(q.next_delayed_at)} (${moment(q.next_delayed_at)})`],
@@ -163,6 +167,16 @@ function lasts(q: QueueInfo): string {
   if (q.exclusive) return `exclusive: as long as the connection ${q.owner_pid_details?.name ?? ""}`;
   if (q.auto_delete) return "auto-delete: until its last consumer leaves";
   return q.durable ? "durable: on disk, on all its brokers" : "transient: until its broker stops";
+}
+
+/** retention describes a stream's limits. A policy overrides an argument. */
+function retention(q: QueueInfo): string {
+  const setting = (key: string) => q.effective_policy_definition?.[key] ?? q.arguments[`x-${key}`];
+  const [maxAge, bytes] = [setting("max-age"), setting("max-length-bytes")];
+  const limits = [maxAge && `an age of ${maxAge}`, typeof bytes === "number" && `a size of ${size(bytes)}`];
+  return limits.some(Boolean)
+    ? `up to ${limits.filter(Boolean).join(" and ")}`
+    : "no limit: it grows until the disk is full";
 }
 
 function Places({ queue: q }: { queue: QueueInfo }) {

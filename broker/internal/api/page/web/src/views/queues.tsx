@@ -41,6 +41,7 @@ const purgeColumn = (rights: Rights, purge: (q: Queue) => void): Column<Queue> =
   wide: true,
   cell: (q) =>
     q.messages_ready > 0 &&
+    q.type !== "stream" &&
     rights.may("read", q.vhost, q.name) && (
       <button type="button" class="link" aria-label={`Purge ${q.name}`} onClick={() => purge(q)}>
         Purge
@@ -105,7 +106,7 @@ export function Queues({ route: { query } }: { route: Route }) {
       {chosen.length > 0 && (
         <div class="bar selection" role="status">
           <span>{plural(chosen.length, "queue")} selected</span>
-          {may("read") && (
+          {may("read") && chosen.every((q) => q.type !== "stream") && (
             <button type="button" onClick={() => open("purge")}>
               Purge
             </button>

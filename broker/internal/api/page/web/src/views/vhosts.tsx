@@ -96,6 +96,7 @@ function EditVhost({
           options={[
             ["classic", "classic"],
             ["quorum", "quorum"],
+            ["stream", "stream"],
           ]}
         />
         {limited.fields}
