@@ -36,7 +36,7 @@ type Config struct {
 	Fetch func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error)
 	// OnFailure is called once, if a write or a sync fails. Such a failure is final.
 	OnFailure func(error)
-	// OnDamage is called for each damaged place that a repair finds. It may be nil.
+	// OnDamage is called when a repair finds a damaged segment, or a read finds a damaged index. It may be nil.
 	OnDamage func()
 }
 

@@ -70,6 +70,7 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		key := segmentKey{q.Queue, g.First}
 		at, err := c.locate(key, g, q)
 		var run chunks.Run
+		inIndex := err != nil
 		if err == nil {
 			run, err = c.readAt(key, g, at, q, buffer)
 		}
@@ -77,6 +78,9 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 			return run, nil
 		}
 		if _, still := c.listed(key); still && c.context.Err() == nil { // Otherwise the file was removed meanwhile.
+			if inIndex && c.config.OnDamage != nil { // A repair rebuilds the index without looking at it.
+				c.config.OnDamage()
+			}
 			return chunks.Run{}, err
 		}
 	}

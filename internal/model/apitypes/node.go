@@ -71,7 +71,7 @@ type Log struct {
 	Compactions uint64 `json:"compactions"`
 	Fsyncs      uint64 `json:"fsyncs"`
 	// StreamBytes is the size of the streams' files, which lie beside the log. StreamDamage counts how often
-	// a repair has found damage in them.
+	// damage was found in them.
 	StreamBytes  int64  `json:"stream_bytes"`
 	StreamDamage uint64 `json:"stream_damage"`
 }

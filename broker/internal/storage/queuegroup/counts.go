@@ -23,7 +23,7 @@ type Counters struct {
 	// These fields hold the figures.Deaths.
 	deaths    [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
 	confirmed atomic.Uint64
-	// StreamDamage counts how often a repair has found damage in a stream's files, also at a mirror.
+	// StreamDamage counts how often damage was found in a stream's files, also at a mirror.
 	StreamDamage atomic.Uint64
 	// Unlike the other fields, Totals covers all queues, whichever broker leads them.
 	Totals Totals
