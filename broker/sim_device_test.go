@@ -64,7 +64,8 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	b.life.Spawn(func() { server.Run(b.life.Context()) })
 	b.life.SetReady()
 	context.AfterFunc(b.life.Context(), func() {
-		if p.dead { // The connections' goroutines must end. Nothing that they do has an effect any more.
+		b.messaging.CloseAll(stopReason) // A publisher that waits for a relocation does not read its socket.
+		if p.dead {                      // The connections' goroutines must end. Nothing that they do has an effect any more.
 			b.stopFailed(b.life.Context())
 		}
 	})
