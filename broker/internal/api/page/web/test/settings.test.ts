@@ -85,6 +85,7 @@ test("of an argument and a policy, the smaller number wins, and otherwise the ar
   for (const [own, set, loser] of cases) {
     const q = { arguments: { "x-limit": own }, effective_policy_definition: { limit: set } };
     assert.equal(["x-limit", "limit"].filter((name) => overruled(q, name)).join(), loser, `${own} and ${set}`);
+    assert.equal(overruled({ ...q, type: "stream" }, "x-limit"), loser !== "", `${own} and ${set} in a stream`);
   }
 });
 
