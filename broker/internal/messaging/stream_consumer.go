@@ -27,13 +27,17 @@ type StreamSpec struct {
 	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
 	Filter chunks.Filter
 	Credit int // how many chunks the consumer may get: see Channel.Credit
+	// End gets an offset that the stream has reached, before each batch of deliveries.
+	End *atomic.Uint64
 }
 
 // streamConsumer is the extra state of a stream's consumer.
 type streamConsumer struct {
-	filter chunks.Filter
-	chunks bool // each delivery is a chunk, not a message
-	start  *queueargs.StreamStart
+	filter  chunks.Filter
+	chunks  bool // each delivery is a chunk, not a message
+	start   *queueargs.StreamStart
+	reached *atomic.Uint64 // StreamSpec.End; nil for messages
+	marks   *marks
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
@@ -59,19 +63,23 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	if spec == nil {
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, time.Now())
 		switch {
-		case ch.globalPrefetch.Load() > 0:
-			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
-		case m.NoAck:
-			return nil, notForStreams("automatic acknowledgement", q)
 		case ch.prefetch.Load() == 0:
 			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
+		case m.NoAck:
+			return nil, amqp.NotImplemented("automatic acknowledgement not supported by stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
+		case ch.globalPrefetch.Load() > 0:
+			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
 		case refusal != nil:
 			return nil, refusal
 		}
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
 	}
 	r := &streamConsumer{
-		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+		filter: spec.Filter, chunks: m.Stream != nil, start: spec.Start, reached: spec.End,
+		credited: make(chan struct{}, 1), written: make(chan struct{}, 1),
+	}
+	if !r.chunks {
+		r.marks = marksFor(m.Arguments)
 	}
 	r.context, r.end = context.WithCancel(ctx)
 	r.credit.Store(int64(spec.Credit))
@@ -87,6 +95,9 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	r := s.stream
 	if r.start != nil {
 		start, err := s.resolve(ctx, *r.start)
+		if err == nil {
+			err = r.marks.begin(ctx, s, &start)
+		}
 		if err != nil {
 			r.end()
 			return orNoSuchQueue(err, s.queue)
@@ -194,6 +205,9 @@ func (r *streamConsumer) content(d *delivery) entry.Content {
 	stored := r.batch[d.ref.Index]
 	if r.chunks {
 		return entry.Content{Body: stored}
+	}
+	if d.isMark {
+		return entry.Content{Properties: stored}
 	}
 	m := r.decoder.Decode(stored, int64(d.message))
 	if m.RoutingKey == nil { // The message came by the stream protocol.

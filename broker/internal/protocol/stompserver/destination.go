@@ -1,7 +1,6 @@
 package stompserver
 
 import (
-	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/rand"
@@ -111,8 +110,11 @@ func appendSegment(dst, name []byte) []byte {
 // These headers become a queue's arguments. A further one would make an old client's declaration differ
 // from its queue, because RabbitMQ ignores all others.
 var (
-	numberArguments = []string{"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority"}
-	textArguments   = []string{"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type"}
+	numberArguments = []string{
+		"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority",
+		"x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes",
+	}
+	textArguments = []string{"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type", "x-max-age"}
 )
 
 // flag returns the value of a header that is true or false.
@@ -152,7 +154,7 @@ func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (
 			q.Arguments[name] = string(value)
 		}
 	}
-	if err := cmp.Or(addNumbers(q.Arguments, f, numberArguments...), addStreamArguments(q.Arguments, f)); err != nil {
+	if err := addNumbers(q.Arguments, f, numberArguments...); err != nil {
 		return "", err
 	}
 	q.SkipCounts = !q.AutoDelete // The counts come from the queue's group, which is the first to know of a deletion.

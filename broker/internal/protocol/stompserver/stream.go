@@ -8,17 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
 
-// addStreamArguments copies the headers that only the declaration of a stream takes.
-func addStreamArguments(arguments amqp.Table, f *stomp.Frame) error {
-	if arguments["x-queue-type"] != "stream" {
-		return nil
-	}
-	if age, found := f.Header("x-max-age"); found {
-		arguments["x-max-age"] = string(age)
-	}
-	return addNumbers(arguments, f, "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes")
-}
-
 // addStreamOptions turns a subscription's headers into the arguments of a stream's consumer.
 func addStreamOptions(options amqp.Table, f *stomp.Frame) (err error) {
 	const offset = "x-stream-offset"
