@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -40,11 +41,11 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset: the offset
+	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset, RestoreStream: an offset
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
-	settled  uint64          // dead letters: see AppendDeadLetter
+	settled  uint64          // enqueues: see AppendDeadLetter and AppendTracked
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
@@ -53,14 +54,16 @@ type Op struct {
 	producer, withoutUser []byte
 
 	delayOffset int  // enqueues with a delay: where Delay.For is in the payload
+	tracked     bool // enqueues: an op Tracked precedes, and Death.Stream holds its stream
 	HasPriority bool // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
 	deduplication deduplicationCache
 	seen          SeenKeys // Remember
 
-	name      []byte // Append, StoreOffset
-	published []byte // Append: see eachPublished
+	name      []byte       // Append, StoreOffset
+	published []byte       // Append: see eachPublished
+	part      *chunks.Part // RestoreStream
 }
 
 // Queues returns the number of target queues of an enqueue.
@@ -167,11 +170,11 @@ func (b *Batch) NextOp(op *Op) bool {
 		return false
 	}
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
-	op.Death.Sequence = 0
+	op.Death.Sequence, op.tracked = 0, false
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
-	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried:
+	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried, Tracked:
 		op.readOrigin(r)
 		op.Kind = Kind(r.Byte())
 		op.readEnqueue(r)
@@ -198,6 +201,8 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		r.Flags(&o.Restored.redelivered)
 	case Retried:
 		o.readRetried(r)
+	case Tracked:
+		o.readTracked(r)
 	case DeadLetter:
 		o.Death = Death{Stream: r.Uint64(), Sequence: readSequence(r), At: int64(r.Uint64())}
 		o.settled = r.AtMost(maxSequence)
@@ -297,6 +302,8 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Messages, op.Bytes, op.Capacity = decodeZigzag(r.Uvarint()), decodeZigzag(r.Uvarint()), r.AtMost(math.MaxUint32)
 	case Append, StoreOffset:
 		op.readStreamOp(r)
+	case RestoreStream:
+		op.Number, op.part = r.Uvarint(), chunks.ReadPart(r, op.Queue)
 	case MarkRedelivered, Arrived, DelayedArrived, Trim:
 	default:
 		r.Fail("kind of op")

@@ -18,6 +18,9 @@ type Summary struct {
 	Bindings  int     `json:"bindings"`
 	Users     int     `json:"users"`
 	Queues    []Queue `json:"queues"` // sorted by vhost and name
+	// Sessions and Retained count MQTT's lasting sessions and retained messages.
+	Sessions int `json:"mqtt_sessions,omitempty"`
+	Retained int `json:"mqtt_retained_messages,omitempty"`
 }
 
 // Queue is a queue of a backup.
@@ -35,6 +38,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	byID := make(map[entry.QueueID]*Queue)
 	for _, v := range r.Topology.Vhosts() {
 		s.Vhosts++
+		s.Sessions, s.Retained = s.Sessions+len(r.Devices[v.Name].Sessions), s.Retained+len(r.Devices[v.Name].Retained)
 		s.Bindings += len(r.Topology.Bindings(v.Name))
 		for _, x := range r.Topology.Exchanges(v.Name) {
 			if !x.Predeclared {
@@ -46,6 +50,10 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 		byID[q.ID] = &Queue{Vhost: q.Vhost, Name: q.Name}
 	}
 	s.Messages, s.Bytes = 0, 0 // Recount, leaving out queues that were deleted during the backup.
+	inStreams, err := r.countStreams(s, byID, progress)
+	if err != nil {
+		return nil, err
+	}
 	var m Message
 	for {
 		err := r.Next(&m)
@@ -62,7 +70,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 				s.Bytes += uint64(len(m.Content))
 			}
 		}
-		progress(r.counts.messages)
+		progress(inStreams + r.counts.messages)
 	}
 	s.Queues, s.Size = make([]Queue, 0, len(byID)), r.Read()
 	for _, q := range byID {
@@ -75,4 +83,22 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 		return strings.Compare(a.Name, b.Name)
 	})
 	return s, nil
+}
+
+// countStreams reads the parts of all streams, and returns the number of their messages.
+func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progress func(uint64)) (read uint64, err error) {
+	var next uint64
+	p, err := r.NextStreamPart()
+	for ; p != nil; p, err = r.NextStreamPart() {
+		n, size := p.Next-p.First, uint64(len(p.Chunks))
+		if q := byID[p.Queue]; q != nil {
+			if p.First != next { // A restore drops the stream's earlier parts.
+				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages-q.Messages, s.Bytes-q.Bytes, 0, 0
+			}
+			s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages+n, s.Bytes+size, q.Messages+n, q.Bytes+size
+		}
+		next, read = p.Next, read+n
+		progress(read)
+	}
+	return read, err
 }

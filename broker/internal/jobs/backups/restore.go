@@ -21,6 +21,7 @@ type Options struct {
 	// Selected is the part of the backup to restore.
 	Selected topology.Selection
 	// Append allows restoring into non-empty queues. The restored messages follow the existing ones.
+	// It doesn't apply to streams: see findUsedStreams.
 	Append bool
 	// By is the name of the user that runs the restore.
 	By string
@@ -50,7 +51,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	var p *plan
 	s.Metadata.View(func(now *topology.State) {
 		p = compare(wanted, now, o.By)
-		err = p.findTighter(r, wanted, now)
+		err = cmp.Or(p.findTighter(r, wanted, now), s.compareDevices(p, r.Devices, o.Selected, now))
 	})
 	if err != nil {
 		return done, err
@@ -60,7 +61,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 			return done, err
 		}
 	}
-	if err := p.err(); err != nil {
+	if err := cmp.Or(s.findUsedStreams(ctx, p), p.err()); err != nil {
 		return done, err
 	}
 	level := s.Metadata.FormatLevel()
@@ -115,15 +116,15 @@ func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
 	if err := j.declare(ctx); err != nil {
 		return err
 	}
-	if err := j.bind(ctx); err != nil {
-		return err
-	}
 	if err := j.enqueue(ctx, r); errors.Is(err, context.Canceled) {
 		return cmp.Or(context.Cause(ctx), err)
 	} else if err != nil {
 		return err
 	}
 	if err := j.findDropped(ctx); err != nil {
+		return err
+	}
+	if err := j.addDevices(ctx); err != nil {
 		return err
 	}
 	return j.grantAccess(ctx)
@@ -167,7 +168,8 @@ func (j *restoration) declare(ctx context.Context) error {
 }
 
 // bind creates the bindings. It must run before the messages are enqueued, because they may expire
-// immediately and their dead letters need routes.
+// immediately and their dead letters need routes. It must run after the streams are filled, because a
+// message that is routed to a stream takes an offset.
 func (j *restoration) bind(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for i := range j.plan.bindings {
@@ -233,6 +235,7 @@ func (j *restoration) undo(ctx context.Context) string {
 type changes struct {
 	*restoration
 	context context.Context
+	allowed topology.Code // one more result that is no error
 	ops     []byte
 	count   int
 	err     error // the first error
@@ -269,7 +272,7 @@ func (c *changes) flush() error {
 		err = context.Cause(ctx)
 	}
 	for _, r := range results {
-		if r.Code != topology.OK && r.Code != topology.Exists && r.Code != topology.Missing {
+		if r.Code != topology.OK && r.Code != topology.Exists && r.Code != topology.Missing && r.Code != c.allowed {
 			return fmt.Errorf("%s: %s", r.Name, r.Code)
 		}
 	}

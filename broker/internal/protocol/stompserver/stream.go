@@ -8,26 +8,29 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
 
-// addStreamOptions turns the headers of a subscription to a stream into a consumer's arguments, as RabbitMQ does.
+// addStreamOptions turns a subscription's headers into the arguments of a stream's consumer.
 func addStreamOptions(options amqp.Table, f *stomp.Frame) (err error) {
-	const offset, filter, unfiltered = "x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered"
-	if text := f.Text(filter, ""); text != "" {
-		var values []any
-		for value := range strings.SplitSeq(text, ",") {
-			values = append(values, value)
-		}
-		options[filter], options[unfiltered] = values, flag(f, unfiltered, false)
-	}
-	switch kind, digits, _ := strings.Cut(f.Text(offset, ""), "="); kind {
-	case "":
-	case "offset":
-		options[offset], err = number(offset, []byte(digits), 0, 1<<62)
-	case "timestamp":
+	const offset = "x-stream-offset"
+	start := f.Text(offset, "")
+	switch form, value, _ := strings.Cut(start, "="); {
+	case start == "":
+	case start == "first", start == "last", start == "next":
+		options[offset] = start
+	case form == "offset":
+		options[offset], err = number(offset, []byte(value), 0, 1<<62)
+	case form == "timestamp":
 		var seconds int64
-		seconds, err = number(offset, []byte(digits), 0, 1<<40)
+		seconds, err = number(offset, []byte(value), 0, 1<<62)
 		options[offset] = time.Unix(seconds, 0)
 	default:
-		options[offset] = kind
+		err = refuse("Invalid header", "%s %.40q: want first, last, next, offset=N or timestamp=N", offset, start)
+	}
+	if filter, found := f.Header("x-stream-filter"); found {
+		var values []any
+		for value := range strings.SplitSeq(string(filter), ",") {
+			values = append(values, value)
+		}
+		options["x-stream-filter"], options["x-stream-match-unfiltered"] = values, flag(f, "x-stream-match-unfiltered", false)
 	}
 	return err
 }
