@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -394,6 +395,9 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 	delete(m.queues, q.id)
 	m.lastUsed = nil
 	fx.Deleted = append(fx.Deleted, q.id)
+	if q.stream != nil {
+		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id})
+	}
 }
 
 // hasOtherThan reports whether the queue has a message outside the given ranges. It sorts the ranges

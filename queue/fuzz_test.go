@@ -54,7 +54,7 @@ func sampleOps() []byte {
 }
 
 // featureOps returns the ops and settings of format levels 3 and 4, in steps. After all steps, queue 7 has
-// every section of a checkpoint, queue 8 waits for delayed messages, and queue 9 has departed.
+// every section of a checkpoint but a stream's, queue 8 waits for delayed messages, and queue 9 has departed.
 func featureOps() [][]byte {
 	s := deduplicating(0, 0)
 	s.QuorumPriorities, s.GroupHeader, s.LimitsBytes, s.MaxBytes, s.Overflow = true, "k", true, 9, RejectPublish
@@ -65,7 +65,7 @@ func featureOps() [][]byte {
 	old.apply(1, withKey(AppendDelay(withKey(AppendCreate(nil, 8, s), "a", 8), Delay{For: time.Second}), "b", 8))
 	adopt, _ := old.m.AppendAdopt(nil, 8, 99)
 	paused := func() []byte { return AppendRetryState(nil, RetryState{Acquired: 2, Pause: time.Second}) }
-	return [][]byte{
+	return append([][]byte{
 		AppendReserve(AppendCreate(AppendCreate(nil, 7, s), 9, window), 7, 9),
 		withKey(withKey(withKey(nil, "a", 7, 9), "b", 7, 9), int32(1), 7, 9),
 		withKey(AppendPriority(nil, 31), "c", 7),
@@ -86,7 +86,7 @@ func featureOps() [][]byte {
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
 		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),
-	}
+	}, streamOps()...)
 }
 
 func TestSampleHasEverySection(t *testing.T) {

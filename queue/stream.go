@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -45,7 +47,7 @@ type streamState struct {
 	bytes     uint64 // of all segments
 	lastChunk uint64 // the first offset of the newest chunk
 	offsets   namedNumbers
-	producers namedNumbers  // the highest id of each producer of the stream protocol
+	producers namedNumbers   // the highest id of each producer of the stream protocol
 	open      chunks.Builder // Invariant: it is empty between two entries.
 }
 
@@ -57,18 +59,18 @@ type namedNumber struct {
 	used  uint64 // the index of the entry that set the value
 }
 
-// set forgets the least recently set name if there are too many, which costs O(names).
+// set first forgets the least recently set tenth of the names, if there is no room. That costs
+// O(names × log names). A search for only the oldest name would let a client with many names stall the group.
 func (n namedNumbers) set(name []byte, number namedNumber) {
-	if n[string(name)] = number; len(n) <= maxStreamNames {
-		return
-	}
-	oldest, used := "", uint64(math.MaxUint64)
-	for other, o := range n {
-		if other != string(name) && (o.used < used || o.used == used && other < oldest) {
-			oldest, used = other, o.used
+	if _, known := n[string(name)]; !known && len(n) >= maxStreamNames {
+		byAge := slices.SortedFunc(maps.Keys(n), func(a, b string) int {
+			return cmp.Or(cmp.Compare(n[a].used, n[b].used), cmp.Compare(a, b))
+		})
+		for _, old := range byAge[:maxStreamNames/10] {
+			delete(n, old)
 		}
 	}
-	delete(n, oldest)
+	n[string(name)] = number
 }
 
 // initStream prepares a queue whose settings are known.

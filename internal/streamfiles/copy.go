@@ -55,10 +55,11 @@ type Copy struct {
 		// A writer runs while done < queued. Both count the jobs so far.
 		jobs         []func() error
 		queued, done uint64
-		pending      int             // bytes of the chunks in the unfinished jobs
-		unsynced     map[string]bool // files, and with the value true directories
-		suspects     map[segmentKey]struct{}
-		timer        *time.Timer // runs repairSuspects; nil if it is not set
+		pending      int                 // bytes of the chunks in the unfinished jobs
+		unsynced     map[string]bool     // files, and with the value true directories
+		suspects     map[segmentKey]uint // how many runs of repairSuspects each has waited
+		timer        *time.Timer         // runs repairSuspects; nil if it is not set
+		scrub        *time.Timer         // runs Copy.scrub; nil if it is not set
 		err          error
 	}
 	progress sync.Cond // signals a finished job
@@ -75,7 +76,7 @@ func Open(config Config, streams Streams) (*Copy, error) {
 	c := &Copy{config: config, repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
-	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]struct{})
+	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
 	if err := c.reset(streams); err != nil {
 		c.Close()
 		return nil, err
@@ -91,14 +92,15 @@ func (c *Copy) Close() {
 	_ = c.Flush() // OnFailure has got the error.
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.timer != nil {
-		c.mu.timer.Stop()
+	for _, timer := range [...]*time.Timer{c.mu.timer, c.mu.scrub} {
+		if timer != nil {
+			timer.Stop()
+		}
 	}
 }
 
-// Apply makes the changes in the background, and then removes those of the deleted queues that are streams.
-// It takes over the chunks. It waits only if the disk is far behind.
-func (c *Copy) Apply(changes []chunks.Change, deleted []entry.QueueID) {
+// Apply makes the changes in the background. It takes over the chunks. It waits only if the disk is far behind.
+func (c *Copy) Apply(changes []chunks.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, change := range changes {
@@ -107,11 +109,6 @@ func (c *Copy) Apply(changes []chunks.Change, deleted []entry.QueueID) {
 		}
 		c.mu.pending += cap(change.Chunk)
 		c.enqueue(func() error { return c.change(change) })
-	}
-	for _, q := range deleted {
-		if c.mu.streams[q] != nil || c.mu.done < c.mu.queued {
-			c.enqueue(func() error { return c.delete(q) })
-		}
 	}
 }
 
@@ -179,6 +176,10 @@ func (c *Copy) Flush() error {
 
 func (c *Copy) change(change chunks.Change) (err error) {
 	key, g, size := segmentKey{change.Queue, change.Segment.First}, change.Segment, cap(change.Chunk)
+	if g.Chunks == 0 {
+		c.delete(change.Queue)
+		return nil
+	}
 	if change.Chunk != nil {
 		at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(change.Chunk))}
 		err = c.write(change.Queue, chunks.Run{Place: at, Data: change.Chunk}, true)
@@ -190,6 +191,7 @@ func (c *Copy) change(change chunks.Change) (err error) {
 	if s == nil {
 		s = new(chunks.Stream)
 		c.mu.streams[change.Queue] = s
+		c.scrubLater()
 	}
 	switch {
 	case err != nil || c.mu.err != nil:
@@ -206,16 +208,12 @@ func (c *Copy) change(change chunks.Change) (err error) {
 	return err
 }
 
-func (c *Copy) delete(q entry.QueueID) error {
+func (c *Copy) delete(q entry.QueueID) {
 	c.mu.Lock()
-	_, isStream := c.mu.streams[q]
 	delete(c.mu.streams, q)
 	c.wake(q)
 	c.mu.Unlock()
-	if isStream {
-		c.remove(c.streamDirectory(q))
-	}
-	return nil
+	c.remove(c.streamDirectory(q))
 }
 
 // wake wakes the readers that wait for a stream. REQUIRES: mu held.
@@ -242,6 +240,7 @@ func (c *Copy) removeSegment(key segmentKey) {
 func (c *Copy) reset(streams Streams) error {
 	c.mu.Lock()
 	c.mu.streams = streams
+	c.scrubLater()
 	for q := range c.mu.waiting {
 		c.wake(q)
 	}

@@ -17,7 +17,7 @@
 // point, and the replay of the log writes the rest again.
 //
 // Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another
-// copy. It serves a flipped bit, a lost file, and a new mirror.
+// copy. It serves a flipped bit, a lost file, and a new mirror. It also checks each segment once a week.
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
 // open between two calls.

@@ -1,10 +1,12 @@
 package streamfiles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -16,8 +18,10 @@ const (
 	repairBytes = 1 << 20
 	// repairDelay lets a broker that starts reach the others, and replay its log. The replay may remove the segment.
 	repairDelay = 3 * time.Second
-	// repairRetry is the pause after a failed repair.
+	// repairRetry is the pause after a failed repair. It then doubles, because each attempt reads the segment.
 	repairRetry = 30 * time.Second
+	// scrubHours is the time in which scrub checks each segment once.
+	scrubHours = 7 * 24
 )
 
 // ErrGone is returned by Config.Fetch for a segment that retention or a deletion has removed.
@@ -33,16 +37,27 @@ func (c *Copy) RepairSoon(d *Damage) { c.suspect(d.segment) }
 func (c *Copy) suspect(key segmentKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.suspects[key] = struct{}{}; c.mu.timer == nil {
+	c.suspectLocked(key)
+}
+
+func (c *Copy) suspectLocked(key segmentKey) {
+	if c.mu.suspects[key] = 0; c.mu.timer == nil {
 		c.mu.timer = time.AfterFunc(repairDelay, c.repairSuspects)
 	}
 }
 
 func (c *Copy) repairSuspects() {
+	var due []segmentKey
 	c.mu.Lock()
-	suspects := maps.Clone(c.mu.suspects)
+	for key, rounds := range c.mu.suspects {
+		if c.mu.suspects[key]++; bits.OnesCount(rounds) <= 1 {
+			due = append(due, key)
+		}
+	}
 	c.mu.Unlock()
-	for key := range suspects {
+	// A fixed order keeps the simulation reproducible.
+	slices.SortFunc(due, func(a, b segmentKey) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.first, b.first)) })
+	for _, key := range due {
 		if err := c.repair(c.context, key); c.context.Err() != nil {
 			return
 		} else if err != nil {
@@ -58,6 +73,30 @@ func (c *Copy) repairSuspects() {
 	if c.mu.timer = nil; len(c.mu.suspects) > 0 {
 		c.mu.timer = time.AfterFunc(repairRetry, c.repairSuspects)
 	}
+}
+
+// scrubLater schedules scrub, if there are streams. REQUIRES: mu held.
+func (c *Copy) scrubLater() {
+	if c.mu.scrub == nil && len(c.mu.streams) > 0 && c.context.Err() == nil {
+		c.mu.scrub = time.AfterFunc(time.Hour, c.scrub)
+	}
+}
+
+// scrub finds damage that no reader meets, while other copies are still good. Each segment has a fixed hour
+// of the week, so the work is spread, and a restart doesn't begin it anew.
+func (c *Copy) scrub() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hour := uint64(time.Now().Unix()) / 3600 % scrubHours
+	for q, s := range c.mu.streams {
+		for _, g := range s.Segments {
+			if (uint64(q)+uint64(g.Oldest))%scrubHours == hour {
+				c.suspectLocked(segmentKey{q, g.First})
+			}
+		}
+	}
+	c.mu.scrub = nil
+	c.scrubLater()
 }
 
 // exclusively runs one repair at a time. The callback's context also ends when the copy is closed.
@@ -120,7 +159,11 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 		for q, s := range base.InKeyOrder(streams) {
 			for _, g := range s.Segments {
 				key := segmentKey{q, g.First}
-				have, _ := c.listed(key)
+				have, there := c.listed(key)
+				if there && have.Oldest != g.Oldest { // The stream was deleted, and recreated under its id.
+					c.removeSegment(key)
+					have = chunks.Segment{}
+				}
 				if err := c.fill(ctx, key, have, g, index, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
 					return err
 				}

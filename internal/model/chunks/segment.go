@@ -36,7 +36,8 @@ func (s *Stream) Put(last Segment) {
 // Change is what an applied entry asks of a stream's files.
 type Change struct {
 	Queue entry.QueueID
-	// Chunk is the new end of Segment. If it is nil, retention has removed Segment.
+	// Chunk is the new end of Segment. If it is nil, retention has removed Segment. If Segment is
+	// zero too, the stream is deleted.
 	Chunk   Chunk
 	Segment Segment
 }

@@ -21,10 +21,10 @@ func (g *Group) Streams() *streamfiles.Copy { return g.config.Streams }
 
 // applyToStreams passes an entry's effects to the files.
 func (g *Group) applyToStreams(fx *queue.Effects) {
-	if g.config.Streams == nil || len(fx.Streams)+len(fx.Deleted) == 0 {
+	if g.config.Streams == nil || len(fx.Streams) == 0 {
 		return
 	}
-	g.config.Streams.Apply(fx.Streams, fx.Deleted)
+	g.config.Streams.Apply(fx.Streams)
 	if g.dispatcher != nil && g.hasReaders(fx.Streams) {
 		// Readers wait until their broker's copy learns of the commit.
 		g.config.Node.SendCommits(func(uint64) bool { return true })
