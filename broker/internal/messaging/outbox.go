@@ -259,6 +259,21 @@ func (o *outbox) awaitWritten() {
 	}
 }
 
+// awaitQueued waits until the writer has written or skipped all output that is queued now. It returns false
+// if the outbox is killed first.
+func (o *outbox) awaitQueued() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	last := o.mu.takes
+	if len(o.mu.next.segments) > 0 {
+		last++
+	}
+	for !o.mu.dead && (o.mu.takes < last || o.mu.takes == last && o.mu.writing) {
+		o.room.Wait()
+	}
+	return !o.mu.dead
+}
+
 // recheckStale asks the writer to recheck the deliveries that it holds back.
 func (o *outbox) recheckStale() {
 	o.mu.Lock()

@@ -94,13 +94,17 @@ func (p *pump) deliverBatch(ctx context.Context) error {
 	at.batch, at.deliveries = at.batch[:0], at.deliveries[:0]
 	p.collect(at, int(min(p.stream.credit.Load(), maxStreamBatch)))
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
-	if len(at.batch) > 0 && p.queueBatch(ctx, at) {
-		select {
-		case <-p.stream.written: // Even a pump that is stopped waits, so that the next one finds no batch.
-			p.stream.batch = nil
-		case <-p.stream.context.Done():
+	if len(at.batch) == 0 || !p.queueBatch(ctx, at) {
+		return nil
+	}
+	select {
+	case <-p.stream.written: // Even a pump that is stopped waits, so that the next one finds no batch.
+	case <-p.stream.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
+		if !p.channel.conn.outbox.awaitQueued() {
+			return nil
 		}
 	}
+	p.stream.batch = nil
 	return nil
 }
 
@@ -111,7 +115,7 @@ func (p *pump) collect(at *cursor, n int) {
 		at.deliveries = append(at.deliveries, delivery{to: p.consumer, message: entry.MessageID(offset), ref: ref, remaining: records})
 		at.batch = append(at.batch, stored)
 	}
-	for len(at.batch) < n {
+	for unpacked := false; len(at.batch) < n; {
 		switch {
 		case len(at.messages) > 0:
 			if at.next >= p.offset && p.selects(at, at.messages[0]) {
@@ -121,15 +125,15 @@ func (p *pump) collect(at *cursor, n int) {
 				at.next = at.end // A batch that can't be unpacked has only one message.
 			}
 			p.offset = max(p.offset, at.next)
+		case unpacked && len(at.batch) > 0: // This bounds the memory of unpacked entries.
+			return
 		case len(at.entries) > 0:
 			var e chunks.Entry
 			e, at.entries, _ = chunks.CutEntry(at.entries)
 			if at.end = at.next + uint64(e.Records()); at.end > p.offset {
 				at.unpacked = e.Messages(at.unpacked[:0])
 				at.messages = at.unpacked
-				if len(at.messages) > 1 {
-					n = min(n, len(at.batch)+len(at.messages)) // This bounds the memory of unpacked batches.
-				}
+				unpacked = e.Compressed()
 			} else {
 				at.next = at.end
 			}

@@ -48,6 +48,9 @@ func (e Entry) Records() uint32 {
 	return uint32(binary.BigEndian.Uint16(e[1:]))
 }
 
+// Compressed reports whether the entry's messages may need much more memory than the entry.
+func (e Entry) Compressed() bool { return e[0]&batchFlag != 0 && e[0]>>4&7 != uncompressed }
+
 // Messages appends the entry's messages. If it can't unpack a batch, it appends the batch's bytes as
 // one message, so that a reader still gets them.
 func (e Entry) Messages(dst [][]byte) [][]byte {
