@@ -145,6 +145,9 @@ func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Quer
 	if s.Peers == nil {
 		return chunks.Run{}, failure
 	}
+	if err := s.Context.Err(); err != nil { // A stopping broker waits for a catch-up to end.
+		return chunks.Run{}, err
+	}
 	for attempt := range len(s.Peers.ReachableCopies(g)) {
 		from := s.chooseBroker(g, attempt)
 		switch run, err := s.fetchRun(ctx, from, g, gateway.ChunkRequest{Query: q, Index: index}); {

@@ -1,0 +1,39 @@
+package bodies
+
+import (
+	"context"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// refusingPeer is another broker with a copy. It counts the requests, and refuses them.
+type refusingPeer struct {
+	Peers
+	asked int
+}
+
+func (*refusingPeer) ReachableCopies(entry.GroupID) []string { return []string{"b2"} }
+
+func (p *refusingPeer) SendTo(string, byte, *gateway.Message) bool {
+	p.asked++
+	return false
+}
+
+// A broker waits for its transfers before it closes its streams, and a catch-up may take hours.
+func TestAStoppingBrokerFetchesNoMoreChunks(t *testing.T) {
+	life, stop := context.WithCancel(t.Context())
+	defer stop()
+	peer, gateways := new(refusingPeer), new(base.Table[entry.GroupID, *gateway.Client])
+	gateways.Put(1, gateway.NewClient(gateway.Config{Group: 1}))
+	s := New(Config{Runtime: base.Runtime{Context: life}, Gateways: gateways, Peers: peer})
+	for range 2 {
+		if _, err := s.FetchChunks(t.Context(), 1, chunks.Query{}, 1); err == nil || peer.asked != 1 {
+			t.Fatalf("got %v after %d requests, want an error, and only the request before the stop", err, peer.asked)
+		}
+		stop()
+	}
+}
