@@ -133,3 +133,19 @@ func TestANewMirrorGetsTheSegments(t *testing.T) {
 	awaitEqualFiles(c, t, "b1", "b2", "b4")
 	readFrom(t, c.Brokers["b4"], "first").expect(0, 209)
 }
+
+func TestASurvivorKeepsTheMessagesThatOnlyItsLogHas(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	fill(bt.NewClient(t, c.Brokers["b1"]))
+	readFrom(t, c.Brokers["b1"], 199).expect(199, 199)
+	config := c.Configs["b1"]
+	config.Data = bt.CrashCopy(t, config.Data)
+	c.Stop(c.Names...)
+	bt.Must(t, os.RemoveAll(filepath.Join(config.Data, "streams"))) // No checkpoint has synced these files.
+	bt.Must(t, bt.OpenSurvivor(t, config.Data).Begin(""))
+	c.Configs["b1"] = config
+	c.Start("b1")
+	publish(bt.NewClient(t, c.Brokers["b1"]), 200, 209)
+	readFrom(t, c.Brokers["b1"], "first").expect(0, 209)
+}

@@ -3,9 +3,11 @@
 package survivor
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,8 +16,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -80,9 +84,10 @@ func Open(data, name string) (*Survivor, error) {
 func (s *Survivor) Close() error { return s.log.Close() }
 
 func (s *Survivor) readGroups() error {
-	state, _, err := lastState(s.log, entry.Topology, topology.New, topology.Restore, func(t *topology.State, index uint64, payload []byte) error {
-		return t.Apply(index, payload, new(topology.Effects))
-	})
+	state, from, err := raftgroup.Restore(s.log, entry.Topology, topology.New, topology.Restore)
+	if err == nil {
+		_, err = s.replay(entry.Topology, from.At, func(index uint64, payload []byte) error { return state.Apply(index, payload, new(topology.Effects)) })
+	}
 	if err != nil {
 		return err
 	}
@@ -110,24 +115,18 @@ func (s *Survivor) readGroups() error {
 	return nil
 }
 
-// lastState returns a group's state after applying all entries in the log, committed or not.
-func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error), apply func(T, uint64, []byte) error) (state T, last entry.Position, err error) {
-	state, from, err := raftgroup.Restore(l, g, fresh, read)
-	if err != nil {
-		return state, last, err
+// replay applies all of a group's entries after its checkpoint, committed or not. It returns the last position.
+func (s *Survivor) replay(g entry.GroupID, checkpoint entry.Position, apply func(index uint64, payload []byte) error) (entry.Position, error) {
+	_, last, _ := s.log.Bounds(g)
+	if last.Index <= checkpoint.Index {
+		return checkpoint, nil
 	}
-	_, last, _ = l.Bounds(g)
-	if last.Index <= from.At.Index {
-		return state, from.At, nil
-	}
-	err = l.ReadRange(g, from.At.Index+1, last.Index, func(e log.Entry) error {
-		payload := e.Payload
+	return last, s.log.ReadRange(g, checkpoint.Index+1, last.Index, func(e log.Entry) error {
 		if e.Kind != 0 { // Skip membership changes: the members are about to be replaced.
-			payload = nil
+			return apply(e.Index, nil)
 		}
-		return apply(state, e.Index, payload)
+		return apply(e.Index, e.Payload)
 	})
-	return state, last, err
 }
 
 // Begin turns the survivor into a new cluster of one broker, which others can join. The argument is
@@ -162,10 +161,30 @@ func (s *Survivor) Begin(backbone string) error {
 // takeOverGroup makes the local copy the only voter of a queue group. If there is no local copy, it
 // recreates the group's queues without messages.
 func (s *Survivor) takeOverGroup(id entry.GroupID) error {
-	apply := func(m *queue.Machine, index uint64, payload []byte) error {
-		return m.Apply(index, payload, new(queue.Effects))
+	state, from, err := raftgroup.Restore(s.log, id, queue.NewMachine, queue.Restore)
+	if err != nil {
+		return err
 	}
-	state, last, err := lastState(s.log, id, queue.NewMachine, queue.Restore, apply)
+	// The new checkpoint replaces the entries, so their messages must be in the streams' files first.
+	streams, err := streamfiles.Open(streamfiles.Config{Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
+		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {
+			return chunks.Run{}, errors.New("there is no other copy")
+		},
+	}, state.Streams())
+	if err != nil {
+		return err
+	}
+	defer streams.Close()
+	apply := func(index uint64, payload []byte) error {
+		var fx queue.Effects
+		err := state.Apply(index, payload, &fx)
+		streams.Apply(fx.Streams)
+		return err
+	}
+	last, err := s.replay(id, from.At, apply)
+	if err == nil {
+		err = streams.Sync()
+	}
 	if err != nil {
 		return err
 	}
@@ -180,7 +199,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		// The new log starts there. Otherwise raft would wait until the log reaches that position.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
-		if err := apply(state, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
+		if err := apply(last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err
 		}
 	}
