@@ -8,5 +8,7 @@
 //     same group, and waits for the confirm;
 //   - each consumer receives each publisher's messages in order.
 //
+// A second test kills the brokers of a cluster under the publisher and the readers of streams.
+//
 // The package has only tests: `go test ./internal/systemtest/crashtest -rounds 100`.
 package crashtest
