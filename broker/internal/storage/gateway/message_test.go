@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -26,6 +27,8 @@ var (
 	oneDelivery     = []queue.Delivery{{Consumer: 2, Channel: 3, Queue: 4, Message: 5, Ref: entry.Ref{Index: 6, Offset: 7, Size: 8}, Deliveries: 9, Redelivered: true}}
 	someCounts      = QueueCounts{Ready: 1, Unacked: 2, Consumers: 3, Bytes: 4, Published: 5, Number: 6, Oldest: 7, QueueTraffic: QueueTraffic{8, 9, 10, 11, 12, 13, figures.Events{}}}
 	someFetch       = NewFetch(2, 3, []entry.Ref{{Index: 4, Offset: 5, Size: 6}})
+	someChunkFetch  = NewFetchChunks(2, 3, ChunkRequest{chunks.Query{Queue: 4, Offset: 5, Time: 6, Hint: someRun.Place, MaxBytes: 7}, 8, true})
+	someRun         = chunks.Run{Place: chunks.Place{Segment: 9, Slot: 10, Position: 11}, Data: someBytes, End: 12}
 	someCopyRequest = CopyRequest{Seq: 1, Index: 4, Selected: topology.Selection{Vhost: "/", Queue: "q"}}
 	someCopy        = NewCopy(2, 3, someCopyRequest)
 )
@@ -85,6 +88,10 @@ var examples = map[string]*Message{
 	"count-reply":          NewCountReply(fromRelease020(NewCount(2)), func(entry.QueueID) QueueCounts { return someCounts }, nil),
 	"fetch":                someFetch,
 	"fetched":              NewPiece(someFetch, 7, 0, someBytes),
+	"fetch-chunks":         someChunkFetch,
+	"fetched-chunks":       NewRunPiece(someChunkFetch, someRun, 0, 2),
+	"stream":               NewStream(2, "n"),
+	"stream-reply":         NewStreamReply(queue.StreamInfo{First: 1, Next: 2, LastChunk: 3, Newest: 4, Bytes: 5, Segments: 6, Offset: 7, Sequence: 8, HasSequence: true}),
 	"fetched-gone":         NewFailedPiece(someFetch, log.ErrNotFound),
 	"copy":                 someCopy,
 	"copy-part":            NewCopy(2, 3, CopyRequest{Seq: 1, Part: BacklogPart{[]entry.QueueID{5, 6}, true}}),
@@ -209,6 +216,8 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(hasSomeCounts(examples["count-reply"])), "true")
 	expect(fmt.Sprintln(examples["fetch"].Refs()), "[{4 5 6}] true")
 	expect(fmt.Sprintln(examples["fetched"].Piece()), "7 0 [1 2]")
+	expect(fmt.Sprintln(examples["fetch-chunks"].ChunkRequest()), "{{4 5 6 {9 10 11} 7} 8 true} true")
+	expect(fmt.Sprintln(examples["fetched-chunks"].Run(someBytes)), "{{9 10 11} [1 2] 12}")
 	expect(fmt.Sprintln(examples["fetched-gone"].Err() == ErrNoMessage), "true")
 	expect(fmt.Sprintln(examples["copy"].CopyRequest()), fmt.Sprint(someCopyRequest))
 	expect(fmt.Sprintln(examples["copy-part"].CopyRequest().Part), "{[5 6] true}")
