@@ -128,6 +128,9 @@ func TestDamageThatNobodyReadsIsRepairedWithinAWeek(t *testing.T) {
 func (b *broker) catchUp(checkpoint Streams) {
 	b.t.Helper()
 	testsupport.Must(b.t, b.CatchUp(checkpoint, 1))
+	if len(b.mu.unsynced) > 0 {
+		b.t.Errorf("CatchUp has not synced %v, although the checkpoint will rely on them", b.mu.unsynced)
+	}
 	b.list = chunks.Stream{Segments: slices.Clone(checkpoint[stream].Segments), Next: checkpoint[stream].Next}
 	b.Reset(checkpoint)
 	testsupport.Must(b.t, b.Flush())
