@@ -234,6 +234,7 @@ func (p *simProcess) openGroup(id entry.GroupID, log stores) error {
 	if err != nil {
 		return err
 	}
+	streams := p.openStreams(id, machine)
 	l := b.newGroupLoop(id, p.loopConfig(id))
 	p.drive(l)
 	node, keep, err := b.openRaft(l, id, log, from)
@@ -242,7 +243,7 @@ func (p *simProcess) openGroup(id entry.GroupID, log stores) error {
 	}
 	p.bodies[id] = &simBodies{process: p, group: id, ring: node.Ring()}
 	b.config.Clock = p.wallClock(id)
-	g := b.addGroup(queuegroup.Config{ID: id, Loop: l, State: machine, Node: node, Checkpoints: keep, Bodies: p.bodies[id]})
+	g := b.addGroup(queuegroup.Config{ID: id, Loop: l, State: machine, Node: node, Checkpoints: keep, Streams: streams, Bodies: p.bodies[id]})
 	b.config.Clock = time.Now // The in-memory group uses the plain clock, because no other broker shares that group.
 	p.groups[id] = g
 	l.SetMachine(&simMachine{Group: g, p: p, model: p.s.model.groups[id]})
@@ -376,6 +377,9 @@ func (m *simMachine) Apply(term, index uint64, payload []byte) error {
 		return err
 	}
 	m.model.applied(m.p, m.Group, index)
+	if f := m.p.s.applied; f != nil {
+		f(m.State())
+	}
 	return nil
 }
 

@@ -212,6 +212,7 @@ func (p *simProcess) die() {
 	}
 	clear(p.files)
 	p.broker.life.Cancel()
+	p.closeStreams()
 	for _, l := range p.loops {
 		l.Abandon()
 	}

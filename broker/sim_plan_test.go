@@ -49,6 +49,8 @@ type simPlan struct {
 	length  int // the first queue's length limit; 0 for none
 	// priorities is the maximum priority of the first two queues; 0 for none.
 	priorities int
+	// streams gives the groups real files for streams.
+	streams bool
 	// keyed orders all queues by key.
 	keyed bool
 	// single gives the second queue a single active consumer.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 var (
@@ -78,6 +79,7 @@ var (
 //	sim_device_test.go    runs in which MQTT devices use the real servers
 //	sim_history_test.go   runs in which queues are bound to a recent-history exchange
 //	sim_power_test.go     runs in which a standalone broker loses its power
+//	sim_stream_test.go    runs with streams; sim_stream_files_test.go has their files
 //	sim_run_test.go       the tests
 type simulation struct {
 	t      testing.TB
@@ -97,6 +99,7 @@ type simulation struct {
 	queues       []entry.QueueID
 	declared     map[entry.QueueID]entry.GroupID // the group in which each queue was declared
 	shovels      *simShovels                     // nil in runs without shovels
+	applied      func(*queue.Machine)            // if set, it sees each broker's state after each entry
 	processor    simProcessor
 	posted       simPosts
 	// calm is true once no more faults are injected. ending is true once clients
@@ -129,6 +132,7 @@ type simCounts struct {
 	answers, leased                                                                              int // answers to questions; questions that met a read lease
 	quiescent                                                                                    int // ticks that loops skipped
 	lostEarly                                                                                    int // entries that were applied before their fsync, and then lost
+	tornFiles, flipped                                                                           int // damage to the files of streams
 }
 
 // simStart is the instant at which virtual time begins, as in every bubble.

@@ -1,0 +1,114 @@
+package broker
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// withFiles lets the driver use real files. All other goroutines block first, because a system call would
+// otherwise let them run at a moment that the seed doesn't decide.
+func (s *simulation) withFiles(f func() error) {
+	var err error
+	s.processor.without(func() {
+		synctest.Wait()
+		err = f()
+	})
+	if err != nil {
+		s.fatalf("using the files of the streams: %v", err)
+	}
+}
+
+// openStreams opens the files of a group's streams, after it has damaged them as a power cut may. It returns
+// nil in a run without streams.
+func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (files *streamfiles.Copy) {
+	s, b := p.s, p.broker
+	if !s.plan.streams {
+		return nil
+	}
+	if _, staggered := b.bodies.Peers.(simStaggered); !staggered {
+		b.bodies.Peers = simStaggered{b.bodies.Peers}
+	}
+	s.withFiles(func() (err error) {
+		if err = p.damageStreams(id, checkpoint.Streams()); err == nil {
+			config := streamfiles.Config{Data: p.of.data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail}
+			files, err = streamfiles.Open(config, checkpoint.Streams())
+		}
+		return err
+	})
+	return files
+}
+
+// simStaggered delays each request for chunks and each answer a little. So goroutines that have used files at
+// the same virtual time send in the same order in every run.
+type simStaggered struct{ bodies.Peers }
+
+func (p simStaggered) SendTo(to string, direction byte, m *gateway.Message) bool {
+	pass(1 + time.Duration(hashOf(fmt.Append(nil, to, m.Call))%50_000))
+	return p.Peers.SendTo(to, direction, m)
+}
+
+// streamFiles returns the paths of all files of a group's streams, in order.
+func (b *simBroker) streamFiles(id entry.GroupID) []string {
+	paths, _ := filepath.Glob(filepath.Join(streamfiles.Directory(b.data, id), "*", "*"))
+	return paths
+}
+
+// damageStreams drops or overwrites bytes that the checkpoint doesn't list, since only those may be unsynced.
+// The first broker's disk also flips bits in the others.
+func (p *simProcess) damageStreams(id entry.GroupID, listed streamfiles.Streams) error {
+	s, synced := p.s, make(map[string]int)
+	for q, stream := range listed {
+		for _, g := range stream.Segments {
+			path := filepath.Join(streamfiles.Directory(p.of.data, id), fmt.Sprintf("%016x/%020d", uint64(q), g.First))
+			synced[path+".segment"], synced[path+".index"] = int(g.Bytes), int(g.Chunks)*24
+		}
+	}
+	for _, path := range p.of.streamFiles(id) {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		switch safe := synced[path]; {
+		case safe < len(content):
+			s.counts.tornFiles++
+			content = append(content[:safe+s.random.IntN(len(content)-safe)], bytes.Repeat([]byte{0x50}, s.random.IntN(100))...)
+		case p.of == s.brokers[0] && filepath.Ext(path) == ".segment" && len(content) > 0 && s.chance(8):
+			s.counts.flipped++
+			content[s.random.IntN(len(content))] ^= 1 << s.random.IntN(8)
+		default:
+			continue
+		}
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// closeStreams ends the reads and repairs of a process that has died. The driver must not wait for that.
+func (p *simProcess) closeStreams() {
+	for _, g := range p.groups {
+		if files := g.Streams(); files != nil {
+			go files.Close()
+		}
+	}
+}
+
+// LoopEnded waits for the streams' writer on another goroutine, because the driver must not block.
+func (m *simMachine) LoopEnded(err error) {
+	if m.Streams() == nil {
+		m.Group.LoopEnded(err)
+	} else {
+		go m.Group.LoopEnded(err)
+	}
+}
