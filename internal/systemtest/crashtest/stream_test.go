@@ -54,7 +54,9 @@ func TestStreamsSurviveKills(t *testing.T) {
 	defer func() { stopReading(); readers.Wait(); publisher.Wait() }()
 	defer stopPublishing()
 	for i, b := range c.Brokers {
-		readers.Go(func() { retry(reading, c.Brokers[i:i+1], func(ch *amqp.Channel) error { return r.read(ch, i, b.Name) }) })
+		readers.Go(func() {
+			retry(reading, c.Brokers[i:i+1], func(ch *amqp.Channel) error { return r.read(ch, i, b.Name) })
+		})
 	}
 	publisher.Go(func() { retry(publishing, c.Brokers, r.publish) })
 	for round := range streamRounds() {
