@@ -24,6 +24,7 @@ var ours = []string{""}
 var brokerRooms = []string{
 	"broker", "queue", "log", "replicate", "elect",
 	"internal/model/topology", "internal/backbone", "internal/model/entry", "internal/model/backupfile",
+	"internal/streamfiles",
 }
 
 var arrows = []forbidden{
