@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -108,7 +109,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return m.create(ordinal, q, op, fx)
 	case Adopt:
 		return m.adopt(ordinal, q, op, fx)
-	case Append, StoreOffset:
+	case Append, StoreOffset, RestoreStream:
 		m.applyToStream(ordinal, q, op, fx)
 		return nil
 	}
@@ -212,6 +213,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			if missing++; missing == op.Queues() {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 			}
+		case q.hasTracked(op):
+			fx.Duplicates++
 		case q.deduplicates(op) && m.isDuplicate(q, op):
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
 		case q.settings.Refuses() && q.full(m.enqueuedBodySize(op)):
@@ -221,6 +224,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		case op.Sequence > 0 && q.hadPublish(op):
 			fx.Duplicates++
 		default:
+			m.track(q, op)
 			if m.put(q, op, 0, fx); q.deduplicates(op) {
 				m.rememberKeys(q, op, fx)
 			}
@@ -390,10 +394,13 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 	m.remove(q, 0, math.MaxUint64, fx)
 	q.messages.clear()
 	q.expirations, q.bodySizes = nil, nil
-	m.streamRuns -= q.received.countRuns()
+	m.countStreams(q, -1)
 	delete(m.queues, q.id)
 	m.lastUsed = nil
 	fx.Deleted = append(fx.Deleted, q.id)
+	if q.stream != nil {
+		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id})
+	}
 }
 
 // hasOtherThan reports whether the queue has a message outside the given ranges. It sorts the ranges

@@ -1,6 +1,9 @@
 package queue
 
 import (
+	"bytes"
+	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -57,18 +60,18 @@ type namedNumber struct {
 	used  uint64 // the index of the entry that set the value
 }
 
-// set forgets the least recently set name if there are too many, which costs O(names).
+// set first forgets the least recently set tenth of the names, if there is no room. That costs
+// O(names × log names). A search for only the oldest name would let a client with many names stall the group.
 func (n namedNumbers) set(name []byte, number namedNumber) {
-	if n[string(name)] = number; len(n) <= maxStreamNames {
-		return
-	}
-	oldest, used := "", uint64(math.MaxUint64)
-	for other, o := range n {
-		if other != string(name) && (o.used < used || o.used == used && other < oldest) {
-			oldest, used = other, o.used
+	if _, known := n[string(name)]; !known && len(n) >= maxStreamNames {
+		byAge := slices.SortedFunc(maps.Keys(n), func(a, b string) int {
+			return cmp.Or(cmp.Compare(n[a].used, n[b].used), cmp.Compare(a, b))
+		})
+		for _, old := range byAge[:maxStreamNames/10] {
+			delete(n, old)
 		}
 	}
-	delete(n, oldest)
+	n[string(name)] = number
 }
 
 // initStream prepares a queue whose settings are known.
@@ -107,6 +110,9 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Sections: content.Sections, Body: content.Body}
 	m.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
 		with := convert.AppendAMQP10(dst, &message)
+		if !bytes.Contains(message.Properties, []byte(convert.FilterKey)) { // This is far cheaper than parsing.
+			return with, nil
+		}
 		if value, ok := convert.FilterValue(with[len(dst):]); ok {
 			return with, value
 		}
@@ -114,13 +120,15 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	}, int(q.settings.Stream.FilterBytes))
 }
 
-// applyToStream applies an op Append or StoreOffset. The queue may be nil.
+// applyToStream applies an op Append, StoreOffset or RestoreStream. The queue may be nil.
 func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects) {
 	switch {
 	case q == nil || q.stream == nil:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	case op.Kind == Append:
 		m.applyAppend(q, op, fx)
+	case op.Kind == RestoreStream:
+		m.applyStreamPart(ordinal, q, op, fx)
 	default:
 		q.stream.offsets.set(op.name, namedNumber{op.Number, m.applied})
 	}
@@ -153,20 +161,32 @@ func (m *Machine) sealAll(fx *Effects) {
 	m.unsealed = m.unsealed[:0]
 }
 
-// seal gives a stream's open chunk its offsets and its place.
+// seal gives a stream's open chunk its offsets and its time.
 func (m *Machine) seal(q *queueState, fx *Effects) {
-	s, now := q.stream, m.now/int64(time.Millisecond)
-	if s.open.Empty() {
-		return
+	if s := q.stream; !s.open.Empty() {
+		// A restored chunk may be newer than the group's clock, and the search by time needs times that never fall.
+		m.place(q, s.open.Seal(s.Next, max(m.now/int64(time.Millisecond), s.newest())), fx)
 	}
-	to := chunks.Segment{First: s.Next, Oldest: now}
+}
+
+// newest returns the time of the newest chunk in milliseconds, or 0 if there is none.
+func (s *streamState) newest() int64 {
+	if len(s.Segments) == 0 {
+		return 0
+	}
+	return s.Segments[len(s.Segments)-1].Newest
+}
+
+// place adds a chunk to the last segment, or to a new one.
+func (m *Machine) place(q *queueState, c chunks.Chunk, fx *Effects) {
+	s, limits := q.stream, q.settings.Stream
+	to := chunks.Segment{First: s.Next, Oldest: c.Time()}
 	if n := len(s.Segments); n > 0 {
-		if last := s.Segments[n-1]; last.Bytes < q.settings.Stream.SegmentBytes && m.now < q.settings.Stream.expiry(last.Oldest) {
+		if last := s.Segments[n-1]; last.Bytes < limits.SegmentBytes && c.Time()*int64(time.Millisecond) < limits.expiry(last.Oldest) {
 			to = last
 		}
 	}
-	c := s.open.Seal(s.Next, now)
-	to.Next, to.Newest, to.Chunks, to.Bytes = c.Next(), now, to.Chunks+1, to.Bytes+uint64(len(c))
+	to.Next, to.Newest, to.Chunks, to.Bytes = c.Next(), c.Time(), to.Chunks+1, to.Bytes+uint64(len(c))
 	s.Put(to)
 	s.bytes, s.lastChunk = s.bytes+uint64(len(c)), c.First()
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Chunk: c, Segment: to})

@@ -76,6 +76,9 @@ type Group interface {
 	// Reclaim takes back the credit of a consumer that pulls. With drain, the consumer first gets what it can have now.
 	// No delivery follows the callback until the next Credit.
 	Reclaim(id queue.ConsumerID, drain bool, done func())
+	// TakeTurns and EndTurn serve the single active consumers of streams: see gateway.Client.TakeTurns.
+	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool))
+	EndTurn(id queue.ConsumerID)
 	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller
@@ -116,6 +119,8 @@ type StreamReader interface {
 	Await(ctx context.Context) error
 	// Read returns the next chunks, or none if it would have to wait. An error means that they are lost.
 	Read(ctx context.Context, buffer []byte) ([]byte, error)
+	// End returns an offset that the stream had reached at the last Read.
+	End() uint64
 	// Rewind makes the reader continue with the chunk that has the offset.
 	Rewind(offset uint64)
 }

@@ -43,13 +43,19 @@ type Client struct {
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
 	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
-	// names of such a client, so they are not stored with its messages.
+	// names of such a client, so they are not stored with its messages, and its queues track them:
+	// see queue.AppendTracked.
 	ClientID string
+	// MostlyIdle says that such clients are many and get little output, so the writer ends its goroutine meanwhile.
+	MostlyIdle bool
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
+	// Essential exempts a connection of the broker itself from the broker's limit on connections too. A will
+	// is due even at that limit.
+	Essential bool
 }
 
 // ConnectionName returns a connection's name in RabbitMQ's format.
@@ -71,7 +77,9 @@ type Connection struct {
 	heartbeat    time.Duration
 	hearsCancels bool
 	wholeBodies  bool
+	mostlyIdle   bool
 	inProcess    bool
+	essential    bool
 	link         bool // the client is a link: see entry.LinkProperty
 	localLink    bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
@@ -104,6 +112,7 @@ type Connection struct {
 	// streamReads has an element for each consumer that holds chunks. It is nil until a consumer reads a stream.
 	streamReads chan struct{}
 
+	settled         uint64 // see SetSettled
 	linkProperties  []byte // reused by withoutLinkProducer
 	delayProperties []byte // see takeDelay
 	withSections    []byte // reused by SetPropertiesWith
@@ -147,7 +156,8 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{
 		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
+		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
+		mostlyIdle: client.MostlyIdle, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {
@@ -185,8 +195,11 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	}
 	c.log.Info("connection opened", "user", c.user, "vhost", c.vhost, "client", name)
 	ctx, c.cancelRequests = context.WithCancel(ctx)
-	c.writing.Add(1)
-	go newWriter(ctx, c).run()
+	w := newWriter(ctx, c)
+	if c.mostlyIdle {
+		c.outbox.started, c.outbox.restart = c.started, func() { c.writing.Go(w.run) }
+	}
+	c.writing.Go(w.run)
 	c.watchExpiry()
 	return ctx
 }

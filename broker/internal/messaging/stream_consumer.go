@@ -27,6 +27,8 @@ type StreamSpec struct {
 	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
 	Filter chunks.Filter
 	Credit int // how many chunks the consumer may get: see Channel.Credit
+	// End gets an offset that the stream has reached, before each batch of deliveries.
+	End *atomic.Uint64
 }
 
 // streamConsumer is the extra state of a stream's consumer.
@@ -36,6 +38,7 @@ type streamConsumer struct {
 	pump    *pump                    // the first one; a consumer that pulls keeps it across its goroutines
 	chunks  bool                     // each delivery is a chunk, not a message
 	start   *queueargs.StreamStart
+	reached *atomic.Uint64 // StreamSpec.End; nil for messages
 	marks   *marks
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
@@ -78,7 +81,7 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
 	}
 	r := &streamConsumer{
-		filter: spec.Filter, selects: m.Selects, chunks: m.Stream != nil, start: spec.Start,
+		filter: spec.Filter, selects: m.Selects, chunks: m.Stream != nil, start: spec.Start, reached: spec.End,
 		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
 	}
 	if !r.chunks {

@@ -83,8 +83,10 @@ func (p *pump) endRead(at *cursor) {
 		select {
 		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
 			r.batch, at = nil, nil
-		case <-r.context.Done():
-			at = nil
+		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
+			if at = nil; c.outbox.awaitQueued() && p.channel.link == nil { // Those of a link may still be held back.
+				r.batch = nil
+			}
 		case <-heldBack:
 			size := cap(at.buffer)
 			for _, m := range at.unpacked {
@@ -112,7 +114,9 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		if len(run) == 0 {
 			return nil, err
 		}
-		at.buffer, at.chunks = run, run
+		if at.buffer, at.chunks = run, run; p.stream.reached != nil {
+			p.stream.reached.Store(p.reader.End())
+		}
 	}
 	at.batch, at.deliveries = at.batch[:0], at.deliveries[:0]
 	p.collect(at, int(min(p.stream.credit.Load(), maxStreamBatch)))
@@ -130,7 +134,7 @@ func (p *pump) collect(at *cursor, n int) {
 		at.deliveries = append(at.deliveries, delivery{to: p.consumer, message: entry.MessageID(offset), ref: ref, remaining: records})
 		at.batch = append(at.batch, stored)
 	}
-	for len(at.batch) < n {
+	for unpacked := false; len(at.batch) < n; {
 		switch {
 		case p.stream.marks.isDue(p.offset):
 			add(p.stream.marks.take(p.queue.ID, p.offset), p.offset, 0)
@@ -143,15 +147,15 @@ func (p *pump) collect(at *cursor, n int) {
 				at.next = at.end // A batch that can't be unpacked has only one message.
 			}
 			p.offset = max(p.offset, at.next)
+		case unpacked && len(at.batch) > 0: // This bounds the memory of unpacked entries.
+			return
 		case len(at.entries) > 0:
 			var e chunks.Entry
 			e, at.entries, _ = chunks.CutEntry(at.entries)
 			if at.end = at.next + uint64(e.Records()); at.end > p.offset {
 				at.unpacked = e.Messages(at.unpacked[:0])
 				at.messages = at.unpacked
-				if len(at.messages) > 1 {
-					n = min(n, len(at.batch)+len(at.messages)) // This bounds the memory of unpacked batches.
-				}
+				unpacked = e.Compressed()
 			} else {
 				at.next = at.end
 			}

@@ -10,8 +10,10 @@ import (
 // is kept in a section of its own, which older releases skip. Within the content, those releases would restore
 // such a part and send it to consumers.
 
-// hidden holds the hidden parts of a message, or the payloads of their sections. The index is the kind minus kindBCC.
-type hidden [kindAMQP10 - kindBCC + 1][]byte
+// hidden holds the hidden parts of a message, or the payloads of their sections.
+type hidden [len(hiddenKinds)][]byte
+
+var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 
 // cutHidden removes the hidden parts from the message's content, and returns them.
 func (m *Message) cutHidden() (parts hidden, found bool) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -15,10 +16,13 @@ import (
 type Reader struct {
 	Head     Head
 	Topology *topology.State
+	Devices  map[string]Devices // by vhost
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
 	hidden   hidden // the hidden parts of the unread messages, if any
+	atStream bool   // more parts of streams may follow
+	stream   []byte // the unread part of a stream, if any
 	counts   counts
 	err      error // once set, Next keeps returning this error
 }
@@ -27,7 +31,7 @@ type Reader struct {
 //
 // Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
 func NewReader(r io.Reader) (*Reader, error) {
-	b := &Reader{sections: sectionReader{r: r}}
+	b := &Reader{sections: sectionReader{r: r}, Devices: make(map[string]Devices)}
 	if err := b.sections.begin(); err != nil {
 		return nil, err
 	}
@@ -51,7 +55,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if b.Topology, err = topology.Restore(&state); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	b.take(k, payload)
+	b.begin(k, payload)
 	return b, nil
 }
 
@@ -83,11 +87,16 @@ func (r *Reader) Next(m *Message) error {
 }
 
 // next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
-// above, but stores any hidden parts that they contain.
+// above, but stores any hidden parts and devices that they contain.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
-		if k <= kindAMQP10 {
-			r.hidden[k-kindBCC] = bytes.Clone(payload)
+		switch k {
+		case kindBCC, kindAMQP10:
+			r.hidden[slices.Index(hiddenKinds[:], k)] = bytes.Clone(payload)
+		case kindDevices:
+			if err := r.takeDevices(payload); err != nil {
+				return 0, nil, err
+			}
 		}
 		k, payload, err = r.sections.next()
 	}

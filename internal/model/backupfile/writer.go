@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -31,16 +32,20 @@ type Head struct {
 }
 
 // version returns the oldest format version that can hold the backup. An older release must refuse a
-// backup with delayed messages, because that release would deliver them early.
-func (h *Head) version() byte {
-	if h.Delayed > 0 || h.Returned > 0 {
+// backup with delayed messages, because that release would deliver them early. It must
+// also refuse a backup with a stream, even an empty one.
+func (h *Head) version(state *topology.State) byte {
+	if slices.ContainsFunc(state.UnsortedQueues(), (*topology.Queue).IsStream) {
 		return backupVersion
+	}
+	if h.Delayed > 0 || h.Returned > 0 {
+		return 2
 	}
 	return 1
 }
 
-// Writer writes a backup. Call NewWriter, then the method Messages any number of times, and finally
-// either End or Break.
+// Writer writes a backup. Call NewWriter, then Devices, then the method Messages any number of times, and
+// finally either End or Break.
 type Writer struct {
 	sections sectionWriter
 	counts   counts
@@ -61,19 +66,23 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 		return nil, err
 	}
 	b := &Writer{sections: sectionWriter{w: w}}
-	b.sections.begin(head.version())
+	b.sections.begin(head.version(state))
 	if err := b.sections.write(kindHead, text); err != nil {
 		return nil, err
 	}
-	pieces := &pieceWriter{sections: &b.sections}
+	pieces := &pieceWriter{sections: &b.sections, kind: kindTopology}
 	if err := state.Checkpoint(pieces); err != nil {
 		return nil, err
 	}
 	return b, pieces.flush()
 }
 
-// Messages writes the next encoded messages of one group.
+// Messages writes the next encoded messages of one group, or a part of a stream. The parts of all streams
+// must come before the first message.
 func (w *Writer) Messages(encoded []byte) error {
+	if IsStreamPart(encoded) {
+		return w.sections.write(kindStream, encoded[len(streamMark):])
+	}
 	var m Message
 	hasHidden := false
 	for rest := encoded; len(rest) > 0; {
@@ -93,7 +102,7 @@ func (w *Writer) Messages(encoded []byte) error {
 		if payload == nil {
 			continue
 		}
-		if err := w.sections.write(kindBCC+kind(i), payload); err != nil {
+		if err := w.sections.write(hiddenKinds[i], payload); err != nil {
 			return err
 		}
 	}
@@ -108,9 +117,10 @@ func (w *Writer) End() error {
 // Break ends the backup as failed and records the reason.
 func (w *Writer) Break(why error) { _ = w.sections.write(kindBroken, []byte(why.Error())) }
 
-// pieceWriter splits the topology into sections.
+// pieceWriter collects bytes into sections of one kind. It never splits the bytes of one Write.
 type pieceWriter struct {
 	sections *sectionWriter
+	kind     kind
 	piece    []byte
 }
 
@@ -122,7 +132,7 @@ func (p *pieceWriter) Write(b []byte) (int, error) {
 }
 
 func (p *pieceWriter) flush() error {
-	err := p.sections.write(kindTopology, p.piece)
+	err := p.sections.write(p.kind, p.piece)
 	p.piece = p.piece[:0]
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"encoding/binary"
 	"io"
+	"iter"
 )
 
 const (
@@ -48,6 +49,9 @@ func (e Entry) Records() uint32 {
 	return uint32(binary.BigEndian.Uint16(e[1:]))
 }
 
+// Compressed reports whether the entry's messages may need much more memory than the entry.
+func (e Entry) Compressed() bool { return e[0]&batchFlag != 0 && e[0]>>4&7 != uncompressed }
+
 // Messages appends the entry's messages. If it can't unpack a batch, it appends the batch's bytes as
 // one message, so that a reader still gets them.
 func (e Entry) Messages(dst [][]byte) [][]byte {
@@ -63,6 +67,35 @@ func (e Entry) Messages(dst [][]byte) [][]byte {
 		messages, rest = append(messages, inner[4:]), after
 	}
 	return messages
+}
+
+// Messages yields the chunk's messages with their offsets, from the given offset on. See Entry.Messages.
+func (c Chunk) Messages(from uint64) iter.Seq2[uint64, []byte] {
+	return func(yield func(uint64, []byte) bool) {
+		var messages [][]byte
+		offset := c.First()
+		for e, rest, ok := CutEntry(c.Entries()); ok; e, rest, ok = CutEntry(rest) {
+			if offset+uint64(e.Records()) > from {
+				messages = e.Messages(messages[:0])
+				for i, m := range messages {
+					if at := offset + uint64(i); at >= from && !yield(at, m) {
+						return
+					}
+				}
+			}
+			offset += uint64(e.Records())
+		}
+	}
+}
+
+// wellFormed reports whether the chunk consists of whole entries with as many messages as its header says.
+func (c Chunk) wellFormed() bool {
+	var records uint64
+	e, rest, ok := CutEntry(c.Entries())
+	for ; ok; e, rest, ok = CutEntry(rest) {
+		records += uint64(e.Records())
+	}
+	return len(rest) == 0 && records > 0 && records == uint64(c.Records())
 }
 
 // unpacked returns a batch's bytes without compression, or nil.

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -24,6 +25,7 @@ type plan struct {
 	users       []topology.User
 	permissions []topology.Permission
 	rules       rules
+	devices     map[string]backupfile.Devices // by vhost
 	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
 	// has no guest, but has another user that can manage users.
 	dropsGuest bool
@@ -210,11 +212,14 @@ func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Conte
 	return context.Cause(ctx)
 }
 
-// findMessages records a conflict for each existing queue that is not empty.
+func compareNames(a, b *topology.Queue) int {
+	return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name)
+}
+
+// findMessages records a conflict for each existing queue that is not empty. For streams, see findUsedStreams.
 func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	var mu sync.Mutex
-	there := slices.Collect(maps.Values(p.existing))
-	slices.SortFunc(there, func(a, b *topology.Queue) int { return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name) })
+	there := slices.SortedFunc(maps.Values(p.existing), compareNames)
 	found := make(map[*topology.Queue]uint64)
 	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := s.CallContext(ctx)
@@ -229,7 +234,7 @@ func (s *Store) findMessages(ctx context.Context, p *plan) error {
 		return nil
 	})
 	for _, q := range there {
-		if n := found[q]; n > 0 {
+		if n := found[q]; n > 0 && !q.IsStream() {
 			p.conflict("queue %q in vhost %q has %d messages", q.Name, q.Vhost, n)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -279,6 +280,7 @@ func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) err
 		defer context.AfterFunc(ctx, func() { a.conn.GiveUp(ctx.Err()) })()
 		// A will of QoS 2 has a producer, so that a second attempt adds no copy.
 		if err := publishOn(a.channel, exchange, appendKey(nil, m.topic), m.encodeProperties(m.uid, min(m.uid, 1)), m.payload); err != nil {
+			s.dropped[figures.MQTTWillRefused].Add(1)
 			s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
 		} else if !a.conn.AwaitStored() {
 			return errNotStored
@@ -313,14 +315,17 @@ func (s *Server) discard(ctx context.Context, vhost string, queues []*topology.Q
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
 	for i, q := range queues {
-		// A shared queue with a consumer has just got a new member.
-		if _, err := s.Store.DeleteQueue(ctx, q, i >= own, false); err != nil && !errors.As(err, new(*amqp.Error)) {
+		// A shared queue with a consumer has just got a new member. A queue that is gone already causes no error.
+		_, err := s.Store.DeleteQueue(ctx, q, i >= own, false)
+		if e, is := errors.AsType[*amqp.Error](err); err != nil && (!is || e.Text != topology.QueueInUse(vhost, q.Name).Text) {
 			return err
 		}
 	}
 	return nil
 }
 
+// hasMember reports whether a session has a shared subscription. It stops at the first one, so only the end of
+// the last member looks at all sessions.
 func hasMember(d *devices.State, shared *subscription) bool {
 	filter := varint.AppendBytes(nil, shared.Filter)
 	for s := range d.Sessions() {

@@ -38,6 +38,9 @@ func (s *Source) StreamReader(g entry.GroupID, q entry.QueueID, offset uint64, s
 	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes}}
 }
 
+// End returns an offset that the stream had reached at the last Read.
+func (r *StreamReader) End() uint64 { return r.end }
+
 // Rewind makes the reader continue with the chunk that has the offset.
 func (r *StreamReader) Rewind(offset uint64) { r.query.Offset, r.query.Hint = offset, chunks.Place{} }
 
@@ -144,6 +147,9 @@ func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Quer
 	failure := errors.New("no other copy can be reached")
 	if s.Peers == nil {
 		return chunks.Run{}, failure
+	}
+	if err := s.Context.Err(); err != nil { // A stopping broker waits for a catch-up to end.
+		return chunks.Run{}, err
 	}
 	for attempt := range len(s.Peers.ReachableCopies(g)) {
 		from := s.chooseBroker(g, attempt)

@@ -73,6 +73,11 @@ const (
 
 	// From a Client to a Server, from format level 4 on.
 	MsgStream
+
+	// Between a Client and a Server, from format level 4 on.
+	MsgTurn
+
+	// From a Client to a Server, from format level 4 on.
 	MsgReclaim
 	msgEnd
 )
