@@ -31,6 +31,7 @@
 //	acks wait for each other                        client_acks.go: Client.hold
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
+//	a consumer that pulls gives its credit back     client_credit.go: Client.Reclaim
 //	a stream's consumers take turns                 turn.go: Client.TakeTurns
 //	a channel is closed                             client_consumers.go: Client.CloseChannel
 //	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled

@@ -51,6 +51,7 @@ var examples = map[string]*Message{
 	"reassigned":           NewReassigned(2, 3, someRanges),
 	"cancelled":            NewCancelled(2),
 	"turn":                 NewTurn(2, Turn{Name: "n", Partition: 3, Joined: 4, Active: true}),
+	"reclaim":              NewReclaim(2, true),
 	"reply":                NewReply(nil),
 	"reply-failed":         NewReply(errors.New("why")),
 	"reply-no-queue":       NewReply(queue.ErrNoQueue),
