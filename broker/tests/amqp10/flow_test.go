@@ -49,6 +49,21 @@ func TestADrainEndsWithTheCreditOrWithTheMessages(t *testing.T) {
 	}
 }
 
+func TestALinksCountMayWrapAround(t *testing.T) {
+	b, _, c := start(t)
+	s := dialRaw(t, b).begin(0, wide)
+	l, count := s.receiver("/queues/q", unsettled), uint32(0)
+	for range 4 {
+		s.credit(l, count, 1<<30-1, drain)
+		count += 1<<30 - 1
+		s.expectCredit(count, 0, true)
+	}
+	c.sendRange(c.sender("/queues/q"), 1, 9)
+	s.credit(l, count, 6, drain)
+	s.expectRange(1, 6)
+	s.expectCredit(2, 0, true)
+}
+
 func TestLoweredCreditLeavesTheMessagesToOthers(t *testing.T) {
 	b, old, c := start(t)
 	s := dialRaw(t, b).begin(0, wide)
@@ -236,7 +251,6 @@ func TestPresettledMessagesGetNoOutcome(t *testing.T) {
 	s.transfer(always, presettled, data("lost"))
 	s.expectError(wire.Detach, "resource-deleted")
 	s.transfer(sometimes, 0, data("lost"))
-	s.expectOutcomes(4, 1, wire.Released)
 	s.expectError(wire.Detach, "resource-deleted")
 	s.sync()
 }

@@ -61,7 +61,7 @@ func TestPublishersLearnTheFateOfEachMessage(t *testing.T) {
 		}
 	}
 	old.ExpectQueue("q", "m")
-	_, err := c.NewSender(c.context(), "/queues/none", nil)
+	_, err := c.NewSender(c.context(), "/queues/none", &azure.SenderOptions{SourceAddress: "me"})
 	expectCondition(t, err, azure.ErrCondNotFound)
 	c.sendRange(c.sender("/queues/q"), 1, 1)
 }

@@ -45,6 +45,7 @@ func (f *fault) encoded() []byte {
 // faultOf translates an error of package messaging.
 func faultOf(e *amqp.Error) *fault {
 	ends, condition := ofLink, "internal-error"
+	_, reason, _ := strings.Cut(e.Text, " - ")
 	switch e.Code {
 	case amqp.CodeNotFound:
 		condition = "not-found"
@@ -63,9 +64,8 @@ func faultOf(e *amqp.Error) *fault {
 	case amqp.CodeNotImplemented:
 		condition = "not-implemented"
 	case amqp.CodeConnectionForced:
-		ends, condition = ofConnection, "connection:forced"
+		ends, condition, reason = ofConnection, "connection:forced", "Connection forced: "+reason // Clients look for these words.
 	}
-	_, reason, _ := strings.Cut(e.Text, " - ")
 	return faultf(ends, condition, "%s", reason)
 }
 

@@ -170,8 +170,7 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	if bad != nil {
 		return l.reject(bad)
 	}
-	ofQueue := l.target != nil && l.target.isQueue
-	if err := l.BeginPublish(to.exchange, to.key, ofQueue || !l.delivery.answered); l.target == nil && hasCode(err, amqp.CodeNotFound) {
+	if err := l.BeginPublish(to.exchange, to.key, l.sendsToQueue() || !l.delivery.answered); l.target == nil && hasCode(err, amqp.CodeNotFound) {
 		return l.reject(l.conn.explain(err))
 	} else if hasCode(err, amqp.CodeNotFound) {
 		return faultf(ofLink, "resource-deleted", "%s", l.conn.explain(err).description)
@@ -191,11 +190,13 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	if err == nil && len(m.Body) > 0 {
 		err = l.AddBody(m.Body)
 	}
-	if err == nil && l.returned && ofQueue {
+	if err == nil && l.returned && l.sendsToQueue() {
 		return faultf(ofLink, "resource-deleted", "queue '%s' in vhost '%s' is deleted", l.target.key, l.conn.vhost)
 	}
 	return err
 }
+
+func (l *link) sendsToQueue() bool { return l.target != nil && l.target.isQueue }
 
 // addressOf returns where a message goes.
 func (l *link) addressOf(m *amqp10.Message) (to address, bad *fault) {
@@ -287,11 +288,15 @@ func (s sink) AppendNack(dst []byte, tag uint64) []byte {
 	return s.answer(dst, tag, false, amqp10.Rejected, why)
 }
 
-// AppendReturn releases the message that the reader is publishing.
+// AppendReturn releases the message that the reader is publishing. If the link's own queue is gone, the link's end
+// takes the place of that outcome, so that the client's send fails.
 func (s sink) AppendReturn(dst []byte, _ entry.Content) []byte {
 	s.returned = true
 	s.confirms.Lock()
 	tag := s.confirms.base + uint64(len(s.confirms.waiting))
 	s.confirms.Unlock()
-	return s.answer(dst, tag, false, amqp10.Released, nil)
+	if released := s.answer(dst, tag, false, amqp10.Released, nil); !s.sendsToQueue() {
+		return released
+	}
+	return dst
 }

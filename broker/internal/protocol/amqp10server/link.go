@@ -65,10 +65,7 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	source, target, mode := f[5].Encoded(), f[6].Encoded(), uint8(f[3].Or(modeMixed))
 	err := l.openChannel()
 	switch {
-	case err != nil && l.consumes:
-		source = nil
 	case err != nil:
-		target = nil
 	case l.consumes:
 		mode = modeUnsettled
 		if source, err = l.attachSource(ctx, f); l.settled {
@@ -76,6 +73,9 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 		}
 	default:
 		target, err = l.attachTarget(ctx, f)
+	}
+	if err != nil { // Some clients see a refusal only if both ends are missing.
+		source, target = nil, nil
 	}
 	b := s.frame(nil, amqp10.Attach).Text(name).Uint(l.handle).Bool(!l.consumes).Ubyte(mode).Ubyte(0).Encoded(source).Encoded(target).Null(2)
 	if l.consumes {
