@@ -159,5 +159,5 @@ func (c *Connection) SendInTurn(size int, encode Encode) {
 	o.mu.next.segments = append(o.mu.next.segments, segment{inTurn: encode})
 	o.mu.next.ends += 1 + size/endBytes
 	o.checkUncredited()
-	o.ready.Signal()
+	o.signal()
 }
