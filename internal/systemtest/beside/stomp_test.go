@@ -19,12 +19,12 @@ import (
 //go:embed testdata/stomp.txt
 var stompScripts string
 
-// startSTOMP starts a broker, and returns it with its addresses for STOMP and for Web STOMP.
-func startSTOMP(t *testing.T) (asked, []string) {
+// startSTOMP starts a broker, and returns it with its addresses for STOMP, for Web STOMP, and for MQTT if that is wanted.
+func startSTOMP(t *testing.T, withMQTT bool) (asked, []string) {
 	at, err := freeport.Addresses(2)
 	testsupport.Must(t, err)
 	var program launch.Program
-	config := launch.Config{Dir: t.TempDir(), HTTP: true}
+	config := launch.Config{Dir: t.TempDir(), HTTP: true, MQTT: withMQTT}
 	if *onRabbitMQ {
 		if program = peer.RabbitMQ(t); !onRabbitMQ4() {
 			t.Skip("the scripts hold the answers of RabbitMQ 4")
@@ -40,12 +40,12 @@ func startSTOMP(t *testing.T) (asked, []string) {
 	b, err := launch.Start(ctx, program, config)
 	testsupport.Must(t, err)
 	t.Cleanup(b.Kill)
-	return asked{t, b.HTTPURL(), b.URL()}, at
+	return asked{t, b.HTTPURL(), b.URL()}, append(at, b.Config.MQTTAddress())
 }
 
 // TestSTOMPSessions plays the scripts of testdata/stomp.txt, which explains their form.
 func TestSTOMPSessions(t *testing.T) {
-	a, at := startSTOMP(t)
+	a, at := startSTOMP(t, false)
 	a.expect("PUT", "vhosts/alone", "", 201, "")
 	a.become("PUT", "permissions/alone/guest", `{"configure":".*","write":".*","read":".*"}`, 204, "")
 	for _, script := range strings.Split(stompScripts, "\n\n")[1:] {
