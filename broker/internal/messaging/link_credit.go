@@ -147,8 +147,8 @@ func (c *Connection) ReadDuringAlarms(goesOn bool) {
 }
 
 // SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
-// may use what the Sink's AppendDelivery uses, and may call this package. The size is that of the memory which
-// encode keeps, in bytes; it counts as unread output. Safe from any goroutine.
+// may use what the Sink's AppendDelivery uses, and may call this package. The size gives the bytes that encode
+// keeps in memory; they count as unread output. Safe from any goroutine.
 func (c *Connection) SendInTurn(size int, encode Encode) {
 	o := &c.outbox
 	o.mu.Lock()

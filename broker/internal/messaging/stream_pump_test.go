@@ -42,7 +42,7 @@ func startPumpOf(t *testing.T, entries ...chunks.Entry) (*Connection, *streamCon
 	r.context, r.end = context.WithCancel(t.Context())
 	r.credit.Store(1000)
 	p := &pump{consumer: &consumer{channel: &Channel{conn: c}, stream: r}, reader: &oneChunk{chunk: b.Seal(0, 0)}}
-	go p.run(r.context)
+	go p.run(r.context, 0)
 	synctest.Wait()
 	return c, r
 }

@@ -35,6 +35,15 @@ func TestParseNamesEachWrongKeyAndNoPassword(t *testing.T) {
 	}
 }
 
+func TestTheAnonymousLoginOfAMQP10IgnoresMQTT(t *testing.T) {
+	for user, want := range map[string]Login{"u": {"u", "guest"}, "none": {}} {
+		config, err := Parse(map[string]string{"anonymous_login_user": user, "mqtt.default_user": "m", "mqtt.default_pass": "q"})
+		if err != nil || config.Anonymous != want {
+			t.Errorf("%s: got %v and %v, want %v", user, config.Anonymous, err, want)
+		}
+	}
+}
+
 func TestTheAnonymousLoginOfMQTT(t *testing.T) {
 	const user, pass = "anonymous_login_user", "anonymous_login_pass"
 	for _, c := range []struct {

@@ -39,10 +39,10 @@ func encode(b []byte, values ...any) []byte {
 		case []byte:
 			b = amqp10.AppendBinary(b, v)
 		case []any:
-			out, start := amqp10.Begin(b)
+			out, start := amqp10.BeginCompound(b)
 			b = amqp10.EndList(encode(out, v...), start, len(v))
 		case pairs:
-			out, start := amqp10.Begin(b)
+			out, start := amqp10.BeginCompound(b)
 			b = amqp10.EndMap(encode(out, v...), start, len(v)/2)
 		}
 	}

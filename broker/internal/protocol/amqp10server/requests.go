@@ -175,7 +175,7 @@ func (r *request) declareExchange(ctx context.Context, name string) error {
 	return r.finish(r.DeclareExchange(ctx, spec, func() {}))
 }
 
-// serveBindings serves the requests about bindings. The selector is that of a query or of a binding's location:
+// serveBindings serves the requests about bindings. The selector comes from a query or a binding's location:
 //
 //	src=EXCHANGE&dstq=QUEUE&key=KEY
 //	src=EXCHANGE;dste=EXCHANGE;key=KEY;args=DIGEST
