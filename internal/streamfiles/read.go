@@ -26,11 +26,16 @@ type Damage struct {
 	Position uint64 // in bytes
 	Err      error
 	segment  segmentKey
+	next     uint64
 }
 
 func (d *Damage) Error() string { return fmt.Sprintf("%s at byte %d: %v", d.File, d.Position, d.Err) }
 
 func (d *Damage) Unwrap() error { return d.Err }
+
+// NextOffset returns the first offset after the chunk that Read could not return. If the index is damaged
+// too, it returns the end of the segment.
+func (d *Damage) NextOffset() uint64 { return d.next }
 
 // Await waits until a stream has a message at the offset or later, or had one. It also waits for a stream
 // that the copy doesn't know, because the copy may lag.
@@ -113,17 +118,14 @@ func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chun
 	path := c.path(key) + indexSuffix
 	f, err := os.Open(path)
 	if err != nil {
-		return at, &Damage{path, 0, err, key}
+		return at, &Damage{path, 0, err, key, g.Next}
 	}
 	defer f.Close()
 	for low, high := uint64(0), g.Chunks; low < high; {
-		var r [recordSize]byte
 		slot := low + (high-low)/2
-		if _, err = f.ReadAt(r[:], int64(slot*recordSize)); err == nil && crc32.ChecksumIEEE(r[:20]) != binary.BigEndian.Uint32(r[20:]) {
-			err = errRecord
-		}
+		r, err := readRecord(f, slot)
 		if err != nil {
-			return at, &Damage{path, slot * recordSize, err, key}
+			return at, &Damage{path, slot * recordSize, err, key, g.Next}
 		}
 		if binary.BigEndian.Uint64(r[:]) > q.Offset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
 			high, at.Slot, at.Position = slot, slot, uint64(binary.BigEndian.Uint32(r[16:]))
@@ -132,6 +134,28 @@ func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chun
 		}
 	}
 	return at, nil
+}
+
+// readRecord reads and verifies a record of an index.
+func readRecord(index *os.File, slot uint64) (r [recordSize]byte, err error) {
+	if _, err = index.ReadAt(r[:], int64(slot*recordSize)); err == nil && crc32.ChecksumIEEE(r[:20]) != binary.BigEndian.Uint32(r[20:]) {
+		err = errRecord
+	}
+	return r, err
+}
+
+// endOfChunk returns the first offset after a chunk. Without a good index, it returns the end of the segment.
+func (c *Copy) endOfChunk(key segmentKey, g chunks.Segment, slot uint64) uint64 {
+	f, err := os.Open(c.path(key) + indexSuffix)
+	if err != nil {
+		return g.Next
+	}
+	defer f.Close()
+	r, err := readRecord(f, slot)
+	if err != nil {
+		return g.Next
+	}
+	return binary.BigEndian.Uint64(r[:])
 }
 
 // readAt reads and verifies chunks. It fails only if the first of them is damaged.
@@ -145,7 +169,7 @@ func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunk
 		}
 	}
 	if err != nil {
-		return chunks.Run{}, &Damage{path, at.Position, err, key}
+		return chunks.Run{}, &Damage{path, at.Position, err, key, c.endOfChunk(key, g, at.Slot)}
 	}
 	return chunks.Run{Place: at, Data: data}, nil
 }

@@ -51,7 +51,7 @@ func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 	if err == nil {
 		defer index.Close()
 	} else {
-		damaged = append(damaged, &Damage{path, 0, err, key})
+		damaged = append(damaged, &Damage{File: path, Err: err, segment: key})
 	}
 	var run chunks.Run
 	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
@@ -63,7 +63,7 @@ func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 		n, err := index.ReadAt(got, int64(start))
 		for at := 0; at < len(want) && len(damaged) == 0; at += recordSize {
 			if end := at + recordSize; end > n || !bytes.Equal(got[at:end], want[at:end]) {
-				damaged = append(damaged, &Damage{path, start + uint64(at), cmp.Or(err, errIndex), key})
+				damaged = append(damaged, &Damage{File: path, Position: start + uint64(at), Err: cmp.Or(err, errIndex), segment: key})
 			}
 		}
 	}

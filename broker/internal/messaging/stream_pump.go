@@ -2,6 +2,8 @@ package messaging
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"weak"
 
@@ -67,12 +69,26 @@ func (p *pump) run(ctx context.Context) {
 		err := p.deliverBatch(ctx)
 		<-c.streamReads
 		if err != nil && ctx.Err() == nil {
-			q := p.queue
-			c.log.Error("a stream can't be read", "queue", q.Name, "vhost", q.Vhost, "offset", p.offset, "err", err)
-			c.Fail(amqp.InternalError("stream '%s' in vhost '%s' is damaged at or after offset %d", q.Name, q.Vhost, p.offset))
+			p.fail(err)
 			return
 		}
 	}
+}
+
+// damage is a StreamReader's error about a chunk that no reachable copy has.
+type damage interface {
+	error
+	NextOffset() uint64
+}
+
+// fail closes the connection, and tells the client at which offset it can skip the damage.
+func (p *pump) fail(err error) {
+	c, q, skip := p.channel.conn, p.queue, ""
+	if d, is := errors.AsType[damage](err); is {
+		skip = fmt.Sprintf("; to skip the damage, read from offset %d", d.NextOffset())
+	}
+	c.log.Error("a stream can't be read", "queue", q.Name, "vhost", q.Vhost, "offset", p.offset, "err", err)
+	c.Fail(amqp.InternalError("stream '%s' in vhost '%s' is damaged at or after offset %d%s", q.Name, q.Vhost, p.offset, skip))
 }
 
 // deliverBatch queues as many deliveries as the credit allows, and waits until they are written.

@@ -82,10 +82,15 @@ func TestALoneBrokerRebuildsAnIndexButServesNoDamagedChunk(t *testing.T) {
 		}
 		n++
 	}
-	if e := <-closed; e == nil || !strings.Contains(e.Reason, "is damaged at or after offset") {
-		t.Errorf("got %v after %d messages, want an error that names the damage", e, n)
+	e := <-closed
+	if e == nil || !strings.Contains(e.Reason, "is damaged at or after offset") {
+		t.Fatalf("got %v after %d messages, want an error that names the damage", e, n)
 	}
-	readFrom(t, b, 100).expect(100, 199)
+	var next int
+	if _, err := fmt.Sscan(e.Reason[strings.LastIndex(e.Reason, " "):], &next); err != nil || next <= n || next > n+10 {
+		t.Fatalf("got %v after %d messages, want the offset of the next chunk", e, n)
+	}
+	readFrom(t, b, next).expect(next, 199)
 }
 
 func TestAFlippedBitIsRepairedFromAnotherCopy(t *testing.T) {
