@@ -73,6 +73,8 @@ type Group interface {
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
 	// consumer, written lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
+	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
+	CountStreamAcks(id queue.ConsumerID, n uint64)
 	// TakeTurns and EndTurn serve the single active consumers of streams: see gateway.Client.TakeTurns.
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool))
 	EndTurn(id queue.ConsumerID)

@@ -163,6 +163,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 	if s.stream != nil {
 		n := entry.Count(s.acked)
 		s.stream.grant(int(n))
+		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
 		s.buffer.conn.tally.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
 		return ops, settlements

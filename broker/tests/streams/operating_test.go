@@ -86,6 +86,23 @@ func TestRetainedMessagesAreNoBacklog(t *testing.T) {
 	}
 }
 
+func TestAStreamCountsItsDeliveriesAndAcks(t *testing.T) {
+	b, c, _ := start(t)
+	fill(c)
+	readFrom(t, b, 150).expect(150, 199)
+	readFrom(t, b, 190).expect(190, 199)
+	wait.For(t, "60 deliveries and 60 acks", func() bool {
+		stats := bt.Get[struct {
+			Stats struct{ Deliver, Ack int } `json:"message_stats"`
+		}](t, b, "queues/%2f/s").Stats
+		return stats.Deliver == 60 && stats.Ack == 60
+	})
+	s := bt.Queue(t, b, "s")
+	if s.Messages != 200 || len(s.Attention) > 0 {
+		t.Errorf("got %+v, want 200 messages and no findings", s)
+	}
+}
+
 func verify(t *testing.T, data string) streamfiles.Report {
 	t.Helper()
 	states := bt.ValueOf[log.Report](t)(log.Verify(filepath.Join(data, "log"))).States

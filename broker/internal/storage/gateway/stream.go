@@ -40,6 +40,23 @@ func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queu
 	}, err
 }
 
+// NewStreamAcks returns a MsgCredit that reports n acks of a stream's consumer.
+func NewStreamAcks(id queue.ConsumerID, n uint64) *Message {
+	return &Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, m: n}
+}
+
+// StreamAcks reads a MsgCredit.
+func (m *Message) StreamAcks() uint64 { return m.m }
+
+// CountStreamAcks lets the leader count n acks of a stream's consumer. Unlike a queue's acks, they are not in the log.
+func (c *Client) CountStreamAcks(id queue.ConsumerID, n uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.consumers.all[id] != nil && c.mu.err == nil {
+		c.toLeader(NewStreamAcks(id, n))
+	}
+}
+
 // ChunkRequest asks a broker with a copy of the group for a stream's chunks.
 type ChunkRequest struct {
 	chunks.Query

@@ -148,18 +148,19 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	return nil
 }
 
-// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer, the
-// last argument lists the written messages, and the consumer's gateway settles them.
-func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
-	g.dispatcher.Credit(id, uint32(n))
-	c := g.consumers.byID[id]
+// credit records that deliveries were written to a consumer's socket. For a no-ack consumer, m.Ranges
+// lists the written messages, and the consumer's gateway settles them.
+func (g *Group) credit(m *gateway.Message) {
+	g.dispatcher.Credit(m.Consumer.ID, uint32(m.Credit()))
+	c := g.consumers.byID[m.Consumer.ID]
 	if c != nil && c.ofStream {
-		c.traffic.Delivered += uint64(n)
+		c.traffic.Delivered += uint64(m.Credit())
+		c.traffic.Acked += m.StreamAcks()
 	}
 	if c == nil || !c.NoAck {
 		return
 	}
-	c.unwritten.RemoveAll(written)
+	c.unwritten.RemoveAll(m.Ranges)
 	g.forget(c)
 }
 

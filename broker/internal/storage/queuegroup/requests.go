@@ -29,7 +29,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.logSession(from)
 		g.restoreUnacked(s, 0, m.Channel, m.Queue, m.Ranges)
 	case gateway.MsgCredit:
-		g.credit(m.Consumer.ID, m.Credit(), m.Ranges)
+		g.credit(m)
 	case gateway.MsgLimit:
 		s.recordReported(m.Channel, 0, nil)
 		g.dispatcher.SetChannelPrefetch(m.Channel, m.Prefetch())
