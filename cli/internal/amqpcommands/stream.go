@@ -2,6 +2,7 @@ package amqpcommands
 
 import (
 	"context"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -63,10 +64,15 @@ func parsePosition(text string, now time.Time) (client.Position, error) {
 		"or an age such as 2h (units: Y, M, D, h, m, s)", text)
 }
 
+// notAStream matches a queue's refusal of a reader's arguments.
+var notAStream = regexp.MustCompile(`of queue type rabbit_(classic|quorum)_queue`)
+
 // read prints the messages of a stream.
 func (k *consumer) read(ctx context.Context, came func()) error {
 	for r, err := range k.client.Read(ctx, k.queue, *k.stream) {
-		if err != nil {
+		if err != nil && notAStream.MatchString(err.Error()) {
+			return exit.Errorf(exit.Usage, "read a queue without --offset", "%q is not a stream", k.queue)
+		} else if err != nil {
 			return err
 		}
 		if came(); r.Missed > 0 {

@@ -31,3 +31,20 @@ func TestConsumeReadsAStream(t *testing.T) {
 	c.Run(t, "", "consume", "s", "--offset", "0", "--requeue").Want(t, exit.Usage, "--requeue is for queues")
 	c.Run(t, "", "consume", "s", "--filter", "eu").Want(t, exit.Usage, "--filter needs --offset")
 }
+
+func TestMistakesWithStreamsAreExplained(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	c.Run(t, "", "queue", "declare", "s", "--max-age", "7D").Want(t, exit.Usage, "--max-age needs --type stream")
+	c.Run(t, "", "queue", "declare", "s", "--type", "quorum", "--segment-size", "1MB").Want(t, exit.Usage, "--segment-size needs --type stream")
+	c.Run(t, "", "queue", "declare", "s", "--type", "stream", "--max-age", "7d").Want(t, exit.Usage, "such as 7D")
+	c.Run(t, "", "queue", "declare", "s", "--type", "streams").Want(t, exit.Refused, "classic, quorum or stream")
+	c.Run(t, "", "queue", "declare", "s", "--type", "stream").Want(t, exit.OK)
+	c.Run(t, "", "get", "s").Want(t, exit.Failure, "consume --offset first")
+	c.Run(t, "", "purge", "s").Want(t, exit.Failure, "policy set --max-age")
+	for _, kind := range []string{"classic", "quorum"} {
+		c.Run(t, "", "queue", "declare", kind, "--type", kind).Want(t, exit.OK)
+		c.Run(t, "", "consume", kind, "--offset", "first").Want(t, exit.Usage, "is not a stream")
+	}
+}

@@ -146,7 +146,8 @@ const runAgain = "run it again to move the remaining messages; none is duplicate
 // failure returns the error of a retry that ended early.
 func (r retried) failure(err error, hint string) error {
 	f := exit.Classify(err)
-	if hint == runAgain && (f.Code == exit.Usage || f.Code == exit.NotFound) { // The same line would fail again.
+	isStream := strings.Contains(f.Error(), "is a stream")
+	if hint == runAgain && (f.Code == exit.Usage || f.Code == exit.NotFound || isStream) { // The same line would fail again.
 		hint = f.Hint
 	}
 	return exit.Errorf(f.Code, hint, "%s: %w", retried{Moved: r.Moved, Interrupted: r.Interrupted}, f.Err)

@@ -30,7 +30,9 @@ func TestDeadLettersAreRetried(t *testing.T) {
 	printed("one", s.Run(t, "", "consume", "orders"))
 	printed("never in orders", s.Run(t, "", "consume", "dead"))
 	clitest.Run(t, "", "retry", "none", "--api", api).Want(t, exit.NotFound)
+	s.Run(t, "", "queue", "declare", "events", "--type", "stream").Want(t, exit.OK)
 	for _, r := range []clitest.Result{
+		clitest.Run(t, "", "retry", "events", "--api", api).Want(t, exit.Refused, "is a stream"),
 		clitest.Run(t, "", "retry", "dead", "--to", "none", "--api", api).Want(t, exit.NotFound, "there is no queue 'none'"),
 		clitest.Run(t, "", "retry", "dead", "--to", "dead", "--api", api).Want(t, exit.Usage),
 	} {

@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -101,6 +102,9 @@ func (t Target) Read(c *cli.Context) (amqp.Table, error) {
 		if f.Needs != "" && table[f.Needs] == nil && !t.isPolicy() { // The queue's own arguments may complete a policy.
 			return nil, exit.Usagef("--%s needs --%s", f.Flag, catalogue.Named(f.Needs).Flag)
 		}
+		if t == Queue && slices.Equal(f.Types, []string{"stream"}) && table["x-queue-type"] != "stream" { // A queue would ignore it.
+			return nil, exit.Usagef("--%s needs --type stream", f.Flag)
+		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		if warning := t.warningOf(key); warning != "" {
@@ -153,6 +157,10 @@ func (f *boundFlag) checkText(text string) error {
 		return exit.Usagef("--%s: %.20q… has %d bytes, but at most %d are allowed", f.Flag, text, len(text), MaxName)
 	case f.Kind == catalogue.Choice && f.Flag != "type" && f.Flag != "delayed-type": // RabbitMQ has more types.
 		return cmdline.OneOf(f.Flag, text, f.Choices...)
+	case f.Has(catalogue.Age):
+		if _, is := topology.ParseAge(text); !is {
+			return exit.Usagef("--%s %q: want a positive number and one of the units Y, M, D, h, m and s, such as 7D", f.Flag, text)
+		}
 	}
 	return nil
 }

@@ -132,13 +132,15 @@ func PermitHint(user, vhost string) string {
 	return "an administrator can grant it: mirrormq user permit " + ui.ShellWord(user) + " --vhost " + ui.ShellWord(vhost) + " (see its --help for narrower rights)"
 }
 
-// refusals gives a hint for each reason why a broker may refuse a declaration.
+// refusals gives a hint for each reason why a broker may refuse a request. The last match wins.
 var refusals = []struct{ says, hint string }{
 	{"inequivalent arg", "it exists with other properties: declare it with the same ones, or delete it first"},
 	{"got longstr", "NAME=5 is a string; write NAME:=5 for a number"},
 	{"unknown exchange type", "--type is direct, fanout, topic or headers"},
-	{"unsupported queue type", "--type is classic or quorum"},
+	{"unsupported queue type", "--type is classic, quorum or stream"},
 	{"of queue type rabbit_classic_queue", "only quorum queues take this argument: add --type quorum"},
+	{"basic.get not supported by stream", "read a stream with mirrormq consume --offset first"},
+	{"queue.purge not supported by stream", "limit a stream with mirrormq policy set --max-age, or delete it"},
 }
 
 // classifyReply reads the reply code of an AMQP exception.
