@@ -67,7 +67,7 @@ func (c *raw) expectOn(channel uint16, performative uint64) *wire.Frame {
 	f, head := new(wire.Frame), c.read(4)
 	bt.ValueOf[int](c.t)(f.Cut(append(head, c.read(int(binary.BigEndian.Uint32(head))-4)...), rawFrameSize))
 	if f.Channel != channel || f.Descriptor != performative {
-		c.t.Fatalf("got the performative %#x on channel %d with %q, want %#x on %d", f.Descriptor, f.Channel, f.Fields[:7], performative, channel)
+		c.t.Fatalf("got the performative %#x on channel %d with %v, want %#x on %d", f.Descriptor, f.Channel, f.Fields[:7], performative, channel)
 	}
 	return f
 }
