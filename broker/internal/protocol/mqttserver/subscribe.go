@@ -89,13 +89,13 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 	if err := c.commit(ctx); err != nil {
 		return err
 	}
-	c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindSubAck, id, results) })
-	var retained []outgoing
+	var retained []outgoing // A message that is published after SUBACK must not also come as a retained one.
 	for _, s := range wantRetained {
 		if retained = c.appendRetained(retained, s); len(retained) > maxWaiting/outgoingSize {
 			return errBacklog
 		}
 	}
+	c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindSubAck, id, results) })
 	c.sender.resume(retained)
 	return refusal // As in RabbitMQ, a client without the right is disconnected.
 }
