@@ -173,3 +173,21 @@ func TestLogins(t *testing.T) {
 		t.Errorf("a client without SASL got %q and %v, want the header of SASL", answer, err)
 	}
 }
+
+func TestADetachCountsNoFailure(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("w", amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 1, "x-single-active-consumer": true})
+	c.sendRange(c.sender("/queues/w"), 1, 5)
+	r := c.receiver("/queues/w", azure.ReceiverOptions{Credit: 2})
+	for range 4 {
+		for _, want := range []string{"1", "2"} {
+			if m := c.next(r); string(m.GetData()) != want || m.Header != nil && m.Header.DeliveryCount != 0 {
+				t.Fatalf("got %q with %+v, want %s with a count of 0", m.GetData(), m.Header, want)
+			}
+		}
+		next := c.receiver("/queues/w", azure.ReceiverOptions{Credit: 2})
+		bt.Must(t, r.Close(c.context()))
+		r = next
+	}
+	c.expectRange(r, 1, 5)
+}

@@ -171,6 +171,17 @@ func (s *session) dispose(f *amqp10.Fields) error {
 	return nil
 }
 
+// releaseUnsettled gives the link's unsettled deliveries the default outcome that its source has announced.
+// Otherwise each orderly detach would count as a failure of the messages that the client has only prefetched.
+func (l *link) releaseUnsettled() {
+	if l.detached || !l.acks {
+		return
+	}
+	if l.Await(); l.IsOpen() {
+		_ = l.Settle(0, true, messaging.Released) // It fails only if nothing is unsettled.
+	}
+}
+
 func (s sink) HasRoom() bool {
 	o := &s.session.out
 	o.stopped = o.stopped || !o.hasRoom()

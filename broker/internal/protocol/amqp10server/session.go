@@ -56,6 +56,7 @@ func (s *session) handle(ctx context.Context, f *amqp10.Frame) (*link, error) {
 	case f.Descriptor == amqp10.Detach:
 		l, err := s.link(f.Fields[0])
 		if err == nil {
+			l.releaseUnsettled()
 			l.detach(ctx, nil, f.Fields[1].IsTrue())
 			delete(s.links, l.handle)
 		}
