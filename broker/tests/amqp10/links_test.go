@@ -118,9 +118,6 @@ func TestAMissingPermissionEndsTheSession(t *testing.T) {
 		"relay": func(c client) error {
 			return sender(c, "", &azure.Message{Properties: &azure.MessageProperties{To: new("/queues/q")}})
 		},
-		"user-id": func(c client) error {
-			return sender(c, "/exchanges/amq.direct", &azure.Message{Properties: &azure.MessageProperties{UserID: []byte("guest")}})
-		},
 		"manage": func(c client) error { _, _, err := c.manager().try("DELETE", "/queues/q", nil); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -128,6 +125,23 @@ func TestAMissingPermissionEndsTheSession(t *testing.T) {
 		})
 	}
 	old.ExpectReady("q", 0)
+}
+
+func TestOtherRefusalsEndOnlyTheLink(t *testing.T) {
+	b, old, c := start(t)
+	forged := &azure.Message{Properties: &azure.MessageProperties{UserID: []byte("other")}}
+	expectCondition(t, c.sender("/queues/q").Send(c.context(), forged, nil), azure.ErrCondUnauthorizedAccess)
+	bt.Request(t, b, "guest:guest", "PUT", "/api/vhost-limits/%2F/max-queues", `{"value":1}`, 204)
+	for target, want := range map[string]azure.ErrCond{
+		"/exchanges/amq.rabbitmq.trace": azure.ErrCondUnauthorizedAccess,
+		"/exchanges/amq.default/q":      azure.ErrCondInvalidField,
+		"/queue/new":                    azure.ErrCondResourceLimitExceeded,
+	} {
+		_, err := c.NewSender(c.context(), target, nil)
+		expectCondition(t, err, want)
+	}
+	c.send("/queues/q", message("m"))
+	old.ExpectReady("q", 1)
 }
 
 func TestLogins(t *testing.T) {

@@ -38,7 +38,10 @@ func parseAddress(text, buffer []byte) (a address, used []byte, err *fault) {
 		a, valid = address{key: plain(first), isQueue: true}, valid && !two
 	case name == "exchanges":
 		a = address{exchange: plain(first), key: plain(second)}
-		valid = valid && bytes.IndexByte(second, '/') < 0 && string(a.exchange) != "amq.default"
+		valid = valid && bytes.IndexByte(second, '/') < 0
+		if string(a.exchange) == "amq.default" {
+			return a, used, faultf(ofLink, "invalid-field", "bad address %.200q: the default exchange has no address, use /queues/QUEUE", text)
+		}
 	case name == "queue":
 		a, valid = address{key: plain(rest), isQueue: valid, declares: valid, bySubject: !valid}, true
 	case name == "amq":

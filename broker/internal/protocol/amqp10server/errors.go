@@ -53,10 +53,14 @@ func faultOf(e *amqp.Error) *fault {
 		condition = "resource-locked"
 	case amqp.CodePreconditionFailed:
 		if condition = "precondition-failed"; strings.Contains(e.Text, "user_id property") {
-			ends, condition = ofSession, "unauthorized-access"
+			condition = "unauthorized-access"
+		} else if strings.Contains(e.Text, "': queue limit in vhost '") {
+			condition = "resource-limit-exceeded"
 		}
 	case amqp.CodeAccessRefused:
-		ends, condition = ofSession, "unauthorized-access"
+		if condition = "unauthorized-access"; !strings.HasPrefix(reason, "cannot publish to internal ") {
+			ends = ofSession
+		}
 	case amqp.CodeNotAllowed:
 		condition = "not-allowed"
 	case amqp.CodeResourceError:
