@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -204,4 +205,14 @@ func TestADetachCountsNoFailure(t *testing.T) {
 		r = next
 	}
 	c.expectRange(r, 1, 5)
+}
+
+func TestTheAPIListsAConnectionsLimits(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Heartbeat = 50 * time.Second })
+	connect(t, b, azure.ConnOptions{ContainerID: "app", MaxFrameSize: 4096})
+	list := bt.Get[[]apitypes.Connection](t, b, "/api/connections")
+	if len(list) != 1 || list[0].ContainerID != "app" || list[0].FrameMax != 4096 || list[0].ChannelMax != 63 || list[0].Timeout != 50 {
+		t.Errorf("got %+v, want the container app with frames of 4096 bytes, channels up to 63 and a timeout of 50 s", list)
+	}
 }

@@ -36,7 +36,7 @@ var clientCommands = []command{
 var (
 	connectionColumns = parseColumns(`name pid node user vhost peer_host peer_port host port state channels protocol auth_mechanism ssl ssl_protocol ssl_cipher
 		timeout frame_max channel_max client_properties connected_at recv_oct recv_cnt send_oct send_cnt send_pend type
-		ssl_key_exchange ssl_hash peer_cert_subject peer_cert_issuer peer_cert_validity`)
+		ssl_key_exchange ssl_hash peer_cert_subject peer_cert_issuer peer_cert_validity container_id`)
 	channelColumns = parseColumns(`pid connection name number user vhost transactional confirm consumer_count messages_unacknowledged
 		messages_uncommitted acks_uncommitted messages_unconfirmed prefetch_count global_prefetch_count state`)
 	consumerColumns = parseColumns("queue_name=queue.name channel_pid consumer_tag ack_required prefetch_count active activity_status arguments")

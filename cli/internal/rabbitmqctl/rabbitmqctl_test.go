@@ -88,6 +88,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		{"-q list_queues -p none", 0, "", ""},
 		{"-s list_queues --local", 0, "q\t2\n", ""},
 		{"list_connections", 0, "Listing connections ...\n", ""},
+		{"list_connections container_id", 0, "Listing connections ...\n", ""},
 		{"export_definitions -q " + exported, 0, "", ""},
 		{"delete_user app", 0, "Deleting user \"app\" ...\n", ""},
 		{"delete_user app -q", 67, "", "Error:\nUser \"app\" does not exist\n"},

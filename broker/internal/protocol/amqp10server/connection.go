@@ -205,6 +205,7 @@ type peer struct {
 
 func (p peer) Describe(d *apitypes.Connection) {
 	d.Protocol, d.AuthMechanism, d.ContainerID = "AMQP 1-0", p.c.mechanism, p.c.container
+	d.FrameMax, d.ChannelMax, d.Timeout = uint32(p.c.frameSize), maxSessions-1, int64(p.c.server.IdleTimeout.Seconds())
 	p.DescribeTLS(d)
 }
 
