@@ -103,10 +103,14 @@ func TestAMQPAndMQTTExchangeMessages(t *testing.T) {
 	a.Send("amq.topic", "down.1", amqp091.Publishing{DeliveryMode: 2, ContentType: "text", CorrelationId: "c", Headers: amqp091.Table{"k": "v", "x-reply-to-topic": "r.1"}})
 	a.Send("amq.topic", "down.2", amqp091.Publishing{Headers: amqp091.Table{"x-mqtt": []byte("nonsense")}})
 	a.Send("amq.topic", "down.3", amqp091.Publishing{Headers: d.Headers}) // The envelope has another topic.
+	a.Send("amq.topic", "down.4", amqp091.Publishing{ReplyTo: "/exchanges/amq.topic/r.%31", Type: "amqp-1.0", ContentType: "text"})
+	a.Send("amq.topic", "down.5", amqp091.Publishing{ReplyTo: "/exchanges/amq.direct/r.1"})
 	for _, s := range subscribers {
 		s.Receive("topic=down/1 qos=1 content-type=text correlation=c property=k:v response=r/1")
 		s.Receive("topic=down/2 qos=0")
 		s.Receive("topic=down/3 qos=0")
+		s.Receive("topic=down/4 response=r/1 content-type=message/vnd.rabbitmq.amqp")
+		s.Receive("topic=down/5 !response")
 	}
 }
 

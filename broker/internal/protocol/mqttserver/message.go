@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -19,6 +20,9 @@ const (
 	envelopeHeader, responseHeader, correlationHeader = "x-mqtt", "x-reply-to-topic", "x-correlation-id"
 	producerHeader, sequenceHeader                    = "x-producer", "x-producer-sequence"
 )
+
+// A body that consists of encoded sections of AMQP 1.0 has this type in AMQP 0-9-1, and this content type in MQTT.
+const encodedType, encodedContentType = "amqp-1.0", "message/vnd.rabbitmq.amqp"
 
 // message is an application message. Once it is offered to a client it is immutable, because clients share it.
 type message struct {
@@ -126,7 +130,7 @@ func messageOf(d *messaging.Delivery) (m *message) {
 	texts := append(append(append(make([]byte, 0, len(d.RoutingKey)+d.Size), d.RoutingKey...), d.Body...), d.LargeBody...)
 	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
 	if m == nil || !bytes.Equal(appendKey(nil, m.topic), key) {
-		m = &message{topic: appendTopic(key[:0], key), properties: propertiesOf(d.Properties)}
+		m = &message{topic: appendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange)}
 		if m.hasTopic = mqtt.IsTopic(m.topic); d.Properties.IsPersistent() {
 			m.qos = 1
 		}
@@ -150,9 +154,25 @@ func appendTopic(dst, key []byte) []byte {
 // character, such as the newline in a stack trace, and would then get the same message again.
 func isPlain(b []byte) bool { return mqtt.IsText(b) && !bytes.ContainsFunc(b, unicode.IsControl) }
 
-// propertiesOf converts the properties of an AMQP client's message.
-func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
-	if text, found := from.Text(amqp.FlagContentType); found && isPlain(text) {
+// responseKey returns the routing key for replies, or nil. A client of AMQP 1.0 gives it as an address in reply-to.
+func responseKey(from amqp.RawProperties, exchange []byte) []byte {
+	headers, _ := from.Headers()
+	if field, found := headers.Lookup(responseHeader); found {
+		return field.Bytes
+	}
+	address, _ := from.Text(amqp.FlagReplyTo)
+	rest, isExchange := bytes.CutPrefix(address, []byte("/exchanges/"))
+	if name, key, _ := bytes.Cut(rest, []byte("/")); isExchange && bytes.Equal(convert.AppendUnescaped(nil, name), exchange) {
+		return convert.AppendUnescaped(nil, key)
+	}
+	return nil
+}
+
+// propertiesOf converts the properties of a message that an AMQP client has sent to the exchange.
+func propertiesOf(from amqp.RawProperties, exchange []byte) (p mqtt.Properties) {
+	if kind, _ := from.Text(amqp.FlagType); string(kind) == encodedType {
+		p = p.With(mqtt.ContentType, []byte(encodedContentType))
+	} else if text, found := from.Text(amqp.FlagContentType); found && isPlain(text) {
 		p = p.With(mqtt.ContentType, text)
 	}
 	headers, _ := from.Headers()
@@ -161,8 +181,8 @@ func propertiesOf(from amqp.RawProperties) (p mqtt.Properties) {
 	} else if field, found := headers.Lookup(correlationHeader); found && len(field.Bytes) <= 0xffff {
 		p = p.With(mqtt.CorrelationData, field.Bytes)
 	}
-	if field, found := headers.Lookup(responseHeader); found && mqtt.IsTopic(field.Bytes) {
-		p = p.With(mqtt.ResponseTopic, appendTopic(nil, field.Bytes))
+	if key := responseKey(from, exchange); mqtt.IsTopic(key) && isPlain(key) {
+		p = p.With(mqtt.ResponseTopic, appendTopic(nil, key))
 	}
 	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
 		switch string(name) {
