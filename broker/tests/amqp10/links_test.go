@@ -132,7 +132,7 @@ func TestOtherRefusalsEndOnlyTheLink(t *testing.T) {
 	b, old, c := start(t)
 	forged := &azure.Message{Properties: &azure.MessageProperties{UserID: []byte("other")}}
 	expectCondition(t, c.sender("/queues/q").Send(c.context(), forged, nil), azure.ErrCondUnauthorizedAccess)
-	bt.Request(t, b, "guest:guest", "PUT", "/api/vhost-limits/%2F/max-queues", `{"value":1}`, 204)
+	bt.Request(t, b, "guest:guest", "PUT", "vhost-limits/%2F/max-queues", `{"value":1}`, 204)
 	for target, want := range map[string]azure.ErrCond{
 		"/exchanges/amq.rabbitmq.trace": azure.ErrCondUnauthorizedAccess,
 		"/exchanges/amq.default/q":      azure.ErrCondInvalidField,
@@ -211,7 +211,7 @@ func TestTheAPIListsAConnectionsLimits(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Heartbeat = 50 * time.Second })
 	connect(t, b, azure.ConnOptions{ContainerID: "app", MaxFrameSize: 4096})
-	list := bt.Get[[]apitypes.Connection](t, b, "/api/connections")
+	list := bt.Get[[]apitypes.Connection](t, b, "connections")
 	if len(list) != 1 || list[0].ContainerID != "app" || list[0].FrameMax != 4096 || list[0].ChannelMax != 63 || list[0].Timeout != 50 {
 		t.Errorf("got %+v, want the container app with frames of 4096 bytes, channels up to 63 and a timeout of 50 s", list)
 	}
