@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -118,9 +119,6 @@ func TestAMissingPermissionEndsTheSession(t *testing.T) {
 		"relay": func(c client) error {
 			return sender(c, "", &azure.Message{Properties: &azure.MessageProperties{To: new("/queues/q")}})
 		},
-		"user-id": func(c client) error {
-			return sender(c, "/exchanges/amq.direct", &azure.Message{Properties: &azure.MessageProperties{UserID: []byte("guest")}})
-		},
 		"manage": func(c client) error { _, _, err := c.manager().try("DELETE", "/queues/q", nil); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -128,6 +126,23 @@ func TestAMissingPermissionEndsTheSession(t *testing.T) {
 		})
 	}
 	old.ExpectReady("q", 0)
+}
+
+func TestOtherRefusalsEndOnlyTheLink(t *testing.T) {
+	b, old, c := start(t)
+	forged := &azure.Message{Properties: &azure.MessageProperties{UserID: []byte("other")}}
+	expectCondition(t, c.sender("/queues/q").Send(c.context(), forged, nil), azure.ErrCondUnauthorizedAccess)
+	bt.Request(t, b, "guest:guest", "PUT", "vhost-limits/%2F/max-queues", `{"value":1}`, 204)
+	for target, want := range map[string]azure.ErrCond{
+		"/exchanges/amq.rabbitmq.trace": azure.ErrCondUnauthorizedAccess,
+		"/exchanges/amq.default/q":      azure.ErrCondInvalidField,
+		"/queue/new":                    azure.ErrCondResourceLimitExceeded,
+	} {
+		_, err := c.NewSender(c.context(), target, nil)
+		expectCondition(t, err, want)
+	}
+	c.send("/queues/q", message("m"))
+	old.ExpectReady("q", 1)
 }
 
 func TestLogins(t *testing.T) {
@@ -171,5 +186,33 @@ func TestLogins(t *testing.T) {
 	bt.ValueOf[int](t)(io.WriteString(socket, wire.ProtocolHeader))
 	if answer, err := io.ReadAll(socket); err != nil || string(answer) != wire.SASLHeader {
 		t.Errorf("a client without SASL got %q and %v, want the header of SASL", answer, err)
+	}
+}
+
+func TestADetachCountsNoFailure(t *testing.T) {
+	_, old, c := start(t)
+	old.Declare("w", amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 1, "x-single-active-consumer": true})
+	c.sendRange(c.sender("/queues/w"), 1, 5)
+	r := c.receiver("/queues/w", azure.ReceiverOptions{Credit: 2})
+	for range 4 {
+		for _, want := range []string{"1", "2"} {
+			if m := c.next(r); string(m.GetData()) != want || m.Header != nil && m.Header.DeliveryCount != 0 {
+				t.Fatalf("got %q with %+v, want %s with a count of 0", m.GetData(), m.Header, want)
+			}
+		}
+		next := c.receiver("/queues/w", azure.ReceiverOptions{Credit: 2})
+		bt.Must(t, r.Close(c.context()))
+		r = next
+	}
+	c.expectRange(r, 1, 5)
+}
+
+func TestTheAPIListsAConnectionsLimits(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Heartbeat = 50 * time.Second })
+	connect(t, b, azure.ConnOptions{ContainerID: "app", MaxFrameSize: 4096})
+	list := bt.Get[[]apitypes.Connection](t, b, "connections")
+	if len(list) != 1 || list[0].ContainerID != "app" || list[0].FrameMax != 4096 || list[0].ChannelMax != 63 || list[0].Timeout != 50 {
+		t.Errorf("got %+v, want the container app with frames of 4096 bytes, channels up to 63 and a timeout of 50 s", list)
 	}
 }
