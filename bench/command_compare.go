@@ -170,7 +170,7 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 		if err := apply(c, &s.Scenario); err != nil {
 			return nil, err
 		}
-		if (s.Patterns || s.Streams || s.MQTT > MQTTSessions) && c.Bool("no-worse") {
+		if (s.Patterns || s.Streams || s.AMQP10 || s.MQTT > MQTTSessions) && c.Bool("no-worse") {
 			return nil, fmt.Errorf("bench: --no-worse has no bounds for the scenario %s: leave one of them out", s.Name)
 		}
 		if c.IsSet("brokers") {

@@ -135,6 +135,8 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 		return r.measureRows(ctx, target)
 	case r.Streams:
 		return r.measureStreams(ctx, target)
+	case r.AMQP10:
+		return r.measureVersions(ctx, target)
 	case r.Connections > 0:
 		return r.measureIdle(ctx, target)
 	case r.Patterns:

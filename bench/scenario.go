@@ -39,6 +39,9 @@ type Scenario struct {
 	// Streams makes the run fill a stream while one reader follows, and then replay it with one reader and
 	// with Consumers readers (streams.go). It does so with Driver, and over the stream protocol.
 	Streams bool
+	// AMQP10 makes the run play twice on the same brokers: with driver.Lean, and with driver.AMQP10
+	// (amqp10.go). It doesn't use Driver.
+	AMQP10 bool
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
 	// Window is the maximum number of unconfirmed publishes per publisher.
@@ -121,6 +124,8 @@ func (s *Scenario) validate() error {
 		return errors.New("bench: the scenario everyday needs a duration")
 	case s.Patterns && s.KillAfter > 0:
 		return errors.New("bench: the scenario everyday kills no broker: leave out --kill-after")
+	case s.AMQP10 && (s.KillAfter > 0 || s.QueueType == "stream"):
+		return errors.New("bench: the scenario amqp10 takes neither --kill-after nor --queue-type stream")
 	case s.Connections > 0: // idle scenarios have no publishers or consumers to check
 	case !s.FanOut && s.Queues > s.Publishers || s.Consumers > 0 && s.Queues > s.Consumers:
 		return fmt.Errorf("bench: %d queues need at least as many publishers and consumers", s.Queues)

@@ -1,7 +1,7 @@
 // Package driver has the load generator's clients. AMQP091 is the client that a Go user would
 // choose. The client Lean uses less CPU time, which leaves more for the broker under test. JetStream
 // talks to NATS servers, which don't speak AMQP. MQTT talks to brokers of MQTT 5, and Stream uses
-// RabbitMQ's stream protocol. The package measures nothing itself.
+// RabbitMQ's stream protocol. AMQP10 is a lean client of AMQP 1.0. The package measures nothing itself.
 package driver
 
 // Driver connects to a broker. Each Open method creates a new connection.

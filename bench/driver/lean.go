@@ -30,15 +30,12 @@ const (
 	leanTimeout = 10 * time.Second
 )
 
-// leanConn is a connection with one channel. leanConn.listen starts the reading goroutine; until
-// then, the caller does the reading.
-type leanConn struct {
-	conn     net.Conn
-	reader   *amqp.Reader
-	frameMax uint32
-	failed   chan error // capacity 1
-	closing  atomic.Bool
-	reading  sync.WaitGroup
+// leanSocket is the part of a lean connection that both versions of AMQP share.
+type leanSocket struct {
+	conn    net.Conn
+	failed  chan error // capacity 1
+	closing atomic.Bool
+	reading sync.WaitGroup
 
 	// mu guards the output buffer, because several goroutines publish, ack and close the connection.
 	// mu is held during writes, so that the bytes keep their order.
@@ -46,28 +43,42 @@ type leanConn struct {
 	out []byte
 }
 
-func dialLean(url string) (*leanConn, error) {
+// dial connects, and runs the handshake within leanTimeout.
+func (c *leanSocket) dial(url string, handshake func(amqp091.URI) error) error {
 	uri, err := amqp091.ParseURI(url)
 	if err != nil {
-		return nil, fmt.Errorf("driver: %w", err)
+		return fmt.Errorf("driver: %w", err)
 	}
 	if uri.Scheme != "amqp" {
-		return nil, fmt.Errorf("driver: the lean driver supports only amqp, not %s", uri.Scheme)
+		return fmt.Errorf("driver: the lean driver supports only amqp, not %s", uri.Scheme)
 	}
-	conn, err := net.DialTimeout("tcp", net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), leanTimeout)
+	if c.conn, err = net.DialTimeout("tcp", net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), leanTimeout); err != nil {
+		return fmt.Errorf("driver: connect: %w", err)
+	}
+	c.failed = make(chan error, 1)
+	err = errors.Join(c.conn.SetDeadline(time.Now().Add(leanTimeout)), handshake(uri), c.conn.SetDeadline(time.Time{}))
 	if err != nil {
-		return nil, fmt.Errorf("driver: connect: %w", err)
+		return errors.Join(fmt.Errorf("driver: connect: %w", err), c.conn.Close())
 	}
-	c := &leanConn{conn: conn, reader: amqp.NewReader(conn, 128<<10), failed: make(chan error, 1)}
-	err = errors.Join(conn.SetDeadline(time.Now().Add(leanTimeout)), c.handshake(uri), conn.SetDeadline(time.Time{}))
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("driver: connect: %w", err), conn.Close())
-	}
-	return c, nil
+	return nil
+}
+
+// leanConn is a connection with one channel. leanConn.listen starts the reading goroutine; until
+// then, the caller does the reading.
+type leanConn struct {
+	leanSocket
+	reader   *amqp.Reader
+	frameMax uint32
+}
+
+func dialLean(url string) (*leanConn, error) {
+	c := &leanConn{}
+	return c, c.dial(url, c.handshake)
 }
 
 // handshake opens the connection and its channel (AMQP 0-9-1 section 2.2.4).
 func (c *leanConn) handshake(uri amqp091.URI) error {
+	c.reader = amqp.NewReader(c.conn, 128<<10)
 	c.out = append(c.out, amqp.ProtocolHeader...)
 	if _, err := call[*amqp.ConnectionStart](c); err != nil {
 		return err
@@ -103,13 +114,20 @@ func (c *leanConn) method(channel uint16, m amqp.Method) {
 
 // flush writes the buffer.
 // REQUIRES: mu is held, or no other goroutine has access to the connection yet.
-func (c *leanConn) flush() error {
+func (c *leanSocket) flush() error {
 	if len(c.out) == 0 {
 		return nil
 	}
 	_, err := c.conn.Write(c.out)
 	c.out = c.out[:0]
 	return err
+}
+
+// Flush is part of Publisher.
+func (c *leanSocket) Flush() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.flush()
 }
 
 // call flushes the buffer and reads the broker's reply, which must have type M.
@@ -194,15 +212,20 @@ func refuse(payload []byte) error {
 }
 
 // Failed is part of Publisher and Consumer.
-func (c *leanConn) Failed() <-chan error { return c.failed }
+func (c *leanSocket) Failed() <-chan error { return c.failed }
 
 // Close sends connection.close, waits for the answer and joins the reading goroutine.
 func (c *leanConn) Close() error {
+	return c.closeWith(amqp.AppendMethod(nil, 0, &amqp.ConnectionClose{ReplyCode: amqp.CodeReplySuccess, ReplyText: "bye"}))
+}
+
+// closeWith sends the last frame, and waits until the reading goroutine has the answer.
+func (c *leanSocket) closeWith(frame []byte) error {
 	if c.closing.Swap(true) {
 		return nil
 	}
 	c.mu.Lock()
-	c.method(0, &amqp.ConnectionClose{ReplyCode: amqp.CodeReplySuccess, ReplyText: "bye"})
+	c.out = append(c.out, frame...)
 	// If the broker is gone, the flush fails. The channel from Failed has already reported the loss.
 	_ = c.flush()
 	c.mu.Unlock()

@@ -53,12 +53,6 @@ func (p *leanPublisher) Publish(persistent bool, body []byte) error {
 	return nil
 }
 
-func (p *leanPublisher) Flush() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.flush()
-}
-
 func (p *leanPublisher) onFrame(frame amqp.Frame) error {
 	if frame.Type != amqp.FrameMethod {
 		return fmt.Errorf("driver: a publisher got an unexpected frame of type %d", frame.Type)
@@ -133,9 +127,7 @@ func (c *leanConsumer) onFrame(frame amqp.Frame) error {
 	if c.reader.Buffered() {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.flush()
+	return c.Flush()
 }
 
 func (c *leanConsumer) take(frame amqp.Frame) error {
