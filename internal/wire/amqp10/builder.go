@@ -3,22 +3,24 @@ package amqp10
 import "encoding/binary"
 
 // Builder appends a described list. Each method returns the builder with one more field.
+// It has four words, so the compiler keeps it in registers.
 type Builder struct {
-	dst         []byte
-	frame, list int // where the frame and the list begin
-	fields      int
+	dst    []byte
+	list   uint32 // where the list begins
+	fields uint16
+	head   uint16 // the bytes from the frame's start to the list
 }
 
 // NewComposite begins a described list. End it with End.
 func NewComposite(dst []byte, descriptor uint64) Builder {
 	dst, list := BeginCompound(AppendDescriptor(dst, descriptor))
-	return Builder{dst: dst, list: list}
+	return Builder{dst: dst, list: uint32(list)}
 }
 
 // NewFrame begins a frame with its performative. End it with EndFrame.
 func NewFrame(dst []byte, kind byte, channel uint16, performative uint64) Builder {
 	b := NewComposite(AppendFrameHeader(dst, kind, channel), performative)
-	b.frame = len(dst)
+	b.head = uint16(int(b.list) - len(dst))
 	return b
 }
 
@@ -63,10 +65,10 @@ func (b Builder) Encoded(value []byte) Builder {
 }
 
 // End ends the list, and returns all bytes.
-func (b Builder) End() []byte { return EndList(b.dst, b.list, b.fields) }
+func (b Builder) End() []byte { return EndList(b.dst, int(b.list), int(b.fields)) }
 
 // EndFrame ends the list and its frame, which has no payload.
-func (b Builder) EndFrame() []byte { return EndFrame(b.End(), b.frame) }
+func (b Builder) EndFrame() []byte { return EndFrame(b.End(), int(b.list)-int(b.head)) }
 
 // The types of an array's elements. An element has no code: it begins with a size of four bytes, and a map then has a count.
 const (

@@ -61,24 +61,54 @@ type Fields [14]Value
 
 // Composite returns the descriptor of a described list, and fills in its fields. It returns 0 for any other value.
 func (v Value) Composite(into *Fields) (descriptor uint64) {
-	*into = Fields{}
-	r := v.Elements()
-	name, list := r.Next(), r.Next()
-	if v.Kind != Described || list.Kind != List {
+	if v.Kind != Described {
+		*into = Fields{}
 		return 0
 	}
-	for i, r := 0, list.Elements(); i < len(into) && r.More(); i++ {
-		into[i] = r.Next()
+	descriptor, _ = cutComposite(v.Bytes, into)
+	return descriptor
+}
+
+// cutComposite splits a descriptor and its list off b. It checks and reads the fields in one pass, because
+// every message needs two frames. The descriptor is 0 if the list is malformed.
+func cutComposite(b []byte, into *Fields) (descriptor uint64, rest []byte) {
+	*into = Fields{}
+	descriptor, rest = cutDescriptor(b)
+	list, rest, _ := cut(rest)
+	if list.Kind != List {
+		return 0, nil
 	}
+	b = list.Bytes
+	for i := range list.count {
+		field, after, ok := cut(b)
+		if !ok || field.Kind >= List && !field.valid(2) {
+			return 0, nil
+		}
+		if b = after; i < uint32(len(into)) {
+			into[i] = field
+		}
+	}
+	if len(b) > 0 {
+		return 0, nil
+	}
+	return descriptor, rest
+}
+
+// cutDescriptor splits a composite's descriptor off b. It returns 0 for one that is malformed or has an unknown name.
+func cutDescriptor(b []byte) (descriptor uint64, rest []byte) {
+	if len(b) >= 2 && b[0] == codeSmallUlong {
+		return uint64(b[1]), b[2:]
+	}
+	name, rest, _ := Cut(b)
 	if name.Kind == Ulong {
-		return name.Uint()
+		return name.Uint(), rest
 	}
 	for code, known := range descriptorNames {
 		if known != "" && string(name.Bytes) == "amqp:"+known+":list" {
-			return uint64(code)
+			return uint64(code), rest
 		}
 	}
-	return 0
+	return 0, nil
 }
 
 // IsTrue reports whether v is the boolean true.
@@ -138,8 +168,7 @@ func (f *Frame) Cut(b []byte, maxSize uint32) (size int, err error) {
 	}
 	f.Type, f.Channel, f.Descriptor, f.Payload = b[5], binary.BigEndian.Uint16(b[6:]), 0, nil
 	if start < announced {
-		performative, rest, _ := Cut(b[start:announced])
-		if f.Descriptor, f.Payload = performative.Composite(&f.Fields), rest; f.Descriptor == 0 {
+		if f.Descriptor, f.Payload = cutComposite(b[start+1:announced], &f.Fields); f.Descriptor == 0 || b[start] != codeDescribed {
 			return 0, fmt.Errorf("a frame on channel %d doesn't begin with a well-formed performative", f.Channel)
 		}
 	}

@@ -118,9 +118,20 @@ func cut(b []byte) (v Value, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return Value{}, nil, false
 	}
-	if b[0] != codeDescribed {
-		return cutContent(b[0], b[1:])
+	// Most fields are null, a boolean or a number, and need no further call.
+	switch code, width := b[0], int(widths[b[0]>>4]); {
+	case code == codeNull:
+		return Value{}, b[1:], true
+	case code == codeDescribed:
+		return cutDescribed(b)
+	case code < codeBinary && code != codeTrue && kinds[code] != Null && width < len(b):
+		return Value{Kind: kinds[code], Bytes: b[1 : 1+width : 1+width]}, b[1+width:], true
 	}
+	return cutContent(b[0], b[1:])
+}
+
+// cutDescribed splits a described value off b.
+func cutDescribed(b []byte) (v Value, rest []byte, ok bool) {
 	// Descriptor and value may be described too. A counter takes the place of unbounded recursion.
 	rest = b[1:]
 	for missing := 2; missing > 0; missing-- {
@@ -201,9 +212,14 @@ func (r *Reader) More() bool { return r.left > 0 }
 // Next returns the next element. After the last one it returns null, because a list of fields may
 // leave out its trailing nulls.
 func (r *Reader) Next() (v Value) {
-	if r.left == 0 {
-		return Value{}
+	if r.left > 0 {
+		v = r.next()
 	}
+	return v
+}
+
+// next is apart from Next, so that the compiler inlines the case of an absent field.
+func (r *Reader) next() (v Value) {
 	var ok bool
 	if r.code == 0 {
 		v, r.rest, ok = cut(r.rest)
