@@ -2,12 +2,11 @@ package amqp10server
 
 import (
 	"context"
-	"maps"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
@@ -27,15 +26,29 @@ type outgoing struct {
 }
 
 // unsettled maps a session's delivery ids to the deliveries of its links' channels. The writer adds, and the reader removes.
+// A map would cost a twentieth of the broker's time, so it is a list that is searched.
 type unsettled struct {
 	sync.Mutex
-	byID  map[uint32]delivered
-	taken []delivered // owned by the reader
+	list    []delivered // Invariant: the ids ascend, counted from the first one.
+	settled int         // the entries without a link; they are at most half of the list
+	taken   []delivered // owned by the reader
 }
 
 type delivered struct {
+	id   uint32
 	link *link
 	tag  uint64
+}
+
+// add notes the latest delivery. It forgets deliveries whose ids have come round again.
+func (u *unsettled) add(d delivered) {
+	u.Lock()
+	defer u.Unlock()
+	for len(u.list) > 0 && d.id-u.list[0].id <= u.list[len(u.list)-1].id-u.list[0].id {
+		u.list[0].link = nil
+		u.compact()
+	}
+	u.list = append(u.list, d)
 }
 
 // take removes the deliveries first…last. The result is valid until the next call.
@@ -43,28 +56,32 @@ func (u *unsettled) take(first, last uint32) []delivered {
 	u.Lock()
 	defer u.Unlock()
 	u.taken = u.taken[:0]
-	remove := func(id uint32) {
-		if d, ok := u.byID[id]; ok && id-first <= last-first {
-			u.taken = append(u.taken, d)
-			delete(u.byID, id)
+	i := 0
+	if len(u.list) > 0 && u.list[0].id-first > last-first {
+		oldest := u.list[0].id
+		i = sort.Search(len(u.list), func(i int) bool { return u.list[i].id-oldest >= first-oldest })
+	}
+	for ; i < len(u.list) && u.list[i].id-first <= last-first; i++ {
+		if d := &u.list[i]; d.link != nil {
+			u.taken, u.settled = append(u.taken, *d), u.settled+1
+			d.link = nil
 		}
 	}
-	if uint64(last-first) >= uint64(len(u.byID)) {
-		for _, id := range slices.Sorted(maps.Keys(u.byID)) {
-			remove(id)
-		}
-		return u.taken
-	}
-	for id := first; id != last+1; id++ {
-		remove(id)
+	if 2*u.settled > len(u.list) {
+		u.compact()
 	}
 	return u.taken
+}
+
+// compact drops the entries that are settled. REQUIRES: the lock is held.
+func (u *unsettled) compact() {
+	u.list, u.settled = slices.DeleteFunc(u.list, func(d delivered) bool { return d.link == nil }), 0
 }
 
 func (u *unsettled) dropDetached() {
 	u.Lock()
 	defer u.Unlock()
-	maps.DeleteFunc(u.byID, func(_ uint32, d delivered) bool { return d.link.detached })
+	u.list, u.settled = slices.DeleteFunc(u.list, func(d delivered) bool { return d.link == nil || d.link.detached }), 0
 }
 
 // attachSource attaches a link on which the client receives. It returns the source for the answer.
@@ -194,10 +211,8 @@ func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]by
 func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	o, start := &s.session.out, len(dst)
 	t := o.beginDelivery(s.link)
-	if u := &s.session.unsettled; s.acks {
-		u.Lock()
-		base.Put(&u.byID, t.id, delivered{s.link, d.Tag})
-		u.Unlock()
+	if s.acks {
+		s.session.unsettled.add(delivered{t.id, s.link, d.Tag})
 	}
 	m := convert.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Sections: d.Sections, Body: d.Body}
 	if t.more = d.LargeBody != nil; t.more {
