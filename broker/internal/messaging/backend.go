@@ -76,6 +76,8 @@ type Group interface {
 	// Reclaim takes back the credit of a consumer that pulls. With drain, the consumer first gets what it can have now.
 	// No delivery follows the callback until the next Credit.
 	Reclaim(id queue.ConsumerID, drain bool, done func())
+	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
+	CountStreamAcks(id queue.ConsumerID, n uint64)
 	// TakeTurns and EndTurn serve the single active consumers of streams: see gateway.Client.TakeTurns.
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool))
 	EndTurn(id queue.ConsumerID)
