@@ -89,14 +89,14 @@ func TestOnlyThePageOfFormatsNamesCommits(t *testing.T) {
 
 func TestMakeCommandsNamedInDocsExist(t *testing.T) {
 	commands := map[string]bool{}
-	for file, definition := range map[string]string{"Makefile": `(?m)^([a-z-]+):.*## ()`, ".ci/suite": `(?m)^(suite|measure)_([a-z-]+)\(\)`} {
+	for file, definition := range map[string]string{"Makefile": `(?m)^([a-z-]+):.*## ()`, ".ci/suite": `(?m)^(suite|measure)_([a-z0-9-]+)\(\)`} {
 		text, err := os.ReadFile(filepath.Join(root, file))
 		testsupport.Must(t, err)
 		for _, match := range regexp.MustCompile(definition).FindAllStringSubmatch(string(text), -1) {
 			commands[match[1]+" "+match[2]] = true
 		}
 	}
-	named := regexp.MustCompile("(?m)(?:^|`)(?:\\w+=\\S+ )?make ([a-z-]+)(?: NAME=([a-z-]+))?")
+	named := regexp.MustCompile("(?m)(?:^|`)(?:\\w+=\\S+ )?make ([a-z-]+)(?: NAME=([a-z0-9-]+))?")
 	for _, p := range markdownPages(t) {
 		for _, match := range named.FindAllStringSubmatch(p.text, -1) {
 			if p.path != "CHANGELOG.md" && !commands[match[1]+" "+match[2]] {
