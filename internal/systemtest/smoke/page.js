@@ -40,8 +40,9 @@ server.listen(0, '127.0.0.1', () => {
     '--headless', '--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-component-update',
     '--remote-debugging-pipe', `--user-data-dir=${profile}`, `http://127.0.0.1:${server.address().port}/`,
   ], { stdio: ['ignore', 'ignore', 'ignore', 'pipe', 'pipe'], timeout: 60_000 });
-  browser.on('close', () => {
-    fs.rmSync(profile, { recursive: true, force: true, maxRetries: 5 });
+  browser.on('close', async () => {
+    // Chromium's other processes may still add files. Unlike rmSync, this call lists the folder again for each retry.
+    await fs.promises.rm(profile, { recursive: true, force: true, maxRetries: 5 });
     console.log(`${result.text} in Chromium`);
     process.exit(result.passed ? 0 : 1);
   });
