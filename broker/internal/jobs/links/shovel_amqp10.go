@@ -208,7 +208,10 @@ func (r *receiver) admit(received *amqp10.Message) *message {
 	r.unsettled.byTag[r.lastTag] = received
 	r.unsettled.Unlock()
 	m := r.attempt.guardMessage(r.lastTag, func() *message {
-		d := deliveryOf(received)
+		d, err := deliveryOf(received)
+		if err != nil {
+			return &message{tag: r.lastTag, unfit: "a message of AMQP 1.0 can't be converted: " + err.Error()}
+		}
 		d.DeliveryTag = r.lastTag
 		return r.pump.admit(&d, new(once))
 	})
@@ -335,7 +338,10 @@ func (s *sender) publish(messages []*message) error {
 		if m.dropped {
 			continue
 		}
-		sent := message10Of(m)
+		sent, err := message10Of(m)
+		if err != nil {
+			return s.fail(fmt.Errorf("a message can't be converted to AMQP 1.0: %w", err))
+		}
 		s.sentForeignUserID = s.sentForeignUserID || s.mayRefuse(m)
 		s.change(sent)
 		if s.moveUserID(sent); s.awaiting == nil {
@@ -362,7 +368,7 @@ func (s *sender) moveUserID(m *amqp10.Message) {
 		if m.ApplicationProperties == nil {
 			m.ApplicationProperties = map[string]any{}
 		}
-		m.ApplicationProperties["x-original-user-id"], m.Properties.UserID = value10Of(user), nil
+		m.ApplicationProperties["x-original-user-id"], m.Properties.UserID = strings.ToValidUTF8(user, "\uFFFD"), nil
 	}
 }
 

@@ -1,166 +1,87 @@
 package links
 
 import (
-	"bytes"
-	"fmt"
+	"cmp"
+	"errors"
 	"maps"
-	"math"
-	"net/url"
-	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+	codec10 "github.com/mirrormq/mirrormq/internal/wire/amqp10"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// This file converts messages between AMQP 0-9-1 and AMQP 1.0. Annotations and headers get the same
-// names as in RabbitMQ.
+// A shovel converts messages by the rules of package convert. This file passes the libraries' messages
+// through that package, and adds what programs expect of a shovel since release 0.3.0.
 const (
-	typeAnnotation  = "x-basic-type"
 	appIDAnnotation = "x-basic-app-id"
-	// encodedBodyType marks a body that holds AMQP 1.0 sections instead of plain bytes.
-	encodedBodyType = "amqp-1.0"
-	// defaultPriority10 is the priority of an AMQP 1.0 message that states none.
-	defaultPriority10 = 4
+	groupHeader     = "x-group-id"
 )
 
-// deliveryOf converts an AMQP 1.0 message. Its subject becomes the routing key.
-func deliveryOf(m *amqp10.Message) amqp.Delivery {
-	d := amqp.Delivery{Headers: amqp.Table{}}
-	for key, value := range m.Annotations {
-		text, _ := value.(string)
-		switch name := fmt.Sprint(key); {
-		case name == typeAnnotation && len(text) <= maxName:
-			d.Type = text
-		case name == appIDAnnotation && len(text) <= maxName:
-			d.AppId = text
-		case strings.HasPrefix(name, "x-"):
-			d.Headers[shortened(name)] = fieldOf(value)
-		}
-	}
-	for name, value := range m.ApplicationProperties {
-		d.Headers[shortened(name)] = fieldOf(value)
-	}
-	if h := m.Header; h != nil {
-		if d.Priority = h.Priority; h.Durable {
-			d.DeliveryMode = amqp.Persistent
-		}
-		if h.TTL > 0 {
-			d.Expiration = strconv.FormatInt(h.TTL.Milliseconds(), 10)
-		}
-	}
-	if m.Properties != nil {
-		convertProperties(m.Properties, &d)
-	}
-	convertBody(m, &d)
-	return d
-}
-
-func shortened(name string) string { return name[:min(len(name), maxName)] }
-
-func convertProperties(p *amqp10.MessageProperties, d *amqp.Delivery) {
-	// A value that is too long for its property becomes a header.
-	short := func(header, text string) string {
-		if len(text) <= maxName {
-			return text
-		}
-		d.Headers[header] = text
-		return ""
-	}
-	d.MessageId, d.CorrelationId = short("x-message-id", idText(p.MessageID)), short("x-correlation-id", idText(p.CorrelationID))
-	d.UserId, d.ReplyTo = short("x-user-id", string(p.UserID)), short("x-reply-to", replyQueue(orEmpty(p.ReplyTo)))
-	d.ContentType, d.ContentEncoding = short("x-content-type", orEmpty(p.ContentType)), short("x-content-encoding", orEmpty(p.ContentEncoding))
-	d.RoutingKey = short("x-subject", orEmpty(p.Subject))
-	if p.GroupID != nil {
-		if d.Headers["x-group-id"] = *p.GroupID; d.AppId == "" && len(*p.GroupID) <= maxName {
-			d.AppId = *p.GroupID
-		}
-	}
-	if p.CreationTime != nil {
-		d.Timestamp = *p.CreationTime
-	}
-}
-
-// replyQueue returns the queue that an address of the form /queues/NAME names. It keeps other addresses.
-func replyQueue(address string) string {
-	if encoded, isQueue := strings.CutPrefix(address, "/queues/"); isQueue {
-		if name, err := url.PathUnescape(encoded); err == nil {
-			return name
-		}
-	}
-	return address
-}
-
-func idText(id any) string {
-	switch id := id.(type) {
-	case nil:
-		return ""
-	case []byte:
-		return string(id)
-	}
-	return fmt.Sprint(id)
-}
-
-func convertBody(m *amqp10.Message, d *amqp.Delivery) {
+// deliveryOf converts an AMQP 1.0 message.
+func deliveryOf(m *amqp10.Message) (amqp.Delivery, error) {
+	plain := *m
 	switch value := m.Value.(type) {
 	case string:
-		d.Body = []byte(value)
+		plain.Value, plain.Data = nil, [][]byte{[]byte(value)}
 	case []byte:
-		d.Body = value
-	default:
-		if d.Body = m.GetData(); len(m.Data) > 1 {
-			d.Body = bytes.Join(m.Data, nil)
+		plain.Value, plain.Data = nil, [][]byte{value}
+	}
+	encoded, err := plain.MarshalBinary()
+	if err != nil {
+		return amqp.Delivery{}, err
+	}
+	var sections codec10.Message
+	if !sections.Parse(encoded) {
+		return amqp.Delivery{}, errors.New("its sections are malformed")
+	}
+	converted := new(convert.Decoder).Publish(&sections)
+	var p codec.Properties
+	if err := p.Parse(converted.Properties); err != nil {
+		return amqp.Delivery{}, err
+	}
+	d := amqp.Delivery{
+		Headers: ClientTable(p.Headers), ContentType: p.ContentType, ContentEncoding: p.ContentEncoding,
+		DeliveryMode: p.DeliveryMode, CorrelationId: p.CorrelationID, ReplyTo: p.ReplyTo, Expiration: p.Expiration,
+		MessageId: p.MessageID, Timestamp: p.Timestamp, Type: p.Type, UserId: p.UserID, AppId: p.AppID, Body: converted.Body,
+	}
+	if m.Header != nil {
+		d.Priority = m.Header.Priority // The library doesn't encode the default priority.
+	}
+	if app, ok := d.Headers[appIDAnnotation].(string); ok && len(app) <= maxName {
+		d.AppId = app
+		delete(d.Headers, appIDAnnotation)
+	}
+	if p := m.Properties; p != nil {
+		if p.GroupID != nil {
+			d.Headers[groupHeader] = *p.GroupID
 		}
-		if value != nil || len(m.Sequence) > 0 {
-			// The error is ignored: the library has decoded these sections, so it can also encode them.
-			d.Body, _ = (&amqp10.Message{Value: value, Sequence: m.Sequence}).MarshalBinary()
-			d.Type = encodedBodyType
+		if d.RoutingKey = orEmpty(p.Subject); len(d.RoutingKey) > maxName {
+			d.Headers["x-subject"], d.RoutingKey = d.RoutingKey, ""
 		}
 	}
-}
-
-// fieldOf converts an AMQP 1.0 value to a header's value. A type that AMQP 0-9-1 lacks becomes text.
-func fieldOf(value any) any {
-	switch v := value.(type) {
-	case nil, bool, int8, uint8, int16, uint16, int32, uint32, int64, float32, float64, string, []byte, time.Time:
-		return v
-	case uint64:
-		if v <= math.MaxInt64 {
-			return int64(v)
-		}
-	case []any:
-		return convertList(v, fieldOf)
-	case map[string]any:
-		table := amqp.Table{}
-		for name, item := range v {
-			table[shortened(name)] = fieldOf(item)
-		}
-		return table
-	}
-	return fmt.Sprint(value)
-}
-
-func convertList(list []any, convert func(any) any) []any {
-	converted := make([]any, len(list))
-	for i, item := range list {
-		converted[i] = convert(item)
-	}
-	return converted
+	return d, nil
 }
 
 // message10Of returns the AMQP 1.0 form of a message, which the caller may change. A message from an
 // AMQP 1.0 source keeps all its sections, except those that concern only one hop.
-func message10Of(m *message) *amqp10.Message {
-	sent := &amqp10.Message{
-		Properties: &amqp10.MessageProperties{}, Annotations: amqp10.Annotations{}, ApplicationProperties: map[string]any{},
-	}
+func message10Of(m *message) (*amqp10.Message, error) {
 	o, ok := m.original.(*amqp10.Message)
 	if !ok {
-		convertPublishing(&m.out.Publishing, sent)
-		return sent
+		var err error
+		if o, err = convertOutgoing(&m.out); err != nil {
+			return nil, err
+		}
 	}
-	sent.Format, sent.Data, sent.Value, sent.Sequence, sent.Footer = o.Format, o.Data, o.Value, o.Sequence, o.Footer
+	sent := &amqp10.Message{
+		Properties: &amqp10.MessageProperties{}, Annotations: amqp10.Annotations{}, ApplicationProperties: map[string]any{},
+		Format: o.Format, Data: o.Data, Value: o.Value, Sequence: o.Sequence, Footer: o.Footer,
+	}
 	maps.Copy(sent.Annotations, o.Annotations)
 	maps.Copy(sent.ApplicationProperties, o.ApplicationProperties)
 	if o.Header != nil {
@@ -169,69 +90,101 @@ func message10Of(m *message) *amqp10.Message {
 	if o.Properties != nil {
 		*sent.Properties = *o.Properties
 	}
-	return sent
+	return sent, nil
 }
 
-func convertPublishing(from *amqp.Publishing, to *amqp10.Message) {
-	to.Data = [][]byte{from.Body}
-	to.Header = &amqp10.MessageHeader{Durable: from.DeliveryMode == amqp.Persistent, Priority: defaultPriority10}
-	if from.Priority > 0 {
-		to.Header.Priority = from.Priority
+func convertOutgoing(from *Outgoing) (*amqp10.Message, error) {
+	p := codec.Properties{
+		Headers: headers10(from.Headers), ContentType: from.ContentType, ContentEncoding: from.ContentEncoding,
+		DeliveryMode: cmp.Or(from.DeliveryMode, amqp.Transient), Priority: from.Priority, CorrelationID: from.CorrelationId,
+		ReplyTo: from.ReplyTo, Expiration: from.Expiration, MessageID: from.MessageId, Timestamp: from.Timestamp,
+		Type: from.Type, UserID: from.UserId, AppID: from.AppId,
 	}
-	if milliseconds, err := strconv.ParseInt(from.Expiration, 10, 64); err == nil {
-		to.Header.TTL = time.Duration(min(max(milliseconds, 1), math.MaxUint32)) * time.Millisecond
+	if p.Expiration == "0" {
+		p.Expiration = "1" // To the library, a ttl of 0 means none.
 	}
-	for name, text := range map[string]string{
-		"message_id": from.MessageId, "correlation_id": from.CorrelationId, "user_id": from.UserId, "group_id": from.AppId,
-		"reply_to": from.ReplyTo, "content_type": from.ContentType, "content_encoding": from.ContentEncoding,
-	} {
-		if text != "" {
-			properties10[name](to.Properties, strings.ToValidUTF8(text, "\uFFFD"))
-		}
+	if _, err := codec.AppendTable(nil, p.Headers); err != nil {
+		return nil, err
 	}
-	if !from.Timestamp.IsZero() {
-		to.Properties.CreationTime = &from.Timestamp
+	to := new(amqp10.Message)
+	err := to.UnmarshalBinary(convert.AppendAMQP10(nil, &convert.Message{
+		Exchange: []byte(from.Exchange), RoutingKey: []byte(from.Key), Properties: p.Append(nil), Body: from.Body,
+	}))
+	if err != nil {
+		return nil, err
 	}
-	for name, text := range map[string]string{typeAnnotation: from.Type, appIDAnnotation: from.AppId} {
-		if text != "" {
-			to.Annotations[name] = value10Of(text)
-		}
+	// Other brokers don't know the address /queues/NAME.
+	if from.ReplyTo != "" {
+		to.Properties.ReplyTo = new(strings.ToValidUTF8(from.ReplyTo, "\uFFFD"))
 	}
-	for name, value := range from.Headers {
-		if name == wrappedHeader {
-			continue
-		}
-		switch name = strings.ToValidUTF8(name, "\uFFFD"); value.(type) {
-		case amqp.Table, []any: // Application properties may hold only simple values.
-			if !strings.HasPrefix(name, "x-") {
-				name = "x-opt-" + name
+	if app := strings.ToValidUTF8(from.AppId, "\uFFFD"); app != "" {
+		to.Annotations[appIDAnnotation] = app
+	}
+	copyExtensions(p.Headers, to)
+	return to, nil
+}
+
+// copyExtensions makes application properties of the simple headers x-…, which are only annotations so far.
+func copyExtensions(headers codec.Table, to *amqp10.Message) {
+	if to.ApplicationProperties == nil {
+		to.ApplicationProperties = map[string]any{}
+	}
+	for name, value := range headers {
+		if converted, ok := to.Annotations[name]; ok && !isNested(value) {
+			if text, ok := value.(string); ok && utf8.ValidString(text) {
+				converted = text // An annotation such as x-exchange may have another value.
 			}
-			to.Annotations[name] = value10Of(value)
-		default:
-			to.ApplicationProperties[name] = value10Of(value)
+			to.ApplicationProperties[name] = converted
 		}
 	}
 }
 
-// value10Of converts a header's value. AMQP 1.0 strings must be UTF-8, so other strings become binary.
-func value10Of(value any) any {
-	switch v := value.(type) {
-	case string:
-		if strings.ToValidUTF8(v, "") != v {
-			return []byte(v)
+// headers10 gives tables and arrays names that make them annotations, because application properties
+// can't hold them. So the header CC doesn't route the message again either.
+func headers10(headers amqp.Table) codec.Table {
+	converted := codecValue(headers).(codec.Table)
+	delete(converted, wrappedHeader)
+	for name, value := range converted {
+		if isNested(value) && !strings.HasPrefix(name, "x-") {
+			delete(converted, name)
+			name = "x-opt-" + name
+			converted[name[:min(len(name), maxName)]] = value
 		}
-	case amqp.Decimal:
-		return float64(v.Value) / math.Pow10(int(v.Scale))
-	case []any:
-		return convertList(v, value10Of)
+	}
+	return converted
+}
+
+func isNested(value any) bool {
+	switch value.(type) {
+	case codec.Table, []any:
+		return true
+	}
+	return false
+}
+
+// codecValue reverses clientValue.
+func codecValue(value any) any {
+	switch v := value.(type) {
 	case amqp.Table:
-		table := map[string]any{}
+		table := make(codec.Table, len(v))
 		for name, item := range v {
-			table[strings.ToValidUTF8(name, "\uFFFD")] = value10Of(item)
+			table[name] = codecValue(item)
 		}
 		return table
+	case []any:
+		return convertList(v, codecValue)
+	case amqp.Decimal:
+		return codec.Decimal(v)
 	}
 	return value
+}
+
+func convertList(list []any, convert func(any) any) []any {
+	converted := make([]any, len(list))
+	for i, item := range list {
+		converted[i] = convert(item)
+	}
+	return converted
 }
 
 // properties10 has a setter for each key of dest-properties.
