@@ -46,8 +46,6 @@ type Client struct {
 	// names of such a client, so they are not stored with its messages, and its queues track them:
 	// see queue.AppendTracked.
 	ClientID string
-	// MostlyIdle says that such clients are many and get little output, so the writer ends its goroutine meanwhile.
-	MostlyIdle bool
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
@@ -77,7 +75,6 @@ type Connection struct {
 	heartbeat    time.Duration
 	hearsCancels bool
 	wholeBodies  bool
-	mostlyIdle   bool
 	inProcess    bool
 	essential    bool
 	link         bool // the client is a link: see entry.LinkProperty
@@ -157,7 +154,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
-		mostlyIdle: client.MostlyIdle, link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
+		link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {
@@ -196,9 +193,7 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	c.log.Info("connection opened", "user", c.user, "vhost", c.vhost, "client", name)
 	ctx, c.cancelRequests = context.WithCancel(ctx)
 	w := newWriter(ctx, c)
-	if c.mostlyIdle {
-		c.outbox.started, c.outbox.restart = c.started, func() { c.writing.Go(w.run) }
-	}
+	c.outbox.started, c.outbox.restart = c.started, func() { c.writing.Go(w.run) }
 	c.writing.Go(w.run)
 	c.watchExpiry()
 	return ctx

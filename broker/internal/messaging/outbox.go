@@ -122,7 +122,7 @@ type outbox struct {
 		dead         bool // nothing can be written any more
 		rests        bool // the writer has no goroutine. Invariant: nothing waits, and neither ending nor dead is set
 	}
-	// restart starts the writer's goroutine again. It is nil unless the writer may rest: see Client.MostlyIdle.
+	// restart starts the writer's goroutine again. It is nil until the connection starts.
 	restart func()
 	started time.Time
 	ready   sync.Cond // there is something to write, or mu.ending or mu.dead is set

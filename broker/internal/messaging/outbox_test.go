@@ -222,7 +222,6 @@ func TestAWriterRestsOnlyWhileItHasLittleToWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var written bytes.Buffer
 		c := newClient(newTestService(nil, nil), &written)
-		c.mostlyIdle = true
 		c.Start(t.Context())
 		send := func(batches int, wantRest bool) {
 			t.Helper()

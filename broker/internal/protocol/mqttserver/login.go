@@ -65,7 +65,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 		return nil, mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
 	}
 	client := messaging.Client{
-		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client, MostlyIdle: true,
+		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client,
 		Properties: amqp.Table{"client_id": c.client, "connection_name": c.client},
 	}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
