@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // suggestion is a possible completion, with a description that the shell may show.
@@ -198,7 +199,7 @@ func (s *suggester) things(place, prefix string) ([]suggestion, bool) {
 			things = "policies"
 		}
 		list := s.ask(s, things, prefix)
-		slices.SortStableFunc(list, func(a, b suggestion) int { return cmp.Compare(a.text, b.text) })
+		base.SortStable(list, func(a, b suggestion) int { return cmp.Compare(a.text, b.text) })
 		return slices.DeleteFunc(list, func(o suggestion) bool { return strings.ContainsFunc(o.text, ui.IsControl) }), false
 	}
 	return nil, false

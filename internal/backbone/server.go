@@ -8,12 +8,13 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // routeUser is the user name for all routes (links between the embedded servers). The password is
@@ -115,8 +116,8 @@ func serverOptions(c Config) (*server.Options, error) {
 		}
 	}
 	// Sort the accounts now, or a reload (updateRoutes) would sort them while other goroutines read them.
-	slices.SortFunc(options.Accounts, func(a, b *server.Account) int { return strings.Compare(a.Name, b.Name) })
-	slices.SortFunc(options.Users, func(a, b *server.User) int { return strings.Compare(a.Username, b.Username) })
+	base.Sort(options.Accounts, func(a, b *server.Account) int { return strings.Compare(a.Name, b.Name) })
+	base.Sort(options.Users, func(a, b *server.User) int { return strings.Compare(a.Username, b.Username) })
 	return options, nil
 }
 
@@ -127,7 +128,7 @@ func withRoute(routes []*url.URL, cluster *server.ClusterOpts, address string) [
 		route.User = url.UserPassword(cluster.Username, cluster.Password)
 	}
 	routes = append(routes, route)
-	slices.SortFunc(routes, func(a, b *url.URL) int { return strings.Compare(a.String(), b.String()) })
+	base.Sort(routes, func(a, b *url.URL) int { return strings.Compare(a.String(), b.String()) })
 	return routes
 }
 

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 var formats = []string{"table", "tsv", "long", "kvp", "bash", "raw_json", "pretty_json"}
@@ -69,7 +71,7 @@ func (x *execution) print(list []byte, columns []string, whole string) error {
 		return nil
 	}
 	if len(columns) == 0 {
-		columns = slices.SortedFunc(maps.Keys(all), compareColumns)
+		columns = base.Sorted(maps.Keys(all), compareColumns)
 	}
 	return x.printRows(columns, rows)
 }

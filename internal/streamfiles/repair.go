@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -56,7 +55,7 @@ func (c *Copy) repairSuspects() {
 	}
 	c.mu.Unlock()
 	// A fixed order keeps the simulation reproducible.
-	slices.SortFunc(due, func(a, b segmentKey) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.first, b.first)) })
+	base.Sort(due, func(a, b segmentKey) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.first, b.first)) })
 	for _, key := range due {
 		if err := c.repair(c.context, key); c.context.Err() != nil {
 			return

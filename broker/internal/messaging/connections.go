@@ -104,7 +104,7 @@ func (s *Service) Connections() (open, limit int) {
 // list returns the open connections in order of their names.
 func (r *connections) list() []*Connection {
 	list := r.unsorted()
-	slices.SortFunc(list, func(a, b *Connection) int { return strings.Compare(a.name, b.name) })
+	base.Sort(list, func(a, b *Connection) int { return strings.Compare(a.name, b.name) })
 	return list
 }
 

@@ -3,11 +3,11 @@ package messaging
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -146,7 +146,7 @@ func (s *Service) closeHolders() {
 	if all <= s.held.limit {
 		return
 	}
-	slices.SortFunc(holders, func(a, b holder) int {
+	base.Sort(holders, func(a, b holder) int {
 		switch {
 		case a.quiet == b.quiet:
 			return cmp.Compare(b.bytes, a.bytes)

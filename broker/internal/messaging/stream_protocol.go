@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -56,7 +57,7 @@ func (c *Connection) Partitions(exchange string) (all []topology.Binding, exists
 		}
 		return math.MaxInt64
 	}
-	slices.SortStableFunc(all, func(a, b topology.Binding) int { return cmp.Compare(place(a), place(b)) })
+	base.SortStable(all, func(a, b topology.Binding) int { return cmp.Compare(place(a), place(b)) })
 	return all, exists
 }
 

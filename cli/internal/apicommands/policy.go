@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // PolicyCommand returns the command "policy".
@@ -121,7 +121,7 @@ func policyList(ctx context.Context, c *cli.Context, a *api.Client) error {
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b policy) int { return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name)) })
+	base.SortStable(all, func(a, b policy) int { return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name)) })
 	header := []string{"VHOST", "NAME", "KIND", "PATTERN", "APPLY TO", "PRIORITY", "SETTINGS"}
 	return printList(c, all, "no policies", header, func(p policy) []string {
 		return []string{

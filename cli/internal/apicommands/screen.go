@@ -8,6 +8,7 @@ import (
 	"github.com/mattn/go-runewidth"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // ANSI escape sequences. A picture (one full screen) is drawn on the alternate screen, so that the
@@ -198,6 +199,6 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 // sort is stable.
 func troubleFirst[T any](list []T, trouble func(*T) int) []T {
 	sorted := slices.Clone(list)
-	slices.SortStableFunc(sorted, func(a, b T) int { return cmp.Compare(trouble(&b), trouble(&a)) })
+	base.SortStable(sorted, func(a, b T) int { return cmp.Compare(trouble(&b), trouble(&a)) })
 	return sorted
 }

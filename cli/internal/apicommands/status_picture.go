@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
@@ -41,7 +42,7 @@ func watch(ctx context.Context, a *api.Client) (*watchedStatus, error) {
 	// Ignore errors: the status is still useful to a user who may not list queues.
 	_ = a.Get(ctx, fmt.Sprintf("queues?page=1&page_size=%d&sort=messages&sort_reverse=true"+
 		"&columns=vhost,name,node,messages,messages_ready,messages_unacknowledged,consumers,message_stats", maxWatchedQueues), &page)
-	slices.SortStableFunc(page.Items, func(a, b apitypes.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
+	base.SortStable(page.Items, func(a, b apitypes.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
 	return &watchedStatus{v, time.Now(), page.Items, page.Total}, nil
 }
 

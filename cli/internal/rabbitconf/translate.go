@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
@@ -77,8 +78,8 @@ func (t *translator) translate(settings []Setting) Translation {
 	}
 	t.addCluster()
 	t.yieldToGiven()
-	slices.SortStableFunc(t.Flags, func(a, b Flag) int { return comparePlaces(a.From, b.From) })
-	slices.SortStableFunc(t.Left, func(a, b Left) int { return comparePlaces(a.Setting, b.Setting) })
+	base.SortStable(t.Flags, func(a, b Flag) int { return comparePlaces(a.From, b.From) })
+	base.SortStable(t.Left, func(a, b Left) int { return comparePlaces(a.Setting, b.Setting) })
 	return t.Translation
 }
 

@@ -3,9 +3,9 @@ package backupfile
 import (
 	"errors"
 	"io"
-	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -76,7 +76,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	for _, q := range byID {
 		s.Queues = append(s.Queues, *q)
 	}
-	slices.SortFunc(s.Queues, func(a, b Queue) int {
+	base.Sort(s.Queues, func(a, b Queue) int {
 		if by := strings.Compare(a.Vhost, b.Vhost); by != 0 {
 			return by
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // The names of the backends.
@@ -93,7 +95,7 @@ func Parse(settings map[string]string) (Config, []Problem) {
 		r.refuse(map[bool]string{true: "management.disable_basic_auth", false: "management.oauth_enabled"}[c.TokensOnly], "it needs oauth2 in auth_backends")
 	}
 	r.explainUnused(&c)
-	slices.SortStableFunc(r.problems, func(a, b Problem) int { return cmp.Compare(a.Key, b.Key) })
+	base.SortStable(r.problems, func(a, b Problem) int { return cmp.Compare(a.Key, b.Key) })
 	return c, r.problems
 }
 

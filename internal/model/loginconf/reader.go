@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // reader converts settings, and remembers which of them it has not read.
@@ -69,7 +71,7 @@ func (r *reader) below(prefix string) (words []string) {
 			words = append(words, word)
 		}
 	}
-	slices.SortFunc(words, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
+	base.Sort(words, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 	return slices.Compact(words)
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -146,7 +147,7 @@ func AppendWithdrawBroker(dst []byte, name string, withdrawn bool) []byte {
 
 // checkpointLinks writes the assignments and the withdrawn brokers.
 func (s *State) checkpointLinks(w *checkpointWriter) {
-	for _, id := range slices.SortedFunc(maps.Keys(s.links.assigned), LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(s.links.assigned), LinkID.Compare) {
 		w.record(assignLink{id: id, next: s.links.assigned[id]}.append(w.op))
 	}
 	for _, name := range s.Withdrawn() {

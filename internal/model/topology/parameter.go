@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -129,7 +130,7 @@ func (s *State) Parameters() []Parameter {
 }
 
 func listParameters(list []Parameter, vhost string, of map[parameterKey]storedParameter) []Parameter {
-	keys := slices.SortedFunc(maps.Keys(of), func(a, b parameterKey) int {
+	keys := base.Sorted(maps.Keys(of), func(a, b parameterKey) int {
 		return strings.Compare(a.component+"\x00"+a.name, b.component+"\x00"+b.name)
 	})
 	for _, key := range keys {

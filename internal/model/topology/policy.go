@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -244,7 +245,7 @@ func (s *State) followPolicies(fx *Effects) {
 		}
 	}
 	s.changedPolicies = nil
-	slices.SortFunc(fx.QueuesConfigured[before:], compareOrdinals)
+	base.Sort(fx.QueuesConfigured[before:], compareOrdinals)
 }
 
 func (h *vhost) followPolicies(changed *policyIndex, fx *Effects) {
@@ -329,7 +330,7 @@ func (ps *policies) sorted() (list []Policy) {
 	for _, p := range ps.byKey {
 		list = append(list, p.Policy)
 	}
-	slices.SortFunc(list, func(a, b Policy) int {
+	base.Sort(list, func(a, b Policy) int {
 		return cmp.Or(cmp.Compare(boolInt(a.Operator), boolInt(b.Operator)), strings.Compare(a.Name, b.Name))
 	})
 	return list

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -104,7 +105,7 @@ func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte 
 func (s *State) TopicPermissions() (list []TopicPermission) {
 	for _, name := range slices.Sorted(maps.Keys(s.users)) {
 		topics := s.users[name].topics
-		keys := slices.SortedFunc(maps.Keys(topics), func(a, b topicKey) int {
+		keys := base.Sorted(maps.Keys(topics), func(a, b topicKey) int {
 			return strings.Compare(a.vhost+"\x00"+a.exchange, b.vhost+"\x00"+b.exchange)
 		})
 		for _, key := range keys {

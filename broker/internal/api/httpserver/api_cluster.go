@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -21,13 +22,13 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	groups := s.groups()
 	for i := range groups {
 		groups[i].Mirrors = notNil(groups[i].Mirrors)
-		slices.SortFunc(groups[i].Mirrors, func(a, b apitypes.Mirror) int { return cmp.Compare(a.Name, b.Name) })
+		base.Sort(groups[i].Mirrors, func(a, b apitypes.Mirror) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	if isSet(r, "mirrors") {
 		addMirrors(groups, s.askOthers(w, r, "cluster"))
 	}
 	cluster := <-asked
-	slices.SortFunc(cluster.Brokers, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
+	base.Sort(cluster.Brokers, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
 	cluster.Groups, cluster.Promotions = notNil(groups), notNil(cluster.Promotions)
 	writeJSON(w, cluster)
 }

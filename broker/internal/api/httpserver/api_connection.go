@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -17,7 +17,7 @@ func connectionName(c *apitypes.Connection) string { return c.Name }
 
 func (s *Server) sortedConnections(wanted func(*apitypes.Connection) bool) []apitypes.Connection {
 	list := filter(s.config.Source.Connections(), wanted)
-	slices.SortFunc(list, func(a, b apitypes.Connection) int { return cmp.Compare(a.Name, b.Name) })
+	base.Sort(list, func(a, b apitypes.Connection) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -98,7 +98,7 @@ func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []
 
 func (s *Server) sortedChannels(wanted func(*apitypes.Channel) bool) []apitypes.Channel {
 	list := filter(s.config.Source.Channels(), wanted)
-	slices.SortFunc(list, func(a, b apitypes.Channel) int {
+	base.Sort(list, func(a, b apitypes.Channel) int {
 		return cmp.Or(cmp.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Number, b.Number))
 	})
 	return list

@@ -3,8 +3,8 @@ package httpserver
 import (
 	"cmp"
 	"net/http"
-	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -18,7 +18,7 @@ func (s *Server) consumers(w http.ResponseWriter, r *http.Request, args []string
 	list := filter(s.config.Source.Consumers(), func(c *apitypes.Consumer) bool {
 		return viewer.owns(c.Channel.User) && inPath(args, c.Queue.Vhost)
 	})
-	slices.SortFunc(list, func(a, b apitypes.Consumer) int {
+	base.Sort(list, func(a, b apitypes.Consumer) int {
 		return cmp.Or(a.Queue.Compare(b.Queue), cmp.Compare(a.Channel.Name, b.Channel.Name), cmp.Compare(a.Tag, b.Tag))
 	})
 	writeAll(s, w, r, list, func(c *apitypes.Consumer) string { return c.Tag }, consumerView, "queue.vhost", "queue.name", "channel_details.name", "consumer_tag")

@@ -6,10 +6,10 @@ import (
 	"io"
 	"mime/multipart"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
@@ -103,7 +103,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 		s.exportAccess(&d)
 	}
 	queues := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) && !q.Exclusive })
-	slices.SortFunc(queues, compareQueues)
+	base.Sort(queues, compareQueues)
 	kept := make(map[apitypes.QueueName]bool)
 	for _, q := range queues {
 		kept[q.Key()] = true
@@ -128,7 +128,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 		}
 	}
 	bindings := s.config.Source.Bindings()
-	slices.SortFunc(bindings, compareExported)
+	base.Sort(bindings, compareExported)
 	for _, b := range bindings {
 		if in(b.Vhost) && b.Source != "" && (b.ToExchange() || kept[apitypes.QueueName{Vhost: b.Vhost, Name: b.Destination}]) {
 			v := newBindingView(&b)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -17,7 +18,7 @@ func exchangeName(e *apitypes.Exchange) string { return e.Name }
 
 func (s *Server) sortedExchanges(wanted func(*apitypes.Exchange) bool) []apitypes.Exchange {
 	list := filter(s.config.Source.Exchanges(), wanted)
-	slices.SortFunc(list, func(a, b apitypes.Exchange) int { return a.Key().Compare(b.Key()) })
+	base.Sort(list, func(a, b apitypes.Exchange) int { return a.Key().Compare(b.Key()) })
 	return list
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -51,7 +52,7 @@ func (s *Server) writeLimits(w http.ResponseWriter, r *http.Request, user bool, 
 	list := filter(slices.Collect(maps.Keys(limits)), func(of *topology.LimitOf) bool {
 		return of.User == user && (len(args) == 0 || of.Name == args[0]) && sees(of.Name)
 	})
-	slices.SortFunc(list, func(a, b topology.LimitOf) int { return cmp.Compare(a.Name, b.Name) })
+	base.Sort(list, func(a, b topology.LimitOf) int { return cmp.Compare(a.Name, b.Name) })
 	writeList(w, r, list, func(of *topology.LimitOf) string { return of.Name }, func(of *topology.LimitOf) any {
 		if user {
 			return apitypes.UserLimits{User: of.Name, Value: limits[*of]}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -57,7 +58,7 @@ func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []stri
 		list = filter(s.config.Source.PlannedLinks(), visible)
 		s.addStatuses(w, r, list)
 	}
-	slices.SortFunc(list, func(a, b apitypes.Link) int { return a.Compare(&b) })
+	base.Sort(list, func(a, b apitypes.Link) int { return a.Compare(&b) })
 	return list, true
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -181,14 +182,14 @@ func (s *Server) forwardedTo(w http.ResponseWriter, r *http.Request, broker stri
 // brokers returns all members, including this broker, sorted by name.
 func (s *Server) brokers() []apitypes.Broker {
 	list := s.config.Source.Cluster().Brokers
-	slices.SortFunc(list, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
+	base.Sort(list, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
 // groups returns the broker's groups, sorted by id.
 func (s *Server) groups() []apitypes.ClusterGroup {
 	list := s.config.Source.Groups()
-	slices.SortFunc(list, func(a, b apitypes.ClusterGroup) int { return cmp.Compare(a.ID, b.ID) })
+	base.Sort(list, func(a, b apitypes.ClusterGroup) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 

@@ -9,10 +9,10 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -71,7 +71,7 @@ func (s *Server) allParameters() []topology.Parameter {
 			list = append(list, topology.Parameter{Vhost: p.Vhost, Component: operatorPolicies, Name: p.Name, Value: string(marshal(newPolicyRequest(&p)))})
 		}
 	}
-	slices.SortStableFunc(list, func(a, b topology.Parameter) int {
+	base.SortStable(list, func(a, b topology.Parameter) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 	})
 	return list
@@ -286,7 +286,7 @@ func (s *Server) listGlobalParameters() []topology.Parameter {
 			list = append(list, p)
 		}
 	}
-	slices.SortFunc(list, func(a, b topology.Parameter) int { return cmp.Compare(a.Name, b.Name) })
+	base.Sort(list, func(a, b topology.Parameter) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 

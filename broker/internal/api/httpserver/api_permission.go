@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -52,7 +53,7 @@ func (s *Server) permissionRoutes() []route {
 
 func (s *Server) permissions(w http.ResponseWriter, r *http.Request, of grantee) {
 	list := filter(read(s.topology, (*topology.State).Permissions), func(p *topology.Permission) bool { return of.has(p.Vhost, p.User) })
-	slices.SortStableFunc(list, func(a, b topology.Permission) int { return cmp.Compare(a.Vhost, b.Vhost) })
+	base.SortStable(list, func(a, b topology.Permission) int { return cmp.Compare(a.Vhost, b.Vhost) })
 	writeList(w, r, list, func(p *topology.Permission) string { return p.User }, newPermissionView)
 }
 

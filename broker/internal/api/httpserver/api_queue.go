@@ -2,8 +2,8 @@ package httpserver
 
 import (
 	"net/http"
-	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -17,7 +17,7 @@ func (s *Server) queues(w http.ResponseWriter, r *http.Request, args []string) {
 		return
 	}
 	list := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })
-	slices.SortFunc(list, compareQueues)
+	base.Sort(list, compareQueues)
 	if view, ok := s.queueViewer(w, r, shownOf(r, list)); ok {
 		writeList(w, r, list, queueName, view)
 	}

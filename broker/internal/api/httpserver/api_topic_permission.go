@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -21,7 +22,7 @@ func (s *Server) topicPermissionsOf(of grantee) []topology.TopicPermission {
 // topicPermissions responds with 404 if the path names a vhost and a user, and nothing matches, as RabbitMQ does.
 func (s *Server) topicPermissions(w http.ResponseWriter, r *http.Request, of grantee) {
 	if list := s.topicPermissionsOf(of); checkFound(w, len(list) > 0 || of.vhost == "" || of.user == "") {
-		slices.SortFunc(list, func(a, b topology.TopicPermission) int {
+		base.Sort(list, func(a, b topology.TopicPermission) int {
 			return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.User, b.User), cmp.Compare(a.Exchange, b.Exchange))
 		})
 		writeList(w, r, list, func(p *topology.TopicPermission) string { return p.User }, newTopicPermissionView)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // order holds the parameters ?sort=FIELD and ?sort_reverse=true. FIELD is a JSON name or a dotted
@@ -68,7 +70,7 @@ func sorted[T, V any](items []T, o order, view func(*T) V, shouldAbort func(i in
 			key.Raw, key.Str = strings.Clone(key.Raw), strings.Clone(key.Str)
 			list[i] = keyed{items[i], key}
 		}
-		slices.SortStableFunc(list, func(a, b keyed) int { return compareJSON(a.key, b.key) })
+		base.SortStable(list, func(a, b keyed) int { return compareJSON(a.key, b.key) })
 		for i := range list {
 			items[i] = list[i].item
 		}

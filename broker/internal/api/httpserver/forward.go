@@ -96,7 +96,7 @@ func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items
 			})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b item) int { return slices.CompareFunc(a.keys, b.keys, compareJSON) })
+	base.SortStable(all, func(a, b item) int { return slices.CompareFunc(a.keys, b.keys, compareJSON) })
 	clients := isSet(r, clientNames)
 	writeList(w, r, all, func(i *item) string {
 		if !clients {

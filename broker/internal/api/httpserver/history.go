@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/history"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -95,7 +96,7 @@ func trimHistories(kept []*sampleHistory, tick int64, most int) {
 	if size <= most {
 		return
 	}
-	slices.SortFunc(kept, func(a, b *sampleHistory) int { return int(a.series.Changed() - b.series.Changed()) })
+	base.Sort(kept, func(a, b *sampleHistory) int { return int(a.series.Changed() - b.series.Changed()) })
 	for _, p := range kept {
 		size -= p.series.Size()
 		p.series, p.since = nil, tick

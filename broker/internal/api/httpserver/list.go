@@ -2,11 +2,11 @@ package httpserver
 
 import (
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
 )
 
@@ -52,7 +52,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 		switch {
 		case compare == nil:
 		case order.path != nil:
-			slices.SortFunc(items, compare)
+			base.Sort(items, compare)
 		case order.reverse:
 			sortRange(items, len(items)-last, len(items)-first, compare)
 		default:

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -146,7 +147,7 @@ func (r *rates) needingAttention(queues []apitypes.QueueName) []apitypes.QueueNa
 // sort sorts queues by the key. REQUIRES: queues is sorted by vhost and name.
 func (r *rates) sort(queues []apitypes.QueueName, by *sampleKey) {
 	if by.byName {
-		slices.SortStableFunc(queues, func(a, b apitypes.QueueName) int { return cmp.Compare(a.Name, b.Name) })
+		base.SortStable(queues, func(a, b apitypes.QueueName) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	if by.number == nil {
 		return
@@ -164,7 +165,7 @@ func (r *rates) sort(queues []apitypes.QueueName, by *sampleKey) {
 		}
 	}
 	r.mu.Unlock()
-	slices.SortStableFunc(list, func(a, b keyed) int { return cmp.Compare(a.key, b.key) })
+	base.SortStable(list, func(a, b keyed) int { return cmp.Compare(a.key, b.key) })
 	for i := range list {
 		queues[i] = list[i].queue
 	}

@@ -2,7 +2,8 @@ package httpserver
 
 import (
 	"math/bits"
-	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // sortRange sorts a slice partially: only items[first:last] is sure to be the same as after a full
@@ -20,7 +21,7 @@ func sortRange[T any](items []T, first, last int, compare func(a, b T) int) {
 			items, first, last = items[at:], 0, last-at
 		}
 	}
-	slices.SortFunc(items, compare)
+	base.Sort(items, compare)
 }
 
 // partition reorders two or more items, and returns an index i. No item in items[:i] is greater

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -75,7 +76,7 @@ func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 // costs O(queues · log queues).
 func (s *snapshot) limitQueues(limit int) {
 	all := s.queues()
-	slices.SortFunc(all, func(a, b queue) int { return a.Key().Compare(b.Key()) })
+	base.Sort(all, func(a, b queue) int { return a.Key().Compare(b.Key()) })
 	s.omittedQueues = all[min(len(all), limit):]
 	s.totals = sync.OnceValue(func() totals { return s.source.Totals(all) })
 	s.queues = func() []queue { return all[:min(len(all), limit)] }
@@ -86,6 +87,6 @@ func (s *snapshot) limitQueues(limit int) {
 // take precedence.
 func (s *snapshot) linksWithSeries() []link {
 	list := slices.DeleteFunc(slices.Clone(s.links()), func(l link) bool { return l.Kind == apitypes.LinkMove })
-	slices.SortFunc(list, func(a, b link) int { return cmp.Or(cmp.Compare(boolean(b.Down()), boolean(a.Down())), a.Compare(&b)) })
+	base.Sort(list, func(a, b link) int { return cmp.Or(cmp.Compare(boolean(b.Down()), boolean(a.Down())), a.Compare(&b)) })
 	return list[:min(len(list), maxLinkSeries)]
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -95,7 +96,7 @@ func (s *Source) QueueNames() []apitypes.QueueName {
 	for i, q := range records {
 		names.list[i] = apitypes.QueueName{Vhost: q.Vhost, Name: q.Name}
 	}
-	slices.SortFunc(names.list, apitypes.QueueName.Compare)
+	base.Sort(names.list, apitypes.QueueName.Compare)
 	s.names.Store(names)
 	return names.list
 }

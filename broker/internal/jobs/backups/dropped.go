@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/queue"
@@ -65,7 +66,7 @@ func (j *restoration) findDropped(ctx context.Context) error {
 			}
 		}
 	}
-	slices.SortStableFunc(j.done.Dropped, func(a, b apitypes.Dropped) int {
+	base.SortStable(j.done.Dropped, func(a, b apitypes.Dropped) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Queue, b.Queue))
 	})
 	return nil

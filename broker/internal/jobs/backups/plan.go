@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -172,7 +173,7 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	}
 	// First create the users that can manage users. The restore may take away guest's right to manage
 	// users, and that change is refused while no other user has the right.
-	slices.SortStableFunc(p.users, topology.ManagersFirst)
+	base.SortStable(p.users, topology.ManagersFirst)
 	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
 	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {
 		if one.User == by {
@@ -219,7 +220,7 @@ func compareNames(a, b *topology.Queue) int {
 // findMessages records a conflict for each existing queue that is not empty. For streams, see findUsedStreams.
 func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	var mu sync.Mutex
-	there := slices.SortedFunc(maps.Values(p.existing), compareNames)
+	there := base.Sorted(maps.Values(p.existing), compareNames)
 	found := make(map[*topology.Queue]uint64)
 	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := s.CallContext(ctx)

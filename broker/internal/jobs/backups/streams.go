@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,7 +18,7 @@ import (
 
 // findUsedStreams records a conflict for each existing stream that has had a message.
 func (s *Store) findUsedStreams(ctx context.Context, p *plan) error {
-	for _, q := range slices.SortedFunc(maps.Values(p.existing), compareNames) {
+	for _, q := range base.Sorted(maps.Values(p.existing), compareNames) {
 		if !q.IsStream() {
 			continue
 		}

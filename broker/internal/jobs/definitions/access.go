@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -63,7 +64,7 @@ func (p *plan) planUsers(d *File) error {
 	}
 	// Put the users who can manage the broker first. Otherwise the import might demote the only
 	// manager before it has added the new ones, and the demotion would be refused.
-	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)
+	base.SortStable(p.newUsers, topology.ManagersFirst)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -59,7 +60,7 @@ func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, br
 		}
 	}
 	// A broker that is alive deletes the assignments of deleted links itself.
-	for _, id := range slices.SortedFunc(maps.Keys(assigned), topology.LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(assigned), topology.LinkID.Compare) {
 		switch a := assigned[id]; {
 		case needed[id] || brokers[a.Broker] != expired:
 		case a.Revoked:

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -27,7 +27,7 @@ func (e *Engine) Statuses() (list []apitypes.Link) {
 	v := e.views.current()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, id := range slices.SortedFunc(maps.Keys(e.mu.runners), topology.LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(e.mu.runners), topology.LinkID.Compare) {
 		if r, p := e.mu.runners[id], v.byID[id]; p != nil && !p.Unlisted && !r.stopping && r.matches(p, v.assigned[id].Number) {
 			list = append(list, r.attempt.Load().status())
 		}

@@ -212,7 +212,7 @@ func (e *Engine) stopOthers(ctx context.Context, v *view, own map[topology.LinkI
 func (e *Engine) startMissing(v *view, own map[topology.LinkID]uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, id := range slices.SortedFunc(maps.Keys(own), topology.LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(own), topology.LinkID.Compare) {
 		if e.mu.runners[id] == nil {
 			e.mu.runners[id] = newRunner(v.byID[id], own[id], &e.config)
 		}
@@ -242,7 +242,7 @@ func (e *Engine) appendReleases(ops []byte, v *view, serves bool) []byte {
 			e.released[id] = a.Number
 		}
 	}
-	ids := slices.SortedFunc(maps.Keys(e.released), topology.LinkID.Compare)
+	ids := base.Sorted(maps.Keys(e.released), topology.LinkID.Compare)
 	for _, id := range ids[:min(len(ids), maxChanges)] {
 		ops = topology.AppendAssignLink(ops, id, e.released[id], "", false)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -51,7 +52,7 @@ func moveRecords(s *topology.State) (records []*moveRecord) {
 			records = append(records, m)
 		}
 	}
-	slices.SortStableFunc(records, func(a, b *moveRecord) int { return a.Started.Compare(b.Started) })
+	base.SortStable(records, func(a, b *moveRecord) int { return a.Started.Compare(b.Started) })
 	return records
 }
 
@@ -150,7 +151,7 @@ func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
 	if all-len(ended) >= maxRunningMoves {
 		return nil, fmt.Errorf("%w: %d moves run in vhost '%s' already: wait for one, or stop one", apitypes.ErrRefused, all-len(ended), vhost)
 	}
-	slices.SortStableFunc(ended, func(a, b *moveRecord) int { return a.Ended.Compare(b.Ended) })
+	base.SortStable(ended, func(a, b *moveRecord) int { return a.Ended.Compare(b.Ended) })
 	for _, m := range ended[:max(len(ended)-maxEndedMoves+1, 0)] {
 		ops = topology.AppendPutParameter(ops, topology.Parameter{Vhost: vhost, Component: topology.MoveComponent, Name: m.stored.Name})
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -100,7 +101,7 @@ func (c *viewCache) current() *view {
 
 func (v *view) setLinks(s *topology.State, specs []Spec) {
 	v.level, v.links, v.wanted, v.byID = s.FormatLevel(), nil, nil, make(map[topology.LinkID]*planned, len(specs))
-	slices.SortStableFunc(specs, func(a, b Spec) int { return a.ID.Compare(b.ID) })
+	base.SortStable(specs, func(a, b Spec) int { return a.ID.Compare(b.ID) })
 	for _, spec := range slices.CompactFunc(specs, func(a, b Spec) bool { return a.ID == b.ID }) {
 		p := &planned{Spec: spec}
 		if !p.isFederation() {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -121,7 +120,7 @@ func (w *workers) figures() (queues []apitypes.MigrationQueue, complete bool) {
 }
 
 func sortQueues(queues []apitypes.MigrationQueue) {
-	slices.SortFunc(queues, func(a, b apitypes.MigrationQueue) int {
+	base.Sort(queues, func(a, b apitypes.MigrationQueue) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
 	})
 }

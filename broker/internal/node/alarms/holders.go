@@ -3,9 +3,9 @@ package alarms
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -35,7 +35,7 @@ func describeHolders(uses []queue.MemoryUse, inUse int64) string {
 			holders[i].add(&uses[k])
 		}
 	}
-	slices.SortStableFunc(holders, func(a, b holder) int { return cmp.Compare(b.bytes, a.bytes) })
+	base.SortStable(holders, func(a, b holder) int { return cmp.Compare(b.bytes, a.bytes) })
 	var parts []string
 	for _, h := range holders {
 		if h.bytes > inUse/100 {

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // maxAddressBytes bounds the list of broker addresses sent to a client: connection.start must fit
@@ -56,7 +58,7 @@ func (c *Cluster) ClientAddresses(client net.Addr) []any {
 			rank[name] = 2
 		}
 	}
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(rank[a], rank[b]) })
+	base.SortStable(names, func(a, b string) int { return cmp.Compare(rank[a], rank[b]) })
 	var urls []string
 	for _, name := range names {
 		addresses, _ := c.statuses.get(name)

@@ -294,7 +294,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	byName := make(map[string]uint64)
 	var others []string
 	preferred := slices.Clone(layout.BrokersOf(e.group))
-	slices.SortStableFunc(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
+	base.SortStable(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
 		switch drains := layout.drains(a); {
 		case drains == layout.drains(b):
 			return 0

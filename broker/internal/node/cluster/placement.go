@@ -3,6 +3,8 @@ package cluster
 import (
 	"cmp"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // placeGroups returns the brokers of each queue group, the preferred leader first. The brokers take
@@ -20,7 +22,7 @@ func placeGroups[T any](brokers []T, copies, groups int) [][]T {
 		}
 		chosen := slices.Clone(order)
 		slices.Reverse(chosen[1:])
-		slices.SortStableFunc(chosen[1:], func(a, b int) int { return cmp.Compare(has[a], has[b]) })
+		base.SortStable(chosen[1:], func(a, b int) int { return cmp.Compare(has[a], has[b]) })
 		chosen = chosen[:copies]
 		for _, i := range order {
 			if slices.Contains(chosen, i) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -31,9 +32,9 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 		}
 		return 1
 	}
-	slices.SortStableFunc(all, func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), cmp.Compare(a.copies, b.copies)) })
+	base.SortStable(all, func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), cmp.Compare(a.copies, b.copies)) })
 	chosen := all[:min(int(m.Copies), len(all))]
-	slices.SortStableFunc(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
+	base.SortStable(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
 	for _, s := range chosen {
 		p.Brokers = append(p.Brokers, s.number)
 		p.Founders = append(p.Founders, m.Member(s.number).RaftID())

@@ -3,9 +3,9 @@ package copier
 import (
 	"cmp"
 	"reflect"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -43,7 +43,7 @@ func (c *Copier) differences(old *adapted, there, here inventory) (list []apityp
 		}
 	}
 	rank := map[string]int{userKind: -3, permissionKind: -2, topicKind: -1}
-	slices.SortFunc(list, func(a, b apitypes.LeftOut) int {
+	base.Sort(list, func(a, b apitypes.LeftOut) int {
 		return cmp.Or(cmp.Compare(rank[a.Kind], rank[b.Kind]), cmp.Compare(a.String(), b.String()))
 	})
 	return list

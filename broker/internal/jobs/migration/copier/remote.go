@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -58,7 +58,7 @@ func (r *remote) close() {
 // inOrder sorts objects by vhost. Within a vhost, bindings come last.
 func inOrder(in inventory) []object {
 	rank := map[string]int{exchangeKind: 0, queueKind: 1, bindingKind: 2}
-	return slices.SortedFunc(maps.Keys(in), func(a, b object) int {
+	return base.Sorted(maps.Keys(in), func(a, b object) int {
 		return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(rank[a.kind], rank[b.kind]), cmp.Compare(a.name, b.name), cmp.Compare(a.detail, b.detail))
 	})
 }

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -76,7 +76,7 @@ func (c *Copier) notCopied(omitted []apitypes.LeftOut) (list []apitypes.LeftOut)
 	for _, r := range c.refused {
 		list = append(list, r.why)
 	}
-	slices.SortFunc(list, func(a, b apitypes.LeftOut) int { return cmp.Compare(a.String(), b.String()) })
+	base.Sort(list, func(a, b apitypes.LeftOut) int { return cmp.Compare(a.String(), b.String()) })
 	return list
 }
 

@@ -5,10 +5,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -17,7 +17,7 @@ func (c *Copier) endedQueues() (ended []topology.EndedQueue) {
 	if c.config.Dial != nil {
 		c.config.Metadata.View(func(s *topology.State) { ended = s.EndedQueues() })
 	}
-	slices.SortFunc(ended, func(a, b topology.EndedQueue) int { return cmp.Compare(a.Vhost, b.Vhost) })
+	base.Sort(ended, func(a, b topology.EndedQueue) int { return cmp.Compare(a.Vhost, b.Vhost) })
 	return ended
 }
 

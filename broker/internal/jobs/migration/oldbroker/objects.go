@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -96,7 +97,7 @@ func (c *Client) Queues(ctx context.Context) (queues []Queue, err error) {
 	for _, object := range objects {
 		queues = append(queues, queueOf(object))
 	}
-	slices.SortFunc(queues, func(a, b Queue) int { return a.Compare(b.QueueName) })
+	base.Sort(queues, func(a, b Queue) int { return a.Compare(b.QueueName) })
 	if c.HasAPI() {
 		return queues, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -64,7 +65,7 @@ func (s *survey) report() apitypes.MigrationReport {
 		s.checkQueueSettings(&f)
 		s.checkLimits(&f)
 	}
-	slices.SortStableFunc(f, func(a, b apitypes.Finding) int { return slices.Index(levels, a.Level) - slices.Index(levels, b.Level) })
+	base.SortStable(f, func(a, b apitypes.Finding) int { return slices.Index(levels, a.Level) - slices.Index(levels, b.Level) })
 	report.Findings = f
 	return report
 }
