@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
 	"github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
@@ -78,6 +79,9 @@ func LongStream(ctx context.Context, program launch.Program, dir string, o Backl
 	if broker, err = restart(ctx, broker, &result.BacklogReport); err != nil {
 		return result, err
 	}
+	if err := r.awaitStream(ctx, broker.URL(), &result); err != nil {
+		return result, err
+	}
 	if err := r.search(ctx, broker.URL(), &result); err != nil {
 		return result, err
 	}
@@ -88,6 +92,19 @@ func LongStream(ctx context.Context, program launch.Program, dir string, o Backl
 		return result, err
 	}
 	return result, verificationError(result.Problems)
+}
+
+// awaitStream adds the wait for the first message to the restart's time. RabbitMQ opens its ports before
+// it can serve a stream, and closes the readers' connections until then.
+func (r *run) awaitStream(ctx context.Context, url string, result *LongStreamReport) error {
+	began := time.Now()
+	for {
+		_, err := r.firstAt(ctx, url, int64(0), new([]time.Duration))
+		if err == nil || time.Since(began) > r.Drain || base.Sleep(ctx, 50*time.Millisecond) != nil {
+			result.Serving += time.Since(began)
+			return err
+		}
+	}
 }
 
 // search finds random offsets, and the times at which their messages were sent.
