@@ -23,9 +23,7 @@ func TestBrowsersReconnect(t *testing.T) {
 	at, err := freeport.Addresses(1)
 	testsupport.Must(t, err)
 	b := start(t, systemtest.Binary(t), 8<<30, "--web-stomp", at[0])
-	s, err := standBy(t.Context(), b, "durable")
-	testsupport.Must(t, err)
-	defer s.end()
+	longestWait := standApart(t, b)
 	clients, empty := make([]*stomptest.Client, *vanishingClients), resident(b.PID(), "RssAnon:")
 	for _, round := range []string{"connected", "reconnected"} {
 		began, cpu := time.Now(), b.cpuTime()
@@ -40,9 +38,9 @@ func TestBrowsersReconnect(t *testing.T) {
 		wait.For(t, "the old connections to end", func() bool { return b.hasConnections(t, len(clients)+2) })
 		cpu = b.cpuTime() - cpu
 		pause(t, 2*time.Second)
-		_, longest, err := s.since()
-		if err != nil || longest > maxVanishGap {
-			t.Errorf("the publisher waited %v (error: %v), want %v at most", longest, err, maxVanishGap)
+		longest := longestWait()
+		if longest > maxVanishGap {
+			t.Errorf("the publisher waited %v, want %v at most", longest, maxVanishGap)
 		}
 		t.Logf("%d clients %s in %v with %v of the broker's CPU time; the publisher waited %v at most; each client takes %d KiB of resident memory",
 			len(clients), round, took.Round(time.Millisecond), cpu, longest.Round(time.Millisecond), (resident(b.PID(), "RssAnon:")-empty)/int64(len(clients))>>10)
