@@ -189,6 +189,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	if err != nil {
 		c.outbox.clientHasLeft()
 		c.uncount() // Do this first: releasing the client's resources may be slow.
+		defer c.service.exit.Enter().Leave()
 	}
 	c.cancelRequests()
 	c.Release()

@@ -72,6 +72,7 @@ type Service struct {
 	memoryAlarm atomic.Bool
 	counts      churn
 	slots       *slots.Slots
+	exit        slots.Door // for the connections whose sockets have broken
 	windows     sharedWindows
 	held        heldMemory
 	routes      atomic.Int64 // bytes in the route caches of all connections
@@ -88,7 +89,7 @@ func New(metadata Metadata, config Config) *Service {
 	if config.CallContext == nil {
 		config.CallContext = context.WithCancel
 	}
-	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), slots: slots.New(config.Slots)}
+	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetCopies(config.Copies)
 	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
 	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 )
 
@@ -37,6 +38,7 @@ type Server struct {
 	Log     *slog.Logger
 
 	limit          *sockets.Limit
+	door           slots.Door
 	closingSockets *closingSockets
 	refusedAt      atomic.Int64 // when a refused socket was last logged, in Unix seconds
 
@@ -45,6 +47,7 @@ type Server struct {
 		stopping  bool
 		listeners map[net.Listener]struct{}
 		sockets   map[net.Conn]*messaging.Connection // the value is nil during the handshake
+		places    map[net.Conn]slots.Place           // of the sockets in their handshakes
 	}
 	serving sync.WaitGroup // listeners and connections
 }
@@ -52,9 +55,10 @@ type Server struct {
 // New returns a server that connects its clients to the given service. The limit counts all sockets, even
 // before the login; nil means no limit.
 func New(service *messaging.Service, limit *sockets.Limit, log *slog.Logger) *Server {
-	s := &Server{Service: service, Log: log, limit: limit, closingSockets: newClosingSockets(service.Slots(), limit)}
+	s := &Server{Service: service, Log: log, limit: limit, door: slots.NewDoor(), closingSockets: newClosingSockets(service.Slots(), limit)}
 	s.mu.listeners = make(map[net.Listener]struct{})
 	s.mu.sockets = make(map[net.Conn]*messaging.Connection)
+	s.mu.places = make(map[net.Conn]slots.Place)
 	return s
 }
 
@@ -102,21 +106,25 @@ func (s *Server) stopping() bool {
 	return s.mu.stopping
 }
 
-// Start serves a new connection on a goroutine of its own.
+// Start serves a new connection on a goroutine of its own. While many clients are in their handshakes it
+// waits, and so further clients wait in the kernel's backlog, where they cost nothing.
 func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
+	place := s.door.Enter()
 	s.mu.Lock()
 	if s.mu.stopping {
 		s.mu.Unlock()
+		place.Leave()
 		socket.Close()
 		return
 	}
 	if !s.limit.Add(socket) {
 		s.mu.Unlock()
+		place.Leave()
 		socket.Close()
 		s.noRoom()
 		return
 	}
-	s.mu.sockets[socket] = nil
+	s.mu.sockets[socket], s.mu.places[socket] = nil, place
 	s.serving.Add(1)
 	s.mu.Unlock()
 	go func() {
@@ -129,6 +137,7 @@ func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
 		}
 		s.mu.Lock()
 		delete(s.mu.sockets, socket)
+		s.leaveDoor(socket)
 		s.mu.Unlock()
 	}()
 }
@@ -150,6 +159,13 @@ func (s *Server) Opened(socket net.Conn, c *messaging.Connection) {
 	if _, accepted := s.mu.sockets[socket]; accepted {
 		s.mu.sockets[socket] = c
 	}
+	s.leaveDoor(socket)
+}
+
+// leaveDoor may be called twice. REQUIRES: mu held.
+func (s *Server) leaveDoor(socket net.Conn) {
+	s.mu.places[socket].Leave()
+	delete(s.mu.places, socket)
 }
 
 // Abandon says that a socket's client has left, while the broker has yet to read its last publishes. If a
