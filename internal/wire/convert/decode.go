@@ -240,7 +240,7 @@ func (d *Decoder) readProperties(properties amqp10.Value) {
 		replyTo.Bytes = d.values[start:]
 	}
 	d.setText(amqp.FlagReplyTo, replyTo)
-	d.setID(amqp.FlagCorrelationID, "x-correlation-id", r.Next())
+	d.setID(amqp.FlagCorrelationID, HeaderCorrelation, r.Next())
 	d.setText(amqp.FlagContentType, r.Next())
 	d.setText(amqp.FlagContentEncoding, r.Next())
 	r.Next() // absolute-expiry-time

@@ -15,6 +15,13 @@ const (
 	annotationDeaths = "x-opt-deaths"
 )
 
+// These headers hold what a message of MQTT has, and AMQP 0-9-1 has no property for.
+const (
+	HeaderMQTT          = "x-mqtt"
+	HeaderResponseTopic = "x-reply-to-topic"
+	HeaderCorrelation   = "x-correlation-id"
+)
+
 // AppendDelivery appends the sections of a message for a consumer, up to the bytes of m.Body. The caller
 // appends these with Gaps.AppendBody. Unlike the output of AppendAMQP10, this one is never stored.
 func AppendDelivery(dst []byte, m *Message, redelivered bool) ([]byte, Gaps) {
@@ -33,6 +40,22 @@ func (e *encoder) appendAcquisition(dst []byte, f *fields) []byte {
 		}
 	}
 	return dst
+}
+
+// ofDevice returns the response topic, as a routing key, and the correlation data of a delivery that a client
+// of MQTT has published. Each may be nil.
+func (e *encoder) ofDevice() (responseKey, correlation []byte) {
+	table, _ := e.properties.Get(amqp.FlagHeaders)
+	headers := amqp.RawTable(table)
+	if _, fromDevice := headers.Lookup(HeaderMQTT); !e.delivers || !fromDevice {
+		return nil, nil
+	}
+	response, _ := headers.Lookup(HeaderResponseTopic)
+	if id, ok := e.properties.Get(amqp.FlagCorrelationID); ok {
+		return response.Bytes, id
+	}
+	id, _ := headers.Lookup(HeaderCorrelation)
+	return response.Bytes, id.Bytes
 }
 
 // isBrokers reports whether the broker sets a header after the publish. Its value then replaces an annotation.
@@ -87,15 +110,16 @@ func appendDeath(dst []byte, death amqp.Table) []byte {
 		s, _ := v.(string)
 		return bytes.ToValidUTF8([]byte(s), []byte("?"))
 	}
-	start, keys := len(dst), 7
+	start, keys := len(dst), 5
 	dst = append(dst, make([]byte, 8)...)
 	count, _ := amqp.Integer(death["count"])
-	at, _ := death["time"].(time.Time)
 	dst = amqp10.AppendString(amqp10.AppendSymbol(dst, "queue"), text(death["queue"]))
 	dst = amqp10.AppendSymbol(amqp10.AppendSymbol(dst, "reason"), text(death["reason"]))
 	dst = amqp10.AppendUlong(amqp10.AppendSymbol(dst, "count"), uint64(count))
-	dst = amqp10.AppendTimestamp(amqp10.AppendSymbol(dst, "first-time"), at.UnixMilli())
-	dst = amqp10.AppendTimestamp(amqp10.AppendSymbol(dst, "last-time"), at.UnixMilli())
+	if at, ok := death["time"].(time.Time); ok {
+		dst = amqp10.AppendTimestamp(amqp10.AppendSymbol(dst, "first-time"), at.UnixMilli())
+		dst, keys = amqp10.AppendTimestamp(amqp10.AppendSymbol(dst, "last-time"), at.UnixMilli()), keys+2
+	}
 	dst = amqp10.AppendString(amqp10.AppendSymbol(dst, "exchange"), text(death["exchange"]))
 	if ttl, ok := parseTTL(text(death["original-expiration"])); ok {
 		dst, keys = amqp10.AppendUint(amqp10.AppendSymbol(dst, "ttl"), ttl), keys+1

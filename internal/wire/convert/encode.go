@@ -32,7 +32,7 @@ func (e *encoder) appendHead(dst []byte, m *Message, keepOriginal bool) ([]byte,
 	if isSent {
 		return append(dst, sent.before...), sent.gaps
 	}
-	dst = e.appendApplicationProperties(e.appendProperties(dst))
+	dst = e.appendApplicationProperties(e.appendProperties(dst, m.Exchange))
 	if kind, _ := e.properties.Get(amqp.FlagType); string(kind) == typeEncoded && isEncodedBody(m.Body) {
 		return dst, Gaps{}
 	}
@@ -108,7 +108,8 @@ func (e *encoder) appendHeader(dst []byte) []byte {
 }
 
 // appendProperties appends the fields of AMQP 1.0, section 3.2.4.
-func (e *encoder) appendProperties(dst []byte) []byte {
+func (e *encoder) appendProperties(dst, exchange []byte) []byte {
+	responseKey, correlation := e.ofDevice()
 	dst, f := beginFields(dst, amqp10.SectionProperties)
 	if id, ok := e.properties.Get(amqp.FlagMessageID); ok {
 		dst = e.appendID(f.at(dst, 0), id)
@@ -119,8 +120,13 @@ func (e *encoder) appendProperties(dst []byte) []byte {
 	if queue, ok := e.properties.Get(amqp.FlagReplyTo); ok {
 		var address [len(queuePrefix) + 3*math.MaxUint8]byte
 		dst = amqp10.AppendString(f.at(dst, 4), AppendQueueAddress(address[:0], queue))
+	} else if responseKey != nil {
+		address := append(appendEscaped([]byte("/exchanges/"), exchange), '/')
+		dst = amqp10.AppendString(f.at(dst, 4), appendEscaped(address, responseKey))
 	}
-	if id, ok := e.properties.Get(amqp.FlagCorrelationID); ok {
+	if correlation != nil {
+		dst = amqp10.AppendBinary(f.at(dst, 5), correlation)
+	} else if id, ok := e.properties.Get(amqp.FlagCorrelationID); ok {
 		dst = e.appendID(f.at(dst, 5), id)
 	}
 	if text, ok := e.properties.Get(amqp.FlagContentType); ok && e.exactIf(isASCII(text)) {

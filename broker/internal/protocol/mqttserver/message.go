@@ -17,7 +17,7 @@ import (
 
 // The headers of a message in a queue. All but the first are RabbitMQ's, or those of an idempotent producer.
 const (
-	envelopeHeader, responseHeader, correlationHeader = "x-mqtt", "x-reply-to-topic", "x-correlation-id"
+	envelopeHeader, responseHeader, correlationHeader = convert.HeaderMQTT, convert.HeaderResponseTopic, convert.HeaderCorrelation
 	producerHeader, sequenceHeader                    = "x-producer", "x-producer-sequence"
 )
 
