@@ -30,7 +30,7 @@ type connection struct {
 	plain         *channel // for messages without receipts
 	confirmed     *channel // for messages with receipts; nil until the first
 	receiving     *channel // takes the further pieces of a body; nil if they are dropped
-	receipts      receipts
+	receipts      transport.Unconfirmed[receipt]
 	subscriptions map[string]*channel // by their consumers' tags
 	transactions  map[string]*channel
 	numbers       map[uint16]bool // of the open channels
@@ -187,7 +187,7 @@ func (c *connection) answer(r receipt) {
 // disconnect answers last of all: the client may reconnect at once, and must not hit a limit then.
 func (c *connection) disconnect(_ context.Context, _ *stomp.Frame, r receipt) error {
 	switch {
-	case !r.wanted && !c.receipts.areDue():
+	case !r.wanted && c.receipts.Len() == 0:
 	case c.AwaitStored():
 		c.Farewell = c.appendReceipt(nil, r)
 	default:

@@ -104,14 +104,14 @@ type sink struct {
 
 func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 	c := s.ch.conn
-	c.receipts.take(tag, multiple, func(r receipt) { dst = c.appendReceipt(dst, r) })
+	c.receipts.Take(tag, multiple, func(r receipt) { dst = c.appendReceipt(dst, r) })
 	return dst
 }
 
 // AppendNack leaves the connection open, because a relay may share it among all its users.
 func (s sink) AppendNack(dst []byte, tag uint64) []byte {
 	c := s.ch.conn
-	c.receipts.take(tag, false, func(r receipt) {
+	c.receipts.Take(tag, false, func(r receipt) {
 		const detail = "A queue is full, or has had no leader in time. The message may be lost: send it again"
 		dst = c.appendError(dst, &refusal{message: "Not stored", detail: detail, receipt: r})
 	})

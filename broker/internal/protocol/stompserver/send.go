@@ -2,10 +2,8 @@ package stompserver
 
 import (
 	"context"
-	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
 
@@ -39,7 +37,7 @@ func (c *connection) send(ctx context.Context, f *stomp.Frame, r receipt) error 
 		return err
 	}
 	if ch == c.confirmed {
-		c.receipts.add(r.id)
+		c.receipts.Add(r)
 	} else if r.wanted {
 		ch.keep(deferred{receipt: r})
 	}
@@ -82,43 +80,4 @@ func (c *connection) channelFor(f *stomp.Frame, r receipt) (ch *channel, err err
 type receipt struct {
 	id     string
 	wanted bool
-}
-
-// receipts holds the receipts of the messages that await their confirms. It is safe for concurrent use.
-type receipts struct {
-	mu struct {
-		sync.Mutex
-		byTag     map[uint64]string
-		low, last uint64 // all tags up to low are answered
-	}
-}
-
-// add keeps the receipt of the next message.
-func (s *receipts) add(id string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.last++
-	base.Put(&s.mu.byTag, s.mu.last, id)
-}
-
-// take removes the receipt with the given tag, and with multiple all earlier ones. It passes each to f.
-func (s *receipts) take(tag uint64, multiple bool, f func(receipt)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := tag
-	if multiple || tag == s.mu.low+1 {
-		first, s.mu.low = s.mu.low+1, tag
-	}
-	for ; first <= tag; first++ {
-		if id, due := s.mu.byTag[first]; due {
-			delete(s.mu.byTag, first)
-			f(receipt{id, true})
-		}
-	}
-}
-
-func (s *receipts) areDue() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.mu.byTag) > 0
 }

@@ -2,8 +2,8 @@ package streamserver
 
 import (
 	"encoding/binary"
-	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -13,12 +13,8 @@ import (
 // publisher is a channel on which each frame Publish is one publish.
 type publisher struct {
 	channel
-	name string // "" for no deduplication
-	mu   struct {
-		sync.Mutex
-		byTag     map[uint64]ids // the frames that await their confirms
-		low, last uint64         // all tags up to low are answered
-	}
+	name   string // "" for no deduplication
+	frames transport.Unconfirmed[ids]
 }
 
 // ids holds the encoded ids of a frame's entries.
@@ -46,7 +42,7 @@ func (c *connection) declarePublisher(r *proto.Request) error {
 	if err := p.open(firstPublisher, p); err != nil {
 		return err
 	}
-	c.publishers[p.id], p.mu.byTag = p, map[uint64]ids{}
+	c.publishers[p.id] = p
 	return c.done(p.EnableConfirms())
 }
 
@@ -86,7 +82,7 @@ func (c *connection) publish(r *proto.Request) {
 		code := c.explain(err)
 		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, code) })
 	} else {
-		p.await(all)
+		p.frames.Add(all)
 		p.AppendToStream(p.stream, p.name, entries)
 	}
 	if clear(entries); cap(entries) <= maxKeptEntries {
@@ -104,40 +100,16 @@ func (p *publisher) check(size int) error {
 	return err
 }
 
-// await keeps the ids of the next publish.
-func (p *publisher) await(all ids) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.last++
-	p.mu.byTag[p.mu.last] = all
-}
-
-// take removes the ids with the given tag, and with multiple all earlier ones. It passes each frame's to f.
-func (p *publisher) take(tag uint64, multiple bool, f func(ids)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	first := tag
-	if multiple || tag == p.mu.low+1 {
-		first, p.mu.low = p.mu.low+1, tag
-	}
-	for ; first <= tag; first++ {
-		if all, due := p.mu.byTag[first]; due {
-			delete(p.mu.byTag, first)
-			f(all)
-		}
-	}
-}
-
 // AppendAck answers each frame with one that is smaller, and so fits the client's limit.
 func (p *publisher) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
-	p.take(tag, multiple, func(all ids) {
+	p.frames.Take(tag, multiple, func(all ids) {
 		dst = proto.AppendFrame(dst, proto.PublishConfirm, p.id, len(all)/idSize, proto.Raw(all))
 	})
 	return dst
 }
 
 func (p *publisher) AppendNack(dst []byte, tag uint64) []byte {
-	p.take(tag, false, func(all ids) { dst = all.appendError(dst, p.id, proto.StreamUnavailable) })
+	p.frames.Take(tag, false, func(all ids) { dst = all.appendError(dst, p.id, proto.StreamUnavailable) })
 	return dst
 }
 
