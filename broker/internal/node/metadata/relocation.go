@@ -200,7 +200,7 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
 	here, held, there := topology.Home{Group: from}, topology.Home{Group: from, Next: to}, topology.Home{Group: to, Former: from}
-	number := base.RandomID()
+	number, began := base.RandomID(), time.Now()
 	var adopted, relocated []entry.QueueID
 	ours, index, err := m.setHome(ctx, some, here, held)
 	if err == nil {
@@ -211,7 +211,9 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	}
 	// Another broker may hold the other queues. If this broker released one, a third relocation could hold it
 	// again. Both would then go on, and the later one would drop the queue that the earlier one has put in use.
-	if rest := slices.DeleteFunc(ours, func(id entry.QueueID) bool { return slices.Contains(relocated, id) }); len(rest) > 0 {
+	// After a stall, this broker's own holds may have ended in the same way. The topology's leader ends those that haven't.
+	rest := slices.DeleteFunc(ours, func(id entry.QueueID) bool { return slices.Contains(relocated, id) })
+	if len(rest) > 0 && time.Since(began) < releaseAfter-holdTime {
 		relocated = append(relocated, m.release(rest, held, number)...)
 	}
 	if len(relocated) > 0 {
@@ -260,7 +262,7 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	// The destination group may have had the queue before. Drop any remnant of the queue from that time.
 	// A remnant has no messages.
 	left, err := next.CountNow(ctx, adopted)
-	if err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil { // A late answer may describe a queue that another relocation has put in use.
 		return nil, err
 	}
 	all := raftgroup.TakeOps()
