@@ -198,7 +198,7 @@ func (d *Decoder) readAnnotations(annotations amqp10.Value, m *Message) (origina
 			d.setText(amqp.FlagType, v)
 		case annotationCC:
 			d.addHeader([]byte(headerCC), v)
-		case annotationOriginal:
+		case AnnotationOriginal:
 			original, _ = v.Text()
 		default:
 			if isExtension(key) {
@@ -303,7 +303,7 @@ func (d *Decoder) setID(flag uint16, header string, id amqp10.Value) {
 		d.setValue(flag, appendUUID(d.values, id.Bytes))
 	case id.Kind == amqp10.Ulong:
 		d.setValue(flag, strconv.AppendUint(d.values, id.Uint(), 10))
-	case id.Kind == amqp10.String && len(id.Bytes) <= math.MaxUint8:
+	case (id.Kind == amqp10.String || id.Kind == amqp10.Symbol) && len(id.Bytes) <= math.MaxUint8:
 		d.properties.Set(flag, id.Bytes)
 	case id.Kind != amqp10.Null:
 		d.addHeader([]byte(header), id)

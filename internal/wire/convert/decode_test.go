@@ -71,7 +71,7 @@ var foreign = []struct {
 	{"another address", azure.Message{Properties: &azure.MessageProperties{ReplyTo: new("/exchanges/a%20")}}, amqp.Properties{ReplyTo: "/exchanges/a%20"}, ""},
 	{"value", azure.Message{Value: "hi", Annotations: azure.Annotations{"x-basic-type": "order"}}, amqp.Properties{Type: "amqp-1.0"}, encodedValue},
 	{"two data sections", azure.Message{Data: [][]byte{{'a'}, {'b'}}}, amqp.Properties{}, "ab"},
-	{"malformed original", azure.Message{Annotations: azure.Annotations{annotationOriginal: []byte{0x80, 0}, "x-a": "b"}}, amqp.Properties{Headers: amqp.Table{"x-a": "b"}}, ""},
+	{"malformed original", azure.Message{Annotations: azure.Annotations{AnnotationOriginal: []byte{0x80, 0}, "x-a": "b"}}, amqp.Properties{Headers: amqp.Table{"x-a": "b"}}, ""},
 	{"long property", azure.Message{Properties: &azure.MessageProperties{GroupID: &tooLong}}, amqp.Properties{Headers: oneDropped}, ""},
 	{"long reply", azure.Message{Properties: &azure.MessageProperties{ReplyTo: new("/queues/" + tooLong)}}, amqp.Properties{Headers: oneDropped}, ""},
 	{"long route", azure.Message{Annotations: azure.Annotations{"x-routing-key": tooLong}}, amqp.Properties{Headers: oneDropped}, ""},

@@ -75,7 +75,7 @@ func (e *encoder) appendOwnAnnotations(dst []byte, annotations amqp10.Value) (ou
 		_, value := r.NextEncoded()
 		header := string(name.Bytes)
 		switch header {
-		case annotationExchange, annotationRoutingKey, annotationOriginal:
+		case annotationExchange, annotationRoutingKey, AnnotationOriginal:
 			continue
 		case annotationDeaths:
 			header = headerDeath

@@ -173,7 +173,7 @@ func (e *encoder) appendAnnotations(dst []byte, m *Message, sent *original, isSe
 		keys++
 	}
 	if keepOriginal {
-		dst = amqp10.AppendBinary(amqp10.AppendSymbol(dst, annotationOriginal), m.Properties)
+		dst = amqp10.AppendBinary(amqp10.AppendSymbol(dst, AnnotationOriginal), m.Properties)
 		keys++
 	}
 	return amqp10.EndMap(dst, start, keys)
@@ -184,7 +184,7 @@ func isCC(key []byte, value amqp.RawField) bool { return value.Type == 'A' && st
 // isReserved reports whether the Decoder would mistake a header for one of the special annotations.
 func isReserved(key []byte) bool {
 	switch string(key) {
-	case annotationExchange, annotationRoutingKey, annotationType, annotationCC, annotationOriginal:
+	case annotationExchange, annotationRoutingKey, annotationType, annotationCC, AnnotationOriginal:
 		return true
 	}
 	return false
@@ -313,4 +313,14 @@ func AppendTable(dst []byte, table amqp.Table) []byte {
 		dst = e.appendValue(e.appendText(dst, key), value)
 	}
 	return amqp10.EndMap(dst, start, len(table))
+}
+
+// AppendField appends the value of a table's field. It fails if amqp.AppendTable would.
+func AppendField(dst []byte, value any) ([]byte, error) {
+	encoded, err := amqp.AppendTable(nil, amqp.Table{"": value})
+	if err != nil {
+		return dst, err
+	}
+	_, field, _, _ := amqp.RawTable(encoded[4:]).Cut()
+	return new(encoder).appendValue(dst, field), nil
 }

@@ -144,7 +144,7 @@ func TestAMessageComesBackAsItWasPublished(t *testing.T) {
 			encoded := AppendAMQP10(nil, &c.m)
 			var other azure.Message
 			testsupport.Must(t, other.UnmarshalBinary(encoded))
-			if _, hasOriginal := other.Annotations[annotationOriginal]; hasOriginal == c.exact {
+			if _, hasOriginal := other.Annotations[AnnotationOriginal]; hasOriginal == c.exact {
 				t.Errorf("the original properties are stored: %t, want %t", hasOriginal, !c.exact)
 			}
 		})

@@ -23,7 +23,7 @@ const (
 	annotationRoutingKey = "x-routing-key"
 	annotationType       = "x-basic-type"
 	annotationCC         = "x-cc"
-	annotationOriginal   = "x-opt-mirrormq-properties"
+	AnnotationOriginal   = "x-opt-mirrormq-properties"
 )
 
 const (

@@ -368,7 +368,7 @@ func (s *sender) moveUserID(m *amqp10.Message) {
 		if m.ApplicationProperties == nil {
 			m.ApplicationProperties = map[string]any{}
 		}
-		m.ApplicationProperties["x-original-user-id"], m.Properties.UserID = strings.ToValidUTF8(user, "\uFFFD"), nil
+		m.ApplicationProperties["x-original-user-id"], m.Properties.UserID = validText(user), nil
 	}
 }
 

@@ -1,9 +1,12 @@
 package links
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"maps"
+	"math"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -25,22 +28,11 @@ const (
 
 // deliveryOf converts an AMQP 1.0 message.
 func deliveryOf(m *amqp10.Message) (amqp.Delivery, error) {
-	plain := *m
-	switch value := m.Value.(type) {
-	case string:
-		plain.Value, plain.Data = nil, [][]byte{[]byte(value)}
-	case []byte:
-		plain.Value, plain.Data = nil, [][]byte{value}
-	}
-	encoded, err := plain.MarshalBinary()
+	sections, err := sectionsOf(m)
 	if err != nil {
 		return amqp.Delivery{}, err
 	}
-	var sections codec10.Message
-	if !sections.Parse(encoded) {
-		return amqp.Delivery{}, errors.New("its sections are malformed")
-	}
-	converted := new(convert.Decoder).Publish(&sections)
+	converted := new(convert.Decoder).Publish(sections)
 	var p codec.Properties
 	if err := p.Parse(converted.Properties); err != nil {
 		return amqp.Delivery{}, err
@@ -68,6 +60,77 @@ func deliveryOf(m *amqp10.Message) (amqp.Delivery, error) {
 	return d, nil
 }
 
+// sectionsOf encodes the parts of a message that have a form in AMQP 0-9-1.
+func sectionsOf(m *amqp10.Message) (sections *codec10.Message, err error) {
+	plain := &amqp10.Message{Header: m.Header, Data: m.Data}
+	switch value := m.Value.(type) {
+	case string:
+		plain.Data = [][]byte{[]byte(value)}
+	case []byte:
+		plain.Data = [][]byte{value}
+	default:
+		plain.Value = encodable(value)
+	}
+	if len(plain.Data) > 1 {
+		plain.Data = [][]byte{bytes.Join(plain.Data, nil)}
+	}
+	for _, list := range m.Sequence {
+		plain.Sequence = append(plain.Sequence, convertList(list, encodable))
+	}
+	encoded, err := plain.MarshalBinary()
+	if sections = new(codec10.Message); err == nil && !sections.Parse(encoded) {
+		err = errors.New("its body is malformed")
+	}
+	encode := func(value any) codec10.Value {
+		encoded, failure := (&amqp10.Message{Value: encodable(value)}).MarshalBinary()
+		_, v, _, _ := codec10.CutSection(encoded)
+		err = cmp.Or(err, failure)
+		return v
+	}
+	sections.MessageAnnotations, sections.ApplicationProperties = encode(map[any]any(m.Annotations)), encode(m.ApplicationProperties)
+	if p := m.Properties; p != nil { // AMQP 1.0, section 3.2.4, lists the fields.
+		sections.Properties = encode([]any{
+			p.MessageID, p.UserID, nil, nil, p.ReplyTo, p.CorrelationID, p.ContentType, p.ContentEncoding, nil, orNull(p.CreationTime), p.GroupID,
+		})
+	}
+	return sections, err
+}
+
+// encodable replaces the strings that are not UTF-8 with symbols, which convert to the same text. RabbitMQ
+// sends such strings, and the library refuses to encode them.
+func encodable(value any) any {
+	switch v := value.(type) {
+	case *string:
+		return encodable(orNull(v))
+	case string:
+		if !utf8.ValidString(v) {
+			return amqp10.Symbol(v)
+		}
+	case []any:
+		return convertList(v, encodable)
+	case map[string]any:
+		return encodableMap(v)
+	case map[any]any:
+		return encodableMap(v)
+	}
+	return value
+}
+
+func encodableMap[K comparable](m map[K]any) map[any]any {
+	converted := make(map[any]any, len(m))
+	for key, value := range m {
+		converted[encodable(key)] = encodable(value)
+	}
+	return converted
+}
+
+func orNull[T any](p *T) any {
+	if p == nil {
+		return nil
+	}
+	return *p
+}
+
 // message10Of returns the AMQP 1.0 form of a message, which the caller may change. A message from an
 // AMQP 1.0 source keeps all its sections, except those that concern only one hop.
 func message10Of(m *message) (*amqp10.Message, error) {
@@ -82,6 +145,9 @@ func message10Of(m *message) (*amqp10.Message, error) {
 		Properties: &amqp10.MessageProperties{}, Annotations: amqp10.Annotations{}, ApplicationProperties: map[string]any{},
 		Format: o.Format, Data: o.Data, Value: o.Value, Sequence: o.Sequence, Footer: o.Footer,
 	}
+	if len(sent.Data)+len(sent.Sequence) == 0 && sent.Value == nil {
+		sent.Data = [][]byte{{}} // RabbitMQ refuses a message without a body, and the library forgets one that is null.
+	}
 	maps.Copy(sent.Annotations, o.Annotations)
 	maps.Copy(sent.ApplicationProperties, o.ApplicationProperties)
 	if o.Header != nil {
@@ -95,72 +161,61 @@ func message10Of(m *message) (*amqp10.Message, error) {
 
 func convertOutgoing(from *Outgoing) (*amqp10.Message, error) {
 	p := codec.Properties{
-		Headers: headers10(from.Headers), ContentType: from.ContentType, ContentEncoding: from.ContentEncoding,
 		DeliveryMode: cmp.Or(from.DeliveryMode, amqp.Transient), Priority: from.Priority, CorrelationID: from.CorrelationId,
-		ReplyTo: from.ReplyTo, Expiration: from.Expiration, MessageID: from.MessageId, Timestamp: from.Timestamp,
-		Type: from.Type, UserID: from.UserId, AppID: from.AppId,
+		MessageID: from.MessageId, Timestamp: from.Timestamp, Type: from.Type, UserID: from.UserId,
 	}
-	if p.Expiration == "0" {
-		p.Expiration = "1" // To the library, a ttl of 0 means none.
+	if milliseconds, err := strconv.ParseInt(from.Expiration, 10, 64); err == nil {
+		p.Expiration = strconv.FormatInt(min(max(milliseconds, 1), math.MaxUint32), 10) // To the library, a ttl of 0 means none.
 	}
-	if _, err := codec.AppendTable(nil, p.Headers); err != nil {
-		return nil, err
-	}
-	to := new(amqp10.Message)
+	to := &amqp10.Message{Properties: &amqp10.MessageProperties{}}
 	err := to.UnmarshalBinary(convert.AppendAMQP10(nil, &convert.Message{
 		Exchange: []byte(from.Exchange), RoutingKey: []byte(from.Key), Properties: p.Append(nil), Body: from.Body,
 	}))
 	if err != nil {
 		return nil, err
 	}
-	// Other brokers don't know the address /queues/NAME.
-	if from.ReplyTo != "" {
-		to.Properties.ReplyTo = new(strings.ToValidUTF8(from.ReplyTo, "\uFFFD"))
+	delete(to.Annotations, convert.AnnotationOriginal) // Only a stream reads it.
+	// These texts pass as they are. Other brokers don't know the address /queues/NAME, for example.
+	for name, text := range map[string]string{
+		"reply_to": from.ReplyTo, "content_type": from.ContentType, "content_encoding": from.ContentEncoding, "group_id": from.AppId,
+	} {
+		if text != "" {
+			properties10[name](to.Properties, validText(text))
+		}
 	}
-	if app := strings.ToValidUTF8(from.AppId, "\uFFFD"); app != "" {
-		to.Annotations[appIDAnnotation] = app
+	if from.AppId != "" {
+		to.Annotations[appIDAnnotation] = *to.Properties.GroupID
 	}
-	copyExtensions(p.Headers, to)
-	return to, nil
+	return to, addHeaders(to, from.Headers)
 }
 
-// copyExtensions makes application properties of the simple headers x-…, which are only annotations so far.
-func copyExtensions(headers codec.Table, to *amqp10.Message) {
-	if to.ApplicationProperties == nil {
-		to.ApplicationProperties = map[string]any{}
-	}
+// addHeaders makes application properties of headers. Those can't hold tables and arrays, which therefore
+// become annotations. So the header CC doesn't route the message again.
+func addHeaders(to *amqp10.Message, headers amqp.Table) error {
+	to.ApplicationProperties = map[string]any{}
 	for name, value := range headers {
-		if converted, ok := to.Annotations[name]; ok && !isNested(value) {
-			if text, ok := value.(string); ok && utf8.ValidString(text) {
-				converted = text // An annotation such as x-exchange may have another value.
+		if name == wrappedHeader {
+			continue
+		}
+		var one amqp10.Message
+		encoded, err := convert.AppendField(codec10.AppendDescriptor(nil, codec10.SectionValue), codecValue(value))
+		if err = cmp.Or(err, one.UnmarshalBinary(encoded)); err != nil {
+			return err
+		}
+		switch name = validText(name); value.(type) {
+		case amqp.Table, []any:
+			if !strings.HasPrefix(name, "x-") {
+				name = "x-opt-" + name
 			}
-			to.ApplicationProperties[name] = converted
+			to.Annotations[name] = one.Value
+		default:
+			to.ApplicationProperties[name] = one.Value
 		}
 	}
+	return nil
 }
 
-// headers10 gives tables and arrays names that make them annotations, because application properties
-// can't hold them. So the header CC doesn't route the message again either.
-func headers10(headers amqp.Table) codec.Table {
-	converted := codecValue(headers).(codec.Table)
-	delete(converted, wrappedHeader)
-	for name, value := range converted {
-		if isNested(value) && !strings.HasPrefix(name, "x-") {
-			delete(converted, name)
-			name = "x-opt-" + name
-			converted[name[:min(len(name), maxName)]] = value
-		}
-	}
-	return converted
-}
-
-func isNested(value any) bool {
-	switch value.(type) {
-	case codec.Table, []any:
-		return true
-	}
-	return false
-}
+func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
 // codecValue reverses clientValue.
 func codecValue(value any) any {

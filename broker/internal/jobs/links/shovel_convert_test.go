@@ -3,6 +3,7 @@ package links
 import (
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,24 +37,34 @@ func TestAShovelConvertsFromAMQP10(t *testing.T) {
 			t.Errorf("got  %s (%v)\nwant %s", got, err, want)
 		}
 	}
-	if _, err := deliveryOf(&amqp10.Message{ApplicationProperties: map[string]any{"a": "\xff"}}); err == nil {
-		t.Error("a string that is not UTF-8 was converted, want an error")
+}
+
+// RabbitMQ passes such text on from AMQP 0-9-1.
+func TestAShovelKeepsTextOfAMQP10ThatIsNotUTF8(t *testing.T) {
+	const bad = "\xff"
+	d, err := deliveryOf(&amqp10.Message{
+		Properties:            &amqp10.MessageProperties{MessageID: bad, CorrelationID: bad, ReplyTo: new(bad), GroupID: new(bad), To: new(bad)},
+		Annotations:           amqp10.Annotations{"x-basic-type": bad, "x-table": map[string]any{bad: []any{bad}}, uint64(1): true},
+		ApplicationProperties: map[string]any{bad: bad},
+	})
+	got := fmt.Sprintf("%q", []any{d.MessageId, d.CorrelationId, d.ReplyTo, d.AppId, d.Type, d.Headers})
+	if want := strings.ReplaceAll(`[? ? ? ? ? map["x-group-id":? "x-table":map[?:[?]] ?:?]]`, "?", `"\xff"`); err != nil || got != want {
+		t.Errorf("got %s (%v), want %s", got, err, want)
 	}
 }
 
 func TestAShovelConvertsToAMQP10(t *testing.T) {
 	sent, err := message10Of(&message{out: Outgoing{Exchange: "e", Key: "k", Publishing: amqp.Publishing{
-		Body: []byte("b"), AppId: "shop", ReplyTo: "a b", Type: "t", Expiration: "0", MessageId: "urn:uuid:01000000-0000-0000-0000-000000000000",
-		Headers: amqp.Table{"n": int32(1), "x-n": "v", "x-exchange": "own", "CC": []any{"q"}, "table": amqp.Table{"a": true}, wrappedHeader: []byte{1}},
+		Body: []byte("b"), AppId: "shop", ReplyTo: "a b", Type: "t", ContentType: "é", Expiration: "0", MessageId: "urn:uuid:01000000-0000-0000-0000-000000000000",
+		Headers: amqp.Table{"n": int32(1), "x-é": "v", "x-null": nil, "x-exchange": "own", "CC": []any{"q"}, "table": amqp.Table{"a": true}, wrappedHeader: []byte{1}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	delete(sent.Annotations, "x-opt-mirrormq-properties") // It keeps the header x-exchange.
 	p := sent.Properties
-	got := fmt.Sprintf("%s %+v %s %s %T\n%v\n%v", sent.Data, *sent.Header, *p.GroupID, *p.ReplyTo, p.MessageID, sent.ApplicationProperties, sent.Annotations)
-	want := "[b] {Durable:false Priority:4 TTL:1ms FirstAcquirer:false DeliveryCount:0} shop a b encoding.UUID\nmap[n:1 x-exchange:own x-n:v]\n" +
-		"map[x-basic-app-id:shop x-basic-type:t x-exchange:e x-n:v x-opt-CC:[q] x-opt-table:map[a:true] x-routing-key:k]"
+	got := fmt.Sprintf("%s %+v %s %s %s %T\n%v\n%v", sent.Data, *sent.Header, *p.GroupID, *p.ReplyTo, *p.ContentType, p.MessageID, sent.ApplicationProperties, sent.Annotations)
+	want := "[b] {Durable:false Priority:4 TTL:1ms FirstAcquirer:false DeliveryCount:0} shop a b é encoding.UUID\nmap[n:1 x-exchange:own x-null:<nil> x-é:v]\n" +
+		"map[x-basic-app-id:shop x-basic-type:t x-exchange:e x-opt-CC:[q] x-opt-table:map[a:true] x-routing-key:k]"
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -75,5 +86,11 @@ func TestEveryMessageOfAMQP091CanBeSentAsAMQP10(t *testing.T) {
 		if err != nil {
 			t.Errorf("headers with the value %#v: %v", value, err)
 		}
+	}
+}
+
+func TestAShovelSendsNoMessageOfAMQP10WithoutABody(t *testing.T) {
+	if sent, err := message10Of(&message{original: &amqp10.Message{}}); err != nil || len(sent.Data) != 1 {
+		t.Errorf("got %+v (%v), want one empty data section", sent, err)
 	}
 }
