@@ -269,6 +269,11 @@ func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 		if k.pump(ctx, s, yield) {
 			return whyEnded(ctx)
 		}
+		why := s.why()
+		if k.reader != nil && isDamage(why, k.queue) {
+			return why
+		}
+		k.logger.Debug("subscription ended", "reason", why)
 	}
 }
 
@@ -296,7 +301,6 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 			return true
 		case d, ok := <-s.deliveries:
 			if !ok || k.takenBack(ctx, s) {
-				k.logger.Debug("subscription ended", "reason", s.why())
 				return false
 			}
 			quiet = false

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -76,7 +77,8 @@ type Record struct {
 //
 // After any failure, the reader continues behind the last message that it has yielded. So it skips no
 // message, and repeats none. An error always ends the sequence. It means that the stream is gone, the
-// broker refuses the reader, or the client is closed.
+// broker refuses the reader, the next messages are damaged in all copies that the broker reaches, or the
+// client is closed.
 func (c *Client) Read(ctx context.Context, stream string, config ReaderConfig) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		r := &reader{config: config, from: config.From.value, began: time.Now()}
@@ -157,6 +159,13 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 		return !r.config.UntilEnd || d.Headers["x-stream-end"] != true
 	})
 	return cmp.Or(err, replaced)
+}
+
+// isDamage reports whether a broker has closed a connection because it can't read the stream. Each new
+// subscription would end at the same place, and take the connection's other consumers with it.
+func isDamage(err error, stream string) bool {
+	reply, is := errors.AsType[*BrokerError](err)
+	return is && strings.Contains(reply.Reason, "stream '"+stream+"' in vhost") && strings.Contains(reply.Reason, "is damaged")
 }
 
 // wants reports whether a message passes the filters. MirrorMQ, which sends marks, has applied them already.

@@ -2,6 +2,7 @@ package streams
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -91,6 +93,17 @@ func TestALoneBrokerRebuildsAnIndexButServesNoDamagedChunk(t *testing.T) {
 		t.Fatalf("got %v after %d messages, want the offset of the next chunk", e, n)
 	}
 	readFrom(t, b, next).expect(next, 199)
+
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
+	defer cancel()
+	sdk, err := client.Dial(ctx, "amqp://"+b.AMQPAddr().String(), client.Config{})
+	bt.Must(t, err)
+	defer sdk.Close(ctx)
+	for _, err = range sdk.Read(ctx, "s", client.ReaderConfig{From: client.First()}) {
+	}
+	if err == nil || !strings.Contains(err.Error(), e.Reason) {
+		t.Errorf("the SDK's reader has ended with %v, want %q", err, e.Reason)
+	}
 }
 
 func TestAFlippedBitIsRepairedFromAnotherCopy(t *testing.T) {
