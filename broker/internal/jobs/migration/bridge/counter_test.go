@@ -29,13 +29,14 @@ func TestOnlyAQueueThatHasAnsweredMayHoldUpTheSweep(t *testing.T) {
 
 func TestOwnConsumersCountAsDeadOnlyWhileANodeIsDead(t *testing.T) {
 	for name, c := range map[string]struct {
-		counted       []int // the last count is taken while a node is dead
+		counted       []Side // the last count is taken while a node is dead
 		since         time.Duration
 		wantAtTheLast int
 	}{
-		"beside a client":             {[]int{2, 2}, 0, 1},
-		"the old broker dropped it":   {[]int{0, 1}, 0, 0},
-		"a node dies only much later": {[]int{1, 1}, 2 * time.Hour, 0},
+		"beside a client":             {[]Side{{Consumers: 2}, {Consumers: 2}}, 0, 1},
+		"the old broker dropped it":   {[]Side{{Ready: 1}, {Consumers: 1}}, 0, 0},
+		"the queue had no leader":     {[]Side{{}, {Consumers: 1}}, 0, 1},
+		"a node dies only much later": {[]Side{{Consumers: 1}, {Consumers: 1}}, 2 * time.Hour, 0},
 	} {
 		q, isDead := &queue{dead: 1, died: time.Now().Add(-c.since)}, false
 		config := &Config{MaxPause: time.Hour, HasDeadNode: func() bool { return isDead }}

@@ -99,11 +99,15 @@ func (q *queue) setMode(mode Mode) {
 
 // deadConsumers returns how many of the old broker's consumers are the bridge's own former ones. A quorum
 // queue counts the consumers of a dead node until that node returns.
-func (q *queue) deadConsumers(counted int, c *Config) int {
-	if q.dead = min(q.dead, counted); q.dead > 0 && c.HasDeadNode() {
+func (q *queue) deadConsumers(counted Side, c *Config) int {
+	recent := time.Since(q.died) <= c.MaxPause
+	if recent && counted == (Side{}) { // RabbitMQ also gives this answer while the queue elects a leader.
+		return 0
+	}
+	if q.dead = min(q.dead, counted.Consumers); q.dead > 0 && c.HasDeadNode() {
 		return q.dead
 	}
-	if time.Since(q.died) > c.MaxPause { // By now a dead node would be known.
+	if !recent { // By now a dead node would be known.
 		q.dead = 0
 	}
 	return 0
