@@ -29,6 +29,8 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # The build reads its version from the repository. Without a repository it uses VERSION.
 VERSION ?=
 LDFLAGS := $(if $(VERSION),-ldflags "-X main.version=$(VERSION)")
+# This leaves out urfave/cli's writer of man pages, which takes half a MiB in every idle broker.
+TAGS := -tags=urfave_cli_no_docs
 
 # From 1.21 on, Go downloads the version that go.mod names. An older one can't read that file.
 GO_NEEDED := $(basename $(shell sed -n 's/^go //p' go.mod))
@@ -47,7 +49,7 @@ run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…1567
 	./$(BINARY) cluster --data $(DATA) $(ARGS)
 
 build: ## build the static binary ./mirrormq
-	CGO_ENABLED=0 $(GO) build -trimpath $(LDFLAGS) -o $(BINARY) .
+	CGO_ENABLED=0 $(GO) build -trimpath $(TAGS) $(LDFLAGS) -o $(BINARY) .
 
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
@@ -58,7 +60,7 @@ OTHER_TESTS := ./internal/systemtest/testcluster ./internal/systemtest/install .
 # The tests share the build cache of make build, and need no debug information. make check runs vet.
 TESTING := test stress suite sim upgrade
 $(TESTING): export CGO_ENABLED = 0
-$(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath -ldflags=-w -vet=off
+$(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath $(TAGS) -ldflags=-w -vet=off
 
 test: build ## run the tests
 	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."

@@ -80,7 +80,7 @@ func (r *release) compile(ctx context.Context, system, processor string) (progra
 		if r.setVersion != "" {
 			flags += " -X main.version=" + r.setVersion
 		}
-		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=auto", "-ldflags", flags, "-o", p.path, ".")
+		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags=urfave_cli_no_docs", "-buildvcs=auto", "-ldflags", flags, "-o", p.path, ".")
 		build.Dir, build.Stdout, build.Stderr = r.root, os.Stderr, os.Stderr
 		build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+processor, "GOWORK=off")
 		if err := build.Run(); err != nil {

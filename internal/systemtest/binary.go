@@ -56,7 +56,7 @@ func Build(root string) (string, error) {
 		path += ".exe"
 	}
 	fresh := fmt.Sprintf("%s.%d", path, os.Getpid()) // Another package's tests may be starting the program.
-	build := exec.Command("go", "build", "-trimpath", "-o", fresh, ".")
+	build := exec.Command("go", "build", "-trimpath", "-tags=urfave_cli_no_docs", "-o", fresh, ".")
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if output, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", build, err, output)
