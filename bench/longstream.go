@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -29,9 +30,17 @@ type LongStreamReport struct {
 	// Offsets and Times hold how long each new reader waited for its first message, in ascending order.
 	// The wait includes connecting.
 	Offsets, Times []time.Duration
-	// Alone and Disturbed are the confirm latencies of a quorum queue, without and with a replay.
-	Alone, Disturbed report.Latency
-	// Replayed is the rate of the first replay, in messages per second.
+	// Replayed is the rate of a replay over the stream protocol on an idle broker, in messages per second.
+	Replayed float64
+	// Alone is the confirm latency of a quorum queue without a replay.
+	Alone report.Latency
+	// OverStream and OverAMQP are the results beside a replay over the stream protocol, and over AMQP 0-9-1.
+	OverStream, OverAMQP Disturbance
+}
+
+// Disturbance holds a quorum queue's confirm latency, and the messages per second of the replay beside it.
+type Disturbance struct {
+	Confirm  report.Latency
 	Replayed float64
 }
 
@@ -45,24 +54,26 @@ func (r LongStreamReport) Write(w io.Writer) error {
 		"  restarted        ended in %.2f s, serving after %.2f s; RSS %s\n"+
 		"  find an offset   %s\n"+
 		"  find a time      %s\n"+
-		"  queue's confirm  %s\n"+
-		"  beside a replay  %s\n"+
 		"  replayed         %.0f msgs/s\n"+
+		"  queue's confirm  %s\n"+
+		"  beside a replay  %s; %.0f msgs/s over the stream protocol\n"+
+		"  beside a replay  %s; %.0f msgs/s over 0-9-1\n"+
 		"  verified         %s\n",
 		r.Broker, r.Messages, r.Size, float64(r.Messages)/r.Filling.Seconds(), procstat.MiB(r.Filled.PeakRSS), procstat.MiB(r.Disk),
 		r.Stopping.Seconds(), r.Serving.Seconds(), procstat.MiB(r.Restarted.RSS),
-		spread(r.Offsets), spread(r.Times), r.Alone, r.Disturbed, r.Replayed, r.verdict())
+		spread(r.Offsets), spread(r.Times), r.Replayed, r.Alone,
+		r.OverStream.Confirm, r.OverStream.Replayed, r.OverAMQP.Confirm, r.OverAMQP.Replayed, r.verdict())
 	return err
 }
 
 // LongStream starts a broker, fills a stream over the stream protocol, and restarts the broker. It then
-// finds places in the stream, and measures a queue's confirms for the given duration, twice.
+// finds places in the stream, and measures a queue's confirms for the given duration, three times.
 func LongStream(ctx context.Context, program launch.Program, dir string, o BacklogOptions, duration time.Duration) (result LongStreamReport, err error) {
 	result.BacklogReport = BacklogReport{Broker: program.Name(), Messages: o.Messages, Size: o.Size, Killed: o.Kill}
 	addresses := map[string]string{}
 	r, err := newRun(Scenario{
 		Publishers: 1, Queues: 1, QueueType: "stream", Sizes: Fixed(o.Size), Count: o.Messages,
-		Window: 20_000, Prefetch: 1000, AckEvery: 1000, Driver: driver.Stream{Addresses: addresses},
+		Window: 20_000, Prefetch: 1000, AckEvery: 500, Driver: driver.Stream{Addresses: addresses},
 	})
 	if err != nil {
 		return result, err
@@ -155,29 +166,46 @@ func (r *run) firstAt(ctx context.Context, url string, start any, waits *[]time.
 	return first, err
 }
 
-// disturb measures a quorum queue's confirms alone, and then while a reader replays the stream again and again.
+// disturb verifies the whole stream. It then measures a quorum queue's confirms alone, and beside a replay over
+// each protocol.
 func (r *run) disturb(ctx context.Context, target Target, duration time.Duration, result *LongStreamReport) error {
+	cost, err := r.replay(ctx, target, 1, &result.Problems)
+	if result.Replayed = cost.rate; err != nil {
+		return err
+	}
 	queue := Latency()
 	queue.WarmUp, queue.Duration, queue.Driver = duration/10, duration, driver.Lean{}
 	alone, err := Run(ctx, target, queue)
-	if err != nil {
+	if result.Alone = alone.Confirm; err != nil {
 		return err
 	}
+	if result.OverStream, err = r.replayBeside(ctx, target, queue); err != nil {
+		return err
+	}
+	r.Driver = driver.Lean{}
+	result.OverAMQP, err = r.replayBeside(ctx, target, queue)
+	return err
+}
+
+// replayBeside replays the stream again and again, as fast as the broker allows, while the scenario runs.
+func (r *run) replayBeside(ctx context.Context, target Target, queue Scenario) (Disturbance, error) {
 	var replayErr error
 	var replaying sync.WaitGroup
+	var acks atomic.Uint64
 	measuring, done := context.WithCancel(ctx)
+	began := time.Now()
 	replaying.Go(func() {
-		for more := true; more; more = replayErr == nil && measuring.Err() == nil {
-			var cost streamCost
-			cost, replayErr = r.replay(ctx, target, 1, &result.Problems)
-			result.Replayed = cmp.Or(result.Replayed, cost.rate)
+		for replayErr == nil {
+			_, replayErr = r.readAll(measuring, target.URLs[0], &acks)
 		}
 	})
 	disturbed, err := Run(ctx, target, queue)
+	rate := float64(acks.Load()) * float64(r.AckEvery) / time.Since(began).Seconds()
 	done()
-	replaying.Wait()
-	result.Alone, result.Disturbed = alone.Confirm, disturbed.Confirm
-	return errors.Join(err, replayErr)
+	if replaying.Wait(); !errors.Is(replayErr, context.Canceled) {
+		err = errors.Join(err, replayErr)
+	}
+	return Disturbance{Confirm: disturbed.Confirm, Replayed: rate}, err
 }
 
 func longStreamCommand(binary string) *cli.Command {
@@ -186,7 +214,7 @@ func longStreamCommand(binary string) *cli.Command {
 		Flags: append(brokerFlags(binary),
 			&cli.IntFlag{Name: "messages", Value: 10_000_000, Usage: "length of the stream"},
 			&cli.StringFlag{Name: "size", Value: "32", Usage: "body size: 1024, 1KiB"},
-			&cli.DurationFlag{Name: "duration", Value: 3 * time.Second, Usage: "time to measure the queue's confirms, without and with the replay"},
+			&cli.DurationFlag{Name: "duration", Value: 3 * time.Second, Usage: "time to measure the queue's confirms, alone and beside each replay"},
 			&cli.BoolFlag{Name: "kill", Usage: "kill the broker (SIGKILL) instead of stopping it"},
 		),
 		Action: func(c *cli.Context) error {

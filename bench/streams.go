@@ -114,7 +114,7 @@ func (r *run) replay(ctx context.Context, target Target, readers int, problems *
 	seen, errs := make([]*ledger, readers), make([]error, readers)
 	var reading sync.WaitGroup
 	for i := range readers {
-		reading.Go(func() { seen[i], errs[i] = r.readAll(ctx, target.URLs[i%len(target.URLs)]) })
+		reading.Go(func() { seen[i], errs[i] = r.readAll(ctx, target.URLs[i%len(target.URLs)], new(atomic.Uint64)) })
 	}
 	reading.Wait()
 	after, err := r.snapshot(ctx, target)
@@ -133,13 +133,12 @@ func (r *run) replay(ctx context.Context, target Target, readers int, problems *
 }
 
 // readAll reads the stream from its start, until it has the published number of messages or deliveries stop.
-// Unlike a consumer it reads no clock for a message, which would cost more than the broker's work.
-func (r *run) readAll(ctx context.Context, url string) (seen *ledger, err error) {
+// Unlike a consumer it reads no clock for a message, which would cost more than the broker's work. It counts its acks.
+func (r *run) readAll(ctx context.Context, url string, acks *atomic.Uint64) (_ *ledger, err error) {
 	seen, total := newLedger(r.Publishers, r.id), sum(r.publishers, sentOf)
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var in driver.Consumer
-	var acks atomic.Uint64
 	opened, complete := make(chan struct{}), make(chan struct{})
 	in, err = r.Driver.OpenConsumer(url, r.source(0), r.Prefetch, func(d driver.Delivery) {
 		if seen.note(d); d.Tag%uint64(r.AckEvery) == 0 && d.Tag < total {

@@ -1,8 +1,11 @@
 package bench
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -51,6 +54,9 @@ func TestALongStreamIsSearchedAndReplayedAfterARestart(t *testing.T) {
 	if len(got.Offsets) != searches || len(got.Times) != searches || got.Replayed <= 0 || got.Restarted.RSS <= 0 {
 		t.Errorf("the report is %+v, want %d searches of each kind, a replay and memory", got, searches)
 	}
+	if got.OverStream.Confirm.Max <= 0 || got.OverAMQP.Confirm.Max <= 0 {
+		t.Errorf("the report is %+v, want confirms beside a replay over each protocol", got)
+	}
 	testsupport.Must(t, got.Write(t.Output()))
 }
 
@@ -85,5 +91,30 @@ func TestAReplayFindsWrongMessages(t *testing.T) {
 		if !slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, want) }) {
 			t.Errorf("the messages %v have the problems %q, want one with %q", sequences, problems, want)
 		}
+	}
+}
+
+// interrupted is a stream whose reader still gets a message while it closes.
+type interrupted struct {
+	recording
+	deliver func(driver.Delivery)
+}
+
+func (i interrupted) OpenConsumer(_ string, _ driver.Route, _ int, deliver func(driver.Delivery)) (driver.Consumer, error) {
+	i.deliver = deliver
+	return i, nil
+}
+
+func (i interrupted) Close() error {
+	i.deliver(driver.Delivery{Tag: 1, Body: newBody(MinimumSize, 1)})
+	return nil
+}
+
+func TestAnInterruptedReplayEndsWithTheCause(t *testing.T) {
+	r := &run{Scenario: Scenario{Publishers: 1, Queues: 1, AckEvery: 100, Drain: time.Hour, Driver: interrupted{}}}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := r.readAll(ctx, "", new(atomic.Uint64)); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }
