@@ -146,7 +146,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares) messaging.Config {
 		Stream: func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) messaging.StreamReader {
 			return b.bodies.StreamReader(g, q, offset, since)
 		},
-		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads,
+		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm,
 	}
 }

@@ -243,6 +243,7 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 		m.putInStream(q, op, fx)
 		return
 	}
+	fx.Enqueued = true
 	if op.Delay.For > 0 && deliveries != droppedCount {
 		m.delay(q, op, deliveries, fx)
 		return

@@ -13,6 +13,8 @@ type Effects struct {
 	// Touched lists the queues whose messages changed or that may deliver more. Each queue appears
 	// once, in order of first change. Deleted queues may be included.
 	Touched []entry.QueueID
+	// Enqueued is set if a queue other than a stream got a message, delayed or not.
+	Enqueued bool
 	// Expiring lists, once each, the queues that received expiring messages.
 	Expiring []entry.QueueID
 	// DueChanged lists the queues whose first delayed message may have changed. A queue may be repeated.
@@ -157,7 +159,7 @@ func (fx *Effects) Reset() {
 		*fx = Effects{}
 		return
 	}
-	fx.Results, fx.Touched = fx.Results[:0], fx.Touched[:0]
+	fx.Results, fx.Touched, fx.Enqueued = fx.Results[:0], fx.Touched[:0], false
 	fx.Expiring, fx.Created, fx.Deleted = fx.Expiring[:0], fx.Created[:0], fx.Deleted[:0]
 	fx.Released, fx.Configured = fx.Released[:0], fx.Configured[:0]
 	fx.Settled, fx.Requeued, fx.Purged = fx.Settled[:0], fx.Requeued[:0], fx.Purged[:0]

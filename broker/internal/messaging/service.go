@@ -44,6 +44,8 @@ type Config struct {
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Stream returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
 	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) StreamReader
+	// Enqueues returns a number that grows while the broker's copies of queues get messages.
+	Enqueues func() uint64
 	// Unique maps n to a number that no other broker of the cluster uses.
 	Unique func(n uint64) uint64
 	// CallContext bounds how long a request may wait for other brokers. The context's cause
@@ -74,6 +76,7 @@ type Service struct {
 	slots       *slots.Slots
 	exit        slots.Door // for the connections whose sockets have broken
 	windows     sharedWindows
+	replays     replayPace
 	held        heldMemory
 	routes      atomic.Int64 // bytes in the route caches of all connections
 	exchanges   countedExchanges

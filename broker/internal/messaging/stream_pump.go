@@ -8,6 +8,7 @@ import (
 	"weak"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -26,6 +27,8 @@ type pump struct {
 	// garbage collector may take the run meanwhile. If partial is set, the pump then reads it again.
 	kept    weak.Pointer[cursor]
 	partial bool
+
+	replay replay
 }
 
 // cursor holds a run of chunks, and how far the pump has come in it.
@@ -70,6 +73,9 @@ func (p *pump) run(ctx context.Context, until uint64) {
 		if p.endRead(queued); err != nil && ctx.Err() == nil {
 			p.fail(err)
 			return
+		}
+		if pause := p.replay.pause(c.service, p.offset, p.reader.End()); pause > 0 {
+			_ = base.Sleep(ctx, pause) // The loop checks ctx.
 		}
 	}
 }
@@ -130,12 +136,13 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		if len(run) == 0 {
 			return nil, err
 		}
-		if at.buffer, at.chunks = run, run; p.stream.reached != nil {
+		if at.buffer, at.chunks, p.replay.work = run, run, len(run); p.stream.reached != nil {
 			p.stream.reached.Store(p.reader.End())
 		}
 	}
 	at.batch, at.deliveries = at.batch[:0], at.deliveries[:0]
-	p.collect(at, int(min(p.stream.credit.Load(), maxStreamBatch)))
+	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())))
+	p.replay.work += len(at.batch) * deliveryBytes
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
 	if len(at.batch) > 0 && p.queueBatch(ctx, at) {
 		return at, nil

@@ -17,6 +17,8 @@ type oneChunk struct {
 	chunk chunks.Chunk
 }
 
+func (*oneChunk) End() uint64 { return 0 }
+
 func (r *oneChunk) Await(ctx context.Context) error {
 	if r.chunk == nil {
 		<-ctx.Done()

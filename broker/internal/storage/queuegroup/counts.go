@@ -25,6 +25,8 @@ type Counters struct {
 	confirmed atomic.Uint64
 	// StreamDamage counts how often damage was found in a stream's files, also at a mirror.
 	StreamDamage atomic.Uint64
+	// Enqueues counts the entries that gave messages to a queue other than a stream, also at a mirror.
+	Enqueues atomic.Uint64
 	// Unlike the other fields, Totals covers all queues, whichever broker leads them.
 	Totals Totals
 }

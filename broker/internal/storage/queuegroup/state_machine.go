@@ -56,6 +56,9 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	}
 	g.setClock(index, payload)
 	g.applyToStreams(fx)
+	if fx.Enqueued {
+		g.config.Counters.Enqueues.Add(1)
+	}
 	for _, q := range fx.Deleted {
 		delete(g.traffic, q)
 		g.forgetDeadLettering(q)

@@ -39,3 +39,20 @@ func TestNoCheckpointIsWrittenUnlessTheStreamsAreSynced(t *testing.T) {
 		}
 	}
 }
+
+// Replays slow down while this count grows. A reader must not slow itself down: its stream gets a Reserve op
+// when it attaches, and it may store its offsets.
+func TestOnlyTheMessagesOfQueuesCountAsEnqueues(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	enqueues := &u.config.Counters.Enqueues
+	if u.publish(1); enqueues.Load() != 1 {
+		t.Errorf("got the count %d after a publish to a queue, want 1", enqueues.Load())
+	}
+	ops := queue.AppendCreate(raftgroup.TakeOps(), 9, queue.Settings{Stream: queue.StreamSettings{SegmentBytes: 100, FilterBytes: 16}})
+	ops = queue.AppendToStream(ops, 9, "", []chunks.Published{{Entry: chunks.Entry{0, 0, 0, 0}}})
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendStoreOffset(queue.AppendReserve(ops, 9, 64), 9, "reader", 0)})
+	u.run()
+	if info, _ := u.state.Stream(9, ""); info.Next != 1 || enqueues.Load() != 1 {
+		t.Errorf("got the count %d after %d messages in a stream, want still 1 after one", enqueues.Load(), info.Next)
+	}
+}

@@ -1,0 +1,138 @@
+package messaging
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// chunkMessages is the number of messages in each chunk of a madeStream. They fill several limited batches.
+const chunkMessages = 3 * replayBatch
+
+// madeStream makes one chunk for each read. Publishers add "growth" messages meanwhile.
+type madeStream struct {
+	StreamReader
+	next, end, growth uint64
+	read              int // bytes
+}
+
+func (*madeStream) Await(context.Context) error { return nil }
+func (s *madeStream) End() uint64               { return s.end }
+func (s *madeStream) Rewind(offset uint64)      { s.next = offset - offset%chunkMessages }
+
+func (s *madeStream) Read(context.Context, []byte) ([]byte, error) {
+	var b chunks.Builder
+	for range chunkMessages {
+		b.Add(chunks.Entry{0, 0, 0, 0}, nil, 1)
+	}
+	c := b.Seal(s.next, 0)
+	s.next, s.end, s.read = c.Next(), s.end+s.growth, s.read+len(c)
+	return c, nil
+}
+
+// readMade lets a pump deliver so many messages to a writer that takes no time. It returns the work, in bytes.
+func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) int {
+	c := &Connection{service: service, streamReads: make(chan struct{}, maxStreamReads)}
+	c.outbox.init()
+	r := &streamConsumer{written: make(chan struct{}, 1), context: t.Context()}
+	r.credit.Store(int64(messages))
+	next, until := s.next, s.next+messages
+	var writing sync.WaitGroup
+	writing.Go(func() {
+		for out, ok := c.outbox.take(outgoing{}); ok; out, ok = c.outbox.take(out) {
+			for _, d := range out.deliveries {
+				if d.message != entry.MessageID(next) {
+					t.Errorf("got the offset %d, want %d", d.message, next)
+				}
+				next++
+			}
+			signal(r.written)
+		}
+	})
+	(&pump{consumer: &consumer{channel: &Channel{conn: c}, stream: r}, reader: s}).run(t.Context(), until)
+	c.outbox.kill()
+	if writing.Wait(); next != until {
+		t.Errorf("the deliveries end at offset %d, want %d", next, until)
+	}
+	return s.read + int(messages)*deliveryBytes
+}
+
+// withBusyQueues returns a service whose queues get messages all the time.
+func withBusyQueues() *Service {
+	var enqueues atomic.Uint64
+	return &Service{config: Config{Enqueues: func() uint64 { return enqueues.Add(1) }}}
+}
+
+// limitedTime returns the time that the limit allows for the work.
+func limitedTime(bytes int) time.Duration {
+	return time.Duration(bytes) * time.Second / time.Duration(replayRate*runtime.GOMAXPROCS(0))
+}
+
+func TestReplaysShareALimitedRateWhileQueuesAreUsed(t *testing.T) {
+	const length, removed = 100 * chunkMessages, 1000 * chunkMessages
+	for name, streams := range map[string][]madeStream{
+		"one reader":            {{end: length}},
+		"three readers":         {{end: length}, {end: length}, {end: length}},
+		"behind slow publishes": {{end: length, growth: chunkMessages / replayLead / 4}},
+		"after a retention":     {{next: removed, end: removed + length}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			service, began, done := withBusyQueues(), time.Now(), make(chan int)
+			for i := range streams {
+				go func() { done <- readMade(t, service, &streams[i], length) }()
+			}
+			work := 0
+			for range streams {
+				work += <-done
+			}
+			if took, want := time.Since(began), limitedTime(work); took > want || took < want*9/10-replayBurst {
+				t.Errorf("%s: the replay took %v, want almost %v", name, took, want)
+			}
+		})
+	}
+}
+
+func TestOtherReadersOfStreamsNeverPause(t *testing.T) {
+	const length, removed = 100 * chunkMessages, 1000 * chunkMessages
+	for name, c := range map[string]struct {
+		service *Service
+		stream  madeStream
+	}{
+		"the queues were used only earlier": {&Service{config: Config{Enqueues: func() uint64 { return 7 }}}, madeStream{end: length}},
+		"the messages are new":              {withBusyQueues(), madeStream{end: chunkMessages}},
+		"the publishers are fast":           {withBusyQueues(), madeStream{end: length, growth: chunkMessages / 2}},
+		"and retention has removed much":    {withBusyQueues(), madeStream{next: removed, end: removed + length, growth: chunkMessages / 2}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			if readMade(t, c.service, &c.stream, length); time.Since(began) != 0 {
+				t.Errorf("%s: the reader paused for %v, want no pause", name, time.Since(began))
+			}
+		})
+	}
+}
+
+func TestTheLimitOfReplaysEndsWhenTheQueuesRest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pace replayPace
+		pace.charge(1, 0)
+		began := time.Now()
+		for time.Since(began) < 2*queueRest {
+			pause, limited := pace.charge(1<<20, 1)
+			if !limited {
+				break
+			}
+			<-time.After(pause)
+		}
+		if took := time.Since(began); took < queueRest || took > queueRest+limitedTime(1<<20) {
+			t.Errorf("the limit held for %v after the last message, want %v", took, queueRest)
+		}
+	})
+}
