@@ -116,6 +116,9 @@ type Config struct {
 	// ConsumerTimeout is how long this broker's clients may hold a message without acking it, unless
 	// the consumer, the queue or a policy sets a time. Default: no limit.
 	ConsumerTimeout time.Duration
+	// ReplayRate limits the readers of streams' old messages while queues get messages, in bytes per second
+	// and processor. Default 32 MiB. A negative value means no limit.
+	ReplayRate int64
 	// FrameMax is the maximum frame size in bytes that the broker proposes in connection.tune. Default
 	// 131072, at least 4096.
 	FrameMax int
@@ -190,6 +193,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MaxMessageSize, 16<<20)
 	setDefault(&c.MemoryLimit, machineMemory()*2/5)
 	setDefault(&c.DiskFreeLimit, 512<<20)
+	setDefault(&c.ReplayRate, 32<<20)
 	setDefault(&c.Heartbeat, time.Minute)
 	setDefault(&c.PublishTimeout, 30*time.Second)
 	setDefault(&c.FrameMax, 131072)

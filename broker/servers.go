@@ -132,7 +132,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares) messaging.Config {
 	return messaging.Config{
 		Name: b.config.Name, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
-		MaxConnections: limits.Connections, DefaultQueueType: b.config.DefaultQueueType,
+		MaxConnections: limits.Connections, DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate,
 		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Cluster: b.cluster, SyncsAlways: b.config.Fsync == "always",
 		Group: func(id entry.GroupID) messaging.Group {
 			if w := b.gateways.Get(id); w != nil {

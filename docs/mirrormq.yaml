@@ -138,6 +138,10 @@ data: /var/lib/mirrormq
 # The largest message. The broker needs 16 times this size in memory.
 #max-message-size: 16MiB
 
+# While queues get messages, the replays of streams share this size a second for each processor.
+# 0 means no limit.
+#replay-rate: 32MiB
+
 # The limit on AMQP connections. By default, as many as open files and memory allow.
 #max-connections: 10000
 

@@ -25,6 +25,7 @@ type Config struct {
 	MaxMessageSize   int64           // maximum size of a body, in bytes
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
 	MaxConnections   int             // 0 for no limit
+	ReplayRate       int64           // bytes per second and processor: see stream_replay.go; 0 or less for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
@@ -76,7 +77,7 @@ type Service struct {
 	slots       *slots.Slots
 	exit        slots.Door // for the connections whose sockets have broken
 	windows     sharedWindows
-	replays     replayPace
+	replays     replays
 	held        heldMemory
 	routes      atomic.Int64 // bytes in the route caches of all connections
 	exchanges   countedExchanges

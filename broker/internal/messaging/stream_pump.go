@@ -8,7 +8,6 @@ import (
 	"weak"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -74,9 +73,7 @@ func (p *pump) run(ctx context.Context, until uint64) {
 			p.fail(err)
 			return
 		}
-		if pause := p.replay.pause(c.service, p.offset, p.reader.End()); pause > 0 {
-			_ = base.Sleep(ctx, pause) // The loop checks ctx.
-		}
+		p.replay.giveWay(ctx, c.service, p.offset, p.reader.End())
 	}
 }
 

@@ -37,7 +37,7 @@ func startPumpOf(t *testing.T, entries ...chunks.Entry) (*Connection, *streamCon
 	for _, e := range entries {
 		b.Add(e, nil, 1)
 	}
-	c := &Connection{streamReads: make(chan struct{}, maxStreamReads)}
+	c := &Connection{service: new(Service), streamReads: make(chan struct{}, maxStreamReads)}
 	c.outbox.init()
 	t.Cleanup(c.outbox.kill)
 	r := &streamConsumer{written: make(chan struct{}, 1)}

@@ -64,15 +64,22 @@ func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) in
 	return s.read + int(messages)*deliveryBytes
 }
 
+// testRate is the rate of all processors together.
+const testRate = 16 << 20
+
+func withQueues(enqueues func() uint64) *Service {
+	return &Service{config: Config{Enqueues: enqueues, ReplayRate: testRate / int64(runtime.GOMAXPROCS(0))}}
+}
+
 // withBusyQueues returns a service whose queues get messages all the time.
 func withBusyQueues() *Service {
 	var enqueues atomic.Uint64
-	return &Service{config: Config{Enqueues: func() uint64 { return enqueues.Add(1) }}}
+	return withQueues(func() uint64 { return enqueues.Add(1) })
 }
 
 // limitedTime returns the time that the limit allows for the work.
 func limitedTime(bytes int) time.Duration {
-	return time.Duration(bytes) * time.Second / time.Duration(replayRate*runtime.GOMAXPROCS(0))
+	return time.Duration(bytes) * time.Second / testRate
 }
 
 func TestReplaysShareALimitedRateWhileQueuesAreUsed(t *testing.T) {
@@ -92,8 +99,8 @@ func TestReplaysShareALimitedRateWhileQueuesAreUsed(t *testing.T) {
 			for range streams {
 				work += <-done
 			}
-			if took, want := time.Since(began), limitedTime(work); took > want || took < want*9/10-replayBurst {
-				t.Errorf("%s: the replay took %v, want almost %v", name, took, want)
+			if took, want := time.Since(began), limitedTime(work); took > want*21/20 || took < want*9/10 {
+				t.Errorf("%s: the replay took %v, want about %v", name, took, want)
 			}
 		})
 	}
@@ -105,7 +112,8 @@ func TestOtherReadersOfStreamsNeverPause(t *testing.T) {
 		service *Service
 		stream  madeStream
 	}{
-		"the queues were used only earlier": {&Service{config: Config{Enqueues: func() uint64 { return 7 }}}, madeStream{end: length}},
+		"the queues were used only earlier": {withQueues(func() uint64 { return 7 }), madeStream{end: length}},
+		"the limit is off":                  {&Service{config: Config{Enqueues: withBusyQueues().config.Enqueues, ReplayRate: -1}}, madeStream{end: length}},
 		"the messages are new":              {withBusyQueues(), madeStream{end: chunkMessages}},
 		"the publishers are fast":           {withBusyQueues(), madeStream{end: length, growth: chunkMessages / 2}},
 		"and retention has removed much":    {withBusyQueues(), madeStream{next: removed, end: removed + length, growth: chunkMessages / 2}},
@@ -119,20 +127,48 @@ func TestOtherReadersOfStreamsNeverPause(t *testing.T) {
 	}
 }
 
+// pauseAfter returns how long a replay far from its stream's end pauses after so much work.
+func pauseAfter(ctx context.Context, s *Service, r *replay, work int) time.Duration {
+	began := time.Now()
+	r.work = work
+	r.giveWay(ctx, s, 1, 1000)
+	return time.Since(began)
+}
+
+func TestAReplayPausesOnlyForItsOwnWorkAndBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := withBusyQueues()
+		left, leave := context.WithCancel(t.Context())
+		leave()
+		for range 100 {
+			pauseAfter(left, s, new(replay), 8<<20)
+		}
+		if got, want := pauseAfter(t.Context(), s, new(replay), 1<<20), limitedTime(1<<20); got > want || got < want/2 {
+			t.Errorf("the pause after others have left is %v, want almost %v", got, want)
+		}
+		go pauseAfter(t.Context(), s, new(replay), 8<<20)
+		synctest.Wait()
+		if got := pauseAfter(t.Context(), s, new(replay), deliveryBytes); got != 0 {
+			t.Errorf("the pause after one delivery, beside a long replay, is %v, want none", got)
+		}
+		if got := pauseAfter(t.Context(), s, new(replay), 512<<20); got != maxReplayPause {
+			t.Errorf("the pause after a huge message is %v, want %v", got, maxReplayPause)
+		}
+	})
+}
+
 func TestTheLimitOfReplaysEndsWhenTheQueuesRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var pace replayPace
-		pace.charge(1, 0)
-		began := time.Now()
-		for time.Since(began) < 2*queueRest {
-			pause, limited := pace.charge(1<<20, 1)
-			if !limited {
+		var enqueues uint64
+		s, r, began := withQueues(func() uint64 { return enqueues }), new(replay), time.Now()
+		pauseAfter(t.Context(), s, r, 1)
+		for enqueues++; time.Since(began) < 2*queueRest; {
+			if pauseAfter(t.Context(), s, r, 1<<20) == 0 {
 				break
 			}
-			<-time.After(pause)
 		}
-		if took := time.Since(began); took < queueRest || took > queueRest+limitedTime(1<<20) {
-			t.Errorf("the limit held for %v after the last message, want %v", took, queueRest)
+		if took := time.Since(began); took < queueRest || took > queueRest+maxReplayPause || r.maxBatch() != maxStreamBatch {
+			t.Errorf("the limit held for %v after the last message, want %v and then full batches", took, queueRest)
 		}
 	})
 }

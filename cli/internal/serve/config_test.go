@@ -50,8 +50,15 @@ func TestServeDefaults(t *testing.T) {
 	}
 	if c.Data != "mirrormq-data" || c.AMQP != "127.0.0.1:5672" || c.HTTP != "127.0.0.1:15672" || c.Fsync != "always" ||
 		c.AckQuorum != "majority" || c.Groups != 0 || c.Copies != 0 || c.MaxMessageSize != 16<<20 || c.DiskFreeLimit != 512<<20 ||
-		c.Heartbeat != time.Minute || c.FrameMax != 131072 || c.ChannelMax != 2047 || c.MemoryLimit <= 0 || c.Logger == nil {
+		c.Heartbeat != time.Minute || c.FrameMax != 131072 || c.ChannelMax != 2047 || c.MemoryLimit <= 0 || c.Logger == nil || c.ReplayRate != 32<<20 {
 		t.Fatalf("the configuration is %+v, want the documented defaults", c)
+	}
+}
+
+// The broker would replace 0 by its default.
+func TestAReplayRateOfZeroMeansNoLimit(t *testing.T) {
+	if c, err := configOf(t, "--replay-rate", "0"); err != nil || c.ReplayRate >= 0 {
+		t.Errorf("got the rate %d and %v, want a negative rate", c.ReplayRate, err)
 	}
 }
 

@@ -34,9 +34,6 @@ func serveFlags() []cli.Flag {
 	text := func(name, value, use string) cli.Flag {
 		return &cli.StringFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
 	}
-	number := func(name string, value int, use string) cli.Flag {
-		return &cli.IntFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
-	}
 	duration := func(name string, value time.Duration, use string) cli.Flag {
 		return &cli.DurationFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
 	}
@@ -79,8 +76,9 @@ func serveFlags() []cli.Flag {
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
 		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
 		duration("consumer-timeout", 0, "longest `TIME` that a consumer may hold a message, unless the consumer, its queue or a policy sets a time; 0s for no limit"),
+		text("replay-rate", "32MiB", "while queues get messages, the replays of streams share `SIZE` a second for each processor; 0 for no limit"),
 		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
-		number("channel-max", 2047, "offer clients up to `N` channels per connection"),
+		&cli.IntFlag{Name: "channel-max", EnvVars: envName("channel-max"), Value: 2047, Usage: "offer clients up to `N` channels per connection"},
 		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open connections of clients", DefaultText: "as many as the open-file limit and the memory allow"},
 		text("log-level", "info", "`LEVEL`: debug, info, warn or error"),
 		text("log-format", "text", "`FORMAT`: text or json"),
@@ -190,6 +188,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	}{
 		{"max-message-size", &config.MaxMessageSize, 1, broker.MaxMessageSizeLimit},
 		{"disk-free-limit", &config.DiskFreeLimit, 0, 1 << 60},
+		{"replay-rate", &config.ReplayRate, 0, 1 << 40},
 		{"frame-max", &frameMax, 4096, 1 << 30},
 	} {
 		n, err := bytesize.Parse(c.String(size.flag))
@@ -211,6 +210,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	refuse(err)
 	config.FrameMax = int(frameMax)
 	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // The broker would replace 0 by its default.
+	config.ReplayRate = cmp.Or(config.ReplayRate, -1)
 	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
 	refuse(err)
 	return config, exit.Join(append(errs, checkServe(c, &config)...)...)
