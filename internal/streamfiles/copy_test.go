@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -31,9 +32,13 @@ type broker struct {
 	data    string
 	list    chunks.Stream
 	began   int64 // the time of the first chunk; each later one is 10 ms newer
-	peer    *broker
-	fetched []uint64 // the offsets that were asked of the peer
 	failure error
+
+	// A repair fetches on a timer's goroutine. synctest.Wait orders its writes before the test's reads, but
+	// nothing orders the test's writes before a later timer. So those need the mutex.
+	fetching sync.Mutex
+	peer     *broker
+	fetched  []uint64 // the offsets that were asked of the peer
 }
 
 // newBroker returns a broker whose stream has n chunks.
@@ -61,7 +66,15 @@ func (b *broker) open(checkpoint Streams) {
 	b.t.Cleanup(c.Close)
 }
 
+func (b *broker) setPeer(peer *broker) {
+	b.fetching.Lock()
+	defer b.fetching.Unlock()
+	b.peer = peer
+}
+
 func (b *broker) fetch(_ context.Context, _ entry.GroupID, q chunks.Query, _ uint64) (chunks.Run, error) {
+	b.fetching.Lock()
+	defer b.fetching.Unlock()
 	if b.fetched = append(b.fetched, q.Offset); b.peer == nil {
 		return chunks.Run{}, errors.New("no peer")
 	}

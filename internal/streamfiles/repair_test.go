@@ -32,6 +32,8 @@ func (b *broker) damageAt(offset uint64) *Damage {
 // expectFetched checks the offsets that were fetched since the last call.
 func (b *broker) expectFetched(want ...uint64) {
 	b.t.Helper()
+	b.fetching.Lock()
+	defer b.fetching.Unlock()
 	if !slices.Equal(b.fetched, want) {
 		b.t.Fatalf("the offsets %v were fetched, want %v", b.fetched, want)
 	}
@@ -53,7 +55,7 @@ func TestADamagedChunkIsNotServedAndIsRepaired(t *testing.T) {
 	if damage.File != b.file(6, segmentSuffix) || damage.Position != chunkBytes || b.Repair(t.Context(), damage) == nil {
 		t.Fatalf("got %v, want the segment's second chunk, and no repair without a peer", damage)
 	}
-	b.peer = peer
+	b.setPeer(peer)
 	testsupport.Must(t, b.Repair(t.Context(), damage))
 	b.expectFetched(8, 8)
 	b.expectFilesOf(peer)
@@ -85,7 +87,7 @@ func TestLostFilesAreRepairedOnceAPeerAnswers(t *testing.T) {
 		peer.trim()
 		pass(repairDelay)
 		b.expectFetched(6)
-		b.peer = peer
+		b.setPeer(peer)
 		pass(repairRetry)
 		b.expectFilesOf(peer)
 		pass(10 * repairRetry)
@@ -102,7 +104,7 @@ func TestAHopelessRepairIsTriedEverMoreRarely(t *testing.T) {
 		if pass(time.Hour); len(b.fetched) > 10 {
 			t.Errorf("got %d attempts in an hour, want at most 10", len(b.fetched))
 		}
-		b.peer = newBroker(t, 1)
+		b.setPeer(newBroker(t, 1))
 		b.RepairSoon(b.damageAt(0))
 		pass(repairRetry)
 		b.expectFilesOf(b.peer)
@@ -112,7 +114,7 @@ func TestAHopelessRepairIsTriedEverMoreRarely(t *testing.T) {
 func TestDamageThatNobodyReadsIsRepairedWithinAWeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBroker(t, 7)
-		b.peer = newBroker(t, 7)
+		b.setPeer(newBroker(t, 7))
 		for range 2 { // The check begins with a new stream, and also after a restart.
 			b.flip(b.file(0, segmentSuffix), 9)
 			b.flip(b.file(6, indexSuffix), 9)
@@ -141,7 +143,7 @@ func TestCatchUpFetchesOnlyWhatIsMissing(t *testing.T) {
 	peer.trim()
 	checkpoint := peer.checkpoint()
 	peer.add(1)
-	b.peer = peer
+	b.setPeer(peer)
 	peer.flip(peer.file(18, segmentSuffix), 9)
 	if b.CatchUp(checkpoint, 1) == nil {
 		t.Fatal("CatchUp succeeds with a damaged peer, want an error")
@@ -157,7 +159,7 @@ func TestCatchUpFetchesOnlyWhatIsMissing(t *testing.T) {
 
 func TestCatchUpSkipsASegmentThatIsRemovedMeanwhile(t *testing.T) {
 	b := newBroker(t, 0)
-	b.peer = newBroker(t, 5)
+	b.setPeer(newBroker(t, 5))
 	checkpoint := b.peer.checkpoint()
 	b.peer.trim()
 	b.catchUp(checkpoint)
@@ -168,7 +170,7 @@ func TestCatchUpSkipsASegmentThatIsRemovedMeanwhile(t *testing.T) {
 // A recreated stream has the id and the offsets of the deleted one.
 func TestCatchUpKeepsNoChunkOfADeletedStream(t *testing.T) {
 	b := newBroker(t, 4)
-	b.peer = newBroker(t, 0)
+	b.setPeer(newBroker(t, 0))
 	b.peer.began = 5000
 	b.peer.add(5)
 	b.catchUp(b.peer.checkpoint())
