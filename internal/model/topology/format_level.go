@@ -60,7 +60,8 @@ import (
 //	    streams: their ops, settings and files, gateway.MsgStream, gateway.MsgTurn, and chunks in gateway.MsgFetch
 //	    AMQP 1.0: sections in the content of a message (entry.WithSections), and gateway.MsgReclaim
 //	    streams (stream.go)
-const FormatLevel = 4
+//	5   release 0.5.0:
+const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
 // deduplication and order by key, and from which the exchange types of RabbitMQ's plugins exist.
