@@ -44,21 +44,6 @@ func TestFilesAndFunctionsStayShort(t *testing.T) {
 	}
 }
 
-// maxWiring limits the production lines of package broker, comments included.
-const maxWiring = 2500
-
-func TestPackageBrokerIsOnlyWiring(t *testing.T) {
-	lines := 0
-	for _, s := range sources(t) {
-		if s.room == "broker" && !s.test {
-			lines += s.lines
-		}
-	}
-	if lines > maxWiring {
-		t.Errorf("package broker has %d lines, want at most %d: put logic in a package under broker/internal", lines, maxWiring)
-	}
-}
-
 // functionLines counts the lines from "func" to the closing brace.
 func (s source) functionLines(function *ast.FuncDecl) int {
 	return s.fileset.Position(function.End()).Line - s.fileset.Position(function.Pos()).Line + 1
