@@ -91,6 +91,11 @@ func (t *tokens) verify(ctx context.Context, token string) (c tokenClaims, _ err
 	if len(token) > maxToken {
 		return nil, fmt.Errorf("the token has %d bytes, and the limit is %d", len(token), maxToken)
 	}
+	for part := range strings.SplitSeq(token, ".") {
+		if _, ok := DecodeBase64(part); !ok {
+			return nil, errNoToken
+		}
+	}
 	signed, err := jose.ParseSignedCompact(token, t.algorithms)
 	if other, is := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); is {
 		return nil, fmt.Errorf("the token's algorithm %.16q is not allowed", other.Got)

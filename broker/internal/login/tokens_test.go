@@ -160,3 +160,14 @@ func FuzzAnEscapedNameMatchesOnlyItself(f *testing.F) {
 		}
 	})
 }
+
+func TestATokenHasOneSpelling(t *testing.T) {
+	issuer := tl.NewIssuer(t, "k")
+	token := issuer.Token("a", "")
+	for _, other := range append(tl.Respellings(token), strings.Replace(token, ".", ".\n", 1)) {
+		checker, _ := checkerWith(t, issuer.Settings())
+		if _, err := logIn(t, checker, "", other); err == nil {
+			t.Errorf("the token %s is accepted as %q, want a refusal", token, other)
+		}
+	}
+}

@@ -73,7 +73,10 @@ func newOutsideSession(key string, id *login.Identity, epoch uint64) (string, ti
 
 // outsideSession returns the user of such a cookie.
 func (s *Server) outsideSession(r *http.Request, key, value string) (*login.Identity, error) {
-	sealed, _ := base64.RawURLEncoding.DecodeString(value)
+	sealed, ok := login.DecodeBase64(value)
+	if !ok {
+		return nil, errNoSession
+	}
 	plain, err := sealer(key).Open(nil, nil, sealed, nil)
 	if err != nil || time.Now().Unix() >= int64(binary.BigEndian.Uint64(plain)) {
 		return nil, errNoSession

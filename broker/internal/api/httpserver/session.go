@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -66,7 +65,11 @@ func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
 
 // newSession returns the value of a user's cookie.
 func newSession(key string, u *topology.User, epoch uint64, now time.Time) string {
-	ends := now.Add(sessionTime).Unix()
+	return sessionValue(key, u, epoch, now.Add(sessionTime).Unix())
+}
+
+// sessionValue returns the value of a cookie that is valid until the given Unix time.
+func sessionValue(key string, u *topology.User, epoch uint64, ends int64) string {
 	text := base64.RawURLEncoding.EncodeToString
 	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, epoch, ends))
 }
@@ -96,14 +99,18 @@ func (s *Server) sessionOf(r *http.Request) (*login.Identity, error) {
 	if ways := checker.Ways(); len(parts) != 3 || !ways.Internal || !ways.Passwords {
 		return nil, errNoSession
 	}
-	name, err := base64.RawURLEncoding.DecodeString(parts[0])
-	ends, timeErr := strconv.ParseInt(parts[1], 10, 64)
-	signature, signatureErr := base64.RawURLEncoding.DecodeString(parts[2])
-	if cmp.Or(err, timeErr, signatureErr) != nil || time.Now().Unix() >= ends {
+	name, ok := login.DecodeBase64(parts[0])
+	ends, err := strconv.ParseInt(parts[1], 10, 64)
+	if !ok || err != nil || time.Now().Unix() >= ends {
 		return nil, errNoSession
 	}
 	u := s.findUser(string(name))
-	if u == nil || !hmac.Equal(signature, sign(key, u, s.sessionEpoch(u.Name), ends)) || checker.Admit(u.Name, remoteAddr(r)) != nil {
+	if u == nil {
+		return nil, errNoSession
+	}
+	// Compare the whole value, so that a session has only one spelling.
+	want := sessionValue(key, u, s.sessionEpoch(u.Name), ends)
+	if !hmac.Equal([]byte(cookie.Value), []byte(want)) || checker.Admit(u.Name, remoteAddr(r)) != nil {
 		return nil, errNoSession
 	}
 	return s.internalUser(u.Name), nil
