@@ -156,6 +156,9 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
 		link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
 	}
+	if c.inProcess {
+		c.id = topology.BrokerOwnerPrefix + c.id
+	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
 		if c.identity = id; id.HasOwnRights() {
 			c.grants = &grants{given: map[login.Question]bool{{Vhost: c.vhost}: false}} // Connect checks the vhost.

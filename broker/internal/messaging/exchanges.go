@@ -105,7 +105,7 @@ func (ch *Channel) checkNewExchange(wanted *topology.Exchange) error {
 			c.may(topology.Write, topology.ExchangeKind, alternate))
 	}
 	if q := wanted.HistoryQueue(); q != nil {
-		checks = append(checks, func(s *topology.State) *amqp.Error { return s.CheckQueueLimit(q.Vhost, q.Name).Refusal(q.Vhost) })
+		checks = append(checks, func(s *topology.State) *amqp.Error { return s.CheckQueueLimit(q).Refusal(q.Vhost) })
 	}
 	return c.firstRefusal(checks...)
 }

@@ -25,7 +25,7 @@ const (
 	// replyTo is the pseudo-queue that requesters consume from.
 	replyTo = "amq.rabbitmq.reply-to"
 	// replyQueuePrefix begins the name of every reply queue.
-	replyQueuePrefix = replyTo + "."
+	replyQueuePrefix = topology.ReplyQueuePrefix
 )
 
 // isReplyQueue reports whether queue is the name of a reply queue.

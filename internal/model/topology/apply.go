@@ -114,7 +114,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if orphan := h.checkHistoryOwner(q); orphan.Code != OK {
 		return orphan
 	}
-	if full := s.CheckQueueLimit(q.Vhost, q.Name); full.Code != OK {
+	if full := s.CheckQueueLimit(q); full.Code != OK {
 		return full
 	}
 	if q.Exclusive {
@@ -127,9 +127,10 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	s.ordinal++
 	q.ordinal = s.ordinal
 	q.in, q.stamp = new([]*binding), new(stamp)
-	q.policies = newPolicies(h.policies.of(q.Type, q.Name))
+	q.policies = newPolicies(h.policies.ofQueue(q))
 	h.federated.noteQueue(q, q.Policies())
 	h.queues[q.Name] = q
+	h.ownQueues += boolInt(q.IsBrokers())
 	h.additions.Add(1)
 	h.size += q.size()
 	s.queues[q.ID] = q

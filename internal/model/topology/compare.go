@@ -32,13 +32,16 @@ func (u *User) SameHash(other *User) bool {
 	return u.Hashing == other.Hashing && bytes.Equal(u.PasswordHash, other.PasswordHash)
 }
 
-// QueueCountsWith returns how many queues each vhost would have with the added queues. It omits
-// vhosts that get no new queue.
+// QueueCountsWith returns how many queues each vhost would have with the added queues, as its
+// queue limit counts them. It omits vhosts that get no such queue.
 func (s *State) QueueCountsWith(added []*Queue) map[string]int {
 	counts := make(map[string]int)
 	for _, q := range added {
+		if !s.isLimited(q) {
+			continue
+		}
 		if h := s.vhosts[q.Vhost]; h != nil && counts[q.Vhost] == 0 {
-			counts[q.Vhost] = len(h.queues)
+			counts[q.Vhost] = s.limitedQueues(h)
 		}
 		counts[q.Vhost]++
 	}

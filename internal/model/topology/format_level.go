@@ -61,6 +61,7 @@ import (
 //	    AMQP 1.0: sections in the content of a message (entry.WithSections), and gateway.MsgReclaim
 //	    streams (stream.go)
 //	5   release 0.5.0:
+//	    queue limits that ignore the broker's own queues (own_queues.go)
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

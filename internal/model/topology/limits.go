@@ -128,11 +128,11 @@ func appendLimit(dst []byte, of LimitOf, name string, value int64, remove bool) 
 	return binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(dst, of.Name), name), uint64(value))
 }
 
-// CheckQueueLimit returns a result with the code Full if the vhost has reached its queue limit.
-func (s *State) CheckQueueLimit(vhost, queue string) OpResult {
-	if h := s.vhosts[vhost]; h != nil {
-		if most, limited := h.limits.Of(MaxQueues); limited && len(h.queues) >= most {
-			return OpResult{Code: Full, Name: fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", queue, vhost, most)}
+// CheckQueueLimit returns a result with the code Full if the vhost's queue limit leaves no room for a new queue.
+func (s *State) CheckQueueLimit(q *Queue) OpResult {
+	if h := s.vhosts[q.Vhost]; h != nil && s.isLimited(q) {
+		if most, limited := h.limits.Of(MaxQueues); limited && s.limitedQueues(h) >= most {
+			return OpResult{Code: Full, Name: fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", q.Name, q.Vhost, most)}
 		}
 	}
 	return OpResult{}

@@ -122,7 +122,7 @@ func (ps *policies) remove(key policyKey) *policy {
 // if queueType is "". It returns nil if none apply.
 func (ps *policies) of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
-	if found == [2]*policy{} || isHistoryName(name) {
+	if found == [2]*policy{} {
 		return nil
 	}
 	if ps.merged == nil {
@@ -206,7 +206,7 @@ func (q *Queue) OverflowByPolicy() bool {
 
 // updateQueuePolicies recomputes a queue's policies, and reports whether they changed.
 func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
-	applied := h.policies.of(q.Type, q.Name)
+	applied := h.policies.ofQueue(q)
 	h.federated.noteQueue(q, applied)
 	return q.policies.Swap(applied) != applied
 }
@@ -352,6 +352,6 @@ func (s *State) WithPolicies(q *Queue) {
 	if h := s.vhosts[q.Vhost]; h != nil && len(h.policies.byKey) > 0 {
 		// Use a copy of h.policies, because the look-up fills a cache and readers must not modify the state.
 		reading := policies{index: h.policies.index}
-		q.policies = newPolicies(reading.of(q.Type, q.Name))
+		q.policies = newPolicies(reading.ofQueue(q))
 	}
 }

@@ -11,5 +11,5 @@ func Preview(list []Policy) (attach func(*Queue), _ error) {
 		}
 		all.put(compiled)
 	}
-	return func(q *Queue) { q.policies = newPolicies(all.of(q.Type, q.Name)) }, nil
+	return func(q *Queue) { q.policies = newPolicies(all.ofQueue(q)) }, nil
 }

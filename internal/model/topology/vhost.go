@@ -18,6 +18,7 @@ type vhost struct {
 	Vhost
 	exchanges map[string]*exchange
 	queues    map[string]*Queue
+	ownQueues int // how many of the queues are the broker's own
 	policies  policies
 	limits    Limits
 	// parameters holds the JSON values that tools and plugins store.
@@ -98,6 +99,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 // removeQueue removes q with its bindings.
 func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	delete(h.queues, q.Name)
+	h.ownQueues -= boolInt(q.IsBrokers())
 	q.stamp.Add(1)
 	h.federated.noteQueue(q, nil)
 	h.size -= q.size()

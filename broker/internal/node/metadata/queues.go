@@ -96,7 +96,7 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.
 }
 
 func (m *Store) checkLimit(wanted *topology.Queue) (result topology.OpResult) {
-	m.View(func(s *topology.State) { result = s.CheckQueueLimit(wanted.Vhost, wanted.Name) })
+	m.View(func(s *topology.State) { result = s.CheckQueueLimit(wanted) })
 	return result
 }
 
