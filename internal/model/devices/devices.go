@@ -143,6 +143,7 @@ func (m *Retained) Size() int64 {
 // State holds a vhost's sessions and retained messages. The zero value is empty.
 type State struct {
 	sessions map[string]*Session
+	queues   queueIndex
 	retained Tree[*Retained]
 	usage    Usage
 }
@@ -188,6 +189,7 @@ func (s *State) Apply(c *Change) (applied bool) {
 		s.sessions[next.Client] = &next
 		s.usage.Add(Usage{Sessions: 1, SessionBytes: next.Size()})
 	}
+	s.queues.replace(old, s.sessions[c.Client])
 	return true
 }
 

@@ -62,6 +62,7 @@ import (
 //	    streams (stream.go)
 //	5   release 0.5.0:
 //	    queue limits that ignore the broker's own queues (own_queues.go)
+//	    AppendDeleteSharedQueue
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

@@ -43,6 +43,7 @@ func sampleEnd(t testing.TB) []byte {
 	d := driver{t: t}
 	b := d.must(AppendUnbind(nil, &Binding{Vhost: "v", Source: "amq.topic", Destination: "x", ToExchange: true, RoutingKey: "a.*.#"}))
 	b = AppendDeleteQueue(b, "v", "q", 7)
+	b = AppendDeleteSharedQueue(b, &Queue{ID: 8, Vhost: "v", Name: "r"})
 	b = AppendDeleteExchange(b, "v", "x", true)
 	b = AppendDeleteVolatile(b, "b", 10)
 	b = AppendDeleteOwned(b, "c")

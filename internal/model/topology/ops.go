@@ -57,6 +57,7 @@ const (
 	opChangeSession      opCode = 46
 	opRetain             opCode = 47
 	opExpireRetained     opCode = 48
+	opDeleteSharedQueue  opCode = 49
 )
 
 // op is one change, decoded.
@@ -124,6 +125,8 @@ func parseOp(code opCode, r *varint.Reader) op {
 // parseLaterOp decodes the remaining ops for parseOp: policies, limits, parameters and others.
 func parseLaterOp(code opCode, r *varint.Reader) op {
 	switch code {
+	case opDeleteSharedQueue:
+		return deleteSharedQueue{deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}}
 	case opPutPolicy:
 		return putPolicy{parsePolicy(r)}
 	case opDeletePolicy:

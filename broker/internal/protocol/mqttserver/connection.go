@@ -23,8 +23,9 @@ type connection struct {
 	// These fields are constant from CONNACK on.
 	server        *Server
 	vhost, client string
-	holder        uint64 // see devices.Holder
-	origin        uint64 // see message.origin
+	queues        [2]string // the names of the session's queues: for QoS 0, and for the others
+	holder        uint64    // see devices.Holder
+	origin        uint64    // see message.origin
 	mechanism     string
 	version       mqtt.Version
 	lasting       bool   // the session has queues, and saves its state

@@ -2,7 +2,7 @@
 // meaning of their packets (docs/messaging/mqtt.md). Package transport has the sockets, package messaging moves the
 // messages, and package devices holds the sessions and the retained messages on all brokers.
 //
-//	CONNECT                                  login.go, session.go
+//	CONNECT                                  login.go, claim.go, session.go
 //	the reader's loop                        connection.go
 //	PUBLISH from a client, and its answer    publish.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
@@ -10,12 +10,14 @@
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go
 //	wills, expiry, a lost broker             steward.go
+//	the end of a session's queues            discard.go
 //
 // # Queues
 //
 // All messages pass a topic exchange. A lasting session has RabbitMQ's durable queues, one for its
 // subscriptions of QoS 0 and one for the others. A shared subscription has one queue for all its members.
 // Clean sessions have none: each broker has one queue for all of them, the hub, and matches their filters itself.
+// Package devices names the queues, and knows which of them a session has. Their x-expires waits for that session.
 //
 // # The holder of a session
 //

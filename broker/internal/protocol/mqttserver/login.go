@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -82,8 +83,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		return mqtt.Errorf(mqtt.BadAuthMethod, "the broker has no enhanced authentication: send a password or a token")
 	}
 	switch c.client = p.ClientID; {
-	case len(c.client) > maxClientID:
-		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), maxClientID)
+	case len(c.client) > devices.MaxClientID:
+		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), devices.MaxClientID)
 	case c.client == "" && !p.CleanStart && c.version < mqtt.V5:
 		return mqtt.Errorf(mqtt.BadClientID, "a lasting session needs a client id")
 	case c.client == "":

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -32,18 +31,13 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		}
 		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)
 	}
-	for _, q := range c.server.queuesOf(c.vhost, c.client) {
-		if err := c.May(q.Name, topology.Configure, topology.Read); err != nil {
-			return false, err
-		}
-	}
 	if c.server.session(c.vhost, c.client) == nil {
 		if err := c.server.checkRoom(mine.Size()); err != nil {
 			return false, err
 		}
 	}
-	var session *devices.Session
-	if c.WaitFor(func() { session, present, err = c.claim(ctx, mine, p.CleanStart) }); err != nil {
+	session, present, err := c.claim(ctx, mine, p.CleanStart)
+	if err != nil {
 		return false, err
 	}
 	if c.server.setHolder(c.holder, c); !c.holdsSession() {
@@ -71,56 +65,12 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
 }
 
-// claim replaces the session's holder, and does what the end of the former connection has made due.
-func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart bool) (now *devices.Session, present bool, err error) {
-	s := c.server
-	c.holder = base.RandomID()
-	s.setHolder(c.holder, nil)
-	mine.Holder = devices.Holder{ID: c.holder, Broker: s.Broker, Expiry: c.expiry}
-	var old devices.Session
-	var ends, willIsDue bool
-	for began := time.Now(); now == nil; {
-		old = devices.Session{}
-		if found := s.session(c.vhost, c.client); found != nil {
-			old = *found
-		}
-		if waited := time.Since(began); old.Broker != "" && waited < leaveTime || old.Tidying && waited < tidyTime {
-			if err := base.Sleep(ctx, pollTime); err != nil {
-				return nil, false, err
-			}
-			continue
-		}
-		at := time.Now().UnixMilli()
-		ends = cleanStart || old.ID != 0 && endOf(&old, at) <= at
-		willIsDue = len(old.Will) > 0 && (ends || willTimeOf(&old, at) <= at)
-		change := devices.Change{IfHolder: old.ID, Parts: devices.HolderPart, Session: mine}
-		if !willIsDue {
-			change.Parts |= devices.WillPart
-		}
-		if ends {
-			change.Parts |= devices.SubscriptionsPart | devices.FlightsPart
-		}
-		if now, err = s.change(ctx, c.vhost, &change); err != nil {
-			return nil, false, err
-		} else if now == nil && c.State() != messaging.Running { // A deleted vhost refuses every change.
-			return nil, false, errTakenOver
-		}
-	}
-	if willIsDue {
-		if err = s.publishWill(ctx, c.vhost, now.Will); err == nil {
-			_, err = s.change(ctx, c.vhost, &devices.Change{IfHolder: c.holder, Parts: devices.WillPart, Session: mine})
-		}
-	}
-	if err == nil && ends {
-		err = s.discard(ctx, c.vhost, s.queuesOf(c.vhost, c.client), parseSubscriptions(nil, old.Subscriptions))
-	}
-	return now, !ends && old.ID != 0, err
-}
-
 // resume continues a session, and starts the consumers of its queues. Queues without a session come from
 // RabbitMQ or from a backup; their bindings are the subscriptions.
 func (c *connection) resume(ctx context.Context, session *devices.Session, present bool) (bool, error) {
-	queues, list := c.server.queuesOf(c.vhost, c.client), parseSubscriptions(c, session.Subscriptions)
+	var queues []*topology.Queue
+	c.server.Store.View(func(t *topology.State) { queues = t.QueuesNamed(c.vhost, c.queues) })
+	list := parseSubscriptions(c, session.Subscriptions)
 	if c.lasting = c.expiry > 0 || present || len(queues) > 0; !present && len(queues) > 0 {
 		list, present = c.subscriptionsOf(queues), true
 		c.batch.parts |= devices.SubscriptionsPart
@@ -158,7 +108,7 @@ func (c *connection) subscriptionsOf(queues []*topology.Queue) (list []*subscrip
 	c.server.Store.View(func(t *topology.State) {
 		for _, q := range queues {
 			for _, b := range t.BindingsToQueue(c.vhost, q.Name) {
-				given := mqtt.Subscription{Filter: keyToFilter.Replace(b.RoutingKey), Options: mqtt.Options(min(qosOfQueue(q.Name), 1))}
+				given := mqtt.Subscription{Filter: keyToFilter.Replace(b.RoutingKey), Options: mqtt.Options(min(c.qosOfQueue(q.Name), 1))}
 				if s := newSubscription(c, given); s != nil && b.Source == c.server.Exchange && !s.isShared {
 					list = append(list, s)
 				}
@@ -171,10 +121,8 @@ func (c *connection) subscriptionsOf(queues []*topology.Queue) (list []*subscrip
 // queuesOf returns those of a session's queues that exist.
 func (s *Server) queuesOf(vhost, client string) (found []*topology.Queue) {
 	s.Store.View(func(t *topology.State) {
-		for _, name := range sessionQueues(client) {
-			if q := t.Queue(vhost, name); q != nil {
-				found = append(found, q)
-			}
+		if names, ok := t.SessionQueues(vhost, client); ok {
+			found = t.QueuesNamed(vhost, names)
 		}
 	})
 	return found
@@ -226,10 +174,10 @@ func (c *connection) leaveSession(ctx context.Context) {
 	c.server.forgetHolder(c.holder, err)
 }
 
-// leaveShares follows a takeover. If that has ended the session, the new holder could not delete its
-// shared queues, because this connection still consumed them.
+// leaveShares follows a takeover. If that has ended the session, the new holder may have left its
+// shared queues, because this connection still consumed them. That happens only below topology.SharedQueueLevel.
 func (c *connection) leaveShares(ctx context.Context) {
-	shares := slices.DeleteFunc(slices.Collect(maps.Values(c.subscriptions)), func(s *subscription) bool { return !s.isShared })
+	shares := sharedQueues(slices.Collect(maps.Values(c.subscriptions)))
 	if len(shares) > 0 && c.server.record(ctx, nil) == nil { // This broker must know all members.
 		_ = c.server.discard(ctx, c.vhost, nil, shares) // A queue that stays expires.
 	}

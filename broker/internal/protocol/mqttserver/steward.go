@@ -1,10 +1,8 @@
 package mqttserver
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -16,7 +14,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -249,7 +246,7 @@ func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, i
 		if len(taken.Will) > 0 && len(queues) > 0 { // If a queue can't be deleted yet, the will must not be repeated.
 			_, _ = s.change(ctx, vhost, &devices.Change{IfHolder: id, Parts: devices.WillPart, Session: away})
 		}
-		if change.Parts, err = 0, s.discard(ctx, vhost, queues, parseSubscriptions(nil, old.Subscriptions)); err != nil {
+		if change.Parts, err = 0, s.discard(ctx, vhost, queues, old.SharedQueues()); err != nil {
 			return err
 		}
 	}
@@ -287,51 +284,4 @@ func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) err
 		}
 		return nil
 	})
-}
-
-// discard deletes queues, and those of the given shared subscriptions that no session has any more.
-func (s *Server) discard(ctx context.Context, vhost string, queues []*topology.Queue, ended []*subscription) error {
-	own := len(queues)
-	var marks []byte // They let a migration delete the queues' twins.
-	s.Store.View(func(t *topology.State) {
-		for _, sub := range ended {
-			if sub.isShared && !hasMember(t.Devices(vhost), sub) {
-				if q := t.Queue(vhost, sub.queue()); q != nil {
-					queues = append(queues, q)
-				}
-			}
-		}
-		for _, q := range queues {
-			marks = t.AppendMarkEnded(marks, q)
-		}
-	})
-	if len(queues) == 0 {
-		return nil
-	} else if len(marks) > 0 {
-		if err := s.record(ctx, marks); err != nil {
-			return err
-		}
-	}
-	ctx, cancel := s.CallContext(ctx)
-	defer cancel()
-	for i, q := range queues {
-		// A shared queue with a consumer has just got a new member. A queue that is gone already causes no error.
-		_, err := s.Store.DeleteQueue(ctx, q, i >= own, false)
-		if e, is := errors.AsType[*amqp.Error](err); err != nil && (!is || e.Text != topology.QueueInUse(vhost, q.Name).Text) {
-			return err
-		}
-	}
-	return nil
-}
-
-// hasMember reports whether a session has a shared subscription. It stops at the first one, so only the end of
-// the last member looks at all sessions.
-func hasMember(d *devices.State, shared *subscription) bool {
-	filter := varint.AppendBytes(nil, shared.Filter)
-	for s := range d.Sessions() {
-		if bytes.Contains(s.Subscriptions, filter) {
-			return true
-		}
-	}
-	return false
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -52,7 +51,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 		}
 	}
 	if err = c.commit(ctx); err == nil {
-		c.WaitFor(func() { err = c.server.discard(ctx, c.vhost, nil, ended) })
+		c.WaitFor(func() { err = c.server.discard(ctx, c.vhost, nil, sharedQueues(ended)) })
 	}
 	if err == nil {
 		c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindUnsubAck, id, results) })
@@ -198,14 +197,15 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 	return err
 }
 
-func qosOfQueue(name string) byte {
-	if strings.HasSuffix(name, "qos0") {
+func (c *connection) qosOfQueue(name string) byte {
+	if name == c.queues[0] {
 		return 0
 	}
 	return 2
 }
 
-// consume returns the consumer of a queue, which it declares if need be. s may be nil unless it is shared.
+// consume returns the consumer of a queue. It declares a missing queue for a subscription. s is nil for a
+// queue that the session resumes: a new queue in its place would lack the bindings.
 func (c *connection) consume(ctx context.Context, name string, s *subscription) (ch *channel, err error) {
 	ch, isShared := c.consumers[name], s != nil && s.isShared
 	isNew := ch == nil
@@ -213,7 +213,7 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 		if ch, err = c.openChannel(); err != nil {
 			return nil, err
 		}
-		ch.qos = qosOfQueue(name)
+		ch.qos = c.qosOfQueue(name)
 		base.Put(&c.consumers, name, ch)
 	}
 	if isShared {
@@ -222,8 +222,10 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 	if !isNew {
 		return ch, nil
 	}
-	if err := c.declare(ctx, ch, name); err != nil {
-		return nil, err
+	if s != nil {
+		if err := c.declare(ctx, ch, name); err != nil {
+			return nil, err
+		}
 	}
 	ch.SetPrefetch(uint32(c.sender.window))
 	// Exclusive: while the former connection holds messages, this one must not get the later ones.
@@ -240,7 +242,8 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 	}
 }
 
-// declare declares a missing queue. The steward deletes it on time; x-expires serves if its session is lost.
+// declare declares a missing queue. The steward deletes it on time. Its x-expires applies only if no session
+// has the queue, so it need not fit the session's expiry.
 func (c *connection) declare(ctx context.Context, ch *channel, name string) error {
 	exists := false
 	if c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil }); exists {

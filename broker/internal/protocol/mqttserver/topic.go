@@ -1,9 +1,7 @@
 package mqttserver
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -13,12 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-const (
-	maxKey      = 255 // bytes of a routing key, and of a queue's name
-	queuePrefix = "mqtt-subscription-"
-	maxClientID = maxKey - len(queuePrefix+"qos1")
-	sharePrefix = "$share/"
-)
+const maxKey = 255 // bytes of a routing key
 
 // appendKey appends the routing key of a topic, or the pattern of a filter, as RabbitMQ forms it.
 func appendKey[T string | []byte](dst []byte, topic T) []byte {
@@ -49,7 +42,7 @@ type subscription struct {
 // newSubscription returns nil for a filter that MQTT forbids, or that is too long.
 func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 	s := &subscription{Subscription: given, conn: c, topics: given.Filter}
-	if rest, is := strings.CutPrefix(s.Filter, sharePrefix); is {
+	if rest, is := strings.CutPrefix(s.Filter, devices.SharePrefix); is {
 		group, topics, _ := strings.Cut(rest, "/")
 		if s.topics, s.isShared = topics, true; !mqtt.IsTopic([]byte(group)) || len(group) > maxKey || s.Options.NoLocal() {
 			return nil
@@ -68,19 +61,12 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 	return s
 }
 
-// sessionQueues returns the names of a session's queues: for QoS 0, and for QoS 1 and 2.
-func sessionQueues(client string) [2]string {
-	return [2]string{queuePrefix + client + "qos0", queuePrefix + client + "qos1"}
-}
-
 // queue returns the name of the subscription's queue. Rights are checked for it even if it does not exist.
 func (s *subscription) queue() string {
 	if !s.isShared {
-		return sessionQueues(s.conn.client)[min(s.Options.QoS(), 1)]
+		return s.conn.queues[min(s.Options.QoS(), 1)]
 	}
-	sum := sha256.Sum256([]byte(s.Filter))
-	group, _, _ := strings.Cut(s.Filter[len(sharePrefix):], "/")
-	return queuePrefix + strings.ToValidUTF8(group[:min(len(group), 64)], "") + "-" + hex.EncodeToString(sum[:8]) + "-shared"
+	return devices.SharedQueue(s.Filter)
 }
 
 // refuses reports whether MQTT keeps a message from a subscription whose pattern matches its key.

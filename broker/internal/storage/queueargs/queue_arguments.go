@@ -44,6 +44,16 @@ func Settings(q *topology.Queue) queue.Settings {
 	return s
 }
 
+// ExpiresByPolicy reports whether a policy deletes q once it has been unused for the given time.
+func ExpiresByPolicy(q *topology.Queue, unused time.Duration) bool {
+	applied := q.Policies()
+	if applied == nil {
+		return false
+	}
+	limit, _ := amqp.Integer(applied.Definition["expires"])
+	return limit > 0 && lifetime(limit) <= unused
+}
+
 // TighterLimits returns the length and the size in bytes above which a queue drops its oldest messages
 // after a change. A limit that is not tighter than before is math.MaxUint64. If both are, ok is false.
 func TighterLimits(before, after *topology.Queue) (limits [2]uint64, ok bool) {

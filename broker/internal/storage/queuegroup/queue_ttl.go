@@ -4,8 +4,10 @@ import (
 	"container/heap"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -128,6 +130,8 @@ func (g *Group) deleteUnused() {
 			g.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case expires.After(now):
 			g.ttl.checkAt(q, expires)
+		case g.isKeptBySession(q.id, now.Sub(q.lastUsed)):
+			g.ttl.checkAt(q, now.Add(q.unusedFor))
 		default:
 			g.ttl.setDeleting(q)
 			g.loop.SubmitInternal(&raftgroup.Submission{
@@ -140,6 +144,17 @@ func (g *Group) deleteUnused() {
 			})
 		}
 	}
+}
+
+// isKeptBySession reports whether an MQTT session still needs a queue that has been unused for the given time.
+// A queue's arguments never change, but each CONNECT may get another expiry. So the queue's own x-expires
+// waits for the end of its sessions. A policy does not wait, because an operator has asked for it.
+func (g *Group) isKeptBySession(id entry.QueueID, unused time.Duration) (kept bool) {
+	g.config.Metadata.View(func(s *topology.State) {
+		q := s.QueueByID(id)
+		kept = q != nil && s.HasSession(q) && !queueargs.ExpiresByPolicy(q, unused)
+	})
+	return kept
 }
 
 func (g *Group) hasDelayed(q entry.QueueID) bool {

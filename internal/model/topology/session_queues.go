@@ -1,0 +1,71 @@
+package topology
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// SharedQueueLevel is the format level from which AppendDeleteSharedQueue exists.
+const SharedQueueLevel = 5
+
+// SessionQueues returns the names of the queues of an MQTT session, which need not exist.
+//
+// Release 0.4.0 gave a client id with CR or LF the queues of the id without them. Such a session keeps those
+// queues until it ends. Meanwhile the id without them can have no queues, and ok is false for it.
+func (s *State) SessionQueues(vhost, client string) (names [2]string, ok bool) {
+	plain := StripName(client)
+	switch borrower := s.borrowerOf(vhost, plain); {
+	case borrower != "" && client == borrower:
+		return devices.SessionQueues(plain), true
+	case borrower != "" && client == plain:
+		return names, false
+	}
+	return devices.SessionQueues(client), true
+}
+
+// borrowerOf returns the id of the session that has the queues of another id from release 0.4.0, or "".
+func (s *State) borrowerOf(vhost, client string) string {
+	hasQueues := func(client string) bool { return len(s.QueuesNamed(vhost, devices.SessionQueues(client))) > 0 }
+	d := s.Devices(vhost)
+	if len(d.Lookalikes(client)) == 0 || d.Session(client) != nil || !hasQueues(client) {
+		return ""
+	}
+	for _, other := range d.Lookalikes(client) {
+		if d.Session(other).HasOwnSubscription() && !hasQueues(other) {
+			return other
+		}
+	}
+	return ""
+}
+
+// QueuesNamed returns those of a session's queues that exist.
+func (s *State) QueuesNamed(vhost string, names [2]string) (found []*Queue) {
+	for _, name := range names {
+		if q := s.Queue(vhost, name); q != nil {
+			found = append(found, q)
+		}
+	}
+	return found
+}
+
+// HasSession reports whether an MQTT session has the queue.
+func (s *State) HasSession(q *Queue) bool { return s.Devices(q.Vhost).HasQueue(q.Name) }
+
+type deleteSharedQueue struct{ deleteQueue }
+
+func (o deleteSharedQueue) apply(s *State, fx *Effects) OpResult {
+	if s.Devices(o.vhost).HasQueue(o.name) {
+		return OpResult{Code: InUse, Name: o.name}
+	}
+	return o.deleteQueue.apply(s, fx)
+}
+
+// AppendDeleteSharedQueue deletes the queue of a shared subscription. The result is InUse if a session has
+// the subscription by then. A new member saves its subscription before it looks for the queue, so a late op
+// can't take the queue from it.
+func AppendDeleteSharedQueue(dst []byte, q *Queue) []byte {
+	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteSharedQueue)), q.Vhost), q.Name)
+	return binary.LittleEndian.AppendUint64(dst, uint64(q.ID))
+}
