@@ -230,21 +230,6 @@ func (o *outbox) awaitReadable() (left bool) {
 	return left
 }
 
-// awaitStored implements Connection.AwaitStored.
-func (o *outbox) awaitStored() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for o.mu.submissions.Count+o.mu.deadLetters.Count+len(o.mu.confirms) > 0 {
-		if o.mustNotWait() {
-			return false
-		}
-		o.room.Wait()
-	}
-	failed := o.mu.failed
-	o.mu.failed = false
-	return !failed
-}
-
 // clientState is the known state of a client whose socket isn't being read.
 type clientState uint8
 

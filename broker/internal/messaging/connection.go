@@ -82,6 +82,8 @@ type Connection struct {
 	bridge       bool // the client is a migration of this broker: see bridged.go
 
 	freesKeys bool // the dirty buffers settle messages of a queue that deduplicates
+	promises  bool // AwaitStored is flushing, so no submission may linger or be early
+	unrouted  bool // a publish without a confirm had no route: see TakeRefused
 	publishes bool // the client has published
 	exclusive bool // the client has declared an exclusive queue
 	uncounted bool // the connection no longer counts toward connection limits
@@ -237,15 +239,6 @@ func (c *Connection) Unflushed() bool { return len(c.dirty)+len(c.tally.entries)
 func (c *Connection) Flush() {
 	c.flush()
 	c.tally.flush(c)
-}
-
-// AwaitStored flushes, and waits until the groups have stored all publishes and settlements so far, and the
-// writer has taken their confirms. It returns false if some may be lost since the last call, or if the
-// connection closes first. A publish that a full queue refuses does not count as lost.
-func (c *Connection) AwaitStored() (all bool) {
-	c.Flush()
-	c.WaitFor(func() { all = c.outbox.awaitStored() })
-	return all
 }
 
 // Attend does the work for which Peer.Interrupt was called. Consumers follow their relocated queues, and

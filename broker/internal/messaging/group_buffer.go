@@ -25,6 +25,9 @@ type groupBuffer struct {
 	group    Group
 	receiver gateway.Receiver // takes deliveries; used by the group's goroutine
 	window   groupWindow      // guarded by the outbox's mutex
+	// provisional is set if a submission has completed before it was on the disks of a majority: see
+	// stored.go. Guarded by the outbox's mutex.
+	provisional bool
 
 	ops       []byte           // encoded, in order
 	published int              // the number of publishes in ops; acks are appended after them
@@ -127,7 +130,8 @@ func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
 	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
 	// requeued message must be redelivered promptly.
-	mayLinger, early := b.published == 0, b.early == b.published
+	mayLinger := b.published == 0 && !b.conn.promises
+	early := b.early == b.published && !b.conn.promises
 	for _, s := range b.settled {
 		s.listed, early = false, early && s.early
 		mayLinger = mayLinger && len(s.requeued)+len(s.nacked)+len(s.released) == 0

@@ -114,7 +114,8 @@ type outbox struct {
 		sentBlocked   bool   // the client was told that it is blocked
 		ignoresAlarms bool   // see Connection.ReadDuringAlarms
 
-		failed       bool // a submission has failed: see awaitStored
+		failed       bool // a submission has failed: see AwaitStored
+		refused      bool // a publish without a confirm was refused: see TakeRefused
 		recheckStale bool
 		client       clientState
 		closing      bool // the reader must not wait: the connection has failed, or the client has left and none of its publishes remain

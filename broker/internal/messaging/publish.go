@@ -384,6 +384,8 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 		}
 		c.outbox.putConfirms(ch, tag, tag, nack)
 		c.outbox.mu.Unlock()
+	} else {
+		c.unrouted = true
 	}
 }
 

@@ -67,6 +67,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	if err == nil && s.needsQueue && slices.ContainsFunc(o.Ops, func(r queue.OpResult) bool { return r.Code == queue.NoQueue }) {
 		err = errRefused
 	}
+	untold := err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops)
 	out, acked := &c.outbox, uint64(0)
 	out.mu.Lock()
 	for _, r := range s.confirms {
@@ -86,6 +87,8 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 	c.counts.Confirm += acked
 	out.mu.failed = out.mu.failed || o.Err != nil
+	out.mu.refused = out.mu.refused || untold
+	s.buffer.provisional = s.buffer.provisional || isProvisional(&o)
 	s.buffer.window.release(s.size)
 	out.release(&out.mu.submissions, s.size)
 	out.mu.Unlock()

@@ -116,7 +116,8 @@ func (c *connection) handle(ctx context.Context) error {
 	f, s, running := &c.frame, c.session(), c.State() == messaging.Running
 	switch {
 	case f.Descriptor == amqp10.Close:
-		if c.AwaitStored(); running { // The client gets the outcomes of its last messages.
+		c.AwaitConfirms() // The client gets the outcomes of its last messages.
+		if running {
 			c.Farewell = appendClose(nil, nil)
 		}
 		return errClosed

@@ -134,7 +134,7 @@ func (s *session) release(ctx context.Context, links ...*link) {
 		l.dropParts()
 		l.Await()
 		if l.awaitsOutcomes() {
-			s.conn.AwaitStored()
+			s.conn.AwaitConfirms()
 		}
 		l.Close(func(dst []byte) []byte { return dst })
 	}

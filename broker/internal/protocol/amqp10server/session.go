@@ -80,7 +80,7 @@ func (s *session) report(ctx context.Context, l *link, f *fault) {
 		s.conn.close(f)
 		return
 	}
-	s.conn.AwaitStored() // The client gets the outcomes of its earlier messages.
+	s.conn.AwaitConfirms() // The client gets the outcomes of its earlier messages.
 	if f.scope == ofLink && l != nil {
 		s.conn.Log.Info("link closed", "channel", s.channel, "link", l.name, "err", f)
 		l.detach(ctx, f, true)

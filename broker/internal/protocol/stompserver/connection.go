@@ -166,11 +166,19 @@ func (c *connection) report(err error, of receipt) {
 
 // confirm sends a receipt, if the client wants one, once all earlier messages and acks are stored.
 func (c *connection) confirm(r receipt) error {
-	if r.wanted && !c.AwaitStored() {
+	if r.wanted && !c.awaitAllStored() {
 		return errNotStored()
 	}
 	c.answer(r)
 	return nil
+}
+
+// awaitAllStored waits until all earlier messages and acks are stored. It returns false if some may be lost,
+// which includes a message without a receipt that a full queue has refused.
+func (c *connection) awaitAllStored() bool {
+	stored := c.AwaitStored()
+	refused := c.TakeRefused()
+	return stored && !refused
 }
 
 func errNotStored() *refusal {
@@ -188,7 +196,9 @@ func (c *connection) answer(r receipt) {
 func (c *connection) disconnect(_ context.Context, _ *stomp.Frame, r receipt) error {
 	switch {
 	case !r.wanted && c.receipts.Len() == 0:
-	case c.AwaitStored():
+	case !r.wanted:
+		c.AwaitConfirms()
+	case c.awaitAllStored():
 		c.Farewell = c.appendReceipt(nil, r)
 	default:
 		c.report(errNotStored(), r)

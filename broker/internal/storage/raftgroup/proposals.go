@@ -6,6 +6,7 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 type proposal struct {
 	index      uint64
 	submission *Submission
+	early      bool // the entry may be applied before its fsync
 }
 
 // proposals lists the proposed submissions that are not applied yet, in log order.
@@ -50,6 +51,7 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 	}
 	l.pace.applied(index, l.Now())
 	l.proposals.removeNext()
+	o.Early = next.early
 	if l.consensus.ConfirmedIndex(s.Quorum) < index {
 		next.index = index
 		l.quorumWaits.add(quorumWait{next, o.Clone(), l.Now()})

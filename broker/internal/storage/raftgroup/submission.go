@@ -81,6 +81,9 @@ type Outcome struct {
 	Topology []topology.OpResult
 	// Index is the index of the entry that holds the submission, or 0 if it was not applied.
 	Index uint64
+	// Early is set if that entry may have been applied before its fsync. Only a gateway on this broker
+	// learns of it, and only such a gateway submits early.
+	Early bool
 }
 
 // Clone returns a copy that stays valid after Done returns.
