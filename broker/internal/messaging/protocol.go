@@ -83,6 +83,9 @@ type Delivery struct {
 	Get         bool
 	Redelivered bool
 	Remaining   uint32 // the messages left in the queue, if Get is set
+	// Queue and Message name the message. They stay the same when it is delivered again, by any broker.
+	Queue   entry.QueueID
+	Message entry.MessageID
 
 	Exchange, RoutingKey []byte
 	BCC                  entry.Keys // further keys that have routed the message; no client may see them

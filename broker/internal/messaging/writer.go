@@ -214,6 +214,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
+		Queue: to.channelQueue.queue.ID, Message: d.message,
 		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
 		Properties: content.Properties, Size: len(content.Body),
 	}

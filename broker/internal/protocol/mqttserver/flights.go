@@ -3,7 +3,6 @@ package mqttserver
 import (
 	"encoding/binary"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -46,11 +45,11 @@ type flight struct {
 
 // flights is the part of a sender that follows the client's acknowledgements.
 type flights struct {
-	list    []*flight // oldest first
-	active  int
-	lastID  uint16
-	resumed time.Time // zero unless there may be orphans
-	chores  chores
+	list      []*flight // oldest first
+	active    int
+	lastSpare uint16    // see freeID
+	resumed   time.Time // zero unless there may be orphans
+	chores    chores
 }
 
 // chores is the work that a sender leaves to the connection's reader, which owns the channels.
@@ -102,18 +101,15 @@ func (s *sender) settleSoon(from source, to messaging.Outcome) {
 }
 
 func (s *sender) newFlight(o *outgoing) *flight {
-	id := s.mu.lastID%math.MaxUint16 + 1
-	for s.mu.find(id) != nil {
-		id = id%math.MaxUint16 + 1
-	}
-	f := &flight{id: id, isActive: true, isSaved: o.qos == 1 || !s.conn.lasting}
+	f := &flight{id: s.mu.freeID(o.packetID), isActive: true, isSaved: o.qos == 1 || !s.conn.lasting}
 	if o.qos == 2 {
 		f.step, f.uid = awaitsRec, o.uid
 	}
 	if o.from.ch != nil {
 		f.sources = []source{o.from}
 	}
-	s.mu.list, s.mu.lastID, s.mu.active = append(s.mu.list, f), id, s.mu.active+1
+	s.mu.list = append(s.mu.list, f)
+	s.mu.active++
 	if c := &s.mu.chores; !f.isSaved {
 		c.mustSave, c.unsaved = true, append(c.unsaved, f)
 		s.conn.Socket.Interrupt()
