@@ -21,12 +21,18 @@ func (ch *Channel) EnableConfirms() error {
 	return nil
 }
 
+// HasFailedPublish reports whether the channel has nacked a publish, or is about to, because the cluster has not
+// answered. If not, each nack so far stands for a queue's refusal. Safe from any goroutine.
+func (ch *Channel) HasFailedPublish() bool { return ch.confirms.failed.Load() }
+
 // confirms is a channel's state in confirm mode. The outbox's mutex guards it.
 type confirms struct {
 	// published counts the channel's publishes, so it equals the tag of the last publish.
 	published atomic.Uint64
-	listed    bool // whether the channel is in outbox.mu.confirms
-	closed    bool // the channel is closed: nothing is sent
+	// failed is set before the nack of a publish that no queue has refused: see Channel.HasFailedPublish.
+	failed atomic.Bool
+	listed bool // whether the channel is in outbox.mu.confirms
+	closed bool // the channel is closed: nothing is sent
 	// confirms.total counts all tags passed to outbox.putConfirms. confirms.stored omits the nacked tags.
 	total, stored uint64
 	tags          confirmed.Tags

@@ -379,7 +379,9 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 	if tag != 0 {
 		nack := c.service.isCutOff()
 		c.outbox.mu.Lock()
-		if !nack {
+		if nack {
+			ch.confirms.failed.Store(true)
+		} else {
 			c.counts.Confirm++
 		}
 		c.outbox.putConfirms(ch, tag, tag, nack)

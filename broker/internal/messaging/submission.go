@@ -72,6 +72,9 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	out.mu.Lock()
 	for _, r := range s.confirms {
 		nack := o.Err != nil || r.refused
+		if o.Err != nil {
+			r.to.confirms.failed.Store(true)
+		}
 		if r.shared != nil {
 			r.shared.left--
 			r.shared.refused = r.shared.refused || nack

@@ -129,11 +129,11 @@ type sink struct {
 }
 
 func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
-	return s.ch.conn.appendAnswers(dst, tag, multiple, true)
+	return s.ch.conn.appendAnswers(dst, s.ch, tag, multiple, true)
 }
 
 func (s sink) AppendNack(dst []byte, tag uint64) []byte {
-	return s.ch.conn.appendAnswers(dst, tag, false, false)
+	return s.ch.conn.appendAnswers(dst, s.ch, tag, false, false)
 }
 
 // AppendDelivery appends nothing. All messages pass the sender, which keeps their order and their window.

@@ -279,8 +279,16 @@ func (s *answers) repeat(c *connection, a answer) {
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
+// mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end,
+// so that the client sends the message again. The older versions have no refusal, and a message of QoS 2 must
+// keep its id. No client repeats a message after a refusal, and Paho's report it as a success. So only a full
+// queue justifies one, and a failure of the cluster doesn't.
+func (c *connection) mayRefuse(ch *channel, a answer) bool {
+	return c.version == mqtt.V5 && a.kind == mqtt.KindPubAck && !ch.HasFailedPublish()
+}
+
 // appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up.
-func (c *connection) appendAnswers(dst []byte, tag uint64, multiple, isStored bool) []byte {
+func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isStored bool) []byte {
 	s, from := &c.answers, len(dst)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -299,9 +307,9 @@ func (c *connection) appendAnswers(dst []byte, tag uint64, multiple, isStored bo
 	for ; len(s.mu.due) > 0 && s.mu.due[0].isKnown; s.mu.due, s.mu.given = s.mu.due[1:], s.mu.given+1 {
 		a := s.mu.due[0]
 		if !a.isStored {
-			// The older versions have no refusal, and a message of QoS 2 must keep its id. After a reconnect,
-			// the client sends the message again.
-			if a.reason, s.mu.broken = errNotStored.Reason, c.version < mqtt.V5 || a.kind == mqtt.KindPubRec; s.mu.broken {
+			a.reason = errNotStored.Reason
+			s.mu.broken = !c.mayRefuse(ch, a)
+			if s.mu.broken {
 				go c.fail(errNotStored)
 				break
 			}
