@@ -107,7 +107,10 @@ func (b *Broker) anyAlarm() string {
 func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	all := servers.Start(servers.Config{
 		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(), Home: b.operations.Home,
-		MQTT: mqttserver.Config{Store: b.metadata, Broker: b.config.Name, MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxDevices()},
+		MQTT: mqttserver.Config{
+			Store: b.metadata, Broker: b.config.Name, Pause: b.pause,
+			MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxDevices(),
+		},
 		Stream: streamserver.Server{
 			Broker: b.config.Name, Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf, MaxMessage: int(b.config.largestMessage(machine.Memory())),
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },

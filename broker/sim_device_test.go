@@ -56,7 +56,7 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	settings, _ := protocolconf.Parse(map[string]string{"mqtt.prefetch": fmt.Sprint(1 + v.s.random.IntN(10))})
 	server := mqttserver.New(mqttserver.Config{
 		MQTT: settings.MQTT, Transport: b.server, Store: b.metadata, Broker: p.of.name, CallContext: b.life.CallContext, CutOff: b.life.CutOff,
-		MaxMessage: 1 << 20, MaxProperties: 1 << 10, MaxStored: 1 << 20,
+		MaxMessage: 1 << 20, MaxProperties: 1 << 10, MaxStored: 1 << 20, Pause: b.pause,
 		Authenticate: func(context.Context, login.Credentials) (*login.Identity, error) {
 			return login.Internal(b.metadata.View, topology.Operator), nil
 		},

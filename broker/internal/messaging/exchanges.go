@@ -137,6 +137,19 @@ func (ch *Channel) Unbind(ctx context.Context, b topology.Binding, answer func()
 	return ch.bind(ctx, false, topology.AppendUnbind, b, answer)
 }
 
+// ChangeBindingIf is Bind if add is set, and otherwise Unbind. The condition precedes the op: see
+// topology.AppendIfHolder. It may be empty.
+func (ch *Channel) ChangeBindingIf(ctx context.Context, condition []byte, b topology.Binding, add bool, answer func()) error {
+	appendOp := func(dst []byte, b *topology.Binding) ([]byte, error) {
+		dst = append(dst, condition...)
+		if add {
+			return topology.AppendBind(dst, b)
+		}
+		return topology.AppendUnbind(dst, b)
+	}
+	return ch.bind(ctx, add, appendOp, b, answer)
+}
+
 // BindingsLike returns the bindings that differ from b at most in their arguments. No permission is needed.
 func (c *Connection) BindingsLike(b topology.Binding) (found []topology.Binding) {
 	c.service.metadata.View(func(s *topology.State) {

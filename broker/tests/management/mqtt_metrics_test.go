@@ -31,5 +31,5 @@ func TestMetricsCountMQTTSessionsRetainedMessagesAndDrops(t *testing.T) {
 	expectSeries(t, b, "mqtt_retained_messages", "1")
 	expectSeries(t, b, "mqtt_messages_dropped_total",
 		`{reason="no_topic"} 1`, `{reason="slow_client"} 0`, `{reason="expired"} 0`, `{reason="too_large"} 0`, `{reason="session_ended"} 0`,
-		`{reason="will_refused"} 0`)
+		`{reason="will_refused"} 0`, `{reason="replaced_connection"} 0`)
 }

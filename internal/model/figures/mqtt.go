@@ -11,11 +11,12 @@ const (
 	MQTTNoTopic                     // the routing key is no topic of MQTT
 	MQTTEnded                       // a clean session has ended before the message was sent
 	MQTTWillRefused                 // the exchange has refused a will; it counts once
+	MQTTReplaced                    // the sender's connection has lost its session; it counts once
 	MQTTDrops                       // the number of reasons
 )
 
 func (d MQTTDrop) String() string {
-	return [...]string{"slow_client", "expired", "too_large", "no_topic", "session_ended", "will_refused"}[d]
+	return [...]string{"slow_client", "expired", "too_large", "no_topic", "session_ended", "will_refused", "replaced_connection"}[d]
 }
 
 // MQTT holds the figures of MQTT. Dropped is this broker's count; the others hold for the whole cluster.

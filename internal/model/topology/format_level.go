@@ -63,6 +63,7 @@ import (
 //	5   release 0.5.0:
 //	    queue limits that ignore the broker's own queues (own_queues.go)
 //	    AppendDeleteSharedQueue
+//	    ops that depend on the holder of an MQTT session (holder.go)
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

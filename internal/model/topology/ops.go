@@ -58,6 +58,7 @@ const (
 	opRetain             opCode = 47
 	opExpireRetained     opCode = 48
 	opDeleteSharedQueue  opCode = 49
+	opIfHolder           opCode = 52
 )
 
 // op is one change, decoded.
@@ -163,6 +164,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
 	case opChangeSession, opRetain, opExpireRetained:
 		return parseDevicesOp(code, r)
+	case opIfHolder:
+		return parseIfHolder(r)
 	case opAssignLink:
 		return parseAssignLink(r)
 	case opWithdrawBroker:

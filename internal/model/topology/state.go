@@ -143,7 +143,8 @@ func (s *State) submit(sub *submission, fx *Effects) {
 // order, and a restore from a checkpoint reorders lists. After a series of ops that may change
 // policies, the caller must call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
-	if _, is := o.(changeDevices); is {
+	switch o.(type) {
+	case changeDevices, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
 		return o.apply(s, fx)
 	}
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)

@@ -26,6 +26,9 @@ func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart
 	for began := time.Now(); ; {
 		var old predecessor
 		c.WaitFor(func() { old, err = c.awaitPredecessor(ctx, began) })
+		if err == nil && old.Broker != "" && c.hasGivenUp() {
+			err = errGivenUp
+		}
 		if err == nil {
 			err = c.mayTake(&old)
 		}
@@ -108,7 +111,7 @@ func (c *connection) succeed(ctx context.Context, old *predecessor, mine devices
 	}
 	now, err = s.change(ctx, c.vhost, &change)
 	if now != nil && willIsDue {
-		if err = s.publishWill(ctx, c.vhost, now.Will); err == nil {
+		if err = s.publishWill(ctx, c.vhost, now); err == nil {
 			_, err = s.change(ctx, c.vhost, &devices.Change{IfHolder: c.holder, Parts: devices.WillPart, Session: mine})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -34,6 +35,7 @@ type connection struct {
 	// The reader owns these fields.
 	expiry        uint32
 	channels      uint16 // the number of the latest channel
+	pauses        uint32 // see checkAfterPause
 	confirmed     *channel
 	consumers     map[string]*channel      // by the names of their queues
 	subscriptions map[string]*subscription // by their filters
@@ -58,6 +60,7 @@ type batch struct {
 	ops       []byte
 	parts     devices.Parts  // the parts of the session that have changed
 	retained  int64          // by how many bytes the ops grow the retained messages
+	messages  uint64         // the publishes that wait for the commit
 	catchesUp bool           // commit even without a change
 	then      []func() error // the work that must follow the commit, in order; it may point into the input
 }
@@ -131,6 +134,9 @@ func nextOf(k mqtt.Kind) transport.Next {
 func (c *connection) handle(ctx context.Context, p mqtt.Packet) error {
 	switch {
 	case p.Kind == mqtt.KindPublish:
+		if err := c.checkAfterPause(ctx); err != nil {
+			return err
+		}
 		return c.publish(p)
 	case p.Kind == mqtt.KindDisconnect:
 		return c.disconnect(p)
@@ -141,6 +147,9 @@ func (c *connection) handle(ctx context.Context, p mqtt.Packet) error {
 		c.send(mqtt.AppendPingResp)
 		return nil
 	case p.Kind == mqtt.KindSubscribe || p.Kind == mqtt.KindUnsubscribe:
+		if err := c.checkAfterPause(ctx); err != nil {
+			return err
+		}
 		return c.changeSubscriptions(ctx, p)
 	case p.Kind < mqtt.KindPubAck || p.Kind > mqtt.KindPubComp:
 		return mqtt.Errorf(mqtt.ProtocolError, "a client may not send a packet of type %d now", p.Kind)
@@ -189,7 +198,8 @@ func (c *connection) commit(ctx context.Context) error {
 		if c.WaitFor(func() { err = c.server.record(ctx, b.ops) }); err != nil {
 			return err
 		}
-		if b.parts != 0 && !c.holdsSession() {
+		if !c.holdsSession() {
+			c.server.dropped[figures.MQTTReplaced].Add(b.messages)
 			return errTakenOver
 		}
 	}

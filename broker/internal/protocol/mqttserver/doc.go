@@ -6,7 +6,8 @@
 //	the reader's loop                        connection.go
 //	PUBLISH from a client, and its answer    publish.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
-//	PUBLISH to a client, and its answer      sender.go, flights.go
+//	PUBLISH to a client, and its answer      sender.go, flights.go, packet_id.go
+//	a connection that was replaced           fence.go
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go
 //	wills, expiry, a lost broker             steward.go
@@ -23,7 +24,11 @@
 //
 // CONNECT replaces the session's holder, on condition that the holder has not changed meanwhile. The
 // former holder's broker sees that change, and closes the former connection. All other changes of a session
-// need the holder's id, so a connection on a paused broker can't change it any more.
+// need the holder's id, so a connection on a paused broker can't change it any more. The same holds for the
+// retained messages, the retained will and the bindings that a holder submits: see topology.AppendIfHolder.
+//
+// Queues know no holders. So after a pause of its process, a connection commits once before it publishes again,
+// and ends if it has lost its session. Only the publishes that it has submitted before can still arrive late.
 //
 // # QoS 2 in a lasting session
 //

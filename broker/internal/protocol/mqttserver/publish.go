@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -38,6 +39,10 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	}
 	if err != nil || p.QoS > 0 && c.State() != messaging.Running { // The client misses the answer, and so knows.
 		return err
+	}
+	if p.Retain && !c.holdsSession() { // The commit would end the connection, with the messages that an alarm has held up.
+		c.server.dropped[figures.MQTTReplaced].Add(1)
+		return nil
 	}
 	m := new(c.messageFrom(&p))
 	routed, err := c.check(m)
@@ -74,6 +79,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if c.batch.isEmpty() { // This saves the closure's memory.
 		return c.route(m.topic, properties, m.payload, a)
 	}
+	c.batch.messages++
 	topic, payload, later := m.topic, m.payload, a
 	return c.inOrder(func() error { return c.route(topic, properties, payload, later) })
 }
@@ -194,7 +200,7 @@ func (c *connection) retain(m *message) error {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "the retained messages have reached their limit of %d bytes", c.server.MaxStored)
 	}
 	c.batch.retained += growth
-	c.batch.ops = topology.AppendRetain(c.batch.ops, c.vhost, r)
+	c.batch.ops = c.server.retainAs(c.batch.ops, c.vhost, c.client, c.holder, r)
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
@@ -44,6 +45,8 @@ type Config struct {
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 	// CutOff returns an error while this broker has no majority.
 	CutOff func() error
+	// Pause counts the pauses of this process. It may be nil.
+	Pause *pause.Detector
 }
 
 // Server serves a broker's MQTT clients. A broker without a listener needs one too, because of Run.
@@ -78,7 +81,7 @@ type listener struct {
 }
 
 func (l listener) ServeConn(ctx context.Context, socket net.Conn) {
-	c := &connection{server: l.server}
+	c := &connection{server: l.server, pauses: l.server.Pause.Epoch()}
 	c.serve(ctx, socket, l.web)
 }
 

@@ -130,8 +130,7 @@ func (s *Server) queuesOf(vhost, client string) (found []*topology.Queue) {
 
 // holdsSession reports whether the connection is still its session's holder. Safe from any goroutine.
 func (c *connection) holdsSession() bool {
-	s := c.server.session(c.vhost, c.client)
-	return s != nil && s.ID == c.holder
+	return c.server.holds(c.vhost, c.client, c.holder)
 }
 
 // changeOf returns the change that saves some parts of the session. WillPart deletes the will.

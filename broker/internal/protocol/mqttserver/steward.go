@@ -238,7 +238,7 @@ func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, i
 	if taken == nil {
 		return err
 	}
-	if err := s.publishWill(ctx, vhost, taken.Will); err != nil {
+	if err := s.publishWill(ctx, vhost, taken); err != nil {
 		return err
 	}
 	change = devices.Change{IfHolder: id, Parts: devices.HolderPart | devices.WillPart, Session: away}
@@ -254,9 +254,10 @@ func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, i
 	return err
 }
 
-// publishWill returns when a will is stored. It does nothing for an empty one.
-func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) error {
-	r := varint.NewReader(will)
+// publishWill returns when a session's will is stored. It does nothing for an empty one. It leaves the will to
+// the next holder if the session has one.
+func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Session) error {
+	r := varint.NewReader(held.Will)
 	exchange := r.Bytes()
 	m := parseMessage(r.Rest())
 	if m == nil {
@@ -266,9 +267,12 @@ func (s *Server) publishWill(ctx context.Context, vhost string, will []byte) err
 		retained := m.retained()
 		if _, fits := s.growthBy(vhost, retained, 0); !fits {
 			s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit", "vhost", vhost, "topic", string(m.topic))
-		} else if err := s.record(ctx, topology.AppendRetain(nil, vhost, retained)); err != nil {
+		} else if err := s.record(ctx, s.retainAs(nil, vhost, held.Client, held.ID, retained)); err != nil {
 			return err
 		}
+	}
+	if !s.holds(vhost, held.Client, held.ID) {
+		return nil
 	}
 	var a agent
 	a.init(nil)

@@ -154,7 +154,7 @@ func (c *connection) list(s *subscription) {
 func (c *connection) bind(ctx context.Context, s *subscription) error {
 	ch, err := c.consume(ctx, s.queue(), s)
 	if b := c.bindingOf(s); err == nil && !c.server.hasBinding(&b) {
-		err = ch.finish(ch.Bind(ctx, b, func() {}))
+		err = c.changeBinding(ctx, ch, b, true)
 	}
 	return err
 }
@@ -191,7 +191,7 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 	c.server.Store.View(func(t *topology.State) { bindings = t.BindingsToQueue(c.vhost, name) })
 	for _, b := range bindings {
 		if err == nil && b.Source == c.server.Exchange && b.RoutingKey == s.key {
-			err = ch.finish(ch.Unbind(ctx, b, func() {}))
+			err = c.changeBinding(ctx, ch, b, false)
 		}
 	}
 	return err

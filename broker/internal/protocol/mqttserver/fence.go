@@ -1,0 +1,57 @@
+package mqttserver
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// errGivenUp refuses a CONNECT that has waited, perhaps at a paused broker, until its client went elsewhere.
+var errGivenUp = mqtt.Errorf(mqtt.Unavailable, "the client has left, and another connection has its client id")
+
+// appendFence makes the next op depend on a session's holder. It appends nothing while a broker of the cluster
+// can't read that condition.
+func (s *Server) appendFence(dst []byte, vhost, client string, holder uint64) []byte {
+	if s.Store.FormatLevel() < topology.HolderLevel {
+		return dst
+	}
+	return topology.AppendIfHolder(dst, vhost, client, holder)
+}
+
+// retainAs appends the op that retains a message, unless its session has another holder by then.
+func (s *Server) retainAs(dst []byte, vhost, client string, holder uint64, r *devices.Retained) []byte {
+	return topology.AppendRetain(s.appendFence(dst, vhost, client, holder), vhost, r)
+}
+
+// holds reports whether a session has the given holder, as far as this broker knows.
+func (s *Server) holds(vhost, client string, holder uint64) bool {
+	now := s.session(vhost, client)
+	return now != nil && now.ID == holder
+}
+
+// changeBinding adds or removes a binding, unless the connection has lost its session by then.
+func (c *connection) changeBinding(ctx context.Context, ch *channel, b topology.Binding, add bool) error {
+	fence := c.server.appendFence(nil, c.vhost, c.client, c.holder)
+	err := ch.finish(ch.ChangeBindingIf(ctx, fence, b, add, func() {}))
+	if err != nil && !c.holdsSession() {
+		return errTakenOver
+	}
+	return err
+}
+
+// checkAfterPause asks the cluster whether the connection still holds its session, once after each pause of this
+// process. The socket may hold packets that are older than the successor's, and the queues know no holders.
+func (c *connection) checkAfterPause(ctx context.Context) error {
+	pauses := c.server.Pause.Epoch()
+	if pauses == c.pauses {
+		return nil
+	}
+	c.pauses = pauses
+	c.batch.catchesUp = true
+	return c.commit(ctx)
+}
+
+// hasGivenUp reports whether the client has closed its socket, and has sent nothing after CONNECT.
+func (c *connection) hasGivenUp() bool { return len(c.Input.Unread()) == 0 && c.Socket.HasHungUp() }

@@ -1,0 +1,43 @@
+package topology
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// HolderLevel is the format level from which an op can depend on the holder of an MQTT session.
+const HolderLevel = 5
+
+// ifHolder applies an op only while an MQTT session has the given holder. A holder's id never returns, so this
+// stops a connection that was replaced, however late its op arrives.
+type ifHolder struct {
+	vhost, client string
+	holder        uint64
+	then          op
+}
+
+// AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind or
+// AppendUnbind. The result is InUse unless the session exists and has that holder.
+// REQUIRES: the format level is at least HolderLevel.
+func AppendIfHolder(dst []byte, vhost, client string, holder uint64) []byte {
+	return binary.AppendUvarint(appendTexts(append(dst, byte(opIfHolder)), vhost, client), holder)
+}
+
+func parseIfHolder(r *varint.Reader) op {
+	o := ifHolder{vhost: r.Text(), client: r.Text(), holder: r.Uvarint()}
+	switch code := opCode(r.Byte()); code {
+	case opRetain, opBind, opUnbind:
+		o.then = parseOp(code, r)
+	default:
+		r.Fail("an op can't depend on a session's holder")
+	}
+	return o
+}
+
+func (o ifHolder) apply(s *State, fx *Effects) OpResult {
+	if session := s.Devices(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
+		return OpResult{Code: InUse, Name: o.client}
+	}
+	return s.carryOut(o.then, fx)
+}
