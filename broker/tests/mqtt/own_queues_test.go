@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -17,12 +18,14 @@ func TestPoliciesSpareTheHubAndGovernLastingSessions(t *testing.T) {
 	b.connect(lasting + "c").Subscribe("t:1").Disconnect()
 	a := b.amqp()
 	bt.Must(t, a.Tx()) // The messages of a transaction reach a queue at once.
-	const payloads = "1 2 3 4 5 6 7 8 9"
-	for payload := range strings.FieldsSeq(payloads) {
+	var payloads []string
+	for i := range 3000 { // That is more than the hub's consumer takes at a time.
+		payload := strconv.Itoa(i)
+		payloads = append(payloads, payload)
 		a.Send("amq.topic", "t", amqp091.Publishing{Body: []byte(payload), DeliveryMode: amqp091.Persistent})
 	}
 	bt.Must(t, a.TxCommit())
-	b.expectOnly(s, "t", payloads)
+	b.expectOnly(s, "t", strings.Join(payloads, " "))
 	b.awaitMessages("c", 2, 0)
 	b.expectPolicyOnlyOn(queueOf("c"))
 }
