@@ -17,8 +17,8 @@ import (
 // secret is the cluster secret, which all brokers of a cluster share.
 const secret = "the secret of this test"
 
-// cluster holds each broker's AMQP and HTTP address, as host:port.
-type cluster struct{ amqp, http []string }
+// cluster holds each broker's addresses, as host:port.
+type cluster struct{ amqp, http, mqtt, stream []string }
 
 func dial(address, vhost, name, password string) (*amqp091.Connection, error) {
 	return amqp091.DialConfig((&url.URL{Scheme: "amqp", Host: address, User: url.UserPassword(name, password)}).String(),
@@ -72,6 +72,17 @@ func get(t *testing.T, ch *amqp091.Channel, queue string) amqp091.Delivery {
 	return d
 }
 
+// next waits for a consumer's next delivery.
+func next(t *testing.T, deliveries <-chan amqp091.Delivery) (d amqp091.Delivery) {
+	t.Helper()
+	select {
+	case d = <-deliveries:
+	case <-time.After(wait.Patience):
+		t.Fatal(systemtest.BrokenPromise + "no message has arrived, want one more")
+	}
+	return d
+}
+
 var must = testsupport.Must
 
 // awaitReady waits until a queue has the given number of ready messages.
@@ -83,6 +94,16 @@ func awaitReady(t *testing.T, ch *amqp091.Channel, queue string, want int) {
 			return fmt.Errorf(systemtest.BrokenPromise+"%d messages are ready, want %d", q.Messages, want)
 		}
 		return nil
+	})
+}
+
+// awaitEmpty waits until a queue or a stream in the vhost / has no message.
+func awaitEmpty(t *testing.T, api, name string) {
+	t.Helper()
+	wait.For(t, name+" to be empty", func() bool {
+		var q struct{ Messages int }
+		call(t, "GET", api, "/api/queues/%2F/"+url.PathEscape(name), nil, &q)
+		return q.Messages == 0
 	})
 }
 

@@ -52,6 +52,14 @@ type manifest struct {
 	Histories []queueState `json:"histories"`
 	// Backup is set if the archive holds a backup instead of the brokers' data directories.
 	Backup bool `json:"backup,omitempty"`
+
+	// The data sets before MirrorMQ 0.4.0 have none of the following fields.
+	Streams      []*stream     `json:"streams"`
+	SuperStreams []superStream `json:"super_streams"`
+	Devices      devices       `json:"devices"`
+	Sectioned    []sectioned   `json:"sectioned"`
+	// Moving lists the queues in the vhost / whose messages are still in their former group.
+	Moving []string `json:"moving"`
 }
 
 // user returns the user of that name, or nil.

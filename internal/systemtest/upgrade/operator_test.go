@@ -39,9 +39,7 @@ func (w *writer) move(q *queue) {
 	if w.manifest.Backup {
 		return
 	}
-	var at struct{ Group int }
-	call(w.t, "GET", w.http(w.running[0]), "/api/queues/%2F/"+q.name, nil, &at)
-	w.command("move", "queue", q.name, fmt.Sprint(at.Group%2+1))
+	beginMove(w.t, w.http(w.running[0]), q.name)
 }
 
 // restored declares and fills a queue, deletes it, and restores it from a backup.

@@ -18,7 +18,8 @@ type reader struct {
 	t        *testing.T
 	manifest *manifest
 	cluster
-	queues []queueState
+	queues   []queueState
+	sessions []*session
 	// connections is indexed by broker, and then keyed by vhost.
 	connections []map[string]*amqp091.Connection
 }
@@ -28,6 +29,11 @@ func newReader(t *testing.T, m *manifest, c cluster) *reader {
 	for _, q := range m.Queues {
 		q.Messages = slices.Clone(q.Messages)
 		r.queues = append(r.queues, q)
+	}
+	for _, s := range m.Devices.Sessions {
+		own := *s
+		own.Released = slices.Clone(s.Released)
+		r.sessions = append(r.sessions, &own)
 	}
 	r.connect(c)
 	return r
@@ -90,6 +96,9 @@ func (r *reader) queue(vhost, name string) *queueState {
 // compare reads every queue through every broker, because each broker has its own copy.
 func (r *reader) compare() {
 	r.t.Helper()
+	for _, name := range r.manifest.Moving {
+		r.awaitArrival(r.queue("/", name))
+	}
 	for broker := range r.amqp {
 		for i := range r.queues {
 			r.read(broker, &r.queues[i])
@@ -98,6 +107,15 @@ func (r *reader) compare() {
 	if r.t.Failed() {
 		r.t.FailNow()
 	}
+}
+
+// compareProtocols compares the data of the stream protocol, AMQP 1.0 and MQTT, and continues the sessions.
+func (r *reader) compareProtocols() {
+	r.t.Helper()
+	r.compareStreams()
+	r.compareSections()
+	r.compareRetained()
+	r.resumeSessions()
 }
 
 // read compares one queue's messages, in their order.

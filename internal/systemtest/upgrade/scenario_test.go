@@ -53,14 +53,19 @@ func (w *writer) fill(life string) {
 	w.hashes(life)
 	w.links(life)
 	w.migrate(life)
+	w.streams(life)
+	w.sections(life)
+	w.sessions(life)
+	w.retained(life)
 	delayed, retried := w.delays(life+".long", longTTL)
 	w.move(delayed)
 	w.move(retried)
 	// These come last, because no short TTL or delay may end before the brokers exit.
 	w.outlived = time.Now().Add(shortTTL * time.Millisecond)
 	w.delays(life+".short", shortTTL)
-	if !w.manifest.Backup { // A restore restarts the rest of a TTL.
+	if !w.manifest.Backup { // A restore restarts the rest of a TTL, and a backup has no wills.
 		w.expirations(life)
+		w.wills(life)
 	}
 }
 
@@ -72,6 +77,9 @@ func (w *writer) goOn() {
 		if q.maxLength() == 0 && !full && !q.expiring {
 			w.publish("", q.name, amqp091.Publishing{Body: []byte("one more"), Priority: 2}, q)
 		}
+	}
+	for _, s := range w.manifest.Streams {
+		s.goOn(w.streamClient())
 	}
 }
 
@@ -142,10 +150,13 @@ func (w *writer) hold(q *queue, n int) {
 	var held []amqp091.Delivery
 	held = append(held, get(w.t, ch, q.name))
 	must(w.t, ch.Qos(n-1, 0, false))
-	deliveries, err := ch.Consume(q.name, "", false, false, false, false, nil)
+	deliveries, err := ch.Consume(q.name, "holder", false, false, false, false, nil)
 	must(w.t, err)
 	for range n - 1 {
 		held = append(held, <-deliveries)
+	}
+	if len(w.running) > 1 { // In a cluster, the consumer may get more messages before its broker has stopped.
+		must(w.t, ch.Cancel("holder", false))
 	}
 	q.consumed = true
 	for i, d := range held {

@@ -51,6 +51,10 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.subscribe()
 	r.retry()
 	r.follow()
+	r.compareProtocols()
+	r.awaitExpiries()
+	r.useStreams()
+	r.moveQueues()
 	stop()
 
 	c, stop = serve(t, dir, m, m.Ended.Add(later))
@@ -65,6 +69,10 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.use()
 	r.purgeDelayed()
 	r.useLinks()
+	r.awaitRetention()
+	r.useStreams()
+	r.compareProtocols()
+	r.endSessions()
 	stop()
 }
 
@@ -132,6 +140,10 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	each(func(ctx context.Context, i int) (err error) {
 		c := configOf(dir, m.Brokers[i], at)
 		c.Cluster, c.ClusterSecret, c.LoadDefinitions = members, secret, definitions
+		c.MQTT, c.Stream, c.Protocols = "127.0.0.1:0", "127.0.0.1:0", map[string]string{sessionLimit: "infinity"}
+		if m.Backup {
+			c.Groups = 2 // A queue can then move.
+		}
 		brokers[i], err = broker.Start(ctx, c)
 		return err
 	})
@@ -140,6 +152,7 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	}
 	for _, b := range brokers {
 		c.amqp, c.http = append(c.amqp, b.AMQPAddr().String()), append(c.http, b.HTTPAddr().String())
+		c.mqtt, c.stream = append(c.mqtt, b.Addr("mqtt").String()), append(c.stream, b.Addr("stream").String())
 	}
 	return c, stop
 }

@@ -22,7 +22,7 @@ import (
 var release = flag.String("release", "", "write data sets with $MIRRORMQ, and name them by this version or commit")
 
 // maxArchive bounds the size of an archive in the repository.
-const maxArchive = 400 << 10
+const maxArchive = 450 << 10
 
 func TestWriteDataSetsOfARelease(t *testing.T) {
 	if *release == "" {
@@ -47,6 +47,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.start()
 		w.goOn()
 		w.fill("second")
+		w.halfMoved("half.moved")
 		w.agree()
 		w.kill()
 		w.mustHaveCheckpoints()
@@ -64,6 +65,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.start()
 		w.goOn()
 		w.fill("second")
+		w.halfMoved("half.moved")
 		w.stop(2)
 		w.goOn() // The third broker misses these changes, and will have to catch up.
 		w.agree()
@@ -116,7 +118,9 @@ func newWriter(t *testing.T, brokers int) *writer {
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	w.manifest.Definitions = definitions
-	config := launch.Config{Dir: w.dir, Args: []string{"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions)}}
+	config := launch.Config{Dir: w.dir, MQTT: true, Stream: true, Args: []string{
+		"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions), "--protocols", "{" + sessionLimit + ": infinity}",
+	}}
 	w.startRemote()
 	t.Cleanup(func() { w.remote.Kill() })
 	var err error
@@ -356,11 +360,16 @@ func (w *writer) check(data string) {
 	var c cluster
 	for i, b := range w.brokers.Brokers {
 		c.amqp, c.http = append(c.amqp, fmt.Sprintf("127.0.0.1:%d", b.Config.AMQPPort)), append(c.http, w.http(i))
+		c.mqtt, c.stream = append(c.mqtt, b.Config.MQTTAddress()), append(c.stream, b.Config.StreamAddress())
 	}
 	if w.manifest.Backup {
 		restore(w.t, c, data)
 	}
-	newReader(w.t, &w.manifest, c).compare()
+	r := newReader(w.t, &w.manifest, c)
+	r.compare()
+	r.compareProtocols()
+	r.awaitExpiries()
+	r.endSessions()
 	w.brokers.Kill()
 	w.running = nil
 	for i, b := range w.brokers.Brokers {
