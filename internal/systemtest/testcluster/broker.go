@@ -30,6 +30,7 @@ type Broker struct {
 	// AMQP, HTTP and Backbone are the broker's addresses, which stay the same across restarts.
 	AMQP, HTTP, Backbone string
 	MQTT                 string // empty without Config.MQTT
+	Stream               string // empty without Config.Stream
 	// Data is the broker's data directory. Output is the file that collects the broker's output.
 	Data, Output string
 

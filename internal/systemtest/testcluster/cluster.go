@@ -36,6 +36,8 @@ type Config struct {
 	Direct bool
 	// MQTT gives each broker a listener for MQTT. It needs brokers on loopback.
 	MQTT bool
+	// Stream does the same for the stream protocol.
+	Stream bool
 	// Hosts lists one host for each broker. By default all brokers run on loopback, connected by
 	// wires.
 	Hosts []Host
@@ -71,7 +73,7 @@ func prepare(config Config) (*Cluster, error) {
 	if len(config.Hosts) == 0 {
 		// Get all ports in one call: a second call might return a port that the first has released.
 		var err error
-		if addresses, err = freeport.On(host, 4*config.Brokers); err != nil {
+		if addresses, err = freeport.On(host, 5*config.Brokers); err != nil {
 			return nil, err
 		}
 	}
@@ -85,6 +87,9 @@ func prepare(config Config) (*Cluster, error) {
 		}
 		if config.MQTT {
 			b.MQTT = addresses[3*config.Brokers+i]
+		}
+		if config.Stream {
+			b.Stream = addresses[4*config.Brokers+i]
 		}
 		c.Brokers = append(c.Brokers, b)
 	}
@@ -145,8 +150,12 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 		}
 		list = append(list, other.Name+"="+address)
 	}
-	if b.args = b.serve(config.Args...); config.MQTT {
+	b.args = b.serve(config.Args...)
+	if config.MQTT {
 		b.args = append(b.args, "--mqtt", b.MQTT)
+	}
+	if config.Stream {
+		b.args = append(b.args, "--stream", b.Stream)
 	}
 	if !config.Alone {
 		b.args = append(b.args, "--cluster", strings.Join(list, ","))

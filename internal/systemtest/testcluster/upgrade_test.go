@@ -22,7 +22,8 @@ import (
 var released = flag.String("released", "", "commit of the release to upgrade from")
 
 // A cluster that runs the previous release is upgraded broker by broker, under load. While one broker
-// still runs the old release, each broker leads once and fails once.
+// still runs the old release, each broker leads once, moves a queue, and fails once. Those queues move again
+// when the format level has risen.
 func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
@@ -33,19 +34,27 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	b := r.cluster.Brokers
 	r.until("the members are in the topology", func() bool { return r.describe(b[0]).Brokers[2].Number == 3 })
 	before := r.formatLevel(b[0])
+	protocols := r.startProtocols()
+	use := func() {
+		t.Helper()
+		r.changeQueues()
+		protocols.playRounds()
+	}
+	use()
 	r.publishOnce(b[0])
 	r.putShovel(b[0], "old")
 	r.upgrade(b[0], today)
-	r.changeQueues()
+	use()
 	r.upgrade(b[0], old) // A rollback is still possible.
 	for _, one := range b[:2] {
 		r.upgrade(one, today)
 	}
-	r.changeQueues()
+	use()
 	r.putShovel(b[0], "mixed")
-	for _, leader := range b {
+	for i, leader := range b {
 		r.lead(leader)
-		r.changeQueues()
+		r.moveQueue(leader, protocols.busyQueues()[i])
+		use()
 		r.play(Killed, leader, time.Second)
 	}
 	if level := r.formatLevel(b[0]); level != before {
@@ -53,7 +62,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	}
 	r.upgrade(b[2], today)
 	r.until("the brokers write this release's formats", func() bool { return r.formatLevel(b[0]) == topology.FormatLevel })
-	r.changeQueues()
+	use()
 	r.awaitShovels(b[1], before >= topology.LinkLevel, "mixed", "old")
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
@@ -62,14 +71,18 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		}
 		return nil
 	}))
+	for i, name := range protocols.busyQueues() {
+		r.moveQueue(b[i], name)
+	}
 	r.play(Killed, r.leader(), time.Second)
 	if before < topology.FormatLevel {
 		r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)
 	} else { // The level has stayed, so the old release must still read all data.
 		r.upgrade(b[0], old)
 		r.lead(b[0])
-		r.changeQueues()
 	}
+	use()
+	protocols.finish()
 	r.judge()
 }
 
@@ -106,7 +119,7 @@ func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 		defer cancel()
 		command := exec.CommandContext(trying, old, b.args...)
 		out, err := command.CombinedOutput()
-		if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte("topology: malformed")) {
+		if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte("start a newer release")) {
 			return fmt.Errorf("the old release exited with %v, want it to refuse the topology with exit code 1:\n%s", err, out)
 		}
 		return c.Restart(ctx, b)
@@ -139,8 +152,7 @@ func (r *run) publishConfirmed(ch *amqp.Channel, queue string, headers amqp.Tabl
 // startRelease starts three brokers that run the given binary, and their clients.
 func startRelease(t *testing.T, binary string) *run {
 	t.Helper()
-	config := oneGroup(directory(t), 3)
-	config.Binary = binary
+	config := Config{Binary: binary, Dir: directory(t), Brokers: 3, MQTT: true, Stream: true, Args: []string{"--groups", "2", "--copies", "3"}}
 	return startConfig(t, config).withClients(quorum("majority"))
 }
 
@@ -156,10 +168,10 @@ func (r *run) upgrade(b *Broker, binary string) {
 	}, b, 0)
 }
 
-// lead makes a broker the leader of the clients' queue and of the topology.
+// lead makes a broker the leader of the topology and of both queue groups.
 func (r *run) lead(b *Broker) {
 	r.t.Helper()
-	for group := range uint32(2) {
+	for group := range uint32(3) {
 		r.until(fmt.Sprintf("%s leads group %d", b.Name, group), func() bool { return b.Transfer(r.ctx, group, b) == nil })
 	}
 }
@@ -167,10 +179,12 @@ func (r *run) lead(b *Broker) {
 func (r *run) formatLevel(b *Broker) uint64 { return r.describe(b).FormatLevel }
 
 // describe returns the cluster as a broker sees it.
-func (r *run) describe(b *Broker) apitypes.Cluster {
+func (r *run) describe(b *Broker) (cluster apitypes.Cluster) {
 	r.t.Helper()
-	cluster, err := b.view(r.ctx)
-	r.must(err)
+	r.await(func() (err error) { // One request gives up after answerTime.
+		cluster, err = b.view(r.ctx)
+		return err
+	})
 	return cluster
 }
 
