@@ -22,7 +22,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 		panic(fmt.Sprintf("queue: entry %d applied after %d", index, m.applied))
 	}
 	fx.Reset()
-	m.applied, m.current, m.needsTime = index, 0, false
+	m.applied, m.current, m.needsTime, m.skew = index, 0, false, 0
 	b := &m.batch
 	if err := b.Open(payload); err != nil {
 		return err
@@ -102,6 +102,9 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	case Trim:
 		m.trimAll(fx)
 		return nil
+	case WallClock:
+		m.skew = op.skew
+		return nil
 	}
 	q := m.find(op.Queue)
 	switch op.Kind {
@@ -109,7 +112,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return m.create(ordinal, q, op, fx)
 	case Adopt:
 		return m.adopt(ordinal, q, op, fx)
-	case Append, StoreOffset, RestoreStream:
+	case Append, StoreOffset, RestoreStream, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn:
 		m.applyToStream(ordinal, q, op, fx)
 		return nil
 	}

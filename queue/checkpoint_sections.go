@@ -18,6 +18,7 @@ const (
 	sectionGroups
 	sectionTracked
 	sectionStream
+	sectionStreamEpochs
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -39,6 +40,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if q.stream != nil {
 		sections = append(sections, q.stream.snapshot())
+		if epochs := q.stream.snapshotEpochs(); epochs != nil {
+			sections = append(sections, epochs)
+		}
 	}
 	return sections
 }
@@ -60,6 +64,7 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 		}
 		switch previous = tag; tag {
 		case endOfSections:
+			m.restoreTrimDue(q)
 			return
 		case sectionDelayed:
 			m.restoreDelayed(in, q)
@@ -73,6 +78,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			q.received[publishers].restore(in)
 		case sectionStream:
 			m.restoreStream(in, q)
+		case sectionStreamEpochs:
+			m.restoreStreamEpochs(in, q)
 		default:
 			in.fail("tag of a section")
 		}

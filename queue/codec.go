@@ -100,6 +100,15 @@ const (
 	Trim        Kind = 43
 	// RestoreStream gives a stream a part of a backup. See stream_backup.go.
 	RestoreStream Kind = 44
+	// ClaimProducer gives a stream's producer its name, and AppendClaimed is an Append that needs the claim.
+	// BeginTurn starts a single active consumer, and StoreInTurn is a StoreOffset that names a turn. See
+	// stream_epochs.go.
+	ClaimProducer Kind = 45
+	AppendClaimed Kind = 46
+	BeginTurn     Kind = 47
+	StoreInTurn   Kind = 48
+	// WallClock gives the entry's chunks the time of the leader's wall clock. See stream_time.go.
+	WallClock Kind = 49
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -108,7 +117,7 @@ func (k Kind) String() string {
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
-		"append", "store-offset", "trim", "restore-stream"}
+		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock"}
 	if int(k) < len(names) {
 		return names[k]
 	}

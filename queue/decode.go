@@ -41,7 +41,7 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset, RestoreStream: an offset
+	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset, StoreInTurn, RestoreStream: an offset; ClaimProducer, AppendClaimed: the claim
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
@@ -61,8 +61,10 @@ type Op struct {
 	deduplication deduplicationCache
 	seen          SeenKeys // Remember
 
-	name      []byte       // Append, StoreOffset
-	published []byte       // Append: see eachPublished
+	name      []byte       // the ops that readStreamOp reads
+	turn      KnownTurn    // StoreInTurn
+	skew      int64        // WallClock, in milliseconds
+	published []byte       // Append, AppendClaimed: see eachPublished
 	part      *chunks.Part // RestoreStream
 }
 
@@ -300,8 +302,10 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.UpTo = entry.MessageID(r.Uvarint())
 	case ReportUnacked:
 		op.Messages, op.Bytes, op.Capacity = decodeZigzag(r.Uvarint()), decodeZigzag(r.Uvarint()), r.AtMost(math.MaxUint32)
-	case Append, StoreOffset:
+	case Append, StoreOffset, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn:
 		op.readStreamOp(r)
+	case WallClock:
+		op.skew = decodeZigzag(r.AtMost(2 * maxSkew))
 	case RestoreStream:
 		op.Number, op.part = r.Uvarint(), chunks.ReadPart(r, op.Queue)
 	case MarkRedelivered, Arrived, DelayedArrived, Trim:

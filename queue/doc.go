@@ -174,6 +174,11 @@
 //	Trim                 43 | 0(8)
 //	RestoreStream        44 | queue(8) | expected offset(v) | offset(v) | size(v) | chunks |
 //	                          names(v) | { is a producer(1) | name size(v) | name | number(v) }…
+//	ClaimProducer        45 | queue(8) | name size(v) | name | claim(v)
+//	AppendClaimed        46 | queue(8) | name size(v) | name | claim(v) | entries, as in Append
+//	BeginTurn            47 | queue(8) | name size(v) | name
+//	StoreInTurn          48 | queue(8) | name size(v) | name | offset(v) | epoch(v) | own turn(1)
+//	WallClock            49 | 0(8) | skew in ms(z)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -331,13 +336,17 @@
 //
 // # Streams
 //
-// The settings' field (tag 16) and the section of a checkpoint (tag 5) have these layouts. Times are in ms:
+// The settings' field (tag 16) and the section of a checkpoint (tag 6) have these layouts. Times are in ms:
 //
 //	field   = segment bytes(v) | max bytes(v) | max age(v) | filter bytes(v)
 //	section = first offset(v) | offset of the last chunk(v) |
 //	          segments(v) | { messages(v) | chunks(v) | bytes(v) | oldest time(v) | newest time(v) }… |
 //	          stored offsets | producers
 //	names   = count(v) | { name size(v) | name | value(v) | index of its entry(v) }…, for each of these two
+//
+// A second section (tag 7) follows if the stream has turns or claims, or a segment whose skew is not 0:
+//
+//	section = names, for turns | names, for claims | skew(z) for each segment
 //
 // The bytes of a chunk depend on package convert, so a release must not change its output.
 //

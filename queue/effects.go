@@ -57,6 +57,8 @@ type Effects struct {
 	Unacked []UnackedChange
 	// Streams lists the changes to the streams' files, in order. The chunks are not reused: they belong to the caller.
 	Streams []chunks.Change
+	// StaleOffsets lists the offsets that streams have ignored.
+	StaleOffsets []StaleOffset
 
 	leveled []entry.QueueID // the queues that got their priority levels: see quorum_priority.go
 
@@ -168,6 +170,7 @@ func (fx *Effects) Reset() {
 	fx.Relocated, fx.Arrived = fx.Relocated[:0], fx.Arrived[:0]
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
+	fx.StaleOffsets = nil
 	clear(fx.Streams)
 	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]
 }

@@ -43,6 +43,7 @@ type Machine struct {
 	op         Op
 	lastUsed   *queueState   // the queue looked up last
 	puts       uint64        // counts the calls of put; not part of the replicated state
+	skew       int64         // from the op WallClock of the entry that is being applied
 	unsealed   []*queueState // the streams that may have an open chunk
 	trimDue    int64         // see NextTrim; not part of the replicated state
 }

@@ -207,8 +207,10 @@ func (p *producer) wasEnqueued(sequence uint64) bool {
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions[m.batch.Session]
 	for ordinal := 0; m.batch.NextOp(&m.op); ordinal++ {
-		if m.op.Kind == Append && m.find(m.op.Queue) == nil {
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: Append, Code: NoQueue})
+		if m.op.Kind == Append || m.op.Kind == AppendClaimed {
+			if code := appendRefusal(m.find(m.op.Queue), &m.op); code != OK {
+				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: code})
+			}
 		}
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue

@@ -23,7 +23,7 @@ const (
 	maxChunkBytes = 512 << 10
 	// MaxSegmentBytes is the largest StreamSettings.SegmentBytes.
 	MaxSegmentBytes = 3_000_000_000
-	// maxStreamNames bounds a stream's stored offsets, and also its producers.
+	// maxStreamNames bounds a stream's stored offsets, and likewise its producers, turns and claims.
 	maxStreamNames = 10_000
 )
 
@@ -49,6 +49,8 @@ type streamState struct {
 	lastChunk uint64 // the first offset of the newest chunk
 	offsets   namedNumbers
 	producers namedNumbers   // the highest id of each producer of the stream protocol
+	turns     namedNumbers   // the epoch of the latest turn of each name
+	claims    namedNumbers   // the claim that holds each producer's name
 	open      chunks.Builder // Invariant: it is empty between two entries.
 }
 
@@ -77,7 +79,7 @@ func (n namedNumbers) set(name []byte, number namedNumber) {
 // initStream prepares a queue whose settings are known.
 func (q *queueState) initStream() {
 	if q.settings.Stream.Enabled() {
-		q.stream = &streamState{offsets: namedNumbers{}, producers: namedNumbers{}}
+		q.stream = &streamState{offsets: namedNumbers{}, producers: namedNumbers{}, turns: namedNumbers{}, claims: namedNumbers{}}
 	}
 }
 
@@ -120,13 +122,24 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	}, int(q.settings.Stream.FilterBytes))
 }
 
-// applyToStream applies an op Append, StoreOffset or RestoreStream. The queue may be nil.
+// applyToStream applies an op that only a stream takes. The queue may be nil.
 func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects) {
 	switch {
 	case q == nil || q.stream == nil:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	case op.Kind == Append:
 		m.applyAppend(q, op, fx)
+	case op.Kind == AppendClaimed && appendRefusal(q, op) != OK:
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
+	case op.Kind == AppendClaimed:
+		q.stream.claims.set(op.name, namedNumber{op.Number, m.applied})
+		m.applyAppend(q, op, fx)
+	case op.Kind == ClaimProducer:
+		q.stream.claims.set(op.name, namedNumber{op.Number, m.applied})
+	case op.Kind == BeginTurn:
+		q.stream.turns.set(op.name, namedNumber{m.applied, m.applied})
+	case op.Kind == StoreInTurn:
+		m.storeInTurn(q, op, fx)
 	case op.Kind == RestoreStream:
 		m.applyStreamPart(ordinal, q, op, fx)
 	default:
@@ -164,8 +177,7 @@ func (m *Machine) sealAll(fx *Effects) {
 // seal gives a stream's open chunk its offsets and its time.
 func (m *Machine) seal(q *queueState, fx *Effects) {
 	if s := q.stream; !s.open.Empty() {
-		// A restored chunk may be newer than the group's clock, and the search by time needs times that never fall.
-		m.place(q, s.open.Seal(s.Next, max(m.now/int64(time.Millisecond), s.newest())), fx)
+		m.place(q, s.open.Seal(s.Next, m.chunkTime(s)), fx)
 	}
 }
 
@@ -180,9 +192,10 @@ func (s *streamState) newest() int64 {
 // place adds a chunk to the last segment, or to a new one.
 func (m *Machine) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
-	to := chunks.Segment{First: s.Next, Oldest: c.Time()}
+	to := chunks.Segment{First: s.Next, Oldest: c.Time(), Skew: m.skewOf(s)}
 	if n := len(s.Segments); n > 0 {
-		if last := s.Segments[n-1]; last.Bytes < limits.SegmentBytes && c.Time()*int64(time.Millisecond) < limits.expiry(last.Oldest) {
+		last := s.Segments[n-1]
+		if last.Skew == to.Skew && last.Bytes < limits.SegmentBytes && c.Time()*int64(time.Millisecond) < limits.expiry(last.Oldest) {
 			to = last
 		}
 	}
@@ -206,7 +219,7 @@ func (m *Machine) trim(q *queueState, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
 	for ; len(s.Segments) > 0; s.Segments = s.Segments[1:] {
 		oldest, why := s.Segments[0], figures.Expired
-		if due := limits.expiry(oldest.Newest); m.now < due {
+		if due := limits.expiryOf(oldest); m.now < due {
 			if why = figures.OverLengthLimit; s.bytes-s.Segments[len(s.Segments)-1].Bytes <= limits.MaxBytes {
 				m.trimDue = min(m.trimDue, due)
 				return
@@ -253,6 +266,8 @@ type StreamInfo struct {
 	// Offset is the offset that is stored under the name. Sequence is the highest id of the producer with the name.
 	Offset, Sequence       uint64
 	HasOffset, HasSequence bool
+	// Turn is the epoch of the latest turn of the single active consumers with the name, or 0.
+	Turn uint64
 }
 
 // Stream describes a stream. It returns false if the queue does not exist or is no stream.
@@ -269,5 +284,6 @@ func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
 	offset, hasOffset := s.offsets[name]
 	producer, hasSequence := s.producers[name]
 	info.Offset, info.HasOffset, info.Sequence, info.HasSequence = offset.value, hasOffset, producer.value, hasSequence
+	info.Turn = s.turns[name].value
 	return info, true
 }

@@ -20,7 +20,11 @@ const MaxStreamName = 255
 // ignores each entry whose id is not above that producer's highest. The result is NoQueue if there is no
 // such stream.
 func AppendToStream(dst []byte, q entry.QueueID, producer string, entries []chunks.Published) []byte {
-	dst = binary.AppendUvarint(varint.AppendBytes(appendOp(dst, Append, q), producer), uint64(len(entries)))
+	return appendPublished(varint.AppendBytes(appendOp(dst, Append, q), producer), entries)
+}
+
+func appendPublished(dst []byte, entries []chunks.Published) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(entries)))
 	for _, p := range entries {
 		if dst = binary.AppendUvarint(dst, p.ID); p.Value == nil {
 			dst = append(dst, 0)
@@ -40,13 +44,24 @@ func AppendStoreOffset(dst []byte, q entry.QueueID, name string, offset uint64) 
 // AppendTrim appends an op that removes the segments of all streams that are too old at the batch's time.
 func AppendTrim(dst []byte) []byte { return appendOp(dst, Trim, 0) }
 
-// readStreamOp reads the fields of an op Append or StoreOffset.
+// readStreamOp reads the fields of an op that begins with a name.
 func (o *Op) readStreamOp(r *varint.Reader) {
 	o.name = r.Take(r.AtMost(MaxStreamName))
-	if o.Kind == StoreOffset {
+	switch o.Kind {
+	case StoreOffset, ClaimProducer:
 		o.Number = r.Uvarint()
-		return
+	case StoreInTurn:
+		o.Number, o.turn.Epoch = r.Uvarint(), r.Uvarint()
+		r.Flags(&o.turn.Own)
+	case AppendClaimed:
+		o.Number = r.Uvarint()
+		o.readEntries(r)
+	case Append:
+		o.readEntries(r)
 	}
+}
+
+func (o *Op) readEntries(r *varint.Reader) {
 	n := r.Count(6)
 	rest, start := r.Rest(), r.Offset()
 	for ; n > 0 && !r.Failed(); n-- {
@@ -119,14 +134,23 @@ func (s *streamState) append(out *blockWriter, b []byte) []byte {
 	for _, g := range s.Segments {
 		numbers(g.Next-g.First, g.Chunks, g.Bytes, uint64(g.Oldest), uint64(g.Newest))
 	}
-	for _, names := range [...]namedNumbers{s.offsets, s.producers} {
-		numbers(uint64(len(names)))
-		for name, n := range base.InKeyOrder(names) {
-			b = varint.AppendBytes(out.flush(b), name)
-			numbers(n.value, n.used)
-		}
+	return s.producers.append(out, s.offsets.append(out, b))
+}
+
+func (names namedNumbers) append(out *blockWriter, b []byte) []byte {
+	b = binary.AppendUvarint(out.flush(b), uint64(len(names)))
+	for name, n := range base.InKeyOrder(names) {
+		b = varint.AppendBytes(out.flush(b), name)
+		b = binary.AppendUvarint(binary.AppendUvarint(out.flush(b), n.value), n.used)
 	}
 	return b
+}
+
+func (names namedNumbers) restore(in *blockReader) {
+	for n := in.atMost(maxStreamNames); n > 0 && !in.failed(); n-- {
+		name := string(in.take(in.atMost(MaxStreamName)))
+		names[name] = namedNumber{in.uvarint(), in.uvarint()}
+	}
 }
 
 func (m *Machine) restoreStream(in *blockReader, q *queueState) {
@@ -146,12 +170,17 @@ func (m *Machine) restoreStream(in *blockReader, q *queueState) {
 		}
 		s.Put(g)
 		s.bytes += g.Bytes
-		m.trimDue = min(m.trimDue, q.settings.Stream.expiry(g.Newest))
 	}
-	for _, names := range [...]namedNumbers{s.offsets, s.producers} {
-		for n := in.atMost(maxStreamNames); n > 0 && !in.failed(); n-- {
-			name := string(in.take(in.atMost(MaxStreamName)))
-			names[name] = namedNumber{in.uvarint(), in.uvarint()}
-		}
+	s.offsets.restore(in)
+	s.producers.restore(in)
+}
+
+// restoreTrimDue follows all sections of a queue, because the segments' skews have a section of their own.
+func (m *Machine) restoreTrimDue(q *queueState) {
+	if q.stream == nil {
+		return
+	}
+	for _, g := range q.stream.Segments {
+		m.trimDue = min(m.trimDue, q.settings.Stream.expiryOf(g))
 	}
 }

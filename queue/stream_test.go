@@ -38,6 +38,8 @@ func streamOps() [][]byte {
 		withKey(withKey(AppendDelay(through("x", 2, 20), Delay{For: time.Second}), "s", 7, 20), "t", 20),
 		AppendToStream(appended(20, "p", 0, 1, 1), 20, "", []chunks.Published{{Value: chunks.Value("red"), Entry: batch}}),
 		AppendTrim(AppendStoreOffset(nil, 20, "reader", 0)),
+		AppendStoreInTurn(AppendBeginTurn(nil, 20, "reader"), 20, "reader", 1, KnownTurn{Epoch: 1, Own: true}),
+		AppendClaimedToStream(AppendClaimProducer(AppendWallClock(nil, time.Minute), 20, "p", 3), 20, "p", 3, []chunks.Published{{ID: 9, Entry: batch}}),
 		AppendConfigure(nil, 20, streaming(50, 200, time.Millisecond)),
 		AppendDelete(append(AppendRecreate(nil, 21, streaming(1, 0, 0), time.Unix(1, 0)), appended(21, "", 1, 2)...), 21, false),
 	}

@@ -100,7 +100,10 @@ func (c *Copy) find(q chunks.Query) (g chunks.Segment, end uint64, found bool) {
 	if s == nil {
 		return g, 0, false
 	}
-	i := sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > q.Offset && s.Segments[i].Newest >= q.Time })
+	i := sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > q.Offset })
+	for i < len(s.Segments) && s.Segments[i].Newest < q.Time { // The segments' times need not be in order.
+		i++
+	}
 	if i == len(s.Segments) {
 		return g, s.Next, false
 	}

@@ -36,6 +36,12 @@ func (c Chunk) Next() uint64 { return c.First() + uint64(c.Records()) }
 // Time returns when the leader stored the messages, in milliseconds of the Unix epoch.
 func (c Chunk) Time() int64 { return int64(binary.BigEndian.Uint64(c[8:])) }
 
+// SetTime changes the chunk's time.
+func (c Chunk) SetTime(millis int64) {
+	binary.BigEndian.PutUint64(c[8:], uint64(millis))
+	binary.BigEndian.PutUint32(c[16:], c.headerSum())
+}
+
 // Delivered returns the chunk as the stream protocol delivers it.
 func (c Chunk) Delivered() []byte { return c[:HeaderSize+int(binary.BigEndian.Uint32(c[36:]))] }
 

@@ -8,6 +8,9 @@ type Segment struct {
 	First, Next    uint64 // the offsets of the first message, and after the last one
 	Chunks, Bytes  uint64
 	Oldest, Newest int64 // the times of the first and of the last chunk
+	// Skew is how far these times are ahead of the group's clock, in milliseconds. Times never fall within a
+	// segment. Between two segments they fall only if the skew changes.
+	Skew int64
 }
 
 // Stream lists the segments that a stream retains, oldest first. Invariant: the segments have no gaps

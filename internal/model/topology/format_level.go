@@ -64,6 +64,7 @@ import (
 //	    queue limits that ignore the broker's own queues (own_queues.go)
 //	    AppendDeleteSharedQueue
 //	    ops that depend on the holder of an MQTT session (holder.go)
+//	    the ops from queue.ClaimProducer through queue.WallClock, and their section in a checkpoint
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

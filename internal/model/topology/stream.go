@@ -14,6 +14,13 @@ import (
 // StreamLevel is the format level from which streams exist.
 const StreamLevel = 4
 
+// StreamEpochLevel is the format level from which a stream ignores the late requests of a replaced producer or
+// single active consumer.
+const StreamEpochLevel = 5
+
+// StreamClockLevel is the format level from which the times of chunks follow the wall clock.
+const StreamClockLevel = 5
+
 // IsStream reports whether the queue keeps its messages for any number of readers.
 func (q *Queue) IsStream() bool { return q.Type == "stream" }
 

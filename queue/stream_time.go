@@ -1,0 +1,79 @@
+package queue
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// The group's clock measures elapsed time, and decides on retention. But readers search by the wall clock, so
+// a chunk carries the leader's wall-clock time. The difference between the two clocks is called the skew.
+//
+// All chunks of a segment have one skew, and their times never fall. When the wall clock steps, a new segment
+// begins. Its times may then be below those of earlier segments.
+
+const (
+	// ClockStep is the change of the skew that counts as a step of the wall clock. Chunks ignore smaller ones.
+	ClockStep = time.Second
+	// maxSkew is a century in milliseconds. It keeps all sums of times within an int64 of nanoseconds.
+	maxSkew = 100 * 365 * 24 * 3600 * 1000
+)
+
+// AppendWallClock appends an op that says by how much the wall clock is ahead of the batch's time. It applies
+// to the rest of its entry. Without the op, the skew is 0.
+func AppendWallClock(dst []byte, skew time.Duration) []byte {
+	return binary.AppendVarint(appendOp(dst, WallClock, 0), min(max(skew.Milliseconds(), -maxSkew), maxSkew))
+}
+
+// isStep reports whether a change of the skew, in milliseconds, is a step.
+func isStep(change int64) bool { return max(change, -change) >= ClockStep.Milliseconds() }
+
+// skewOf returns the skew of a stream's next chunk.
+func (m *Machine) skewOf(s *streamState) int64 {
+	if n := len(s.Segments); n > 0 && !isStep(m.skew-s.Segments[n-1].Skew) {
+		return s.Segments[n-1].Skew
+	}
+	return m.skew
+}
+
+// chunkTime returns the time of a stream's next chunk, in milliseconds.
+func (m *Machine) chunkTime(s *streamState) int64 {
+	skew, lowest := m.skewOf(s), int64(0)
+	if n := len(s.Segments); n > 0 && s.Segments[n-1].Skew == skew {
+		lowest = s.newest() // A restored chunk may be newer than the clock.
+	}
+	return max(m.now/int64(time.Millisecond)+skew, lowest)
+}
+
+// expiryOf returns when all messages of a segment are too old, in nanoseconds on the group's clock.
+func (s StreamSettings) expiryOf(g chunks.Segment) int64 { return s.expiry(g.Newest - g.Skew) }
+
+// Search returns the fields Offset and Time of the chunks.Query that finds a stream's first chunk that is not
+// older than "since". If there is no such chunk, it returns the next offset and 0. "wall" and "now" are the
+// present on the wall clock and on the group's clock. All times are in Unix milliseconds.
+//
+// If the wall clock has stepped back, the earlier chunks count as older by that step. Otherwise a search for
+// the last minute would also find the minutes that the step has undone. It costs O(segments).
+//
+// REQUIRES: the queue is a stream.
+func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint64, chunkTime int64) {
+	s := m.find(id).stream
+	since = min(since, math.MaxInt64/2)
+	offset = s.Next
+	later, undone := chunks.Segment{Oldest: wall, Skew: wall - now}, int64(0)
+	for _, g := range slices.Backward(s.Segments) {
+		// The skew also falls when a restart sets the group's clock. But the times stay in order then.
+		if back := g.Skew - later.Skew; isStep(back) && (back < 0 || g.Newest > later.Oldest) {
+			undone += back
+		}
+		if wanted := since + max(undone, 0); g.Newest >= wanted {
+			offset, chunkTime = g.First, wanted
+		}
+		later = g
+	}
+	return offset, chunkTime
+}
