@@ -125,6 +125,7 @@ func TestFiltersMissNoMessage(t *testing.T) {
 			if plain {
 				b.Add(message("m"), nil, size)
 			}
+			plain = plain || n%3 == 2 // The empty value counts as none.
 			c := b.Seal(0, 0)
 			for _, v := range values {
 				if f := (Filter{Values: []string{"other", v}}); !f.MayMatch(c) {
@@ -138,7 +139,7 @@ func TestFiltersMissNoMessage(t *testing.T) {
 			}
 		}
 		if size > 1 && wrong > 10 {
-			t.Errorf("a filter of %d bytes matches %d of 150 chunks without the value, want at most 10", size, wrong)
+			t.Errorf("a filter of %d bytes matches %d of 100 chunks without the value, want at most 10", size, wrong)
 		}
 	}
 	var b Builder

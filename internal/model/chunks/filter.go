@@ -2,7 +2,8 @@ package chunks
 
 import "slices"
 
-// Value is an entry's filter value. It is nil if the entry has none; an empty value is not nil.
+// Value is an entry's filter value. It is nil if the entry has none. Some clients send an empty value for
+// none. A filter holds that like any other value, because all releases must write the same bytes.
 type Value = []byte
 
 // bits returns the two bits of a filter that stand for a value. They come from the halves of the value's
@@ -44,9 +45,9 @@ func (f *Filter) MayMatch(c Chunk) bool {
 	if len(filter) == 0 || f.Unfiltered && filter[0]&1 != 0 {
 		return f.Unfiltered
 	}
-	isSet := func(bit uint64) bool { return filter[bit/8]&(1<<(bit%8)) != 0 }
-	return slices.ContainsFunc(f.Values, func(value string) bool {
+	has := func(value string) bool {
 		b := bits(value, len(filter))
-		return isSet(b[0]) && isSet(b[1])
-	})
+		return filter[b[0]/8]&(1<<(b[0]%8)) != 0 && filter[b[1]/8]&(1<<(b[1]%8)) != 0
+	}
+	return f.Unfiltered && has("") || slices.ContainsFunc(f.Values, has)
 }
