@@ -36,7 +36,12 @@ func (b events) SmallestQuorum(g entry.GroupID) int        { return b.metadata.S
 func (b events) OnRebalanced(g entry.GroupID, at []uint64) { b.metadata.Rebalanced(g, at) }
 func (b events) OnPeerUp()                                 { b.metadata.Announce() }
 
-func (b events) OnPeerDown(name string) { b.life.Spawn(func() { b.member.DeleteMemoryQueues(name) }) }
+func (b events) OnPeerDown(name string) {
+	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name) })
+	if b.life.Ready() {
+		b.messaging.BrokerLost()
+	}
+}
 
 // OnAlarm blocks publishers for the given reason. A memory alarm also delays new declarations.
 func (b events) OnAlarm(reason string) {

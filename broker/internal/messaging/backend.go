@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -78,9 +79,10 @@ type Group interface {
 	Reclaim(id queue.ConsumerID, drain bool, done func())
 	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
 	CountStreamAcks(id queue.ConsumerID, n uint64)
-	// TakeTurns and EndTurn serve the single active consumers of streams: see gateway.Client.TakeTurns.
-	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool))
+	// TakeTurns, EndTurn and InSession serve the single active consumers of streams: see gateway.Client.TakeTurns.
+	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
 	EndTurn(id queue.ConsumerID)
+	InSession() bool
 	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller
@@ -94,6 +96,9 @@ type Group interface {
 	CloseChannel(channel queue.ChannelID, done func())
 	// Stream describes a stream, and what it knows about a name. Unlike the other methods, it waits for the leader.
 	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
+	// SearchStream and SubmitAndWait also wait for the leader: see gateway.Client.
+	SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error)
+	SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
 	// During a long pause the leader may give the message to another consumer. Each pause starts a new
 	// epoch. The argument arrived is the delivery's epoch, and the argument now is the current epoch;

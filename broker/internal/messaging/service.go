@@ -45,6 +45,10 @@ type Config struct {
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Stream returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
 	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) StreamReader
+	// Clock is the wall clock, from which a stream's reader counts an age back. Default: time.Now.
+	Clock func() time.Time
+	// CatchUp waits until this broker knows all changes of the topology so far. Only the stream protocol needs it.
+	CatchUp func(context.Context) error
 	// Enqueues returns a number that grows while the broker's copies of queues get messages.
 	Enqueues func() uint64
 	// Unique maps n to a number that no other broker of the cluster uses.
@@ -84,6 +88,7 @@ type Service struct {
 	incidents   incidents.Log
 	ignored     ignoredArguments
 	deletions   deletionWatches
+	lastLoss    lastLoss
 	// The number of channels and of consumers created so far.
 	channels, consumers atomic.Uint64
 }
@@ -92,6 +97,9 @@ type Service struct {
 func New(metadata Metadata, config Config) *Service {
 	if config.CallContext == nil {
 		config.CallContext = context.WithCancel
+	}
+	if config.Clock == nil {
+		config.Clock = time.Now
 	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetCopies(config.Copies)

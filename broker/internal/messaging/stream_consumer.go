@@ -3,7 +3,6 @@ package messaging
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -41,6 +40,8 @@ type streamConsumer struct {
 	reached *atomic.Uint64 // StreamSpec.End; nil for messages
 	marks   *marks
 
+	takesTurns atomic.Bool // it is a single active consumer
+
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
 	end     context.CancelFunc
@@ -64,7 +65,7 @@ type streamConsumer struct {
 func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *ConsumerSpec) (*streamConsumer, error) {
 	spec := m.Stream
 	if spec == nil {
-		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, time.Now())
+		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock())
 		switch {
 		case m.Puller != nil && refusal == nil:
 		case m.Puller != nil:
@@ -98,7 +99,11 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 // attachToStream is like attach. It fixes the start before the client is answered, so that the consumer
 // misses nothing that is published after the answer.
 func (s *consumer) attachToStream(ctx context.Context, started func(tag string)) error {
-	r := s.stream
+	r, service := s.stream, s.channel.conn.service
+	if !service.awaitMajority(ctx, s.queue.Group) {
+		r.end()
+		return service.noMajority(s.queue)
+	}
 	if r.start != nil {
 		start, err := s.resolve(ctx, *r.start)
 		if err == nil {
@@ -143,22 +148,25 @@ func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	})
 }
 
-// resolve turns a start into an offset, or into a time that the stream has reached. It asks the leader,
+// resolve turns a start into an offset, and for a time also into the time of a chunk. It asks the leader,
 // because this broker's copy may lag.
 func (s *consumer) resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
-	if start.Kind == queueargs.StartOffset {
+	group := s.channelQueue.buffer.group
+	switch start.Kind {
+	case queueargs.StartOffset:
 		return start, nil
+	case queueargs.StartTime:
+		offset, since, err := group.SearchStream(ctx, s.queue.ID, start.Time)
+		if since == 0 {
+			start.Kind = queueargs.StartOffset
+		}
+		return queueargs.StreamStart{Kind: start.Kind, Offset: offset, Time: since}, err
 	}
-	info, err := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, "")
-	switch {
-	case start.Kind == queueargs.StartLast:
-		start.Offset = info.LastChunk
-	case start.Kind == queueargs.StartNext || start.Time > info.Newest:
-		start.Offset = info.Next
-	default:
-		return queueargs.StreamStart{Kind: queueargs.StartTime, Time: start.Time}, err
+	info, err := group.Stream(ctx, s.queue.ID, "")
+	if start.Kind == queueargs.StartLast {
+		return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.LastChunk}, err
 	}
-	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: start.Offset}, err
+	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.Next}, err
 }
 
 // replacePump stops the consumer's goroutine, and then runs another. REQUIRES: the outbox's mutex is held.

@@ -23,6 +23,7 @@ import (
 type (
 	StreamStart = queueargs.StreamStart
 	StreamInfo  = queue.StreamInfo
+	KnownTurn   = queue.KnownTurn
 )
 
 // The kinds of a StreamStart.
@@ -64,7 +65,7 @@ func (c *Connection) Partitions(exchange string) (all []topology.Binding, exists
 // TakeTurns makes a stream's consumer one of the single active consumers with the given name. partition is
 // the stream's index in its super stream, or -1. The callback says alternately that the consumer must start
 // and stop. It must neither block nor call this package. After each stop, the reader must call the result.
-func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(active bool)) (stopped func()) {
+func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(active bool, epoch uint64)) (stopped func()) {
 	c := ch.conn
 	c.outbox.mu.Lock()
 	s := ch.tags[tag]
@@ -72,6 +73,7 @@ func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(activ
 	if s == nil { // The stream is deleted, so the callback never runs.
 		return nil
 	}
+	s.stream.takesTurns.Store(true)
 	group := s.channelQueue.buffer.group
 	group.TakeTurns(s.id, gateway.Turn{Name: name, Partition: uint64(partition + 1), Joined: uint64(time.Now().UnixNano())}, changed)
 	return func() {

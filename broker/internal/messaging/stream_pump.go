@@ -63,6 +63,9 @@ func (p *pump) run(ctx context.Context, until uint64) {
 		if !p.partial && !p.stream.marks.isDue(p.offset) && p.reader.Await(ctx) != nil {
 			return
 		}
+		if !p.awaitTurn(ctx) {
+			return
+		}
 		select {
 		case c.streamReads <- struct{}{}:
 		case <-ctx.Done():

@@ -2,9 +2,11 @@ package messaging
 
 import (
 	"context"
+	"math/rand/v2"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -28,13 +30,49 @@ func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Qu
 	return q, nil
 }
 
+// CatchUp waits until this broker knows all changes of the topology so far.
+func (ch *Channel) CatchUp(ctx context.Context) {
+	s := ch.conn.service
+	ch.run(ctx, func(ctx context.Context) error {
+		if !s.awaitMajority(ctx, entry.Topology) {
+			return amqp.InternalError("%s has no majority of the brokers", s.config.Name)
+		}
+		return s.config.CatchUp(ctx)
+	})
+}
+
+// StreamProducer is a publisher of the stream protocol.
+type StreamProducer struct {
+	Name  string // "" for no deduplication; at most queue.MaxStreamName bytes
+	claim uint64 // 0 if the producer has none: see queue.AppendClaimProducer
+}
+
+// DeclareProducer prepares a producer for a stream that FindStream has returned. A named one replaces all
+// earlier producers of its name. The request fails if the stream has no leader.
+func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *StreamProducer) {
+	s, group := ch.conn.service, ch.conn.groupBuffer(q.Group).group
+	ch.run(ctx, func(ctx context.Context) error {
+		if !s.awaitMajority(ctx, q.Group) {
+			return s.noMajority(q)
+		}
+		if p.Name == "" || s.FormatLevel() < topology.StreamEpochLevel {
+			return nil
+		}
+		p.claim = rand.Uint64() | 1
+		_, err := group.SubmitAndWait(ctx, queue.AppendClaimProducer(raftgroup.TakeOps(), q.ID, p.Name, p.claim))
+		return err
+	})
+}
+
 // AppendToStream publishes entries to a stream that FindStream has returned. They count as one publish, which
-// is nacked if the stream is deleted. If the producer has a name, the stream ignores, and confirms, each entry
+// is nacked if the stream is deleted or the producer is replaced.
+//
+// If the producer has a name, the stream ignores, and confirms, each entry
 // whose id is not above that producer's highest. Such a publish never times out: if a later one were stored without
 // it, the stream would take its repetition for a duplicate. The method keeps none of its arguments.
 //
-// REQUIRES: the channel has confirms, and the name has at most queue.MaxStreamName bytes.
-func (ch *Channel) AppendToStream(q *topology.Queue, producer string, entries []chunks.Published) {
+// REQUIRES: the channel has confirms.
+func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries []chunks.Published) {
 	c, size, messages := ch.conn, 0, uint64(0)
 	c.WillPublish()
 	for i := range entries {
@@ -42,10 +80,15 @@ func (ch *Channel) AppendToStream(q *topology.Queue, producer string, entries []
 	}
 	c.tally.appended(ch, messages, uint64(size))
 	b := c.groupBuffer(q.Group)
-	b.prepare(true, c.service.quorums.Load().OfQueue(q), false, size+publishOverhead)
-	b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer, entries) })
+	if quorums := c.service.quorums.Load(); p.claim == 0 {
+		b.prepare(true, quorums.OfQueue(q), false, size+publishOverhead)
+		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })
+	} else {
+		b.prepare(true, quorums.OfNamedProducer(q), false, size+publishOverhead)
+		b.addOp(func(ops []byte) []byte { return queue.AppendClaimedToStream(ops, q.ID, p.Name, p.claim, entries) })
+	}
 	b.confirmTo(ch, ch.nextTag(), true, nil)
-	b.patient = b.patient || producer != ""
+	b.patient = b.patient || p.Name != ""
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}
@@ -53,9 +96,14 @@ func (ch *Channel) AppendToStream(q *topology.Queue, producer string, entries []
 
 // StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer.
 // REQUIRES: the name has at most queue.MaxStreamName bytes.
-func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64) {
+func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64, turn KnownTurn) {
 	b := ch.conn.groupBuffer(q.Group)
-	b.addOp(func(ops []byte) []byte { return queue.AppendStoreOffset(ops, q.ID, name, offset) })
+	// The epoch may come from a leader that has learned of the level before this broker.
+	if turn.Epoch > 0 || ch.conn.service.FormatLevel() >= topology.StreamEpochLevel {
+		b.addOp(func(ops []byte) []byte { return queue.AppendStoreInTurn(ops, q.ID, name, offset, turn) })
+	} else {
+		b.addOp(func(ops []byte) []byte { return queue.AppendStoreOffset(ops, q.ID, name, offset) })
+	}
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}
@@ -72,13 +120,18 @@ func (b *groupBuffer) addOp(encode Encode) {
 }
 
 // AskStream describes a stream that FindStream has returned, and what it knows about a name. The answer
-// reflects the connection's earlier requests. It gets the request's error too, so the channel never fails.
-func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string, answer func(queue.StreamInfo, error)) {
-	group := ch.conn.groupBuffer(q.Group).group
+// reflects the connection's earlier requests.
+func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string, answer func(queue.StreamInfo)) {
+	s, group := ch.conn.service, ch.conn.groupBuffer(q.Group).group
 	ch.run(ctx, func(ctx context.Context) error {
+		if !s.awaitMajority(ctx, q.Group) {
+			return s.noMajority(q)
+		}
 		info, err := group.Stream(ctx, q.ID, name)
-		answer(info, orNoSuchQueue(err, q))
-		return nil
+		if err == nil {
+			answer(info)
+		}
+		return orNoSuchQueue(err, q)
 	})
 }
 

@@ -22,11 +22,16 @@ func (s *Store) eachInStream(ctx context.Context, q *topology.Queue, wanted Sele
 		return part, ErrNotHere
 	}
 	info, err := group.Stream(ctx, q.ID, "")
-	from := max(uint64(wanted.After), info.First)
-	if err != nil || from >= info.Next || wanted.Since > info.Newest {
+	from, since := max(uint64(wanted.After), info.First), int64(0)
+	if err == nil && wanted.Since > 0 {
+		var found uint64
+		found, since, err = group.SearchStream(ctx, q.ID, wanted.Since)
+		from = max(from, found)
+	}
+	if err != nil || from >= info.Next {
 		return part, err
 	}
-	reader, matcher, until := s.Bodies.StreamReader(q.Group, q.ID, from, wanted.Since), newMatcher(wanted), time.Now().Add(partTime)
+	reader, matcher, until := s.Bodies.StreamReader(q.Group, q.ID, from, since), newMatcher(wanted), time.Now().Add(partTime)
 	var decoder convert.Decoder
 	var run []byte
 	for {

@@ -35,13 +35,18 @@ func (ch *channel) open(first uint16, sink messaging.Sink) (err error) {
 // finish takes the result of a request's method, waits for the request, and returns its error.
 func (ch *channel) finish(err error) error { return ch.Finish(ch.Channel, err) }
 
-func (ch *channel) close() {
+// beginClose ends the channel's output. It doesn't wait for the leader.
+func (ch *channel) beginClose() {
 	ch.closed = true
 	ch.unwatch()
 	if ch.IsOpen() {
 		ch.Close(func(dst []byte) []byte { return dst })
-		ch.Await()
 	}
+}
+
+func (ch *channel) close() {
+	ch.beginClose()
+	ch.Await()
 	ch.Forget()
 }
 
@@ -55,19 +60,26 @@ func (ch *channel) lost() {
 }
 
 // dropStream tells the client that a stream is unavailable. The client then forgets all its publishers and
-// subscriptions for that name, so the broker does too.
+// subscriptions for that name, so the broker does too. It tells the client before it waits for the leader,
+// which may be out of reach.
 func (c *connection) dropStream(name string) {
+	var closers []func()
 	for _, p := range c.publishers {
 		if p.stream.Name == name {
-			p.close()
+			p.beginClose()
+			closers = append(closers, p.close)
 		}
 	}
 	for _, s := range c.subscriptions {
 		if s.stream.Name == name {
-			s.close()
+			s.beginClose()
+			closers = append(closers, s.close)
 		}
 	}
 	c.send(proto.MetadataUpdate, proto.StreamUnavailable, name)
+	for _, finish := range closers {
+		finish()
+	}
 }
 
 func (ch *channel) AppendCancelled(dst []byte, _ string) []byte {

@@ -3,6 +3,7 @@ package streamserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -33,7 +34,11 @@ type connection struct {
 	control        *channel // for the requests that concern no publisher or subscription
 	publishers     map[uint8]*publisher
 	subscriptions  map[uint8]*subscription
-	updates        uint32 // the number of ConsumerUpdates so far
+	updates        uint32       // the number of ConsumerUpdates so far
+	told           toldSequence // the latest answer that has preceded its DeclarePublisher
+	// The connection's single active consumers have or had ownTurns. It has learned seenTurns from the leader.
+	ownTurns, seenTurns turnEpochs
+	warnings            map[string]bool // see warnOnce
 
 	news struct {
 		sync.Mutex
@@ -52,6 +57,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn) {
 	ctx = c.Begin(ctx)
 	c.deliverVersion, c.control = 1, &channel{conn: c}
 	c.publishers, c.subscriptions = map[uint8]*publisher{}, map[uint8]*subscription{}
+	c.ownTurns, c.seenTurns, c.warnings = turnEpochs{}, turnEpochs{}, map[string]bool{}
 	if c.Plain, err = c.OpenChannel(1, c.control); err == nil {
 		c.control.Channel = c.Plain
 		err = c.read(ctx)
@@ -146,7 +152,7 @@ func (c *connection) handle(ctx context.Context) {
 	case proto.Credit:
 		c.credit(r)
 	case proto.StoreOffset:
-		c.storeOffset(r)
+		c.storeOffset(ctx, r)
 	case proto.ConsumerUpdate | proto.Response:
 		c.updated(r)
 	case proto.SASLHandshake:
@@ -156,19 +162,23 @@ func (c *connection) handle(ctx context.Context) {
 	case proto.CommandVersions:
 		c.exchangeVersions(r)
 	case proto.Metadata:
-		c.metadata(r)
+		c.metadata(ctx, r)
 	case proto.DeclarePublisher:
-		err = c.declarePublisher(r)
+		err = c.declarePublisher(ctx, r)
 	case proto.DeletePublisher:
 		err = c.deletePublisher(r)
 	case proto.Subscribe:
 		err = c.subscribe(ctx, r)
 	case proto.Unsubscribe:
 		err = c.unsubscribe(r)
-	case proto.QuerySequence, proto.QueryOffset, proto.Stats:
-		err = c.query(ctx, r)
+	case proto.QuerySequence:
+		err = c.querySequence(ctx, r)
+	case proto.QueryOffset:
+		err = c.queryOffset(ctx, r)
+	case proto.Stats:
+		err = c.stats(ctx, r)
 	case proto.Route, proto.Partitions:
-		err = c.partitions(r)
+		err = c.partitions(ctx, r)
 	case proto.Create:
 		err = c.done(c.create(ctx, r.Stream, r.Properties))
 	case proto.Delete:
@@ -234,13 +244,28 @@ func (c *connection) explain(err error) proto.Code {
 		return code
 	}
 	e := c.Explain("stream", err)
-	if e == nil {
-		return proto.InternalError
-	}
-	if e.Code != amqp.CodeNotFound {
+	if e != nil && e.Code != amqp.CodeNotFound {
 		c.Log.Info("request refused", "command", uint16(c.request.Key), "text", e.Text)
 	}
-	return codeOf(e)
+	if isTemporary(err) {
+		return proto.StreamUnavailable // Clients retry only after this code.
+	}
+	return codeOf(err)
+}
+
+// isTemporary reports whether a request has failed without a decision, usually for lack of a leader.
+func isTemporary(err error) bool { return codeOf(err) == proto.InternalError }
+
+// maxWarnings bounds the warnings about one connection.
+const maxWarnings = 16
+
+// warnOnce logs a request that has no effect, unless the connection has logged the same line before.
+func (c *connection) warnOnce(text string, details ...any) {
+	line := fmt.Sprintf("%s %.300q", text, details)
+	if !c.warnings[line] && len(c.warnings) < maxWarnings {
+		c.warnings[line] = true
+		c.Log.Warn(text, details...)
+	}
 }
 
 func codeOf(err error) proto.Code {

@@ -1,8 +1,10 @@
 package streamserver
 
 import (
+	"context"
 	"encoding/binary"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -13,8 +15,8 @@ import (
 // publisher is a channel on which each frame Publish is one publish.
 type publisher struct {
 	channel
-	name   string // "" for no deduplication
-	frames transport.Unconfirmed[ids]
+	producer messaging.StreamProducer
+	frames   transport.Unconfirmed[ids]
 }
 
 // ids holds the encoded ids of a frame's entries.
@@ -25,25 +27,53 @@ const idSize = 8
 // maxKeptEntries bounds the list that a connection keeps between two frames.
 const maxKeptEntries = 1024
 
-func (c *connection) declarePublisher(r *proto.Request) error {
-	q, err := c.find(r.Stream, topology.Write)
+func (c *connection) declarePublisher(ctx context.Context, r *proto.Request) error {
+	q, err := c.find(ctx, r.Stream, topology.Write)
 	if err != nil {
 		return err
 	}
-	for id, other := range c.publishers {
-		if id == r.ID || r.Text != "" && other.name == r.Text && other.stream.ID == q.ID {
-			return proto.PreconditionFailed
-		}
-	}
-	if len(r.Text) > maxName {
+	if c.publishers[r.ID] != nil || c.hasProducer(q.Name, r.Text) || len(r.Text) > maxName {
 		return proto.PreconditionFailed
 	}
-	p := &publisher{channel: channel{conn: c, id: r.ID, stream: q}, name: r.Text}
+	p := &publisher{channel: channel{conn: c, id: r.ID, stream: q}, producer: messaging.StreamProducer{Name: r.Text}}
 	if err := p.open(firstPublisher, p); err != nil {
+		return err
+	}
+	p.DeclareProducer(ctx, q, &p.producer)
+	if err = p.finish(nil); err == nil {
+		err = c.checkToldSequence(ctx, q, r.Text)
+	}
+	if err != nil {
+		p.close()
 		return err
 	}
 	c.publishers[p.id] = p
 	return c.done(p.EnableConfirms())
+}
+
+// hasProducer reports whether the connection has a publisher with the name, which must not be empty.
+func (c *connection) hasProducer(stream, name string) bool {
+	for _, p := range c.publishers {
+		if name != "" && p.producer.Name == name && p.stream.Name == stream {
+			return true
+		}
+	}
+	return false
+}
+
+// checkToldSequence serves the Go client, which asks for the sequence before it declares. The former
+// producer's messages may have arrived in between, and the client would then use their ids again.
+func (c *connection) checkToldSequence(ctx context.Context, q *topology.Queue, name string) error {
+	told := c.told
+	if told.streamName != (streamName{q.ID, name}) {
+		return nil
+	}
+	c.told = toldSequence{}
+	info, err := c.ask(ctx, q, name)
+	if err == nil && info.Sequence != told.sequence {
+		return amqp.InternalError("the sequence of producer '%s' has changed from %d to %d since its query", name, told.sequence, info.Sequence)
+	}
+	return err
 }
 
 func (c *connection) deletePublisher(r *proto.Request) error {
@@ -83,7 +113,7 @@ func (c *connection) publish(r *proto.Request) {
 		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, code) })
 	} else {
 		p.frames.Add(all)
-		p.AppendToStream(p.stream, p.name, entries)
+		p.AppendToStream(p.stream, p.producer, entries)
 	}
 	if clear(entries); cap(entries) <= maxKeptEntries {
 		c.entries = entries[:0]
@@ -108,7 +138,14 @@ func (p *publisher) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 	return dst
 }
 
+// AppendNack ends a named publisher, whose client then declares it again and repeats its frames in order.
+// After an error it would go on with higher ids, and the stream would drop a later repetition as a duplicate.
 func (p *publisher) AppendNack(dst []byte, tag uint64) []byte {
+	if p.producer.Name != "" {
+		p.frames.Take(tag, false, func(ids) {})
+		p.lost()
+		return dst
+	}
 	p.frames.Take(tag, false, func(all ids) { dst = all.appendError(dst, p.id, proto.StreamUnavailable) })
 	return dst
 }

@@ -6,7 +6,8 @@
 //	the reader's loop, answers, errors         connection.go
 //	publishers and their confirms              publisher.go
 //	subscriptions, single active consumers     subscription.go
-//	streams, super streams, metadata, offsets  streams.go
+//	streams, super streams, metadata           streams.go
+//	sequences, stored offsets, statistics      queries.go
 //	the end of publishers and subscriptions    channel.go
 //
 // A connection has a channel for each publisher and each subscription, and one for all other requests. The

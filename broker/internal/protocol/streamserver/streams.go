@@ -3,7 +3,6 @@ package streamserver
 import (
 	"context"
 	"maps"
-	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -23,7 +22,7 @@ func isName(name string) bool {
 }
 
 // arguments returns a stream's arguments in the form of AMQP. As in RabbitMQ, unknown ones are ignored.
-func arguments(given map[string]string) (amqp.Table, error) {
+func (c *connection) arguments(given map[string]string) (amqp.Table, error) {
 	table := amqp.Table{"x-queue-type": "stream"}
 	for key, value := range given {
 		switch key {
@@ -35,6 +34,8 @@ func arguments(given map[string]string) (amqp.Table, error) {
 				return nil, amqp.PreconditionFailed("%s %.40q: want a number", key, value)
 			}
 			table["x-"+key] = n
+		default:
+			c.warnOnce("a stream's argument is unknown, and has no effect", "argument", key)
 		}
 	}
 	return table, nil
@@ -45,9 +46,14 @@ func (c *connection) create(ctx context.Context, name string, given map[string]s
 	if !isName(name) {
 		return proto.PreconditionFailed
 	}
-	table, err := arguments(given)
+	table, err := c.arguments(given)
 	if err != nil {
 		return err
+	}
+	if c.Queue(name) != nil { // It may be deleted by now.
+		if err := c.catchUp(ctx); err != nil {
+			return err
+		}
 	}
 	existed, spec := c.Queue(name) != nil, messaging.QueueSpec{Name: name, Durable: true, Arguments: table, SkipCounts: true}
 	if err = c.control.finish(c.control.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {})); err == nil && existed {
@@ -57,7 +63,7 @@ func (c *connection) create(ctx context.Context, name string, given map[string]s
 }
 
 func (c *connection) delete(ctx context.Context, name string) error {
-	if _, err := c.find(name, topology.Configure); err != nil {
+	if _, err := c.find(ctx, name, topology.Configure); err != nil {
 		return err
 	}
 	return c.control.finish(c.control.DeleteQueue(ctx, name, false, false, func(uint32) {}))
@@ -103,6 +109,9 @@ func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
 	if err := c.MayConfigureExchange(name); err != nil {
 		return err
 	}
+	if err := c.catchUp(ctx); err != nil {
+		return err
+	}
 	streams, exists := c.streamsOf(name, nil)
 	if !exists {
 		return proto.NoStream
@@ -137,13 +146,20 @@ func (c *connection) streamsOf(super string, key *string) (streams []string, exi
 	return streams, exists
 }
 
-// partitions handles Partitions and Route.
-func (c *connection) partitions(r *proto.Request) error {
+// partitions handles Partitions and Route. Clients keep the answers, and the number of partitions decides
+// where each key goes. They ask for a route for each key, so only an empty route is checked.
+func (c *connection) partitions(ctx context.Context, r *proto.Request) error {
 	var key *string
 	if r.Key == proto.Route {
 		key = &r.Text
 	}
 	streams, exists := c.streamsOf(r.Stream, key)
+	if key == nil || len(streams) == 0 {
+		if err := c.catchUp(ctx); err != nil {
+			return err
+		}
+		streams, exists = c.streamsOf(r.Stream, key)
+	}
 	if !exists {
 		return proto.NoStream
 	}
@@ -153,8 +169,14 @@ func (c *connection) partitions(r *proto.Request) error {
 
 // metadata says at which brokers clients should use streams. Any broker would do, but the leader saves a
 // publisher one hop, and a copy saves a consumer one. This broker stands in for a leader without an address.
-func (c *connection) metadata(r *proto.Request) {
-	s := c.server
+//
+// Without a stream's majority it names no broker, as RabbitMQ does during an election. Clients then ask again.
+func (c *connection) metadata(ctx context.Context, r *proto.Request) {
+	const noLeader = ^uint16(0)
+	s, missing := c.server, proto.NoStream
+	if slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) == nil }) && c.catchUp(ctx) != nil {
+		missing = proto.StreamUnavailable
+	}
 	addresses := s.Advertised(s.scheme)
 	brokers := slices.Sorted(maps.Keys(addresses))
 	fields := proto.Append(nil, r.Correlation, len(brokers))
@@ -167,7 +189,11 @@ func (c *connection) metadata(r *proto.Request) {
 	for _, name := range r.Streams {
 		q := c.Queue(name)
 		if q == nil || !q.IsStream() {
-			fields = proto.Append(fields, name, proto.NoStream, ^uint16(0), 0)
+			fields = proto.Append(fields, name, missing, noLeader, 0)
+			continue
+		}
+		if c.LacksMajority(q.Group) {
+			fields = proto.Append(fields, name, proto.OK, noLeader, 0)
 			continue
 		}
 		leader := s.Leader(q.Group)
@@ -184,46 +210,23 @@ func (c *connection) metadata(r *proto.Request) {
 }
 
 // find returns a stream on which the user has a permission.
-func (c *connection) find(name string, action topology.Action) (*topology.Queue, error) {
+func (c *connection) find(ctx context.Context, name string, action topology.Action) (*topology.Queue, error) {
 	if name == "" || len(name) > maxName { // For a channel, "" would name the queue that it has declared last.
 		return nil, proto.NoStream
+	}
+	q, err := c.control.FindStream(name, action)
+	if codeOf(err) != proto.NoStream {
+		return q, err
+	}
+	if err := c.catchUp(ctx); err != nil {
+		return nil, err
 	}
 	return c.control.FindStream(name, action)
 }
 
-// storeOffset can't tell the client of a refusal.
-func (c *connection) storeOffset(r *proto.Request) {
-	if q, err := c.find(r.Stream, topology.Write); err != nil {
-		c.explain(err)
-	} else if len(r.Text) <= maxName {
-		c.control.StoreOffset(q, r.Text, r.Offset.Value)
-	}
-}
-
-// query handles QuerySequence, QueryOffset and Stats.
-func (c *connection) query(ctx context.Context, r *proto.Request) error {
-	q, err := c.find(r.Stream, topology.Read)
-	if err != nil {
-		return err
-	} else if len(r.Text) > maxName {
-		return proto.PreconditionFailed
-	}
-	var info messaging.StreamInfo
-	c.control.AskStream(ctx, q, r.Text, func(answer messaging.StreamInfo, failure error) { info, err = answer, failure })
-	switch c.control.Await(); {
-	case err != nil:
-		return err
-	case r.Key == proto.QuerySequence:
-		c.answer(proto.OK, info.Sequence)
-	case r.Key == proto.QueryOffset && !info.HasOffset:
-		return proto.NoOffset
-	case r.Key == proto.QueryOffset:
-		c.answer(proto.OK, info.Offset)
-	default:
-		if info.First == info.Next {
-			info.First, info.LastChunk = math.MaxUint64, math.MaxUint64 // -1 for clients
-		}
-		c.answer(proto.OK, 3, "first_chunk_id", info.First, "committed_chunk_id", info.LastChunk, "last_chunk_id", info.LastChunk)
-	}
-	return nil
+// catchUp must precede the answer NoStream, after which clients give up. This broker may have missed the
+// stream's creation. It costs an entry in the topology's log.
+func (c *connection) catchUp(ctx context.Context) error {
+	c.control.CatchUp(ctx)
+	return c.control.finish(nil)
 }

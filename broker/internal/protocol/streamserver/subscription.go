@@ -32,6 +32,8 @@ type subscription struct {
 
 	// These fields are for a single active consumer.
 	start   proto.Offset // that of Subscribe
+	name    string
+	epoch   uint64 // of its latest turn
 	active  bool
 	update  uint32      // the ConsumerUpdate that awaits its answer, if timeout is set
 	timeout *time.Timer // nil unless the subscription waits for that answer
@@ -39,7 +41,7 @@ type subscription struct {
 }
 
 func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
-	q, err := c.find(r.Stream, topology.Read)
+	q, err := c.find(ctx, r.Stream, topology.Read)
 	if err != nil {
 		return err
 	}
@@ -51,7 +53,7 @@ func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
 		return proto.PreconditionFailed
 	}
 	s := &subscription{
-		channel: channel{conn: c, id: r.ID, stream: q}, tag: "stream.subid-" + strconv.Itoa(int(r.ID)), version: c.deliverVersion, start: r.Offset,
+		channel: channel{conn: c, id: r.ID, stream: q}, tag: "stream.subid-" + strconv.Itoa(int(r.ID)), version: c.deliverVersion, start: r.Offset, name: name,
 	}
 	if err := s.open(firstSubscription, s); err != nil {
 		return err
@@ -68,10 +70,29 @@ func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
 		return err
 	}
 	if single {
-		partitions, _ := c.streamsOf(r.Properties["super-stream"], nil)
-		s.stopped = s.TakeTurns(s.tag, name, slices.Index(partitions, q.Name), func(active bool) { c.later(func() { s.turn(active) }) })
+		s.takeTurns(r.Properties["super-stream"])
 	}
+	c.warnOfIgnored(r.Properties)
 	return nil
+}
+
+func (s *subscription) takeTurns(super string) {
+	c := s.conn
+	partitions, _ := c.streamsOf(super, nil)
+	partition := slices.Index(partitions, s.stream.Name)
+	if super != "" && partition < 0 {
+		c.warnOnce("a consumer names a super stream that lacks its stream, so it shares no partitions", "stream", s.stream.Name, "super stream", super)
+	}
+	s.stopped = s.TakeTurns(s.tag, s.name, partition, func(active bool, epoch uint64) { c.later(func() { s.turn(active, epoch) }) })
+}
+
+// warnOfIgnored logs the properties that seem to turn a feature on, but don't.
+func (c *connection) warnOfIgnored(properties map[string]string) {
+	for _, key := range [...]string{"single-active-consumer", "match-unfiltered"} {
+		if value, given := properties[key]; given && value != "true" && value != "false" {
+			c.warnOnce("a subscription's property counts as false: send true or false", "property", key, "value", value)
+		}
+	}
 }
 
 func filterOf(properties map[string]string) (f chunks.Filter) {
@@ -101,6 +122,12 @@ func (c *connection) unsubscribe(r *proto.Request) error {
 	if s == nil {
 		return proto.NoSubscription
 	}
+	// A client may store its last offset after it has left. That offset may still rise.
+	key := streamName{s.stream.ID, s.name}
+	if epoch, own := c.ownTurns[key]; own && epoch == s.epoch {
+		delete(c.ownTurns, key)
+		c.seenTurns.put(key, s.epoch)
+	}
 	s.close()
 	return c.done(nil)
 }
@@ -121,7 +148,7 @@ func (c *connection) credit(r *proto.Request) {
 
 // turn tells the client that its consumer starts or stops. No delivery follows a stop, because some clients
 // would drop it and still store its offset.
-func (s *subscription) turn(active bool) {
+func (s *subscription) turn(active bool, epoch uint64) {
 	if s.closed {
 		return
 	}
@@ -129,6 +156,10 @@ func (s *subscription) turn(active bool) {
 	if !active {
 		s.StopReading(s.tag)
 		flag = 0
+	}
+	if active {
+		s.epoch = epoch
+		c.ownTurns.put(streamName{s.stream.ID, s.name}, epoch)
 	}
 	s.stopWaiting()
 	c.updates++

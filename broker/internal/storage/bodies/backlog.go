@@ -95,6 +95,7 @@ type localBacklog struct {
 	files   *streamfiles.Copy
 	streams []queue.BackloggedStream // those that are left; First advances
 	run     chunks.Run               // the last chunks that were read
+	newest  int64                    // the latest time of the chunks of the first stream so far
 }
 
 // Size implements Backlog.
@@ -137,12 +138,14 @@ func (b *localBacklog) nextOfStream() (_ []byte, err error) {
 		// Chunks from after the capture stay out, because the producers' highest ids don't cover them.
 		for rest := b.run.Data; len(rest) > 0 && chunks.Chunk(rest).First() < s.Last.Next; {
 			s.First = chunks.Chunk(rest).Next()
+			b.newest = max(b.newest, chunks.Chunk(rest).Time()) // In a backup, times never fall.
+			chunks.Chunk(rest).SetTime(b.newest)
 			_, rest = chunks.Split(rest)
 			part.First, part.Chunks = chunks.Chunk(b.run.Data).First(), b.run.Data[:len(b.run.Data)-len(rest)]
 		}
 	}
 	if part.Chunks == nil {
-		part, b.streams, b.run = s.Last, b.streams[1:], chunks.Run{}
+		part, b.streams, b.run, b.newest = s.Last, b.streams[1:], chunks.Run{}, 0
 	}
 	b.encoded = backupfile.AppendStreamPart(b.encoded[:0], &part)
 	return b.encoded, nil

@@ -21,10 +21,14 @@ func (m *Message) StreamName() string { return m.text }
 
 // NewStreamReply answers a MsgStream.
 func NewStreamReply(i queue.StreamInfo) *Message {
-	return &Message{
+	m := &Message{
 		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence),
 		numbers: []uint64{i.First, i.Next, i.LastChunk, uint64(i.Newest), i.Bytes, i.Segments, i.Offset, i.Sequence},
 	}
+	if i.Turn > 0 {
+		m.numbers = append(m.numbers, i.Turn)
+	}
+	return m
 }
 
 // Stream describes a stream, and what it knows about a name. The answer reflects all earlier submissions.
@@ -32,12 +36,44 @@ func NewStreamReply(i queue.StreamInfo) *Message {
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error) {
 	m, err := c.callAndWait(ctx, NewStream(q, name))
-	var n [8]uint64
+	return m.streamInfo(), err
+}
+
+func (m *Message) streamInfo() queue.StreamInfo {
+	var n [9]uint64
 	copy(n[:], m.numbers)
 	return queue.StreamInfo{
 		First: n[0], Next: n[1], LastChunk: n[2], Newest: int64(n[3]), Bytes: n[4], Segments: n[5],
-		Offset: n[6], Sequence: n[7], HasOffset: m.flag(0), HasSequence: m.flag(1),
-	}, err
+		Offset: n[6], Sequence: n[7], HasOffset: m.flag(0), HasSequence: m.flag(1), Turn: n[8],
+	}
+}
+
+// NewStreamSearch returns a MsgStream that asks where the chunks begin that are not older than a time, in Unix
+// milliseconds. Release 0.4.0 ignores the time, and answers with NewStreamReply.
+func NewStreamSearch(q entry.QueueID, since int64) *Message {
+	return &Message{Kind: MsgStream, Queue: q, n: flagBits(true), m: uint64(since)}
+}
+
+// StreamSearch reads a MsgStream. It returns false if the message asks for no search.
+func (m *Message) StreamSearch() (since int64, asks bool) { return int64(m.m), m.flag(0) }
+
+// NewSearchReply answers NewStreamSearch with the results of queue.Machine.Search.
+func NewSearchReply(offset uint64, chunkTime int64) *Message {
+	return &Message{Kind: MsgReply, n: flagBits(false, false, true), m: offset, seq: uint64(chunkTime)}
+}
+
+// SearchStream asks the leader for the results of queue.Machine.Search.
+//
+// Errors: queue.ErrNoQueue; ctx.Err().
+func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
+	m, err := c.callAndWait(ctx, NewStreamSearch(q, since))
+	if m.flag(2) {
+		return m.m, int64(m.seq), nil
+	}
+	if info := m.streamInfo(); since > info.Newest {
+		return info.Next, 0, err
+	}
+	return 0, since, err
 }
 
 // NewStreamAcks returns a MsgCredit that reports n acks of a stream's consumer.

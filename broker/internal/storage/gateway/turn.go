@@ -1,9 +1,22 @@
 package gateway
 
-import "github.com/mirrormq/mirrormq/queue"
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+const (
+	// ReaderGrace is how long a broker keeps a stream's readers after it has lost the group's majority.
+	ReaderGrace = 2 * time.Second
+	// TurnLease is how long a leader starts no consumer after it has lost a broker that may have an active
+	// one. That broker notices the loss within a second, or three if it is busy. It then stops the deliveries at
+	// once, and tells the client after ReaderGrace. The lease bounds only deliveries: Turn.Epoch fences offsets.
+	TurnLease = ReaderGrace + 2*time.Second
+)
 
 // Turn describes a stream's consumer that takes turns with all others of its name, so that only one of them
-// reads. The leader chooses that one, and keeps the choice only in memory: see queuegroup/turns.go.
+// reads. The leader chooses that one, and the log numbers its turn: see queuegroup/turns.go.
 type Turn struct {
 	Name string
 	// Partition is the stream's place in its super stream, from 1; 0 for none.
@@ -11,29 +24,37 @@ type Turn struct {
 	// Joined orders the consumers in the same way under every leader. It is a time in Unix nanoseconds.
 	Joined uint64
 	Active bool
+	// Epoch numbers the consumer's latest turn: see queue.AppendBeginTurn. It is 0 below topology.StreamEpochLevel.
+	Epoch uint64
 }
 
 // NewTurn tells the leader the state of an attached consumer. From the leader, it says with Turn.Active
 // that the consumer must start or stop. It has no answer, and needs the format level topology.ReleaseLevel.
 func NewTurn(id queue.ConsumerID, t Turn) *Message {
-	return &Message{Kind: MsgTurn, Consumer: queue.Consumer{ID: id}, text: t.Name, m: t.Partition, seq: t.Joined, n: flagBits(t.Active)}
+	m := &Message{Kind: MsgTurn, Consumer: queue.Consumer{ID: id}, text: t.Name, m: t.Partition, seq: t.Joined, n: flagBits(t.Active)}
+	if t.Epoch > 0 {
+		m.numbers = []uint64{t.Epoch}
+	}
+	return m
 }
 
 // Turn reads a MsgTurn.
 func (m *Message) Turn() Turn {
-	return Turn{Name: m.text, Partition: m.m, Joined: m.seq, Active: m.flag(0)}
+	var n [1]uint64
+	copy(n[:], m.numbers)
+	return Turn{Name: m.text, Partition: m.m, Joined: m.seq, Active: m.flag(0), Epoch: n[0]}
 }
 
 // turn is a Client's record of a Turn. The Client reports it to each new leader.
 type turn struct {
 	Turn
 	ending  bool // the consumer is still active, but the leader has told it to stop
-	changed func(active bool)
+	changed func(active bool, epoch uint64)
 }
 
 // TakeTurns lets an attached consumer take turns. The callback says alternately that it must start and
 // stop. It runs under the Client's lock. No other consumer starts until the stopped one calls EndTurn.
-func (c *Client) TakeTurns(id queue.ConsumerID, t Turn, changed func(active bool)) {
+func (c *Client) TakeTurns(id queue.ConsumerID, t Turn, changed func(active bool, epoch uint64)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if f := c.mu.consumers.all[id]; f != nil {
@@ -61,5 +82,16 @@ func (c *Client) turnChanged(m *Message) {
 		return
 	}
 	f.turn.Active, f.turn.ending = true, !start
-	f.turn.changed(start)
+	if start {
+		f.turn.Epoch = m.Turn().Epoch
+	}
+	f.turn.changed(start, f.turn.Epoch)
+}
+
+// InSession reports whether a leader has accepted the Client, and has confirmed that since the last pause of
+// this process. If not, the leader may have given the turns of its consumers to others.
+func (c *Client) InSession() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.state == accepted && c.mu.ownerships.known(c.Pause.Epoch())
 }

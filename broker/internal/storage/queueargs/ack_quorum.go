@@ -95,6 +95,12 @@ func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 	return quorum
 }
 
+// OfNamedProducer returns the quorum for a stream's named producer. The confirm must wait for the commit,
+// because the stream refuses a producer that was replaced.
+func (k AckQuorums) OfNamedProducer(q *topology.Queue) replicate.Quorum {
+	return k.Stronger(k.OfQueue(q), replicate.QuorumMajority)
+}
+
 // Stronger returns the quorum that needs more copies on disk.
 func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
 	if k.Disks(b) > k.Disks(a) {

@@ -41,6 +41,7 @@ func (g *Group) finishClosing() {
 func (g *Group) Release(from *gateway.Session) {
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {
+		g.holdTurnsOf(channel)
 		g.closeChannel(channel, func() {})
 	}
 	closed, requeued := g.removeChannels()

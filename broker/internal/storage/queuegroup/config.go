@@ -34,7 +34,7 @@ type Config struct {
 	DeadLetters DeadLetterWorker
 	Counters    *Counters
 	// Clock is the wall clock. The group uses it to work out how much older its messages became while
-	// no broker was running. Default: the loop's clock.
+	// no broker was running, and to date the chunks of streams. Default: the loop's clock.
 	Clock func() time.Time
 	// MaxPending returns the argument for queue.Dispatcher.LimitPending. If it is nil, there is no limit.
 	MaxPending func() int64

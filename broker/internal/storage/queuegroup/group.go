@@ -37,18 +37,19 @@ type Group struct {
 
 	// The remaining fields exist only in the leader's memory. Invariant: dispatcher and sessions are
 	// nil while another broker leads.
-	dispatcher *queue.Dispatcher
-	sessions   *sessionLog
-	consumers  consumers
-	closing    []closingChannel
-	requeues   requeues
-	deletions  deletions
-	forecast   *forecast // nil unless a queue was redeclared recently
-	ttl        queueTTL
-	due        dueState
-	trimmedAt  int64                      // when the last op Trim was proposed, on the group's clock
-	departing  map[entry.QueueID]struct{} // queues whose consumers are following them to another group
-	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
+	dispatcher     *queue.Dispatcher
+	sessions       *sessionLog
+	consumers      consumers
+	closing        []closingChannel
+	requeues       requeues
+	deletions      deletions
+	forecast       *forecast // nil unless a queue was redeclared recently
+	ttl            queueTTL
+	due            dueState
+	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock
+	turnsHeldUntil int64                      // see holdTurns; on the group's clock
+	departing      map[entry.QueueID]struct{} // queues whose consumers are following them to another group
+	onArrival      map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
 	// demandCalls holds the calls in which federation links wait for a queue's demand to change.
 	demandCalls []demandCall
 	// deadLettering tracks the messages that are being dead-lettered.

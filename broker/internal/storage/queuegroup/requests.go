@@ -34,7 +34,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		s.recordReported(m.Channel, 0, nil)
 		g.dispatcher.SetChannelPrefetch(m.Channel, m.Prefetch())
 	case gateway.MsgTurn:
-		g.consumers.teams.report(g.consumers.byID[m.Consumer.ID], m.Turn())
+		g.reportTurn(g.consumers.byID[m.Consumer.ID], m.Turn())
 	case gateway.MsgDetach:
 		g.serveDetach(m, done)
 	case gateway.MsgGet:

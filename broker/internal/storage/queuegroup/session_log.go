@@ -76,6 +76,7 @@ func (g *Group) PrepareDispatch() bool {
 		l.recovered = true
 		g.dispatcher.Recovered()
 		if ops := g.redeliverMissing(); len(ops) > 0 {
+			g.holdTurns()
 			g.proposeBeforeDispatch(ops)
 		}
 	}

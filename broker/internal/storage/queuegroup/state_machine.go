@@ -17,6 +17,9 @@ import (
 // high-water marks and reports of unacked messages don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	dst = queue.AppendBatch(dst, g.time())
+	if skew := g.skew(); skew != 0 {
+		dst = queue.AppendSubmission(dst, 0, 0, queue.AppendWallClock(nil, skew))
+	}
 	if !g.server.Recovering() {
 		g.ownOps = g.dispatcher.AppendUnackedReports(g.ownOps)
 	}
@@ -73,6 +76,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.countRemoved(fx)
 		g.countDuplicates(fx)
 		g.countRetries(fx)
+		g.warnOfStaleOffsets(fx.StaleOffsets)
 		g.forecast.applied(fx.Results)
 		g.arrived(fx)
 	}
@@ -131,7 +135,7 @@ func (g *Group) AfterRound() {
 			g.proposeTrim()
 			g.deleteUnused()
 			g.answerDemandCalls()
-			g.consumers.teams.passTurns()
+			g.passTurns()
 			if g.dispatcher.NeedsReserve() {
 				g.ownOps = g.dispatcher.AppendReserves(g.ownOps)
 			}
@@ -174,6 +178,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	note(g.dispatcher.NextExpiry())
 	note(g.dispatcher.NextDue())
 	note(g.nextTrim())
+	note(g.turnsHeldUntil, len(g.consumers.teams.changed) > 0 && g.turnsAreHeld())
 	if len(g.ttl.checks) > 0 && (due.IsZero() || g.ttl.checks[0].check.Before(due)) {
 		due = g.ttl.checks[0].check
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -68,9 +69,45 @@ func (g *Group) proposeTrim() {
 
 // serveStream answers a gateway.MsgStream.
 func (g *Group) serveStream(m *gateway.Message, reply func(*gateway.Message)) {
-	if info, there := g.state.Stream(m.Queue, m.StreamName()); there {
-		reply(gateway.NewStreamReply(info))
-	} else {
+	info, there := g.state.Stream(m.Queue, m.StreamName())
+	since, searches := m.StreamSearch()
+	switch {
+	case !there:
 		reply(gateway.NewReply(queue.ErrNoQueue))
+	case searches:
+		now := time.Duration(g.time())
+		wall := now + g.skew()
+		reply(gateway.NewSearchReply(g.state.Search(m.Queue, since, wall.Milliseconds(), now.Milliseconds())))
+	default:
+		reply(gateway.NewStreamReply(info))
 	}
+}
+
+// skew returns how far the leader's wall clock is ahead of the group's clock. It returns 0 if the chunks
+// can't follow the wall clock yet, and for a difference that is far too small for a step.
+func (g *Group) skew() time.Duration {
+	if g.config.Streams == nil {
+		return 0
+	}
+	skew := g.clock.wall().Sub(time.Unix(0, g.time()))
+	if skew.Abs() < queue.ClockStep/2 || !g.hasLevel(topology.StreamClockLevel) {
+		return 0
+	}
+	return skew
+}
+
+func (g *Group) hasLevel(level uint64) (has bool) {
+	g.config.Metadata.View(func(s *topology.State) { has = s.FormatLevel() >= level })
+	return has
+}
+
+// warnOfStaleOffsets logs one line for an entry, because a broker that returns may bring thousands.
+func (g *Group) warnOfStaleOffsets(stale []queue.StaleOffset) {
+	if len(stale) == 0 {
+		return
+	}
+	last := stale[len(stale)-1]
+	info, _ := g.state.Queue(last.Queue)
+	g.loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over",
+		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "name", last.Name, "offset", last.Offset, "count", len(stale))
 }

@@ -1,0 +1,106 @@
+package messaging
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A stream's reader gets its messages from its own broker's copy. Without the group's majority, that copy
+// stops growing, and the reader would take it for a quiet stream. So the broker ends such readers.
+
+// majorityPoll is how often a request or a consumer that waits for other brokers checks again.
+const majorityPoll = 20 * time.Millisecond
+
+// lastLoss records when this broker last lost another one. A majority that is missing has been missing at
+// least since then.
+type lastLoss struct {
+	sync.Mutex
+	at    time.Time
+	timer *time.Timer
+}
+
+// BrokerLost must be called when another broker becomes unreachable.
+func (s *Service) BrokerLost() {
+	l := &s.lastLoss
+	l.Lock()
+	defer l.Unlock()
+	l.at = time.Now()
+	if l.timer != nil {
+		l.timer.Stop()
+	}
+	l.timer = time.AfterFunc(gateway.ReaderGrace, s.endCutOffReaders)
+}
+
+func (l *lastLoss) isRecent() bool {
+	l.Lock()
+	defer l.Unlock()
+	return time.Since(l.at) < gateway.ReaderGrace
+}
+
+// endCutOffReaders costs O(connections + consumers).
+func (s *Service) endCutOffReaders() {
+	for _, c := range s.connections.unsorted() {
+		for _, reader := range c.streamConsumers() {
+			switch {
+			case !c.LacksMajority(reader.queue.Group):
+			case reader.stream.chunks: // The stream protocol can say that one stream is unavailable.
+				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)
+				c.consumerCancelled(reader.id)
+			default: // Other clients would take a cancel for a deletion. After this error, they reconnect.
+				c.forceClosed(s.noMajority(reader.queue))
+			}
+		}
+	}
+}
+
+func (c *Connection) streamConsumers() (all []*consumer) {
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	for _, s := range c.consumers {
+		if s.stream != nil {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func (s *Service) noMajority(q *topology.Queue) *amqp.Error {
+	return amqp.ConnectionForced("%s can't reach a majority of the copies of stream '%s' in vhost '%s': try another broker", s.config.Name, q.Name, q.Vhost)
+}
+
+// LacksMajority reports whether this broker can't reach a majority of a group's voters.
+func (c *Connection) LacksMajority(g entry.GroupID) bool {
+	return c.service.config.Cluster.LacksMajority(g)
+}
+
+// awaitMajority reports whether this broker reaches a group's majority. It waits only shortly after a loss,
+// so that a stream without a majority doesn't hold up a connection's other requests.
+func (s *Service) awaitMajority(ctx context.Context, g entry.GroupID) bool {
+	for s.config.Cluster.LacksMajority(g) {
+		if !s.lastLoss.isRecent() || base.Sleep(ctx, majorityPoll) != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// awaitTurn waits while the leader may have replaced a single active consumer without its knowledge. It
+// returns false if ctx ends first.
+func (s *consumer) awaitTurn(ctx context.Context) bool {
+	if !s.stream.takesTurns.Load() {
+		return true
+	}
+	for !s.channelQueue.buffer.group.InSession() || s.channel.conn.LacksMajority(s.queue.Group) {
+		if base.Sleep(ctx, majorityPoll) != nil {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,45 @@
+package queuegroup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// takeTurns attaches a single active consumer to the stream 9. The peer records "start" and "stop".
+func (p *peerUnderTest) takeTurns(id queue.ConsumerID) {
+	p.consume(id, func(c *queue.Consumer) { c.Queue = 9 })
+	p.TakeTurns(id, gateway.Turn{Name: "n", Joined: uint64(id)}, func(active bool, _ uint64) {
+		p.got = append(p.got, map[bool]string{true: "start", false: "stop"}[active])
+	})
+}
+
+func TestASuccessorWaitsForTheLeaseAndKeepsItsTurn(t *testing.T) {
+	u, former, successor := newLeaderWithTwoPeers(t)
+	former.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), 9, queue.Settings{Stream: queue.StreamSettings{SegmentBytes: 100, FilterBytes: 16}})})
+	u.run()
+	former.takeTurns(1)
+	former.expect("start")
+	successor.takeTurns(2)
+	u.run()
+
+	former.LinkBroken("leader")
+	u.BrokerLost(former.name)
+	u.run()
+	u.clock = u.clock.Add(gateway.TurnLease - time.Millisecond)
+	successor.expect("")
+	if due, _ := u.Group.NextDue(); !due.Equal(u.clock.Add(time.Millisecond)) {
+		t.Errorf("the leader wakes at %v, want the end of the lease", due)
+	}
+	u.clock = u.clock.Add(time.Millisecond)
+	successor.expect("start")
+
+	former.LinkRestored("leader")
+	successor.expect("")
+	if former.cancels != 1 {
+		t.Errorf("the former consumer was cancelled %d times, want once", former.cancels)
+	}
+}
