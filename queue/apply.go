@@ -249,11 +249,13 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	fx.Enqueued = true
 	if op.Delay.For > 0 && deliveries != droppedCount {
 		m.delay(q, op, deliveries, fx)
+		fx.notePut(q.id, entry.MessageID(q.delayed.last), op)
 		return
 	}
 	l := q.levelForOp(op)
 	l.Last++
 	m.putAt(q, uint64(l.Last), op, deliveries, fx)
+	fx.notePut(q.id, l.Last, op)
 }
 
 // putAt adds a message to a queue under the given id.

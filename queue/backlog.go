@@ -21,7 +21,8 @@ type Backlog struct {
 	entryTimes        tableImage[int64]
 	cursors           cursorHeap // ordered by the log position of each cursor's message
 	windows           windowReader
-	streams           []BackloggedStream
+	streams           backloggedStreams
+	latecomers        []Backlogged
 	messages          uint64
 	bytes             uint64
 	revisited         uint64
@@ -116,14 +117,14 @@ func (b *Backlog) noteRevisited(chunks []*chunk[record]) {
 func (b *Backlog) Revisited() uint64 { return b.revisited }
 
 // Messages returns the total number of messages, and Bytes the total size of their contents.
-func (b *Backlog) Messages() uint64 { return b.messages }
-func (b *Backlog) Bytes() uint64    { return b.bytes }
+func (b *Backlog) Messages() uint64 { return b.messages + b.streams.messages }
+func (b *Backlog) Bytes() uint64    { return b.bytes + b.streams.bytes }
 
 // Next reads the next message and returns false at the end. A message that is in several queues is
 // returned once per queue, with the same Ref. In log order, these results are consecutive.
 func (b *Backlog) Next(m *Backlogged) bool {
 	if len(b.cursors) == 0 {
-		return false
+		return b.nextLatecomer(m)
 	}
 	c := b.cursors[0]
 	r := c.record

@@ -15,6 +15,10 @@ type Effects struct {
 	Touched []entry.QueueID
 	// Enqueued is set if a queue other than a stream got a message, delayed or not.
 	Enqueued bool
+	// Put lists those messages if the caller has set ListPut, except those from a queue's former group.
+	// Reset keeps ListPut.
+	Put     []PutMessage
+	ListPut bool
 	// Expiring lists, once each, the queues that received expiring messages.
 	Expiring []entry.QueueID
 	// DueChanged lists the queues whose first delayed message may have changed. A queue may be repeated.
@@ -127,6 +131,12 @@ type Purged struct {
 	Except []entry.Range
 }
 
+// PutMessage is a message that an entry has enqueued.
+type PutMessage struct {
+	Queue   entry.QueueID
+	Message entry.MessageID
+}
+
 // OverflowedMessage is a message that a full queue refused. The queue keeps it only until it is
 // dead-lettered.
 type OverflowedMessage struct {
@@ -158,7 +168,7 @@ func (fx *Effects) Reset() {
 	const keep = 1 << 16
 	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Relocated) > keep ||
 		cap(fx.Deduplicated) > keep || cap(fx.Removed) > keep {
-		*fx = Effects{}
+		*fx = Effects{ListPut: fx.ListPut}
 		return
 	}
 	fx.Results, fx.Touched, fx.Enqueued = fx.Results[:0], fx.Touched[:0], false
@@ -171,8 +181,15 @@ func (fx *Effects) Reset() {
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
 	fx.StaleOffsets = nil
+	fx.Put = nil // Few entries have this list.
 	clear(fx.Streams)
 	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]
+}
+
+func (fx *Effects) notePut(q entry.QueueID, id entry.MessageID, op *Op) {
+	if fx.ListPut && op.Former == 0 {
+		fx.Put = append(fx.Put, PutMessage{q, id})
+	}
 }
 
 // keep copies ranges out of the decoder's buffer. If the append reallocates fx.ranges, earlier copies

@@ -49,23 +49,32 @@ type BackloggedStream struct {
 }
 
 // Streams returns the streams. Next doesn't return their messages, because those are not in the log.
-func (b *Backlog) Streams() []BackloggedStream { return b.streams }
+func (b *Backlog) Streams() []BackloggedStream { return b.streams.list }
 
 func (b *Backlog) addStream(q *queueImage) {
 	for _, section := range q.sections {
-		s, isStream := section.(*streamState)
-		if !isStream {
-			continue
+		if s, isStream := section.(*streamState); isStream {
+			b.streams.add(q.id, s)
 		}
-		last := chunks.Part{Queue: q.id, First: s.Next, Next: s.Next}
-		for i, names := range [...]namedNumbers{s.offsets, s.producers} {
-			for name, n := range base.InKeyOrder(names) {
-				last.Names = append(last.Names, chunks.Named{Producer: i == 1, Name: name, Value: n.value})
-			}
-		}
-		for _, g := range s.Segments {
-			b.messages, b.bytes = b.messages+g.Next-g.First, b.bytes+g.Bytes
-		}
-		b.streams = append(b.streams, BackloggedStream{s.First(), last})
 	}
+}
+
+// backloggedStreams lists the streams of a backlog, and counts their messages.
+type backloggedStreams struct {
+	list []BackloggedStream
+	totals
+}
+
+func (b *backloggedStreams) add(id entry.QueueID, s *streamState) {
+	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next}
+	for i, names := range [...]namedNumbers{s.offsets, s.producers} {
+		for name, n := range base.InKeyOrder(names) {
+			last.Names = append(last.Names, chunks.Named{Producer: i == 1, Name: name, Value: n.value})
+		}
+	}
+	for _, g := range s.Segments {
+		b.messages += g.Next - g.First
+		b.bytes += g.Bytes
+	}
+	b.list = append(b.list, BackloggedStream{s.First(), last})
 }

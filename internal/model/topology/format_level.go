@@ -65,6 +65,7 @@ import (
 //	    AppendDeleteSharedQueue
 //	    ops that depend on the holder of an MQTT session (holder.go)
 //	    the ops from queue.ClaimProducer through queue.WallClock, and their section in a checkpoint
+//	    the flags Follow and Complete of gateway.CopyRequest
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -84,6 +85,10 @@ const ReadLeaseLevel = 4
 
 // AMQP10Level is the format level from which clients may speak AMQP 1.0.
 const AMQP10Level = 4
+
+// LatecomersLevel is the format level from which a backup takes in the messages that arrive while it
+// captures the groups.
+const LatecomersLevel = 5
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -25,10 +25,15 @@ import (
 // these queues, so a backup does not count them among the queues that it leaves out.
 const replyQueues = "amq.rabbitmq.reply-to."
 
-// A backup captures the groups again if a queue has switched groups meanwhile.
+// A backup captures the groups again if a queue has switched groups meanwhile, or a capture is incomplete.
 const captureAttempts, capturePause = 10, 300 * time.Millisecond
 
 var errSwitched = fmt.Errorf("%w: queues keep moving to other groups: try again when they have arrived", apitypes.ErrRefused)
+
+var errIncomplete = fmt.Errorf("%w: the queues changed too fast while the backup began: try again", apitypes.ErrRefused)
+
+// isPassing reports whether another capture may succeed.
+func isPassing(err error) bool { return errors.Is(err, errSwitched) || errors.Is(err, errIncomplete) }
 
 // Backup writes a backup of the selection to w while the cluster keeps running. If an error occurs
 // after writing has begun, Backup also writes the error to w, which marks the backup as invalid.
@@ -36,7 +41,7 @@ var errSwitched = fmt.Errorf("%w: queues keep moving to other groups: try again 
 // Errors: apitypes.ErrNotFound, apitypes.ErrRefused, errors from w, and errors for unreachable brokers.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
 	backlogs, err := s.captureAll(ctx, selected)
-	for attempt := 1; errors.Is(err, errSwitched) && attempt < captureAttempts && base.Sleep(ctx, capturePause) == nil; attempt++ {
+	for attempt := 1; isPassing(err) && attempt < captureAttempts && base.Sleep(ctx, capturePause) == nil; attempt++ {
 		backlogs, err = s.captureAll(ctx, selected)
 	}
 	defer closeAll(backlogs)
@@ -118,7 +123,11 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 	if err != nil {
 		return nil, err
 	}
-	backlogs, err := s.captureInOrder(ctx, groups, selected, queues)
+	request := gateway.CopyRequest{Selected: selected, Follow: s.Metadata.FormatLevel() >= topology.LatecomersLevel}
+	backlogs, err := s.captureInOrder(ctx, groups, request, queues)
+	if err == nil && request.Follow {
+		err = completeAll(ctx, backlogs)
+	}
 	if err == nil {
 		err = s.catchUp(ctx)
 	}
@@ -136,6 +145,22 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 	return backlogs, nil
 }
 
+// completeAll adds the messages that have arrived since each group's capture. A dead letter, a moved
+// message or a client's copy is stored before its original is acked. So if one capture came too late
+// for the original, the other group had the copy before this call.
+func completeAll(ctx context.Context, backlogs []bodies.Backlog) error {
+	errs := make([]error, len(backlogs))
+	var completing sync.WaitGroup
+	for i, b := range backlogs {
+		completing.Go(func() { errs[i] = b.Complete(ctx) })
+	}
+	completing.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("%w: %w", errIncomplete, err)
+	}
+	return nil
+}
+
 func closeAll(backlogs []bodies.Backlog) {
 	for _, b := range backlogs {
 		b.Close()
@@ -147,7 +172,7 @@ func closeAll(backlogs []bodies.Backlog) {
 // queues move in a circle, no order of whole groups does that. Each remaining group is then captured
 // in two parts: first the queues that leave it, and then the rest.
 func (s *Store) captureInOrder(
-	ctx context.Context, groups []entry.GroupID, selected topology.Selection, queues []*topology.Queue,
+	ctx context.Context, groups []entry.GroupID, request gateway.CopyRequest, queues []*topology.Queue,
 ) (backlogs []bodies.Backlog, err error) {
 	left := make(map[entry.GroupID][]entry.GroupID) // for each group, the groups from which queues are moving into it
 	leaving := make(map[entry.GroupID][]entry.QueueID)
@@ -164,7 +189,7 @@ func (s *Store) captureInOrder(
 		if len(now) == 0 {
 			break
 		}
-		backlogs, err = s.capture(ctx, backlogs, now, selected, nil, false)
+		backlogs, err = s.capture(ctx, backlogs, now, request, nil, false)
 		groups = later
 	}
 	if len(groups) > 0 && err == nil && s.Metadata.FormatLevel() < 4 {
@@ -172,7 +197,7 @@ func (s *Store) captureInOrder(
 	}
 	for _, onlyLeaving := range []bool{true, false} {
 		if err == nil {
-			backlogs, err = s.capture(ctx, backlogs, groups, selected, leaving, onlyLeaving)
+			backlogs, err = s.capture(ctx, backlogs, groups, request, leaving, onlyLeaving)
 		}
 	}
 	return backlogs, err
@@ -181,14 +206,15 @@ func (s *Store) captureInOrder(
 // capture captures one part of each group concurrently, and appends the backlogs to dst. On an error it
 // still appends the backlogs that were captured.
 func (s *Store) capture(
-	ctx context.Context, dst []bodies.Backlog, groups []entry.GroupID, selected topology.Selection,
+	ctx context.Context, dst []bodies.Backlog, groups []entry.GroupID, request gateway.CopyRequest,
 	leaving map[entry.GroupID][]entry.QueueID, onlyLeaving bool,
 ) ([]bodies.Backlog, error) {
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
 	var capturing sync.WaitGroup
 	for i, id := range groups {
-		part := gateway.BacklogPart{Leaving: slices.Sorted(slices.Values(leaving[id])), OnlyLeaving: onlyLeaving}
-		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, selected, part) })
+		r := request
+		r.Part = gateway.BacklogPart{Leaving: slices.Sorted(slices.Values(leaving[id])), OnlyLeaving: onlyLeaving}
+		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, r) })
 	}
 	capturing.Wait()
 	return append(dst, slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil })...), errors.Join(errs...)

@@ -1,7 +1,8 @@
 // Package backups makes backups of the running cluster, and restores them. Package internal/model/backupfile
 // defines their format.
 //
-//	backup   1. capture all queue groups, each at one committed index (bodies.Source.Backlog)
+//	backup   1. capture all queue groups, each at one committed index (bodies.Source.Backlog), and then
+//	            add the messages that have arrived meanwhile (bodies.Backlog.Complete)
 //	         2. then capture the topology, so that it has a record of every captured queue
 //	         3. write the topology, MQTT's state, the streams, and the groups' messages one after the other
 //	restore  1. read the topology, and compare it with the current one to make a plan

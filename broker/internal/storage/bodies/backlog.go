@@ -13,14 +13,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Backlog iterates over a group's messages at one committed index, for a backup. It is not safe for
+// Backlog iterates over a group's messages, for a backup. It is not safe for
 // concurrent use.
 type Backlog interface {
+	// Complete adds the messages that the group has committed since the backlog was opened.
+	Complete(context.Context) error
 	Size() gateway.BacklogSize
 	// Next returns the next messages in package backupfile's encoding, or io.EOF at the end. The bytes
 	// are valid until the next call. The parts of streams come first: see backupfile.IsStreamPart.
@@ -38,30 +39,42 @@ const (
 // Backlog returns the current messages of a group's selected queues, including all messages that
 // were confirmed before the call. It reads the local copy of the group if that copy has caught up.
 // If not, it reads another broker's copy. The group keeps running meanwhile.
-func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection, part gateway.BacklogPart) (Backlog, error) {
+//
+// The request selects the queues. If it has Follow set, the caller must call Complete before it reads.
+func (s *Source) Backlog(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (_ Backlog, err error) {
+	if r.Index, err = s.commitBarrier(ctx, id); err != nil {
+		return nil, err
+	}
+	b, err := s.captureHere(ctx, id, r)
+	if err == nil {
+		return b, nil
+	}
+	if errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil {
+		return nil, err
+	}
+	return s.captureElsewhere(ctx, id, r)
+}
+
+// commitBarrier commits an empty entry, and returns its index. A copy that has applied this entry also
+// has all earlier commits.
+func (s *Source) commitBarrier(ctx context.Context, id entry.GroupID) (index uint64, err error) {
 	w := s.Gateways.Get(id)
 	if w == nil {
-		return nil, fmt.Errorf("no gateway to group %d", id)
+		return 0, fmt.Errorf("no gateway to group %d", id)
 	}
-	// Commit an empty entry. A copy that has applied this entry also has all earlier commits.
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	o, err := w.SubmitAndWait(waiting, raftgroup.TakeOps())
 	if err != nil {
-		return nil, fmt.Errorf("group %d has no leader that a majority follows: %w", id, err)
+		return 0, fmt.Errorf("group %d has no leader that a majority follows: %w", id, err)
 	}
-	r := gateway.CopyRequest{Index: o.Index, Selected: selected, Part: part}
-	b, err := s.captureHere(ctx, id, r)
-	if err == nil || errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil {
-		return b, err
-	}
-	return s.captureElsewhere(ctx, id, r)
+	return o.Index, nil
 }
 
 // ErrNoCopy is returned when this broker has no copy of a group and can't ask another broker.
 var ErrNoCopy = errors.New("no copy on this broker")
 
-func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
+func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (*localBacklog, error) {
 	g := s.Groups.Get(id)
 	if g == nil {
 		return nil, fmt.Errorf("group %d: %w", id, ErrNoCopy)
@@ -73,8 +86,14 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 	if err != nil {
 		return nil, err
 	}
-	b := &localBacklog{Capture: c, id: id, source: s, taken: time.Now(), files: g.Streams(), streams: c.Streams()}
-	b.more = c.Next(&b.next)
+	b := &localBacklog{Capture: c, id: id, group: g, source: s, files: g.Streams()}
+	if r.Follow {
+		return b, nil
+	}
+	if err := b.completeAt(ctx, r.Index); err != nil {
+		b.Close()
+		return nil, err
+	}
 	return b, nil
 }
 
@@ -82,6 +101,7 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 type localBacklog struct {
 	*queuegroup.Capture
 	source  *Source
+	group   *queuegroup.Group
 	id      entry.GroupID
 	taken   time.Time        // at or just after the moment from which the capture measures delays
 	next    queue.Backlogged // the next message; valid only if b.more is true
@@ -96,6 +116,29 @@ type localBacklog struct {
 	streams []queue.BackloggedStream // those that are left; First advances
 	run     chunks.Run               // the last chunks that were read
 	newest  int64                    // the latest time of the chunks of the first stream so far
+}
+
+// Complete implements Backlog.
+func (b *localBacklog) Complete(ctx context.Context) error {
+	index, err := b.source.commitBarrier(ctx, b.id)
+	if err != nil {
+		return err
+	}
+	return b.completeAt(ctx, index)
+}
+
+// completeAt completes the capture once this copy has applied the given entry.
+func (b *localBacklog) completeAt(ctx context.Context, index uint64) error {
+	if err := b.group.AwaitApplied(index); err != nil {
+		return err
+	}
+	if err := b.Capture.Complete(ctx); err != nil {
+		return fmt.Errorf("group %d: %w", b.id, err)
+	}
+	b.taken = time.Now()
+	b.streams = b.Streams()
+	b.more = b.Capture.Next(&b.next)
+	return nil
 }
 
 // Size implements Backlog.

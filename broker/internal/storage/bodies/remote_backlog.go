@@ -60,6 +60,22 @@ type remoteBacklog struct {
 
 func (b *remoteBacklog) Size() gateway.BacklogSize { return b.size }
 
+// Complete implements Backlog.
+func (b *remoteBacklog) Complete(ctx context.Context) error {
+	index, err := b.source.commitBarrier(ctx, b.group)
+	if err != nil {
+		return err
+	}
+	a, err := b.ask(gateway.CopyRequest{Complete: true, Index: index})
+	if err == nil {
+		b.size, err = a.last.BacklogSize()
+	}
+	if err != nil {
+		return fmt.Errorf("group %d, read from %s: %w", b.group, b.from, err)
+	}
+	return nil
+}
+
 // Next implements Backlog.
 func (b *remoteBacklog) Next() ([]byte, error) {
 	a, err := b.ask(gateway.CopyRequest{})
@@ -102,8 +118,8 @@ type servedKey struct {
 
 // served is a local backlog that another broker is reading.
 type served struct {
-	mu      sync.Mutex // held while a request is answered
-	backlog Backlog    // nil once the backlog is closed
+	mu      sync.Mutex    // held while a request is answered
+	backlog *localBacklog // nil once the backlog is closed
 	idle    *time.Timer
 }
 
@@ -139,6 +155,18 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 		s.mu.Unlock()
 		return s.sendPiece(key.to, gateway.NewBacklogSize(m, b.Size()))
 	}
+	if r.Complete {
+		var size gateway.BacklogSize
+		err := s.useServed(key, func(b *localBacklog) error {
+			err := b.completeAt(s.Context, r.Index)
+			size = b.Size()
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return s.sendPiece(key.to, gateway.NewBacklogSize(m, size))
+	}
 	whole, err := s.readServed(key)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -152,18 +180,27 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 }
 
 // readServed returns a backlog's next messages, or io.EOF.
-func (s *Source) readServed(key servedKey) ([]byte, error) {
+func (s *Source) readServed(key servedKey) (piece []byte, err error) {
+	err = s.useServed(key, func(b *localBacklog) error {
+		encoded, err := b.Next()
+		piece = slices.Clone(encoded) // Copy, since the next request may reuse the buffer during the send.
+		return err
+	})
+	return piece, err
+}
+
+// useServed calls f with an open backlog, which nothing else uses meanwhile.
+func (s *Source) useServed(key servedKey, f func(*localBacklog) error) error {
 	one := s.touchServed(key)
 	if one == nil {
-		return nil, errBacklogClosed
+		return errBacklogClosed
 	}
 	one.mu.Lock()
 	defer one.mu.Unlock()
 	if one.backlog == nil {
-		return nil, errBacklogClosed
+		return errBacklogClosed
 	}
-	encoded, err := one.backlog.Next()
-	return slices.Clone(encoded), err // Copy, since the next request may reuse the buffer during the send.
+	return f(one.backlog)
 }
 
 // touchServed resets a backlog's idle timer. It returns nil if the backlog is closed.

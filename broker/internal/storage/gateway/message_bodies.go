@@ -38,6 +38,10 @@ type CopyRequest struct {
 	Seq, Index uint64
 	Selected   topology.Selection
 	Part       BacklogPart
+	// With Follow in request 1, the backlog also takes in new messages, until a request with Complete
+	// names the index that it must reach. The answer to that request has the final size. Brokers
+	// understand both flags from format level 5 on.
+	Follow, Complete bool
 	// A request with Close or KeepAlive gets no answer.
 	Close, KeepAlive bool
 }
@@ -59,7 +63,7 @@ func (p BacklogPart) Has(q entry.QueueID) bool {
 func NewCopy(g entry.GroupID, call uint64, r CopyRequest) *Message {
 	return &Message{
 		Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue),
-		numbers: convert[uint64](r.Part.Leaving), n: flagBits(r.Close, r.KeepAlive, r.Part.OnlyLeaving),
+		numbers: convert[uint64](r.Part.Leaving), n: flagBits(r.Close, r.KeepAlive, r.Part.OnlyLeaving, r.Follow, r.Complete),
 	}
 }
 
@@ -68,6 +72,7 @@ func (m *Message) CopyRequest() CopyRequest {
 	return CopyRequest{
 		Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)},
 		Part: BacklogPart{m.Queues(), m.flag(2)}, Close: m.flag(0), KeepAlive: m.flag(1),
+		Follow: m.flag(3), Complete: m.flag(4),
 	}
 }
 

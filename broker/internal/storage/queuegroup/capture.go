@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -29,7 +30,7 @@ func (h *holds) postpone(index uint64) bool {
 
 // hold is the set of log entries that are kept for a capture (see Capture), even after their
 // messages are consumed. Keeping these entries makes the capture a consistent snapshot. A capture
-// needs no more space than the entries that were live when it began. Entries are released as the
+// needs no more space than the entries that were live when it began, or came before Complete. Entries are released as the
 // capture's reader advances.
 type hold struct {
 	mu sync.Mutex
@@ -43,14 +44,23 @@ type hold struct {
 // holdChunk is how many indexes are released together.
 const holdChunk = 1024
 
-func (h *hold) begin(owner *Capture, to uint64) bool {
+func (h *hold) begin(owner *Capture) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owner != nil {
 		return false
 	}
-	h.owner, h.from, h.to, h.released = owner, 0, to, make(map[uint64][]uint64)
+	h.owner, h.from, h.to, h.released = owner, 0, math.MaxUint64, make(map[uint64][]uint64)
 	return true
+}
+
+// limit says that the capture needs no entry after the given index.
+func (h *hold) limit(owner *Capture, to uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.owner == owner {
+		h.to = to
+	}
 }
 
 // releasable filters indexes in place, and returns the ones that may be released now.
@@ -119,12 +129,13 @@ func (h *hold) end(owner *Capture) (released []uint64) {
 	return released
 }
 
-// Capture is a snapshot of a group's messages at one index, with their bodies. It belongs to one
-// goroutine, which must close it.
+// Capture is a snapshot of a group's messages at one index, with their bodies. It also takes in the
+// messages that arrive until Complete is called. It belongs to one goroutine, which must close it.
 type Capture struct {
 	*queue.Backlog
 	group      *Group
 	hold       *hold
+	latecomers queue.Latecomers // The group's loop owns this field until Complete.
 	buffer     []byte
 	partBuffer []byte
 }
@@ -138,11 +149,13 @@ func (g *Group) Capture(ctx context.Context, part gateway.BacklogPart, keep func
 	if part.OnlyLeaving {
 		c.hold = &g.holds.leaving
 	}
+	c.latecomers.Keep = func(id entry.QueueID, s *queue.Settings) bool { return part.Has(id) && (keep == nil || keep(s)) }
 	var now int64
 	state, err := raftgroup.Ask(ctx, g.loop, func() *queue.Snapshot {
-		if ctx.Err() != nil || !c.hold.begin(c, g.state.Applied()) {
+		if ctx.Err() != nil || !c.hold.begin(c) {
 			return nil
 		}
+		g.followers = append(g.followers, c)
 		now = g.time()
 		return g.state.Snapshot()
 	})
@@ -181,7 +194,10 @@ func (c *Capture) ReadPart(ref entry.Ref) (part []byte, err error) {
 }
 
 // Close releases the held entries. Idempotent.
-func (c *Capture) Close() { c.release(c.hold.end(c)) }
+func (c *Capture) Close() {
+	c.group.loop.CallReadOnly(func() { c.group.unfollow(c) })
+	c.release(c.hold.end(c))
+}
 
 func (c *Capture) release(indexes []uint64) {
 	if indexes = c.group.holds.releasable(indexes); len(indexes) > 0 { // The other part may need the same entries.

@@ -17,7 +17,9 @@ func (u *leaderUnderTest) capture(part gateway.BacklogPart) (c *Capture, err err
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c, err = u.Capture(u.t.Context(), part, nil)
+		if c, err = u.Capture(u.t.Context(), part, nil); err == nil {
+			err = c.Complete(u.t.Context())
+		}
 	}()
 	for {
 		select {

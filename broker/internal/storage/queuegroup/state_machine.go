@@ -53,12 +53,13 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.config.Checkpoints.EntryApplied(term, index, len(payload))
 	}
 	fx := &g.effects
-	fx.Reset()
+	fx.ListPut = len(g.followers) > 0
 	if err := g.state.Apply(index, payload, fx); err != nil {
 		return err
 	}
 	g.setClock(index, payload)
 	g.applyToStreams(fx)
+	g.followEntry(fx)
 	if fx.Enqueued {
 		g.config.Counters.Enqueues.Add(1)
 	}
@@ -216,7 +217,9 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 		return nil, fmt.Errorf("checkpoint of group %d at %v: %w", g.config.ID, at, err)
 	}
 	return func() {
-		if g.state = state; g.config.Streams != nil {
+		g.dropFollowers()
+		g.state = state
+		if g.config.Streams != nil {
 			g.config.Streams.Reset(state.Streams())
 		}
 	}, nil

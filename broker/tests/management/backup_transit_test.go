@@ -1,0 +1,56 @@
+package management
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+// Consumers reject every message, so the messages circle between two queues as dead letters. Each
+// group has only one copy, so the backup reads one of them from the other broker.
+func TestABackupHasTheMessagesThatPassBetweenGroups(t *testing.T) {
+	t.Parallel()
+	const messages, backups = 100, 30
+	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Groups, c.Copies = 2, 1 })
+	b := c.Brokers["b1"]
+	bt.AwaitFormed(t, b)
+	client := bt.NewClient(t, b)
+	for _, pair := range [][2]string{{"there", "back"}, {"back", "there"}} {
+		client.Declare(pair[0], amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": pair[1]})
+	}
+	if group := bt.GroupOf(t, b, "there"); group == bt.GroupOf(t, b, "back") {
+		c.Post("b1", "move", map[string]any{"vhost": "/", "queue": "back", "group": 3 - group}, 200)
+	}
+	client.PublishRange("there", 0, messages)
+
+	var rejecting sync.WaitGroup
+	defer rejecting.Wait()
+	for _, queue := range []string{"there", "back"} {
+		channel := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
+		defer channel.Close()
+		bt.Must(t, channel.Qos(10, 0, false))
+		deliveries := bt.ValueOf[<-chan amqp091.Delivery](t)(channel.Consume(queue, "", false, false, false, false, nil))
+		rejecting.Go(func() {
+			for d := range deliveries {
+				if err := d.Reject(false); err != nil && !errors.Is(err, amqp091.ErrClosed) {
+					t.Error(err)
+				}
+			}
+		})
+	}
+
+	for range backups {
+		queues := numbersIn(t, bt.BackupOf(t, b, ""))
+		saved := slices.Concat(queues["there"], queues["back"])
+		slices.Sort(saved)
+		if different := len(slices.Compact(saved)); different != messages {
+			t.Fatalf("the backup has %d different messages, want all %d", different, messages)
+		}
+	}
+}

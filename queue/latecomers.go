@@ -1,0 +1,98 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Latecomers collects the messages that arrive after a snapshot. With them, the snapshot's backlog has
+// every message that was in its queues at any moment of that time. A backup needs this to find a
+// message that passes from one group to another between their snapshots.
+type Latecomers struct {
+	// Keep selects the queues.
+	Keep     func(entry.QueueID, *Settings) bool
+	messages []Backlogged
+	streams  backloggedStreams
+}
+
+// Add collects the messages that the last entry has enqueued. REQUIRES: fx belongs to that entry,
+// and has ListPut set.
+func (l *Latecomers) Add(m *Machine, fx *Effects) {
+	for _, put := range fx.Put {
+		q := m.find(put.Queue)
+		if q == nil || !l.Keep(q.id, &q.settings) {
+			continue
+		}
+		if message, there := m.describePut(q, put.Message); there { // The same entry may have purged it.
+			l.messages = append(l.messages, message)
+		}
+	}
+}
+
+// Len returns the number of collected messages.
+func (l *Latecomers) Len() int { return len(l.messages) }
+
+// End notes the present state of the streams. A stream keeps its messages, so Add leaves them out.
+func (l *Latecomers) End(m *Machine) {
+	for _, id := range m.Queues() {
+		if q := m.find(id); q.stream != nil && l.Keep(id, &q.settings) {
+			l.streams.add(id, q.stream)
+		}
+	}
+}
+
+// Include adds the latecomers, which Next returns after the snapshot's messages.
+// REQUIRES: Latecomers.End has been called.
+func (b *Backlog) Include(l *Latecomers) {
+	b.latecomers = l.messages
+	b.streams = l.streams
+	for _, message := range l.messages {
+		b.messages++
+		b.bytes += uint64(message.Ref.Size)
+		if message.Delayed {
+			b.delayed++
+		}
+	}
+}
+
+func (b *Backlog) nextLatecomer(m *Backlogged) bool {
+	if len(b.latecomers) == 0 {
+		return false
+	}
+	*m = b.latecomers[0]
+	b.latecomers = b.latecomers[1:]
+	return true
+}
+
+// describePut describes a message that the last entry has enqueued.
+func (m *Machine) describePut(q *queueState, id entry.MessageID) (described Backlogged, there bool) {
+	if id >= FirstDelayed {
+		return m.describePutDelayed(q, id)
+	}
+	message, there := m.Message(q.id, id)
+	described = Backlogged{Queue: q.id, Ref: message.Ref}
+	if message.Deliveries == droppedCount {
+		described.Dropped = true
+	} else {
+		described.Deliveries = message.Deliveries
+		described.Redelivered = message.Deliveries > 0
+	}
+	if at, expires := m.Expiry(q.id, id); expires {
+		described.Expires = true
+		described.Left = time.Duration(max(at, m.now) - m.now)
+	}
+	return described, there
+}
+
+func (m *Machine) describePutDelayed(q *queueState, id entry.MessageID) (described Backlogged, there bool) {
+	m.EachDelayed(q.id, id, func(d DelayedMessage) bool {
+		there = d.ID == id
+		described = Backlogged{
+			Queue: q.id, Ref: d.Ref, Expires: d.Expires, Left: d.Lifetime,
+			Delayed: true, DueIn: time.Duration(d.Due - m.now),
+		}
+		return false
+	})
+	return described, there
+}
