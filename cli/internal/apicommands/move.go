@@ -34,7 +34,7 @@ Examples:
 			Action: placeGroup,
 		}, {
 			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
-			Description: `The cluster spreads queues over its groups by itself. Use this command to separate a
+			Description: `A queue stays in its group until you move it or add groups. Use this to separate a
 busy queue from others. Publishers pause briefly. The messages then move to the new
 group while clients keep working. All brokers must be running. mirrormq queue list
 shows each queue's group, and mirrormq status shows how many queues are moving.

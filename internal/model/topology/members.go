@@ -21,6 +21,9 @@ type Members struct {
 	Brokers []Member `json:"brokers"`
 	// Groups is indexed by entry.GroupID. The first element is the group that stores the topology.
 	Groups []Placement `json:"groups"`
+	// Spreading is set from the time that an operator adds groups until the queues are spread over all
+	// groups. Release 0.4.0 ignores the field.
+	Spreading bool `json:"spreading,omitempty"`
 }
 
 // Member is a current or former broker of the cluster.

@@ -11,9 +11,6 @@ import (
 // count by more than localAdvantage.
 const localAdvantage = 4
 
-// MostUneven is the largest difference between the groups' queue counts that localAdvantage can cause.
-const MostUneven = localAdvantage + 1
-
 // ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its
 // leader, such as "client-local", and may be nil. Ties go to the lowest group id. Only groups that
 // have had a leader are considered; if no group has had a leader, all groups are considered. The two

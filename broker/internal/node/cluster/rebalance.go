@@ -18,6 +18,7 @@ func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *t
 		return nil
 	}
 	next := m.NextVersion()
+	next.Spreading = true
 	for len(next.Groups) <= groups {
 		next.Groups = append(next.Groups, newGroup(next, up))
 	}

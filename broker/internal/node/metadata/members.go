@@ -79,9 +79,6 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 // noteMembers calls OnMembers if the members have changed. REQUIRES: mu held.
 func (r *replica) noteMembers() {
 	if m := r.mu.state.Members(); m != r.members {
-		if r.members != nil && m != nil && len(m.Groups) > len(r.members.Groups) {
-			r.store.evenly.Store(true)
-		}
 		r.members, r.aligned = m, time.Time{} // Let alignMembers run at once: another rebalancing step may follow.
 		r.store.Observer.OnMembers(m)
 	}

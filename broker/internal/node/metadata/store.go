@@ -71,9 +71,6 @@ type Store struct {
 	// client waits for them any more.
 	abandoned atomic.Int64
 	removals  removals
-	// Store.evenly is true from the time that groups are added until all groups have the same number
-	// of queues.
-	evenly atomic.Bool
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating     chan struct{}
 	devicesWatcher atomic.Pointer[DevicesWatcher]
