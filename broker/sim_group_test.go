@@ -70,6 +70,8 @@ func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []b
 		for b.NextOp(&op) {
 			if g.model.instead != nil {
 				g.model.instead(&op, payload)
+			} else if g.model.isReplaced(g.id, &op) {
+				break
 			} else {
 				g.model.op(p, g, &op, payload)
 			}

@@ -65,6 +65,8 @@ type simQueue struct {
 	departed, awaitsDelayed bool
 	hadDelayed              bool     // a delayed message has become due
 	moved                   *simMove // set if the queue came from another group
+	epoch                   uint64   // of the latest hold that the group knows of
+	sealed                  bool
 }
 
 // simMessage is one message in one queue.
@@ -179,8 +181,10 @@ func (m *simModel) op(p *simProcess, g *simModelGroup, op *queue.Op, payload []b
 		m.adopt(p, at, op)
 	case queue.Abandon:
 		m.abandon(at, op.Number)
+	case queue.Seal, queue.Unseal, queue.TakeOver, queue.Vacate:
+		m.handOver(p, at, op)
 	case queue.Enqueue, queue.EnqueueExpiring:
-		if m.repeated(op) {
+		if m.comesLate(g.id, op) || m.repeated(op) {
 			return
 		}
 		content, err := entry.ParseContent(payload[op.Offset : op.Offset+op.Size])

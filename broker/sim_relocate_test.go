@@ -142,13 +142,55 @@ func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 
 func (m *simModel) abandon(at simPlace, number uint64) {
 	q := m.queues[at]
-	if q == nil || q.moved == nil && number != 0 || q.moved != nil && q.moved.number != number {
+	if q == nil || q.epoch != 0 || q.moved == nil && number != 0 || q.moved != nil && q.moved.number != number {
 		return
 	}
 	if q.live+len(q.delayed) > 0 {
 		m.s.fatalf("queue %d is dropped by group %d while the queue has %d messages, want none", at.queue, at.group, q.live+len(q.delayed))
 	}
 	delete(m.queues, at)
+}
+
+// handOver applies a step that names the epoch of a hold.
+func (m *simModel) handOver(p *simProcess, at simPlace, op *queue.Op) {
+	q := m.queues[at]
+	isEmpty := q == nil || q.live+len(q.delayed) == 0
+	isLater := q == nil || op.Number > q.epoch
+	switch op.Kind {
+	case queue.Seal, queue.Unseal:
+		if q != nil && isLater {
+			q.epoch, q.sealed = op.Number, op.Kind == queue.Seal
+		}
+	case queue.Vacate:
+		if isEmpty && (isLater || op.Number == q.epoch) {
+			delete(m.queues, at)
+		}
+	case queue.TakeOver:
+		if !isEmpty || !isLater {
+			return
+		}
+		delete(m.queues, at)
+		m.adopt(p, at, op)
+		if q = m.queues[at]; q != nil {
+			q.epoch = op.Number
+		}
+	}
+}
+
+// isReplaced reports whether an op ends its submission, because the op belongs to a replaced hold.
+func (m *simModel) isReplaced(g entry.GroupID, op *queue.Op) bool {
+	q := m.queues[simPlace{op.Queue, g}]
+	return op.Kind == queue.InEpoch && (q == nil || q.epoch != op.Number)
+}
+
+// comesLate reports whether a sealed queue refuses a producer's publish.
+func (m *simModel) comesLate(g entry.GroupID, op *queue.Op) bool {
+	for i := range op.Queues() {
+		if q := m.queues[simPlace{op.QueueAt(i), g}]; q != nil && q.sealed && op.Sequence > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // carry transfers a message from its queue's former group.

@@ -53,7 +53,7 @@ func (m *simModel) noteReturns(g *simModelGroup, op *queue.Op) {
 		r.enabled, r.returns = make(map[simPlace]bool), make(map[*simMessage]*simReturns)
 	}
 	switch op.Kind {
-	case queue.Create, queue.Adopt, queue.Configure:
+	case queue.Create, queue.Adopt, queue.TakeOver, queue.Configure:
 		settings, _ := op.Settings()
 		r.enabled[at] = settings.Retry.Enabled()
 	case queue.Requeue, queue.Return:

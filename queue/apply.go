@@ -30,6 +30,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	before := m.now
 	m.now = max(m.now, b.Now)
 	m.sweepStreams(before)
+	m.sweepFormerProducers(before)
 	m.producers.forgetIdle(m.now)
 	for b.NextSubmission() {
 		r := Result{Session: b.Session, Seq: b.Seq}
@@ -112,6 +113,11 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return m.create(ordinal, q, op, fx)
 	case Adopt:
 		return m.adopt(ordinal, q, op, fx)
+	case TakeOver:
+		return m.takeOver(ordinal, q, op, fx)
+	case InEpoch:
+		m.checkEpoch(ordinal, op, fx)
+		return nil
 	case Append, StoreOffset, RestoreStream, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn:
 		m.applyToStream(ordinal, q, op, fx)
 		return nil
@@ -161,8 +167,6 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		}
 	case Die:
 		m.die(q, op)
-	case Depart:
-		m.depart(q, op, fx)
 	case Remember:
 		m.applyRemember(q, op)
 		m.touch(q, fx)
@@ -171,20 +175,8 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.touch(q, fx)
 	case Configure:
 		return m.configure(q, op, fx)
-	case Arrived:
-		if q.arriving() {
-			q.arrival.complete = true
-			fx.Arrived = append(fx.Arrived, q.id)
-			m.touch(q, fx)
-		}
-	case Carried:
-		m.applyCarried(q, op, fx)
-	case DelayedArrived:
-		m.applyDelayedArrived(q, fx)
-	case Abandon:
-		if q.number() == op.Number {
-			m.removeQueue(q, fx)
-		}
+	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Vacate:
+		m.applyRelocationStep(q, op, fx)
 	case ReportUnacked:
 		q.unacked, q.capacity = q.unacked.plus(op.Messages, op.Bytes), op.Capacity
 		fx.Unacked = append(fx.Unacked, UnackedChange{q.id, op.Messages, op.Bytes})
@@ -204,6 +196,9 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Sequence > 0 && (!m.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
+	if m.refuseIfSealed(ordinal, op, fx) {
+		return
+	}
 	before := m.puts
 	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
 	// retry, such a publish is enqueued in all of its queues or in none.
@@ -216,7 +211,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			if missing++; missing == op.Queues() {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 			}
-		case q.hasTracked(op):
+		case q.hasTracked(op) || m.hasPublish(q, op):
 			fx.Duplicates++
 		case q.deduplicates(op) && m.isDuplicate(q, op):
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
@@ -234,7 +229,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		}
 	}
 	if refused {
-		m.refuse(ordinal, op, fx)
+		m.refuse(ordinal, op, Full, fx)
 	} else if op.Sequence > 0 && m.puts > before {
 		m.producers.remember(op, m.now)
 	}

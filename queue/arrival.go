@@ -15,7 +15,8 @@ import (
 
 // A queue is relocated to this group from another group (its "former group") in these steps:
 //
-//  1. The op Adopt creates the queue with all its state except the messages.
+//  1. The op Adopt creates the queue with all its state except the messages. From format level 5
+//     on, the op TakeOver does that: see handover.go.
 //  2. New messages get ids above the former group's last id. They are not delivered yet.
 //  3. The former group's ready messages arrive one by one (see Relocated). They keep their ids
 //     and are delivered at once.
@@ -32,6 +33,8 @@ type arrival struct {
 	number   uint64 // distinguishes the queue from an earlier queue with the same id
 	since    int64  // time of the batch that held the op Adopt
 	complete bool   // the op Arrived was applied
+	// hasEpoch is true if the op TakeOver brought the queue. The number is then the epoch of that hold.
+	hasEpoch bool
 	// awaitsDelayed is true until the op DelayedArrived, if the former group had delayed messages.
 	awaitsDelayed bool
 	// limits holds, for each priority level (by rank), the last message id in the former group.
@@ -45,14 +48,15 @@ type arrival struct {
 type formerProducer struct {
 	key    string
 	window dedupWindow
+	idle   int64 // nanoseconds from its last publish there to the op TakeOver; 0 after an op Adopt
 }
 
-// formerProducerMemory limits which producers are relocated with a queue: they must have published
+// formerProducerMemory limits which producers the op Adopt takes along: they must have published
 // within this time. The time is long enough, because a producer retries unconfirmed publishes as
 // soon as it reconnects.
 const formerProducerMemory = 10 * time.Minute
 
-// maxFormerProducers limits how many producers are relocated with a queue; the newest are chosen.
+// maxFormerProducers limits how many producers the op Adopt takes along; the newest are chosen.
 // Each producer takes up to 1 KiB.
 const maxFormerProducers = 100
 
@@ -94,7 +98,12 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	if q == nil {
 		return dst, false
 	}
-	a := &arrival{number: number, producers: m.recentProducers(q), awaitsDelayed: q.delayedTotals().messages > 0}
+	return q.appendAdoption(dst, Adopt, &arrival{number: number, producers: m.recentProducers(q)}), true
+}
+
+// appendAdoption completes an arrival with the queue's state, and appends it as an op Adopt or TakeOver.
+func (q *queueState) appendAdoption(dst []byte, kind Kind, a *arrival) []byte {
+	a.awaitsDelayed = q.delayedTotals().messages > 0
 	q.eachLevel(func(l *Level, _ uint64) { a.limits = append(a.limits, l.Last) })
 	var b bytes.Buffer
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
@@ -107,16 +116,16 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 		buf = letters.append(out, buf)
 	}
 	out.write(buf)
-	dst = appendOp(dst, Adopt, id)
+	dst = appendOp(dst, kind, q.id)
 	dst = varint.AppendBytes(dst, q.settings.append(nil))
-	return varint.AppendBytes(dst, b.Bytes()), true
+	return varint.AppendBytes(dst, b.Bytes())
 }
 
 // recentProducers returns the producers that may still retry a publish to q.
 func (m *Machine) recentProducers(q *queueState) (producers []formerProducer) {
 	for p := m.producers.newest; p != nil && len(producers) < maxFormerProducers && m.now-p.seen < int64(formerProducerMemory); p = p.prev {
 		if vhost, _, _ := splitProducer([]byte(p.key)); string(vhost) == q.settings.Vhost {
-			producers = append(producers, formerProducer{p.key, p.window})
+			producers = append(producers, formerProducer{key: p.key, window: p.window})
 		}
 	}
 	if q.arrival != nil && m.now-q.arrival.since < int64(formerProducerMemory) {
@@ -160,9 +169,40 @@ func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Ar
 
 // AppendAbandon appends the removal of a queue that was relocated to another group. The number must
 // match queueState.number. If the queue has meanwhile been relocated back to this group, it has a
-// different number and the op does nothing.
+// different number and the op does nothing. The op also spares a queue with an epoch: see AppendVacate.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
+}
+
+// applyRelocationStep applies a step of a relocation to its queue, which exists.
+func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
+	switch op.Kind {
+	case Seal, Unseal:
+		if op.Number > q.fence.epoch {
+			q.fence = fence{epoch: op.Number, sealed: op.Kind == Seal}
+			m.touch(q, fx)
+		}
+	case Depart:
+		m.depart(q, op, fx)
+	case Arrived:
+		if q.arriving() {
+			q.arrival.complete = true
+			fx.Arrived = append(fx.Arrived, q.id)
+			m.touch(q, fx)
+		}
+	case Carried:
+		m.applyCarried(q, op, fx)
+	case DelayedArrived:
+		m.applyDelayedArrived(q, fx)
+	case Abandon:
+		if q.number() == op.Number && q.fence.epoch == 0 {
+			m.removeQueue(q, fx)
+		}
+	case Vacate:
+		if q.fence.epoch <= op.Number && q.length() == 0 {
+			m.removeQueue(q, fx)
+		}
+	}
 }
 
 // adopt creates a queue that is relocated here from another group. It never replaces an existing queue,

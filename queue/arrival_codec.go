@@ -11,7 +11,7 @@ import (
 func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
-	b = varint.AppendFlags(b, a.complete, a.awaitsDelayed)
+	b = varint.AppendFlags(b, a.complete, a.awaitsDelayed, a.hasEpoch)
 	for rank, last := range a.limits {
 		b = binary.AppendUvarint(out.flush(b), uint64(last)-baseOf(rank))
 	}
@@ -25,6 +25,9 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	for i := range a.producers {
 		b = varint.AppendBytes(out.flush(b), a.producers[i].key)
 		b = a.producers[i].window.append(out, b)
+		if a.hasEpoch {
+			b = binary.AppendUvarint(out.flush(b), uint64(a.producers[i].idle))
+		}
 	}
 	return b
 }
@@ -33,7 +36,7 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 // exist.
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	a := &arrival{number: in.uint64(), since: in.time()}
-	in.next().Flags(&a.complete, &a.awaitsDelayed)
+	in.next().Flags(&a.complete, &a.awaitsDelayed, &a.hasEpoch)
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
 	if q.lower != nil {
 		most = 1 << (rankShift - 1)
@@ -45,6 +48,9 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	for range in.uvarint() {
 		p := formerProducer{key: string(in.take(in.atMost(3 * (2 + maxProducerName))))}
 		p.window.restore(in)
+		if a.hasEpoch {
+			p.idle = int64(in.atMost(uint64(producerMemory)))
+		}
 		if in.failed() || !validProducer(p.key) || len(a.producers) > 0 && p.key < a.producers[len(a.producers)-1].key {
 			in.fail("producer of a former group")
 			return a

@@ -14,7 +14,7 @@ const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
 	// doc.go describes the older ones.
-	checkpointVersion       = 10
+	checkpointVersion       = 11
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
@@ -55,6 +55,7 @@ type producerImage struct {
 	hasUser bool
 	seen    int64
 	window  dedupWindow
+	later   []epochWindow
 }
 
 // tableImage is a snapshot of a table of times, body sizes or dead-lettering records.
@@ -147,8 +148,10 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 // broker that can read all applied ops can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
-	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
+	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.later) > 0 }):
 		return checkpointVersion
+	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
+		return 10
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received[deadLetters].empty() }):
 		return 9
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.arrival != nil }):
@@ -249,7 +252,7 @@ func (ps *producers) snapshot() []producerImage {
 	ps.epoch++
 	images := make([]producerImage, 0, len(ps.byKey))
 	for p := ps.oldest; p != nil; p = p.next {
-		images = append(images, producerImage{p.key, p.hasUser, p.seen, p.window})
+		images = append(images, producerImage{p.key, p.hasUser, p.seen, p.window, p.later})
 	}
 	return images
 }
@@ -260,6 +263,9 @@ func (p *producerImage) append(out *blockWriter, b []byte, version byte) []byte 
 		b = append(b, 0)
 	}
 	b = binary.LittleEndian.AppendUint64(out.flush(b), uint64(p.seen))
+	if version > 10 {
+		return p.appendWindows(out, b)
+	}
 	return p.window.append(out, b)
 }
 

@@ -19,6 +19,7 @@ const (
 	sectionTracked
 	sectionStream
 	sectionStreamEpochs
+	sectionFence = 8
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -43,6 +44,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 		if epochs := q.stream.snapshotEpochs(); epochs != nil {
 			sections = append(sections, epochs)
 		}
+	}
+	if q.fence.epoch != 0 {
+		sections = append(sections, q.fence)
 	}
 	return sections
 }
@@ -80,6 +84,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.restoreStream(in, q)
 		case sectionStreamEpochs:
 			m.restoreStreamEpochs(in, q)
+		case sectionFence:
+			q.fence.restore(in)
 		default:
 			in.fail("tag of a section")
 		}

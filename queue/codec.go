@@ -109,6 +109,13 @@ const (
 	StoreInTurn   Kind = 48
 	// WallClock gives the entry's chunks the time of the leader's wall clock. See stream_time.go.
 	WallClock Kind = 49
+	// Seal, Unseal, TakeOver, InEpoch and Vacate are the steps of a relocation that name the epoch of its
+	// hold. See handover.go.
+	Seal     Kind = 53
+	Unseal   Kind = 54
+	TakeOver Kind = 55
+	InEpoch  Kind = 56
+	Vacate   Kind = 57
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -117,8 +124,9 @@ func (k Kind) String() string {
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
-		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock"}
-	if int(k) < len(names) {
+		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
+		Seal: "seal", "unseal", "take-over", "in-epoch", "vacate"}
+	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}
 	return "invalid"

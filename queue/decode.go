@@ -41,13 +41,14 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; StoreOffset, StoreInTurn, RestoreStream: an offset; ClaimProducer, AppendClaimed: the claim
+	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; the ops of handover.go: an epoch; StoreOffset, StoreInTurn, RestoreStream: an offset; ClaimProducer, AppendClaimed: the claim
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
+	epoch    uint64          // enqueues with a Sequence, once Machine.isNew has run: see Machine.epochOf
 	settled  uint64          // enqueues: see AppendDeadLetter and AppendTracked
-	settings []byte          // Create, Adopt, Configure
-	arrival  []byte          // Adopt
+	settings []byte          // Create, Adopt, TakeOver, Configure
+	arrival  []byte          // Adopt, TakeOver
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
 	// producer is the producer key of an enqueue that has a Sequence: see splitProducer. withoutUser
 	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
@@ -188,6 +189,9 @@ func (b *Batch) NextOp(op *Op) bool {
 	return !r.Failed()
 }
 
+// skipOps skips the rest of the current submission.
+func (b *Batch) skipOps() { b.ops.Take(uint64(b.ops.Len())) }
+
 // readOrigin reads an op that precedes an enqueue and says where the message comes from.
 func (o *Op) readOrigin(r *varint.Reader) {
 	switch o.Kind {
@@ -272,7 +276,7 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Ranges = b.readRanges()
 	case Create, Configure:
 		op.settings = r.Take(r.AtMost(maxSettings))
-	case Adopt:
+	case Adopt, TakeOver:
 		op.settings, op.arrival = r.Take(r.AtMost(maxSettings)), r.Bytes()
 		if len(op.arrival) >= 8 {
 			op.Number = binary.LittleEndian.Uint64(op.arrival)
@@ -280,7 +284,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	case Die:
 		op.Cause = Cause(r.AtMost(uint64(Rejected)))
 		op.Death, op.Ranges = Death{Stream: r.Uint64(), Sequence: readSequence(r)}, b.readRanges()
-	case Depart, Abandon:
+	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate:
 		op.Number = r.Uint64()
 	case Return:
 		op.Reason, op.Ranges = Reason(r.AtMost(uint64(Released))), b.readRanges()

@@ -45,6 +45,9 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			c.leaveList()
 			continue
 		}
+		if dq.state.fence.sealed && !dq.state.departed {
+			break
+		}
 		id, r, ok := d.nextUnexpired(dq)
 		if ok && dq.ordersByKey() {
 			c, id, r, ok = d.nextByKey(dq, c)

@@ -59,6 +59,8 @@
 //	a repeated dead letter is recognized            dead_letter.go, received.go
 //	a repeated publish follows a relocation         tracked.go: queueState.hasTracked
 //	a queue is relocated from another group         arrival.go, delay_transfer.go
+//	a late step of a relocation is refused          handover.go
+//	a producer's retry follows a relocation         producer_epochs.go
 //	a deleted queue is recreated after a crash      recreate.go
 //	a stream gets a chunk, or loses a segment       stream.go: Machine.seal, Machine.trim
 //
@@ -179,6 +181,11 @@
 //	BeginTurn            47 | queue(8) | name size(v) | name
 //	StoreInTurn          48 | queue(8) | name size(v) | name | offset(v) | epoch(v) | own turn(1)
 //	WallClock            49 | 0(8) | skew in ms(z)
+//	Seal                 53 | queue(8) | epoch(8)
+//	Unseal               54 | queue(8) | epoch(8)
+//	TakeOver             55 | the fields of Adopt; the arrival's number is the epoch
+//	InEpoch              56 | queue(8) | epoch(8)
+//	Vacate               57 | queue(8) | epoch(8)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -217,8 +224,8 @@
 //
 // # Tracked publishes
 //
-// The producers' records belong to the group, and a relocated queue takes only the newest ones along. That
-// is too little for MQTT, whose devices are many and may retry hours later. So the op Tracked makes each
+// The producers' records belong to the group, and below format level 5 a relocated queue takes only the newest
+// ones along. That is too little for MQTT, whose devices are many and may retry hours later. So the op Tracked makes each
 // target queue also record the publish, in the form that it uses for dead letters (see below). The queue
 // takes that whole record to its next group, and ignores a publish that it has received, even if it is full.
 //
@@ -352,12 +359,13 @@
 //
 // # Checkpoint
 //
-//	checkpoint = "MMQC" | version(1)=10 | applied index(v) | now(8) |
+//	checkpoint = "MMQC" | version(1)=11 | applied index(v) | now(8) |
 //	             sessions(v) | { session(8) | sequence(v) | seen(8) | refusals }… |
 //	             recipients(v) | session(8)… |
 //	             queues(v)   | queue… |
 //	             entry times(v) | { index - previous index(v) | batch's now(8) }… |
-//	             producers(v) | { producer | user size(v) | user | seen(8) | window }… | "END\n"
+//	             producers(v) | { producer | user size(v) | user | seen(8) | windows }… | "END\n"
+//	windows    = count(v) | { epoch(v) | window }…
 //	queue      = id(8) | settings size(v) | settings | arrived(1) | arrival (optional) | level… |
 //	             messages(v) | message… |
 //	             expirations(v) | { id - previous id(v) | when(8) }… |
@@ -367,12 +375,14 @@
 //	             { tag(1) | section }… | 0, tags ascending
 //	section 4  = keys(v) | { id - previous id(v) | hash of the message's key(8) }…
 //	section 5  = received, for tracked publishes
+//	section 8  = epoch(v) | sealed(1)
 //	received   = forgotten(8) | streams(v) |
 //	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
-//	arrival    = number(8) | since(8) | flags(1): 1 all have arrived, 2 delayed ones will come |
+//	arrival    = number(8) | since(8) | flags(1): 1 all have arrived, 2 delayed ones will come,
+//	             4 the number is an epoch |
 //	             for each rank: limit(v), minus rank << 54 |
 //	             former ids that have arrived: runs(v) | { first(v) | last - first(v) }… |
-//	             former producers(v) | { size(v) | producer and user | window }…
+//	             former producers(v) | { size(v) | producer and user | window | with flag 4: idle in ns(v) }…
 //	level      = last id(v) | high-water mark(v) | redelivery mark(v), one level for each rank,
 //	             all ids minus rank << 54
 //	refusals   = floor(v) | runs(v) | { sequence(v) | first op(v) | last - first(v) }…
@@ -386,12 +396,13 @@
 // with priorities, a message may be in an earlier entry than the previous message, so the difference
 // of their indexes is signed (z).
 //
-// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 9 are still in use:
+// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 10 are still in use:
 //
 //	6  has no field "user" in producers; written as long as no producer has a user
 //	7  has no arrivals; written as long as no queue has come from another group
 //	8  has no fields "departed", "deaths" and "received"; written as long as no queue uses them
 //	9  has no sections; written as long as no queue has one
+//	10 has one window in place of "windows"; written as long as no producer has a window with an epoch
 //
 // The checkpoint does not store how many messages refer to each entry. That number is recomputed from
 // the messages, so it can't disagree with them. The checkpoint has no checksum, because its file has

@@ -100,12 +100,13 @@ const (
 	NotEmpty        // Delete with IfEmpty, DeleteEmpty: the queue has messages
 	TooOld          // enqueue: the producer's sequence is too old to check for a duplicate
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
-	Relocating      // EndDelays: the delayed messages are on their way to another group
+	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
+	Replaced        // TakeOver, InEpoch: the queue belongs to another hold
 )
 
 // String returns the code's name.
 func (c Code) String() string {
-	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full"}
+	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full", "relocating", "replaced"}
 	if int(c) < len(names) {
 		return names[c]
 	}

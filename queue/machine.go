@@ -73,6 +73,7 @@ type queueState struct {
 	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // true if the queue might hold messages marked as dropped; stays true if the settings change
 	departed bool     // see AppendDepart
+	fence    fence
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
 	received [origins]received
@@ -126,6 +127,8 @@ type Info struct {
 	Messages        uint64  // includes unacked messages
 	Bytes           uint64  // total size of the messages' contents
 	Number          uint64  // identifies the relocation that brought the queue to this group: see AppendAbandon
+	Epoch           uint64  // the latest hold that the group knows of: see handover.go
+	Sealed          bool    // see AppendSeal
 	GetsDeadLetters bool    // the queue has received a dead letter
 	Arriving        bool    // more messages will arrive from its former group
 	Level                   // the state of the highest priority
@@ -192,6 +195,7 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 		ID: q.id, Settings: q.settings, Messages: uint64(q.messages.live), Bytes: q.bytes,
 		Number: q.number(), Arriving: q.arriving(), AwaitsDelayed: q.awaitsDelayed(), Level: q.Level, Lower: slices.Clone(q.lower),
 	}
+	info.Epoch, info.Sealed = q.fence.epoch, q.fence.sealed
 	info.GetsDeadLetters = !q.received[deadLetters].empty()
 	if q.stream != nil {
 		info.Last = entry.MessageID(q.stream.Next)

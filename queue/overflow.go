@@ -165,8 +165,8 @@ func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 }
 
 // refuse records that an enqueue was refused.
-func (m *Machine) refuse(ordinal int, op *Op, fx *Effects) {
-	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
+func (m *Machine) refuse(ordinal int, op *Op, why Code, fx *Effects) {
+	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: why})
 	if s := m.sessions[m.batch.Session]; s != nil {
 		s.refused.add(m.batch.Seq, uint32(ordinal))
 	}
@@ -175,7 +175,11 @@ func (m *Machine) refuse(ordinal int, op *Op, fx *Effects) {
 // refuses reports whether any target queue of an enqueue refuses the message.
 func (m *Machine) refuses(op *Op) bool {
 	for i := range op.Queues() {
-		if q := m.find(op.QueueAt(i)); q != nil && q.settings.Refuses() && q.full(m.enqueuedBodySize(op)) && !m.isDuplicate(q, op) && !q.hasTracked(op) {
+		q := m.find(op.QueueAt(i))
+		if q == nil || !q.settings.Refuses() || !q.full(m.enqueuedBodySize(op)) {
+			continue
+		}
+		if !m.isDuplicate(q, op) && !q.hasTracked(op) && !m.hasPublish(q, op) {
 			return true
 		}
 	}

@@ -35,11 +35,14 @@ type producers struct {
 
 // producer is the deduplication state of one producer.
 type producer struct {
-	key         string // see splitProducer
-	hasUser     bool
-	seen        int64 // batch time of its last publish
-	window      dedupWindow
-	epoch       uint64 // if this is below producers.epoch, window.words is shared with a snapshot
+	key     string // see splitProducer
+	hasUser bool
+	seen    int64         // batch time of its last publish
+	window  dedupWindow   // of the publishes with the epoch 0; empty only if there are later windows
+	later   []epochWindow // see producer_epochs.go
+	// targets has the queueBit of each queue that may have got a publish. It is not part of the replicated state.
+	targets     uint64
+	epoch       uint64 // if this is below producers.epoch, the windows are shared with a snapshot
 	prev, next  *producer
 	countedSize int // its share of producers.bytes
 }
@@ -82,9 +85,9 @@ func (ps *producers) remember(op *Op, now int64) {
 		ps.last = p
 	}
 	if p.epoch != ps.epoch {
-		p.window.words, p.epoch = slices.Clone(p.window.words), ps.epoch
+		p.window.words, p.later, p.epoch = slices.Clone(p.window.words), cloneWindows(p.later), ps.epoch
 	}
-	p.window.add(op.Sequence)
+	p.add(op)
 	ps.count(p)
 	ps.touch(p, now)
 	for len(ps.byKey) > ps.maxCount || ps.bytes > ps.maxBytes && ps.oldest != ps.newest {
@@ -130,6 +133,9 @@ func (ps *producers) forget(p *producer) {
 // count updates ps.bytes after a producer has changed.
 func (ps *producers) count(p *producer) {
 	size := producerBytes + len(p.key) + 8*len(p.window.words)
+	for i := range p.later {
+		size += epochWindowBytes + 8*len(p.later[i].words)
+	}
 	ps.bytes += size - p.countedSize
 	p.countedSize = size
 }
@@ -163,11 +169,12 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	if p := m.producers.find(op.producer); p != nil {
 		m.producers.touch(p, m.now)
 	}
-	p := m.producers.findEnqueued(op)
+	op.epoch = m.epochOf(op)
+	p := m.producers.findEnqueued(op, op.epoch)
 	switch {
 	case p == nil:
 		return true
-	case p.window.below(op.Sequence):
+	case p.below(op.Sequence):
 		p.refuse(ordinal, op, fx)
 	default:
 		fx.Duplicates++
@@ -175,25 +182,21 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// findEnqueued returns nil if a publish is new. Otherwise it returns the producer that has already
+// findEnqueued returns nil if a publish is new to the queues of the given epoch. Otherwise it returns the producer that has already
 // enqueued the sequence number, or whose window has moved past that number. It first checks the
 // publish's own producer. Then it checks the producer with the same name but no user, because
 // version 0.1.0 recorded producers without users. Such a producer gets no new sequence numbers, so
 // it is forgotten a day after the upgrade.
-func (ps *producers) findEnqueued(op *Op) *producer {
-	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence) {
+func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
+	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence, epoch) {
 		return p
 	}
 	if op.withoutUser != nil && ps.withoutUser > 0 {
-		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.wasEnqueued(op.Sequence) {
+		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.wasEnqueued(op.Sequence, epoch) {
 			return p
 		}
 	}
 	return nil
-}
-
-func (p *producer) wasEnqueued(sequence uint64) bool {
-	return p.window.below(sequence) || p.window.has(sequence)
 }
 
 // repeatResults reproduces the results of a submission that was already applied, because the
@@ -212,19 +215,22 @@ func (m *Machine) repeatResults(fx *Effects) {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: code})
 			}
 		}
+		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
+			m.checkEpoch(ordinal, &m.op, fx)
+		}
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}
 		if m.op.Sequence > 0 {
-			if p := m.producers.findEnqueued(&m.op); p != nil {
-				if p.window.below(m.op.Sequence) {
+			if p := m.producers.findEnqueued(&m.op, m.epochOf(&m.op)); p != nil {
+				if p.below(m.op.Sequence) {
 					p.refuse(ordinal, &m.op, fx)
 				}
 				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
 			}
 		}
 		if refused, known := s.refused.has(m.batch.Seq, uint32(ordinal)); refused || !known && m.mayRefuse(&m.op) {
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
+			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: m.repeatedRefusal(&m.op)})
 		} else if m.lacksQueues(&m.op) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: NoQueue})
 		}
@@ -241,10 +247,10 @@ func (m *Machine) lacksQueues(op *Op) bool {
 	return op.Queues() > 0
 }
 
-// mayRefuse reports whether any target queue of an enqueue refuses publishes when full.
+// mayRefuse reports whether any target queue of an enqueue refuses publishes when full, or is sealed.
 func (m *Machine) mayRefuse(op *Op) bool {
 	for i := range op.Queues() {
-		if q := m.find(op.QueueAt(i)); q != nil && q.settings.Refuses() {
+		if q := m.find(op.QueueAt(i)); q != nil && (q.settings.Refuses() || q.fence.sealed) {
 			return true
 		}
 	}
@@ -253,7 +259,7 @@ func (m *Machine) mayRefuse(op *Op) bool {
 
 // refuse records that a publish is refused because its sequence number is too low.
 func (p *producer) refuse(ordinal int, op *Op, fx *Effects) {
-	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: TooOld, N: p.window.highest})
+	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: TooOld, N: p.highest()})
 	vhost, name, _ := op.Producer()
-	fx.TooOld = append(fx.TooOld, SequencedPublish{string(vhost), string(name), op.Sequence, p.window.highest})
+	fx.TooOld = append(fx.TooOld, SequencedPublish{string(vhost), string(name), op.Sequence, p.highest()})
 }

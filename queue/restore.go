@@ -195,8 +195,12 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 	ps := &m.producers
 	for range in.uvarint() {
 		key, hasUser := in.producerKey(version)
-		p := &producer{key: key, hasUser: hasUser, seen: in.time()}
-		p.window.restore(in)
+		p := &producer{key: key, hasUser: hasUser, seen: in.time(), targets: math.MaxUint64}
+		if version > 10 {
+			p.restoreWindows(in)
+		} else {
+			p.window.restore(in)
+		}
 		if in.failed() || ps.byKey[p.key] != nil || p.seen > m.now || ps.newest != nil && p.seen < ps.newest.seen {
 			in.fail("producer")
 			return

@@ -99,7 +99,9 @@ type sharedConfirm struct {
 // number is too far below the producer's highest sequence number.
 var errRefused = errors.New("broker: a publish was refused")
 
-func isRefusal(r *queue.OpResult) bool { return r.Code == queue.TooOld || r.Code == queue.Full }
+func isRefusal(r *queue.OpResult) bool {
+	return r.Code == queue.TooOld || r.Code == queue.Full || r.Code == queue.Relocating
+}
 
 // refusals reports whether a group has refused some of a submission's publishes.
 func refusals(results []queue.OpResult) bool {

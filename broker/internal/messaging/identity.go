@@ -38,7 +38,8 @@ func (s *Service) identifies(state *topology.State) bool {
 // follow brings the fields up to date with the topology. Once a queue has begun to leave a group,
 // that group's deliveries get no identity. The reason is that a late publish to the old group takes an
 // id that the new group also gives to another message. If the queue later returned to the old group
-// with that other message, the two messages could have the same identity.
+// with that other message, the two messages could have the same identity. A relocation with an epoch
+// needs no such rule, because a sealed queue delivers no late publish.
 func (ids *identities) follow(to *consumer) {
 	service := to.channel.conn.service
 	version := service.metadata.Version()
@@ -48,7 +49,7 @@ func (ids *identities) follow(to *consumer) {
 	ids.version, ids.known, ids.lostBrokers = version, true, 0
 	service.metadata.View(func(s *topology.State) {
 		q := s.QueueByID(to.queue.ID)
-		ids.available = service.identifies(s) && q != nil && q.Group == to.channelQueue.buffer.id && q.Next == 0
+		ids.available = service.identifies(s) && q != nil && (q.Epoch != 0 || q.Group == to.channelQueue.buffer.id && q.Next == 0)
 		if members := s.Members(); members != nil {
 			for i := range members.Brokers {
 				if members.Brokers[i].Lost {
@@ -75,6 +76,9 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	}
 	if content, err = w.bodies.Content(id.Group, d.ref); err != nil {
 		return content, err
+	}
+	if origin := content.Origin; origin != (entry.Origin{}) {
+		id.Group, id.Session, available = origin.Group, origin.Session, ids.available
 	}
 	if properties := amqp.RawProperties(content.Properties); available {
 		var value [entry.IdentitySize]byte

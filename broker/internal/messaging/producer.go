@@ -15,6 +15,9 @@ import (
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
+// The rest concerns relocations below topology.HoldEpochLevel. After later ones, the group itself tells
+// which queues have a publish: see producer_epochs.go in package queue.
+//
 // A group keeps one record per producer name, shared by all the group's queues. Suppose that one group
 // stored a publish and another did not. If the second group's queue is then relocated to the first
 // group (an "arrival"), the retry must not count as a duplicate there. So a publish to several queues
@@ -55,16 +58,22 @@ func (c *Connection) isTracked(o *queueargs.PublishOptions) bool {
 	return o.Sequence > 0 && c.clientID != ""
 }
 
-// refuseLate refuses a tracked publish of a closing connection, which can't wait for a relocation. The queue's
-// next group may have taken the queue's record already, and would then not recognize the retry.
+// refuseLate refuses a publish of a closing connection, which can't wait for a relocation. The queue's next
+// group may have taken the queue's records already, and would then not recognize the retry. A sealed queue
+// refuses such a publish too, but a weak ack quorum would have confirmed it by then.
 func (ch *Channel) refuseLate(tag uint64) {
 	o := &ch.conn.outbox
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.mu.failed = true; tag != 0 {
+	o.mu.failed = true
+	if tag != 0 {
+		ch.confirms.failed.Store(true)
 		o.putConfirms(ch, tag, tag, true)
 	}
 }
+
+// cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
+func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
 
 // SetSettled says that an MQTT client will never repeat a publish with a sequence number up to the given one,
 // unless that publish is stored. This keeps the queues' records small.

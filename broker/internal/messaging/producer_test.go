@@ -10,11 +10,10 @@ import (
 )
 
 // Only a closing connection gets a route whose queue is about to be relocated.
-func TestATrackedPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
+func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 	for _, isHeld := range []bool{false, true} {
 		g := &recordingGroup{}
 		c := newClient(newTestService(nil, g), io.Discard)
-		c.clientID = "device"
 		ch := &Channel{conn: c}
 		ch.incoming.options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
 		ch.incoming.route = &route{relocating: isHeld, targets: []target{{buffer: c.groupBuffer(1), queues: []entry.QueueID{1}}}}

@@ -274,7 +274,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	case len(r.targets) == 0:
 		ch.unroutable(r, mandatory, tag, properties, body)
 		return nil
-	case r.relocating && c.isTracked(&options):
+	case r.relocating && (options.Sequence > 0 || tag != 0):
 		ch.refuseLate(tag)
 		return nil
 	}

@@ -43,7 +43,7 @@ type target struct {
 	buffer *groupBuffer
 	queues []entry.QueueID
 	quorum replicate.Quorum // the strongest ack quorum among the queues
-	// arrival is the highest topology.Queue.Arrival among the queues.
+	// arrival is the highest arrival among the queues: see topology.Queue.PlaceBeforeEpochs.
 	arrival uint64
 	early   bool // promisesNothing is true for all the queues
 }
@@ -222,17 +222,17 @@ func (r *route) add(c *Connection, q *topology.Queue) error {
 	if b == nil {
 		return notHere(q)
 	}
-	quorum := c.service.quorums.Load().OfQueue(q)
+	quorum, arrival := c.service.quorums.Load().OfQueue(q), q.PlaceBeforeEpochs().Arrival
 	if q.Group < entry.Volatile {
 		r.movable++
 	}
 	for i := range r.targets {
 		if t := &r.targets[i]; t.buffer == b {
-			t.arrival, t.early = max(t.arrival, q.Arrival), t.early && promisesNothing(q)
+			t.arrival, t.early = max(t.arrival, arrival), t.early && promisesNothing(q)
 			t.queues, t.quorum = append(t.queues, q.ID), c.service.quorums.Load().Stronger(t.quorum, quorum)
 			return nil
 		}
 	}
-	r.targets = append(r.targets, target{b, []entry.QueueID{q.ID}, quorum, q.Arrival, promisesNothing(q)})
+	r.targets = append(r.targets, target{b, []entry.QueueID{q.ID}, quorum, arrival, promisesNothing(q)})
 	return nil
 }

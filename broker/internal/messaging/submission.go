@@ -68,11 +68,12 @@ func (s *submission) complete(o raftgroup.Outcome) {
 		err = errRefused
 	}
 	untold := err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops)
+	failed := o.Err != nil || slices.ContainsFunc(o.Ops, cameLate)
 	out, acked := &c.outbox, uint64(0)
 	out.mu.Lock()
 	for _, r := range s.confirms {
 		nack := o.Err != nil || r.refused
-		if o.Err != nil {
+		if failed {
 			r.to.confirms.failed.Store(true)
 		}
 		if r.shared != nil {
@@ -89,7 +90,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 		}
 	}
 	c.counts.Confirm += acked
-	out.mu.failed = out.mu.failed || o.Err != nil
+	out.mu.failed = out.mu.failed || failed
 	out.mu.refused = out.mu.refused || untold
 	s.buffer.provisional = s.buffer.provisional || isProvisional(&o)
 	s.buffer.window.release(s.size)

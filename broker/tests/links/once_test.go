@@ -118,6 +118,7 @@ func TestMessagesWithLostAcksArriveOnce(t *testing.T) {
 			r.startDestination()
 		}},
 		{name: "the destination's queue changes its group", meanwhile: func(r *onceRig) { r.relocate(r.destination, "out") }},
+		{name: "the source's queue changes its group", meanwhile: func(r *onceRig) { r.relocate(r.source, "in") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -195,9 +196,6 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 				r.shovelTo("queue", "other")
 			}
 		}, "other", "a b c d"},
-		{"the source's queue changes its group", func(r *onceRig) func() {
-			return func() { r.relocate(r.source, "in") }
-		}, "out", "a b a b c d"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -257,6 +255,7 @@ func TestAQueueThatMissedALinksMessageGetsItAfterAMove(t *testing.T) {
 			r.moveAndMakeRoom(queues, out)
 			r.finish("")
 			out.ExpectQueue("full", "a")
+			out.ExpectQueue("out", "a")
 		})
 	}
 }
@@ -282,6 +281,7 @@ func TestAQueueThatMissedAClientsMessageGetsItAfterAMove(t *testing.T) {
 				t.Error("a second retry got a nack, want it dropped as a duplicate")
 			}
 			out.ExpectQueue("full", "a")
+			out.ExpectQueue("out", "a")
 		})
 	}
 }

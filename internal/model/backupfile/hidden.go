@@ -15,10 +15,11 @@ type hidden [len(hiddenKinds)][]byte
 
 var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 
-// cutHidden removes the hidden parts from the message's content, and returns them.
+// cutHidden removes the hidden parts from the message's content, and returns them. It also drops the
+// content's origin, which a restored message doesn't need.
 func (m *Message) cutHidden() (parts hidden, found bool) {
 	c, err := entry.ParseContent(m.Content)
-	if err != nil || len(c.BCC)+len(c.Sections) == 0 {
+	if err != nil || len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{}) {
 		return parts, false
 	}
 	parts, c.BCC, c.Sections = hidden{c.BCC, c.Sections}, nil, nil

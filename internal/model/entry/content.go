@@ -22,6 +22,10 @@ import (
 // From format level 4 on, the properties of a message with sections are, also within that field:
 //
 //	0x00 0x03 | sections length | sections | properties
+//
+// From format level 5 on, the whole field of a relocated message may follow its origin:
+//
+//	0x00 0x05 | group (4 bytes) | session (8 bytes) | field
 type Content struct {
 	Exchange   []byte
 	RoutingKey []byte
@@ -33,6 +37,8 @@ type Content struct {
 	// Sections holds what a client of AMQP 1.0 has sent besides the body: see convert.Message. Only
 	// other clients of AMQP 1.0 get it.
 	Sections []byte
+	// Origin is valid only in the message's own queue. So Field and Append leave it out.
+	Origin Origin
 }
 
 // ErrContent is returned for bytes that are not an encoded Content.
@@ -72,6 +78,7 @@ func ParseContent(b []byte) (Content, error) {
 	if c.Properties, b, ok = cutBytes(b); !ok {
 		return Content{}, fmt.Errorf("%w: properties", ErrContent)
 	}
+	c.Properties, c.Origin = cutOrigin(c.Properties)
 	if hasBCC(c.Properties) {
 		if c.Properties, c.BCC = CutBCC(c.Properties); len(c.BCC) == 0 {
 			return Content{}, fmt.Errorf("%w: BCC keys", ErrContent)

@@ -47,8 +47,8 @@ const (
 	BridgeHeader = "x-mirrormq-bridge"
 )
 
-// Identity tells a message apart from all other messages of all clusters. A message keeps its
-// Identity until its queue is relocated.
+// Identity tells a message apart from all other messages of all clusters. From format level 5 on, a
+// delivered message keeps its Identity when its queue is relocated: see Origin.
 //
 // The queue's id and the message's id are not enough. If a log loses its end, or if a copy of a data
 // directory is started, the queue gives the same ids to other messages.

@@ -75,13 +75,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 	queues := s.AllQueues()
 	for _, q := range queues {
 		w.recordChecked(AppendDeclareQueue(w.op, q))
-		if at := q.Home(); !at.IsSettled() {
-			w.record(AppendRelocateQueue(w.op, q.ID, settledIn(q.Group), at))
-		}
-		if q.Arrival != 0 {
-			b := binary.LittleEndian.AppendUint64(append(w.op, byte(opArrival)), uint64(q.ID))
-			w.record(binary.AppendUvarint(b, q.Arrival))
-		}
+		q.checkpointHome(w)
 	}
 	s.checkpointBindings(w, names, queues)
 	s.checkpointUsers(w)
@@ -246,14 +240,9 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
 		s.sessions[id] = sequence
 		return r.Done(ErrMalformed)
-	case opArrival:
-		q := s.queues[entry.QueueID(r.Uint64())]
-		if q == nil {
-			return fmt.Errorf("%w: arrival of an unknown queue", ErrMalformed)
-		}
-		q.Arrival = r.Uvarint()
-		return r.Done(ErrMalformed)
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
+	case opRelocateQueue, opArrival, opRelocation:
+		return s.restoreHome(kind, &r, fx)
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
 		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)

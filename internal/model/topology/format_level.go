@@ -66,6 +66,8 @@ import (
 //	    ops that depend on the holder of an MQTT session (holder.go)
 //	    the ops from queue.ClaimProducer through queue.WallClock, and their section in a checkpoint
 //	    the flags Follow and Complete of gateway.CopyRequest
+//	    epochs of relocations: AppendRelocationStep, and the ops in queue/handover.go
+//	    the origin in the content of a relocated message (entry.WithOrigin)
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -89,6 +91,8 @@ const AMQP10Level = 4
 // LatecomersLevel is the format level from which a backup takes in the messages that arrive while it
 // captures the groups.
 const LatecomersLevel = 5
+// HoldEpochLevel is the format level from which every step of a queue's relocation names the epoch of its hold.
+const HoldEpochLevel = 5
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -2,13 +2,14 @@ package topology
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // Home says which groups hold a queue's messages. A queue is relocated from group A to group B in the
-// following steps. Each step is a compare-and-swap on Home.
+// following steps. Each step is a compare-and-swap on Home and on the hold's epoch.
 //
 //	{Group: A}             the queue is in group A
 //	{Group: A, Next: B}    publishing is paused until B has the queue's state
@@ -31,6 +32,21 @@ func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 // Has reports whether group g may hold messages of the queue.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || g == q.Former && q.Former != 0 }
 
+// Place is a value of Queue.Group with its Queue.Arrival.
+type Place struct {
+	Group   entry.GroupID
+	Arrival uint64
+}
+
+// PlaceBeforeEpochs returns where the relocations below HoldEpochLevel have left the queue. Those may reuse message
+// ids and confuse producers' records, so some producers' names include the place. Later relocations don't change it.
+func (q *Queue) PlaceBeforeEpochs() Place {
+	if q.Epoch == 0 {
+		return Place{q.Group, q.Arrival}
+	}
+	return q.before
+}
+
 // RelocatedQueue holds two versions of a queue: from before and from after a change of its Home.
 type RelocatedQueue struct{ Before, Now *Queue }
 
@@ -39,18 +55,45 @@ type relocateQueue struct {
 	from, to Home
 }
 
-// apply returns Missing if the queue is gone, or if its Home is no longer o.from.
+// apply returns Missing if the queue is gone, if its Home is no longer o.from, or if it has an epoch.
+// From HoldEpochLevel on, the op can only end a relocation that began below that level.
 func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 	old := s.queues[o.id]
-	if old == nil || old.Home() != o.from {
+	if old == nil || old.Home() != o.from || old.Epoch != 0 || s.formatLevel >= HoldEpochLevel && !o.ends() {
 		return OpResult{Code: Missing}
 	}
-	if o.to.Group == entry.Topology || old.Group >= entry.Volatile || o.to.Group >= entry.Volatile {
+	q := *old
+	return s.rehome(old, &q, o.to, fx)
+}
+
+// ends reports whether the op leaves the queue settled in its present group.
+func (o relocateQueue) ends() bool { return o.to == settledIn(o.from.Group) }
+
+type relocationStep struct {
+	relocateQueue
+	epoch uint64
+}
+
+// apply returns Missing if the queue is gone, or if its Home or its epoch has changed.
+func (o relocationStep) apply(s *State, fx *Effects) OpResult {
+	old := s.queues[o.id]
+	if old == nil || old.Home() != o.from || old.Epoch != o.epoch {
+		return OpResult{Code: Missing}
+	}
+	q := *old
+	q.Stepped = s.now
+	if o.to.Next != 0 {
+		q.Epoch, q.before = s.applied, old.PlaceBeforeEpochs()
+	}
+	return s.rehome(old, &q, o.to, fx)
+}
+
+// rehome replaces a queue's record by its copy q, with another Home.
+func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
+	if to.Group == entry.Topology || old.Group >= entry.Volatile || to.Group >= entry.Volatile {
 		return OpResult{Code: Invalid, Name: old.Name}
 	}
-	q := new(Queue)
-	*q = *old
-	q.Group, q.Next, q.Former = o.to.Group, o.to.Next, o.to.Former
+	q.Group, q.Next, q.Former = to.Group, to.Next, to.Former
 	if q.Group != old.Group && s.formatLevel >= LinkLevel {
 		q.Arrival = s.applied
 	}
@@ -90,13 +133,62 @@ func parseHome(r *varint.Reader) Home {
 	}
 }
 
-// AppendRelocateQueue changes a queue's Home with a compare-and-swap.
+// AppendRelocateQueue changes a queue's Home with a compare-and-swap. It can't tell two holds apart, so
+// AppendRelocationStep replaces it from HoldEpochLevel on.
 func AppendRelocateQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
-	dst = binary.LittleEndian.AppendUint64(append(dst, byte(opRelocateQueue)), uint64(id))
+	return appendHomes(append(dst, byte(opRelocateQueue)), id, from, to)
+}
+
+// AppendRelocationStep changes a queue's Home with a compare-and-swap on the Home and on Queue.Epoch.
+// If to.Next is set, the step is a hold, and the index of its entry becomes the queue's epoch. So a step
+// of an earlier hold is refused, however late it comes. The op needs HoldEpochLevel.
+func AppendRelocationStep(dst []byte, id entry.QueueID, epoch uint64, from, to Home) []byte {
+	return binary.AppendUvarint(appendHomes(append(dst, byte(opRelocationStep)), id, from, to), epoch)
+}
+
+func appendHomes(dst []byte, id entry.QueueID, from, to Home) []byte {
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(id))
 	for _, at := range [...]Home{from, to} {
 		for _, g := range [...]entry.GroupID{at.Group, at.Next, at.Former} {
 			dst = binary.AppendUvarint(dst, uint64(g))
 		}
 	}
 	return dst
+}
+
+// checkpointHome writes what relocations have left in a queue's record.
+func (q *Queue) checkpointHome(w *checkpointWriter) {
+	if at := q.Home(); !at.IsSettled() {
+		w.record(AppendRelocateQueue(w.op, q.ID, settledIn(q.Group), at))
+	}
+	if q.Arrival != 0 {
+		b := binary.LittleEndian.AppendUint64(append(w.op, byte(opArrival)), uint64(q.ID))
+		w.record(binary.AppendUvarint(b, q.Arrival))
+	}
+	if q.Epoch != 0 || q.Stepped != 0 {
+		b := binary.LittleEndian.AppendUint64(append(w.op, byte(opRelocation)), uint64(q.ID))
+		b = binary.LittleEndian.AppendUint64(binary.AppendUvarint(b, q.Epoch), uint64(q.Stepped))
+		w.record(binary.AppendUvarint(binary.AppendUvarint(b, uint64(q.before.Group)), q.before.Arrival))
+	}
+}
+
+// restoreHome reads a record that checkpointHome wrote.
+func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
+	q := s.queues[entry.QueueID(r.Uint64())]
+	if q == nil {
+		return fmt.Errorf("%w: relocation of an unknown queue", ErrMalformed)
+	}
+	switch kind {
+	case opArrival:
+		q.Arrival = r.Uvarint()
+	case opRelocation:
+		q.Epoch, q.Stepped = r.Uvarint(), int64(r.Uint64())
+		q.before = Place{entry.GroupID(r.Uvarint()), r.Uvarint()}
+	case opRelocateQueue:
+		from, to, next := parseHome(r), parseHome(r), *q
+		if from != q.Home() || s.rehome(q, &next, to, fx).Code != OK {
+			r.Fail("groups of a queue")
+		}
+	}
+	return r.Done(ErrMalformed)
 }

@@ -59,6 +59,8 @@ const (
 	opExpireRetained     opCode = 48
 	opDeleteSharedQueue  opCode = 49
 	opIfHolder           opCode = 52
+	opRelocationStep     opCode = 58
+	opRelocation         opCode = 59 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
 )
 
 // op is one change, decoded.
@@ -119,6 +121,8 @@ func parseOp(code opCode, r *varint.Reader) op {
 		return parsePutMembers(r)
 	case opRelocateQueue:
 		return relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
+	case opRelocationStep:
+		return relocationStep{relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}, r.Uvarint()}
 	}
 	return parseLaterOp(code, r)
 }

@@ -17,7 +17,14 @@ type Queue struct {
 	Next, Former entry.GroupID
 	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its
 	// group since the cluster reached LinkLevel.
-	Arrival     uint64
+	Arrival uint64
+	// Epoch is the index of the entry that last held the queue for a relocation: see AppendRelocationStep.
+	// Stepped is the time of that relocation's latest step, in Unix nanoseconds. Both are 0 until the
+	// queue is held at HoldEpochLevel.
+	Epoch   uint64
+	Stepped int64
+	// before is the queue's place when it was first held with an epoch: see Queue.PlaceBeforeEpochs.
+	before      Place
 	Vhost, Name string
 	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
 	// does the same.

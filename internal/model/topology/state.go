@@ -12,6 +12,7 @@ import (
 // State is the topology group's state.
 type State struct {
 	applied  uint64
+	now      int64 // the leader's time in the entry that is being applied; no checkpoint has it
 	vhosts   map[string]*vhost
 	users    map[string]*user
 	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
@@ -80,11 +81,11 @@ func (s *State) Apply(index uint64, payload []byte, fx *Effects) error {
 	if index <= s.applied {
 		panic(fmt.Sprintf("topology: entry %d applied after %d", index, s.applied))
 	}
-	submissions, err := parseBatch(payload)
+	now, submissions, err := parseBatch(payload)
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", index, err)
 	}
-	s.applied = index
+	s.applied, s.now = index, now
 	for i := range submissions {
 		s.submit(&submissions[i], fx)
 	}
@@ -98,16 +99,15 @@ type submission struct {
 	ops      []op
 }
 
-func parseBatch(payload []byte) ([]submission, error) {
+func parseBatch(payload []byte) (now int64, list []submission, err error) {
 	if len(payload) == 0 {
-		return nil, nil
+		return 0, nil, nil
 	}
 	r := varint.NewReader(payload)
 	if v := r.Byte(); v != batchVersion {
 		r.Fail(fmt.Sprintf("batch version %d", v))
 	}
-	r.Uint64()
-	var list []submission
+	now = int64(r.Uint64())
 	for r.Len() > 0 {
 		sub := submission{session: entry.SessionID(r.Uvarint()), sequence: r.Uvarint()}
 		ops := varint.NewReader(r.Bytes())
@@ -115,11 +115,11 @@ func parseBatch(payload []byte) ([]submission, error) {
 			sub.ops = append(sub.ops, parseOp(opCode(ops.Byte()), &ops))
 		}
 		if err := ops.Err(ErrMalformed); err != nil {
-			return nil, err
+			return 0, nil, err
 		}
 		list = append(list, sub)
 	}
-	return list, r.Err(ErrMalformed)
+	return now, list, r.Err(ErrMalformed)
 }
 
 func (s *State) submit(sub *submission, fx *Effects) {

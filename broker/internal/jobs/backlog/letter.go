@@ -114,10 +114,10 @@ func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 	return exchange, key
 }
 
-// append appends the op that enqueues the message. The producer name includes the group, because a
-// relocated queue may reuse a message id in another group.
+// append appends the op that enqueues the message. The producer name includes a group, because a
+// queue that was relocated below topology.HoldEpochLevel may reuse a message id in another group.
 func (l *letter) append(ops []byte, from *topology.Queue) []byte {
-	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.Group, uint64(l.id)/sequences)
+	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.PlaceBeforeEpochs().Group, uint64(l.id)/sequences)
 	ops = queue.AppendProducerSequence(ops, from.Vhost, publisher, producer, uint64(l.id)%sequences+1)
 	ops = queueargs.AppendPublish(queue.AppendDelay(ops, l.delay), []entry.QueueID{l.to.ID}, l.exchange, l.key, l.properties, len(l.body))
 	return append(ops, l.body...)

@@ -59,7 +59,7 @@ func (e *enqueuer) updateTargets() (err error) {
 	if err := e.catchUp(e.context); err != nil {
 		return err
 	}
-	var moved []*topology.Queue
+	var moved, late []*topology.Queue
 	e.Metadata.View(func(state *topology.State) {
 		passed := time.Since(e.followed)
 		for _, to := range e.targets {
@@ -68,9 +68,12 @@ func (e *enqueuer) updateTargets() (err error) {
 				continue // See checkDeleted.
 			}
 			if !to.isStored(now, passed) {
-				err = fmt.Errorf("queue %q in vhost %q moved to another group, and may have missed messages", to.Name, to.Vhost)
+				err = missedMessages(now)
 			} else if to.messages > 0 && now.Group != to.Group {
 				moved = append(moved, now)
+			}
+			if to.messages != to.checked && now.Group != to.Group {
+				late = append(late, now)
 			}
 			to.Queue, to.checked = now, to.messages
 		}
@@ -82,10 +85,19 @@ func (e *enqueuer) updateTargets() (err error) {
 	// bounded, because a consumer may keep an unacked message there.
 	ctx, cancel := e.CallContext(e.context)
 	defer cancel()
+	for _, q := range late {
+		if !e.Metadata.FormerGroupHas(ctx, q) {
+			return missedMessages(q)
+		}
+	}
 	for _, q := range moved {
 		_, _ = e.Metadata.AwaitCarried(ctx, q)
 	}
 	return nil
+}
+
+func missedMessages(q *topology.Queue) error {
+	return fmt.Errorf("queue %q in vhost %q moved to another group, and may have missed messages", q.Name, q.Vhost)
 }
 
 // checkDeleted returns an error if a queue that got messages no longer exists. A queue with x-expires

@@ -156,7 +156,9 @@ func (b *batch) report() (err error) {
 		if b.outcome.Index == 0 { // The group was lost with its queues: see gateway.Client.GiveUp.
 			code = queue.NoQueue
 		}
-		if code != queue.OK && code != queue.Full && code != queue.NoQueue {
+		if code == queue.Relocating {
+			err = errors.New("a target queue is moving to another group: try again")
+		} else if code != queue.OK && code != queue.Full && code != queue.NoQueue {
 			err = fmt.Errorf("the result %q doesn't say whether a message was stored", code)
 		} else if onResult != nil {
 			onResult(code)

@@ -29,14 +29,13 @@ import (
 // If the registry can't be brought up to date, Reconcile returns the set removable unchanged, so that
 // the caller can pass it to the next attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
-	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
+	infos := make(map[entry.QueueID]queue.Info)
 	var now time.Time
 	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {
 		now = g.Loop().Now()
 		queues := g.State().Queues()
 		for _, id := range queues {
-			info, _ := g.State().Queue(id)
-			numbers[id], settings[id] = info.Number, info.Settings
+			infos[id], _ = g.State().Queue(id)
 		}
 		return queues
 	})
@@ -49,22 +48,22 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	if err := m.CatchUp(ctx); err != nil {
 		return removable, fmt.Errorf("the registry is not known to be up to date: %w", err)
 	}
-	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]bool)
+	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]*topology.Queue)
 	m.View(func(s *topology.State) {
 		for _, q := range s.AllQueues() {
 			switch g.ID() {
 			case q.Group:
 				registered[q.ID] = q
 			case q.Next, q.Former:
-				delete(numbers, q.ID)
+				delete(infos, q.ID)
 			default:
-				elsewhere[q.ID] = true
+				elsewhere[q.ID] = q
 			}
 		}
 	})
 	var outdated []*topology.Queue
 	for _, id := range there {
-		has := settings[id]
+		has := infos[id].Settings
 		if q := registered[id]; q != nil && !reflect.DeepEqual(has.Configured(m.Settings(q)), has) {
 			outdated = append(outdated, q)
 		}
@@ -73,13 +72,13 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	ops := raftgroup.TakeOps()
 	left = make(map[entry.QueueID]bool)
 	for _, id := range there {
-		switch _, settled := numbers[id]; {
+		switch info, settled := infos[id]; {
 		case registered[id] != nil:
+			ops = appendUnsealIfReleased(ops, registered[id], &info)
 			delete(registered, id)
 		case !settled: // The queue is being relocated into or out of this group.
-		case elsewhere[id] && (removable == nil || removable[id]):
-			ops = queue.AppendAbandon(ops, id, numbers[id])
-			m.Logger.Info("removing what is left of a queue that another group has", "id", id, "group", g.ID())
+		case elsewhere[id] != nil && (removable == nil || removable[id]):
+			ops = m.appendRemoveRemnant(ops, elsewhere[id], &info, g.ID())
 		case removable == nil || removable[id]:
 			ops = queue.AppendDelete(ops, id, false)
 			m.Logger.Info("removing a queue that was never registered", "id", id, "group", g.ID())
@@ -104,7 +103,33 @@ func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []b
 	if m.FormatLevel() < topology.LinkLevel {
 		return queue.AppendCreate(ops, q.ID, m.Settings(q))
 	}
-	return queue.AppendRecreate(ops, q.ID, m.Settings(q), now)
+	ops = queue.AppendRecreate(ops, q.ID, m.Settings(q), now)
+	if q.Epoch != 0 {
+		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This keeps the steps of earlier holds from the new queue.
+	}
+	return ops
+}
+
+// appendRemoveRemnant appends the op that removes a group's copy of a queue that lives in another group.
+func (m *Store) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
+	if n := remnant.Messages + remnant.Delayed; n > 0 {
+		m.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)
+		return ops
+	}
+	m.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
+	if m.FormatLevel() < topology.HoldEpochLevel {
+		return queue.AppendAbandon(ops, q.ID, remnant.Number)
+	}
+	return queue.AppendVacate(ops, q.ID, max(q.Epoch, remnant.Epoch))
+}
+
+// appendUnsealIfReleased ends a seal whose hold the topology doesn't have. That happens only if one of the two
+// logs has lost its end, as in a recovery from one broker. REQUIRES: q was read after the group's state.
+func appendUnsealIfReleased(ops []byte, q *topology.Queue, info *queue.Info) []byte {
+	if !info.Sealed || !q.Home().IsSettled() {
+		return ops
+	}
+	return queue.AppendUnseal(ops, q.ID, info.Epoch+1)
 }
 
 // sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its

@@ -9,12 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A queue is relocated to another group in five steps. The package "relocation" performs step 5.
@@ -22,11 +20,15 @@ import (
 //  1. The topology records the destination. The queue is now held: its publishers wait.
 //  2. Each broker waits until its clients' earlier publishes have reached the old group, and then
 //     announces that they have arrived. This step is called the flush.
-//  3. The new group adopts the queue, with all its state except the messages.
+//  3. The old group seals the queue. The new group adopts it, with all its state except the messages.
 //  4. The topology records the new group. Publishers and consumers switch to it.
 //  5. The existing messages are carried to the new group.
 //
 // If the broker that relocates the queue fails, the topology's leader undoes step 1.
+//
+// The hold has an epoch, and every later step names it. The topology and the groups refuse the steps of a
+// hold that was replaced, so the timeouts below only bound the publishers' wait. hold.go has the steps. Below
+// topology.HoldEpochLevel, brokers take the steps in relocation_unfenced.go.
 
 const (
 	// holdTime is the timeout for steps 1 to 4, during which publishers wait. Once their wait has
@@ -53,7 +55,14 @@ type relocations struct {
 	// in flight.
 	unflushed []uint64
 	// held records when the topology's leader first saw each queue in the held state (step 1).
-	held map[entry.QueueID]time.Time
+	held map[heldQueue]time.Time
+	// cancelling is set while the topology's leader cancels holds.
+	cancelling atomic.Bool
+}
+
+type heldQueue struct {
+	id    entry.QueueID
+	epoch uint64
 }
 
 // Relocations returns a counter that changes with every step of a queue's relocation to another group.
@@ -101,13 +110,20 @@ func (r *replica) flushed() uint64 {
 // flush waits until local clients' publishes to the relocated queues have reached the old groups.
 func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	m.Observer.OnRelocated(m.Context, count, queues)
-	groups := make(map[entry.GroupID]bool)
+	// A queue may return to a group. A carrier of its earlier relocation may still have messages in flight
+	// to the present group, and then settles them in that other group. So the destinations come last.
+	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
-			groups[q.Before.Group] = true
+			groups = append(groups, q.Before.Group)
 		}
 	}
-	for g := range groups {
+	for _, q := range queues {
+		if q.Now.Next != 0 {
+			groups = append(groups, q.Now.Next)
+		}
+	}
+	for _, g := range slices.Compact(groups) {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
 		// Every copy must have those publishes. The reason: if one of them is resent after the relocation,
 		// the duplicate is confirmed like the original, whatever quorum it asks for. A copy may be down for
@@ -116,22 +132,23 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
-			if cancel(); err == nil || base.Sleep(m.Context, raftgroup.TickInterval) != nil {
+			cancel()
+			if err == nil || base.Sleep(m.Context, raftgroup.TickInterval) != nil {
 				break
 			}
 		}
 	}
 }
 
-// differences returns the queues whose Home differs between two states.
+// differences returns the queues whose Home or epoch differs between two states.
 func differences(before, now *topology.State) (relocated []topology.RelocatedQueue) {
 	for _, q := range now.Relocating() {
-		if old := before.QueueByID(q.ID); old != nil && old.Home() != q.Home() {
+		if old := before.QueueByID(q.ID); old != nil && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}
 	for _, old := range before.UnsortedQueues() {
-		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && old.Home() != q.Home() {
+		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}
@@ -146,24 +163,48 @@ func (r *replica) releaseHeld() {
 		r.relocations.held = nil
 		return
 	}
-	if r.proposing.Load() {
-		return
-	}
-	now, held, ops := r.loop.Now(), make(map[entry.QueueID]time.Time), []byte(nil)
+	now, held := r.loop.Now(), make(map[heldQueue]time.Time)
+	var overdue []*topology.Queue
 	for _, q := range relocating {
 		if q.Next == 0 {
 			continue
 		}
-		since, known := r.relocations.held[q.ID]
-		if !known {
-			since = now
-		}
-		if held[q.ID] = since; now.Sub(since) >= releaseAfter {
-			ops = topology.AppendRelocateQueue(ops, q.ID, q.Home(), topology.Home{Group: q.Group})
+		key := heldQueue{q.ID, q.Epoch}
+		held[key] = cmp.Or(r.relocations.held[key], now)
+		// The stored time survives a change of leader. The local time serves if the former leader's clock was ahead.
+		if now.Sub(held[key]) >= releaseAfter || q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= releaseAfter {
+			overdue = append(overdue, q)
 		}
 	}
-	if r.relocations.held = held; len(ops) > 0 {
-		r.propose(append(raftgroup.TakeOps(), ops...), func() { r.store.Logger.Warn("queues stay where they are, since their move was not finished") })
+	r.relocations.held = held
+	if len(overdue) == 0 || r.relocations.cancelling.Swap(true) {
+		return
+	}
+	r.store.Spawn(func() {
+		defer r.relocations.cancelling.Store(false)
+		r.store.cancelOverdue(overdue)
+	})
+}
+
+// cancelOverdue cancels the holds of the given queues. The next round of the topology's leader retries.
+func (m *Store) cancelOverdue(queues []*topology.Queue) {
+	for len(queues) > 0 {
+		h := hold{from: queues[0].Group, to: queues[0].Next, epoch: queues[0].Epoch}
+		var others []*topology.Queue
+		for _, q := range queues {
+			if q.Home() == h.home() && q.Epoch == h.epoch {
+				h.queues = append(h.queues, q.ID)
+			} else {
+				others = append(others, q)
+			}
+		}
+		queues = others
+		if err := m.cancelHold(h); err != nil {
+			m.Logger.Debug("can't cancel an unfinished move of queues yet", "from", h.from, "to", h.to, "err", err)
+			_ = base.Sleep(m.Context, raftgroup.TickInterval)
+			continue
+		}
+		m.Logger.Warn("queues stay where they are, since their move was not finished")
 	}
 }
 
@@ -199,40 +240,19 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	}
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
-	here, held, there := topology.Home{Group: from}, topology.Home{Group: from, Next: to}, topology.Home{Group: to, Former: from}
-	number, began := base.RandomID(), time.Now()
-	var adopted, relocated []entry.QueueID
-	ours, index, err := m.setHome(ctx, some, here, held)
-	if err == nil {
-		adopted, err = m.adopt(ctx, ours, from, to, index, number)
+	if m.FormatLevel() < topology.HoldEpochLevel {
+		return m.relocateUnfenced(ctx, some, from, to)
 	}
-	if err == nil {
-		relocated, _, err = m.setHome(ctx, adopted, held, there)
-	}
-	// Another broker may hold the other queues. If this broker released one, a third relocation could hold it
-	// again. Both would then go on, and the later one would drop the queue that the earlier one has put in use.
-	// After a stall, this broker's own holds may have ended in the same way. The topology's leader ends those that haven't.
-	rest := slices.DeleteFunc(ours, func(id entry.QueueID) bool { return slices.Contains(relocated, id) })
-	if len(rest) > 0 && time.Since(began) < releaseAfter-holdTime {
-		relocated = append(relocated, m.release(rest, held, number)...)
-	}
-	if len(relocated) > 0 {
-		err = nil
-	}
-	return relocated, err
+	return m.relocate(ctx, some, from, to)
 }
 
-// setHome changes the queues' Home in the topology. It returns the changed queues and the entry's
-// index.
-func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topology.Home) (changed []entry.QueueID, index uint64, err error) {
+// submitSteps submits one op for each of the given queues to the topology. It returns the changed queues
+// and the entry's index.
+func (m *Store) submitSteps(ctx context.Context, ids []entry.QueueID, appendOp func([]byte, entry.QueueID) []byte) (changed []entry.QueueID, index uint64, err error) {
 	if len(ids) == 0 {
 		return nil, 0, nil
 	}
-	ops := raftgroup.TakeOps()
-	for _, id := range ids {
-		ops = topology.AppendRelocateQueue(ops, id, from, to)
-	}
-	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
+	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, opsFor(ids, appendOp))
 	if err != nil {
 		return nil, 0, err // The change may still have been applied.
 	}
@@ -244,64 +264,26 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	return changed, o.Index, m.replica.await(ctx, o.Index)
 }
 
-// adopt makes the destination group adopt held queues (step 3). It first waits until all brokers have
-// flushed (step 2) up to the given index, which is the index of the entry that recorded step 1.
-func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID, since, number uint64) (adopted []entry.QueueID, err error) {
-	if len(ids) == 0 {
-		return nil, nil
+// opsFor returns a submission with one op for each queue.
+func opsFor(ids []entry.QueueID, appendOp func([]byte, entry.QueueID) []byte) []byte {
+	ops := raftgroup.TakeOps()
+	for _, id := range ids {
+		ops = appendOp(ops, id)
 	}
-	if !m.Cluster.Alone() && !m.Cluster.AwaitFlushed(ctx, since) || m.Cluster.Alone() && !m.replica.awaitFlushed(ctx, since) {
-		return nil, errBehind
-	}
-	ops, missing, err := m.Gateways.Get(from).Adopt(ctx, ids, number)
-	if err != nil {
-		return nil, err
-	}
-	adopted = slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(missing, id) })
-	next := m.Gateways.Get(to)
-	// The destination group may have had the queue before. Drop any remnant of the queue from that time.
-	// A remnant has no messages.
-	left, err := next.CountNow(ctx, adopted)
-	if err = cmp.Or(err, ctx.Err()); err != nil { // A late answer may describe a queue that another relocation has put in use.
-		return nil, err
-	}
-	all := raftgroup.TakeOps()
-	for i := range left {
-		all = queue.AppendAbandon(all, adopted[i], left[i].Number)
-	}
-	o, err := next.SubmitAndWait(ctx, append(all, ops...))
-	if err != nil {
-		return nil, err
-	}
-	if len(o.Ops) > 0 {
-		return nil, fmt.Errorf("%w: group %d still has remnants from an earlier queue move", ErrNotNow, to)
-	}
-	return adopted, nil
+	return ops
 }
 
-// release undoes step 1 for the given queues. It returns the queues that turn out to have been
-// relocated after all.
-func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) (relocated []entry.QueueID) {
-	ctx, cancel := context.WithTimeout(m.Context, holdTime)
-	defer cancel()
-	released, _, err := m.setHome(ctx, ids, held, topology.Home{Group: held.Group})
-	if err != nil {
-		return nil // The topology's leader will release the queues, and Sweep will remove them from the group that adopted them.
+// without returns the ids that are not in the second list.
+func without(ids, excluded []entry.QueueID) []entry.QueueID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(excluded, id) })
+}
+
+// awaitFlushedEverywhere waits until all brokers have flushed (step 2) for the entry at the given index.
+func (m *Store) awaitFlushedEverywhere(ctx context.Context, index uint64) bool {
+	if m.Cluster.Alone() {
+		return m.replica.awaitFlushed(ctx, index)
 	}
-	ops := raftgroup.TakeOps()
-	m.View(func(s *topology.State) {
-		for _, id := range ids {
-			if q := s.QueueByID(id); slices.Contains(released, id) || q == nil {
-				ops = queue.AppendAbandon(ops, id, number)
-			} else if q.Group == held.Next {
-				relocated = append(relocated, id)
-			}
-		}
-	})
-	if len(ops) > 0 {
-		m.Gateways.Get(held.Next).Submit(&gateway.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
-	}
-	return relocated
+	return m.Cluster.AwaitFlushed(ctx, index)
 }
 
 // awaitFlushed waits until the local publishes that were routed before the entry at the given index
@@ -329,8 +311,18 @@ func (m *Store) IsFlushed(index uint64) bool {
 // FinishRelocation records that a queue's former group holds none of the queue's messages, and will
 // get no more of them.
 func (m *Store) FinishRelocation(ctx context.Context, q *topology.Queue) error {
-	_, _, err := m.setHome(ctx, []entry.QueueID{q.ID}, q.Home(), topology.Home{Group: q.Group})
+	_, _, err := m.step(ctx, []entry.QueueID{q.ID}, q.Epoch, q.Home(), topology.Home{Group: q.Group})
 	return err
+}
+
+// FormerGroupHas reports whether the group q.Former is known to have the queue still. If so, that group will pass on
+// all messages that it has got so far, because it never drops a queue with messages.
+func (m *Store) FormerGroupHas(ctx context.Context, q *topology.Queue) bool {
+	if _, err := m.Gateways.Get(q.Former).Count(ctx, q.ID); err != nil {
+		return false
+	}
+	moved, err := m.HasMoved(ctx, q)
+	return err == nil && !moved
 }
 
 // current returns the current record of q, which may have changed groups.

@@ -16,6 +16,13 @@ func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint6
 	return ops, missing, err
 }
 
+// TakeOver is like Adopt, for queues that are sealed with the given epoch: see queue.Machine.AppendTakeOver.
+func (c *Client) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
+	m, err := c.callAndWait(ctx, NewTakeOver(queues, epoch))
+	ops, missing = m.adoption()
+	return ops, missing, err
+}
+
 // Expiries returns the remaining lifetime of each message: 0 if the message doesn't expire,
 // otherwise 1 plus the remaining milliseconds. It also returns each message's retry state.
 func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, []queue.RetryState, error) {

@@ -172,6 +172,16 @@ func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }
 
+// NewTakeOver is like NewAdopt, for queues that are sealed with the given epoch. It needs format level 5.
+func NewTakeOver(queues []entry.QueueID, epoch uint64) *Message {
+	m := NewAdopt(queues, epoch)
+	m.n = flagBits(true)
+	return m
+}
+
+// IsTakeOver reports whether m was created by NewTakeOver.
+func (m *Message) IsTakeOver() bool { return m.Kind == MsgAdopt && m.flag(0) }
+
 // Queues reads a MsgCount or MsgAdopt. AdoptNumber reads a MsgAdopt.
 func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
 func (m *Message) AdoptNumber() uint64     { return m.m }

@@ -23,7 +23,7 @@ func TestQueuesWithManyKeysAreNotAdoptedTogether(t *testing.T) {
 	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendRemember(create(other), &seen, 0)})
 	u.run()
 	leftOut := func(queues ...entry.QueueID) (left []entry.QueueID) {
-		_, left = u.Group.adoptOps(queues, 7)
+		_, left = u.Group.adoptOps(gateway.NewAdopt(queues, 7))
 		return left
 	}
 	if left := leftOut(linkQueue, other); !slices.Equal(left, []entry.QueueID{other}) {

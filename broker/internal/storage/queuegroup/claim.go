@@ -1,6 +1,7 @@
 package queuegroup
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -62,8 +63,15 @@ func (g *Group) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID
 // ranges. These messages are not delivered until Unclaim is called with the returned term. The
 // caller may settle them instead of calling Unclaim.
 func (g *Group) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
-	err = g.leading(ctx, true, func() { claimed, term = g.dispatcher.Claim(q, ranges), g.loop.Term() })
-	return claimed, term, err
+	var refusal error
+	err = g.leading(ctx, true, func() {
+		if info, _ := g.state.Queue(q); info.Sealed {
+			refusal = errSealed // The ids of late publishes are not final: see queue.AppendSeal.
+			return
+		}
+		claimed, term = g.dispatcher.Claim(q, ranges), g.loop.Term()
+	})
+	return claimed, term, cmp.Or(err, refusal)
 }
 
 // Unclaim makes claimed messages ready again. It does nothing if the term has changed, because a

@@ -20,18 +20,24 @@ import (
 // entry, which the publishers of all its queues wait for, and deduplication keys make the ops large.
 const adoptBytes = 1 << 20
 
+var errSealed = errors.New("the queue is moving to another group: try again")
+
 func (g *Group) serveAdopt(m *gateway.Message, reply func(*gateway.Message)) {
-	reply(gateway.NewAdoptReply(g.adoptOps(m.Queues(), m.AdoptNumber())))
+	reply(gateway.NewAdoptReply(g.adoptOps(m)))
 }
 
 // adoptOps returns the ops that let another group take over queues. It also returns the queues that
-// it leaves out, because they no longer exist or don't fit.
-func (g *Group) adoptOps(queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID) {
+// it leaves out, because they no longer exist, don't fit, or can't move now.
+func (g *Group) adoptOps(m *gateway.Message) (ops []byte, missing []entry.QueueID) {
+	appendOp, number := g.state.AppendAdopt, m.AdoptNumber()
+	if m.IsTakeOver() {
+		appendOp = g.state.AppendTakeOver
+	}
 	ops = raftgroup.TakeOps()
-	for _, q := range queues {
+	for _, q := range m.Queues() {
 		taken := len(ops) < adoptBytes
 		if taken {
-			ops, taken = g.state.AppendAdopt(ops, q, number)
+			ops, taken = appendOp(ops, q, number)
 		}
 		if !taken {
 			missing = append(missing, q)
@@ -107,6 +113,9 @@ func (g *Group) hasCarrier(q entry.QueueID) bool {
 // expel stops deliveries to all of a queue's consumers except the carrier. Each of these consumers
 // is detached later by its connection.
 func (g *Group) expel(q entry.QueueID) {
+	if info, _ := g.state.Queue(q); info.Epoch != 0 && !info.Sealed {
+		return // The request belongs to an earlier relocation, and the queue has come back.
+	}
 	g.departing[q] = struct{}{}
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
 		if c := g.consumers.byID[id]; c.Queue == q && c.Priority != gateway.RelocationPriority && !c.detached {

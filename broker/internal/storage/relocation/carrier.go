@@ -46,9 +46,10 @@ type carrier struct {
 	consumer queue.ConsumerID
 	receiver gateway.Receiver
 	bodies   Bodies
-	single   bool // the queue has a single active consumer
-	keyed    bool // the queue is ordered by key
-	since    time.Time
+	single   bool      // the queue has a single active consumer
+	keyed    bool      // the queue is ordered by key
+	since    time.Time // when the carrier began
+	switched time.Time // when the queue switched groups
 	// The field "seen" is the topology's applied index when the carrier started. The queue had been
 	// relocated by then.
 	seen              uint64
@@ -71,9 +72,9 @@ type carrier struct {
 	}
 }
 
-func newCarrier(w *Worker, q *topology.Queue) *carrier {
+func newCarrier(w *Worker, q *topology.Queue, switched time.Time) *carrier {
 	c := &carrier{
-		Worker: w, queue: q, from: w.config.Gateway(q.Former), to: w.config.Gateway(q.Group),
+		Worker: w, queue: q, switched: switched, from: w.config.Gateway(q.Former), to: w.config.Gateway(q.Group),
 		channel: queue.ChannelID(base.RandomID()), consumer: queue.ConsumerID(base.RandomID()), since: time.Now(),
 		changed: make(chan struct{}, 1), stopping: make(chan struct{}), ended: make(chan struct{}),
 	}
@@ -179,16 +180,13 @@ func (c *carrier) depart(ctx context.Context) bool {
 	}
 	// Read the topology after the call to Count. If the queue was moved back before that call, this
 	// broker's topology already shows the move, because all brokers take part in a relocation.
-	var now *topology.Queue
-	var level uint64
-	c.config.View(func(s *topology.State) { now, level = s.QueueByID(c.queue.ID), s.FormatLevel() })
-	if now == nil || now.Home() != c.queue.Home() {
+	if !c.isCurrent() {
 		return false
 	}
-	if level < 2 {
+	if c.level() < 2 {
 		return true
 	}
-	if _, err := c.from.SubmitAndWait(ctx, queue.AppendDepart(raftgroup.TakeOps(), c.queue.ID, left.Number)); err != nil {
+	if c.step(ctx, c.from, queue.AppendDepart(c.takeOps(), c.queue.ID, left.Number)) != nil {
 		return false
 	}
 	waiting, cancel := context.WithTimeout(ctx, deadLetterTime)
@@ -291,24 +289,20 @@ func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 			return false, err
 		}
 	}
-	if left.Unacked > 0 || left.Delayed > 0 || left.Consumers > 1 || time.Since(c.since) < c.config.Keep || !c.config.IsFlushed(c.seen) {
+	if left.Unacked > 0 || left.Delayed > 0 || left.Consumers > 1 || time.Since(c.switched) < c.config.Keep || !c.config.IsFlushed(c.seen) {
 		return false, nil
 	}
-	if !c.finish(ctx) {
-		return false, nil
-	}
-	_, err = c.from.SubmitAndWait(ctx, queue.AppendAbandon(raftgroup.TakeOps(), c.queue.ID, left.Number))
-	return true, err
+	return c.drop(ctx, left.Number)
 }
 
 // arrive tells the new group that all ready messages of the former group have arrived, and
 // optionally that all delayed messages have too.
 func (c *carrier) arrive(ctx context.Context, withDelayed bool) error {
-	ops := queue.AppendArrived(raftgroup.TakeOps(), c.queue.ID)
+	ops := queue.AppendArrived(c.takeOps(), c.queue.ID)
 	if withDelayed && c.awaited {
 		ops = queue.AppendDelayedArrived(ops, c.queue.ID)
 	}
-	_, err := c.to.SubmitAndWait(ctx, ops)
+	err := c.step(ctx, c.to, ops)
 	if err == nil {
 		c.arrived, c.awaited = true, c.awaited && !withDelayed
 	}
@@ -330,9 +324,9 @@ func (c *carrier) carry(ctx context.Context, deliveries []queue.Delivery) error 
 	if err != nil {
 		return err
 	}
-	ops, ids := raftgroup.TakeOps(), []entry.Range(nil)
+	ops, ids := c.takeOps(), []entry.Range(nil)
 	for i := range deliveries {
-		content, err := c.content(ctx, deliveries[i].Message, deliveries[i].Ref)
+		content, err := c.content(ctx, deliveries[i].Message, deliveries[i].Ref, deliveries[i].Redelivered)
 		if err != nil {
 			return err
 		}
@@ -344,16 +338,16 @@ func (c *carrier) carry(ctx context.Context, deliveries []queue.Delivery) error 
 			if err := c.submitDelivered(ctx, ops, ids); err != nil {
 				return err
 			}
-			ops, ids = raftgroup.TakeOps(), nil
+			ops, ids = c.takeOps(), nil
 		}
 	}
 	return c.submitDelivered(ctx, ops, ids)
 }
 
 // content reads a message, or returns nil if it was purged. It retries while no copy is reachable.
-func (c *carrier) content(ctx context.Context, id entry.MessageID, ref entry.Ref) (*entry.Content, error) {
+func (c *carrier) content(ctx context.Context, id entry.MessageID, ref entry.Ref, delivered bool) (*entry.Content, error) {
 	for {
-		content, err := c.bodies.Content(c.queue.Former, ref)
+		content, err := c.read(ref, delivered)
 		switch {
 		case err == nil:
 			return &content, nil
@@ -365,6 +359,22 @@ func (c *carrier) content(ctx context.Context, id entry.MessageID, ref entry.Ref
 			return nil, err
 		}
 	}
+}
+
+// read reads a message. A link may have passed on a delivered message already, so such a message gets its
+// origin, by which the link's destination recognizes it.
+func (c *carrier) read(ref entry.Ref, delivered bool) (content entry.Content, err error) {
+	var session entry.SessionID
+	if delivered && c.queue.Epoch != 0 {
+		if session, err = c.bodies.Session(c.queue.Former, ref); err != nil {
+			return content, err
+		}
+	}
+	content, err = c.bodies.Content(c.queue.Former, ref)
+	if session != 0 && content.Origin == (entry.Origin{}) {
+		content.Origin = entry.Origin{Group: c.queue.Former, Session: session}
+	}
+	return content, err
 }
 
 // expiries returns the messages' remaining times to live, and their retry states.
@@ -397,7 +407,7 @@ func (c *carrier) submit(ctx context.Context, ops []byte, n int, remove func()) 
 	}
 	c.change(func() { c.mu.inFlight += size })
 	c.to.Submit(&gateway.Submission{Ops: ops, Quorum: c.config.Quorum(c.queue), NoTimeout: true, Done: func(o raftgroup.Outcome) {
-		if o.Err != nil { // The quorum timed out, or the broker is stopping. Another carrier will retry.
+		if failure(o) != nil { // Another carrier will retry, unless the relocation has ended.
 			c.change(func() { c.mu.failed = true })
 			return
 		}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 func TestAFullCarrierEndsWhenItsSubmissionsFail(t *testing.T) {
@@ -18,6 +20,17 @@ func TestAFullCarrierEndsWhenItsSubmissionsFail(t *testing.T) {
 		start := time.Now()
 		if err := c.submit(ctx, []byte("op"), 1, nil); !errors.Is(err, errStopped) || time.Since(start) != time.Minute {
 			t.Errorf("got %v after %v, want errStopped at the failure after 1m", err, time.Since(start))
+		}
+	})
+}
+
+func TestANewCarrierCountsFromTheStoredSwitch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now()
+		for stored, want := range map[int64]time.Duration{now.Add(-time.Hour).UnixNano(): time.Hour, now.Add(time.Hour).UnixNano(): 0, 0: 0} {
+			if got := now.Sub(switchedAt(&topology.Queue{Stepped: stored})); got != want {
+				t.Errorf("with the stored time %d, the switch was %v ago, want %v", stored, got, want)
+			}
 		}
 	})
 }

@@ -38,10 +38,10 @@ func (c *carrier) carryDelayed(ctx context.Context) error {
 	if c.delayed.next = 0; err != nil {
 		return err
 	}
-	ops, unsent := raftgroup.TakeOps(), 0
+	ops, unsent := c.takeOps(), 0
 	for i := range page {
 		d := &page[i]
-		content, err := c.content(ctx, d.ID, d.Ref)
+		content, err := c.content(ctx, d.ID, d.Ref, false)
 		if err != nil {
 			return err
 		}
@@ -52,11 +52,11 @@ func (c *carrier) carryDelayed(ctx context.Context) error {
 			continue
 		}
 		c.change(func() { c.mu.messages += unsent })
-		carried := queue.AppendCarried(raftgroup.TakeOps(), c.queue.ID, c.delayed.number, d.ID)
+		carried := queue.AppendCarried(c.takeOps(), c.queue.ID, c.delayed.number, d.ID)
 		if err := c.submit(ctx, ops, unsent, func() { c.remove(carried) }); err != nil {
 			return err
 		}
-		ops, unsent, c.delayed.next = raftgroup.TakeOps(), 0, d.ID+1
+		ops, unsent, c.delayed.next = c.takeOps(), 0, d.ID+1
 	}
 	raftgroup.GiveOps(ops)
 	return nil

@@ -20,5 +20,5 @@
 //     publish in flight to that group.
 //
 // If the leader is lost between steps 2 and 3, a message may be sent twice. The new group ignores
-// the duplicate.
+// the duplicate. The groups refuse the steps of a carrier whose relocation has ended: see epoch.go.
 package relocation

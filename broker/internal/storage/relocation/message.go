@@ -29,7 +29,7 @@ func appendDelayed(ops []byte, q entry.QueueID, d *queue.DelayedMessage, pass *d
 
 func appendEnqueue(ops []byte, q entry.QueueID, left uint64, m *entry.Content) []byte {
 	ops = queueargs.AppendPriority(ops, m.Properties)
-	properties := m.Field()
+	properties := entry.WithOrigin(m.Field(), m.Origin)
 	size, queues := entry.ContentSize(len(m.Exchange), len(m.RoutingKey), len(properties), len(m.Body)), []entry.QueueID{q}
 	if left > 0 {
 		ops = queue.AppendEnqueueExpiring(ops, time.Duration(left-1)*time.Millisecond, queues, size)

@@ -33,7 +33,7 @@ type Config struct {
 	IsFlushed func(index uint64) bool
 	// Finish records in the topology that no message of a queue is left in the queue's former group.
 	Finish func(context.Context, *topology.Queue) error
-	// Keep is the minimum time for which a former group keeps a queue. During that time, a broker's own
+	// Keep is the minimum time for which a former group keeps a queue after the switch. During that time, a broker's own
 	// publishes, such as dead letters, can still reach the group that they were routed to. Zero means
 	// a minute.
 	Keep   time.Duration
@@ -44,6 +44,8 @@ type Config struct {
 type Bodies interface {
 	// Content returns a message, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
+	// Session returns the entry.Identity.Session of a message.
+	Session(entry.GroupID, entry.Ref) (entry.SessionID, error)
 	// Release frees the buffers that are kept between calls.
 	Release()
 }
@@ -93,14 +95,14 @@ func (w *Worker) Run(ctx context.Context) {
 }
 
 // scan starts a carrier (a goroutine that moves the messages) for each relocated queue, and stops
-// the carriers of groups that this broker no longer leads.
+// the carriers of ended relocations, and of groups that this broker no longer leads.
 func (w *Worker) scan(ctx context.Context) {
 	var relocating []*topology.Queue
 	w.config.View(func(s *topology.State) { relocating = s.Relocating() })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.carriers {
-		if !w.leads(c.queue.Former) {
+		if !w.leads(c.queue.Former) || !c.isCurrent() {
 			c.stop()
 		}
 	}
@@ -108,7 +110,7 @@ func (w *Worker) scan(ctx context.Context) {
 		if q.Former == 0 || w.mu.carriers[q.ID] != nil || !w.leads(q.Former) {
 			continue
 		}
-		c := newCarrier(w, q)
+		c := newCarrier(w, q, switchedAt(q))
 		w.mu.carriers[q.ID] = c
 		w.running.Go(func() {
 			c.run(ctx)
@@ -117,6 +119,16 @@ func (w *Worker) scan(ctx context.Context) {
 			delete(w.mu.carriers, q.ID)
 		})
 	}
+}
+
+// switchedAt returns when a queue switched groups. The topology stores that time, so that a new leader of the
+// former group doesn't wait for Config.Keep again. A switch below topology.HoldEpochLevel has no time.
+func switchedAt(q *topology.Queue) time.Time {
+	now, stored := time.Now(), time.Unix(0, q.Stepped)
+	if q.Stepped == 0 || stored.After(now) {
+		return now
+	}
+	return stored
 }
 
 func (w *Worker) leads(g entry.GroupID) bool {

@@ -1,0 +1,124 @@
+package broker_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// pausedMover has taken the steps of a relocation by hand, up to the switch.
+type pausedMover struct {
+	t        *testing.T
+	b        *broker.Broker
+	held     *topology.Queue
+	takeOver []byte
+}
+
+func pauseMover(t *testing.T, b *broker.Broker, name string) *pausedMover {
+	m, q := &pausedMover{t: t, b: b}, b.Metadata().Queue("/", name)
+	_, err := b.Metadata().Change(t.Context(), topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), topology.Home{Group: q.Group, Next: 3 - q.Group}))
+	bt.Must(t, err)
+	m.held = b.Metadata().Queue("/", name)
+	m.submit(q.Group, queue.AppendSeal(nil, q.ID, m.held.Epoch))
+	m.takeOver, _, err = b.Gateways().Get(q.Group).TakeOver(t.Context(), []entry.QueueID{q.ID}, m.held.Epoch)
+	bt.Must(t, err)
+	m.submit(m.held.Next, m.takeOver)
+	return m
+}
+
+func (m *pausedMover) submit(g entry.GroupID, ops []byte) {
+	_, err := m.b.Gateways().Get(g).SubmitAndWait(m.t.Context(), slices.Clone(ops))
+	bt.Must(m.t, err)
+}
+
+// resume submits every step that the mover or its carrier could still take.
+func (m *pausedMover) resume() {
+	q, there := m.held, topology.Home{Group: m.held.Next, Former: m.held.Group}
+	m.submit(q.Group, queue.AppendSeal(nil, q.ID, q.Epoch))
+	m.submit(q.Next, m.takeOver)
+	for _, step := range [][2]topology.Home{{q.Home(), there}, {q.Home(), q.Home()}, {there, {Group: q.Next}}} {
+		results, err := m.b.Metadata().Change(m.t.Context(), topology.AppendRelocationStep(nil, q.ID, q.Epoch, step[0], step[1]))
+		if err != nil || len(results) != 1 || results[0].Code != topology.Missing {
+			m.t.Fatalf("the late step from %v to %v gets %+v and %v, want Missing", step[0], step[1], results, err)
+		}
+	}
+	for _, g := range []entry.GroupID{q.Group, q.Next} {
+		m.submit(g, queue.AppendVacate(nil, q.ID, q.Epoch))
+		m.submit(g, queue.AppendDepart(queue.AppendInEpoch(nil, q.ID, q.Epoch), q.ID, 0))
+	}
+}
+
+func startWithGroups(t *testing.T, groups int) (*testCluster, *broker.Broker) {
+	c := startCluster(t, 1, func(c *broker.Config) { c.Groups = groups })
+	b := c.Brokers["b1"]
+	c.Eventually("the format level to rise", func() bool {
+		return b.Metadata().FormatLevel() == topology.FormatLevel && b.Metadata().Members() != nil
+	})
+	return c, b
+}
+
+func TestAPausedMoverLosesNothingWhenItResumes(t *testing.T) {
+	t.Parallel()
+	c, b := startWithGroups(t, 2)
+	client := bt.NewClient(t, b)
+	client.Declare("q", nil)
+	client.PublishConfirmed("q", bt.Texts("a b")...)
+	first := pauseMover(t, b, "q")
+	// This publish waits until the topology's leader has cancelled the hold. A sealed queue would refuse it.
+	client.PublishConfirmed("q", amqp091.Publishing{Body: []byte("c"), Headers: amqp091.Table{"x-producer": "p", "x-producer-sequence": int64(1)}})
+	first.resume()
+
+	second := pauseMover(t, b, "q")
+	first.resume()
+	q := second.held
+	_, err := b.Metadata().Change(t.Context(), topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), topology.Home{Group: q.Next, Former: q.Group}))
+	bt.Must(t, err)
+	client.PublishConfirmed("q", bt.Texts("d")...)
+	first.resume()
+	c.Eventually("the relocation to end", func() bool { return b.Metadata().Queue("/", "q").Home().IsSettled() })
+
+	c.moveQueue("b1", "q", 3-b.Metadata().Queue("/", "q").Group)
+	first.resume()
+	second.resume()
+	client.ExpectQueue("q", "a b c d")
+}
+
+func TestOnlyAddedGroupsMakeQueuesMove(t *testing.T) {
+	t.Parallel()
+	c, b := startWithGroups(t, 1)
+	client := bt.NewClient(t, b)
+	const queues = 14
+	for i := range queues {
+		client.Declare(fmt.Sprint("q", i), nil)
+	}
+	bt.Must(t, b.Source().Resize(t.Context(), 0, 2))
+	c.Eventually("the queues to be spread", func() (done bool) {
+		b.Metadata().View(func(s *topology.State) { done = !s.Members().Spreading && len(s.Relocating()) == 0 })
+		return done
+	})
+	var kept []*topology.Queue
+	for i := range queues {
+		if q := b.Metadata().Queue("/", fmt.Sprint("q", i)); q.Group == 1 {
+			kept = append(kept, q)
+		} else {
+			bt.ValueOf[int](t)(client.QueueDelete(q.Name, false, false, false))
+		}
+	}
+	if len(kept) != queues/2 {
+		t.Fatalf("the first group has kept %d queues, want %d", len(kept), queues/2)
+	}
+	b.Metadata().SpreadSome()
+	for _, q := range kept {
+		if now := b.Metadata().Queue("/", q.Name).Home(); now != q.Home() {
+			t.Errorf("after the deletions, queue %s is at %+v, want it to stay in its group", q.Name, now)
+		}
+	}
+}

@@ -1,0 +1,166 @@
+package queue
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// Every relocation of a queue begins with a hold in the topology. The hold's epoch is the index of its
+// entry, so a later hold has a higher epoch. The broker that takes a step may be paused for any time, and
+// so each op of this file names the epoch. Each group stores the highest epoch that it has seen with its
+// copy of the queue, and refuses the steps of earlier holds.
+//
+//	the former group                 the new group
+//	Seal
+//	                                 TakeOver
+//	  ... the topology switches the groups ...
+//	InEpoch, Depart
+//	                                 InEpoch, Relocated and Arrived: see arrival.go
+//	Vacate
+//
+// To cancel a relocation, the topology replaces its hold by another. The former group then gets an Unseal
+// with the new epoch, and the new group a Vacate.
+//
+// Brokers understand these ops from format level 5 on.
+
+// fence is a queue's state in the latest hold that its group knows of. It is a section of a checkpoint.
+type fence struct {
+	epoch  uint64
+	sealed bool // see AppendSeal
+}
+
+func (fence) tag() byte { return sectionFence }
+
+func (f fence) append(out *blockWriter, b []byte) []byte {
+	return varint.AppendFlags(binary.AppendUvarint(out.flush(b), f.epoch), f.sealed)
+}
+
+func (f *fence) restore(in *blockReader) {
+	f.epoch, f.sealed = in.uvarint(), in.flag()
+	if f.epoch == 0 {
+		in.fail("epoch of a queue")
+	}
+}
+
+// AppendSeal appends the op Seal, which does nothing unless the epoch is higher than the queue's.
+//
+// A sealed queue refuses each publish that it would have to remember: one with a sequence number or a
+// deduplication key. The new group may have taken the queue's records already, and would store the retry
+// as well. Other late publishes are accepted, and follow the queue.
+//
+// Client consumers get nothing from a sealed queue. A late publish gets another id in the new group, and
+// links rely on a delivered message keeping its id.
+func AppendSeal(dst []byte, q entry.QueueID, epoch uint64) []byte {
+	return appendStep(dst, Seal, q, epoch)
+}
+
+// AppendUnseal appends the op Unseal, which ends the seal of every earlier hold, also one that comes later.
+func AppendUnseal(dst []byte, q entry.QueueID, epoch uint64) []byte {
+	return appendStep(dst, Unseal, q, epoch)
+}
+
+// AppendInEpoch appends the op InEpoch. Unless the queue has exactly the given epoch, the result is
+// Replaced, and the rest of the submission is skipped.
+func AppendInEpoch(dst []byte, q entry.QueueID, epoch uint64) []byte {
+	return appendStep(dst, InEpoch, q, epoch)
+}
+
+// AppendVacate appends the removal of a queue that lives in another group. The op does nothing if the
+// queue has a message, or a higher epoch.
+func AppendVacate(dst []byte, q entry.QueueID, epoch uint64) []byte {
+	return appendStep(dst, Vacate, q, epoch)
+}
+
+func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
+	return binary.LittleEndian.AppendUint64(appendOp(dst, kind, q), epoch)
+}
+
+// AppendTakeOver is like AppendAdopt, for a queue that is sealed with the given epoch. The op replaces
+// a copy that has a lower epoch and no messages. With any other copy, the result is Replaced.
+//
+// AppendTakeOver returns false if the queue is not sealed with that epoch. It also returns false while
+// messages of the queue hold deduplication keys, because the new group would not learn when an ack frees one.
+func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
+	q := m.find(id)
+	if q == nil || q.fence != (fence{epoch, true}) || q.keys != nil && q.keys.held.live > 0 {
+		return dst, false
+	}
+	return q.appendAdoption(dst, TakeOver, &arrival{number: epoch, hasEpoch: true, producers: m.producersOf(q)}), true
+}
+
+// takeOver applies the op TakeOver.
+func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) error {
+	settings, err := op.Settings()
+	if err != nil {
+		return err
+	}
+	if old != nil && (old.fence.epoch >= op.Number || old.length() > 0) {
+		m.checkEpoch(ordinal, op, fx)
+		return checkAdopted(op, settings)
+	}
+	if old != nil {
+		m.removeQueue(old, fx)
+	}
+	if err := m.adopt(ordinal, nil, op, fx); err != nil {
+		return err
+	}
+	m.find(op.Queue).fence = fence{epoch: op.Number}
+	m.limitFormerProducers()
+	return nil
+}
+
+// checkEpoch reports Replaced unless the op's queue has the op's epoch. After an op InEpoch, it then skips
+// the rest of the submission. It also serves a repeated submission, whose first results were lost.
+func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
+	if q := m.find(op.Queue); q != nil && q.fence.epoch == op.Number {
+		return
+	}
+	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Replaced})
+	if op.Kind == InEpoch {
+		m.batch.skipOps()
+	}
+}
+
+// refuseIfSealed refuses a publish that a sealed queue would have to remember, and reports whether it did.
+// No other queue gets the publish either, so that the retry reaches each queue once.
+func (m *Machine) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
+	for i := range op.Queues() {
+		q := m.find(op.QueueAt(i))
+		if q != nil && q.fence.sealed && (op.Sequence > 0 || m.hasKey(q, op)) {
+			fx.noteRemoved(q.id, figures.Refused, 1)
+			m.refuse(ordinal, op, Relocating, fx)
+			return true
+		}
+	}
+	return false
+}
+
+// hasKey reports whether a publish has a deduplication key for q.
+func (m *Machine) hasKey(q *queueState, op *Op) (has bool) {
+	if q.deduplicates(op) {
+		m.eachKey(q, op, func(string, *Deduplication, KeyHash) { has = true })
+	}
+	return has
+}
+
+// repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't
+// record the reason. After Full, a caller may count on a dead letter, so a doubt gives Relocating.
+func (m *Machine) repeatedRefusal(op *Op) Code {
+	for i := range op.Queues() {
+		if q := m.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {
+			return Relocating
+		}
+	}
+	return Full
+}
+
+// arrivalEpoch returns the epoch of the hold that brought the queue to this group, or 0.
+func (q *queueState) arrivalEpoch() uint64 {
+	if q.arrival == nil || !q.arrival.hasEpoch {
+		return 0
+	}
+	return q.arrival.number
+}

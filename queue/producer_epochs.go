@@ -1,0 +1,202 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// A group's record of a producer covers all its queues. But a queue that the op TakeOver has brought was
+// elsewhere when the earlier publishes were recorded, and may lack them. So each publish has an epoch: the
+// highest arrival epoch among its queues. A producer has one window for each epoch. A queue has a publish if
+//
+//   - a window has it whose epoch is not below the queue's arrival epoch, or
+//   - one of the windows has it that the queue brought along: see formerProducer.
+//
+// So a retry reaches exactly the queues that lack the message, wherever they have moved.
+
+// epochWindow holds the sequence numbers of a producer's publishes with one epoch above 0.
+type epochWindow struct {
+	epoch uint64
+	dedupWindow
+}
+
+// epochWindowBytes estimates the memory of an epochWindow without its words.
+const epochWindowBytes = 48
+
+func cloneWindows(windows []epochWindow) []epochWindow {
+	windows = slices.Clone(windows)
+	for i := range windows {
+		windows[i].words = slices.Clone(windows[i].words)
+	}
+	return windows
+}
+
+// queueBit stands for a queue in producer.targets. Several queues share a bit.
+func queueBit(q entry.QueueID) uint64 { return 1 << (q % 64) }
+
+// epochOf returns the epoch of a publish.
+func (m *Machine) epochOf(op *Op) (epoch uint64) {
+	for i := range op.Queues() {
+		if q := m.find(op.QueueAt(i)); q != nil {
+			epoch = max(epoch, q.arrivalEpoch())
+		}
+	}
+	return epoch
+}
+
+// hasPublish reports whether q has a publish that some of its other queues may lack. That is possible only if
+// the publish has an epoch. REQUIRES: Machine.isNew has seen the publish, if it has a sequence number.
+func (m *Machine) hasPublish(q *queueState, op *Op) bool {
+	return op.Sequence > 0 && op.epoch > 0 && (m.producers.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
+}
+
+// highest returns the producer's highest sequence number.
+func (p *producer) highest() uint64 {
+	highest := p.window.highest
+	for i := range p.later {
+		highest = max(highest, p.later[i].highest)
+	}
+	return highest
+}
+
+// below reports whether a sequence number is too old to check.
+func (p *producer) below(sequence uint64) bool { return sequence+ProducerWindow <= p.highest() }
+
+// wasEnqueued reports whether the queues of the given epoch have a publish, or whether it is too old to check.
+func (p *producer) wasEnqueued(sequence, epoch uint64) bool {
+	if p.below(sequence) || epoch == 0 && p.window.has(sequence) {
+		return true
+	}
+	for i := range p.later {
+		if w := &p.later[i]; w.epoch >= epoch && w.has(sequence) {
+			return true
+		}
+	}
+	return false
+}
+
+// add records a publish. REQUIRES: !p.below(op.Sequence).
+func (p *producer) add(op *Op) {
+	for i := range op.Queues() {
+		p.targets |= queueBit(op.QueueAt(i))
+	}
+	if op.epoch == 0 {
+		p.window.add(op.Sequence)
+		return
+	}
+	at := slices.IndexFunc(p.later, func(w epochWindow) bool { return w.epoch == op.epoch })
+	if at < 0 {
+		p.later = slices.DeleteFunc(p.later, func(w epochWindow) bool { return w.highest+ProducerWindow <= op.Sequence })
+		at, p.later = len(p.later), append(p.later, epochWindow{epoch: op.epoch})
+	}
+	p.later[at].add(op.Sequence)
+}
+
+// appendWindows encodes the producer's windows for a checkpoint of version 11.
+func (p *producerImage) appendWindows(out *blockWriter, b []byte) []byte {
+	windows := p.later
+	if p.window.highest != 0 {
+		windows = append([]epochWindow{{0, p.window}}, windows...)
+	}
+	b = binary.AppendUvarint(out.flush(b), uint64(len(windows)))
+	for i := range windows {
+		b = windows[i].append(out, binary.AppendUvarint(out.flush(b), windows[i].epoch))
+	}
+	return b
+}
+
+// restoreWindows reads what appendWindows wrote.
+func (p *producer) restoreWindows(in *blockReader) {
+	for n := in.uvarint(); n > 0 && !in.failed(); n-- {
+		w := epochWindow{epoch: in.uvarint()}
+		w.restore(in)
+		if w.epoch == 0 {
+			p.window = w.dedupWindow
+		} else {
+			p.later = append(p.later, w)
+		}
+	}
+	if p.highest() == 0 {
+		in.fail("producer without a window")
+	}
+}
+
+// producersOf returns all windows that may hold a publish to q, for the op TakeOver. O(producers).
+func (m *Machine) producersOf(q *queueState) (list []formerProducer) {
+	add := func(key string, w dedupWindow, idle int64) {
+		if w.highest != 0 && idle < int64(producerMemory) {
+			list = append(list, formerProducer{key, w, idle})
+		}
+	}
+	for p := m.producers.newest; p != nil; p = p.prev {
+		if vhost, _, _ := splitProducer([]byte(p.key)); p.targets&queueBit(q.id) == 0 || string(vhost) != q.settings.Vhost {
+			continue
+		}
+		if q.arrivalEpoch() == 0 {
+			add(p.key, p.window, m.now-p.seen)
+		}
+		for _, w := range p.later {
+			if w.epoch >= q.arrivalEpoch() {
+				add(p.key, w.dedupWindow, m.now-p.seen)
+			}
+		}
+	}
+	if a := q.arrival; a != nil {
+		for _, p := range a.producers {
+			add(p.key, p.window, m.now-a.since+p.idle)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b formerProducer) int { return strings.Compare(a.key, b.key) })
+	return list
+}
+
+// limitFormerProducers keeps the producers that the group's queues have brought along within the same number
+// of bytes as the group's own. It forgets the least recently active ones. O(n log n) for n such producers.
+func (m *Machine) limitFormerProducers() {
+	type use struct {
+		seen  int64
+		bytes int
+	}
+	var uses []use
+	excess := -m.producers.maxBytes
+	for _, q := range m.queues {
+		if a := q.arrival; a != nil {
+			for _, p := range a.producers {
+				u := use{a.since - p.idle, producerBytes + len(p.key) + 8*len(p.window.words)}
+				uses, excess = append(uses, u), excess+u.bytes
+			}
+		}
+	}
+	if excess <= 0 {
+		return
+	}
+	slices.SortFunc(uses, func(a, b use) int { return cmp.Compare(a.seen, b.seen) })
+	var upTo int64
+	for i := 0; excess > 0; i++ {
+		upTo, excess = uses[i].seen, excess-uses[i].bytes
+	}
+	for _, q := range m.queues {
+		if a := q.arrival; a != nil && len(a.producers) > 0 {
+			// Snapshots share the list, and only a copy frees the memory.
+			kept := slices.DeleteFunc(slices.Clone(a.producers), func(p formerProducer) bool { return a.since-p.idle <= upTo })
+			a.producers = slices.Clone(kept)
+		}
+	}
+}
+
+// sweepFormerProducers frees the producers that an op TakeOver brought over a day ago, once per streamSweep.
+// The argument is the time of the previous batch.
+func (m *Machine) sweepFormerProducers(before int64) {
+	if m.now/int64(streamSweep) == before/int64(streamSweep) {
+		return
+	}
+	for _, q := range m.queues {
+		if q.arrivalEpoch() != 0 {
+			q.forgetFormerProducers(m.now)
+		}
+	}
+}
