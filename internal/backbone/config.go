@@ -80,7 +80,7 @@ type Config struct {
 	// even a busy link accepts it. Default 16 MiB.
 	Window int
 	// Transit bounds, for each link, the bytes that have been written but have not arrived yet. Keep it
-	// small enough that these bytes pass through the route within the route's write deadline of 1 s,
+	// small enough that these bytes pass through the route within the route's write deadline (Silence),
 	// even on a slow network or a busy machine. Default 4 MiB.
 	Transit int
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
@@ -92,7 +92,8 @@ type Config struct {
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.
 	Beat func() []byte
-	// Silence is how long a peer may send nothing before it counts as down. Default 1 s.
+	// Silence is how long a peer may send nothing before it counts as down. On a busy machine it is
+	// three times as long, and the timeouts of the routes follow that. Default 1 s.
 	Silence time.Duration
 
 	// Logger receives messages for the operator. Default: none.

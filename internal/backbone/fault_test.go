@@ -111,7 +111,10 @@ func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 
 func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, func(c *Config) { c.Window, c.Transit = 4<<20, 2<<20 })
+	c := newCluster(t, 3, func(c *Config) {
+		defaultSilence(c)
+		c.Window, c.Transit = 4<<20, 2<<20
+	})
 	w := c.wire()
 	c.startAll(func(r *recorder) { r.forget = true })
 	b1 := c.live["b1"]

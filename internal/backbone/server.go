@@ -21,6 +21,9 @@ import (
 // derived from the cluster's secret.
 const routeUser = "mirrormq"
 
+// routePingEvery is the interval of the server's pings, which reveal a route that a partition has left hanging.
+const routePingEvery = 1500 * time.Millisecond
+
 // startServer starts the embedded server and waits until it listens. The returned
 // options contain the users' passwords.
 func startServer(c Config, logger *serverLogger) (*server.Server, *server.Options, error) {
@@ -71,6 +74,9 @@ func serverOptions(c Config) (*server.Options, error) {
 	if port == 0 {
 		port = server.RANDOM_PORT
 	}
+	// A route must outlast the silence that a busy machine is allowed. Otherwise the server closes the
+	// routes to a peer that still counts as up, and their redials add to the load.
+	grace := busySilenceFactor * c.Silence
 	options := &server.Options{
 		ServerName: c.Name,
 		// This broker's clients connect in-process, but the listener is still needed: with DontListen
@@ -90,8 +96,9 @@ func serverOptions(c Config) (*server.Options, error) {
 			// Each pair of servers has one pooled connection for the default account, which carries
 			// no traffic. In addition, each class has a connection of its own.
 			PoolSize:     1,
-			PingInterval: 1500 * time.Millisecond, MaxPingsOut: 1,
-			WriteDeadline: time.Second, WriteTimeout: server.WriteTimeoutPolicyClose,
+			PingInterval: routePingEvery, MaxPingsOut: int((grace + routePingEvery - 1) / routePingEvery),
+			AuthTimeout:   grace.Seconds(),
+			WriteDeadline: c.Silence, WriteTimeout: server.WriteTimeoutPolicyClose,
 		},
 	}
 	for class := range Class(classes) {
@@ -103,7 +110,7 @@ func serverOptions(c Config) (*server.Options, error) {
 		options.Cluster.PinnedAccounts = append(options.Cluster.PinnedAccounts, class.String())
 	}
 	if c.TLS != nil {
-		options.Cluster.TLSConfig, options.Cluster.TLSTimeout = c.TLS.Link(), 2
+		options.Cluster.TLSConfig, options.Cluster.TLSTimeout = c.TLS.Link(), grace.Seconds()
 	}
 	if c.TLS == nil || c.Secret != "" {
 		login := routeLogin{password: routePassword(c.Cluster, c.Secret), cluster: c.Cluster, next: c.NextSecret}
