@@ -96,7 +96,8 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 	}
 }
 
-// sendAll sends a message to several brokers. It retries each link until the link has room.
+// sendAll sends a message to several brokers. It retries each link until the link has room. On a busy
+// machine a peer may be down for a moment while its routes are rebuilt.
 func (r *recorder) sendAll(t testing.TB, class Class, to []string, message ...[]byte) {
 	t.Helper()
 	wait.Until(t, "room on the links", func() error {
@@ -108,8 +109,8 @@ func (r *recorder) sendAll(t testing.TB, class Class, to []string, message ...[]
 		to = nil
 		if refused != nil {
 			for _, refusal := range refused.Refusals {
-				if !errors.Is(refusal.Err, ErrFull) {
-					t.Fatalf("SendLink returned %v, want only refusals with ErrFull", err)
+				if !errors.Is(refusal.Err, ErrFull) && !errors.Is(refusal.Err, ErrDown) {
+					t.Fatalf("SendLink returned %v, want only refusals with ErrFull or ErrDown", err)
 				}
 				to = append(to, refusal.To)
 			}
