@@ -2,7 +2,7 @@
 # make. Other targets install their tools (as root), or skip and say why.
 
 export GO ?= go
-# CI sets this, so that it can repeat failed tests.
+# CI sets this, so that it can repeat a test whose set-up timed out.
 export GOTEST ?= $(GO) test
 BINARY := mirrormq
 # The absolute path of the program that all tests start.
@@ -40,7 +40,7 @@ $(error MirrorMQ needs Go $(GO_NEEDED) or newer, and found $(GO_FOUND). Install 
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test check generate stress suite measure sim histories upgrade released bench no-worse page packages clean
+.PHONY: help run build test check lint generate stress suite measure sim histories upgrade released bench no-worse page packages clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -72,6 +72,9 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	$(GO) vet ./...
 	GOGC=400 $(GO) run $(STATICCHECK) ./...
 	$(GOTEST) -count=1 ./internal/lint/...
+
+lint: ## lint the nested Go modules, the scripts and the page; ARGS selects from: modules scripts page
+	@STATICCHECK=$(STATICCHECK) .ci/lint $(ARGS)
 
 # make test runs the same tests without -update, and so fails if a page is stale.
 generate: ## regenerate the generated code, and the pages of commands, arguments and metrics

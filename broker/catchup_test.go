@@ -29,7 +29,7 @@ func newCatchupTest(t *testing.T, shortLog bool) *catchupTest {
 	if shortLog {
 		c.tuning.RetainBytes, c.passingMB = 1<<20, 4
 	}
-	c.Start(c.Names...)
+	c.SetUp()
 	c.leader = c.PreferredLeader(bt.FirstGroup)
 	others := c.Others(c.leader)
 	c.away, c.third = others[0], others[1]

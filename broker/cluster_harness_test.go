@@ -43,16 +43,14 @@ func newCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluste
 func startCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluster {
 	t.Helper()
 	c := newCluster(t, n, change...)
-	c.Start(c.Names...)
+	c.SetUp()
 	return c
 }
 
 func startFormedCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluster {
 	t.Helper()
-	c := startCluster(t, n, change...)
-	for _, b := range c.Brokers {
-		bt.AwaitFormed(t, b)
-	}
+	c := newCluster(t, n, change...)
+	c.SetUpFormed()
 	return c
 }
 

@@ -148,7 +148,7 @@ func TestAClusterWithOneCopyWaitsForTheDisk(t *testing.T) {
 	c.Launch = func(ctx context.Context, config broker.Config) (*broker.Broker, error) {
 		return broker.Tuning{WrapLog: ops.wrap}.Start(ctx, config)
 	}
-	c.Start(c.Names...)
+	c.SetUp()
 	for name, b := range c.Brokers {
 		client := bt.NewClient(t, b)
 		client.Declare(name, nil)

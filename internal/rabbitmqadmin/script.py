@@ -16,7 +16,7 @@ import sys
 import urllib.parse
 
 # The broker fills in the options and the help texts when it serves the script.
-TABLES = {}
+TABLES = {}  # type: dict
 
 # The broker needs only these options to run a command.
 SENT = ("hostname", "vhost", "declare_vhost", "verbose", "format", "sort", "sort_reverse", "depth")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // FirstGroup is the id of the first queue group.
@@ -31,8 +32,11 @@ func StartBroker(t testing.TB, change ...func(*broker.Config)) (*broker.Broker, 
 	for _, f := range change {
 		f(&c)
 	}
-	b, err := broker.Start(t.Context(), c)
-	Must(t, err)
+	var b *broker.Broker
+	testsupport.SetUp(t, startTimeout, func(ctx context.Context) (err error) {
+		b, err = broker.Start(ctx, c)
+		return err
+	})
 	t.Cleanup(func() { StopBroker(t, b) })
 	return b, b.AMQPAddr().String()
 }

@@ -10,8 +10,12 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
+
+// startTimeout is how long a test waits for brokers to start.
+const startTimeout = 10 * Timeout
 
 // Cluster runs the brokers b1…bN, each with its own directory and ports, over a real backbone.
 type Cluster struct {
@@ -28,7 +32,7 @@ type Cluster struct {
 func StartCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 	t.Helper()
 	c := NewCluster(t, n, change...)
-	c.Start(c.Names...)
+	c.SetUp()
 	return c
 }
 
@@ -65,11 +69,33 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 // changes.
 func StartFormedCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 	t.Helper()
-	c := StartCluster(t, n, change...)
-	for _, b := range c.Brokers {
-		AwaitFormed(t, b)
-	}
+	c := NewCluster(t, n, change...)
+	c.SetUpFormed()
 	return c
+}
+
+// SetUp starts all brokers for the first time. CI may repeat a test that times out here.
+func (c *Cluster) SetUp() {
+	c.T.Helper()
+	testsupport.SetUp(c.T, startTimeout, func(ctx context.Context) error { return c.start(ctx, c.Names) })
+}
+
+// SetUpFormed is like SetUp, but also waits until the cluster accepts membership changes.
+func (c *Cluster) SetUpFormed() {
+	c.T.Helper()
+	testsupport.SetUp(c.T, startTimeout, func(ctx context.Context) error {
+		if err := c.start(ctx, c.Names); err != nil {
+			return err
+		}
+		return wait.Poll(ctx, func() error {
+			for name, b := range c.Brokers {
+				if !isFormed(c.T, b) {
+					return fmt.Errorf("%s does not know the members, or does not use the newest format level", name)
+				}
+			}
+			return nil
+		})
+	})
 }
 
 // Eventually waits until a condition holds.
@@ -78,21 +104,34 @@ func (c *Cluster) Eventually(what string, holds func() bool) {
 	wait.For(c.T, what, holds)
 }
 
-// Start starts brokers concurrently, because each waits for the others.
+// Start starts or restarts brokers in the middle of a test.
 func (c *Cluster) Start(names ...string) {
 	c.T.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
+	Must(c.T, c.start(ctx, names))
+}
+
+// start starts brokers concurrently, because each waits for the others. It returns the errors of the
+// brokers that ran out of time. Any other error ends the test, so that no timeout can hide it.
+func (c *Cluster) start(ctx context.Context, names []string) (timeouts error) {
+	c.T.Helper()
 	var mu sync.Mutex
 	c.Each(names, func(name string) error {
 		b, err := c.StartRetrying(ctx, c.Configs[name])
-		if err == nil {
-			mu.Lock()
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case err == nil:
 			c.Brokers[name], c.Isolated[name] = b, false
-			mu.Unlock()
+		case ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded):
+			timeouts = errors.Join(timeouts, fmt.Errorf("broker %s: %w", name, err))
+		default:
+			return err
 		}
-		return err
+		return nil
 	})
+	return timeouts
 }
 
 // StartRetrying starts a broker. If the broker discovers that it has lost its data, StartRetrying

@@ -21,7 +21,7 @@ import (
 const Timeout = 10 * time.Second
 
 // BrokenPromise is the prefix of every test failure that reports a lost, duplicated or reordered
-// message. CI never retries a test that prints this prefix.
+// message.
 const BrokenPromise = "BROKEN PROMISE: "
 
 // Run runs a package's tests and returns the exit code. The run fails if the tests leak a goroutine.

@@ -96,10 +96,13 @@ func AwaitEmpty(t testing.TB, b *broker.Broker, queue string) {
 // AwaitFormed waits until a broker uses the newest format level and knows its cluster's members.
 func AwaitFormed(t testing.TB, b *broker.Broker) {
 	t.Helper()
-	wait.For(t, "the broker to know the members and use the newest format level", func() bool {
-		status := Get[apitypes.Cluster](t, b, "cluster")
-		return status.FormatLevel == topology.FormatLevel && status.Brokers[0].State != ""
-	})
+	wait.For(t, "the broker to know the members and use the newest format level", func() bool { return isFormed(t, b) })
+}
+
+func isFormed(t testing.TB, b *broker.Broker) bool {
+	t.Helper()
+	status := Get[apitypes.Cluster](t, b, "cluster")
+	return status.FormatLevel == topology.FormatLevel && status.Brokers[0].State != ""
 }
 
 // AddUser creates or changes the user "u", with the password "u" and permissions in the default vhost.

@@ -83,10 +83,7 @@ func startCluster(t *testing.T) *cluster {
 		c.Isolated = map[string]bool{"b1": true, "b2": true, "b3": true}
 		c.Stop(c.Running()...)
 	})
-	c.Start(c.Names...)
-	for _, b := range c.Brokers {
-		bt.AwaitFormed(t, b)
-	}
+	c.SetUpFormed()
 	return c
 }
 

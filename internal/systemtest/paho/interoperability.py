@@ -46,5 +46,5 @@ path, *arguments = sys.argv[1:]
 host, port = os.environ["MQTT_ADDRESS"].rsplit(":", 1)
 sys.argv[1:] = ["--hostname", host, "-p", port]
 sys.path.insert(0, os.path.dirname(path))
-unittest.main = main
+unittest.main = main  # type: ignore[assignment,misc]
 runpy.run_path(path, run_name="__main__")

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # Its callers read the variables.
 # Source this file to find the RabbitMQ in the directory $RABBIT_PREFIX, or else Debian's, as
 # internal/host/launch does. The status is 1 if Debian's is missing. A wrong RABBIT_PREFIX ends the script.
 #

@@ -9,52 +9,72 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// fakeTest is a template for a test binary. If the number of the current run matches a shell
-// pattern, the binary prints a text and fails.
-const fakeTest = `#!/bin/sh
-echo >>"$RUNS"
-case $(wc -l <"$RUNS") in %s) echo '%s'; exit 1; esac
-echo '--- PASS: TestA (0.00s)'
-`
+const script = "../../../.ci/recheck"
 
-func TestOnlyAnUnsteadyTestPassesAfterAFailure(t *testing.T) {
-	const failure = "--- FAIL: TestA (0.00s)\nFAIL\n"
-	type result struct {
-		runs             int
-		passed, unsteady bool
+// result is the outcome of a command that runs the tests of testdata/sample.
+type result struct {
+	runs             int
+	passed, unsteady bool
+}
+
+// play runs a command. dir holds the count of runs and the script's report.
+func play(t *testing.T, dir string, want result, words ...string) {
+	t.Helper()
+	command := exec.CommandContext(t.Context(), words[0], words[1:]...)
+	command.Env = append(os.Environ(), "RUNS="+filepath.Join(dir, "runs"))
+	out, err := command.CombinedOutput()
+	runs, _ := os.ReadFile(filepath.Join(dir, "runs"))
+	report, _ := os.ReadFile(filepath.Join(dir, "report"))
+	got := result{len(runs), err == nil, strings.HasPrefix(string(report), "unsteady: ")}
+	if got != want {
+		t.Errorf("the result is %+v, want %+v:\n%s", got, want, out)
 	}
-	for _, c := range []struct {
-		name, binary, failsIn, prints string
-		want                          result
-	}{
-		{"never fails", "client.test", "0", "", result{runs: 1, passed: true}},
-		{"fails once", "client.test", "1", failure, result{runs: 4, passed: true, unsteady: true}},
-		{"fails in the last run too", "client.test", "1|4", failure, result{runs: 4}},
-		{"loses a message", "client.test", "1", failure + systemtest.BrokenPromise, result{runs: 1}},
-		{"exits early", "client.test", "1", "--- FAIL: TestA (0.00s)", result{runs: 1}},
-		{"races", "client.test", "1", failure + "WARNING: DATA RACE", result{runs: 1}},
-		{"panics", "client.test", "1", failure + "panic: nil map", result{runs: 1}},
-		{"fails outside a test", "client.test", "1", "a goroutine leaked", result{runs: 1}},
-		{"tests the log", "log.test", "1", failure, result{runs: 1}},
+}
+
+func TestOnlyATimeoutInTheSetUpIsRepeated(t *testing.T) {
+	binary := filepath.Join(t.TempDir(), "sample.test")
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", binary, "./testdata/sample").CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for tests, want := range map[string]result{
+		"Passes":                    {runs: 1, passed: true},
+		"TimesOut":                  {runs: 2, passed: true, unsteady: true},
+		"SubtestsTimeOut":           {runs: 2, passed: true, unsteady: true},
+		"AlwaysTimesOut":            {runs: 2, unsteady: true},
+		"FailsWhenRepeated":         {runs: 2, unsteady: true},
+		"SkipsWhenRepeated":         {runs: 2, unsteady: true},
+		"Fails":                     {runs: 1},
+		"SetUpFails":                {runs: 1},
+		"RestartTimesOut":           {runs: 1},
+		"RestartTimesOutInASubtest": {runs: 1},
+		"FailsBeforeTheTimeout":     {runs: 1, unsteady: true},
+		"FailsInACleanup":           {runs: 1, unsteady: true},
+		"FailsInAnotherSubtest":     {runs: 1, unsteady: true},
+		"TimesOut|Fails":            {runs: 1, unsteady: true},
+		"TimesOut|Panics":           {runs: 1, unsteady: true},
+		"TimesOut|Leaks":            {runs: 1, unsteady: true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(tests, func(t *testing.T) {
 			dir := t.TempDir()
-			binary := filepath.Join(dir, c.binary)
-			if err := os.WriteFile(binary, fmt.Appendf(nil, fakeTest, c.failsIn, c.prints), 0o700); err != nil {
-				t.Fatal(err)
-			}
-			// The variable RUNS is set only for the first run, to check that the later runs inherit that run's
-			// environment.
-			const steps = `RUNS=$1/runs $0 first "$1" "$2" && rm "$2" && $0 again "$1"`
-			out, err := exec.CommandContext(t.Context(), "sh", "-c", steps, "../../../.ci/recheck", dir, binary).CombinedOutput()
-			runs, _ := os.ReadFile(filepath.Join(dir, "runs"))
-			unsteady, _ := os.ReadFile(filepath.Join(dir, "unsteady"))
-			if got := (result{len(runs), err == nil, strings.Contains(string(unsteady), "TestA")}); got != c.want {
-				t.Errorf("the result is %+v, want %+v:\n%s", got, c.want, out)
-			}
+			play(t, dir, want, script, filepath.Join(dir, "report"), binary, "-test.run", "^Test("+tests+")$")
 		})
 	}
+	t.Run("without the script", func(t *testing.T) {
+		t.Setenv("MIRRORMQ_SETUP_TIMEOUTS", "")
+		play(t, t.TempDir(), result{runs: 1}, binary, "-test.run", "^TestTimesOut$")
+	})
+}
+
+func TestARepeatedRunLeavesNoResultInGosCache(t *testing.T) {
+	dir := t.TempDir()
+	absolute, err := filepath.Abs(script)
+	testsupport.Must(t, err)
+	wrapper := fmt.Sprintf("'%s' '%s'", absolute, filepath.Join(dir, "report"))
+	words := []string{"go", "test", "-exec", wrapper, "-run", "^TestTimesOut$", "./testdata/sample"}
+	play(t, dir, result{runs: 2, passed: true, unsteady: true}, words...)
+	play(t, dir, result{runs: 3, passed: true, unsteady: true}, words...)
 }

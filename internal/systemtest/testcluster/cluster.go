@@ -119,6 +119,10 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 	}
 	if err != nil {
 		c.Close()
+		if problems := c.Problems(); len(problems) > 0 {
+			// A crash makes the other brokers time out. The error must not count as a mere timeout.
+			return nil, fmt.Errorf("%v\n%s", err, strings.Join(problems, "\n"))
+		}
 		return nil, err
 	}
 	return c, nil

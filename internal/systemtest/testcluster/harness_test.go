@@ -16,6 +16,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -116,12 +117,10 @@ func startConfig(t *testing.T, config Config) *run {
 	if *watch {
 		config.Log = func(event string) { t.Log(event) }
 	}
-	starting, cancel := context.WithTimeoutCause(r.ctx, recoverTime, fmt.Errorf("the cluster did not start within %v", recoverTime))
-	defer cancel()
-	var err error
-	if r.cluster, err = Start(starting, config); err != nil {
-		t.Fatal(err)
-	}
+	testsupport.SetUp(t, recoverTime, func(ctx context.Context) (err error) {
+		r.cluster, err = Start(ctx, config)
+		return err
+	})
 	t.Cleanup(r.cluster.Close)
 	return r
 }

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 set -eu
 cat >/etc/rabbitmq/conf.d/30-user.conf <<END
 default_user = ops

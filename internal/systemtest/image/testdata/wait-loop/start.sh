@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 set -e
 /usr/local/bin/docker-entrypoint.sh rabbitmq-server &
 server=$!
