@@ -233,6 +233,16 @@ func (b *Backbone) Detour(to string) string {
 	return ""
 }
 
+// isLinkedDirectly reports whether broker n is up without a detour, and all links to it are open.
+func (b *Backbone) isLinkedDirectly(n uint8) bool {
+	for _, c := range b.conns {
+		if _, opening := c.out.closedFor(n, time.Now()); opening {
+			return false
+		}
+	}
+	return b.epochs[n].Load() != 0 && !b.detours.has(n)
+}
+
 // noteHeard records that a frame arrived from a peer.
 func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.began))) }
 

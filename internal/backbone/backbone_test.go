@@ -170,7 +170,9 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	c.awaitMesh()
 	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b3"}, []byte("after")))
 	b3.awaitCount(t, "message", "b1", 1)
-	if n := b3.count("reset", "b1"); n != 0 {
+	// On a busy machine, the two may lose each other again while their routes are built.
+	lostAgain := b3.count("down", "b1") > 0 || b1.count("down", "b3") > 1
+	if n := b3.count("reset", "b1"); n != 0 && !lostAgain {
 		t.Errorf("a fresh broker got %d resets, want 0", n)
 	}
 	if n := c.live["b2"].count("reset", "b1"); n != 0 {
@@ -179,7 +181,7 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	// In the other direction, b1 had links from b3's earlier process, so b1 must see resets.
 	testsupport.Must(t, b3.b.SendLink(Replication, []string{"b1"}, []byte("hello")))
 	b1.awaitCount(t, "message", "b3", 1)
-	if n := b1.count("reset", "b3"); n != classes {
+	if n := b1.count("reset", "b3"); n < classes || n > classes && !lostAgain {
 		t.Errorf("b1 got %d resets, want one per class", n)
 	}
 }

@@ -93,7 +93,7 @@ type Config struct {
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.
 	Beat func() []byte
 	// Silence is how long a peer may send nothing before it counts as down. On a busy machine it is
-	// three times as long, and the timeouts of the routes follow that. Default 1 s.
+	// three times as long, and the timeouts of routes and links are multiples of it. Default 1 s.
 	Silence time.Duration
 
 	// Logger receives messages for the operator. Default: none.

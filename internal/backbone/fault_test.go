@@ -39,7 +39,7 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 
 func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, nil)
+	c := newCluster(t, 2, shortSilence)
 	var dead atomic.Bool
 	c.startAll(func(r *recorder) {
 		r.drop = func(i item) bool { return dead.Load() && strings.Contains(i.subject, "."+Replication.String()) }
@@ -156,7 +156,7 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 	b1.awaitCount(t, "broken", "b2", 2)
 	b1.awaitDown(t, "b2")
 	w.between("b1", "b2", proxy.Passes)
-	b1.awaitUp(t, "b2")
+	c.awaitSteady("b1", "b2")
 	b1.awaitOpen(t, Replication, "b2")
 	testsupport.ExpectError(t, "SendLink on a held link", b1.b.SendLink(Gateway, []string{"b2"}, []byte("two")), ErrHeld)
 	b1.b.Reopen(Gateway, "b2")

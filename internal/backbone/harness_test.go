@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -240,6 +241,9 @@ type cluster struct {
 // defaultSilence is the option of newCluster for tests in which a silent peer must go down.
 func defaultSilence(c *Config) { c.Silence = 0 }
 
+// shortSilence is like defaultSilence, for tests in which the live peers must stay up meanwhile.
+func shortSilence(c *Config) { c.Silence = 2 * time.Second }
+
 // loggerOf returns a logger whose lines are shown if the test fails. They include the NATS server's,
 // which say why a route was closed.
 func loggerOf(t testing.TB) *slog.Logger {
@@ -324,7 +328,31 @@ func (c *cluster) startEach(prepare ...func(r *recorder)) {
 func (c *cluster) startAll(prepare ...func(r *recorder)) {
 	c.t.Helper()
 	c.startEach(prepare...)
+	c.awaitNew(slices.Collect(maps.Keys(c.live))...)
+}
+
+// awaitNew is like awaitMesh, for brokers that have just started. While their routes are being built,
+// they may come up and go down several times. So awaitNew keeps only each pair's last "up".
+func (c *cluster) awaitNew(names ...string) {
+	c.t.Helper()
 	c.awaitMesh()
+	for self, r := range c.live {
+		for peer := range c.live {
+			if peer != self && (slices.Contains(names, self) || slices.Contains(names, peer)) {
+				r.forgetStart(peer)
+			}
+		}
+	}
+}
+
+func (r *recorder) forgetStart(peer string) {
+	up := r.last("up", peer)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.events = slices.DeleteFunc(r.events, func(h happening) bool {
+		return h.peer == peer && (h.what == "up" || h.what == "down" || h.what == "reset")
+	})
+	r.events = append(r.events, up)
 }
 
 func (c *cluster) awaitMesh() {
@@ -340,6 +368,14 @@ func (c *cluster) awaitMesh() {
 			}
 		}
 	}
+}
+
+// awaitSteady waits until two brokers are up for each other, and stay up. Until a frame has passed their
+// route of the class Beats both ways, a late report that this route is missing can take a peer down again.
+func (c *cluster) awaitSteady(a, b string) {
+	c.t.Helper()
+	c.live[a].awaitOpen(c.t, Beats, b)
+	c.live[b].awaitOpen(c.t, Beats, a)
 }
 
 // awaitOpen waits until a link accepts messages.

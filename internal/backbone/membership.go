@@ -13,7 +13,9 @@ const (
 	aloneTick  = time.Second            // replaces tickEvery while there are no peers
 	helloEvery = 100 * time.Millisecond
 	lateAfter  = 250 * time.Millisecond // a tick this late means that the process was paused
-	deadAfter  = 3 * time.Second        // a link that stays closed for this long is dead; a route reconnects in 1 s
+	// deadFactor multiplies Config.Silence. A link that stays closed for that long is dead. A route
+	// reconnects in 1 s.
+	deadFactor = 3
 )
 
 // event reports a change of a peer to the membership's goroutine.
@@ -252,7 +254,7 @@ func (m *membership) checkLinks(n uint8, now time.Time) {
 	}
 	name, isUp := m.b.name(n), m.b.epochs[n].Load() != 0
 	switch {
-	case isUp && longest > deadAfter:
+	case isUp && longest > deadFactor*m.b.config.Silence:
 		m.b.config.Logger.Warn("a broker is alive, but counts as down: one of the connections to it stays closed", "broker", name, "class", class.String())
 		m.b.epochs[n].Store(0)
 		m.b.dead[n].Store(uint32(class) + 1)

@@ -255,7 +255,7 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 func (b *Backbone) isForgotten(ctx context.Context, n uint8, logins *int) (bool, error) {
 	for {
 		r, s := b.roster(), b.embedded()
-		if !s.atStart.has(n) || b.epochs[n].Load() != 0 && !b.detours.has(n) || s.hasRoutes(r.names[n]) {
+		if !s.atStart.has(n) || b.isLinkedDirectly(n) || s.hasRoutes(r.names[n]) {
 			*logins = 0
 			return false, nil // Either the peer is responsible for dialing, or a direct route to it exists.
 		}

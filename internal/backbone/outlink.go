@@ -333,15 +333,17 @@ const (
 	probeAfter  = 60 * time.Millisecond  // probe if acks show no progress for this long; receivers ack each tick
 	creditAfter = 500 * time.Millisecond // probe if messages are unconsumed and no ack arrives for this long
 	idleAfter   = 2 * time.Second        // probe an idle link after this long, because it may be dead
-	lostAfter   = 2 * time.Second        // end the generation if probes go unanswered for this long
+	// lostFactor multiplies Config.Silence. If probes go unanswered for that long, the generation ends.
+	lostFactor = 2
 )
 
 // tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
-// ends a link's generation if the probes go unanswered for lostAfter. The argument "late" is how long
+// ends a link's generation if the probes go unanswered for too long. The argument "late" is how long
 // this process was paused since the last tick, if at all; that time does not count toward timeouts.
 // tick reports whether an ack is outstanding.
 func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	var lost []uint8
+	lostAfter := lostFactor * o.b.config.Silence
 	o.mu.Lock()
 	for _, n := range o.b.roster().others {
 		l := &o.mu.links[n]

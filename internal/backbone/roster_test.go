@@ -135,13 +135,13 @@ func joinAndLeave(t *testing.T) (lost int) {
 	for _, name := range []string{"b1", "b2", "b3"} {
 		c.start(name, x.watch(name))
 	}
-	c.awaitMesh()
+	c.awaitNew("b1", "b2", "b3")
 	for _, name := range []string{"b1", "b2"} {
 		x.add(name, c.live[name])
 	}
 	for _, name := range []string{"b4", "b5"} {
 		r := c.join(name, x.watch(name))
-		c.awaitMesh()
+		c.awaitNew(name)
 		x.add(name, r)
 	}
 	b3 := c.live["b3"]
@@ -204,7 +204,12 @@ func (c *cluster) awaitIdle() {
 
 func TestARemovedBrokerIsIgnored(t *testing.T) {
 	// Not parallel: other clusters in this process would make this test's brokers time out.
-	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
+	c := newCluster(t, 3, func(c *Config) {
+		c.Window = 1 << 20
+		if c.Name == "b3" {
+			shortSilence(c)
+		}
+	})
 	w := c.wire()
 	c.startAll()
 	b1, b2, b3 := c.live["b1"], c.live["b2"], c.live["b3"]
@@ -260,7 +265,11 @@ func (r *recorder) awaitNoDials(t *testing.T, name string) {
 // b3 is removed and does not know it. b4 takes over b3's slot.
 func TestReusedSlotExcludesTheRemovedBroker(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 4, nil)
+	c := newCluster(t, 4, func(c *Config) {
+		if c.Name == "b3" {
+			shortSilence(c)
+		}
+	})
 	c.late("b3", "b4")
 	c.configs["b4"].Slots["b4"] = 2
 	c.start("b1")
@@ -273,20 +282,19 @@ func TestReusedSlotExcludesTheRemovedBroker(t *testing.T) {
 	delete(c.live, "b3")
 	defer b3.b.Close()
 	b4 := c.join("b4")
-	c.awaitMesh()
+	c.awaitNew("b4")
 	for _, name := range []string{"b1", "b2"} {
 		r := c.live[name]
 		testsupport.Must(t, r.b.SendLink(Gateway, []string{"b4"}, []byte("for b4")))
 		b4.awaitCount(t, "message", name, 1)
-		if ups, downs := r.count("up", "b4"), r.count("down", "b4"); ups != 1 || downs != 0 {
-			t.Errorf("%s saw b4 come up %d times and go down %d times, want 1 and 0", name, ups, downs)
-		}
 	}
-	// This wait takes seconds, in which a starved process may lose its routes. So it comes last.
 	for _, name := range []string{"b1", "b2"} {
-		b3.awaitCount(t, "down", name, 1)
+		b3.awaitDown(t, name)
 		if n := b3.count("message", name); n != 0 {
 			t.Errorf("b3 got %d messages from %s, want 0", n, name)
+		}
+		if ups, downs := c.live[name].count("up", "b4"), c.live[name].count("down", "b4"); ups != 1 || downs != 0 {
+			t.Errorf("%s saw b4 come up %d times and go down %d times, want 1 and 0", name, ups, downs)
 		}
 	}
 }

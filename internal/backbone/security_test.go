@@ -49,7 +49,7 @@ func TestRoutesWithMutualTLS(t *testing.T) {
 	c.configs["b3"] = config
 	c.startEach()
 	b1, b2 := c.live["b1"], c.live["b2"]
-	b1.awaitUp(t, "b2")
+	c.awaitSteady("b1", "b2")
 	b1.awaitOpen(t, Replication, "b2")
 	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("sealed")))
 	b2.awaitCount(t, "message", "b1", 1)
