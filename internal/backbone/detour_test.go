@@ -65,8 +65,10 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 			b1.awaitOpen(t, Gateway, "b2")
 			b2.awaitOpen(t, Gateway, "b1")
 			t.Logf("traffic resumed after %v", time.Since(cut))
-			if n := b1.count("down", "b2") + b2.count("down", "b1") - downsBefore; n > 2 {
-				t.Errorf("the cut caused %d calls of PeerDown, want at most one at each end", n)
+			// Each hello that was on its way at the cut may bring the peer up once more. Relayed hellos must
+			// not, or there are hundreds: see TestAPeerBehindACutStaysDownUntilTheDetourIsInUse.
+			if n := b1.count("down", "b2") + b2.count("down", "b1") - downsBefore; n > 20 {
+				t.Errorf("the cut caused %d calls of PeerDown, want only a few", n)
 			}
 
 			// Send a message larger than one frame to both peers at once.
