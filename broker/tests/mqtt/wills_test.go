@@ -112,8 +112,24 @@ func TestARefusedWillIsCounted(t *testing.T) {
 	device := b.connect("clean=1" + willOn("w"))
 	b.request("DELETE", "exchanges/%2f/x", "")
 	device.Socket.Close()
-	wait.For(t, "the metric to count the will", func() bool {
-		_, metrics := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", "")
+	b.awaitRefusedWill()
+}
+
+func TestAWillThatAFullQueueRefusesIsCounted(t *testing.T) {
+	b := start(t)
+	a := b.amqp()
+	a.Declare("q", map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"})
+	a.Bind("q", "w", "amq.topic")
+	device := b.connect("clean=1" + willOn("w"))
+	device.Publish("topic=w qos=1 payload=fits")
+	device.Socket.Close()
+	b.awaitRefusedWill()
+}
+
+func (b served) awaitRefusedWill() {
+	b.t.Helper()
+	wait.For(b.t, "the metric to count the will", func() bool {
+		_, metrics := bt.Fetch(b.t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", "")
 		return strings.Contains(metrics, `{reason="will_refused"} 1`)
 	})
 }

@@ -285,6 +285,9 @@ func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Se
 			s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
 		} else if !a.conn.AwaitStored() {
 			return errNotStored
+		} else if a.conn.TakeRefused() {
+			s.dropped[figures.MQTTWillRefused].Add(1)
+			s.Transport.Log.Warn("a queue has refused a will", "vhost", vhost, "topic", string(m.topic))
 		}
 		return nil
 	})
