@@ -8,7 +8,7 @@ import (
 )
 
 // Each broker's wall clock is either right or off by an hour. A wrong clock may affect a group only
-// if a new leader can't learn the group's time from another broker.
+// if a new leader can't learn the group's time from another broker. It also dates the chunks of streams.
 
 // simClock tracks how far the time in a group's entries differs from the true time.
 type simClock struct {
@@ -35,6 +35,9 @@ func (p *simProcess) wallClock(g entry.GroupID) func() time.Time {
 	wrong := time.Duration((int(s.seed%3)+place)%3-1) * time.Hour
 	asked := false
 	return func() time.Time {
+		if asked && s.plan.streams { // The leader dates each chunk. Those readings explain no jump.
+			return time.Now().Add(wrong)
+		}
 		if asked {
 			s.fatalf("%s read its wall clock for group %d twice, want at most once", p.of.name, g)
 		}

@@ -50,6 +50,7 @@ type Group struct {
 	due            dueState
 	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock
 	turnsHeldUntil int64                      // see holdTurns; on the group's clock
+	hasStreams     bool                       // the group has had a stream since this broker began to lead
 	departing      map[entry.QueueID]struct{} // queues whose consumers are following them to another group
 	onArrival      map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
 	// demandCalls holds the calls in which federation links wait for a queue's demand to change.

@@ -77,6 +77,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.countRemoved(fx)
 		g.countDuplicates(fx)
 		g.countRetries(fx)
+		g.noteNewStreams(fx.Created)
 		g.warnOfStaleOffsets(fx.StaleOffsets)
 		g.forecast.applied(fx.Results)
 		g.arrived(fx)
@@ -94,6 +95,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 // reported their unacked messages.
 func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
+	g.hasStreams = len(g.state.Streams()) > 0
 	g.limitPending()
 	g.dispatcher.SweepIf(g.maySweep)
 	g.releaseBodies()

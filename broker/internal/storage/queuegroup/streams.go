@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
@@ -83,10 +84,10 @@ func (g *Group) serveStream(m *gateway.Message, reply func(*gateway.Message)) {
 	}
 }
 
-// skew returns how far the leader's wall clock is ahead of the group's clock. It returns 0 if the chunks
-// can't follow the wall clock yet, and for a difference that is far too small for a step.
+// skew returns how far the leader's wall clock is ahead of the group's clock. It returns 0 if no chunk
+// needs or can follow the wall clock, and for a difference that is far too small for a step.
 func (g *Group) skew() time.Duration {
-	if g.config.Streams == nil {
+	if !g.hasStreams {
 		return 0
 	}
 	skew := g.clock.wall().Sub(time.Unix(0, g.time()))
@@ -94,6 +95,15 @@ func (g *Group) skew() time.Duration {
 		return 0
 	}
 	return skew
+}
+
+// noteNewStreams keeps hasStreams up to date.
+func (g *Group) noteNewStreams(created []entry.QueueID) {
+	for _, q := range created {
+		if _, isStream := g.state.Stream(q, ""); isStream {
+			g.hasStreams = true
+		}
+	}
 }
 
 func (g *Group) hasLevel(level uint64) (has bool) {
