@@ -29,12 +29,12 @@ func (b events) catchUp() {
 	b.messaging.CloseOrphans(nil, nil)
 }
 
-func (b events) Ready() bool                               { return b.life.Ready() }
-func (b events) Fail(err error)                            { b.life.Fail(err) }
-func (b events) Answer(question []byte) []byte             { return b.http.Answer(question) }
-func (b events) SmallestQuorum(g entry.GroupID) int        { return b.metadata.SmallestQuorum(g) }
-func (b events) OnRebalanced(g entry.GroupID, at []uint64) { b.metadata.Rebalanced(g, at) }
-func (b events) OnPeerUp()                                 { b.metadata.Announce() }
+func (b events) Ready() bool                                { return b.life.Ready() }
+func (b events) Fail(err error)                             { b.life.Fail(err) }
+func (b events) Answer(question []byte) []byte              { return b.http.Answer(question) }
+func (b events) SmallestQuorum(g entry.GroupID) (int, bool) { return b.metadata.SmallestQuorum(g) }
+func (b events) OnRebalanced(g entry.GroupID, at []uint64)  { b.metadata.Rebalanced(g, at) }
+func (b events) OnPeerUp()                                  { b.metadata.Announce() }
 
 func (b events) OnPeerDown(name string) {
 	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name) })

@@ -79,7 +79,11 @@
 // fence has to survive a restart for the same reason. A fence cannot be undone, so a mirror sets it
 // only when a majority agrees that the leader is lost. After 5 s (FenceTimeout) without enough fenced
 // positions, the mirror with the best known position campaigns. Its promotion to leader counts as
-// unclean, which means that a confirmed message may be lost.
+// unclean, which means that a confirmed message may be lost. The 5 s begin when a majority has joined the
+// round, so brokers that start one after another lose none of that time.
+//
+// A broker that has just started does not know the quorums yet, and assumes n = 2 (LocalState.QuorumAssumed).
+// It stops waiting for fences as soon as it learns that no queue needs them.
 //
 // In groups without ack quorums below a majority, the mirrors of a round also stop listening to the
 // old leader (Elector.RefusesBelow). But they listen again if the round loses its majority.

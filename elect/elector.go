@@ -32,10 +32,13 @@ type LocalState struct {
 	Fence uint64
 	// OldestWrite is the start time of the log's oldest unsynced write, or zero.
 	OldestWrite time.Time
-	// SmallestQuorum is the smallest ack quorum in use in the group, 0 if it is not
-	// known. If 1 < SmallestQuorum < majority, election rounds wait until the voters report log
+	// SmallestQuorum is the smallest ack quorum in use in the group, or 0 for the
+	// majority. If 1 < SmallestQuorum < majority, election rounds wait until the voters report log
 	// positions that a fence has made final.
 	SmallestQuorum int
+	// QuorumAssumed is true while SmallestQuorum is only the worst case, because this broker has yet to
+	// learn the queues' quorums. This broker then waits for fences, but does not ask the others to.
+	QuorumAssumed bool
 	// Missed maps a broker's name to the number of living brokers that can't reach that broker. The map
 	// is nil if all links work. It may include brokers that don't vote, and must not be changed.
 	Missed map[string]int

@@ -14,6 +14,7 @@ type round struct {
 	reason Reason
 	// waitingSince is when the wait for fenced positions began: see Timing.FenceTimeout.
 	waitingSince time.Time
+	hadMajority  bool // a majority has taken part in the round at some time
 
 	// round.message is the last position message that this broker sent, and sentAt is when it was sent.
 	sentAt  time.Time
@@ -109,11 +110,20 @@ func (e *Elector) renumber(number uint64) {
 	e.round.number, e.round.rankedAt, e.round.passedAt = number, time.Time{}, time.Time{}
 }
 
-// needsFences reports whether this broker, or another broker in its round, knows of an ack quorum
-// below the majority. The round then needs fenced positions. A position is fenced if its mirror has
-// recorded on disk that it refuses the old leader.
-func (e *Elector) needsFences() bool {
-	if n := e.local.SmallestQuorum; 1 < n && n < e.majority() {
+// needsFences reports whether an ack quorum below the majority may be in use. The round then needs fenced
+// positions. A position is fenced if its mirror has recorded on disk that it refuses the old leader.
+func (e *Elector) needsFences() bool { return e.hasWeakQuorum() || e.knowsWeakQuorum() }
+
+// hasWeakQuorum reports whether this broker knows or assumes an ack quorum that needs fences.
+func (e *Elector) hasWeakQuorum() bool {
+	return 1 < e.local.SmallestQuorum && e.local.SmallestQuorum < e.majority()
+}
+
+// knowsWeakQuorum reports whether this broker, or another broker in its round, knows of an ack quorum that
+// needs fences. The brokers of a round repeat this fact to one another, so it can't be taken back. An
+// assumption must therefore never count: it would outlive the moment when all have learned the truth.
+func (e *Elector) knowsWeakQuorum() bool {
+	if e.hasWeakQuorum() && !e.local.QuorumAssumed {
 		return true
 	}
 	if e.round == nil {
@@ -136,7 +146,7 @@ func (e *Elector) fencesNeeded() int {
 func (e *Elector) positionMessage(now time.Time) Message {
 	return Message{
 		Kind: LeaderMissing, Term: e.local.Term, Round: e.round.number, Last: e.local.Last,
-		Fenced: e.local.Fence >= e.round.number, NeedsFences: e.needsFences(), Unfit: e.unfit(now), Campaigning: e.local.Role == Candidate,
+		Fenced: e.local.Fence >= e.round.number, NeedsFences: e.knowsWeakQuorum(), Unfit: e.unfit(now), Campaigning: e.local.Role == Candidate,
 	}
 }
 
@@ -184,6 +194,9 @@ func (e *Elector) decide(now time.Time) {
 	needsFences := e.needsFences()
 	e.refuseOldLeader(majority, needsFences)
 	e.sendPosition(now)
+	if !e.round.hadMajority { // No mirror sets its fence without a majority, so the wait for fences begins with one.
+		e.round.waitingSince, e.round.hadMajority = now, majority
+	}
 	if !majority || !e.positionsGathered(now) {
 		e.round.rankedAt = time.Time{}
 		return
@@ -317,6 +330,9 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 		return // The votes may be waiting for an fsync, and a new campaign would lose them.
 	}
 	term := uint64(0)
+	if e.fenceTerm > e.local.Term+1 { // The fence stems from an assumed quorum, and would refuse the next term.
+		term = e.fenceTerm
+	}
 	if needsFences {
 		if term = e.round.number; e.local.Term >= term {
 			return // renumberIfPassed will soon raise the round's number.

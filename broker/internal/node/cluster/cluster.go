@@ -131,8 +131,9 @@ type Config struct {
 
 // Broker is the broker that a Cluster works for.
 type Broker interface {
-	// SmallestQuorum returns the smallest ack quorum in use in a group. Elections depend on it.
-	SmallestQuorum(entry.GroupID) int
+	// SmallestQuorum returns the smallest ack quorum in use in a group. Elections depend on it. While
+	// the quorums are unknown, it returns the worst case, and assumed is true.
+	SmallestQuorum(entry.GroupID) (n int, assumed bool)
 	// Answer handles a request from another broker's HTTP API.
 	Answer([]byte) []byte
 	// Ready reports whether the broker serves clients.

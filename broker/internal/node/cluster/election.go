@@ -143,8 +143,9 @@ func (e *election) reportState(now time.Time) {
 	local := elect.LocalState{
 		Role: elect.Role(s.Role), Term: s.Term, Leader: leader, Last: s.Last,
 		Fence: e.node.Fenced(), OldestWrite: e.cluster.oldestWrite(),
-		SmallestQuorum: e.cluster.Broker.SmallestQuorum(e.group), Missed: e.cluster.Missed(),
+		Missed: e.cluster.Missed(),
 	}
+	local.SmallestQuorum, local.QuorumAssumed = e.cluster.Broker.SmallestQuorum(e.group)
 	if s.Role == replicate.Leader {
 		e.mirrors = e.node.Mirrors(e.mirrors[:0])
 		e.named = e.named[:0]

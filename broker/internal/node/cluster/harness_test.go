@@ -75,15 +75,15 @@ func (b *testBroker) meet(names ...string) {
 	}
 }
 
-func (b *testBroker) Fail(err error)                       { b.failure = err }
-func (b *testBroker) OnAlarm(reason string)                { b.alarm = reason }
-func (b *testBroker) Ready() bool                          { return !b.notReady }
-func (*testBroker) Answer([]byte) []byte                   { return nil }
-func (*testBroker) SmallestQuorum(entry.GroupID) int       { return 0 }
-func (*testBroker) Use() map[topology.LimitOf]topology.Use { return nil }
-func (*testBroker) OnPeerUp()                              {}
-func (*testBroker) OnPeerDown(string)                      {}
-func (*testBroker) OnRebalanced(entry.GroupID, []uint64)   {}
+func (b *testBroker) Fail(err error)                         { b.failure = err }
+func (b *testBroker) OnAlarm(reason string)                  { b.alarm = reason }
+func (b *testBroker) Ready() bool                            { return !b.notReady }
+func (*testBroker) Answer([]byte) []byte                     { return nil }
+func (*testBroker) SmallestQuorum(entry.GroupID) (int, bool) { return 0, false }
+func (*testBroker) Use() map[topology.LimitOf]topology.Use   { return nil }
+func (*testBroker) OnPeerUp()                                {}
+func (*testBroker) OnPeerDown(string)                        {}
+func (*testBroker) OnRebalanced(entry.GroupID, []uint64)     {}
 
 func (b *testBroker) Bounds(entry.GroupID) (first, last entry.Position, ok bool) {
 	return first, entry.Position{Term: 1, Index: b.logged}, b.logged > 0

@@ -70,19 +70,19 @@ func (u *smallestQuorums) of(g entry.GroupID) int { return (*u.smallest.Load())[
 // SmallestQuorum returns the smallest numeric ack quorum above 1 in use in a group, or 0 if there
 // is none. The result may be a majority or more; such a quorum does not affect elections. Until the
 // local topology has caught up (for example after a restart of all brokers), the result is the worst
-// case, 2. The method must be cheap, because a group's loop calls it in every round.
-func (m *Store) SmallestQuorum(g entry.GroupID) int {
+// case, 2, and assumed is true. The method must be cheap, because a group's loop calls it in every round.
+func (m *Store) SmallestQuorum(g entry.GroupID) (n int, assumed bool) {
 	switch {
 	case g == entry.Topology:
-		return 0 // Changes of the topology are always confirmed by a majority.
+		return 0, false // Changes of the topology are always confirmed by a majority.
 	case !m.replica.quorums.known.Load():
-		return 2
+		return 2, true
 	}
-	n := m.replica.quorums.of(g)
+	n = m.replica.quorums.of(g)
 	if usual := int(m.AckQuorums().Default()); usual > 1 && (n == 0 || usual < n) {
 		n = usual
 	}
-	return n
+	return n, false
 }
 
 // AckQuorums returns the rules for interpreting ack quorums in this cluster.

@@ -31,17 +31,19 @@ func TestSmallestQuorumIsTrackedPerGroup(t *testing.T) {
 
 func TestSmallestQuorumAssumesTheWorstUntilCaughtUp(t *testing.T) {
 	m := New(Config{Layout: cluster.NewLayout(cluster.LayoutConfig{Self: "a", Cluster: []string{"a", "b", "c", "d", "e"}, Copies: 5}, nil, 0)}, topology.New())
-	if n := m.SmallestQuorum(1); n != 2 {
-		t.Errorf("SmallestQuorum = %d before the topology has caught up, want 2", n)
+	if n, assumed := m.SmallestQuorum(1); n != 2 || !assumed {
+		t.Errorf("SmallestQuorum = %d, %t before the topology has caught up, want an assumed 2", n, assumed)
 	}
-	if n := m.SmallestQuorum(entry.Topology); n != 0 {
+	if n, _ := m.SmallestQuorum(entry.Topology); n != 0 {
 		t.Errorf("SmallestQuorum of the topology = %d, want 0", n)
 	}
 	m.replica.quorums.known.Store(true)
 	m.replica.quorums.change([]*topology.Queue{{Group: 1, AckQuorum: "4"}}, nil)
 	for usual, want := range map[string][2]int{"majority": {4, 0}, "leader": {4, 0}, "2": {2, 2}, "all": {4, 0}} {
 		m.AckQuorum = usual
-		if one, two := m.SmallestQuorum(1), m.SmallestQuorum(2); one != want[0] || two != want[1] {
+		one, assumed := m.SmallestQuorum(1)
+		two, _ := m.SmallestQuorum(2)
+		if one != want[0] || two != want[1] || assumed {
 			t.Errorf("with the default quorum %s, the smallest quorums are %d and %d, want %v", usual, one, two, want)
 		}
 	}
