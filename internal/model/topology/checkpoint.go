@@ -102,6 +102,9 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 	if s.restarts > 0 {
 		w.record(AppendForgetTransient(w.op, s.restarts-1))
 	}
+	if s.repairEpoch > 0 {
+		w.record(raiseRepairEpoch{s.repairEpoch}.append(w.op))
+	}
 	if s.members != nil {
 		w.record(AppendPutMembers(w.op, s.members))
 	}
@@ -242,7 +245,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.Done(ErrMalformed)
 	case opRelocateQueue, opArrival, opRelocation:
 		return s.restoreHome(kind, &r, fx)
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opRaiseRepairEpoch, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
 		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)

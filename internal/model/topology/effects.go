@@ -35,9 +35,11 @@ const (
 	// Full: the vhost has reached its queue limit. The result's Name holds the error text for the
 	// client.
 	Full
+	// Fenced: the epoch of a Fence is over, so the rest of the submission was skipped.
+	Fenced
 )
 
-var codeNames = [...]string{"ok", "exists", "missing", "no vhost", "no exchange", "no queue", "no user", "in use", "refused", "invalid", "full"}
+var codeNames = [...]string{"ok", "exists", "missing", "no vhost", "no exchange", "no queue", "no user", "in use", "refused", "invalid", "full", "fenced"}
 
 // String names the code.
 func (c Code) String() string {

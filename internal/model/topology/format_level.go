@@ -68,6 +68,7 @@ import (
 //	    the flags Follow and Complete of gateway.CopyRequest
 //	    epochs of relocations: AppendRelocationStep, and the ops in queue/handover.go
 //	    the origin in the content of a relocated message (entry.WithOrigin)
+//	    fences in submissions, and the repair epoch (fence.go)
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

@@ -59,6 +59,8 @@ const (
 	opExpireRetained     opCode = 48
 	opDeleteSharedQueue  opCode = 49
 	opIfHolder           opCode = 52
+	opFence              opCode = 56
+	opRaiseRepairEpoch   opCode = 57
 	opRelocationStep     opCode = 58
 	opRelocation         opCode = 59 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
 )
@@ -170,6 +172,10 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return parseDevicesOp(code, r)
 	case opIfHolder:
 		return parseIfHolder(r)
+	case opFence:
+		return parseFence(r)
+	case opRaiseRepairEpoch:
+		return raiseRepairEpoch{r.Uvarint()}
 	case opAssignLink:
 		return parseAssignLink(r)
 	case opWithdrawBroker:

@@ -33,6 +33,8 @@ type State struct {
 	stamp       *stamp // see basis.go
 	formatLevel uint64
 	restarts    uint64
+	repairEpoch uint64 // see RepairFence
+	term        uint64 // see SetTerm; in no checkpoint
 	hadPolicies bool
 	parameters  map[parameterKey]storedParameter // the global parameters
 	migration   map[parameterKey]storedParameter // see migration.go
@@ -130,10 +132,7 @@ func (s *State) submit(sub *submission, fx *Effects) {
 		return
 	}
 	s.sessions[sub.session] = sub.sequence
-	result.Ops = make([]OpResult, 0, len(sub.ops))
-	for _, o := range sub.ops {
-		result.Ops = append(result.Ops, s.carryOut(o, fx))
-	}
+	result.Ops = s.carryOutAll(sub.ops, fx)
 	s.followPolicies(fx)
 	fx.Results = append(fx.Results, result)
 }

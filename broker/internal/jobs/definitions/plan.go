@@ -169,7 +169,7 @@ func (p *plan) planPolicies(d *File) error {
 
 // ops encodes all changes to the topology as one submission.
 func (p *plan) ops() ([]byte, error) {
-	b, err := raftgroup.TakeOps(), error(nil)
+	b, err := topology.AppendFence(raftgroup.TakeOps(), p.options.Fence, p.rules.level), error(nil)
 	add := func(ops []byte, failed error) {
 		if b = ops; err == nil {
 			err = failed

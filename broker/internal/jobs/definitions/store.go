@@ -53,6 +53,8 @@ type Options struct {
 	SkipInvalid bool
 	// DryRun returns the result of the import, but changes nothing.
 	DryRun bool
+	// Fence must hold when the import takes effect. Otherwise the import returns topology.ErrFenced.
+	Fence topology.Fence
 
 	queueType string // Config.DefaultQueueType
 }
@@ -81,6 +83,9 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 		results, err := s.Metadata.Import(ctx, p.queues, p.size(), p.ops)
 		if err != nil {
 			return done, err
+		}
+		if !s.Metadata.Holds(o.Fence) {
+			return done, topology.ErrFenced
 		}
 		if err := s.checkResults(ctx, results, o); err != nil {
 			return done, err

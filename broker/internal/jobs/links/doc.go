@@ -32,7 +32,8 @@
 // and then sees that its assignments are revoked.
 //
 // The exception is a paused process. When it resumes, its links keep running until the lease's timer
-// fires and stops them.
+// fires and stops them. So the lease only bounds how long messages may pass twice. An attempt's writes to
+// the topology name its assignment, and have no effect once another broker has the link (fence.go).
 //
 // # How does a link run?
 //

@@ -111,6 +111,8 @@ type Attempt struct {
 	ID     topology.LinkID
 	Owner  string
 	Config *Config
+	// fence also guards the writes of Config.Metadata. It is zero for an attempt without an assignment.
+	fence topology.Fence
 	// kept holds what Spec.Run leaves for the next attempt. It is empty after a restart of the link.
 	kept *any
 	// fitting, if not nil, holds a limit on the prefetch, or 0. Like kept, it outlasts the attempt.

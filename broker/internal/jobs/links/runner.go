@@ -125,7 +125,8 @@ func (r *runner) run(ctx context.Context) {
 // newAttempt returns an attempt that continues from the given status. So a link that keeps failing
 // stays "terminated" while it tries again.
 func (r *runner) newAttempt(status apitypes.Link) *Attempt {
-	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config, kept: &r.kept, fitting: &r.fitting}
+	fence := topology.LinkFence(r.ID, r.number, r.config.Name)
+	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config.fenced(fence), fence: fence, kept: &r.kept, fitting: &r.fitting}
 	a.onRunning, a.onDown = r.announce, r.fail
 	a.mu.status = status
 	a.passed.Store(status.Passed)

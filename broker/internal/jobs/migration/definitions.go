@@ -34,6 +34,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 	defer old.Close()
 	c := s.copying
 	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
+	c.Fence = s.attempt.Fence()
 	c.OldPassword, c.RunningLinks, c.Handover = old.PasswordOf(c.Owner), old.RunningLinks, s.handover().Handover
 	c.Read = func(ctx context.Context) (copier.Export, error) {
 		text, err := old.Definitions(ctx)

@@ -29,10 +29,16 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 		return nil, err
 	}
 	m.assignAll(queues)
-	all, err := ops()
+	encoded, err := ops()
 	if err != nil {
 		return nil, err
 	}
+	var fence topology.Fence
+	if len(queues) > 0 {
+		fence = m.repairFence()
+	}
+	all := append(m.fencedOps(fence), encoded...)
+	raftgroup.GiveOps(encoded)
 	if err := m.makeAll(ctx, queues); err != nil {
 		raftgroup.GiveOps(all)
 		m.dropMade(queues)
@@ -52,6 +58,11 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	})
 	m.Counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
 	m.dropMade(unregistered)
+	// Without results, the ops were applied under the previous leader, and may have been fenced.
+	mayBeFenced := len(results) == 0 || results[0].Code == topology.Fenced
+	if mayBeFenced && len(unregistered) == len(queues) && !m.Holds(fence) {
+		return m.Import(ctx, queues, size, ops)
+	}
 	return results, nil
 }
 

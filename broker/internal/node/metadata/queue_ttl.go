@@ -20,7 +20,9 @@ func (m *Store) Expired(id entry.QueueID) {
 		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
 		ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 		defer cancel()
-		if err := m.unregister(ctx, q); err != nil && m.Context.Err() == nil {
+		// Ask the group again: this broker may have been paused while the next leader recreated the queue.
+		if err := m.UnregisterMissing(ctx, q); err != nil && m.Context.Err() == nil {
+			m.unregisterLater(q)
 			m.Logger.Warn("a deleted queue is still registered", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		}
 	})

@@ -21,7 +21,7 @@ import (
 // The queue is created in its group before it is registered; otherwise an early publish would be
 // dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
 // queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
-// of those runs have found it.
+// of those runs have found it. A fence keeps a late registration from following that removal.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
@@ -43,12 +43,12 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	if wanted.Group >= entry.Volatile {
 		wanted.Broker, wanted.Boot = m.Layout.Self(), m.Boot
 	}
-	g := m.Gateways.Get(wanted.Group)
+	g, fence := m.Gateways.Get(wanted.Group), m.repairFence()
 	ops := queue.AppendCreate(raftgroup.TakeOps(), wanted.ID, m.Settings(&wanted))
 	if _, err := g.SubmitAndWait(ctx, ops); err != nil {
 		return nil, false, err
 	}
-	result, err := m.register(ctx, &wanted)
+	result, err := m.register(ctx, &wanted, fence)
 	if err != nil {
 		return nil, false, err
 	}
@@ -57,20 +57,20 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 		m.warnOfDrops(result.Queue)
 		return result.Queue, true, nil
 	}
-	// Another client declared the queue first, or its vhost is gone.
+	// Another client declared the queue first, its vhost is gone, or the fence has failed.
 	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
 	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
 		return nil, false, refusal
 	}
-	if result.Queue == nil { // That client's queue was deleted again, so the name is free.
+	if result.Queue == nil { // The name is free.
 		return m.DeclareQueue(ctx, wanted)
 	}
 	return result.Queue, false, nil
 }
 
 // register enters a queue into the topology.
-func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.OpResult, error) {
-	ops, err := topology.AppendDeclareQueue(raftgroup.TakeOps(), wanted)
+func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence) (topology.OpResult, error) {
+	ops, err := topology.AppendDeclareQueue(m.fencedOps(fence), wanted)
 	if err != nil {
 		return topology.OpResult{}, err
 	}
@@ -79,8 +79,9 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.
 		return topology.OpResult{}, err
 	}
 	// If there is no result, the op was applied under the previous leader. The topology shows the outcome.
+	// It also shows whether the name is still free after a failed fence.
 	result := topology.OpResult{Code: topology.Exists}
-	if len(results) > 0 {
+	if len(results) > 0 && results[0].Code != topology.Fenced {
 		result = results[0]
 	}
 	if result.Queue == nil {
@@ -137,13 +138,20 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 			}
 			continue
 		}
+		fence := m.repairFence()
 		n, err := m.deleteFrom(ctx, q, ifUnused, ifEmpty)
 		if ready += n; err != nil {
 			return 0, err
 		}
-		if m.current(q).Group == q.Group && !m.isHeld(q) {
-			return ready, m.unregister(ctx, q)
+		if m.current(q).Group != q.Group || m.isHeld(q) {
+			continue
 		}
+		if err := m.unregister(ctx, q, fence); err != nil || m.queueByID(q.ID) == nil {
+			return ready, err
+		}
+		// The group's leader took the deletion for unfinished, and has recreated the queue. Clients may have
+		// used the queue since, and the request did not cover their messages.
+		ifUnused, ifEmpty = true, true
 	}
 }
 

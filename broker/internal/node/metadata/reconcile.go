@@ -70,6 +70,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	}
 	g.ApplyPolicies(outdated)
 	ops := raftgroup.TakeOps()
+	var unregistered []entry.QueueID
 	left = make(map[entry.QueueID]bool)
 	for _, id := range there {
 		switch info, settled := infos[id]; {
@@ -80,16 +81,13 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 		case elsewhere[id] != nil && (removable == nil || removable[id]):
 			ops = m.appendRemoveRemnant(ops, elsewhere[id], &info, g.ID())
 		case removable == nil || removable[id]:
-			ops = queue.AppendDelete(ops, id, false)
-			m.Logger.Info("removing a queue that was never registered", "id", id, "group", g.ID())
+			unregistered = append(unregistered, id)
 		default:
 			left[id] = true
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(registered)) {
-		q := registered[id]
-		ops = m.appendRecreate(ops, q, now)
-		m.Logger.Info("recreating a registered queue that its group lacks", "queue", q.Name, "vhost", q.Vhost, "group", g.ID())
+	if err := m.repair(ctx, g.ID(), unregistered, slices.Sorted(maps.Keys(registered)), now); err != nil {
+		return left, err
 	}
 	if len(ops) == 0 {
 		return left, nil

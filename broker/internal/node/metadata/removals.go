@@ -33,7 +33,7 @@ const (
 //
 // The ops that unregister these queues must not wait in a gateway for a new leader. By the time a
 // leader is elected, a queue may have been recreated (see Store.Reconcile) and may have messages.
-// So each attempt asks the group again whether it has the queue.
+// So each attempt asks the group again whether it has the queue. A fence stops an attempt that arrives late.
 type removals struct {
 	mu sync.Mutex
 	// The queues map cannot outgrow the queue registry. Each queue in the map was still registered
@@ -45,10 +45,11 @@ type removals struct {
 }
 
 // unregister removes a queue from the registry after its group has deleted it. On failure it
-// retries in the background.
-func (m *Store) unregister(ctx context.Context, q *topology.Queue) error {
-	err := m.tryChange(ctx, topology.AppendDeleteQueue(raftgroup.TakeOps(), q.Vhost, q.Name, q.ID))
-	if errors.Is(err, context.DeadlineExceeded) {
+// retries in the background. A queue that was recreated meanwhile stays registered.
+// REQUIRES: the caller took the fence from repairFence before the deletion.
+func (m *Store) unregister(ctx context.Context, q *topology.Queue, fence topology.Fence) error {
+	err := m.tryUnregister(ctx, fence, q)
+	if mayRepeat(err) {
 		err = m.UnregisterMissing(ctx, q)
 	}
 	if err != nil {
@@ -60,14 +61,39 @@ func (m *Store) unregister(ctx context.Context, q *topology.Queue) error {
 // UnregisterMissing removes a queue from the registry if its group no longer has it.
 func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
 	for {
+		fence := m.repairFence()
 		if _, err := m.counted(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}
-		err := m.tryChange(ctx, topology.AppendDeleteQueue(raftgroup.TakeOps(), q.Vhost, q.Name, q.ID))
-		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+		err := m.tryUnregister(ctx, fence, q)
+		if !mayRepeat(err) {
 			return err
 		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
+}
+
+// tryUnregister makes one attempt to remove queues from the registry. It returns topology.ErrFenced if
+// a repair has come between, so that the groups must be asked again.
+func (m *Store) tryUnregister(ctx context.Context, fence topology.Fence, queues ...*topology.Queue) error {
+	ops := m.fencedOps(fence)
+	for _, q := range queues {
+		ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
+	}
+	if err := m.tryChange(ctx, ops); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return m.queueByID(q.ID) != nil }) {
+		return topology.ErrFenced
+	}
+	return nil
+}
+
+// mayRepeat reports whether another attempt may follow an error of tryUnregister.
+func mayRepeat(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, topology.ErrFenced)
 }
 
 // unregisterLater is like UnregisterMissing but works in the background, with retries.
@@ -171,23 +197,22 @@ func (m *Store) tryRemovals() bool {
 func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 	defer cancel()
-	ops := raftgroup.TakeOps()
+	fence := m.repairFence()
+	var missing []*topology.Queue
 	for began := time.Now(); n < min(len(queues), maxUnregistered) && (n == 0 || time.Since(began) < maxQueryTime); n++ {
 		q := queues[n]
 		_, err := m.counted(ctx, q)
 		switch {
 		case errors.Is(err, queue.ErrNoQueue):
-			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
+			missing = append(missing, q)
 		case err != nil:
-			raftgroup.GiveOps(ops)
 			return 0, err
 		}
 	}
-	if len(ops) == 0 {
-		raftgroup.GiveOps(ops)
+	if len(missing) == 0 {
 		return n, nil
 	}
-	return n, m.tryChange(m.Context, ops)
+	return n, m.tryUnregister(m.Context, fence, missing...)
 }
 
 // tryChange is Change with a timeout of removalTimeout, for callers that retry.

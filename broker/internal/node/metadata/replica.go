@@ -166,6 +166,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	fx := &r.effects
 	fx.Reset()
 	r.mu.Lock()
+	r.mu.state.SetTerm(term)
 	err := r.mu.state.Apply(index, payload, fx)
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()

@@ -86,7 +86,10 @@ func (s *Survivor) Close() error { return s.log.Close() }
 func (s *Survivor) readGroups() error {
 	state, from, err := raftgroup.Restore(s.log, entry.Topology, topology.New, topology.Restore)
 	if err == nil {
-		_, err = s.replay(entry.Topology, from.At, func(index uint64, payload []byte) error { return state.Apply(index, payload, new(topology.Effects)) })
+		_, err = s.replay(entry.Topology, from.At, func(term, index uint64, payload []byte) error {
+			state.SetTerm(term)
+			return state.Apply(index, payload, new(topology.Effects))
+		})
 	}
 	if err != nil {
 		return err
@@ -116,16 +119,16 @@ func (s *Survivor) readGroups() error {
 }
 
 // replay applies all of a group's entries after its checkpoint, committed or not. It returns the last position.
-func (s *Survivor) replay(g entry.GroupID, checkpoint entry.Position, apply func(index uint64, payload []byte) error) (entry.Position, error) {
+func (s *Survivor) replay(g entry.GroupID, checkpoint entry.Position, apply func(term, index uint64, payload []byte) error) (entry.Position, error) {
 	_, last, _ := s.log.Bounds(g)
 	if last.Index <= checkpoint.Index {
 		return checkpoint, nil
 	}
 	return last, s.log.ReadRange(g, checkpoint.Index+1, last.Index, func(e log.Entry) error {
 		if e.Kind != 0 { // Skip membership changes: the members are about to be replaced.
-			return apply(e.Index, nil)
+			return apply(e.Term, e.Index, nil)
 		}
-		return apply(e.Index, e.Payload)
+		return apply(e.Term, e.Index, e.Payload)
 	})
 }
 
@@ -175,7 +178,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		return err
 	}
 	defer streams.Close()
-	apply := func(index uint64, payload []byte) error {
+	apply := func(_, index uint64, payload []byte) error {
 		var fx queue.Effects
 		err := state.Apply(index, payload, &fx)
 		streams.Apply(fx.Streams)
@@ -199,7 +202,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		// The new log starts there. Otherwise raft would wait until the log reaches that position.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
-		if err := apply(last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
+		if err := apply(0, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err
 		}
 	}

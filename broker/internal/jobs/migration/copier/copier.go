@@ -28,6 +28,8 @@ type Config struct {
 	Metadata    *metadata.Store
 	Definitions *definitions.Store
 	Logger      *slog.Logger
+	// Fence guards all writes to this cluster's topology.
+	Fence topology.Fence
 	// Owner is the administrator who runs the migration.
 	Owner string
 	// OldPassword is the password of the old broker's user with the owner's name, or "" if it is unknown.
@@ -187,7 +189,7 @@ func (c *Copier) importPart(ctx context.Context, part *definitions.File, old *ad
 		c.config.Metadata.View(func(s *topology.State) { fresh = newQuorumQueues(part, s) })
 		added = limitDeliveries(part, old.file, fresh)
 	}
-	done, err := c.config.Definitions.Import(ctx, part, definitions.Options{By: c.config.Owner, SkipInvalid: true, DryRun: dryRun})
+	done, err := c.config.Definitions.Import(ctx, part, definitions.Options{By: c.config.Owner, Fence: c.config.Fence, SkipInvalid: true, DryRun: dryRun})
 	done.Warnings = append(done.Warnings, added...)
 	return done, err
 }
@@ -207,4 +209,14 @@ func count(d *definitions.File, refused []apitypes.LeftOut) apitypes.MigrationTo
 		Users: counts[userKind], Policies: counts[policyKind],
 		Exchanges: counts[exchangeKind], Queues: counts[queueKind], Bindings: counts[bindingKind],
 	}
+}
+
+// change commits ops to this cluster's topology, unless another broker has taken the migration over.
+func (c *Copier) change(ctx context.Context, ops []byte) error {
+	m := c.config.Metadata
+	_, err := m.Change(ctx, append(topology.AppendFence(nil, c.config.Fence, m.FormatLevel()), ops...))
+	if err == nil && !m.Holds(c.config.Fence) {
+		return topology.ErrFenced
+	}
+	return err
 }

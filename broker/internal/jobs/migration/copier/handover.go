@@ -69,7 +69,7 @@ func (c *Copier) StartOverlap(ctx context.Context) error {
 		starts := slices.ContainsFunc(h.Links, func(l Link) bool { return l.Key() == p.Key() && l.IsUpstream() && !l.Stays() })
 		return !starts && p.Component != topology.UpstreamSetComponent
 	})
-	_, err = c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, SkipInvalid: true})
+	_, err = c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, Fence: c.config.Fence, SkipInvalid: true})
 	return err
 }
 

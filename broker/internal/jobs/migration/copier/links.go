@@ -218,7 +218,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 	if err := c.putWithoutOwner(ctx, unowned); err != nil {
 		return nil, nil, err
 	}
-	done, err := c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, SkipInvalid: true})
+	done, err := c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, Fence: c.config.Fence, SkipInvalid: true})
 	return done.LeftOut, append(warnings, done.Warnings...), err
 }
 
@@ -231,6 +231,5 @@ func (c *Copier) putWithoutOwner(ctx context.Context, parameters []topology.Para
 	for _, p := range parameters {
 		ops = topology.AppendPutParameter(ops, p)
 	}
-	_, err := c.config.Metadata.Change(ctx, ops)
-	return err
+	return c.change(ctx, ops)
 }

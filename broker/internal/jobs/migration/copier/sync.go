@@ -117,7 +117,7 @@ func (c *Copier) unbindHere(ctx context.Context, unbind inventory) error {
 			return err
 		}
 	}
-	if _, err := c.config.Metadata.Change(ctx, ops); err != nil {
+	if err := c.change(ctx, ops); err != nil {
 		return fmt.Errorf("copy unbindings to this cluster: %w", err)
 	}
 	for o := range unbind {

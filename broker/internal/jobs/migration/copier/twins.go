@@ -64,7 +64,7 @@ func (c *Copier) deleteTwins(ctx context.Context, ended []topology.EndedQueue, t
 		}
 	}
 	if len(ops) > 0 {
-		_, err := c.config.Metadata.Change(ctx, ops)
+		err := c.change(ctx, ops)
 		return cmp.Or(failure, err)
 	}
 	return failure

@@ -1,0 +1,129 @@
+package topology
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// FenceLevel is the format level from which a submission may have fences, and from which the repair
+// epoch rises. Below this level no fence is written, so a late submission takes effect.
+const FenceLevel = 5
+
+// ErrFenced is returned to a writer whose fence no longer holds.
+var ErrFenced = errors.New("another broker has taken over")
+
+// Fence names the epoch in which a broker has decided on a change. A broker may be paused for any time
+// between its decision and the write. So it writes the fence before its ops, and the state machine skips
+// those ops if the epoch is over. The zero Fence always holds.
+//
+//	opFence | kind 1 | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker
+type Fence struct {
+	kind   fenceKind
+	epoch  uint64
+	link   LinkID
+	broker string
+}
+
+// fenceKind says which epoch a fence names. The numbers are stored in logs.
+type fenceKind byte
+
+const (
+	termFence   fenceKind = 1
+	linkFence   fenceKind = 2
+	repairFence fenceKind = 3
+)
+
+// TermFence holds in the entries of one raft term. It fences the decisions of the topology's leader.
+func TermFence(term uint64) Fence { return Fence{kind: termFence, epoch: term} }
+
+// LinkFence holds while a link has the assignment with the given number. It still holds while the leader
+// asks the same broker to give the link back, so that the link can store its last state.
+func LinkFence(id LinkID, number uint64, broker string) Fence {
+	return Fence{kind: linkFence, epoch: number, link: id, broker: broker}
+}
+
+// RepairFence holds until the repair epoch rises. A queue is created or deleted in its group first, and in
+// the registry afterwards. If the second step is missing, the group's leader undoes the first one. It raises
+// the epoch then, so that the second step can't follow late. Take the fence before the first step.
+func (s *State) RepairFence() Fence { return Fence{kind: repairFence, epoch: s.repairEpoch} }
+
+// SetTerm tells the state the raft term of the entry that it applies next.
+func (s *State) SetTerm(term uint64) { s.term = term }
+
+// Holds reports whether the epoch of a fence is the current one.
+func (s *State) Holds(f Fence) bool {
+	switch f.kind {
+	case termFence:
+		return s.term == f.epoch
+	case linkFence:
+		a := s.links.assigned[f.link]
+		return a.Broker == f.broker && (a.Number == f.epoch || a.Revoked)
+	case repairFence:
+		return s.repairEpoch == f.epoch
+	}
+	return true
+}
+
+// AppendFence appends a fence, if the given format level allows that. A fence that holds has no result.
+// Otherwise its result is Fenced, and the rest of the submission is skipped and has no results.
+func AppendFence(dst []byte, f Fence, level uint64) []byte {
+	if f.kind == 0 || level < FenceLevel {
+		return dst
+	}
+	dst = binary.AppendUvarint(append(dst, byte(opFence), byte(f.kind)), f.epoch)
+	if f.kind == linkFence {
+		dst = appendTexts(dst, f.link.Vhost, f.link.Kind, f.link.Name, f.link.Upstream, f.broker)
+	}
+	return dst
+}
+
+func parseFence(r *varint.Reader) op {
+	f := Fence{kind: fenceKind(r.Byte()), epoch: r.Uvarint()}
+	switch f.kind {
+	case termFence, repairFence:
+	case linkFence:
+		f.link = LinkID{r.Text(), r.Text(), r.Text(), r.Text()}
+		f.broker = r.Text()
+	default:
+		r.Fail("unknown kind of fence")
+	}
+	return f
+}
+
+func (f Fence) apply(s *State, _ *Effects) OpResult {
+	if s.Holds(f) {
+		return OpResult{}
+	}
+	return OpResult{Code: Fenced}
+}
+
+// carryOutAll applies the ops of a submission up to the first fence that does not hold.
+func (s *State) carryOutAll(ops []op, fx *Effects) []OpResult {
+	results := make([]OpResult, 0, len(ops))
+	for _, o := range ops {
+		if _, isFence := o.(Fence); !isFence {
+			results = append(results, s.carryOut(o, fx))
+		} else if r := o.apply(s, fx); r.Code != OK {
+			return append(results, r)
+		}
+	}
+	return results
+}
+
+// raiseRepairEpoch has an epoch only in checkpoints. 0 selects the entry's index.
+type raiseRepairEpoch struct{ epoch uint64 }
+
+func (o raiseRepairEpoch) apply(s *State, _ *Effects) OpResult {
+	s.repairEpoch = cmp.Or(o.epoch, s.applied)
+	return OpResult{}
+}
+
+func (o raiseRepairEpoch) append(dst []byte) []byte {
+	return binary.AppendUvarint(append(dst, byte(opRaiseRepairEpoch)), o.epoch)
+}
+
+// AppendRaiseRepairEpoch ends all fences that State.RepairFence has returned so far. REQUIRES: FenceLevel.
+func AppendRaiseRepairEpoch(dst []byte) []byte { return raiseRepairEpoch{}.append(dst) }

@@ -1,0 +1,61 @@
+package topology
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+// submitTo applies ops as the next entry.
+func submitTo(t *testing.T, s *State, ops []byte) []OpResult {
+	t.Helper()
+	var fx Effects
+	testsupport.Must(t, s.Apply(s.Applied()+1, AppendSubmission(AppendBatch(nil, 1), 1, s.Applied()+1, ops), &fx))
+	return fx.Results[0].Ops
+}
+
+func expectFence(t *testing.T, s *State, what string, f Fence, want Code) {
+	t.Helper()
+	results := submitTo(t, s, AppendPutVhost(AppendFence(nil, f, FenceLevel), Vhost{Name: what}))
+	if _, written := s.Vhost(what); len(results) != 1 || results[0].Code != want || written != (want == OK) {
+		t.Errorf("%s: got the results %v, and the write took effect: %t; want only the result %v", what, results, written, want)
+	}
+}
+
+func TestAFenceStopsTheWritesOfAFormerEpoch(t *testing.T) {
+	s := New()
+	s.SetTerm(3)
+	expectFence(t, s, "the leader's term", TermFence(3), OK)
+	expectFence(t, s, "a former term", TermFence(2), Fenced)
+
+	id := LinkID{Kind: MigrationLink, Name: "m"}
+	assign := func(broker string, revoked bool) Fence {
+		submitTo(t, s, AppendAssignLink(nil, id, s.Assignments()[id].Number, broker, revoked))
+		return LinkFence(id, s.Assignments()[id].Number, broker)
+	}
+	first := assign("b1", false)
+	expectFence(t, s, "an assigned link", first, OK)
+	assign("b1", true)
+	expectFence(t, s, "a link that is being given back", first, OK)
+	assign("b2", false)
+	expectFence(t, s, "a link at another broker", first, Fenced)
+	assign("b1", false)
+	expectFence(t, s, "a link that has come back", first, Fenced)
+
+	before := s.RepairFence()
+	submitTo(t, s, AppendRaiseRepairEpoch(nil))
+	after := s.RepairFence()
+	var checkpoint bytes.Buffer
+	testsupport.Must(t, s.Checkpoint(&checkpoint))
+	s, err := Restore(&checkpoint)
+	testsupport.Must(t, err)
+	expectFence(t, s, "before a repair", before, Fenced)
+	expectFence(t, s, "after a repair", after, OK)
+}
+
+func TestNoFenceIsWrittenBelowItsLevel(t *testing.T) {
+	if ops := AppendFence(nil, TermFence(1), FenceLevel-1); len(ops) > 0 {
+		t.Errorf("got the ops %x, want none", ops)
+	}
+}
