@@ -31,7 +31,10 @@ type Backbone struct {
 	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a link to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
 	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since b.began
+	left     [maxBrokers]atomic.Bool   // by broker number: see HasLeft
 	began    time.Time
+	// lostRoutes carries the numbers of the brokers whose routes were lost, for watchRoutes.
+	lostRoutes chan uint8
 
 	serverPayload atomic.Int64 // the NATS server's maximum payload size; 0 while unknown
 
@@ -92,7 +95,7 @@ func (b *Backbone) start() error {
 
 // newBackbone builds the parts of a Backbone that need no network.
 func newBackbone(config Config) *Backbone {
-	b := &Backbone{config: config, epoch: base.RandomID(), began: time.Now()}
+	b := &Backbone{config: config, epoch: base.RandomID(), began: time.Now(), lostRoutes: make(chan uint8, maxBrokers)}
 	r := newRoster(config)
 	b.rosterNow.Store(r)
 	b.self = r.numbers[config.Name]
@@ -223,6 +226,13 @@ func (b *Backbone) DeadLink(to string) (Class, bool) {
 	n, ok := b.other(to)
 	dead := b.dead[n].Load()
 	return Class(dead - 1), ok && dead > 0
+}
+
+// HasLeft reports whether a peer went down because it announced its stop, and has not been up since.
+// Unlike a lost route or a refused connection, that proves the end of the peer's process.
+func (b *Backbone) HasLeft(name string) bool {
+	n, ok := b.other(name)
+	return ok && b.left[n].Load()
 }
 
 // Detour returns the broker that relays frames to a peer, or "" if the direct route is in use.

@@ -30,7 +30,7 @@
 // traffic. One class's connection may be closed while the others are open. A peer therefore counts
 // as up only while the links of all classes can be opened: see membership.checkLinks.
 // Backbone.watchRoutes repairs connections that would stay closed forever; its comment explains how
-// that can happen.
+// that can happen. When all routes between two brokers are lost, one of them redials at once (redial.go).
 //
 // # Names
 //

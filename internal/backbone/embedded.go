@@ -89,10 +89,13 @@ func (e *embedded) setRoutes(routes []*url.URL) error {
 }
 
 // hasRoutes reports whether the server has a route to the named broker for each traffic class.
-func (e *embedded) hasRoutes(name string) bool {
+func (e *embedded) hasRoutes(name string) bool { return e.routesTo(name) == classes }
+
+// routesTo counts the server's routes to the named broker that carry a traffic class.
+func (e *embedded) routesTo(name string) int {
 	routes, err := e.Routez(nil)
 	if err != nil {
-		return true // The call never fails.
+		return classes // The call never fails.
 	}
 	found := 0
 	for _, r := range routes.Routes {
@@ -100,5 +103,5 @@ func (e *embedded) hasRoutes(name string) bool {
 			found++
 		}
 	}
-	return found == classes
+	return found
 }

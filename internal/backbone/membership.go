@@ -163,13 +163,21 @@ func (m *membership) handle(e event, now time.Time) {
 		}
 		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it no longer hears this broker, or was restarted")
 	case eventLeave:
-		m.apply(e.peer, p.leave(now, e.epoch), "it announced its stop")
+		c := p.leave(now, e.epoch)
+		if c.down {
+			m.b.left[e.peer].Store(true)
+		}
+		m.apply(e.peer, c, "it announced its stop")
 		m.b.control(Beats, e.peer, kindLeft, control{yours: e.epoch})
 	case eventUnreachable:
 		if m.b.detours.has(e.peer) {
 			return // The event is about the direct route and predates the detour.
 		}
-		m.apply(e.peer, p.unreachable(), "its route is lost")
+		c := p.unreachable()
+		if c.down {
+			m.b.redialSoon(e.peer)
+		}
+		m.apply(e.peer, c, "its route is lost")
 		m.leaveAcked(e.peer)
 	case eventLeft:
 		m.leaveAcked(e.peer)
@@ -194,6 +202,7 @@ func (m *membership) apply(n uint8, c change, why string) {
 		m.leaveAcked(n)
 	}
 	if c.up && m.leaving == nil {
+		m.b.left[n].Store(false)
 		m.b.noteHeard(n)
 		m.b.heardBy[n].Store(p.epoch)
 		m.b.epochs[n].Store(p.epoch)

@@ -130,7 +130,7 @@ func (b *Backbone) checkInterval() time.Duration {
 }
 
 // watchRoutes makes all changes to the running server. It updates the routes when a broker's address
-// changes, redials forgotten brokers, and restarts the server if the server has a dead route.
+// changes, redials lost and forgotten brokers, and restarts the server if the server has a dead route.
 //
 // The server checks a new route connection and registers it later. If the connection closes in
 // between, as happens on an overloaded machine, it stays registered as a dead route. The server then
@@ -144,6 +144,7 @@ func (b *Backbone) watchRoutes() {
 	b.watching.Go(func() { b.watchDials(ctx, forgotten) })
 	ticker := pulse.New(routeCheck)
 	defer ticker.Stop()
+	var redialed [maxBrokers]time.Time
 	var found map[uint64]int // by route: the number of consecutive checks in which it was dead
 	for {
 		select {
@@ -151,6 +152,9 @@ func (b *Backbone) watchRoutes() {
 		case name := <-forgotten:
 			err := b.embedded().redial(name)
 			b.config.Logger.Warn("dialing a broker again: the NATS server had stopped dialing it, which happens after a name has resolved to the wrong host", "broker", name, "err", err)
+			continue
+		case n := <-b.lostRoutes:
+			b.redialLost(ctx, n, &redialed[n])
 			continue
 		case <-b.members.stop:
 			return

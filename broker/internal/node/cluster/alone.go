@@ -64,6 +64,7 @@ func (noBackbone) SendLink(backbone.Class, []string, ...[]byte) error { return b
 func (noBackbone) Writable(backbone.Class, string, int) bool          { return false }
 func (noBackbone) Consumed(backbone.Class, string, int)               {}
 func (noBackbone) Heard(string) time.Time                             { return time.Time{} }
+func (noBackbone) HasLeft(string) bool                                { return false }
 func (noBackbone) DeadLink(string) (backbone.Class, bool)             { return 0, false }
 func (noBackbone) Detour(string) string                               { return "" }
 func (noBackbone) Reopen(backbone.Class, string)                      {}

@@ -31,6 +31,7 @@ type Backbone interface {
 	Heard(from string) time.Time
 	DeadLink(to string) (backbone.Class, bool)
 	Detour(to string) (by string)
+	HasLeft(name string) bool
 	Reopen(c backbone.Class, to string)
 	Leave(context.Context) error
 	Close() error

@@ -262,6 +262,12 @@ func (c *Cluster) Lost(number uint64) bool {
 	return time.Since(since) > lostAfter
 }
 
+// Outage returns when a broker last came up or went down; zero if it never connected. It also reports
+// whether the broker went down because it announced its stop.
+func (c *Cluster) Outage(name string) (since time.Time, announced bool) {
+	return c.peers.get(name).since, c.backbone().HasLeft(name)
+}
+
 // heard returns when a trusted broker was last heard from, and zero for other brokers.
 func (c *Cluster) heard(name string) time.Time {
 	if !c.Trusted(name) {

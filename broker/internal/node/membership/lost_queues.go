@@ -2,9 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
-	"net"
-	"syscall"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -13,40 +10,44 @@ import (
 )
 
 const (
-	// memoryQueueGrace is how long a broker may be unreachable before its in-memory queues are
-	// deleted. There is no grace period if the broker's process is known to have exited.
+	// memoryQueueGrace is how long a broker may be unreachable before its in-memory queues are deleted.
 	memoryQueueGrace = 2 * time.Second
+	// maxGraceStep is the most that the time between two checks adds to the grace period. A longer gap
+	// means that this process was paused or starved, so the other broker had no chance to reconnect.
+	maxGraceStep = 4 * raftgroup.TickInterval
 	// deleteTimeout is how long the topology's leader waits for such a deletion before it checks
 	// whether the broker is back.
 	deleteTimeout = time.Second
-	// refusalTimeout is the dial timeout in Member.hasEnded.
-	refusalTimeout = 200 * time.Millisecond
 )
 
 // DeleteMemoryQueues deletes the in-memory queues of an unreachable broker, and ends the pending
 // requests for those queues. If the broker comes back first, the method returns without deleting, so
 // a broker that was briefly cut off keeps its queues.
 //
+// The queues end after the full grace period, or at once if the broker has announced its stop. A broker
+// that starts again deletes its former queues itself. A refused connection proves nothing: a living
+// broker closes its port while it restarts its NATS server, and a firewall may refuse in its place.
+//
 // Only the topology's leader deletes the queues, because any other broker may merely have lost its own
 // link to the unreachable broker. Nothing is deleted while any broker can still reach the queues' broker.
 // Nothing is deleted without a majority either: the deletion would commit only after the missing
 // brokers had returned, and those brokers would still have their queues.
 func (m *Member) DeleteMemoryQueues(name string) {
-	for lost, gone := time.Now(), false; !m.Cluster.Trusted(name); {
-		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace period: the unreachable broker may reconnect just after the majority is back.
-			lost, gone = time.Now(), false
+	var waited grace
+	for {
+		term := m.Metadata.LeadingTerm() // Read the term before the facts on which the deletion rests.
+		if m.Cluster.Trusted(name) {
+			return
 		}
-		gone = gone || time.Since(lost) >= memoryQueueGrace || m.hasEnded(name)
-		if gone && !m.Cluster.Lives(name) && !m.Cluster.LacksMajority(entry.Topology) {
-			if !m.Metadata.HasMemoryQueues(name) {
-				m.Gateways.Get(m.Layout.VolatileGroup(name)).GiveUp()
-				return
-			}
-			if leader, _ := m.Gateways.Get(entry.Topology).Known(); leader == m.name {
-				ctx, cancel := context.WithTimeout(m.Life.Context(), deleteTimeout)
-				_ = m.Metadata.DeleteMemoryQueues(ctx, name, 0) // The loop retries.
-				cancel()
-			}
+		switch gone := m.isGone(name, &waited); {
+		case !gone:
+		case !m.Metadata.HasMemoryQueues(name):
+			m.Gateways.Get(m.Layout.VolatileGroup(name)).GiveUp()
+			return
+		case term != 0:
+			ctx, cancel := context.WithTimeout(m.Life.Context(), deleteTimeout)
+			_ = m.Metadata.DeleteLostQueues(ctx, name, term) // The loop retries.
+			cancel()
 		}
 		if base.Sleep(m.Life.Context(), raftgroup.TickInterval) != nil {
 			return
@@ -54,15 +55,30 @@ func (m *Member) DeleteMemoryQueues(name string) {
 	}
 }
 
-// hasEnded reports whether a broker's backbone address refuses connections. A refusal shows that
-// the process has exited, rather than being merely unreachable or paused.
-func (m *Member) hasEnded(name string) bool {
-	if m.Link.Config().NATS != "" {
+// isGone reports whether an unreachable broker has lost the right to its in-memory queues.
+func (m *Member) isGone(name string, waited *grace) bool {
+	if m.Cluster.LacksMajority(entry.Topology) || m.Cluster.Lives(name) {
+		*waited = grace{} // The broker may reconnect just after the majority is back, so begin again.
 		return false
 	}
-	conn, err := net.DialTimeout("tcp", m.Cluster.Address(name), refusalTimeout)
-	if err == nil {
-		conn.Close()
+	since, announced := m.Cluster.Outage(name)
+	return announced || waited.hasPassed(time.Now(), since)
+}
+
+// grace measures for how long this broker has watched one outage of another broker.
+type grace struct {
+	outage  time.Time // when the outage began
+	checked time.Time // the time of the last check; zero before the first
+	watched time.Duration
+}
+
+// hasPassed records a check, and reports whether the outage has lasted for memoryQueueGrace. A broker
+// that was back between two checks has a new outage, which gets a new grace period.
+func (g *grace) hasPassed(now, outage time.Time) bool {
+	if g.checked.IsZero() || !outage.Equal(g.outage) {
+		*g = grace{outage: outage, checked: now}
 	}
-	return errors.Is(err, syscall.ECONNREFUSED)
+	g.watched += min(now.Sub(g.checked), maxGraceStep)
+	g.checked = now
+	return g.watched >= memoryQueueGrace
 }

@@ -257,6 +257,16 @@ const maxUnregistered = 1000
 // DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
 // with the given boot id. Each of the other queues was lost when the process that held it ended.
 func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
+	return m.deleteMemoryQueues(ctx, broker, boot, topology.Fence{})
+}
+
+// DeleteLostQueues unregisters all in-memory queues of a broker that the topology's leader of the given
+// term can't reach. It has no effect in a later term, because the broker may have reached that term's leader.
+func (m *Store) DeleteLostQueues(ctx context.Context, broker string, term uint64) error {
+	return m.deleteMemoryQueues(ctx, broker, 0, topology.TermFence(term))
+}
+
+func (m *Store) deleteMemoryQueues(ctx context.Context, broker string, boot uint64, fence topology.Fence) error {
 	var gone []*topology.Queue
 	m.View(func(s *topology.State) {
 		if group := m.Layout.VolatileGroup(broker); s.QueuesIn(group) > 0 {
@@ -264,7 +274,7 @@ func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint
 		}
 	})
 	for part := range slices.Chunk(gone, maxUnregistered) {
-		ops := raftgroup.TakeOps()
+		ops := m.fencedOps(fence)
 		for _, q := range part {
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}

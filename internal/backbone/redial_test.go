@@ -1,0 +1,52 @@
+package backbone
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// A NATS server alone never redials within a second. A busy machine may be slower, so the test repeats.
+func TestAResetRouteIsRedialedAtOnce(t *testing.T) {
+	c := newCluster(t, 2, nil)
+	wires := c.wire()
+	c.startAll()
+	b1 := c.live["b1"]
+	wait.For(t, "a reset route to be back within a second", func() bool {
+		c.awaitMesh()
+		ups, reset := b1.count("up", "b2"), time.Now()
+		for _, p := range wires {
+			p.Cut()
+		}
+		b1.awaitCount(t, "up", "b2", ups+1)
+		return time.Since(reset) < time.Second
+	})
+}
+
+func TestOneBrokerOfEachPairRedials(t *testing.T) {
+	for _, c := range []struct{ first, other uint8 }{{0, 1}, {1, 2}, {3, 0}, {4, 3}} {
+		first, other := &Backbone{self: c.first, subjects: &subjects{founders: 3}}, &Backbone{self: c.other, subjects: &subjects{founders: 3}}
+		if !first.redialsFirst(c.other) || other.redialsFirst(c.first) {
+			t.Errorf("with three founders, want broker %d to redial broker %d, and not the reverse", c.first, c.other)
+		}
+	}
+}
+
+func TestOnlyAnAnnouncedStopCountsAsLeaving(t *testing.T) {
+	c := newCluster(t, 2, nil)
+	c.startAll()
+	b1 := c.live["b1"]
+	testsupport.Must(t, c.live["b2"].b.Leave(t.Context()))
+	wait.For(t, "b2 to have left", func() bool { return b1.b.HasLeft("b2") })
+	c.stop("b2")
+	c.start("b2")
+	c.awaitMesh()
+	downs := b1.count("down", "b2")
+	testsupport.Must(t, c.live["b2"].b.Close())
+	b1.awaitCount(t, "down", "b2", downs+1)
+	if b1.b.HasLeft("b2") {
+		t.Error("b2 counts as having left, although it only closed its port")
+	}
+}
