@@ -65,7 +65,6 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	case err != nil:
 		return err
 	case next == nil:
-		err = from.Explain(deleteInternalExchanges(from, queue))
 	case next.upstreamQueue(from.Vhost) == queue:
 		return nil
 	default:
@@ -74,8 +73,27 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	if err != nil {
 		return err
 	}
-	_, err = from.Channel.QueueDelete(queue, false, false, false)
-	return from.Explain(err)
+	return from.Explain(l.deleteUnused(from, queue))
+}
+
+// errQueueInUse makes the engine repeat a clean-up, which then looks for successors again.
+var errQueueInUse = errors.New("the queue still has a consumer, which may hold messages")
+
+// deleteUnused deletes the link's queue and its internal exchanges, unless a link uses them. This broker
+// may have been paused since it looked for successors, and the upstream knows none of our epochs. So the
+// upstream checks the conditions itself. RabbitMQ refuses them for a quorum queue.
+func (l *federationLink) deleteUnused(e *End, queue string) error {
+	found, err := e.FindQueue(queue)
+	if err != nil {
+		return err
+	}
+	if found != nil && found.Consumers > 0 {
+		return errQueueInUse
+	}
+	if _, err := e.Channel.QueueDelete(queue, l.queueType != "quorum", false, false); err != nil {
+		return err
+	}
+	return deleteInternalExchanges(e, queue, true)
 }
 
 // successorAt returns a successor whose URIs lead to the given site, or nil. Different URIs may lead to
@@ -113,14 +131,14 @@ func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, ne
 		return errors.New("the link under the cluster's new name does not run yet")
 	}
 	queue := l.upstreamQueue(from.Vhost)
-	if err := deleteInternalExchanges(from, queue); err != nil {
+	if err := deleteInternalExchanges(from, queue, false); err != nil {
 		return from.Explain(err)
 	}
 	if found, err = from.FindQueue(queue); found == nil || err != nil {
 		return from.Explain(err)
 	}
 	if found.Consumers > 0 {
-		return errors.New("the queue still has a consumer, which may hold messages")
+		return errQueueInUse
 	}
 	if found.Messages == 0 {
 		return nil
@@ -135,9 +153,9 @@ func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, ne
 	return pump.Run(ctx, a)
 }
 
-func deleteInternalExchanges(e *End, queue string) error {
+func deleteInternalExchanges(e *End, queue string, ifUnused bool) error {
 	for _, suffix := range suffixes {
-		if err := e.Channel.ExchangeDelete(internalExchange(queue, suffix), false, false); err != nil {
+		if err := e.Channel.ExchangeDelete(internalExchange(queue, suffix), ifUnused, false); err != nil {
 			return err
 		}
 	}
