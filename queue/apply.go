@@ -124,7 +124,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	}
 	if q == nil {
 		switch op.Kind {
-		case Delete, DeleteEmpty, Purge, EndDelays:
+		case Delete, DeleteEmpty, DeleteOwn, Purge, EndDelays:
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 		case Configure: // Malformed settings are an error even if the queue is gone.
 			_, err := op.Settings()
@@ -149,7 +149,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.touch(q, fx)
 	case Requeue, Return:
 		m.applyReturn(q, op, fx)
-	case Delete, DeleteEmpty:
+	case Delete, DeleteEmpty, DeleteOwn:
 		m.delete(ordinal, q, op, fx)
 	case Purge:
 		m.purge(ordinal, q, op, fx)
@@ -380,7 +380,8 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 		m.seal(q, fx) // The entry's earlier messages count too.
 	}
 	result := OpResult{Op: ordinal, Kind: op.Kind, N: q.length()}
-	if op.Kind == Delete && op.IfEmpty && result.N > 0 || op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges) {
+	if op.Kind == Delete && op.IfEmpty && result.N > 0 || op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges) ||
+		op.Kind == DeleteOwn && q.everEnqueued() > op.Number {
 		result.Code = NotEmpty
 		fx.ops = append(fx.ops, result)
 		return

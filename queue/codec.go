@@ -109,6 +109,8 @@ const (
 	StoreInTurn   Kind = 48
 	// WallClock gives the entry's chunks the time of the leader's wall clock. See stream_time.go.
 	WallClock Kind = 49
+	// DeleteOwn removes a queue unless others have published to it. See delete_own.go.
+	DeleteOwn Kind = 52
 	// Seal, Unseal, TakeOver, InEpoch and Vacate are the steps of a relocation that name the epoch of its
 	// hold. See handover.go.
 	Seal     Kind = 53
@@ -125,7 +127,7 @@ func (k Kind) String() string {
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
-		Seal: "seal", "unseal", "take-over", "in-epoch", "vacate"}
+		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

@@ -284,6 +284,8 @@ func (b *Batch) readQueueOp(op *Op) {
 	case Die:
 		op.Cause = Cause(r.AtMost(uint64(Rejected)))
 		op.Death, op.Ranges = Death{Stream: r.Uint64(), Sequence: readSequence(r)}, b.readRanges()
+	case DeleteOwn:
+		op.Number = r.Uvarint()
 	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate:
 		op.Number = r.Uint64()
 	case Return:

@@ -181,6 +181,7 @@
 //	BeginTurn            47 | queue(8) | name size(v) | name
 //	StoreInTurn          48 | queue(8) | name size(v) | name | offset(v) | epoch(v) | own turn(1)
 //	WallClock            49 | 0(8) | skew in ms(z)
+//	DeleteOwn            52 | queue(8) | messages(v)
 //	Seal                 53 | queue(8) | epoch(8)
 //	Unseal               54 | queue(8) | epoch(8)
 //	TakeOver             55 | the fields of Adopt; the arrival's number is the epoch

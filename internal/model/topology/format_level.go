@@ -69,6 +69,7 @@ import (
 //	    epochs of relocations: AppendRelocationStep, and the ops in queue/handover.go
 //	    the origin in the content of a relocated message (entry.WithOrigin)
 //	    fences in submissions, and the repair epoch (fence.go)
+//	    the op queue.DeleteOwn
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

@@ -29,7 +29,6 @@ const (
 type enqueuer struct {
 	*restoration
 	context     context.Context
-	publisher   *republish.Publisher
 	clocks      map[entry.GroupID]int64 // see clockOf
 	relocations uint64                  // value of Metadata.Relocations when the targets were last updated
 	followed    time.Time               // when the targets were last known to be up to date
@@ -40,9 +39,7 @@ type enqueuer struct {
 
 // enqueue fills the streams, creates the bindings, and enqueues all messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
-	quorums := queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum)
 	e := &enqueuer{restoration: j, context: ctx}
-	e.publisher = republish.New(republish.Config{Gateways: j.Gateways, Window: maxSubmissions, NoTimeout: true, Quorums: &quorums})
 	e.clocks, e.rooms = make(map[entry.GroupID]int64), make(map[entry.QueueID]*room)
 	for _, one := range j.plan.tighter {
 		e.rooms[one.of.ID] = one

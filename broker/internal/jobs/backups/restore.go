@@ -10,9 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -73,6 +76,8 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		return done, err
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: apitypes.Restored{Kept: p.kept}}
+	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
+	job.publisher = republish.New(republish.Config{Gateways: s.Gateways, Window: maxSubmissions, NoTimeout: true, Quorums: &quorums})
 	if err := job.run(ctx, r); err != nil {
 		return job.done, fmt.Errorf("%w: %w%s", ErrStopped, err, job.undo(ctx))
 	}
@@ -97,10 +102,11 @@ func choose(state *topology.State, selected topology.Selection) (*topology.State
 // restoration carries out a plan.
 type restoration struct {
 	*Store
-	plan    *plan
-	by      string
-	targets targets
-	done    apitypes.Restored
+	plan      *plan
+	by        string
+	targets   targets
+	done      apitypes.Restored
+	publisher *republish.Publisher
 
 	mu   sync.Mutex
 	made []*topology.Queue
@@ -211,20 +217,27 @@ func (j *restoration) grantAccess(ctx context.Context) error {
 }
 
 // undo deletes the created queues so that the restore can be retried. It returns a description of
-// the outcome, to append to the error.
+// the outcome, to append to the error. A queue stays if a client or another restore has filled it too.
 func (j *restoration) undo(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTime)
 	defer cancel()
+	sent := make(map[entry.QueueID]uint64)
+	for _, to := range j.targets {
+		sent[to.ID] = to.messages
+		if !to.IsStream() { // Leave out the messages of the batches that were never submitted.
+			sent[to.ID] = min(to.messages, j.publisher.Submitted(to.ID))
+		}
+	}
 	var left atomic.Int64
 	_ = eachConcurrently(ctx, j.made, func(ctx context.Context, q *topology.Queue) error {
-		if _, err := j.Metadata.DeleteQueue(ctx, q, false, false); err != nil {
+		if err := j.Metadata.DeleteOwnQueue(ctx, q, sent[q.ID]); err != nil {
 			left.Add(1)
 		}
 		return nil
 	})
 	switch {
 	case ctx.Err() != nil || left.Load() > 0:
-		return fmt.Sprintf("; some of the %d queues that the restore created still exist and hold only part of their messages: delete those queues", len(j.made))
+		return fmt.Sprintf("; some of the %d queues that the restore created still exist and hold only part of their messages, and maybe messages of clients: check and delete those queues", len(j.made))
 	case j.done.Messages > 0 && len(j.plan.existing) > 0:
 		return "; the queues that the restore created were deleted, and existing queues may have received some messages"
 	}

@@ -35,11 +35,12 @@ type Config struct {
 // Publisher enqueues the messages of one job, in order within each group. It submits nothing after its
 // first error. One goroutine owns it.
 type Publisher struct {
-	config   Config
-	pending  map[entry.GroupID]*batch
-	inFlight map[*batch]bool
-	answers  chan *batch // has room for the whole window, so that no group waits for the job
-	err      error
+	config    Config
+	pending   map[entry.GroupID]*batch
+	inFlight  map[*batch]bool
+	answers   chan *batch              // has room for the whole window, so that no group waits for the job
+	submitted map[entry.QueueID]uint64 // see Submitted
+	err       error
 }
 
 // batch holds the ops for one group.
@@ -48,12 +49,14 @@ type batch struct {
 	to      *gateway.Client
 	queues  map[entry.QueueID]bool // the queues that Quorum covers
 	results []func(queue.Code)     // one for each op
+	targets []entry.QueueID        // the queues of all ops
 	outcome raftgroup.Outcome
 }
 
 func New(c Config) *Publisher {
 	return &Publisher{
 		config: c, pending: make(map[entry.GroupID]*batch), inFlight: make(map[*batch]bool), answers: make(chan *batch, c.Window),
+		submitted: make(map[entry.QueueID]uint64),
 	}
 }
 
@@ -80,6 +83,7 @@ func (p *Publisher) Add(to []*topology.Queue, appendOp func(ops []byte, to []ent
 		}
 	}
 	b.Ops, b.results = appendOp(b.Ops, ids), append(b.results, onResult)
+	b.targets = append(b.targets, ids...)
 	return len(b.Ops)
 }
 
@@ -90,6 +94,9 @@ func (p *Publisher) Pending() (size int) {
 	}
 	return size
 }
+
+// Submitted returns the number of ops for a queue that have been submitted, whatever their outcome.
+func (p *Publisher) Submitted(q entry.QueueID) uint64 { return p.submitted[q] }
 
 // Submit submits a group's batch as soon as the window has room. REQUIRES: the group has pending ops.
 func (p *Publisher) Submit(ctx context.Context, group entry.GroupID) error {
@@ -107,6 +114,9 @@ func (p *Publisher) Submit(ctx context.Context, group entry.GroupID) error {
 		p.answers <- b
 	}
 	p.inFlight[b] = true
+	for _, id := range b.targets {
+		p.submitted[id]++
+	}
 	b.to.Submit(&b.Submission)
 	return nil
 }

@@ -1,0 +1,38 @@
+package metadata
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// DeleteOwnQueue deletes a queue that the caller has declared, and to which it has sent the given number
+// of messages. The queue's group keeps the queue if it has received more, and the method then returns an
+// error. A queue that has been relocated stays too. Below topology.FenceLevel the queue is always deleted.
+func (m *Store) DeleteOwnQueue(ctx context.Context, q *topology.Queue, sent uint64) error {
+	if m.FormatLevel() < topology.FenceLevel {
+		_, err := m.DeleteQueue(ctx, q, false, false)
+		return err
+	}
+	now := m.queueByID(q.ID)
+	if now == nil {
+		return nil
+	}
+	if now.Group != q.Group || !now.Home().IsSettled() {
+		return topology.QueueInUse(q.Vhost, q.Name)
+	}
+	_, err := m.Gateways.Get(q.Group).SubmitAndWait(ctx, queue.AppendDeleteOwn(raftgroup.TakeOps(), q.ID, sent))
+	if err == nil {
+		err = m.UnregisterMissing(ctx, q)
+	}
+	if err != nil {
+		m.unregisterLater(q)
+		return err
+	}
+	if m.queueByID(q.ID) != nil {
+		return topology.QueueNotEmpty(q.Vhost, q.Name)
+	}
+	return nil
+}
