@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 The provider sets only the deprecated fields of its resources.
+
 package apitools
 
 import (
