@@ -87,9 +87,9 @@ func (g callOrder) Submit(s *gateway.Submission) {
 	g.Group.Submit(s)
 }
 
-func (g callOrder) CloseChannel(h queue.ChannelID, done func()) {
+func (g callOrder) EndChannel(h queue.ChannelID, failed gateway.Failed, done func()) {
 	g.calls <- "closed"
-	g.Group.CloseChannel(h, done)
+	g.Group.EndChannel(h, failed, done)
 }
 
 func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {

@@ -59,7 +59,8 @@ func (m *simModel) noteReturns(g *simModelGroup, op *queue.Op) {
 	case queue.Requeue, queue.Return:
 		for _, ids := range op.Ranges {
 			for id := ids.First; id <= ids.Last && m.queues[at] != nil; id++ {
-				m.noteReturn(at, id, !r.enabled[at] || op.Kind == queue.Return && op.Reason == queue.Lost)
+				neverPauses := op.Kind == queue.Return && (op.Reason == queue.Lost || op.Reason == queue.Released)
+				m.noteReturn(at, id, !r.enabled[at] || neverPauses)
 			}
 		}
 	}

@@ -91,9 +91,9 @@ type Group interface {
 	// DeadLetter hands over messages that the channel rejected. The caller must not also submit an op
 	// that settles them. The callback runs when the messages are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
-	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. The callback
-	// runs when the requeue is applied.
-	CloseChannel(channel queue.ChannelID, done func())
+	// EndChannel detaches a channel's consumers and requeues its unsettled messages. Only the failed ones
+	// count against their delivery limit. The callback runs when the requeue is applied.
+	EndChannel(channel queue.ChannelID, failed gateway.Failed, done func())
 	// Stream describes a stream, and what it knows about a name. Unlike the other methods, it waits for the leader.
 	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
 	// SearchStream and SubmitAndWait also wait for the leader: see gateway.Client.

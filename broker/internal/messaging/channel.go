@@ -57,6 +57,7 @@ type Channel struct {
 	link      *linkCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool
+	releases    bool // see ReleaseAtClose
 
 	prefetch       atomic.Uint32 // for consumers created from now on
 	globalPrefetch atomic.Uint32 // see SetSharedPrefetch
@@ -205,13 +206,14 @@ func (ch *Channel) release(done func()) {
 		ch.conn.service.crowd.Add(-1)
 		ch.conn.uncountChannel()
 	}
+	failed := ch.failedDeliveries()
 	ch.unacked.drop()
 	groups := ch.groups
 	ch.dropTransaction()
 	ch.groups, ch.channelQueues = nil, nil
 	wait := base.NewCountdown(len(groups)+1, done)
 	for _, b := range groups {
-		b.group.CloseChannel(ch.id, wait.Done)
+		b.group.EndChannel(ch.id, failed[b], wait.Done)
 	}
 	ch.afterRejections(wait.Done)
 }

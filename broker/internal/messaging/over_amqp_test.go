@@ -93,7 +93,10 @@ type closingGroup struct {
 	closed int
 }
 
-func (g *closingGroup) CloseChannel(_ queue.ChannelID, done func()) { g.closed++; done() }
+func (g *closingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, done func()) {
+	g.closed++
+	done()
+}
 
 func line() []byte {
 	b := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"})

@@ -72,7 +72,7 @@ func (g *ConfirmingGroup) Submit(s *gateway.Submission) {
 	s.Done(raftgroup.Outcome{})
 }
 
-func (*ConfirmingGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
+func (*ConfirmingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, done func()) { done() }
 
 // Count returns how often text occurs in the submitted ops.
 func (g *ConfirmingGroup) Count(text string) int {

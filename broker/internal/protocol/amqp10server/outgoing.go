@@ -194,9 +194,8 @@ func (l *link) releaseUnsettled() {
 	if l.detached || !l.acks {
 		return
 	}
-	if l.Await(); l.IsOpen() {
-		_ = l.Settle(0, true, messaging.Released) // It fails only if nothing is unsettled.
-	}
+	l.Await()
+	l.ReleaseAtClose()
 }
 
 func (s sink) HasRoom() bool {

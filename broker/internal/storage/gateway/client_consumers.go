@@ -2,8 +2,6 @@ package gateway
 
 import (
 	"errors"
-	"maps"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -176,15 +174,19 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 	})
 }
 
-// CloseChannel detaches the consumers of a channel and requeues its unacked messages.
-func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
+// CloseChannel is like EndChannel, for a channel that may have sent all its messages.
+func (c *Client) CloseChannel(id queue.ChannelID, done func()) { c.EndChannel(id, nil, done) }
+
+// EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the given ones
+// count as failed deliveries.
+func (c *Client) EndChannel(id queue.ChannelID, failed Failed, done func()) {
 	c.mu.Lock()
 	if c.mu.err != nil {
 		c.mu.Unlock()
 		done()
 		return
 	}
-	c.requeueUnacked(id)
+	c.requeueUnacked(id, failed)
 	if len(c.mu.channels) == 0 {
 		c.mu.inlineBodies.clear() // No channel is left to write these bodies.
 	}
@@ -216,37 +218,6 @@ func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
 		}
 	}
 	return calls
-}
-
-// requeueUnacked requeues a closed channel's unacked messages. Rejected messages stay with the
-// channel until they are dead-lettered. Sending only MsgClose would not be enough. The current leader
-// would requeue the messages, but a new leader would not know that they had been delivered.
-// REQUIRES: mu held.
-func (c *Client) requeueUnacked(id queue.ChannelID) {
-	ch := c.mu.channels[id]
-	if ch == nil {
-		return
-	}
-	ch.closed = true
-	rejected, why := c.rejected(id), queue.Failed
-	if ch.ofLink {
-		why = queue.Released
-	}
-	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
-	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
-		requeued := ch.unacked[q].Clone()
-		requeued.RemoveAll(rejected[q])
-		if ranges := requeued.Ranges(); len(ranges) > 0 {
-			s.Ops = queue.AppendReturn(s.Ops, q, why, ranges)
-			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
-		}
-	}
-	if len(s.Settlements) > 0 {
-		c.submitLocked(s)
-	} else {
-		raftgroup.GiveOps(s.Ops)
-	}
-	c.forgetClosed(id)
 }
 
 // rejected returns a channel's rejected messages that are not dead-lettered yet. REQUIRES: mu held.

@@ -29,7 +29,7 @@ func (g *Group) closeChannel(channel queue.ChannelID, done func()) {
 func (g *Group) finishClosing() {
 	if len(g.closing) > 0 {
 		closed, requeued := g.removeChannels()
-		g.requeue(requeued...)
+		g.requeue(requeued, g.requeueUnreceived)
 		g.channelsGone(closed)
 	}
 }
@@ -39,6 +39,7 @@ func (g *Group) finishClosing() {
 // of these messages only after that entry is committed. From then on, every later leader knows that
 // the session was dropped.
 func (g *Group) Release(from *gateway.Session) {
+	g.finishClosing() // Other gateways' channels were closed in order.
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {
 		g.holdTurnsOf(channel)
@@ -46,7 +47,7 @@ func (g *Group) Release(from *gateway.Session) {
 	}
 	closed, requeued := g.removeChannels()
 	g.unlogSession(from)
-	g.requeue(requeued...)
+	g.requeue(requeued, g.requeueLost)
 	if len(g.ownOps) > 0 { // Ops are left only if g.requeue had nothing to propose.
 		g.proposeOwn()
 	}

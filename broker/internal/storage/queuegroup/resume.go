@@ -197,9 +197,10 @@ func (g *Group) FinishResume(from *gateway.Session) {
 		return resuming[channel].has(q, id)
 	}
 	var lost []queue.Delivery
-	g.requeue(g.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
+	unreceived := g.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
 		return g.dispatcher.Resume(channels, has, func(d queue.Delivery) { lost = append(lost, d) })
-	})...)
+	})
+	g.requeue(unreceived, g.requeueUnreceived)
 	for _, channel := range resumed {
 		lost = g.appendUnwritten(lost, channel, resuming[channel])
 	}
@@ -219,7 +220,7 @@ func (g *Group) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 		}
 		if lost := r.lost(c.Queue, &c.unwritten); len(lost) > 0 {
 			g.dispatcher.RequeueUndelivered(c.Queue, lost)
-			g.requeueLost(c.Queue, lost)
+			g.requeueUnreceived(c.Queue, lost)
 			c.unwritten.RemoveAll(lost)
 		}
 		if c.detached {

@@ -128,8 +128,9 @@ func (g *Group) takeBack(channels []queue.ChannelID, take func(...queue.ChannelI
 	return all
 }
 
-// requeue proposes to requeue messages whose consumers are gone.
-func (g *Group) requeue(changes ...abandoned) {
+// requeue proposes to requeue messages whose consumers are gone. The function adds the op for a
+// client's messages: it is requeueLost or requeueUnreceived.
+func (g *Group) requeue(changes []abandoned, addOp func(entry.QueueID, []entry.Range)) {
 	if len(changes) == 0 {
 		return
 	}
@@ -137,7 +138,7 @@ func (g *Group) requeue(changes ...abandoned) {
 		if c.byLink {
 			g.ownOps = queue.AppendReturn(g.ownOps, c.Queue, queue.Released, c.Ranges)
 		} else {
-			g.requeueLost(c.Queue, c.Ranges)
+			addOp(c.Queue, c.Ranges)
 		}
 	}
 	g.proposeOwn()

@@ -1,0 +1,72 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/idset"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Failed holds the messages of a closing channel whose return counts against their delivery limit. The
+// channel's other messages return as queue.Released, which needs the format level topology.ReleaseLevel.
+// A nil Failed stands for all messages, and works at every level.
+type Failed map[entry.QueueID]*idset.Set
+
+// Add adds a message. REQUIRES: f is not nil.
+func (f Failed) Add(q entry.QueueID, id entry.MessageID) {
+	if f[q] == nil {
+		f[q] = new(idset.Set)
+	}
+	f[q].Add(id)
+}
+
+// among returns those of a queue's messages that have failed.
+func (f Failed) among(q entry.QueueID, ranges []entry.Range) []entry.Range {
+	switch {
+	case f == nil:
+		return slices.Clone(ranges)
+	case f[q] == nil:
+		return nil
+	}
+	return f[q].Intersect(ranges)
+}
+
+// requeueUnacked requeues a closed channel's unacked messages. Rejected messages stay with the
+// channel until they are dead-lettered. Sending only MsgClose would not be enough. The current leader
+// would requeue the messages, but a new leader would not know that they had been delivered.
+// REQUIRES: mu held.
+func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
+	ch := c.mu.channels[id]
+	if ch == nil {
+		return
+	}
+	ch.closed = true
+	if ch.ofLink {
+		failed = Failed{}
+	}
+	rejected := c.rejected(id)
+	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
+	requeue := func(q entry.QueueID, why queue.Reason, ranges []entry.Range) {
+		if len(ranges) > 0 {
+			s.Ops = queue.AppendReturn(s.Ops, q, why, ranges)
+			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
+		}
+	}
+	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
+		held := ch.unacked[q].Clone()
+		held.RemoveAll(rejected[q])
+		counted := failed.among(q, held.Ranges())
+		held.RemoveAll(counted)
+		requeue(q, queue.Failed, counted)
+		requeue(q, queue.Released, held.Ranges())
+	}
+	if len(s.Settlements) > 0 {
+		c.submitLocked(s)
+	} else {
+		raftgroup.GiveOps(s.Ops)
+	}
+	c.forgetClosed(id)
+}
