@@ -102,8 +102,10 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		l.manages, l.settled = true, true
 		return attach[5].Encoded(), nil
 	case dynamic && source[10].Has(volatileQueue):
+		l.ignoreFilters(source[7])
 		spec.Queue = "amq.rabbitmq.reply-to"
 	case dynamic:
+		l.ignoreFilters(source[7])
 		err = l.declareOwn(ctx)
 		spec.Queue, answer = l.own, dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
 	default:
@@ -152,6 +154,8 @@ func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpe
 	if _, notStream := l.FindStream(spec.Queue, topology.Read); notStream == nil {
 		mode, applied = "copy", l.applyFilters(source[7], spec)
 		spec.NoAck = true // An outcome changes nothing in a stream, and unsettled deliveries would have no bound.
+	} else {
+		l.ignoreFilters(source[7])
 	}
 	released := amqp10.NewComposite(nil, amqp10.Released).End()
 	return amqp10.NewComposite(nil, amqp10.Source).Text(string(source[0].Bytes)).Uint(source[1].Or(0)).Null(4).Symbol(mode).Encoded(applied).
