@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
@@ -15,6 +16,57 @@ type address struct {
 	// Only addresses of version 1 have these.
 	declares  bool // the queue is declared if it is missing
 	bySubject bool // each message's subject is its key
+	// former is the name of the queue or the exchange as release 0.4.0 read it, or nil if that is the same.
+	// That release decoded all escapes, and none in a bare name.
+	former []byte
+}
+
+// name returns the field that names the queue or the exchange.
+func (a *address) name() *[]byte {
+	if a.isQueue {
+		return &a.key
+	}
+	return &a.exchange
+}
+
+// appendWithSlashes decodes a part of an address of version 1. RabbitMQ knows only the escape %2F there.
+func appendWithSlashes(dst, escaped []byte) []byte {
+	for {
+		before, after, found := bytes.Cut(escaped, []byte("%2F"))
+		dst = append(dst, before...)
+		if !found {
+			return dst
+		}
+		dst, escaped = append(dst, '/'), after
+	}
+}
+
+// resolve keeps the former reading of an address if that queue or exchange exists, so that the clients of
+// release 0.4.0 still find it. It reports whether it did.
+func (c *connection) resolve(a *address) bool {
+	if a.former == nil {
+		return false
+	}
+	exists := c.HasExchange
+	if a.isQueue {
+		exists = c.HasQueue
+	}
+	if !exists(string(a.former)) {
+		return false
+	}
+	*a.name() = a.former
+	return true
+}
+
+// addressIn returns the address of a source or a target.
+func (l *link) addressIn(terminus *amqp10.Fields) (address, *fault) {
+	text := terminus[0].Bytes
+	a, _, bad := parseAddress(text, nil)
+	if bad == nil && l.conn.resolve(&a) {
+		l.conn.Log.Warn("RabbitMQ would read an address as another name: use /queues/QUEUE or /exchanges/EXCHANGE/KEY",
+			"link", l.name, "address", string(text), "name", string(a.former))
+	}
+	return a, bad
 }
 
 func queueAddress(name string) string { return string(convert.AppendQueueAddress(nil, []byte(name))) }
@@ -27,13 +79,19 @@ func parseAddress(text, buffer []byte) (a address, used []byte, err *fault) {
 		used = convert.AppendUnescaped(used, escaped)
 		return slices.Clip(used[start:])
 	}
+	old := func(escaped []byte) []byte {
+		start := len(used)
+		used = appendWithSlashes(used, escaped)
+		return slices.Clip(used[start:])
+	}
 	kind, rest, _ := bytes.Cut(bytes.TrimPrefix(text, []byte("/")), []byte("/"))
 	first, second, two := bytes.Cut(rest, []byte("/"))
 	valid := len(first) > 0
 	switch name := string(kind); {
 	case !bytes.HasPrefix(text, []byte("/")):
 		used = append(used, text...)
-		a, valid = address{key: used, isQueue: true, declares: true}, len(text) > 0
+		former := slices.Clip(used)
+		a, valid = address{key: old(text), former: former, isQueue: true, declares: true}, len(text) > 0
 	case name == "queues":
 		a, valid = address{key: plain(first), isQueue: true}, valid && !two
 	case name == "exchanges":
@@ -43,15 +101,18 @@ func parseAddress(text, buffer []byte) (a address, used []byte, err *fault) {
 			return a, used, faultf(ofLink, "invalid-field", "bad address %.200q: the default exchange has no address, use /queues/QUEUE", text)
 		}
 	case name == "queue":
-		a, valid = address{key: plain(rest), isQueue: valid, declares: valid, bySubject: !valid}, true
+		a, valid = address{key: old(rest), former: plain(rest), isQueue: valid, declares: valid, bySubject: !valid}, true
 	case name == "amq":
-		a, valid = address{key: plain(second), isQueue: true}, string(first) == "queue" && len(second) > 0
+		a, valid = address{key: old(second), former: plain(second), isQueue: true}, string(first) == "queue" && len(second) > 0
 	case name == "exchange":
-		a, valid = address{exchange: plain(first), key: plain(second), bySubject: !two}, len(rest) > 0
+		a, valid = address{exchange: old(first), former: plain(first), key: old(second), bySubject: len(second) == 0}, len(rest) > 0
 	case name == "topic":
-		a = address{exchange: plain([]byte("amq.topic")), key: plain(rest)}
+		a = address{exchange: old([]byte("amq.topic")), key: old(rest)}
 	default:
 		valid = false
+	}
+	if bytes.Equal(a.former, *a.name()) {
+		a.former = nil
 	}
 	if !valid || max(len(a.exchange), len(a.key)) > math.MaxUint8 {
 		err = faultf(ofLink, "invalid-field", "bad address %.200q: want /queues/QUEUE, /exchanges/EXCHANGE or /exchanges/EXCHANGE/KEY, each part percent-encoded and of at most 255 bytes", text)

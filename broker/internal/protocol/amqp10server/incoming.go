@@ -71,8 +71,9 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 
 // findTarget checks that a target exists, and that the user may send to it.
 func (l *link) findTarget(ctx context.Context, target *amqp10.Fields) error {
-	a, _, bad := parseAddress(target[0].Bytes, nil)
-	if l.target = &a; bad != nil {
+	a, bad := l.addressIn(target)
+	l.target = &a
+	if bad != nil {
 		return bad
 	}
 	if a.bySubject && len(a.exchange) > 0 {
@@ -214,6 +215,7 @@ func (l *link) addressOf(m *amqp10.Message) (to address, bad *fault) {
 		if to, l.conn.route, bad = parseAddress(named.Bytes, l.conn.route); bad != nil {
 			bad.condition = "amqp:precondition-failed"
 		}
+		l.conn.resolve(&to)
 	}
 	if to.bySubject {
 		if to.key = subject.Bytes; len(to.key) > math.MaxUint8 {

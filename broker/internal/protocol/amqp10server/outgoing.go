@@ -127,7 +127,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 
 // findSource returns the queue of a source. For an exchange, it binds a queue of the link's own.
 func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue string, err error) {
-	a, _, bad := parseAddress(source[0].Bytes, nil)
+	a, bad := l.addressIn(source)
 	switch {
 	case bad != nil:
 		return "", bad
