@@ -230,7 +230,7 @@ func (d *Decoder) readProperties(properties amqp10.Value) {
 		return
 	}
 	d.setID(amqp.FlagMessageID, "x-message-id", r.Next())
-	d.setText(amqp.FlagUserID, r.Next())
+	d.setText(amqp.FlagUserID, undescribed(r.Next()))
 	r.Next() // to
 	r.Next() // subject
 	replyTo := r.Next()

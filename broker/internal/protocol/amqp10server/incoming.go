@@ -167,6 +167,9 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	if l.manages {
 		return l.manage(ctx, &sections)
 	}
+	if convert.HidesUserID(&sections) {
+		return l.reject(faultf(ofLink, "invalid-field", "the user-id must be a binary of at most 255 bytes"))
+	}
 	to, bad := l.addressOf(&sections)
 	if bad != nil {
 		return l.reject(bad)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -123,14 +124,22 @@ func appendProperties(dst []byte, v stomp.Version, p amqp.RawProperties) []byte 
 	}
 	rest, _ := p.Headers()
 	for name, field, rest, ok := rest.Cut(); ok; name, field, rest, ok = rest.Cut() {
-		switch string(name) {
-		case "", "destination", "message-id", "subscription", "ack", "redelivered", "content-length":
-			// Many clients take the last of repeated headers, so a sender could make them ack another message.
-		default:
-			if value, isText := field.AsText(); isText {
-				dst = stomp.AppendHeader(dst, v, name, value)
-			}
+		if value, isText := field.AsText(); isText && !isReserved(name) {
+			dst = stomp.AppendHeader(dst, v, name, value)
 		}
 	}
 	return dst
+}
+
+// isReserved reports whether a client could take a message's header for one that the broker vouches for. Many
+// clients take the last of repeated headers, and some trim the names. So a sender could make them ack another
+// message, or show them a user-id that the broker has not checked.
+func isReserved(name []byte) bool {
+	const byteOrderMark = '\ufeff' // JavaScript counts it as a space.
+	name = bytes.TrimFunc(name, func(r rune) bool { return r <= ' ' || r == byteOrderMark || unicode.IsSpace(r) })
+	switch string(name) {
+	case "", "destination", "message-id", "subscription", "ack", "redelivered", "content-length":
+		return true
+	}
+	return bytes.EqualFold(name, []byte("user-id"))
 }
