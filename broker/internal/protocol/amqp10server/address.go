@@ -60,6 +60,9 @@ func (c *connection) resolve(a *address) bool {
 
 // addressIn returns the address of a source or a target.
 func (l *link) addressIn(terminus *amqp10.Fields) (address, *fault) {
+	if !isTextOrNull(terminus[0]) {
+		return address{}, faultf(ofLink, "invalid-field", "an address must be a string")
+	}
 	text := terminus[0].Bytes
 	a, _, bad := parseAddress(text, nil)
 	if bad == nil && l.conn.resolve(&a) {

@@ -56,7 +56,7 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 	case string(target[0].Bytes) == managementNode:
 		l.manages, l.count = true, attach[9].Or(0)
 		return answer, nil
-	case len(target[0].Bytes) > 0:
+	case len(target[0].Bytes) > 0 || !isTextOrNull(target[0]):
 		if err := l.findTarget(ctx, &target); err != nil {
 			return nil, err
 		}
@@ -119,6 +119,9 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 
 // receive collects a message's frames.
 func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
+	if bad := checkTransfer(&f.Fields); bad != nil {
+		return bad
+	}
 	if !l.continues {
 		if f.Fields[1].Kind != amqp10.Uint {
 			return faultf(ofLink, "invalid-field", "a message's first transfer has no delivery-id")
@@ -221,8 +224,8 @@ func (l *link) addressOf(m *amqp10.Message) (to address, bad *fault) {
 		l.conn.resolve(&to)
 	}
 	if to.bySubject {
-		if to.key = subject.Bytes; len(to.key) > math.MaxUint8 {
-			bad = faultf(ofLink, "precondition-failed", "the subject is the routing key here, and has more than 255 bytes")
+		if to.key = subject.Bytes; len(to.key) > math.MaxUint8 || !isTextOrNull(subject) {
+			bad = faultf(ofLink, "precondition-failed", "the subject is the routing key here, and must be a string of at most 255 bytes")
 		}
 	}
 	return to, bad

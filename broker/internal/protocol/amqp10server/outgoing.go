@@ -110,7 +110,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		spec.Queue, answer = l.own, dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
 	default:
 		if spec.Queue, err = l.findSource(ctx, &source); err == nil {
-			answer = l.describeSource(&source, &spec)
+			answer, err = l.describeSource(&source, &spec)
 		}
 	}
 	if l.acks = !spec.NoAck; err == nil {
@@ -148,18 +148,27 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 }
 
 // describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.
-func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) []byte {
+func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) ([]byte, error) {
 	var applied []byte
 	mode := "move"
-	if _, notStream := l.FindStream(spec.Queue, topology.Read); notStream == nil {
+	switch _, notStream := l.FindStream(spec.Queue, topology.Read); {
+	case notStream == nil:
 		mode, applied = "copy", l.applyFilters(source[7], spec)
 		spec.NoAck = true // An outcome changes nothing in a stream, and unsettled deliveries would have no bound.
-	} else {
+	case l.browses(source) && l.conn.HasQueue(spec.Queue):
+		return nil, faultf(ofLink, "not-implemented", "only a stream has the distribution mode copy: this link would remove the queue's messages")
+	default:
 		l.ignoreFilters(source[7])
 	}
 	released := amqp10.NewComposite(nil, amqp10.Released).End()
 	return amqp10.NewComposite(nil, amqp10.Source).Text(string(source[0].Bytes)).Uint(source[1].Or(0)).Null(4).Symbol(mode).Encoded(applied).
-		Encoded(released).Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End()
+		Encoded(released).Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), nil
+}
+
+// browses reports whether a link asks to leave a queue's messages to other consumers. A client of JMS asks for
+// copies when it subscribes to a topic too, but consumes them.
+func (l *link) browses(source *amqp10.Fields) bool {
+	return string(source[6].Bytes) == "copy" && l.own == "" && !source[10].Has("topic")
 }
 
 // dispose handles the client's disposition.
@@ -178,6 +187,8 @@ func (s *session) dispose(f *amqp10.Fields) error {
 		outcome = messaging.Rejected
 	case descriptor == amqp10.Modified && state[0].IsTrue():
 		outcome = messaging.Requeued
+	case !isKnownState(f[4]):
+		return faultf(ofSession, "not-implemented", "a disposition has an unknown state: transactions are not supported over AMQP 1.0")
 	case descriptor != amqp10.Released && descriptor != amqp10.Modified && !settled: // This is no outcome yet.
 		return nil
 	}

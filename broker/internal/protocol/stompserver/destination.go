@@ -117,12 +117,11 @@ var (
 	textArguments = []string{"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type", "x-max-age"}
 )
 
-// flag returns the value of a header that is true or false.
+// flag returns the value of a header that is true or false. As in RabbitMQ, any other value counts as missing.
+// If it counted as false, requeue:yes would drop a message.
 func flag(f *stomp.Frame, name string, missing bool) bool {
-	if value, found := f.Header(name); found {
-		return isTrue(string(value))
-	}
-	return missing
+	value := f.Text(name, "")
+	return isTrue(value) || missing && !strings.EqualFold(value, "false")
 }
 
 // wantsDurable reports whether a frame asks for a durable queue. In a SEND, persistent is only about the message.
