@@ -61,11 +61,17 @@ func (c *raw) read(n int) []byte {
 	return b
 }
 
-// expectOn reads the next frame, which must have the channel and the performative.
-func (c *raw) expectOn(channel uint16, performative uint64) *wire.Frame {
+func (c *raw) nextFrame() *wire.Frame {
 	c.t.Helper()
 	f, head := new(wire.Frame), c.read(4)
 	bt.ValueOf[int](c.t)(f.Cut(append(head, c.read(int(binary.BigEndian.Uint32(head))-4)...), rawFrameSize))
+	return f
+}
+
+// expectOn reads the next frame, which must have the channel and the performative.
+func (c *raw) expectOn(channel uint16, performative uint64) *wire.Frame {
+	c.t.Helper()
+	f := c.nextFrame()
 	if f.Channel != channel || f.Descriptor != performative {
 		c.t.Fatalf("got the performative %#x on channel %d with %v, want %#x on %d", f.Descriptor, f.Channel, f.Fields[:7], performative, channel)
 	}

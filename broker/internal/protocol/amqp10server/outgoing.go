@@ -197,9 +197,14 @@ func (s *session) dispose(f *amqp10.Fields) error {
 			_ = d.link.Settle(d.tag, false, outcome) // It fails only for a delivery that has timed out.
 		}
 	}
-	if !settled {
-		s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(f[4].Encoded()).EndFrame())
+	if settled {
+		return nil
 	}
+	// The client waits for the broker to settle, and then relies on its outcome.
+	if !s.conn.AwaitStored() {
+		return faultf(ofSession, "internal-error", "the broker can't promise that it has stored an outcome")
+	}
+	s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(f[4].Encoded()).EndFrame())
 	return nil
 }
 

@@ -167,6 +167,7 @@ func (c *Client) Unbind(b topology.Binding) error {
 }
 
 // Publish publishes a mandatory message, and reports whether a queue has stored it. It waits during an alarm.
+// A nack is an error, as in RabbitMQ's API: the message may be in some of its queues.
 func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (stored bool, err error) {
 	err = check(p.Headers, exchange, key, p.ContentType, p.ContentEncoding, p.CorrelationID, p.ReplyTo, p.Expiration,
 		p.MessageID, p.Type, p.UserID, p.AppID, p.ClusterID)
@@ -193,6 +194,10 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 		}
 		return c.channel.AddBody(body)
 	})
+	if err == nil && answer != yes {
+		err = amqp.PreconditionFailed("the message is not confirmed: a queue is full, or has had no leader in time; other queues may have the message")
+		c.fail(err)
+	}
 	return answer == yes && !c.out.returned, err
 }
 

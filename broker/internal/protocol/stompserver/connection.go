@@ -139,6 +139,7 @@ func (c *connection) handle(ctx context.Context, f *stomp.Frame) (err error) {
 		err = refuse("Bad command", "Could not interpret command %.40q\n", f.Command)
 	}
 	if err != nil && err != errDisconnect {
+		c.spoil(f)
 		c.report(err, r)
 		return nil
 	}

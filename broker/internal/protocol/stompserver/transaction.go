@@ -11,7 +11,8 @@ import (
 // transaction is the part of a channel that waits for COMMIT. The channel itself holds the messages.
 type transaction struct {
 	deferred []deferred
-	held     int // the bytes of deferred, which count as held memory
+	held     int  // the bytes of deferred, which count as held memory
+	spoiled  bool // one of its frames was refused, so it must not be committed
 }
 
 // deferred is what remains to do for a frame at the commit. Either part may be empty.
@@ -36,6 +37,17 @@ func (c *connection) transactionOf(f *stomp.Frame) (*channel, error) {
 		return tx, nil
 	}
 	return nil, refuse("Bad transaction", "Invalid transaction identifier: %.255q\n", name)
+}
+
+// spoil marks the transaction of a refused SEND, ACK or NACK, if the frame has one. The client may have sent
+// COMMIT already, which would otherwise ack a message without storing its result.
+func (c *connection) spoil(f *stomp.Frame) {
+	if command := string(f.Command); command != "SEND" && command != "ACK" && command != "NACK" {
+		return
+	}
+	if tx, err := c.transactionOf(f); err == nil {
+		tx.spoiled = true
+	}
 }
 
 func (c *connection) begin(_ context.Context, f *stomp.Frame, r receipt) error {
@@ -64,6 +76,9 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 		return err
 	}
 	defer c.endTransaction(f, tx)
+	if tx.spoiled {
+		return refuse("Bad transaction", "The transaction is aborted: the broker has refused one of its frames")
+	}
 	if slices.ContainsFunc(tx.deferred, func(d deferred) bool { return d.of != nil && !d.of.IsOpen() }) {
 		return refuse("Subscription not found", "The transaction is aborted: it settles a message whose subscription has ended")
 	}
