@@ -9,17 +9,18 @@ import (
 )
 
 // A NATS server alone never redials within a second. A busy machine may be slower, so the test repeats.
+// Each try has new brokers, because a redial that an earlier reset has scheduled could come at any time.
 func TestAResetRouteIsRedialedAtOnce(t *testing.T) {
-	c := newCluster(t, 2, nil)
-	wires := c.wire()
-	c.startAll()
-	b1 := c.live["b1"]
 	wait.For(t, "a reset route to be back within a second", func() bool {
+		c := newCluster(t, 2, nil)
+		defer c.stopAll()
+		wires := c.wire()
+		wires[[2]string{"b2", "b1"}].Break() // Without duplicate connections, the start schedules no redial.
+		c.start("b2")
+		b1 := c.start("b1")
 		c.awaitMesh()
 		ups, reset := b1.count("up", "b2"), time.Now()
-		for _, p := range wires {
-			p.Cut()
-		}
+		wires[[2]string{"b1", "b2"}].Cut()
 		b1.awaitCount(t, "up", "b2", ups+1)
 		return time.Since(reset) < time.Second
 	})
