@@ -93,6 +93,7 @@ const AMQP10Level = 4
 // LatecomersLevel is the format level from which a backup takes in the messages that arrive while it
 // captures the groups.
 const LatecomersLevel = 5
+
 // HoldEpochLevel is the format level from which every step of a queue's relocation names the epoch of its hold.
 const HoldEpochLevel = 5
 
