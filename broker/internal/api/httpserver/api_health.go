@@ -1,7 +1,7 @@
 package httpserver
 
 import (
-	"cmp"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -212,10 +212,14 @@ func (s *Server) alive(w http.ResponseWriter, r *http.Request, args []string) {
 		if err := c.DeclareQueue(messaging.QueueSpec{Name: aliveQueue, Durable: true}); err != nil {
 			return err
 		}
-		if stored, err := c.Publish("", aliveQueue, amqp.Properties{}, []byte("test")); !stored {
-			return cmp.Or[error](err, amqp.InternalError("the test message was not confirmed"))
+		stored, err := c.Publish("", aliveQueue, amqp.Properties{}, []byte("test"))
+		if err != nil && !errors.Is(err, inprocess.ErrNotConfirmed) {
+			return err
 		}
-		_, err := c.Get(aliveQueue, true)
+		if !stored {
+			return amqp.InternalError("the test message was not confirmed")
+		}
+		_, err = c.Get(aliveQueue, true)
 		return err
 	}) {
 		writeCheck(w, nil)

@@ -19,6 +19,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// ErrNotConfirmed is returned when a publish gets a nack. RabbitMQ's API calls that a bad request too.
+var ErrNotConfirmed = amqp.PreconditionFailed("the message is not confirmed: a queue is full, or has had no leader in time; other queues may have the message")
+
 // Login says who the client is. The caller has already authenticated the user.
 type Login struct {
 	User, Vhost string
@@ -167,7 +170,7 @@ func (c *Client) Unbind(b topology.Binding) error {
 }
 
 // Publish publishes a mandatory message, and reports whether a queue has stored it. It waits during an alarm.
-// A nack is an error, as in RabbitMQ's API: the message may be in some of its queues.
+// After a nack it returns ErrNotConfirmed.
 func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (stored bool, err error) {
 	err = check(p.Headers, exchange, key, p.ContentType, p.ContentEncoding, p.CorrelationID, p.ReplyTo, p.Expiration,
 		p.MessageID, p.Type, p.UserID, p.AppID, p.ClusterID)
@@ -195,7 +198,7 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 		return c.channel.AddBody(body)
 	})
 	if err == nil && answer != yes {
-		err = amqp.PreconditionFailed("the message is not confirmed: a queue is full, or has had no leader in time; other queues may have the message")
+		err = ErrNotConfirmed
 		c.fail(err)
 	}
 	return answer == yes && !c.out.returned, err
