@@ -46,8 +46,8 @@ func newWriterUnderTest(t *testing.T) *writerUnderTest {
 	c.service.config.Pause = pause.New(func() time.Time { return u.now })
 	ch := &Channel{conn: c, sink: textPeer{}, number: 1, id: 1}
 	ch.state.Store(channelOpen)
-	from := &channelQueue{buffer: &groupBuffer{conn: c, id: 1, group: owningGroup{u: u}}, channel: ch}
 	q := &topology.Queue{ID: 7, Name: "q"}
+	from := &channelQueue{buffer: &groupBuffer{conn: c, id: 1, group: owningGroup{u: u}}, channel: ch, queue: q}
 	u.a = &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: from}
 	u.got = &consumer{channel: ch, queue: q, channelQueue: from, get: true}
 	u.writer = newWriter(t.Context(), c)
