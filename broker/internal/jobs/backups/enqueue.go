@@ -120,13 +120,14 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 		if !wanted {
 			continue // The queue is not selected, or it was deleted during the backup, or this copy was already added.
 		}
-		queues := []*topology.Queue{to.Queue}
+		queues, takers := []*topology.Queue{to.Queue}, []*target{to}
 		to.count(m)
 		for k := i + 1; k < len(m.Copies); k++ {
 			other := m.Copies[k]
 			also, wanted := e.targets[other.Queue]
 			if other.Queue = first.Queue; wanted && also.Group == to.Group && other == first {
 				queues = append(queues, also.Queue)
+				takers = append(takers, also)
 				also.count(m)
 				m.Copies[k].Queue = 0 // Mark the copy as added: no queue has id 0.
 			}
@@ -137,14 +138,26 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 		if err != nil {
 			return err
 		}
-		err = e.publish(queues, func(ops []byte, to []entry.QueueID) []byte {
+		appendOp := func(ops []byte, to []entry.QueueID) []byte {
 			return appendMessage(append(ops, state...), &first, to, priority, m.Content)
-		})
-		if err != nil {
+		}
+		if err := e.publishWith(queues, appendOp, countsStored(takers)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// countsStored returns the callback for the result of a message's op.
+func countsStored(takers []*target) func(queue.Code) {
+	return func(code queue.Code) {
+		if code != queue.OK {
+			return
+		}
+		for _, to := range takers {
+			to.stored++
+		}
+	}
 }
 
 // publish adds an op for queues of one group, and submits the group's batch if that is full. The op's

@@ -77,7 +77,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: apitypes.Restored{Kept: p.kept}}
 	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
-	job.publisher = republish.New(republish.Config{Gateways: s.Gateways, Window: maxSubmissions, NoTimeout: true, Quorums: &quorums})
+	job.publisher = republish.New(republish.Config{Gateways: s.Gateways, Window: maxSubmissions, NoTimeout: true, Drains: true, Quorums: &quorums})
 	if err := job.run(ctx, r); err != nil {
 		return job.done, fmt.Errorf("%w: %w%s", ErrStopped, err, job.undo(ctx))
 	}
@@ -221,16 +221,10 @@ func (j *restoration) grantAccess(ctx context.Context) error {
 func (j *restoration) undo(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTime)
 	defer cancel()
-	sent := make(map[entry.QueueID]uint64)
-	for _, to := range j.targets {
-		sent[to.ID] = to.messages
-		if !to.IsStream() { // Leave out the messages of the batches that were never submitted.
-			sent[to.ID] = min(to.messages, j.publisher.Submitted(to.ID))
-		}
-	}
+	stored := j.countStored(ctx)
 	var left atomic.Int64
 	_ = eachConcurrently(ctx, j.made, func(ctx context.Context, q *topology.Queue) error {
-		if err := j.Metadata.DeleteOwnQueue(ctx, q, sent[q.ID]); err != nil {
+		if err := j.Metadata.DeleteOwnQueue(ctx, q, stored[q.ID]); err != nil {
 			left.Add(1)
 		}
 		return nil
@@ -242,6 +236,19 @@ func (j *restoration) undo(ctx context.Context) string {
 		return "; the queues that the restore created were deleted, and existing queues may have received some messages"
 	}
 	return "; the queues that the restore created were deleted"
+}
+
+// countStored returns how many of the restore's messages each queue is known to have. A message without an
+// answer doesn't count, because a client's message could then pass for it.
+func (j *restoration) countStored(ctx context.Context) map[entry.QueueID]uint64 {
+	ctx, cancel := j.CallContext(ctx)
+	defer cancel()
+	j.publisher.Drain(ctx)
+	stored := make(map[entry.QueueID]uint64)
+	for _, to := range j.targets {
+		stored[to.ID] = to.stored
+	}
+	return stored
 }
 
 // changes batches ops for the topology.

@@ -70,13 +70,17 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 		}
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages+n, e.done.Bytes+size, to.messages+n, to.bytes+size
+		next := p.Next
 		appendOp := func(ops []byte, _ []entry.QueueID) []byte { return queue.AppendRestoreStream(ops, to.ID, to.next, p) }
 		err = e.publishWith([]*topology.Queue{to.Queue}, appendOp, func(code queue.Code) {
 			if code != queue.OK {
 				refused = disturbed(to.Queue)
+			} else if refused == nil {
+				to.stored = next
 			}
 		})
-		if to.next = p.Next; err != nil {
+		to.next = next
+		if err != nil {
 			return err
 		}
 	}

@@ -27,6 +27,8 @@ type Config struct {
 	Window int
 	// NoTimeout makes submissions wait for a leader until the context ends.
 	NoTimeout bool
+	// Drains leaves the submissions in flight when a context ends. The caller must then call Drain.
+	Drains bool
 	// Quorums, if set, makes a batch wait for the strongest ack quorum of its queues. A batch always waits for
 	// at least a majority: no client would resend its messages, and an earlier confirm has no results.
 	Quorums *queueargs.AckQuorums
@@ -35,12 +37,11 @@ type Config struct {
 // Publisher enqueues the messages of one job, in order within each group. It submits nothing after its
 // first error. One goroutine owns it.
 type Publisher struct {
-	config    Config
-	pending   map[entry.GroupID]*batch
-	inFlight  map[*batch]bool
-	answers   chan *batch              // has room for the whole window, so that no group waits for the job
-	submitted map[entry.QueueID]uint64 // see Submitted
-	err       error
+	config   Config
+	pending  map[entry.GroupID]*batch
+	inFlight map[*batch]bool
+	answers  chan *batch // has room for the whole window, so that no group waits for the job
+	err      error
 }
 
 // batch holds the ops for one group.
@@ -49,15 +50,11 @@ type batch struct {
 	to      *gateway.Client
 	queues  map[entry.QueueID]bool // the queues that Quorum covers
 	results []func(queue.Code)     // one for each op
-	targets []entry.QueueID        // the queues of all ops
 	outcome raftgroup.Outcome
 }
 
 func New(c Config) *Publisher {
-	return &Publisher{
-		config: c, pending: make(map[entry.GroupID]*batch), inFlight: make(map[*batch]bool), answers: make(chan *batch, c.Window),
-		submitted: make(map[entry.QueueID]uint64),
-	}
+	return &Publisher{config: c, pending: make(map[entry.GroupID]*batch), inFlight: make(map[*batch]bool), answers: make(chan *batch, c.Window)}
 }
 
 // Add adds one op for queues of one group, and returns the size of that group's batch in bytes. The
@@ -83,7 +80,6 @@ func (p *Publisher) Add(to []*topology.Queue, appendOp func(ops []byte, to []ent
 		}
 	}
 	b.Ops, b.results = appendOp(b.Ops, ids), append(b.results, onResult)
-	b.targets = append(b.targets, ids...)
 	return len(b.Ops)
 }
 
@@ -94,9 +90,6 @@ func (p *Publisher) Pending() (size int) {
 	}
 	return size
 }
-
-// Submitted returns the number of ops for a queue that have been submitted, whatever their outcome.
-func (p *Publisher) Submitted(q entry.QueueID) uint64 { return p.submitted[q] }
 
 // Submit submits a group's batch as soon as the window has room. REQUIRES: the group has pending ops.
 func (p *Publisher) Submit(ctx context.Context, group entry.GroupID) error {
@@ -114,9 +107,6 @@ func (p *Publisher) Submit(ctx context.Context, group entry.GroupID) error {
 		p.answers <- b
 	}
 	p.inFlight[b] = true
-	for _, id := range b.targets {
-		p.submitted[id]++
-	}
 	b.to.Submit(&b.Submission)
 	return nil
 }
@@ -131,8 +121,22 @@ func (p *Publisher) Flush(ctx context.Context) error {
 	return p.await(ctx, 0)
 }
 
+// Drain passes on the results of the submissions in flight, after the job has failed. It withdraws those
+// that have no answer when ctx ends.
+func (p *Publisher) Drain(ctx context.Context) {
+	_ = p.await(ctx, 0) // The job has its error already.
+	p.withdraw()
+}
+
+func (p *Publisher) withdraw() {
+	for b := range p.inFlight {
+		b.to.Withdraw(&b.Submission)
+	}
+	clear(p.inFlight)
+}
+
 // await handles answers until at most the given number of submissions is in flight. If ctx ends first,
-// it withdraws the submissions. Their current leaders may still apply them.
+// it withdraws the submissions, except with Config.Drains. Their current leaders may still apply them.
 func (p *Publisher) await(ctx context.Context, most int) error {
 	for len(p.inFlight) > most {
 		select {
@@ -142,11 +146,11 @@ func (p *Publisher) await(ctx context.Context, most int) error {
 				p.err = errors.Join(p.err, fmt.Errorf("group %d: %w", b.to.Group, err))
 			}
 		case <-ctx.Done():
-			for b := range p.inFlight {
-				b.to.Withdraw(&b.Submission)
+			if !p.config.Drains {
+				p.withdraw()
 			}
-			clear(p.inFlight)
 			p.err = errors.Join(p.err, ctx.Err())
+			return p.err
 		}
 	}
 	return p.err

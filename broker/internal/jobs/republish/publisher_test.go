@@ -94,3 +94,16 @@ func TestABatchWaitsForItsStrongestQuorumAndAtLeastAMajority(t *testing.T) {
 		}
 	}
 }
+
+func TestACancelledJobThatDrainsLearnsItsResults(t *testing.T) {
+	j := newJob(Config{NoTimeout: true, Drains: true})
+	j.add(topology.Queue{Group: 1})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := j.Flush(ctx)
+	j.config.Gateways.Get(1).GiveUp()
+	j.Drain(t.Context())
+	if !errors.Is(err, context.Canceled) || !slices.Equal(j.codes, []queue.Code{queue.NoQueue}) {
+		t.Errorf("got %v and the error %v, want [no-queue] and %v", j.codes, err, context.Canceled)
+	}
+}

@@ -8,10 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// DeleteOwnQueue deletes a queue that the caller has declared, and to which it has sent the given number
+// DeleteOwnQueue deletes a queue that the caller has declared, and in which it has stored the given number
 // of messages. The queue's group keeps the queue if it has received more, and the method then returns an
 // error. A queue that has been relocated stays too. Below topology.FenceLevel the queue is always deleted.
-func (m *Store) DeleteOwnQueue(ctx context.Context, q *topology.Queue, sent uint64) error {
+func (m *Store) DeleteOwnQueue(ctx context.Context, q *topology.Queue, stored uint64) error {
 	if m.FormatLevel() < topology.FenceLevel {
 		_, err := m.DeleteQueue(ctx, q, false, false)
 		return err
@@ -23,7 +23,7 @@ func (m *Store) DeleteOwnQueue(ctx context.Context, q *topology.Queue, sent uint
 	if now.Group != q.Group || !now.Home().IsSettled() {
 		return topology.QueueInUse(q.Vhost, q.Name)
 	}
-	_, err := m.Gateways.Get(q.Group).SubmitAndWait(ctx, queue.AppendDeleteOwn(raftgroup.TakeOps(), q.ID, sent))
+	_, err := m.Gateways.Get(q.Group).SubmitAndWait(ctx, queue.AppendDeleteOwn(raftgroup.TakeOps(), q.ID, stored))
 	if err == nil {
 		err = m.UnregisterMissing(ctx, q)
 	}
