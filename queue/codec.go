@@ -110,14 +110,14 @@ const (
 	// WallClock gives the entry's chunks the time of the leader's wall clock. See stream_time.go.
 	WallClock Kind = 49
 	// DeleteOwn removes a queue unless others have published to it. See delete_own.go.
-	DeleteOwn Kind = 52
+	DeleteOwn Kind = 50
 	// Seal, Unseal, TakeOver, InEpoch and Vacate are the steps of a relocation that name the epoch of its
 	// hold. See handover.go.
-	Seal     Kind = 53
-	Unseal   Kind = 54
-	TakeOver Kind = 55
-	InEpoch  Kind = 56
-	Vacate   Kind = 57
+	Seal     Kind = 51
+	Unseal   Kind = 52
+	TakeOver Kind = 53
+	InEpoch  Kind = 54
+	Vacate   Kind = 55
 )
 
 // String returns the constant's name in lower case, with hyphens.

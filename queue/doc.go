@@ -181,12 +181,12 @@
 //	BeginTurn            47 | queue(8) | name size(v) | name
 //	StoreInTurn          48 | queue(8) | name size(v) | name | offset(v) | epoch(v) | own turn(1)
 //	WallClock            49 | 0(8) | skew in ms(z)
-//	DeleteOwn            52 | queue(8) | messages(v)
-//	Seal                 53 | queue(8) | epoch(8)
-//	Unseal               54 | queue(8) | epoch(8)
-//	TakeOver             55 | the fields of Adopt; the arrival's number is the epoch
-//	InEpoch              56 | queue(8) | epoch(8)
-//	Vacate               57 | queue(8) | epoch(8)
+//	DeleteOwn            50 | queue(8) | messages(v)
+//	Seal                 51 | queue(8) | epoch(8)
+//	Unseal               52 | queue(8) | epoch(8)
+//	TakeOver             53 | the fields of Adopt; the arrival's number is the epoch
+//	InEpoch              54 | queue(8) | epoch(8)
+//	Vacate               55 | queue(8) | epoch(8)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -58,11 +58,11 @@ const (
 	opRetain             opCode = 47
 	opExpireRetained     opCode = 48
 	opDeleteSharedQueue  opCode = 49
-	opIfHolder           opCode = 52
-	opFence              opCode = 56
-	opRaiseRepairEpoch   opCode = 57
-	opRelocationStep     opCode = 58
-	opRelocation         opCode = 59 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
+	opIfHolder           opCode = 50
+	opFence              opCode = 51
+	opRaiseRepairEpoch   opCode = 52
+	opRelocationStep     opCode = 53
+	opRelocation         opCode = 54 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
 )
 
 // op is one change, decoded.
