@@ -7,8 +7,11 @@ import (
 )
 
 func TestOldAddressesDecodeOnlyTheSlash(t *testing.T) {
-	_, old, c := start(t)
-	old.Declare("b%20c", nil)
+	var log logText
+	_, old, c := start(t, log.use)
+	for _, name := range []string{"a%20b", "b%20c", "c/d%2f", "d/e%20"} {
+		old.Declare(name, nil)
+	}
 	old.DeclareExchange("x%20y", "direct")
 	old.Bind("q", "k%20/", "x%20y")
 	old.Bind("q", "t%41", "amq.topic")
@@ -19,6 +22,7 @@ func TestOldAddressesDecodeOnlyTheSlash(t *testing.T) {
 		c.send(address, message("sent"))
 		old.ExpectQueue(queue, "sent")
 	}
+	log.expect(t, "key=t%41")
 	named := message("named")
 	named.Properties = &azure.MessageProperties{To: new("/amq/queue/b%20c")}
 	c.send("", named)
@@ -34,7 +38,9 @@ func TestAnOldAddressStillFindsWhatItsFormerReadingNames(t *testing.T) {
 	}
 	old.DeclareExchange("x y", "fanout")
 	old.Bind("q", "", "x y")
-	for address, queue := range map[string]string{"/queue/a%20b": "a b", "/amq/queue/b%20c": "b c", "c%2Fd": "c%2Fd", "/exchange/x%20y/k": "q"} {
+	for address, queue := range map[string]string{
+		"/queue/a%20b": "a b", "/amq/queue/b%20c": "b c", "c%2Fd": "c%2Fd", "/exchange/x%20y/k": "q", "/queue/new%20one": "new one",
+	} {
 		c.send(address, message("sent"))
 		old.ExpectQueue(queue, "sent")
 		log.expect(t, address)

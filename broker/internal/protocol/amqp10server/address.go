@@ -41,8 +41,8 @@ func appendWithSlashes(dst, escaped []byte) []byte {
 	}
 }
 
-// resolve keeps the former reading of an address if that queue or exchange exists, so that the clients of
-// release 0.4.0 still find it. It reports whether it did.
+// resolve keeps the former reading of an address, unless only RabbitMQ's reading names something that exists.
+// So the clients of release 0.4.0 find and declare the same queues as before. It reports whether it kept it.
 func (c *connection) resolve(a *address) bool {
 	if a.former == nil {
 		return false
@@ -51,7 +51,7 @@ func (c *connection) resolve(a *address) bool {
 	if a.isQueue {
 		exists = c.HasQueue
 	}
-	if !exists(string(a.former)) {
+	if exists(string(*a.name())) && !exists(string(a.former)) {
 		return false
 	}
 	*a.name() = a.former
@@ -69,7 +69,16 @@ func (l *link) addressIn(terminus *amqp10.Fields) (address, *fault) {
 		l.conn.Log.Warn("RabbitMQ would read an address as another name: use /queues/QUEUE or /exchanges/EXCHANGE/KEY",
 			"link", l.name, "address", string(text), "name", string(a.former))
 	}
+	if bad == nil && !a.isQueue && hasOldEscape(text, a.key) {
+		l.conn.Log.Warn("an old address decodes only %2F in its key, as in RabbitMQ: use /exchanges/EXCHANGE/KEY for other escapes",
+			"link", l.name, "address", string(text), "key", string(a.key))
+	}
 	return a, bad
+}
+
+// hasOldEscape reports whether the key of an address of version 1 has an escape that release 0.4.0 decoded.
+func hasOldEscape(text, key []byte) bool {
+	return !bytes.HasPrefix(text, []byte("/exchanges/")) && !bytes.Equal(convert.AppendUnescaped(nil, key), key)
 }
 
 func queueAddress(name string) string { return string(convert.AppendQueueAddress(nil, []byte(name))) }
