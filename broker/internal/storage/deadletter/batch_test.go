@@ -36,7 +36,7 @@ func TestDeadMessagesAreReadInLogOrder(t *testing.T) {
 	bodies, n := &countingBodies{}, 0
 	for in := range batches(bodies, 1, messages) {
 		if c, err := in.content(); err != nil || len(c.BCC) == 0 || string(c.Body) != fmt.Sprint(messages[n].Ref) {
-			t.Fatalf("message %d is %q, %v; want %v with its BCC key", n, c, err, messages[n].Ref)
+			t.Fatalf("message %d is %+v, %v; want %v with its BCC key", n, c, err, messages[n].Ref)
 		}
 		n++
 	}
