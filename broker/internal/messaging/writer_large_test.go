@@ -55,7 +55,8 @@ func writeLargeMessage(t *testing.T, s *Service, message *oneBody, connect socke
 	s.connections.add(c)
 	ch := &Channel{conn: c, sink: pieces{size: pieceSize}, number: 1, id: 1}
 	ch.state.Store(channelOpen)
-	to := &consumer{id: 1, tag: "a", channel: ch, queue: &topology.Queue{Name: "q"}, channelQueue: &channelQueue{buffer: &groupBuffer{conn: c, id: 1}, channel: ch}}
+	q := &topology.Queue{Name: "q"}
+	to := &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: &channelQueue{buffer: &groupBuffer{conn: c, id: 1}, channel: ch, queue: q}}
 	w := newWriter(t.Context(), c)
 	w.bodies, w.tally = message, new(tally)
 	done = make(chan error, 1)
