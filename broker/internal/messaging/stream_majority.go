@@ -47,6 +47,9 @@ func (l *lastLoss) isRecent() bool {
 // endCutOffReaders costs O(connections + consumers).
 func (s *Service) endCutOffReaders() {
 	for _, c := range s.connections.unsorted() {
+		if c.link {
+			continue // A shovel would begin at its first offset again, and so skip or repeat messages.
+		}
 		for _, reader := range c.streamConsumers() {
 			switch {
 			case !c.LacksMajority(reader.queue.Group):

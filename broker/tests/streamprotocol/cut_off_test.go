@@ -8,6 +8,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	st "github.com/mirrormq/mirrormq/internal/testsupport/streamtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -178,6 +179,13 @@ func TestTheReadersOfACutOffBrokerAreTold(t *testing.T) {
 	}
 	closed, err := consume()
 	bt.Must(t, err)
+	link, err := amqp091.DialConfig("amqp://"+cluster.Address("b3"), amqp091.Config{Properties: amqp091.Table{entry.LinkProperty: true}})
+	bt.Must(t, err)
+	defer link.Close()
+	ofLink := bt.OpenChannel(t, link)
+	bt.Must(t, ofLink.Qos(1, 0, false))
+	_, err = ofLink.Consume("s", "", false, false, false, false, nil)
+	bt.Must(t, err)
 	cluster.cut()
 	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "s")
 	wait.For(t, "the AMQP reader's connection to close", func() bool { return len(closed) > 0 })
@@ -187,4 +195,8 @@ func TestTheReadersOfACutOffBrokerAreTold(t *testing.T) {
 	if _, err := consume(); err == nil || !strings.Contains(err.Error(), "try another broker") {
 		t.Errorf("a new AMQP reader got %v, want the advice to try another broker", err)
 	}
+	if err := ofLink.Qos(2, 0, false); err != nil {
+		t.Errorf("a shovel's connection got %v, want it to wait, since it would begin at its first offset again", err)
+	}
+	c.Call(proto.Unsubscribe, one)
 }

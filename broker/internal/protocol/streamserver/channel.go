@@ -73,6 +73,7 @@ func (c *connection) dropStream(name string) {
 	for _, s := range c.subscriptions {
 		if s.stream.Name == name {
 			s.beginClose()
+			c.dropped[s.id] = true
 			closers = append(closers, s.close)
 		}
 	}

@@ -34,8 +34,9 @@ type connection struct {
 	control        *channel // for the requests that concern no publisher or subscription
 	publishers     map[uint8]*publisher
 	subscriptions  map[uint8]*subscription
-	updates        uint32       // the number of ConsumerUpdates so far
-	told           toldSequence // the latest answer that has preceded its DeclarePublisher
+	dropped        map[uint8]bool // the ids of the subscriptions that the broker has ended
+	updates        uint32         // the number of ConsumerUpdates so far
+	told           toldSequence   // the latest answer that has preceded its DeclarePublisher
 	// The connection's single active consumers have or had ownTurns. It has learned seenTurns from the leader.
 	ownTurns, seenTurns turnEpochs
 	warnings            map[string]bool // see warnOnce
@@ -57,6 +58,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn) {
 	ctx = c.Begin(ctx)
 	c.deliverVersion, c.control = 1, &channel{conn: c}
 	c.publishers, c.subscriptions = map[uint8]*publisher{}, map[uint8]*subscription{}
+	c.dropped = map[uint8]bool{}
 	c.ownTurns, c.seenTurns, c.warnings = turnEpochs{}, turnEpochs{}, map[string]bool{}
 	if c.Plain, err = c.OpenChannel(1, c.control); err == nil {
 		c.control.Channel = c.Plain

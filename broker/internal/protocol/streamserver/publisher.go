@@ -35,6 +35,9 @@ func (c *connection) declarePublisher(ctx context.Context, r *proto.Request) err
 	if c.publishers[r.ID] != nil || c.hasProducer(q.Name, r.Text) || len(r.Text) > maxName {
 		return proto.PreconditionFailed
 	}
+	if r.Text != "" && c.Socket.HasHungUp() {
+		return proto.StreamUnavailable // The request has waited at a paused broker, and would take the name from its successor.
+	}
 	p := &publisher{channel: channel{conn: c, id: r.ID, stream: q}, producer: messaging.StreamProducer{Name: r.Text}}
 	if err := p.open(firstPublisher, p); err != nil {
 		return err

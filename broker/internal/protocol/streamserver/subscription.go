@@ -119,6 +119,11 @@ func startOf(at proto.Offset) messaging.StreamStart {
 
 func (c *connection) unsubscribe(r *proto.Request) error {
 	s := c.subscriptions[r.ID]
+	wasDropped := c.dropped[r.ID]
+	delete(c.dropped, r.ID)
+	if s == nil && wasDropped {
+		return c.done(nil) // The JavaScript client unsubscribes after a metadata update, and an error ends its program.
+	}
 	if s == nil {
 		return proto.NoSubscription
 	}
