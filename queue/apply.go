@@ -139,6 +139,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error {
 	switch op.Kind {
 	case Settle:
+		fx.forgetOwnDeadLetters()
 		before, length := totals{uint64(q.messages.live), q.bodyBytes}, q.length()
 		for _, r := range op.Ranges {
 			m.remove(q, uint64(r.First), uint64(r.Last), fx)

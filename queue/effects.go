@@ -15,8 +15,8 @@ type Effects struct {
 	Touched []entry.QueueID
 	// Enqueued is set if a queue other than a stream got a message, delayed or not.
 	Enqueued bool
-	// Put lists those messages if the caller has set ListPut, except those from a queue's former group.
-	// Reset keeps ListPut.
+	// Put lists those messages if the caller has set ListPut, except those from a queue's former group,
+	// and dead letters that stay in this group. Reset keeps ListPut.
 	Put     []PutMessage
 	ListPut bool
 	// Expiring lists, once each, the queues that received expiring messages.
@@ -136,6 +136,8 @@ type Purged struct {
 type PutMessage struct {
 	Queue   entry.QueueID
 	Message entry.MessageID
+	// deadLetterOf is the position of a dead letter's submission in the entry, counted from 1, or else 0.
+	deadLetterOf int
 }
 
 // OverflowedMessage is a message that a full queue refused. The queue keeps it only until it is
@@ -188,8 +190,21 @@ func (fx *Effects) Reset() {
 }
 
 func (fx *Effects) notePut(q entry.QueueID, id entry.MessageID, op *Op) {
-	if fx.ListPut && op.Former == 0 {
-		fx.Put = append(fx.Put, PutMessage{q, id})
+	if !fx.ListPut || op.Former > 0 {
+		return
+	}
+	put := PutMessage{Queue: q, Message: id}
+	if op.Death.Sequence > 0 {
+		put.deadLetterOf = len(fx.Results) + 1
+	}
+	fx.Put = append(fx.Put, put)
+}
+
+// forgetOwnDeadLetters is called for an op Settle. Dead letters that share their submission with one come
+// from this group.
+func (fx *Effects) forgetOwnDeadLetters() {
+	for len(fx.Put) > 0 && fx.Put[len(fx.Put)-1].deadLetterOf == len(fx.Results)+1 {
+		fx.Put = fx.Put[:len(fx.Put)-1]
 	}
 }
 

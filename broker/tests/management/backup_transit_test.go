@@ -16,7 +16,27 @@ import (
 // group has only one copy, so the backup reads one of them from the other broker.
 func TestABackupHasTheMessagesThatPassBetweenGroups(t *testing.T) {
 	t.Parallel()
-	const messages, backups = 100, 30
+	for _, saved := range backUpCirclingMessages(t, true) {
+		if different := len(slices.Compact(saved)); different != circling {
+			t.Fatalf("the backup has %d different messages, want all %d", different, circling)
+		}
+	}
+}
+
+func TestABackupHasEachDeadLetterWithinAGroupOnce(t *testing.T) {
+	t.Parallel()
+	for _, saved := range backUpCirclingMessages(t, false) {
+		if len(saved) != circling || len(slices.Compact(saved)) != circling {
+			t.Fatalf("the backup has the messages %v, want each of %d once", saved, circling)
+		}
+	}
+}
+
+const circling = 100
+
+// backUpCirclingMessages returns the sorted numbers of the messages in each of several backups.
+func backUpCirclingMessages(t *testing.T, inTwoGroups bool) (all [][]int) {
+	const backups = 20
 	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Groups, c.Copies = 2, 1 })
 	b := c.Brokers["b1"]
 	bt.AwaitFormed(t, b)
@@ -24,10 +44,12 @@ func TestABackupHasTheMessagesThatPassBetweenGroups(t *testing.T) {
 	for _, pair := range [][2]string{{"there", "back"}, {"back", "there"}} {
 		client.Declare(pair[0], amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": pair[1]})
 	}
-	if group := bt.GroupOf(t, b, "there"); group == bt.GroupOf(t, b, "back") {
-		c.Post("b1", "move", map[string]any{"vhost": "/", "queue": "back", "group": 3 - group}, 200)
+	group := bt.GroupOf(t, b, "there")
+	if inTwoGroups {
+		group = 3 - group
 	}
-	client.PublishRange("there", 0, messages)
+	c.Post("b1", "move", map[string]any{"vhost": "/", "queue": "back", "group": group}, 200)
+	client.PublishRange("there", 0, circling)
 
 	var rejecting sync.WaitGroup
 	defer rejecting.Wait()
@@ -49,8 +71,7 @@ func TestABackupHasTheMessagesThatPassBetweenGroups(t *testing.T) {
 		queues := numbersIn(t, bt.BackupOf(t, b, ""))
 		saved := slices.Concat(queues["there"], queues["back"])
 		slices.Sort(saved)
-		if different := len(slices.Compact(saved)); different != messages {
-			t.Fatalf("the backup has %d different messages, want all %d", different, messages)
-		}
+		all = append(all, saved)
 	}
+	return all
 }

@@ -123,7 +123,8 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 	if err != nil {
 		return nil, err
 	}
-	request := gateway.CopyRequest{Selected: selected, Follow: s.Metadata.FormatLevel() >= topology.LatecomersLevel}
+	request := gateway.CopyRequest{Selected: selected}
+	request.Follow = selected.Queue == "" && len(groups) > 1 && s.Metadata.FormatLevel() >= topology.LatecomersLevel
 	backlogs, err := s.captureInOrder(ctx, groups, request, queues)
 	if err == nil && request.Follow {
 		err = completeAll(ctx, backlogs)
