@@ -62,7 +62,7 @@ import (
 //	    streams (stream.go)
 //	5   release 0.5.0:
 //	    queue limits that ignore the broker's own queues (own_queues.go)
-//	    AppendDeleteSharedQueue
+//	    AppendDeleteSharedQueue, and queues of their own for MQTT client ids with CR or LF
 //	    ops that depend on the holder of an MQTT session (holder.go)
 //	    the ops from queue.ClaimProducer through queue.WallClock, and their section in a checkpoint
 //	    the flags Follow and Complete of gateway.CopyRequest

@@ -18,6 +18,7 @@ var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 type predecessor struct {
 	devices.Session                   // its ID is 0 if there is no session
 	names           [2]string         // of the session's own queues
+	newNames        [2]string         // of the queues of a session that replaces it
 	own, shared     []*topology.Queue // the queues that exist
 }
 
@@ -63,7 +64,7 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 	if !ok {
 		return predecessor{}, errBorrowedQueues
 	}
-	old := predecessor{names: names, own: t.QueuesNamed(vhost, names)}
+	old := predecessor{names: names, newNames: t.NewSessionQueues(client), own: t.QueuesNamed(vhost, names)}
 	if found := t.Devices(vhost).Session(client); found != nil {
 		old.Session = *found
 	}
@@ -104,7 +105,7 @@ func (c *connection) succeed(ctx context.Context, old *predecessor, mine devices
 	c.queues = old.names
 	if ends {
 		change.Parts |= devices.SubscriptionsPart | devices.FlightsPart
-		c.queues = devices.SessionQueues(c.client)
+		c.queues = old.newNames
 	}
 	if ends && (len(old.own) > 0 || old.Expiry > 0) {
 		change.Expiry = 0 // See endPredecessor.
