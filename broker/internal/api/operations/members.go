@@ -66,6 +66,8 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 		return nil
 	case q.IsStream():
 		return fmt.Errorf("%w: queue %q is a stream, which stays in its group: place group %d on other brokers instead", apitypes.ErrRefused, name, q.Group)
+	case q.Next != 0:
+		return fmt.Errorf("%w: queue %q is about to move from group %d to %d: try again in a few seconds", apitypes.ErrRefused, name, q.Group, q.Next)
 	case !q.Home().IsSettled():
 		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", apitypes.ErrRefused, name, q.Former, q.Group)
 	}
