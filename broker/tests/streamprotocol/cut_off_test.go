@@ -198,5 +198,5 @@ func TestTheReadersOfACutOffBrokerAreTold(t *testing.T) {
 	if err := ofLink.Qos(2, 0, false); err != nil {
 		t.Errorf("a shovel's connection got %v, want it to wait, since it would begin at its first offset again", err)
 	}
-	c.Call(proto.Unsubscribe, one)
+	c.Call(proto.OK, proto.Unsubscribe, one)
 }
