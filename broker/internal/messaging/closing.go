@@ -150,10 +150,9 @@ func (c *Connection) Release() {
 		case <-ctx.Done():
 			c.log.Warn("unacked messages will be requeued later", "err", context.Cause(ctx))
 		}
-		if !c.exclusive {
+		if !c.exclusive.Swap(false) {
 			return
 		}
-		c.exclusive = false
 		c.dropsQueues.Store(true)
 		if err := c.service.metadata.DeleteOwned(ctx, c.id); err != nil {
 			c.log.Warn("exclusive queues will be deleted later", "err", context.Cause(ctx))

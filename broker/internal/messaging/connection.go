@@ -81,12 +81,12 @@ type Connection struct {
 	localLink    bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
 
-	freesKeys bool // the dirty buffers settle messages of a queue that deduplicates
-	promises  bool // AwaitStored is flushing, so no submission may linger or be early
-	unrouted  bool // a publish without a confirm had no route: see TakeRefused
-	publishes bool // the client has published
-	exclusive bool // the client has declared an exclusive queue
-	uncounted bool // the connection no longer counts toward connection limits
+	freesKeys bool        // the dirty buffers settle messages of a queue that deduplicates
+	promises  bool        // AwaitStored is flushing, so no submission may linger or be early
+	unrouted  bool        // a publish without a confirm had no route: see TakeRefused
+	publishes bool        // the client has published
+	exclusive atomic.Bool // the client has declared an exclusive queue; any goroutine may read it
+	uncounted bool        // the connection no longer counts toward connection limits
 
 	state          atomic.Uint32
 	forced         atomic.Bool // the broker closed the connection, and the client is not at fault

@@ -94,7 +94,9 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	if orphan != nil && c.service.connections.keeps(orphan.Owner) {
 		return topology.CheckQueueEquivalent(orphan, &wanted)
 	}
-	c.exclusive = c.exclusive || m.Exclusive
+	if m.Exclusive {
+		c.exclusive.Store(true)
+	}
 	ch.run(ctx, func(ctx context.Context) error {
 		if orphan != nil { // That queue's deletion has begun, but may still be waiting for a majority.
 			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)

@@ -54,7 +54,7 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 		Vhost: c.vhost, Name: generatedName(replyQueuePrefix), Exclusive: true, AutoDelete: true, Owner: c.id, Type: topology.QueueType(nil),
 	}
 	b := c.groupBuffer(metadata.MemoryGroup())
-	c.exclusive = true // If the queue outlives the channel, it is deleted with the connection.
+	c.exclusive.Store(true) // If the queue outlives the channel, it is deleted with the connection.
 	s := &consumer{id: c.service.newConsumerID(), tag: m.Tag, channel: ch, noAck: true, arguments: keptArguments(m.Arguments)}
 	ch.run(ctx, func(ctx context.Context) error {
 		q, _, err := metadata.DeclareQueue(ctx, wanted)

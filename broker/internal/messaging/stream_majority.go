@@ -53,7 +53,9 @@ func (s *Service) endCutOffReaders() {
 		for _, reader := range c.streamConsumers() {
 			switch {
 			case !c.LacksMajority(reader.queue.Group):
-			case reader.stream.chunks: // The stream protocol can say that one stream is unavailable.
+			case reader.stream.chunks, c.exclusive.Load():
+				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
+				// their connection, so its client gets only a cancel.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)
 				c.consumerCancelled(reader.id)
 			default: // Other clients would take a cancel for a deletion. After this error, they reconnect.

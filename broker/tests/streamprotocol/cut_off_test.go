@@ -186,6 +186,13 @@ func TestTheReadersOfACutOffBrokerAreTold(t *testing.T) {
 	bt.Must(t, ofLink.Qos(1, 0, false))
 	_, err = ofLink.Consume("s", "", false, false, false, false, nil)
 	bt.Must(t, err)
+	owner := bt.OpenChannel(t, bt.Dial(t, cluster.Address("b3")))
+	cancelled := owner.NotifyCancel(make(chan string, 1))
+	_, err = owner.QueueDeclare("own", false, false, true, false, nil)
+	bt.Must(t, err)
+	bt.Must(t, owner.Qos(1, 0, false))
+	_, err = owner.Consume("s", "", false, false, false, false, nil)
+	bt.Must(t, err)
 	cluster.cut()
 	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "s")
 	wait.For(t, "the AMQP reader's connection to close", func() bool { return len(closed) > 0 })
@@ -198,5 +205,6 @@ func TestTheReadersOfACutOffBrokerAreTold(t *testing.T) {
 	if err := ofLink.Qos(2, 0, false); err != nil {
 		t.Errorf("a shovel's connection got %v, want it to wait, since it would begin at its first offset again", err)
 	}
+	wait.For(t, "the owner of an exclusive queue to get only a cancel", func() bool { return len(cancelled) > 0 })
 	c.Call(proto.OK, proto.Unsubscribe, one)
 }
