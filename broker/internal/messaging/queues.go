@@ -55,16 +55,7 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	if m.Name == "" {
 		m.Name = generatedName("amq.gen-")
 	}
-	wanted := topology.Queue{
-		Vhost: c.vhost, Name: m.Name, Durable: m.Durable && !m.Exclusive, Exclusive: m.Exclusive,
-		AutoDelete: m.AutoDelete, Arguments: m.Arguments, Type: topology.QueueType(m.Arguments),
-	}
-	if m.Exclusive {
-		wanted.Owner = c.id
-	}
-	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
-		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
-	}
+	wanted := c.wantedQueue(&m)
 	// A conflicting queue may belong to a broker or a connection that is gone.
 	var remote, orphan *topology.Queue
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Name),
@@ -113,6 +104,21 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		return ch.declareOrFind(ctx, wanted, m, answer)
 	})
 	return nil
+}
+
+// wantedQueue returns the record that a declare asks for.
+func (c *Connection) wantedQueue(m *QueueSpec) topology.Queue {
+	wanted := topology.Queue{
+		Vhost: c.vhost, Name: m.Name, Durable: m.Durable && !m.Exclusive, Exclusive: m.Exclusive,
+		AutoDelete: m.AutoDelete, Arguments: m.Arguments, Type: topology.QueueType(m.Arguments),
+	}
+	if m.Exclusive {
+		wanted.Owner = c.id
+	}
+	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
+		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
+	}
+	return wanted
 }
 
 // isElsewhere reports whether a queue is in another broker's memory.
