@@ -180,8 +180,29 @@ func (p *protocolLoad) deviceRound(writing, reading *Broker) {
 	publisher.Disconnect()
 	expectRetained(reading, p.rounds)
 	away := p.connect(reading, "client=away session-expiry=3600", "present=1")
-	away.Receive(fmt.Sprint("qos=2 payload=", p.rounds))
+	p.receiveOnce(away, fmt.Sprint(p.rounds))
 	away.Disconnect()
+}
+
+// receiveOnce completes the exchange of one message of QoS 2. A broker that is killed right after a PUBCOMP
+// may not have saved it, so the PUBREL of an earlier round can come again.
+func (p *protocolLoad) receiveOnce(c *mqtttest.Client, payload string) {
+	p.t.Helper()
+	for id := ""; ; {
+		packet := c.Expect("")
+		switch {
+		case slices.Contains(packet, "PUBREL"):
+			c.Send("PUBCOMP id=" + packet.Get("id"))
+			if packet.Get("id") == id {
+				return
+			}
+		case id == "" && packet.Get("payload") == payload && packet.Number("qos") == 2:
+			id = packet.Get("id")
+			c.Send("PUBREC id=" + id)
+		default:
+			p.t.Fatalf("got %v, want one PUBLISH of QoS 2 with the payload %s, and its PUBREL", packet, payload)
+		}
+	}
 }
 
 // busyQueues returns one queue of each protocol that gets messages all the time.
