@@ -170,13 +170,15 @@ func (r *run) firstAt(ctx context.Context, url string, start any, waits *[]time.
 // each protocol.
 func (r *run) disturb(ctx context.Context, target Target, duration time.Duration, result *LongStreamReport) error {
 	cost, err := r.replay(ctx, target, 1, &result.Problems)
-	if result.Replayed = cost.rate; err != nil {
+	result.Replayed = cost.rate
+	if err != nil {
 		return err
 	}
 	queue := Latency()
 	queue.WarmUp, queue.Duration, queue.Driver = duration/10, duration, driver.Lean{}
 	alone, err := Run(ctx, target, queue)
-	if result.Alone = alone.Confirm; err != nil {
+	result.Alone = alone.Confirm
+	if err != nil {
 		return err
 	}
 	if result.OverStream, err = r.replayBeside(ctx, target, queue); err != nil {
@@ -202,7 +204,8 @@ func (r *run) replayBeside(ctx context.Context, target Target, queue Scenario) (
 	disturbed, err := Run(ctx, target, queue)
 	rate := float64(acks.Load()) * float64(r.AckEvery) / time.Since(began).Seconds()
 	done()
-	if replaying.Wait(); !errors.Is(replayErr, context.Canceled) {
+	replaying.Wait()
+	if !errors.Is(replayErr, context.Canceled) {
 		err = errors.Join(err, replayErr)
 	}
 	return Disturbance{Confirm: disturbed.Confirm, Replayed: rate}, err

@@ -129,7 +129,8 @@ func (f *fanOut) subscriber() func(driver.Delivery) {
 			return
 		}
 		step := int64(s.sequence - last)
-		if last = s.sequence; step > 1 {
+		last = s.sequence
+		if step > 1 {
 			f.dropped.Add(step - 1)
 		}
 		if f.passed.Add(step) == f.due.Load() {

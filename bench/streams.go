@@ -141,9 +141,11 @@ func (r *run) readAll(ctx context.Context, url string, acks *atomic.Uint64) (_ *
 	var in driver.Consumer
 	opened, complete := make(chan struct{}), make(chan struct{})
 	in, err = r.Driver.OpenConsumer(url, r.source(0), r.Prefetch, func(d driver.Delivery) {
-		if seen.note(d); d.Tag%uint64(r.AckEvery) == 0 && d.Tag < total {
+		seen.note(d)
+		if d.Tag%uint64(r.AckEvery) == 0 && d.Tag < total {
 			<-opened
-			if acks.Add(1); in.Ack(d.Tag, r.AckEvery > 1) != nil {
+			acks.Add(1)
+			if in.Ack(d.Tag, r.AckEvery > 1) != nil {
 				end(errors.New("bench: a reader can't ack"))
 			}
 		}
@@ -151,7 +153,8 @@ func (r *run) readAll(ctx context.Context, url string, acks *atomic.Uint64) (_ *
 			close(complete)
 		}
 	})
-	if close(opened); err != nil {
+	close(opened)
+	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()

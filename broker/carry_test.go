@@ -36,7 +36,8 @@ func delayedIn(t *testing.T, saved []byte) map[string]backupfile.Copy {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if bt.Must(t, err); len(m.Copies) == 0 || m.Copies[0].Due == 0 {
+		bt.Must(t, err)
+		if len(m.Copies) == 0 || m.Copies[0].Due == 0 {
 			continue
 		}
 		content, err := entry.ParseContent(m.Content)
@@ -61,7 +62,8 @@ func expectCarried(t *testing.T, step string, since time.Time, before, after map
 	for body, was := range before {
 		is, there := after[body]
 		late := time.Duration(is.Due-was.Due) * time.Millisecond
-		if is.Queue, is.Due = was.Queue, was.Due; !there || is != was || late.Abs() > slack {
+		is.Queue, is.Due = was.Queue, was.Due
+		if !there || is != was || late.Abs() > slack {
 			t.Fatalf(bt.BrokenPromise+"after %s, message %s is %+v and %v later (present: %v); want %+v", step, body, is, late, there, was)
 		}
 		latest = max(latest, late)
@@ -124,7 +126,8 @@ func carryAllFeatures(t *testing.T, c *testCluster) {
 	}
 	take := func() amqp091.Delivery {
 		d, ok, err := ch.Get("all", false)
-		if bt.Must(t, err); !ok {
+		bt.Must(t, err)
+		if !ok {
 			t.Fatal("the queue is empty, want a message")
 		}
 		return d

@@ -31,7 +31,8 @@ func (b *Broker) stopLinks(ctx context.Context) {
 	if b.links == nil {
 		return
 	}
-	if b.links.Stop(); b.life.Failure() == nil && !b.cluster.Alone() {
+	b.links.Stop()
+	if b.life.Failure() == nil && !b.cluster.Alone() {
 		ctx, cancel := b.cluster.UntilMinority(ctx, entry.Topology)
 		defer cancel()
 		b.links.HandOver(ctx)

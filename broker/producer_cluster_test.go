@@ -102,7 +102,8 @@ func confirmProducerAfterCommit(t *testing.T) bool {
 		return false
 	}
 	c.acceptRaftFrom(leader, mirrors...)
-	if p.ExpectAcks(2, 4); !tenure.lasts() {
+	p.ExpectAcks(2, 4)
+	if !tenure.lasts() {
 		return false // The next leader may lack "plain".
 	}
 	p.ExpectQueue("weak", "1", "2", "plain")

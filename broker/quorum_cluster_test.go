@@ -35,7 +35,8 @@ func loseUnreplicatedMessage(t *testing.T) bool {
 	if !tenure.expectAck(p, 5) {
 		return false
 	}
-	if c.cut(leader); !tenure.lasts() {
+	c.cut(leader)
+	if !tenure.lasts() {
 		return false
 	}
 

@@ -142,7 +142,8 @@ func (l *moveLoad) runPublisher(ch *amqp091.Channel, name string) {
 		if n%20 == 0 {
 			ctx, cancel := context.WithTimeout(l.test.Context(), wait.Patience)
 			ok, err := confirm.WaitContext(ctx)
-			if cancel(); !ok || err != nil {
+			cancel()
+			if !ok || err != nil {
 				l.problem("message %s/%d has acked=%v (error %v), want an ack", name, n, ok, err)
 			}
 		}

@@ -57,7 +57,8 @@ func (b *Broker) stop(ctx context.Context) error {
 		b.listeners.Close()
 	}
 	if b.log != nil {
-		if err := b.log.Close(); b.life.Failure() == nil {
+		err := b.log.Close()
+		if b.life.Failure() == nil {
 			errs = append(errs, err)
 		}
 	}

@@ -44,7 +44,8 @@ func (s *simulation) crashInRelocation() {
 		return
 	}
 	s.after(300*time.Millisecond, s.crashInRelocation)
-	if s.lull = 0; !s.populated || s.settled() != "" {
+	s.lull = 0
+	if !s.populated || s.settled() != "" {
 		return
 	}
 	s.rehome(s.brokers[s.random.IntN(len(s.brokers))].process)

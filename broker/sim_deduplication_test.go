@@ -93,7 +93,8 @@ func (c *simRepeater) publish(p *simProcess) {
 		if o.Err != nil {
 			return
 		}
-		if c.confirmed++; len(o.Ops) > 0 || s.model.enqueued[body] != 1 {
+		c.confirmed++
+		if len(o.Ops) > 0 || s.model.enqueued[body] != 1 {
 			s.fatalf("%s is confirmed with the results %+v, and was enqueued %d times; want no results, and once", body, o.Ops, s.model.enqueued[body])
 		}
 	}})

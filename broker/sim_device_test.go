@@ -183,7 +183,8 @@ func (s *simulation) troubleDevices() {
 	default:
 		s.isolate(b)
 	}
-	if s.playFor(lasts); !s.chance(4) {
+	s.playFor(lasts)
+	if !s.chance(4) {
 		s.network.heal()
 		s.playFor(s.between(0, 4*time.Second))
 	}
@@ -221,7 +222,8 @@ func (s *simulation) playDevices(devices int) {
 	s.until(3*time.Minute, "all queues are empty", func() string { return v.queued(devices) })
 	s.untilNil("all messages are released", fleet.Finished)
 	summary, problems := fleet.Judge()
-	if s.printf("%s", summary); len(problems) > 0 {
+	s.printf("%s", summary)
+	if len(problems) > 0 {
 		s.fatalf("%s", strings.Join(problems, "\n"))
 	}
 }

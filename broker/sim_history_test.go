@@ -247,7 +247,8 @@ func (c *simRecentHistory) bind(p *simProcess, q *topology.Queue) {
 			s.fatalf("binding %s through %s fails without a fault: %v", q.Name, p.of.name, err)
 		}
 		if err == nil {
-			if c.answered++; b.before == b.after && b.before > c.length {
+			c.answered++
+			if b.before == b.after && b.before > c.length {
 				c.exact++
 			}
 		}
@@ -272,7 +273,8 @@ func (c *simRecentHistory) delete(q *topology.Queue) {
 func (c *simRecentHistory) checkCopies(b *simBind) {
 	last, times := b.before-c.length-1, make(map[*simNewsItem]int)
 	for _, m := range c.enqueued[b.queue.ID] {
-		switch times[m]++; {
+		times[m]++
+		switch {
 		case slices.Contains(m.routed, b.queue.ID):
 			if times[m] > 2 || times[m] > 1 && m.place < 0 {
 				c.s.fatalf("%s gets %s %d times, want the message and at most one copy from the history", b.queue.Name, m.body, times[m])
@@ -305,7 +307,8 @@ func (c *simRecentHistory) check() {
 		}
 	}
 	for _, b := range c.binds {
-		if c.checkCopies(b); b.ended && b.err == nil {
+		c.checkCopies(b)
+		if b.ended && b.err == nil {
 			c.checkComplete(b)
 		}
 	}

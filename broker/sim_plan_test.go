@@ -90,12 +90,15 @@ func drawPlan(seed uint64) simPlan {
 	if r.IntN(4) == 0 {
 		p.brokers = 5
 	}
-	if p.copies = p.brokers; p.brokers == 5 && r.IntN(2) == 0 {
-		if p.copies, p.moves = 3, 2; r.IntN(4) == 0 {
+	p.copies = p.brokers
+	if p.brokers == 5 && r.IntN(2) == 0 {
+		p.copies, p.moves = 3, 2
+		if r.IntN(4) == 0 {
 			p.copies = 1
 		}
 	}
-	if p.founders = p.brokers; p.moves > 0 {
+	p.founders = p.brokers
+	if p.moves > 0 {
 		p.founders = 3 + r.IntN(3)
 	}
 	p.slow = []time.Duration{500 * time.Microsecond, 2 * time.Millisecond, 20 * time.Millisecond}[r.IntN(3)]

@@ -136,7 +136,8 @@ func (r *simPower) publish(p *simProcess) {
 		if !r.isDurable(q.Group, o.Index) {
 			s.fatalf("message %s is confirmed before its fsync", body)
 		}
-		if s.counts.confirmed++; !m.acked {
+		s.counts.confirmed++
+		if !m.acked {
 			r.owed++
 		}
 		m.confirmed = true
@@ -196,7 +197,8 @@ func (r *simPower) settle(p *simProcess, q *topology.Queue, d queue.Delivery, m 
 	}
 	requeued, appendOp := r.s.chance(5), queue.AppendRequeue
 	if !requeued {
-		if appendOp = queue.AppendSettle; m.confirmed && !m.acked {
+		appendOp = queue.AppendSettle
+		if m.confirmed && !m.acked {
 			r.owed--
 		}
 		m.acked = true

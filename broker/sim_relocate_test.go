@@ -82,7 +82,8 @@ func (ch *simChannel) follow(c *simConsumer) {
 		return
 	}
 	was.Leave(id, func() {
-		if ch.calls--; !ch.closed && !ch.p.dead {
+		ch.calls--
+		if !ch.closed && !ch.p.dead {
 			attach()
 		}
 	})
@@ -211,7 +212,8 @@ func (m *simModel) carry(at simPlace, op *queue.Op, content string) {
 	// another client has received it.
 	next.holds = slices.DeleteFunc(slices.Clone(old.holds), func(h simHold) bool { return h.by.closed || h.by.disturbed(h.at) })
 	next.at, next.carried, next.gone, next.settled = at, false, false, false
-	if next.time = m.groups[at.group].time; op.Kind == queue.EnqueueExpiring { // The message keeps its age.
+	next.time = m.groups[at.group].time
+	if op.Kind == queue.EnqueueExpiring { // The message keeps its age.
 		next.time -= int64(m.s.plan.ttl - op.Lifetime)
 	}
 	if rank := int(id >> 54); id > q.moved.limits[min(rank, len(q.moved.limits)-1)] {

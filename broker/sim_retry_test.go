@@ -73,7 +73,8 @@ func (m *simModel) noteReturn(at simPlace, id entry.MessageID, prompt bool) {
 		returns = &simReturns{first: m.groups[at.group].time}
 		m.retries.returns[message] = returns
 	}
-	if returns.all++; prompt {
+	returns.all++
+	if prompt {
 		returns.prompt++
 	}
 }

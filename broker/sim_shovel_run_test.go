@@ -50,7 +50,8 @@ func withShovels(t *testing.T, seed uint64, brokers int, play func(*simulation))
 		s.playFor(5 * time.Second) // Changes that were in flight arrive.
 		s.awaitShovels(30*time.Second, s.brokers)
 		starts := s.shovels.starts
-		if s.playFor(12 * time.Second); s.shovels.starts != starts || s.shovels.spreadOver(s.brokers) != "" {
+		s.playFor(12 * time.Second)
+		if s.shovels.starts != starts || s.shovels.spreadOver(s.brokers) != "" {
 			s.fatalf("shovels still move in a healthy cluster, want them to stay")
 		}
 	})
@@ -82,16 +83,20 @@ func TestSimulatedShovelsLeaveALostBrokerInTime(t *testing.T) {
 			withShovels(t, uint64(seed), 3, func(s *simulation) {
 				lost, others := s.topologyLeader(c.leads)
 				starts, own := s.shovels.starts, s.shovels.on(lost)
-				if s.isolate(lost); c.crashes {
+				s.isolate(lost)
+				if c.crashes {
 					lost.crash() // It restarts, still cut off, with a topology that assigns shovels to it.
 				}
-				if s.playFor(10 * time.Second); s.shovels.on(lost) > 0 {
+				s.playFor(10 * time.Second)
+				if s.shovels.on(lost) > 0 {
 					s.fatalf("%s runs shovels 10 s after it was cut off, want none", lost.name)
 				}
-				if s.playFor(4900 * time.Millisecond); s.shovels.starts != starts {
+				s.playFor(4900 * time.Millisecond)
+				if s.shovels.starts != starts {
 					s.fatalf("a shovel started within 15 s of the loss of %s, want none", lost.name)
 				}
-				if s.awaitShovels(5*time.Second, others); s.shovels.starts != starts+own {
+				s.awaitShovels(5*time.Second, others)
+				if s.shovels.starts != starts+own {
 					s.fatalf("%d shovels started, want only the %d shovels that ran on %s", s.shovels.starts-starts, own, lost.name)
 				}
 			})
@@ -158,7 +163,8 @@ func (s *simulation) troubleShovels() {
 	default:
 		s.isolate(b)
 	}
-	if s.playFor(lasts); !s.chance(4) {
+	s.playFor(lasts)
+	if !s.chance(4) {
 		s.network.heal()
 		s.playFor(s.between(0, s.between(0, 14*time.Second)))
 	}

@@ -189,7 +189,8 @@ func (r *simStreams) publish(p *simProcess) {
 		if o.Err != nil {
 			return
 		}
-		if s.counts.confirmed++; slices.ContainsFunc(to, func(stream *simStream) bool { return !stream.stored[name] }) {
+		s.counts.confirmed++
+		if slices.ContainsFunc(to, func(stream *simStream) bool { return !stream.stored[name] }) {
 			s.fatalf("%s is confirmed, but a stream lacks it", name)
 		}
 	}})
@@ -207,7 +208,8 @@ func (r *simStreams) read(p *simProcess, stream *simStream, offset uint64) {
 			// A longer wait would retry after a fixed time, together with the other readers of a broken link.
 			waiting, cancel := context.WithTimeout(ctx, 100*time.Millisecond-pause/100)
 			err := source.Await(waiting)
-			if cancel(); err != nil || base.Sleep(ctx, pause) != nil {
+			cancel()
+			if err != nil || base.Sleep(ctx, pause) != nil {
 				continue
 			}
 			run, err := source.Read(ctx, nil)

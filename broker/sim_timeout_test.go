@@ -164,7 +164,8 @@ func (t *simTimeouts) next(step func()) func() {
 	t.ch.calls++
 	return func() {
 		t.ch.p.later(0, func() {
-			if t.ch.calls--; !t.ch.closed {
+			t.ch.calls--
+			if !t.ch.closed {
 				step()
 			}
 		})

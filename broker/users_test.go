@@ -36,7 +36,8 @@ func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 	}
 	first, second := <-ended, <-ended
 	var left []apitypes.User
-	if call("GET", "users", nil, &left); min(first, second) != 204 || max(first, second) != 409 || len(left) != 1 {
+	call("GET", "users", nil, &left)
+	if min(first, second) != 204 || max(first, second) != 409 || len(left) != 1 {
 		t.Errorf("the deletes returned %d and %d, and %d users are left; want 204, 409 and 1 user", first, second, len(left))
 	}
 }

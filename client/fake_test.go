@@ -231,7 +231,8 @@ func (ch *fakeChannel) header(payload []byte) error {
 		}
 	}
 	ch.next.properties = append([]byte(nil), properties...)
-	if ch.size = int(size); size == 0 {
+	ch.size = int(size)
+	if size == 0 {
 		ch.conn.broker.onPublish(ch, ch.next)
 	}
 	return nil

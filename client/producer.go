@@ -217,7 +217,8 @@ func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 			p.abandon(record, context.Cause(ctx))
 			<-record.promise.done()
 		}
-		if failed.Errors[i] = record.err; record.err != nil {
+		failed.Errors[i] = record.err
+		if record.err != nil {
 			failed.failed++
 		}
 	}

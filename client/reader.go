@@ -140,7 +140,8 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 	err = k.each(ctx, func(d *Delivery) bool {
 		_ = d.Ack() // It only gives credit, so a lost ack does no harm.
 		if offset, is := d.Headers[offsetKey].(int64); is {
-			if r.from = offset + 1; !r.wants(d) {
+			r.from = offset + 1
+			if !r.wants(d) {
 				return true
 			}
 			record := &Record{Message: d.Message, Offset: offset, Missed: r.missed}

@@ -46,7 +46,8 @@ func TestAReaderContinuesWithoutAGapOrARepeat(t *testing.T) {
 }
 
 func TestAReaderFromNextMissesNothingBeforeItsFirstMessage(t *testing.T) {
-	if parallel(t); *onRabbitMQ {
+	parallel(t)
+	if *onRabbitMQ {
 		t.Skip("RabbitMQ does not say which offset is next")
 	}
 	url := start(t)
@@ -95,7 +96,8 @@ func TestAReaderFilters(t *testing.T) {
 }
 
 func TestAReaderReportsRemovedMessagesAndAReplacedStream(t *testing.T) {
-	if parallel(t); *onRabbitMQ {
+	parallel(t)
+	if *onRabbitMQ {
 		t.Skip("RabbitMQ reports neither")
 	}
 	url := start(t)

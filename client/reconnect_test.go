@@ -29,7 +29,8 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if body := string(d.Body); !seen[body] {
-			if seen[body] = true; len(seen) == n {
+			seen[body] = true
+			if len(seen) == n {
 				close(all)
 			}
 		}
@@ -177,10 +178,8 @@ func TestDialSaysWhatIsWrong(t *testing.T) {
 			continue
 		}
 		var refused *client.BrokerError
-		if code := 0; errors.As(err, &refused) && refused.Server {
-			if code = refused.Code; code != test.code {
-				t.Errorf("Dial(%s) failed with reply code %d, want %d", test.urls, code, test.code)
-			}
+		if errors.As(err, &refused) && refused.Server && refused.Code != test.code {
+			t.Errorf("Dial(%s) failed with reply code %d, want %d", test.urls, refused.Code, test.code)
 		}
 		if !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "ret@") {
 			t.Errorf("Dial(%s) = %v, want %q and no password", test.urls, err, test.want)

@@ -141,7 +141,8 @@ func (r *retrier) admit(d *Delivery) bool {
 			return false
 		}
 		// An exhausted copy that has died was sent back from the dead letters, and starts again.
-		if failed, _ := d.Headers[AttemptsHeader].(int64); !exhausted {
+		failed, _ := d.Headers[AttemptsHeader].(int64)
+		if !exhausted {
 			d.Attempt = int(min(max(failed, 0), int64(len(r.config.RetryPauses)))) + 1
 		}
 		if len(deaths) == 0 {

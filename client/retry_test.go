@@ -165,7 +165,8 @@ func TestRetriesGoOnIfTheirExchangeIsDeleted(t *testing.T) {
 	calls := make(chan string, 10)
 	retrying(t, c, "work", func(ctx context.Context, d *client.Delivery) error {
 		calls <- fmt.Sprint(d.Attempt, " ", d.RoutingKey, " ", d.Headers[client.AttemptsHeader])
-		if d.RoutingKey = "changed"; d.Attempt == 1 {
+		d.RoutingKey = "changed"
+		if d.Attempt == 1 {
 			if err := c.Delete(ctx, client.Exchange{Name: "mirrormq.retry.work"}); err != nil {
 				t.Error(err)
 			}
@@ -224,7 +225,8 @@ func limited(t *testing.T, permissions string) *client.Client {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = response.Body.Close(); response.StatusCode >= http.StatusMultipleChoices {
+		_ = response.Body.Close()
+		if response.StatusCode >= http.StatusMultipleChoices {
 			t.Fatalf("PUT %s: %s, want success", put[0], response.Status)
 		}
 	}
@@ -285,7 +287,8 @@ func TestRetriesLoseNothingWhenConnectionsBreak(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if delete(missing, string(d.Body)); len(missing) == 0 {
+		delete(missing, string(d.Body))
+		if len(missing) == 0 {
 			break
 		}
 	}
@@ -334,7 +337,8 @@ func TestPausesSurviveTheDeathOfABroker(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if dead[string(d.Body)] = d.Headers[client.ErrorHeader]; len(dead) == 3 {
+		dead[string(d.Body)] = d.Headers[client.ErrorHeader]
+		if len(dead) == 3 {
 			break
 		}
 	}

@@ -39,7 +39,8 @@ func fetchToken(ctx context.Context, source oauth2.TokenSource) (*oauth2.Token, 
 func (s *session) renew(ctx context.Context, c *Config, token *oauth2.Token) {
 	for {
 		pause := maxRenewal
-		if left := time.Until(token.Expiry); !token.Expiry.IsZero() {
+		left := time.Until(token.Expiry)
+		if !token.Expiry.IsZero() {
 			pause = min(max(left/2, minRenewal, -left), maxRenewal) // A broker may keep the connection after the expiry.
 		}
 		if sleep(ctx, pause) != nil {

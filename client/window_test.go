@@ -66,7 +66,8 @@ func TestDequeAgreesWithSlice(t *testing.T) {
 	var d deque
 	var twin []*pending
 	for range 20_000 {
-		switch r := (&pending{}); random.IntN(5) {
+		r := (&pending{})
+		switch random.IntN(5) {
 		case 0, 1:
 			d.push(r)
 			twin = append(twin, r)

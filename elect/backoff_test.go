@@ -30,7 +30,8 @@ func TestEachUselessChangeOfLeadersDelaysTheNext(t *testing.T) {
 	if got := l.replaceSilentLeader("b3"); got != 300*millisecond {
 		t.Errorf("after the leader was stable long enough to reset the backoff, a change came after %v of silence, want 300ms", got)
 	}
-	if l.PeerDown(l.now, "b3"); l.round == nil {
+	l.PeerDown(l.now, "b3")
+	if l.round == nil {
 		t.Error("no round is open after the route to the leader was lost, want one at once despite the backoff")
 	}
 }

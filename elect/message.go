@@ -126,7 +126,8 @@ func ParseMessages(b []byte, fn func(Message)) error {
 		r.Fail("version or kind")
 	}
 	for r.Len() > 0 {
-		if m := parseMessage(&r); !r.Failed() {
+		m := parseMessage(&r)
+		if !r.Failed() {
 			fn(m)
 		}
 	}

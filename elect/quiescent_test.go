@@ -63,7 +63,8 @@ func TestWatchReportsGroupsWithSilentLeaders(t *testing.T) {
 			w.Add(now, "b3", other)
 			var silent []entry.GroupID
 			for range 3 {
-				if now = now.Add(BeatInterval); c.pause > 0 {
+				now = now.Add(BeatInterval)
+				if c.pause > 0 {
 					continue
 				}
 				c.beats(&w, now)
@@ -121,7 +122,8 @@ func TestWhenAMirrorMayQuiesce(t *testing.T) {
 		beat Beat
 		want bool
 	}{{behind, false}, {quiet, true}} {
-		if l.Beat(l.now, "b1", c.beat); l.MayQuiesce(l.now) != c.want {
+		l.Beat(l.now, "b1", c.beat)
+		if l.MayQuiesce(l.now) != c.want {
 			t.Errorf("with the mirror at position %v and the leader at %v, MayQuiesce() = %t, want %t", l.local.Last, c.beat.Position, !c.want, c.want)
 		}
 	}

@@ -313,7 +313,8 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 		return
 	case needsFences && clean && ranked[place].Position != ranked[0].Position:
 		// Only a mirror with the best position can lead without losing messages. Give that mirror time.
-		if clean = false; now.Sub(e.round.waitingSince) < e.config.Timing.FenceTimeout {
+		clean = false
+		if now.Sub(e.round.waitingSince) < e.config.Timing.FenceTimeout {
 			return
 		}
 	}

@@ -246,7 +246,8 @@ func TestGroupStartsOnceAMajorityIsUp(t *testing.T) {
 	w := newWorld(t, 1, 5, 0)
 	w.kill(w.nodes[0])
 	w.kill(w.nodes[3])
-	if l := w.settle(); w.now.Sub(time.Unix(1_000_000, 0)) > time.Second {
+	l := w.settle()
+	if w.now.Sub(time.Unix(1_000_000, 0)) > time.Second {
 		t.Errorf("%s leads only at %v, want a leader within 1s", l.name, w.now)
 	}
 	w.kill(w.nodes[1])
@@ -256,7 +257,8 @@ func TestGroupStartsOnceAMajorityIsUp(t *testing.T) {
 	}
 	w.start(w.nodes[0])
 	began := w.now
-	if l := w.settle(); w.now.Sub(began) > time.Second {
+	l = w.settle()
+	if w.now.Sub(began) > time.Second {
 		t.Errorf("%s leads after %v, want at most 1s", l.name, w.now.Sub(began))
 	}
 }

@@ -223,7 +223,8 @@ func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 	d.hook(func(step, path string) error {
 		named = named || step == "syncdir" && path == wal
 		if filepath.Dir(path) == index {
-			if made++; !named {
+			made++
+			if !named {
 				t.Errorf("the step %s on %s comes before the directory sync: a power failure now would leave the log with a missing segment", step, path)
 			}
 		}

@@ -118,7 +118,8 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	return l.writer.do(&task{run: func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if g := l.mu.group(c.group); continues {
+		g := l.mu.group(c.group)
+		if continues {
 			l.mu.advanceFloor(g, c.at, c.replaced)
 		} else {
 			l.mu.replaceLog(g, c.at, c.replaced)

@@ -89,7 +89,8 @@ func (w *writer) writeTail(from, to int) error {
 	for piece := range w.batch.pieces(from, to) {
 		n, err := out.WriteAt(piece, w.written)
 		w.unmarked += n
-		if w.written += int64(n); err != nil {
+		w.written += int64(n)
+		if err != nil {
 			return err
 		}
 	}

@@ -30,7 +30,8 @@ func TestTheBoundIsTightAgainOnceABacklogIsCompacted(t *testing.T) {
 	l.mu.live, l.mu.disk = 1<<20, 2<<20
 	m.followLive(0)
 	l.mu.disk += 2 * defaultSlackBytes
-	if m.followLive(2 * defaultSlackBytes); !m.checkDue() || !m.overBound.Load() {
+	m.followLive(2 * defaultSlackBytes)
+	if !m.checkDue() || !m.overBound.Load() {
 		t.Error("appends of twice the slack are not slowed down, want them to be")
 	}
 }

@@ -20,7 +20,8 @@ func TestDescribeSummarizesTheLog(t *testing.T) {
 		if g.Bytes == 0 {
 			t.Error("Describe reports a size of 0 bytes")
 		}
-		if g.Bytes = 0; err != nil || g != want {
+		g.Bytes = 0
+		if err != nil || g != want {
 			t.Errorf("Describe = %+v, %v; want %+v", g, err, want)
 		}
 	}

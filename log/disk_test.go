@@ -212,7 +212,8 @@ func (d *disk) flush(f *inode, failed error) error {
 		if !lost && !d.take(f, n) {
 			lost, result = true, syscall.ENOSPC
 		}
-		switch at := n * diskPage; {
+		at := n * diskPage
+		switch {
 		case !lost && f.pages[n] != hole:
 			copy(stored[at:], b[at:min(at+diskPage, len(b))])
 			f.pages[n] = written

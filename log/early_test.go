@@ -186,7 +186,8 @@ func TestOtherWorkWaitsUntilEarlyAppendsAreDurable(t *testing.T) {
 					s.slow.Store(false)
 					done := make(chan error, 1)
 					go func() { done <- work(l) }()
-					if synctest.Wait(); len(done) > 0 {
+					synctest.Wait()
+					if len(done) > 0 {
 						t.Fatal("the work is done, want it to wait for the running fsync")
 					}
 					s.endSync(failure)

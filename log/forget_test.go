@@ -205,7 +205,8 @@ func TestForgetIsAtomicAcrossCrashes(t *testing.T) {
 	look := func(string, string) error {
 		for k := range 4 {
 			c := crash{filepath.Join(t.TempDir(), "crash"), done}
-			if crashed = append(crashed, c); k > 0 {
+			crashed = append(crashed, c)
+			if k > 0 {
 				f.losePower(t, c.dir, random)
 			} else {
 				f.kill(t, c.dir)

@@ -328,7 +328,8 @@ func (p *player) expect(writes []write) (done func(error), ready <-chan struct{}
 	p.locked(func() {
 		p.pending = append(p.pending, writes...)
 		for _, w := range writes {
-			if f := p.done.group(w.group).life; w.index > 0 {
+			f := p.done.group(w.group).life
+			if w.index > 0 {
 				f.written[w.index] = append(f.written[w.index], w.entry)
 				f.top = max(f.top, w.index)
 			}

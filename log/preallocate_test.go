@@ -192,7 +192,8 @@ func TestReadRangeSeesEntriesAppendedDuringTheRead(t *testing.T) {
 	fill(t, l, 1, 1, 1, 1, 40)
 	read := 0
 	err := l.ReadRange(1, 1, 10, func(e Entry) error {
-		if read++; e.Index < 10 {
+		read++
+		if e.Index < 10 {
 			fill(t, l, 1, 1, e.Index+1, 1, 40)
 		}
 		return nil

@@ -126,7 +126,8 @@ func parseHeader(b []byte, size int64) (r record, sum uint32, err error) {
 	if r.entryKind != 0 && !r.isEntry() {
 		return record{}, 0, fmt.Errorf("%v record has an entry kind but no entry", r.kind)
 	}
-	switch payload := size - headerSize; r.kind {
+	payload := size - headerSize
+	switch r.kind {
 	case kindEntry, kindRewritten, kindRefill:
 	case kindHardState:
 		if payload != voteSize {

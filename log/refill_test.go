@@ -115,7 +115,8 @@ func TestACheckpointAddsRefilledEntriesToTheGroup(t *testing.T) {
 	f.hook(func(string, string) error {
 		for k := range 4 {
 			crashed = append(crashed, filepath.Join(t.TempDir(), "crash"))
-			if to := crashed[len(crashed)-1]; k > 0 {
+			to := crashed[len(crashed)-1]
+			if k > 0 {
 				f.losePower(t, to, random)
 			} else {
 				f.kill(t, to)

@@ -101,7 +101,8 @@ func (p *faulty) live() {
 			p.settle()
 			p.release()
 		default:
-			if p.settle(); p.log.Err() != nil {
+			p.settle()
+			if p.log.Err() != nil {
 				break
 			}
 			if p.random.IntN(4) == 0 {
@@ -115,7 +116,8 @@ func (p *faulty) live() {
 		}
 	}
 	p.settle()
-	if p.t.Logf("%s: %v", fault, p.log.Err()); p.log.Err() != nil {
+	p.t.Logf("%s: %v", fault, p.log.Err())
+	if p.log.Err() != nil {
 		p.faults[fault]++
 	}
 }

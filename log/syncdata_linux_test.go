@@ -35,8 +35,11 @@ func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
 	syncing.Wait()
 	if a := takeContext(); a == nil {
 		t.Log("this kernel does not support asynchronous sync")
-	} else if a.put(); a.event.result != 0 {
-		t.Errorf("the completion's result is %d, want 0", a.event.result)
+	} else {
+		a.put()
+		if a.event.result != 0 {
+			t.Errorf("the completion's result is %d, want 0", a.event.result)
+		}
 	}
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
@@ -57,7 +60,8 @@ func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
 // A sandbox may forbid some of the system calls for asynchronous I/O and allow others.
 func TestSyncDataWorksInASandbox(t *testing.T) {
 	const forbidden = "LOG_TEST_FORBIDDEN"
-	if call, code := 0, 0; os.Getenv(forbidden) != "" {
+	if os.Getenv(forbidden) != "" {
+		var call, code int
 		if _, err := fmt.Sscan(os.Getenv(forbidden), &call, &code); err != nil {
 			t.Fatal(err)
 		}

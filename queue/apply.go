@@ -224,7 +224,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			fx.Duplicates++
 		default:
 			m.track(q, op)
-			if m.put(q, op, 0, fx); q.deduplicates(op) {
+			m.put(q, op, 0, fx)
+			if q.deduplicates(op) {
 				m.rememberKeys(q, op, fx)
 			}
 		}
@@ -238,7 +239,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 
 // put adds a message to a queue. A message that is already dropped ignores its delay.
 func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
-	if m.puts++; q.stream != nil {
+	m.puts++
+	if q.stream != nil {
 		m.putInStream(q, op, fx)
 		return
 	}

@@ -88,7 +88,8 @@ func (p *move) consume(from *side, d Delivery) {
 	}
 	delete(p.bodies, body)
 	p.bodies["-"+body] = number // Keep the map's size, because move.publish derives the next number from it.
-	if p.consumed++; !d.Redelivered {
+	p.consumed++
+	if !d.Redelivered {
 		if number < p.plain {
 			p.t.Fatalf("message %d was delivered after message %d, want ascending order", number, p.plain)
 		}
@@ -135,7 +136,8 @@ func TestRelocationKeepsAllMessagesInOrder(t *testing.T) {
 		p.old.d.Detach(1)
 
 		ops, ok := p.old.m.AppendAdopt(nil, relocatedQueue, 7)
-		if must(checkOps(ops)); !ok {
+		must(checkOps(ops))
+		if !ok {
 			t.Fatal("AppendAdopt did not find the queue")
 		}
 		p.now.apply(0, ops)
@@ -267,7 +269,8 @@ func TestAStaleAbandonIsIgnored(t *testing.T) {
 	if old.m.find(relocatedQueue) == nil {
 		t.Error("a stale Abandon removed the queue that was relocated back")
 	}
-	if now.apply(0, AppendAbandon(nil, relocatedQueue, 7)); now.m.find(relocatedQueue) != nil {
+	now.apply(0, AppendAbandon(nil, relocatedQueue, 7))
+	if now.m.find(relocatedQueue) != nil {
 		t.Error("Abandon did not remove the queue that was relocated away")
 	}
 }

@@ -91,7 +91,8 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 				c.level = q.lower[rank-1]
 			}
 			b.noteRevisited(c.chunks)
-			if chunks = chunks[n:]; c.next() {
+			chunks = chunks[n:]
+			if c.next() {
 				heap.Push(&b.cursors, c)
 			}
 		}

@@ -253,7 +253,8 @@ func BenchmarkRestoreDelayed1M(b *testing.B) {
 			m, ops := NewMachine(), AppendCreate(nil, 1, Settings{})
 			for i := range int64(1_000_000) {
 				ops = AppendDelay(ops, Delay{For: time.Duration(1+i*i%600_011) * unit})
-				if ops = append(AppendEnqueue(ops, []entry.QueueID{1}, 130), make([]byte, 130)...); i%500 == 499 {
+				ops = append(AppendEnqueue(ops, []entry.QueueID{1}, 130), make([]byte, 130)...)
+				if i%500 == 499 {
 					must(m.Apply(m.applied+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), new(Effects)))
 					ops = ops[:0]
 				}

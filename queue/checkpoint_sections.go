@@ -66,7 +66,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			in.fail("order of sections")
 			return
 		}
-		switch previous = tag; tag {
+		previous = tag
+		switch tag {
 		case endOfSections:
 			m.restoreTrimDue(q)
 			return

@@ -108,7 +108,8 @@ func TestDeadLettersAreDeduplicatedAfterRelocation(t *testing.T) {
 	next.apply(1, adopt)
 	next.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 1}, 0, 1)...))
 	next.expectLiving(t, 1, "[2]")
-	if next.apply(1, AppendDelete(nil, 1, false)); next.m.streamRuns[deadLetters] != 0 {
+	next.apply(1, AppendDelete(nil, 1, false))
+	if next.m.streamRuns[deadLetters] != 0 {
 		t.Errorf("streamRuns = %d after the queue was deleted, want 0", next.m.streamRuns[deadLetters])
 	}
 }
@@ -120,7 +121,8 @@ func TestSettledDeathsCloseTheGapsOfAStream(t *testing.T) {
 	}
 	s.apply(1, letter(Death{7, 90000, 1}, 89999, 1))
 	s.apply(1, letter(Death{7, 4, 1}, 0, 1)) // A late retry from a former leader.
-	if s.expectLiving(t, 1, "[2 4 6 90000]"); s.m.streamRuns[deadLetters] != 1 {
+	s.expectLiving(t, 1, "[2 4 6 90000]")
+	if s.m.streamRuns[deadLetters] != 1 {
 		t.Errorf("the stream has %d runs, want 1", s.m.streamRuns[deadLetters])
 	}
 }
@@ -139,7 +141,8 @@ func TestADeadLetterOfAForgottenStreamIsRedelivered(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := sideWith(Settings{}, Settings{LimitsLength: true, Overflow: RejectPublish})
 			s.apply(1, AppendSettle(letter(Death{7, 1, 1}, 0, 1), 1, one(1)))
-			if forget(s); s.m.streamRuns[deadLetters] != 0 {
+			forget(s)
+			if s.m.streamRuns[deadLetters] != 0 {
 				t.Errorf("%d runs are remembered, want 0", s.m.streamRuns[deadLetters])
 			}
 			s.changeLeader()

@@ -66,7 +66,8 @@ func (m *Machine) die(q *queueState, op *Op) {
 // removeDeaths forgets the deaths of the messages in an inclusive range of ids. REQUIRES: q.deaths
 // is not nil.
 func (q *queueState) removeDeaths(first, last uint64) {
-	if q.deaths.deleteRange(first, last, func(uint64, loggedDeath) {}); q.deaths.live == 0 {
+	q.deaths.deleteRange(first, last, func(uint64, loggedDeath) {})
+	if q.deaths.live == 0 {
 		q.deaths = nil
 	}
 }

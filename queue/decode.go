@@ -241,7 +241,8 @@ func readSequence(r *varint.Reader) uint64 {
 
 // readEnqueue reads an enqueue, and the ops Deduplicated, Delayed, Dated and Prioritized that may precede it.
 func (o *Op) readEnqueue(r *varint.Reader) {
-	if o.exchanges = nil; o.Kind == Deduplicated {
+	o.exchanges = nil
+	if o.Kind == Deduplicated {
 		o.readDeduplicated(r)
 	}
 	o.Delay.For, o.delayOffset = 0, r.Offset()

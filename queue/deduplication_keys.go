@@ -178,7 +178,8 @@ func (k *knownKeys) dropOldest(w *keyWindow) {
 	number, oldest, _ := w.keys.next(0)
 	w.keys.delete(number)
 	deleteAndShrink(&w.numbers, oldest.hash, &w.peak)
-	if k.windowed--; w.keys.live == 0 {
+	k.windowed--
+	if w.keys.live == 0 {
 		k.unlist(w)
 	}
 }

@@ -163,7 +163,8 @@ func TestTheKeysOfAQueueAreBounded(t *testing.T) {
 
 func TestKeysAgeInABackup(t *testing.T) {
 	s := SeenKeys{Keys: []SeenKey{{KeyHash{1}, 0}, {KeyHash{2}, time.Second}, {KeyHash{3}, 3 * time.Second}}}
-	if s.Age(time.Second); !slices.Equal(s.Keys, []SeenKey{{KeyHash{1}, 0}, {KeyHash{3}, 2 * time.Second}}) {
+	s.Age(time.Second)
+	if !slices.Equal(s.Keys, []SeenKey{{KeyHash{1}, 0}, {KeyHash{3}, 2 * time.Second}}) {
 		t.Errorf("the keys are %v, want the first forever and the third for 2s", s.Keys)
 	}
 	if _, err := ParseSeenKeys(s.Append(nil)[:20]); err == nil {
@@ -230,7 +231,8 @@ func (k *keyModel) publish() {
 	if duplicate {
 		return
 	}
-	if k.queued[after.Last] = 0; own.whileQueued() {
+	k.queued[after.Last] = 0
+	if own.whileQueued() {
 		k.queued[after.Last] = key
 	} else if own.Size > 0 {
 		k.remember("", own.Size, key, ttl)
@@ -274,7 +276,8 @@ func (k *keyModel) transfer() {
 	clear(k.queued)
 	for exchange, w := range k.windows {
 		w = slices.DeleteFunc(w, func(m modelKey) bool { return m.until <= k.now })
-		if size := int(k.settings.Deduplication.Size); exchange == "" {
+		size := int(k.settings.Deduplication.Size)
+		if exchange == "" {
 			w = w[max(len(w)-size, 0):]
 		}
 		k.windows[exchange] = w

@@ -41,7 +41,8 @@ func (c *backlogCursor) nextDelayed() bool {
 		at := d.chunks[0]
 		for c.slot = max(c.slot, at.first); c.slot < len(at.keys); {
 			r := at.vals[c.slot]
-			if c.slot++; r != (delayedRecord{}) {
+			c.slot++
+			if r != (delayedRecord{}) {
 				c.id, c.record, d.due = at.key(c.slot-1), r.record, r.due()
 				return true
 			}

@@ -62,7 +62,8 @@ func TestABurstGetsSmallerPortionsWhileOtherQueuesAreInUse(t *testing.T) {
 		if step.ops != nil {
 			s.apply(due+step.late, step.ops)
 		}
-		if s.makeDue(due + step.late); s.d.Ready(1)-before != step.want {
+		s.makeDue(due + step.late)
+		if s.d.Ready(1)-before != step.want {
 			t.Errorf("%s: %d messages became ready, want %d", step.name, s.d.Ready(1)-before, step.want)
 		}
 	}
@@ -115,7 +116,8 @@ func TestLengthLimitsAndDelayedMessages(t *testing.T) {
 		s, removed := newSide(), uint64(0)
 		count := func(_ entry.QueueID, _ Cause, ranges []entry.Range) { removed += entry.Count(ranges) }
 		s.apply(time.Second, append(AppendCreate(nil, 1, Settings{LimitsLength: true, MaxLength: 2, Overflow: overflow}), delayedOps(3, time.Second, 1)...))
-		if s.d.Removable(count); removed != want.removed {
+		s.d.Removable(count)
+		if removed != want.removed {
 			t.Errorf("overflow %d: %d messages were removed at once, want %d", overflow, removed, want.removed)
 		}
 		s.expectCounts(t, 1, 0, want.delayed)

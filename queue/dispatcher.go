@@ -103,7 +103,8 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 	c := &consumer{Consumer: spec, queue: dq, channel: d.channel(spec.Channel)}
 	d.addConsumer(c)
 	d.consumers[spec.ID] = c
-	if dq.attached++; spec.Priority == BridgePriority {
+	dq.attached++
+	if spec.Priority == BridgePriority {
 		dq.bridges++
 	}
 	dq.exclusive = spec.Exclusive

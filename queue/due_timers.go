@@ -77,7 +77,8 @@ func (d *Dispatcher) scheduleDue(id entry.QueueID) {
 	if q := d.machine.find(id); q != nil && q.mayBecomeDue() {
 		at = q.nextDue()
 	}
-	if d.dueTimers.set(id, at); at == never {
+	d.dueTimers.set(id, at)
+	if at == never {
 		delete(d.duePace.late, id)
 	}
 }

@@ -73,7 +73,8 @@ func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) 
 
 // awaitReserve records that a message waits for a higher mark.
 func (d *Dispatcher) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
-	if dq.awaitsReserve = true; l.grownAt != l.reserved {
+	dq.awaitsReserve = true
+	if l.grownAt != l.reserved {
 		l.grownAt, l.margin = l.reserved, min(2*l.margin, maxMargin)
 	}
 	if id > l.reserved {

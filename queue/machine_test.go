@@ -187,7 +187,8 @@ func TestAMachineKeepsNoPayload(t *testing.T) {
 	payload := AppendSubmission(AppendBatch(nil, 1), 4, 9, AppendEnqueue(nil, []entry.QueueID{1}, 0))
 	kept := weak.Make(&payload[0])
 	must(m.Apply(m.Applied()+1, payload, new(Effects)))
-	if runtime.GC(); kept.Value() != nil {
+	runtime.GC()
+	if kept.Value() != nil {
 		t.Error("the payload of an applied entry is still in memory, want it freed")
 	}
 	runtime.KeepAlive(m)

@@ -64,7 +64,8 @@ func (m *Machine) KnownKeys(id entry.QueueID) uint64 {
 // has lost three quarters of its keys. It keeps the map's highest length in *peak. Amortized O(1).
 func deleteAndShrink[K comparable, V any](m *map[K]V, key K, peak *int) {
 	*peak = max(*peak, len(*m))
-	if delete(*m, key); *peak > 128 && len(*m) < *peak/4 {
+	delete(*m, key)
+	if *peak > 128 && len(*m) < *peak/4 {
 		smaller := make(map[K]V, len(*m))
 		maps.Copy(smaller, *m)
 		*m, *peak = smaller, len(smaller)

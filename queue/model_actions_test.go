@@ -86,7 +86,8 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 	case Delete:
 		o.ifEmpty = die(t, 2) == 1
 	case DeleteEmpty:
-		if o.ranges = ranges(); w.queues[o.queue] != nil && die(t, 2) == 1 {
+		o.ranges = ranges()
+		if w.queues[o.queue] != nil && die(t, 2) == 1 {
 			for _, m := range w.queues[o.queue].messages[die(t, 2)*len(w.queues[o.queue].messages)/2:] {
 				o.ranges = append(o.ranges, entry.Range{First: m.ID, Last: m.ID})
 			}

@@ -120,7 +120,8 @@ func (w *delayWorld) publish() {
 	b.NextSubmission()
 	for _, m := range added {
 		b.NextOp(&op)
-		if m.ref = (entry.Ref{Index: w.m.applied, Offset: op.Offset, Size: op.Size}); m.due > 0 {
+		m.ref = (entry.Ref{Index: w.m.applied, Offset: op.Offset, Size: op.Size})
+		if m.due > 0 {
 			w.delayed = append(w.delayed, m)
 		} else {
 			w.makeReady(m)
@@ -133,7 +134,8 @@ func (w *delayWorld) makeReady(m *delayedInModel) {
 	if w.settings.Expires {
 		lifetime = min(cmp.Or(lifetime, MaxDelay), w.settings.MessageTTL)
 	}
-	if m.since = w.now; lifetime > 0 {
+	m.since = w.now
+	if lifetime > 0 {
 		m.expiry = w.now + lifetime
 	}
 	w.ready = append(w.ready, m)

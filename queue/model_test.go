@@ -140,7 +140,8 @@ func (q *modelQueue) setExpiry(id entry.MessageID, o modelOp, now int64) bool {
 	if len(lifetimes) == 0 {
 		return false
 	}
-	if q.expiry[id] = now + int64(slices.Min(lifetimes)); slices.Min(lifetimes) == 0 {
+	q.expiry[id] = now + int64(slices.Min(lifetimes))
+	if slices.Min(lifetimes) == 0 {
 		q.expiry[id] = immediately
 	}
 	return true

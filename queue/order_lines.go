@@ -120,7 +120,8 @@ func (o *keyOrder) relist(l *line) {
 	first, state, waits := l.waiting.next(0)
 	switch {
 	case state == lineReady:
-		if l.first, l.listedIn = first, &o.free; l.holder != nil {
+		l.first, l.listedIn = first, &o.free
+		if l.holder != nil {
 			l.listedIn = &l.holder.lines
 		}
 		heap.Push(l.listedIn, l)

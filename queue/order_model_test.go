@@ -129,7 +129,8 @@ func (w *orderModel) receive(d Delivery) {
 		w.t.Fatalf("BROKEN PROMISE: channel %d gets message %s with the key %v, want message %s", d.Channel, named(d.Message), w.keys[d.Ref], named(want))
 	}
 	w.delivered++
-	if w.out[d.Message] = (&orderDelivery{to: d.Channel}); d.NoAck {
+	w.out[d.Message] = (&orderDelivery{to: d.Channel})
+	if d.NoAck {
 		w.propose(AppendSettle(nil, 1, one(d.Message)), one(d.Message), false)
 	}
 }
@@ -187,7 +188,8 @@ func (w *orderModel) publish() {
 	end := len(AppendSubmission(AppendBatch(nil, 0), 0, 0, ops))
 	w.apply(w.now, ops)
 	ref := entry.Ref{Index: w.m.applied, Offset: uint32(end - len(content)), Size: uint32(len(content))}
-	if w.keys[ref] = key; w.m.find(1).lower != nil {
+	w.keys[ref] = key
+	if w.m.find(1).lower != nil {
 		w.priorities[ref] = priority
 	} else {
 		w.priorities[ref] = DefaultPriority
@@ -200,7 +202,8 @@ func (w *orderModel) replaceLeader() {
 	var before, after bytes.Buffer
 	must(w.m.Checkpoint(&before))
 	w.changeLeader()
-	if must(w.m.Checkpoint(&after)); !bytes.Equal(before.Bytes(), after.Bytes()) {
+	must(w.m.Checkpoint(&after))
+	if !bytes.Equal(before.Bytes(), after.Bytes()) {
 		w.t.Fatal("the restored machine has another checkpoint, want the same")
 	}
 	for _, ch := range slices.Sorted(maps.Keys(w.consumers)) {
@@ -298,7 +301,8 @@ func TestOrderByKeyMatchesItsModel(t *testing.T) {
 				w.now += time.Millisecond
 				w.act()
 			}
-			if w.finish(); w.delivered == 0 {
+			w.finish()
+			if w.delivered == 0 {
 				t.Error("nothing was delivered, want a run that tests something")
 			}
 		})

@@ -44,7 +44,8 @@ func (d *Dispatcher) countPending(dq *dispatchQueue) {
 		bytes += int64(dq.owners.live) * pauseBytes // Unacked messages count, because one nack can pause them all.
 	}
 	use.bytes += bytes - dq.pendingBytes
-	if dq.pendingBytes = bytes; len(use.waiting) == 0 || use.bytes >= use.limit {
+	dq.pendingBytes = bytes
+	if len(use.waiting) == 0 || use.bytes >= use.limit {
 		return
 	}
 	for _, waiting := range use.waiting {

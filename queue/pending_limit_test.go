@@ -15,7 +15,8 @@ func (s *side) endAll(requeue bool) (ids []entry.MessageID) {
 	for given := s.dispatch(); len(given) > 0; given = s.dispatch() {
 		var ops []byte
 		for _, d := range given {
-			if ids = append(ids, d.Message); requeue {
+			ids = append(ids, d.Message)
+			if requeue {
 				s.d.Requeue(d.Channel, d.Queue, one(d.Message))
 				ops = AppendRequeue(ops, d.Queue, one(d.Message))
 			} else {

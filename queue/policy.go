@@ -55,7 +55,8 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 		q.bodySizes = nil
 	}
 	q.configureKeys(next.Deduplication)
-	if q.settings = next; q.stream != nil {
+	q.settings = next
+	if q.stream != nil {
 		m.trim(q, fx)
 	}
 	fx.Configured = append(fx.Configured, q.id)

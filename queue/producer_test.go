@@ -112,7 +112,8 @@ func TestSequencesAreTrackedPerUser(t *testing.T) {
 	p.apply(1, publishAs("other", "p", 1, 2, 1<<40))
 	p.apply(1, publishAs("shop", "p", 1, 2, 3, 2))
 	p.expect(6, 0, 1)
-	if p.m = restored(t, p.m); len(p.fx.TooOld) > 0 {
+	p.m = restored(t, p.m)
+	if len(p.fx.TooOld) > 0 {
 		t.Errorf("refused as too old: %v, want none", p.fx.TooOld)
 	}
 	p.apply(1, publishAs("shop", "p", 3, 4))

@@ -74,7 +74,8 @@ func (p *priorityModel) get(requeue bool) {
 	if ok != (len(p.ready) > 0) || ok && int(d.Ref.Size) != p.ready[0].number {
 		p.t.Fatalf("BROKEN PROMISE: got message %d (found: %v), want the first of %v", d.Ref.Size, ok, p.ready)
 	}
-	switch one := []entry.Range{{First: d.Message, Last: d.Message}}; {
+	one := []entry.Range{{First: d.Message, Last: d.Message}}
+	switch {
 	case !ok:
 	case requeue:
 		p.d.Requeue(1, quorumID, one)

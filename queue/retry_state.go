@@ -207,7 +207,8 @@ func (m *Machine) restoreRetryState(q *queueState, id uint64, s RetryState, fx *
 func (q *queueState) removeRetries(first, last uint64, fx *Effects) {
 	r, paused := q.retries, q.retries.ends.live
 	r.acquired.deleteRange(first, last, func(uint64, uint32) {})
-	if r.ends.deleteRange(first, last, func(uint64, int64) {}); r.ends.live < paused {
+	r.ends.deleteRange(first, last, func(uint64, int64) {})
+	if r.ends.live < paused {
 		r.dropOutdated()
 		fx.DueChanged = append(fx.DueChanged, q.id)
 	}
@@ -245,7 +246,8 @@ func (m *Machine) restoreRetries(in *blockReader, q *queueState) {
 	r := m.retriesOf(q)
 	readTable(in, &r.acquired, q.has, func() uint32 { return uint32(in.atMost(math.MaxUint16)) })
 	readTable(in, &r.ends, func(id uint64) bool { return q.acquired(id) > 0 }, in.time)
-	if r.rebuildOrder(); r.acquired.live == 0 {
+	r.rebuildOrder()
+	if r.acquired.live == 0 {
 		in.fail("retries")
 	}
 }

@@ -65,7 +65,8 @@ func TestRetriesAgreeWithModel(t *testing.T) {
 		m.apply(AppendReserve(AppendCreate(nil, retryQueue, m.settings), retryQueue, 1000))
 		for step := range 400 {
 			m.step()
-			if m.check(); t.Failed() {
+			m.check()
+			if t.Failed() {
 				t.Fatalf("seed %d, step %d, settings %+v", seed, step, m.settings)
 			}
 		}

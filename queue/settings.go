@@ -161,7 +161,8 @@ func parseSettings(b []byte) (s Settings, err error) {
 		case tagRetry:
 			s.Retry = readRetry(&r)
 		case tagQuorumPriority:
-			if s.QuorumPriorities = number(1) == 1; s.MaxPriority != 0 && s.MaxPriority != highestQuorumPriority {
+			s.QuorumPriorities = number(1) == 1
+			if s.MaxPriority != 0 && s.MaxPriority != highestQuorumPriority {
 				r.Fail("priorities")
 			}
 		case tagDeduplication:

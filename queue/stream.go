@@ -220,7 +220,8 @@ func (m *Machine) trim(q *queueState, fx *Effects) {
 	for ; len(s.Segments) > 0; s.Segments = s.Segments[1:] {
 		oldest, why := s.Segments[0], figures.Expired
 		if due := limits.expiryOf(oldest); m.now < due {
-			if why = figures.OverLengthLimit; s.bytes-s.Segments[len(s.Segments)-1].Bytes <= limits.MaxBytes {
+			why = figures.OverLengthLimit
+			if s.bytes-s.Segments[len(s.Segments)-1].Bytes <= limits.MaxBytes {
 				m.trimDue = min(m.trimDue, due)
 				return
 			}

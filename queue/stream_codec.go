@@ -26,7 +26,8 @@ func AppendToStream(dst []byte, q entry.QueueID, producer string, entries []chun
 func appendPublished(dst []byte, entries []chunks.Published) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(entries)))
 	for _, p := range entries {
-		if dst = binary.AppendUvarint(dst, p.ID); p.Value == nil {
+		dst = binary.AppendUvarint(dst, p.ID)
+		if p.Value == nil {
 			dst = append(dst, 0)
 		} else {
 			dst = append(binary.AppendUvarint(dst, uint64(len(p.Value))+1), p.Value...)

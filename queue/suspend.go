@@ -49,7 +49,8 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	if c == nil {
 		return false
 	}
-	if c.unwritten = n; !c.canReceive() {
+	c.unwritten = n
+	if !c.canReceive() {
 		d.noteUnackedChange(c.queue)
 		c.leaveList()
 	}

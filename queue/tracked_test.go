@@ -27,7 +27,8 @@ func TestEachQueueTakesATrackedPublishOnceAfterARelocation(t *testing.T) {
 	if info, _ := next.m.Queue(1); info.GetsDeadLetters {
 		t.Error("the queue counts as a target of dead letters, want it not to")
 	}
-	if next.apply(1, AppendDelete(nil, 1, false)); next.m.streamRuns != [origins]int{publishers: 1} {
+	next.apply(1, AppendDelete(nil, 1, false))
+	if next.m.streamRuns != [origins]int{publishers: 1} {
 		t.Errorf("streamRuns = %d, want only the one run of queue 2", next.m.streamRuns)
 	}
 }
@@ -49,7 +50,8 @@ func TestTrackedPublishesHaveABoundOfTheirOwn(t *testing.T) {
 	for n := range uint64(maxStreamRuns) {
 		ops = append(ops, tracked("first", 2*n+3, 0, 2)...)
 	}
-	if s.apply(2, ops); s.m.streamRuns != [origins]int{deadLetters: 1} {
+	s.apply(2, ops)
+	if s.m.streamRuns != [origins]int{deadLetters: 1} {
 		t.Errorf("streamRuns = %d, want only the run of the dead letter", s.m.streamRuns)
 	}
 	s.apply(2, tracked("first", 2*maxStreamRuns+1, 0, 1)) // The group still knows the producer.
@@ -59,10 +61,12 @@ func TestTrackedPublishesHaveABoundOfTheirOwn(t *testing.T) {
 func TestSettledPublishesCloseTheGapsOfAStreamUntilItIsForgotten(t *testing.T) {
 	s := sideWith(Settings{})
 	s.apply(1, append(tracked("p", 2, 0, 1), tracked("p", 9, 8, 1)...))
-	if s.changeLeader(); s.m.streamRuns[publishers] != 1 {
+	s.changeLeader()
+	if s.m.streamRuns[publishers] != 1 {
 		t.Errorf("the stream has %d runs, want 1", s.m.streamRuns[publishers])
 	}
-	if s.apply(streamMemory+streamSweep, nil); s.m.streamRuns[publishers] != 0 {
+	s.apply(streamMemory+streamSweep, nil)
+	if s.m.streamRuns[publishers] != 0 {
 		t.Errorf("%d runs are remembered after a day, want 0", s.m.streamRuns[publishers])
 	}
 }

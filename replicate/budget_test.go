@@ -58,7 +58,8 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 	if n := len(*first.slots.Load()); n != leastSlots {
 		t.Errorf("the empty ring has %d slots, want leastSlots", n)
 	}
-	if fill(first, 1); grown != 2 {
+	fill(first, 1)
+	if grown != 2 {
 		t.Error("the ring did not call its growth callback when it filled again")
 	}
 }

@@ -145,7 +145,8 @@ func TestAnUnreadableEntryFailsTheGroup(t *testing.T) {
 	if err := m.advance(); !errors.Is(err, ErrFailed) || !errors.Is(err, m.log.failure) {
 		t.Errorf("advance returned %v, want ErrFailed with the log's error", err)
 	}
-	if m.node.Tick(); !errors.Is(m.node.Err(), m.log.failure) {
+	m.node.Tick()
+	if !errors.Is(m.node.Err(), m.log.failure) {
 		t.Errorf("Err() = %v, want the log's error", m.node.Err())
 	}
 }
@@ -236,7 +237,8 @@ func TestStepRefusesInvalidMessages(t *testing.T) {
 	if err := m.node.Step(good()); err != nil {
 		t.Error(err)
 	}
-	if flush(t, m); m.node.Status().Last != (entry.Position{Term: 2, Index: 3}) {
+	flush(t, m)
+	if m.node.Status().Last != (entry.Position{Term: 2, Index: 3}) {
 		t.Errorf("the status is %+v, want the last entry at term 2, index 3", m.node.Status())
 	}
 }

@@ -97,7 +97,8 @@ func (c *conn10) next() error {
 			c.unread = c.unread[len(amqp10.ProtocolHeader):]
 		}
 		size, err := c.frame.Cut(c.unread, maxFrame10)
-		if c.unread = c.unread[size:]; err != nil || size > 0 && c.frame.Descriptor != 0 {
+		c.unread = c.unread[size:]
+		if err != nil || size > 0 && c.frame.Descriptor != 0 {
 			return err
 		}
 		if size > 0 {
@@ -201,7 +202,8 @@ func (p *publisher10) Publish(persistent bool, body []byte) error {
 		p.out = amqp10.EndFrame(append(append(p.out, head...), body[:n]...), start)
 		body, p.transfers = body[n:], p.transfers+1
 	}
-	if p.messages++; len(p.out) >= leanBuffer {
+	p.messages++
+	if len(p.out) >= leanBuffer {
 		return p.flush()
 	}
 	return nil
@@ -212,7 +214,8 @@ func (p *publisher10) onFrame(f *amqp10.Fields) error {
 	case amqp10.Flow:
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.sessionLimit = f[0].Or(0) + f[1].Or(0); f[4].Kind != amqp10.Null {
+		p.sessionLimit = f[0].Or(0) + f[1].Or(0)
+		if f[4].Kind != amqp10.Null {
 			p.messageLimit = f[5].Or(0) + f[6].Or(0)
 		}
 		p.flowed.Signal()
@@ -311,8 +314,10 @@ func (c *consumer10) onFrame(f *amqp10.Fields) error {
 
 // take handles a transfer's payload.
 func (c *consumer10) take(payload []byte, more bool) error {
-	if c.nextIncoming++; more || len(c.parts) > 0 {
-		if c.parts = append(c.parts, payload...); more {
+	c.nextIncoming++
+	if more || len(c.parts) > 0 {
+		c.parts = append(c.parts, payload...)
+		if more {
 			return nil
 		}
 		payload, c.parts = c.parts, c.parts[:0]

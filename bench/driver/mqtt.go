@@ -58,7 +58,8 @@ func (m MQTT) OpenPublisher(address string, to Route, confirmed func(tag uint64,
 	}
 	return c, c.listen(mqtt.KindPubAck, func(p mqtt.Packet) error {
 		id, reason, err := p.Ack(mqtt.V5)
-		if sent := c.sent.Load(); err == nil { // The last publish with this id has the tag.
+		sent := c.sent.Load()
+		if err == nil { // The last publish with this id has the tag.
 			confirmed(sent-(sent+mqttIDs-uint64(id))%mqttIDs, false, reason < mqtt.Unspecified)
 		}
 		return err
@@ -82,7 +83,8 @@ func (m MQTT) OpenConsumer(address string, from Route, prefetch int, deliver fun
 		if err != nil {
 			return err
 		}
-		if tag++; message.QoS > 0 {
+		tag++
+		if message.QoS > 0 {
 			c.ids = append(c.ids, message.ID)
 		}
 		deliver(Delivery{Tag: tag, Redelivered: message.Dup, Body: message.Payload})
@@ -128,7 +130,8 @@ func (c *mqttClient) ask(want mqtt.Kind, isGood func(body []byte) bool) error {
 func (c *mqttClient) read(want mqtt.Kind) (mqtt.Packet, error) {
 	for {
 		p, size, err := mqtt.Cut(c.unread, mqtt.MaxSize)
-		switch c.unread = c.unread[size:]; {
+		c.unread = c.unread[size:]
+		switch {
 		case err != nil || p.Kind == want:
 			return p, err
 		case p.Kind == mqtt.KindPingResp: // A busy broker answers the ping that it may not have read yet.
@@ -142,7 +145,8 @@ func (c *mqttClient) read(want mqtt.Kind) (mqtt.Packet, error) {
 			return p, fmt.Errorf("driver: MQTT: %w", err)
 		}
 		// The buffer starts small, because there may be thousands of idle clients.
-		if c.unread = c.in[:kept+n]; kept+n == len(c.in) && (len(c.in) < leanBuffer || kept > n) {
+		c.unread = c.in[:kept+n]
+		if kept+n == len(c.in) && (len(c.in) < leanBuffer || kept > n) {
 			c.in = slices.Concat(c.in, c.in)
 		}
 	}

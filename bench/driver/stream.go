@@ -233,7 +233,8 @@ func (c *streamConsumer) readChunk() error {
 	}
 	for offset, rest := chunks.Chunk(raw).First(), []byte(raw[chunks.HeaderSize:]); len(rest) > 0; offset++ {
 		entry, after, ok := chunks.CutEntry(rest)
-		if rest = after; !ok {
+		rest = after
+		if !ok {
 			return chunks.ErrShort
 		}
 		if offset >= c.first {

@@ -62,7 +62,8 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 			return nil, fmt.Errorf("backbone: %w", err)
 		}
 		if end, ends := ctx.Deadline(); ctx.Err() == nil && (!ends || time.Now().Before(end)) {
-			if why = err; time.Since(warned) > warnInterval {
+			why = err
+			if time.Since(warned) > warnInterval {
 				c.Logger.Warn("the cluster does not answer yet: retrying", "err", err)
 				warned = time.Now()
 			}

@@ -60,7 +60,8 @@ func newPath(now time.Time) *peerPath {
 func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	w.alive = now
 	if via != noDetour {
-		if w.by[via] = now; w.others.IsZero() {
+		w.by[via] = now
+		if w.others.IsZero() {
 			w.others = now
 		}
 		return
@@ -147,7 +148,8 @@ func (m *membership) choosePaths(now time.Time, late time.Duration) {
 	allowed := m.b.config.Detours()
 	for _, n := range m.b.roster().others {
 		w := m.path(n)
-		if w.pause(now, late); !allowed {
+		w.pause(now, late)
+		if !allowed {
 			w.mutual = now
 		}
 		m.choosePath(n, now)

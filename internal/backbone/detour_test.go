@@ -199,7 +199,8 @@ func TestAPeerBehindACutStaysDownUntilTheDetourIsInUse(t *testing.T) {
 		t.Errorf("b2 went down %d times, came up %d times and has the relay %q; want 1, 2 and b3", downs, ups, relay)
 	}
 	m.remove("b3")
-	if m.handle(hello, cut.Add(time.Second)); b.detours.has(1) {
+	m.handle(hello, cut.Add(time.Second))
+	if b.detours.has(1) {
 		t.Error("a removed broker is the relay again, want no detour")
 	}
 }

@@ -155,7 +155,8 @@ func (m *membership) handle(e event, now time.Time) {
 		if e.via != noDetour && !r.has(e.via) {
 			return // A removed broker may still forward hellos, but it must not become the relay.
 		}
-		if m.path(e.peer).hello(now, e.via, e.direct); e.via != noDetour {
+		m.path(e.peer).hello(now, e.via, e.direct)
+		if e.via != noDetour {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
 			if !p.up && !m.b.detours.has(e.peer) {
 				return // The links would open over the cut route, and that would take the peer down again.
@@ -231,7 +232,8 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		m.beatAll()
 		m.leaveAll()
 	}
-	if interval = idleTick; len(others) == 0 {
+	interval = idleTick
+	if len(others) == 0 {
 		interval = aloneTick
 	}
 	for _, c := range m.b.conns {
@@ -256,7 +258,8 @@ func (m *membership) checkLinks(n uint8, now time.Time) {
 	var class Class
 	for _, c := range m.b.conns {
 		if d, is := c.out.closedFor(n, now); is {
-			if closed++; d >= longest {
+			closed++
+			if d >= longest {
 				class, longest = c.class, d
 			}
 		}

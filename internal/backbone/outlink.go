@@ -161,7 +161,8 @@ func (o *outgoing) commit(taken []uint8, total int, frames []*frame) {
 		}
 		f.refs.Store(int32(refs))
 		for _, n := range taken {
-			if l := &o.mu.links[n]; now&(1<<n) != 0 {
+			l := &o.mu.links[n]
+			if now&(1<<n) != 0 {
 				o.countWritten(l, f)
 			} else {
 				l.queue.push(f)

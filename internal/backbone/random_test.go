@@ -104,7 +104,8 @@ func (x *chaos) send() {
 
 func (x *chaos) fault() {
 	a, b := x.pick("b1", "b2", "b3"), x.pick("b1", "b2", "b3")
-	switch mode := []proxy.Mode{proxy.Broken, proxy.Broken, proxy.Drops, proxy.Silent}[x.random.IntN(4)]; {
+	mode := []proxy.Mode{proxy.Broken, proxy.Broken, proxy.Drops, proxy.Silent}[x.random.IntN(4)]
+	switch {
 	case x.random.IntN(2) == 0:
 		x.heal()
 	case x.random.IntN(4) > 0 && a != b:

@@ -162,7 +162,8 @@ func (m *membership) remove(name string) {
 	m.peers[n], m.paths[n] = peer{}, nil
 	for _, other := range b.roster().others {
 		w := m.path(other)
-		if w.by[n] = (time.Time{}); w.via == n {
+		w.by[n] = (time.Time{})
+		if w.via == n {
 			w.via = noDetour
 			m.choosePath(other, time.Now())
 		}

@@ -25,7 +25,8 @@ func TestTestsNamedInDocsExist(t *testing.T) {
 	found := 0
 	for _, p := range markdownPages(t) {
 		for _, match := range named.FindAllStringSubmatch(p.text, -1) {
-			if found++; !tests[match[1]] {
+			found++
+			if !tests[match[1]] {
 				t.Errorf("%s names %s, but that test does not exist", p.path, match[1])
 			}
 		}

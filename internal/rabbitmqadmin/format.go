@@ -209,7 +209,8 @@ func (x *execution) printRows(columns []string, rows []row) error {
 	}
 	x.out.WriteString(l.head)
 	for _, r := range rows {
-		if x.out.WriteString(l.line(r)); x.out.Len() > maxOutput {
+		x.out.WriteString(l.line(r))
+		if x.out.Len() > maxOutput {
 			return errTooLarge
 		}
 	}

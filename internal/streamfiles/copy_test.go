@@ -53,7 +53,8 @@ func (b *broker) open(checkpoint Streams) {
 	if b.Copy != nil {
 		b.Close()
 	}
-	if b.list = (chunks.Stream{}); checkpoint == nil {
+	b.list = (chunks.Stream{})
+	if checkpoint == nil {
 		checkpoint = Streams{}
 	} else {
 		b.list = chunks.Stream{Segments: slices.Clone(checkpoint[stream].Segments), Next: checkpoint[stream].Next}
@@ -75,7 +76,8 @@ func (b *broker) setPeer(peer *broker) {
 func (b *broker) fetch(_ context.Context, _ entry.GroupID, q chunks.Query, _ uint64) (chunks.Run, error) {
 	b.fetching.Lock()
 	defer b.fetching.Unlock()
-	if b.fetched = append(b.fetched, q.Offset); b.peer == nil {
+	b.fetched = append(b.fetched, q.Offset)
+	if b.peer == nil {
 		return chunks.Run{}, errors.New("no peer")
 	}
 	run, err := b.peer.Read(q, nil)
@@ -231,7 +233,8 @@ func TestAwaitEndsWithAChunkOrWithTheCopy(t *testing.T) {
 			go func() { results <- b.Await(t.Context(), stream, offset) }()
 		}
 		b.add(1)
-		if synctest.Wait(); len(results) > 0 {
+		synctest.Wait()
+		if len(results) > 0 {
 			t.Fatal("Await has returned, want it to wait for offset 2")
 		}
 		b.add(1)

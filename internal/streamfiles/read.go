@@ -79,7 +79,8 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		if err == nil {
 			run, err = c.readAt(key, g, at, q, buffer)
 		}
-		if run.End = end; err == nil {
+		run.End = end
+		if err == nil {
 			return run, nil
 		}
 		if _, still := c.listed(key); still && c.context.Err() == nil { // Otherwise the file was removed meanwhile.
@@ -112,7 +113,8 @@ func (c *Copy) find(q chunks.Query) (g chunks.Segment, end uint64, found bool) {
 
 // locate returns the place of a query's first chunk. It may read log2(chunks) records of the index.
 func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chunks.Place, err error) {
-	switch at.Segment = g.First; {
+	at.Segment = g.First
+	switch {
 	case q.Offset <= g.First && q.Time <= g.Oldest:
 		return at, nil
 	case q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes && q.Time == 0:
@@ -189,7 +191,8 @@ func readChunks(path string, position, more uint64, maxBytes int, buffer []byte)
 		size = int(min(uint64(size), more))
 		data = slices.Grow(data, size-len(data))
 		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
-		if data = data[:len(data)+n]; errors.Is(err, io.EOF) {
+		data = data[:len(data)+n]
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		return err

@@ -40,7 +40,8 @@ func (c *Copy) suspect(key segmentKey) {
 }
 
 func (c *Copy) suspectLocked(key segmentKey) {
-	if c.mu.suspects[key] = 0; c.mu.timer == nil {
+	c.mu.suspects[key] = 0
+	if c.mu.timer == nil {
 		c.mu.timer = time.AfterFunc(repairDelay, c.repairSuspects)
 	}
 }
@@ -49,7 +50,8 @@ func (c *Copy) repairSuspects() {
 	var due []segmentKey
 	c.mu.Lock()
 	for key, rounds := range c.mu.suspects {
-		if c.mu.suspects[key]++; bits.OnesCount(rounds) <= 1 {
+		c.mu.suspects[key]++
+		if bits.OnesCount(rounds) <= 1 {
 			due = append(due, key)
 		}
 	}
@@ -69,7 +71,8 @@ func (c *Copy) repairSuspects() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.timer = nil; len(c.mu.suspects) > 0 {
+	c.mu.timer = nil
+	if len(c.mu.suspects) > 0 {
 		c.mu.timer = time.AfterFunc(repairRetry, c.repairSuspects)
 	}
 }

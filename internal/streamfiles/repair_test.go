@@ -101,7 +101,8 @@ func TestAHopelessRepairIsTriedEverMoreRarely(t *testing.T) {
 		b := newBroker(t, 1)
 		b.flip(b.file(0, segmentSuffix), 9)
 		b.RepairSoon(b.damageAt(0))
-		if pass(time.Hour); len(b.fetched) > 10 {
+		pass(time.Hour)
+		if len(b.fetched) > 10 {
 			t.Errorf("got %d attempts in an hour, want at most 10", len(b.fetched))
 		}
 		b.setPeer(newBroker(t, 1))

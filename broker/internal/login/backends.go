@@ -80,7 +80,8 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 	b := &Backends{config: config, remotes: map[string]*remote{}}
 	secure := func(t loginconf.TLS) *tls.Config {
 		c, err := clientTLS(t)
-		if errs = append(errs, err); t.Unverified {
+		errs = append(errs, err)
+		if t.Unverified {
 			log.Warn("the certificate of a backend for logins is not checked, so others can pose as that backend", "setting", t.Prefix)
 		}
 		return c

@@ -167,7 +167,8 @@ func (c *Checker) try(ctx context.Context, step loginconf.Step, given Credential
 		if err != nil {
 			return nil, fmt.Errorf("the login is right, but %s, which gives the rights of %q, says: %w", step.Authz, who.Name, err)
 		}
-		if id.claims = rights.claims; step.Authz == loginconf.Internal {
+		id.claims = rights.claims
+		if step.Authz == loginconf.Internal {
 			id.GivenTags = nil
 		}
 		id.GivenTags = slices.Concat(who.GivenTags, id.GivenTags)
@@ -176,7 +177,8 @@ func (c *Checker) try(ctx context.Context, step loginconf.Step, given Credential
 	}
 	id.Step, id.rights, id.checker = step, c.backend(step.Authz), c
 	if step != internalStep {
-		if id.From = hostOf(given.Remote); step.Authn != loginconf.OAuth {
+		id.From = hostOf(given.Remote)
+		if step.Authn != loginconf.OAuth {
 			id.Password = given.Password
 		}
 	}
@@ -208,12 +210,14 @@ func (c *Checker) Test(ctx context.Context, r apitypes.LoginTest, remote net.Add
 	given, began := Credentials{User: r.Username, Password: r.Password, Remote: remote, vouched: r.Certificate, uncached: true}, time.Now()
 	id, _, err := c.verify(ctx, &given, func(step loginconf.Step, err error) {
 		answer := apitypes.BackendAnswer{Backend: step.String(), Answer: answerOf(err)}
-		if answer.Millis, began = time.Since(began).Milliseconds(), time.Now(); err != nil {
+		answer.Millis, began = time.Since(began).Milliseconds(), time.Now()
+		if err != nil {
 			answer.Reason = err.Error()
 		}
 		result.Backends = append(result.Backends, answer)
 	})
-	if result.Answer = answerOf(err); err != nil {
+	result.Answer = answerOf(err)
+	if err != nil {
 		return result
 	}
 	result.User, result.Tags, result.Expires = id.Name, id.Tags(), id.Expires

@@ -64,7 +64,8 @@ func verbatim(text string) string { return text }
 func (v variables) dn(pattern string) string {
 	parts := strings.Split(pattern, "${user_dn}")
 	for i, part := range parts {
-		if parts[i] = v.fill(part, verbatim); strings.Contains(pattern, "=") {
+		parts[i] = v.fill(part, verbatim)
+		if strings.Contains(pattern, "=") {
 			parts[i] = v.fill(part, ldap.EscapeDN)
 		}
 	}
@@ -105,7 +106,8 @@ func (d *directory) waits(q Question) bool { return d.query(q).NeedsDirectory() 
 
 func (d *directory) may(ctx context.Context, id *Identity, q Question) error {
 	v := variablesOf(id.Name)
-	if v["user_dn"], v["vhost"] = id.DN, q.Vhost; q.Kind != "" {
+	v["user_dn"], v["vhost"] = id.DN, q.Vhost
+	if q.Kind != "" {
 		v["resource"], v["name"], v["permission"] = string(q.Kind), q.Name, q.Action.String()
 	}
 	if q.Topic {
@@ -185,7 +187,8 @@ func (s *session) request() (*ldap.Conn, error) {
 		stream, err = client, client.HandshakeContext(s.ctx)
 	}
 	s.socket, s.conn, s.release = socket, ldap.NewConn(stream, s.UseTLS), context.AfterFunc(s.ctx, func() { _ = socket.Close() })
-	if s.conn.Start(); err == nil && s.StartTLS && !s.UseTLS {
+	s.conn.Start()
+	if err == nil && s.StartTLS && !s.UseTLS {
 		err = s.conn.StartTLS(secure)
 	}
 	return s.conn, err
@@ -276,7 +279,8 @@ func (s *session) findUser(given Credentials) (dn string, err error) {
 		if err = s.bind(nil); err != nil || s.LookupAttribute == "" {
 			return dn, err
 		}
-		if lookUp(nil); len(found) == 0 {
+		lookUp(nil)
+		if len(found) == 0 {
 			return dn, unlessNoBase(err) // The user has bound, but may not read the directory.
 		}
 	}

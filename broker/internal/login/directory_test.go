@@ -21,7 +21,8 @@ func TestNamesWithLDAPsSpecialCharactersStayText(t *testing.T) {
 		{`SALES\a`, "${username}", `SALES\a`},
 	} {
 		v := variablesOf(c.user)
-		if v["user_dn"] = "cn=b"; v.dn(c.pattern) != c.want {
+		v["user_dn"] = "cn=b"
+		if v.dn(c.pattern) != c.want {
 			t.Errorf("%s in %s: got %s, want %s", c.user, c.pattern, v.dn(c.pattern), c.want)
 		}
 	}

@@ -141,7 +141,8 @@ func (k *keys) refetch() (any, error) {
 // follow fetches the keys now and then until ctx ends.
 func (k *keys) follow(ctx context.Context) {
 	for pause := time.Duration(0); k.hasProvider() && base.Sleep(ctx, pause) == nil; {
-		if pause = refreshEvery; k.update(ctx) != nil {
+		pause = refreshEvery
+		if k.update(ctx) != nil {
 			pause = refetchAfter
 		}
 	}
@@ -151,7 +152,8 @@ func (k *keys) update(ctx context.Context) error {
 	fetched, err := k.fetch(ctx)
 	k.mu.Lock()
 	changed := (err == nil) != (k.mu.failure == nil)
-	if k.mu.failure = err; err == nil {
+	k.mu.failure = err
+	if err == nil {
 		k.mu.fetched = fetched
 	}
 	k.mu.Unlock()

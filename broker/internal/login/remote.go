@@ -137,7 +137,8 @@ func (r *remote) ask(ctx context.Context, key string, request func() (*Identity,
 			a.id, err = request()
 			return err
 		})
-		if a.until = time.Now().Add(r.cacheTime); a.err != nil {
+		a.until = time.Now().Add(r.cacheTime)
+		if a.err != nil {
 			a.until = time.Now().Add(min(refusalTime, r.cacheTime))
 		}
 		r.remember(key, a)
@@ -164,7 +165,8 @@ func (r *remote) cached(key string) (a answer, known bool) {
 func (r *remote) remember(key string, a answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now := time.Now(); len(r.mu.answers) >= maxAnswers {
+	now := time.Now()
+	if len(r.mu.answers) >= maxAnswers {
 		maps.DeleteFunc(r.mu.answers, func(_ string, a answer) bool { return !now.Before(a.until) })
 		maps.DeleteFunc(r.mu.answers, func(string, answer) bool { return len(r.mu.answers) > maxAnswers/2 })
 	}
@@ -176,7 +178,8 @@ func (r *remote) noteState(err error) {
 	failed := errors.Is(err, ErrUnavailable)
 	r.mu.Lock()
 	changed := failed == r.mu.failed.IsZero()
-	if r.mu.failed = (time.Time{}); failed {
+	r.mu.failed = (time.Time{})
+	if failed {
 		r.mu.failed = time.Now()
 	}
 	r.mu.Unlock()

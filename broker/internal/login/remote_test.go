@@ -28,7 +28,8 @@ type slowBackend struct {
 
 func (b *slowBackend) login(ctx context.Context, given Credentials) (*Identity, error) {
 	b.asked.Add(1)
-	if _ = base.Sleep(ctx, b.delay); b.down {
+	_ = base.Sleep(ctx, b.delay)
+	if b.down {
 		return nil, unavailable{errors.New("timeout")}
 	}
 	return &Identity{Name: given.User}, allowedIf(given.Password == "right")
@@ -79,7 +80,8 @@ func TestABackendGetsFewRequestsAtATime(t *testing.T) {
 				}
 			})
 		}
-		if clients.Wait(); b.asked.Load() != maxRequests || unchecked.Load() != 100-maxRequests {
+		clients.Wait()
+		if b.asked.Load() != maxRequests || unchecked.Load() != 100-maxRequests {
 			t.Errorf("got %d requests and %d unchecked logins, want %d and the rest", b.asked.Load(), unchecked.Load(), maxRequests)
 		}
 	})
@@ -97,7 +99,8 @@ func TestAnOutageIsNoWrongPasswordAndHoldsUpNoInternalUser(t *testing.T) {
 		if _, err := logIn(t, c, "guest", "guest"); err != nil || time.Since(began) > 0 || guesses.Tokens() < freeGuesses {
 			t.Errorf("guest got %v after %v, with %v guesses left; want a login at once, and all guesses", err, time.Since(began), guesses.Tokens())
 		}
-		if _, _ = logIn(t, c, "guest", "wrong"); guesses.Tokens() >= freeGuesses {
+		_, _ = logIn(t, c, "guest", "wrong")
+		if guesses.Tokens() >= freeGuesses {
 			t.Error("a wrong password of an internal user was free during an outage, want it counted")
 		}
 	})

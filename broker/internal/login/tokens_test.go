@@ -155,7 +155,8 @@ func FuzzAnEscapedNameMatchesOnlyItself(f *testing.F) {
 		if !s.allows(q) {
 			t.Errorf("%v refuses %q, want it allowed", s, name)
 		}
-		if q.Name = other; s.allows(q) != (name == other) {
+		q.Name = other
+		if s.allows(q) != (name == other) {
 			t.Errorf("%v allows %q, want it refused", s, other)
 		}
 	})

@@ -191,7 +191,8 @@ func (ch *Channel) release(done func()) {
 	o := &ch.conn.outbox
 	o.mu.Lock()
 	open := !ch.released
-	if ch.released = true; open {
+	ch.released = true
+	if open {
 		ch.conn.openChannels--
 	}
 	for _, s := range ch.tags {

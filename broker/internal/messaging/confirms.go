@@ -45,7 +45,8 @@ type confirms struct {
 // REQUIRES: mu held.
 func (o *outbox) putConfirms(ch *Channel, first, last uint64, nack bool) {
 	c := &ch.confirms
-	if c.total += last - first + 1; !nack {
+	c.total += last - first + 1
+	if !nack {
 		c.stored += last - first + 1
 	}
 	if c.closed {

@@ -162,7 +162,8 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 		c.id = topology.BrokerOwnerPrefix + c.id
 	}
 	if id := client.Identity; id != nil && !id.IsInternal() {
-		if c.identity = id; id.HasOwnRights() {
+		c.identity = id
+		if id.HasOwnRights() {
 			c.grants = &grants{given: map[login.Question]bool{{Vhost: c.vhost}: false}} // Connect checks the vhost.
 		}
 	}

@@ -106,7 +106,8 @@ func (c *Connection) endOverdue() {
 	for from, timeout := range c.timeouts.Take() {
 		ch, ages := from.channel, make(map[*channelQueue]time.Duration)
 		ch.Await()
-		if ch.unacked.age(c.started, ages); ch.IsOpen() && ages[from] >= timeout { // The delivery may be settled by now.
+		ch.unacked.age(c.started, ages)
+		if ch.IsOpen() && ages[from] >= timeout { // The delivery may be settled by now.
 			c.flush()
 			done := ch.begin()
 			go func() {

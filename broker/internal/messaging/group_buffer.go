@@ -82,7 +82,8 @@ func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed b
 	if mix := b.mix; !mix.Add(delayed, size) || confirmed && quorum != b.quorum && len(b.confirms) > 0 {
 		b.flush()
 	}
-	if b.mix.Add(delayed, size); confirmed {
+	b.mix.Add(delayed, size)
+	if confirmed {
 		b.quorum = quorum
 	}
 }

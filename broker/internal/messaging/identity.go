@@ -80,7 +80,8 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	if origin := content.Origin; origin != (entry.Origin{}) {
 		id.Group, id.Session, available = origin.Group, origin.Session, ids.available
 	}
-	if properties := amqp.RawProperties(content.Properties); available {
+	properties := amqp.RawProperties(content.Properties)
+	if available {
 		var value [entry.IdentitySize]byte
 		ids.properties = properties.AppendWithBytes(ids.properties[:0], entry.IdentityKey, id.Append(value[:0]))
 	} else {

@@ -55,7 +55,8 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 	if s == nil || !ch.IsOpen() {
 		return dst
 	}
-	if s.regulate(); !s.mayAnswer() {
+	s.regulate()
+	if !s.mayAnswer() {
 		return dst
 	}
 	if l.drain {
@@ -129,7 +130,8 @@ func (s *consumer) reclaim(drain bool) {
 
 // afterPull takes the place of the credit for written deliveries.
 func (s *consumer) afterPull() {
-	if s.regulate(); s.mayAnswer() || s == s.channel.link.former && s.stale == 0 {
+	s.regulate()
+	if s.mayAnswer() || s == s.channel.link.former && s.stale == 0 {
 		s.channel.conn.SendInTurn(0, s.channel.ResumeCredit)
 	}
 }

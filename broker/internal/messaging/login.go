@@ -38,7 +38,8 @@ func (c *Connection) checkOwnRight(q login.Question) *amqp.Error {
 		c.grants.wanted = enter
 		return errMustAsk
 	}
-	if q.Vhost = c.vhost; !c.identity.Waits(q) {
+	q.Vhost = c.vhost
+	if !c.identity.Waits(q) {
 		refusal, _ := c.identity.May(context.Background(), q)
 		return refusal
 	}
@@ -63,7 +64,8 @@ func (c *Connection) askBackend() (refusal *amqp.Error) {
 		delete(g.given, g.wanted)
 		return refusal.AsAccessRefused() // As for an internal user, the loss of the vhost closes only the channel.
 	}
-	if g.given[g.wanted] = true; g.until.IsZero() {
+	g.given[g.wanted] = true
+	if g.until.IsZero() {
 		g.until = time.Now().Add(c.identity.CacheTime())
 	}
 	return nil
@@ -87,7 +89,8 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 	answer := make(chan *amqp.Error)
 	go func() { // It ends with the backend's request, and so with the broker.
 		refusal, answered := id.May(context.Background(), q)
-		if g.asking.Add(-1); !answered {
+		g.asking.Add(-1)
+		if !answered {
 			refusal = nil
 		}
 		select {
@@ -159,10 +162,12 @@ func (c *Connection) Renew(token string) (refusal *amqp.Error) {
 	}
 	c.identity = next
 	c.watchExpiry()
-	if c.WaitFor(func() { refusal = c.checkVhost() }); refusal != nil {
+	c.WaitFor(func() { refusal = c.checkVhost() })
+	if refusal != nil {
 		return refusal
 	}
-	if c.routes.dropSoon(); c.grants != nil {
+	c.routes.dropSoon()
+	if c.grants != nil {
 		clear(c.grants.given)
 	}
 	c.recheckConsumers()

@@ -20,7 +20,8 @@ func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 		if err := ch.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}
-		if c.flush(); isHeld != (len(g.taken) == 0) || isHeld && c.outbox.awaitStored() {
+		c.flush()
+		if isHeld != (len(g.taken) == 0) || isHeld && c.outbox.awaitStored() {
 			t.Errorf("held: %v; %d submissions, want none and a failure only if the queue is held", isHeld, len(g.taken))
 		}
 	}

@@ -396,7 +396,8 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
 func (ch *Channel) countUnroutable(r *route, mandatory bool) {
-	if counts := ch.conn.tally.of(ch); mandatory {
+	counts := ch.conn.tally.of(ch)
+	if mandatory {
 		counts.ReturnUnroutable++
 	} else {
 		counts.DropUnroutable++

@@ -33,13 +33,15 @@ func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 // handOver hands the pending rejections to their groups.
 func (r *rejections) handOver() {
 	for _, p := range r.pending {
-		if c := p.from.buffer.conn; p.waits {
+		c := p.from.buffer.conn
+		if p.waits {
 			c.wait(&c.slot, c.outbox.awaitDeadLetters)
 		}
 		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages)
 		p.messages = nil
 	}
-	if r.pending = nil; len(r.latest) > maxChannelQueues {
+	r.pending = nil
+	if len(r.latest) > maxChannelQueues {
 		r.latest = nil
 	}
 }

@@ -44,7 +44,8 @@ func (w *writer) stillOwned(d *delivery) bool {
 
 func (w *writer) holdBack(d *delivery) {
 	w.stale = append(w.stale, *d)
-	if d.to.stale++; d.to.stream != nil {
+	d.to.stale++
+	if d.to.stream != nil {
 		signal(d.to.stream.heldBack)
 	}
 }

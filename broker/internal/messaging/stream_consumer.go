@@ -272,7 +272,8 @@ func (w *writer) writtenFromStream(d *delivery) {
 	if to.stream.unwritten--; to.stream.unwritten == 0 {
 		to.channelQueue.buffer.group.Credit(to.id, to.uncredited, nil)
 		to.uncredited = 0
-		if signal(to.stream.written); to.channel.link != nil {
+		signal(to.stream.written)
+		if to.channel.link != nil {
 			w.list(to)
 		}
 	}

@@ -39,7 +39,8 @@ func (m *marks) begin(ctx context.Context, s *consumer, start *queueargs.StreamS
 		return nil
 	}
 	info, err := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, "")
-	if m.end = info.Next; start.Kind == queueargs.StartOffset {
+	m.end = info.Next
+	if start.Kind == queueargs.StartOffset {
 		m.located, m.due = !m.fromFirst, true
 		m.reach(start.Offset, info.First)
 		start.Offset = max(start.Offset, info.First)

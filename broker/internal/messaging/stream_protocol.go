@@ -107,7 +107,8 @@ func (c *Connection) AfterDeletion(q *topology.Queue, f func()) (stop func()) {
 	return func() {
 		w.Lock()
 		defer w.Unlock()
-		if delete(w.byQueue[q.ID], &f); len(w.byQueue[q.ID]) == 0 {
+		delete(w.byQueue[q.ID], &f)
+		if len(w.byQueue[q.ID]) == 0 {
 			delete(w.byQueue, q.ID)
 		}
 	}

@@ -72,7 +72,8 @@ func (p *pump) run(ctx context.Context, until uint64) {
 			return
 		}
 		queued, err := p.deliverBatch(ctx)
-		if p.endRead(queued); err != nil && ctx.Err() == nil {
+		p.endRead(queued)
+		if err != nil && ctx.Err() == nil {
 			p.fail(err)
 			return
 		}
@@ -106,7 +107,8 @@ func (p *pump) endRead(at *cursor) {
 		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
 			r.batch, at = nil, nil
 		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
-			if at = nil; c.outbox.awaitQueued() && p.channel.link == nil { // Those of a link may still be held back.
+			at = nil
+			if c.outbox.awaitQueued() && p.channel.link == nil { // Those of a link may still be held back.
 				r.batch = nil
 			}
 		case <-heldBack:
@@ -126,7 +128,8 @@ func (p *pump) endRead(at *cursor) {
 func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 	at := p.kept.Value()
 	if at == nil {
-		if at = new(cursor); p.partial {
+		at = new(cursor)
+		if p.partial {
 			p.reader.Rewind(p.offset)
 		}
 		p.kept, p.partial = weak.Make(at), false
@@ -136,7 +139,8 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		if len(run) == 0 {
 			return nil, err
 		}
-		if at.buffer, at.chunks, p.replay.work = run, run, len(run); p.stream.reached != nil {
+		at.buffer, at.chunks, p.replay.work = run, run, len(run)
+		if p.stream.reached != nil {
 			p.stream.reached.Store(p.reader.End())
 		}
 	}
@@ -185,7 +189,8 @@ func (p *pump) collect(at *cursor, n int) {
 		case len(at.chunks) > 0:
 			var c chunks.Chunk
 			c, at.chunks = chunks.Split(at.chunks)
-			switch p.stream.marks.reach(p.offset, c.First()); {
+			p.stream.marks.reach(p.offset, c.First())
+			switch {
 			case !p.stream.filter.MayMatch(c):
 				p.offset = c.Next()
 			case p.stream.chunks:

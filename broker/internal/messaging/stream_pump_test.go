@@ -55,12 +55,14 @@ func TestACancelledConsumersBatchCountsUntilTheWriterIsDone(t *testing.T) {
 		c, r := startPumpOf(t, chunks.Entry{0, 0, 0, 0})
 		r.end()
 		out, _ := c.outbox.take(outgoing{})
-		if synctest.Wait(); len(c.streamReads) != 1 || r.batch == nil {
+		synctest.Wait()
+		if len(c.streamReads) != 1 || r.batch == nil {
 			t.Error("the batch is given up while the writer has it, want it to count")
 		}
 		c.outbox.end()
 		c.outbox.take(out)
-		if synctest.Wait(); len(c.streamReads) != 0 || r.batch != nil {
+		synctest.Wait()
+		if len(c.streamReads) != 0 || r.batch != nil {
 			t.Error("the batch is kept after its write, want it freed")
 		}
 	})

@@ -51,7 +51,8 @@ func (r *replay) maxBatch() int64 {
 // giveWay ends a batch that has brought the pump to the offset. It pauses if the limit applies.
 func (r *replay) giveWay(ctx context.Context, s *Service, offset, end uint64) {
 	work := r.work
-	if r.work = 0; work == 0 || s.config.ReplayRate <= 0 {
+	r.work = 0
+	if work == 0 || s.config.ReplayRate <= 0 {
 		return
 	}
 	if r.end == 0 {
@@ -66,7 +67,8 @@ func (r *replay) giveWay(ctx context.Context, s *Service, offset, end uint64) {
 	defer s.replays.pausing.Add(-1)
 	now, cost := time.Now(), time.Duration(float64(work)/share*float64(time.Second))
 	pause := min(max(r.paidTill.Sub(now), -replayBurst)+cost, maxReplayPause)
-	if r.paidTill = now.Add(pause); pause > 0 {
+	r.paidTill = now.Add(pause)
+	if pause > 0 {
 		_ = base.Sleep(ctx, pause) // The pump checks ctx.
 	}
 }

@@ -58,7 +58,8 @@ func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) in
 	})
 	(&pump{consumer: &consumer{channel: &Channel{conn: c}, stream: r}, reader: s}).run(t.Context(), until)
 	c.outbox.kill()
-	if writing.Wait(); next != until {
+	writing.Wait()
+	if next != until {
 		t.Errorf("the deliveries end at offset %d, want %d", next, until)
 	}
 	return s.read + int(messages)*deliveryBytes
@@ -120,7 +121,8 @@ func TestOtherReadersOfStreamsNeverPause(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			if readMade(t, c.service, &c.stream, length); time.Since(began) != 0 {
+			readMade(t, c.service, &c.stream, length)
+			if time.Since(began) != 0 {
 				t.Errorf("%s: the reader paused for %v, want no pause", name, time.Since(began))
 			}
 		})

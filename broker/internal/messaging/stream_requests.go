@@ -80,7 +80,8 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 	}
 	c.tally.appended(ch, messages, uint64(size))
 	b := c.groupBuffer(q.Group)
-	if quorums := c.service.quorums.Load(); p.claim == 0 {
+	quorums := c.service.quorums.Load()
+	if p.claim == 0 {
 		b.prepare(true, quorums.OfQueue(q), false, size+publishOverhead)
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })
 	} else {

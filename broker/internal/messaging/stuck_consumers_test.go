@@ -36,7 +36,8 @@ func TestOnlyAConsumerThatStopsSettlingIsStuck(t *testing.T) {
 				tag = u.add(from, 2, 1)
 			}
 			if len(u.stuck(time.Unix(int64(second), 0))) > 0 {
-				if last = second; first == 0 {
+				last = second
+				if first == 0 {
 					first = second
 				}
 			}

@@ -68,7 +68,8 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if tx.parts[0].submit(false, func(error) {}); g.taken[0].Delays != (delay > 0) {
+		tx.parts[0].submit(false, func(error) {})
+		if g.taken[0].Delays != (delay > 0) {
 			t.Errorf("with a delay of %v, Delays is %v", delay, g.taken[0].Delays)
 		}
 	}

@@ -203,7 +203,8 @@ func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 			if c.entries[bits.TrailingZeros64(live)].channelQueue.queue.ID != q {
 				continue
 			}
-			if n++; since == 0 {
+			n++
+			if since == 0 {
 				since = c.since
 			}
 		}

@@ -22,7 +22,8 @@ func (u *usage) add(of topology.LimitOf, connections, channels int) {
 	if u.of == nil {
 		u.of = make(map[topology.LimitOf]topology.Use)
 	}
-	if u.of[of] = now; now == (topology.Use{}) {
+	u.of[of] = now
+	if now == (topology.Use{}) {
 		delete(u.of, of)
 	}
 }

@@ -223,7 +223,8 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 	} else {
 		next.LargeBody = content.Body
 	}
-	if w.buffer = channel.sink.AppendDelivery(w.buffer, next); next.Size >= largeBody {
+	w.buffer = channel.sink.AppendDelivery(w.buffer, next)
+	if next.Size >= largeBody {
 		if err := w.appendLargeBody(d, content.Body); err != nil {
 			return err
 		}

@@ -53,7 +53,8 @@ func FuzzSessions(f *testing.F) {
 // chosenFrame returns a frame that is well-formed, and usually fits the links of FuzzSessions.
 func (s *rawSession) chosenFrame(kind, a, b byte) []byte {
 	pick := func(n byte, list ...string) string { return list[int(n)%len(list)] }
-	switch handle := uint32(a % 5); kind % 16 {
+	handle := uint32(a % 5)
+	switch kind % 16 {
 	case 0, 1, 2, 3:
 		return s.transferFrame(0, int(a%64)/7&int(b), data(strings.Repeat("x", int(b)*int(b))))
 	case 4, 5:

@@ -225,7 +225,8 @@ func (s *rawSession) expectError(performative uint64, condition string) {
 		at = 2
 	}
 	var e wire.Fields
-	if f[at].Composite(&e); string(e[0].Bytes) != "amqp:"+condition {
+	f[at].Composite(&e)
+	if string(e[0].Bytes) != "amqp:"+condition {
 		s.t.Fatalf("got %s: %s, want %s", e[0].Bytes, e[1].Bytes, condition)
 	}
 }

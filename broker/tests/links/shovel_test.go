@@ -227,7 +227,8 @@ func TestAShovelNamesItsConsumerAndEndsAfterItsDuration(t *testing.T) {
 	})
 	began := time.Now()
 	r.put(`"src-queue":"in","dest-queue":"out","src-delete-after-duration":1`)
-	if r.awaitDeleted(); time.Since(began) < time.Second {
+	r.awaitDeleted()
+	if time.Since(began) < time.Second {
 		t.Errorf("the shovel was deleted after %v, want at least a second", time.Since(began))
 	}
 }

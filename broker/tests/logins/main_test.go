@@ -52,7 +52,8 @@ func publish(t *testing.T, c *amqp091.Connection, exchange, key string) error {
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
 	bt.Must(t, ch.Confirm(false))
 	confirmation, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp091.Publishing{})
-	if bt.Must(t, err); confirmation.Wait() {
+	bt.Must(t, err)
+	if confirmation.Wait() {
 		return nil
 	}
 	return await(t, closed)

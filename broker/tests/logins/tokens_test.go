@@ -134,7 +134,8 @@ func TestThePageSignsInThroughTheProvider(t *testing.T) {
 	issuer := tl.NewIssuer(t, "k")
 	var challenge atomic.Value
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if w.Header().Set("Content-Type", "application/json"); oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) != challenge.Load() {
+		w.Header().Set("Content-Type", "application/json")
+		if oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) != challenge.Load() {
 			w.WriteHeader(http.StatusBadRequest)
 		}
 		_, _ = fmt.Fprintf(w, `{"access_token":%q}`, issuer.Token("alice", r.FormValue("code"), tl.ExpiresIn(time.Minute)))

@@ -126,13 +126,15 @@ func TestDefinitionsAreAppliedAtAStart(t *testing.T) {
 	c.Stop(names...)
 	c.Start(names...) // If the definitions file is unchanged, a restart recreates only the file's transient objects.
 	bt.Request(t, c.Brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
-	if ask("app:second", "GET", "queues/%2f/b", "", 200); has("a") {
+	ask("app:second", "GET", "queues/%2f/b", "", 200)
+	if has("a") {
 		t.Error("unchanged definitions were applied again")
 	}
 	definitionsFile(t, path, "a", "c")
 	restart()
 	c.Eventually("queues a and c to be imported from the changed file", func() bool { return has("c") && has("a") })
-	if ask("app:second", "GET", "queues/%2f/b", "", 200); !has("b") {
+	ask("app:second", "GET", "queues/%2f/b", "", 200)
+	if !has("b") {
 		t.Error("a queue was deleted because the definitions don't list it")
 	}
 	definitionsFile(t, path, strings.Repeat("q", 300))

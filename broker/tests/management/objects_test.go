@@ -222,11 +222,13 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 		t.Fatalf("the connections are %+v, want 3 on different brokers", connections)
 	}
 	var own []struct{ Name, Node string }
-	if read("connections?own=true", &own); len(own) != 1 || own[0].Node != names[2] {
+	read("connections?own=true", &own)
+	if len(own) != 1 || own[0].Node != names[2] {
 		t.Errorf("own=true lists %+v, want only this broker's connection", own)
 	}
 	var page struct{ Items []struct{ Node string } }
-	if read("channels?page=1&page_size=2&sort=node&sort_reverse=true", &page); len(page.Items) != 2 || page.Items[0].Node != names[2] {
+	read("channels?page=1&page_size=2&sort=node&sort_reverse=true", &page)
+	if len(page.Items) != 2 || page.Items[0].Node != names[2] {
 		t.Errorf("the page is %+v, want 2 channels in reverse order of brokers", page)
 	}
 	var queue struct {
@@ -234,7 +236,8 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 			Tag string `json:"consumer_tag"`
 		} `json:"consumer_details"`
 	}
-	if read("queues/%2f/q0", &queue); len(queue.Details) != 3 {
+	read("queues/%2f/q0", &queue)
+	if len(queue.Details) != 3 {
 		t.Errorf("the queue is %+v, want details of 3 consumers", queue)
 	}
 	bt.ExpectAnswer(t, at, bt.Guest, "GET", "nodes/"+names[0], "", 200, `"goroutines"`)

@@ -161,7 +161,8 @@ func TestLostAcksAreFlaggedAndCounted(t *testing.T) {
 	seen, extra := map[string]bool{}, uint64(0)
 	for d := first; string(d.Body) != "end"; d = bt.Next(t, deliveries) {
 		if seen[string(d.Body)] {
-			if extra++; !d.Redelivered {
+			extra++
+			if !d.Redelivered {
 				t.Errorf("BROKEN PROMISE: message %s came twice without the redelivered flag", d.Body)
 			}
 		}

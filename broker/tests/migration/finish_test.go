@@ -78,7 +78,8 @@ func TestBridgesConnectAgainAfterTheLockOut(t *testing.T) {
 	fillOrdersOver(t, client, 3)
 	bt.Must(t, client.Close())
 	s.awaitStep(apitypes.StepDone)
-	if expectOrders(t, s.here, 3); !s.oldRefuses(bt.Guest) {
+	expectOrders(t, s.here, 3)
+	if !s.oldRefuses(bt.Guest) {
 		t.Error("guest can connect to the old broker, want a refusal")
 	}
 }

@@ -101,7 +101,8 @@ func TestAnOldLinkStopsOnlyAfterItHasEmptiedItsUpstreamQueue(t *testing.T) {
 	s.await("a wait for the upstream queue", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "still has 3 messages") })
 	s.request("finish?force=true")
 	testsupport.ExpectText(t, "the warnings", fmt.Sprint(s.awaitStep(apitypes.StepDone).Warnings), "federation: news -> east")
-	if awaitLinks(t, s.old, "news running"); bt.Queue(t, partner, "federation: news -> east").Ready != 3 {
+	awaitLinks(t, s.old, "news running")
+	if bt.Queue(t, partner, "federation: news -> east").Ready != 3 {
 		t.Error(bt.BrokenPromise + "the upstream queue has lost its 3 waiting messages")
 	}
 }

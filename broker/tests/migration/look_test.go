@@ -129,7 +129,8 @@ func TestLookTriesADeadNodeOnceAndWarnsOfOtherVhosts(t *testing.T) {
 	dead.Start()
 	defer dead.Close()
 	s.source.URIs = []string{"amqp://" + dead.Listener.Addr().String() + "/shop", s.source.URIs[0]}
-	if s.expectReport(3, "all-vhosts"); tries.Load() != 1 {
+	s.expectReport(3, "all-vhosts")
+	if tries.Load() != 1 {
 		t.Errorf("the look has tried the dead node %d times, want once", tries.Load())
 	}
 }

@@ -37,7 +37,8 @@ func expectOrders(t *testing.T, b *broker.Broker, messages int) {
 	ch := bt.OpenChannel(t, bt.Dial(t, b.AMQPAddr().String()))
 	for i := range messages + 1 {
 		d, ok, err := ch.Get("orders", true)
-		if bt.Must(t, err); ok != (i < messages) || ok && string(d.Body) != strconv.Itoa(i) {
+		bt.Must(t, err)
+		if ok != (i < messages) || ok && string(d.Body) != strconv.Itoa(i) {
 			t.Fatalf("BROKEN PROMISE: message %d of %d is %q (found: %v)", i, messages, d.Body, ok)
 		}
 	}

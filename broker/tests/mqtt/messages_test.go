@@ -287,7 +287,8 @@ func TestAHubServesAnyNumberOfFiltersAndLeavesNothing(t *testing.T) {
 	for i := range 1100 {
 		filters = append(filters, fmt.Sprintf("%d/+:1", i))
 	}
-	if s.Subscribe(filters...); b.bindings() > 1001 {
+	s.Subscribe(filters...)
+	if b.bindings() > 1001 {
 		t.Errorf("the hub has %d bindings, want at most 1,001", b.bindings())
 	}
 	for _, first := range []string{"0", "700", "1099"} {

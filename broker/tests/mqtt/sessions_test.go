@@ -103,14 +103,16 @@ func TestQoS2IsInterruptedAtEachStep(t *testing.T) {
 func interruptPublisher(c *cluster, version uint64, id string, step int) {
 	lasts, clean := c.at(3).connect(lasting+id+"-to").Subscribe(id+":2"), c.at(3).clean().Subscribe(id+":2")
 	message, p := "PUBLISH id=1 qos=2 topic="+id, c.at(1).dial(version).Connect(lasting+id)
-	if p.Send(message + " payload=first"); step > 0 {
+	p.Send(message + " payload=first")
+	if step > 0 {
 		p.Expect("PUBREC id=1")
 	}
 	if step > 2 {
 		p.Send("PUBREL id=1")
 	}
 	p.Socket.Close()
-	if p = c.at(2).dial(version).Connect(lasting+id, "present=1"); step < 2 {
+	p = c.at(2).dial(version).Connect(lasting+id, "present=1")
+	if step < 2 {
 		p.Send(message + " payload=first dup=1")
 		p.Expect("PUBREC id=1 reason=0x0")
 	}
@@ -189,7 +191,8 @@ func TestQoS2ComesOnceWhileItsQueueChangesItsGroup(t *testing.T) {
 		p.Publish("qos=2 payload=held topic=" + client)
 		p.Publish("qos=2 payload=waits topic=" + client)
 		id := " id=" + s.Expect("PUBLISH payload=held").Get("id")
-		if b.relocate(queueOf(client)); reconnects {
+		b.relocate(queueOf(client))
+		if reconnects {
 			s.Socket.Close()
 			s = b.connect(fields, "present=1")
 			s.Expect("PUBLISH payload=held dup=1" + id)
@@ -365,7 +368,8 @@ func TestASessionAdoptsItsQueues(t *testing.T) {
 	s := b.dial(4).Connect("client=c", "present=1")
 	s.Receive("topic=a/b qos=1 payload=waiting")
 	s.Send("UNSUBSCRIBE id=1 filter=a/+")
-	if s.Expect("UNSUBACK"); b.bindings() != 0 {
+	s.Expect("UNSUBACK")
+	if b.bindings() != 0 {
 		t.Errorf("%d bindings remain, want none", b.bindings())
 	}
 }

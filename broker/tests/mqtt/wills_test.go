@@ -48,7 +48,8 @@ func TestWills(t *testing.T) {
 		c.at(3).connect(lasting+"returns", "present=1")
 		began := time.Now()
 		c.at(2).connect(lasting + "leaves will-delay=1 will-retain=1" + willOn("delayed/leaves")).Socket.Close()
-		if watcher.Receive("topic=delayed/leaves"); time.Since(began) < 990*time.Millisecond {
+		watcher.Receive("topic=delayed/leaves")
+		if time.Since(began) < 990*time.Millisecond {
 			t.Errorf("the will came after %v, want at least 1 s", time.Since(began))
 		}
 		c.at(3).connect(lasting+"leaves", "present=1")
@@ -60,7 +61,8 @@ func TestSilenceEndsAConnectionAndPublishesItsWill(t *testing.T) {
 	b := start(t)
 	watcher, began := b.clean().Subscribe("w:1"), time.Now()
 	b.connect("clean=1 keep-alive=1" + willOn("w")).ExpectClosed("0x8d")
-	if watcher.Receive("payload=gone"); time.Since(began) < 1500*time.Millisecond {
+	watcher.Receive("payload=gone")
+	if time.Since(began) < 1500*time.Millisecond {
 		t.Errorf("the connection ended after %v, want at least 1.5 s", time.Since(began))
 	}
 }

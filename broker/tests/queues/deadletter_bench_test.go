@@ -60,7 +60,8 @@ func (u *deadLetterBench) declareQueues(queues int) {
 			}
 		})
 	}
-	if all.Wait(); u.Failed() {
+	all.Wait()
+	if u.Failed() {
 		u.FailNow()
 	}
 }

@@ -130,7 +130,8 @@ func TestBehaviour23DeadLettersKeepTheOrderOfRejections(t *testing.T) {
 	work := c.Subscribe("work")
 	var last amqp091.Delivery
 	for i := range n {
-		if last = bt.Next(t, work); i%3 == 0 {
+		last = bt.Next(t, work)
+		if i%3 == 0 {
 			bt.Must(t, last.Reject(false)) // Reject every third message on its own, and the rest together afterwards.
 		}
 	}
@@ -230,7 +231,8 @@ func TestBehaviour23RejectInATransactionTakesEffectAtCommit(t *testing.T) {
 	}
 	bt.Must(t, c.TxCommit())
 	bodies := []string{string(bt.Next(t, dead).Body), string(bt.Next(t, dead).Body)}
-	if slices.Sort(bodies); !slices.Equal(bodies, []string{"committed", "rejected"}) {
+	slices.Sort(bodies)
+	if !slices.Equal(bodies, []string{"committed", "rejected"}) {
 		t.Errorf(bt.BrokenPromise+"the bodies in the dead-letter queue are %q, want \"committed\" and \"rejected\"", bodies)
 	}
 	bt.AwaitEmpty(t, b, "work")
@@ -331,7 +333,8 @@ func TestBehaviour23DeadLetteringNeedsPermissions(t *testing.T) {
 		c := bt.NewClient(t, b)
 		_, err := c.QueueDeclare(test.queue, true, false, false, false, amqp091.Table{"x-dead-letter-exchange": test.exchange})
 		var refused *amqp091.Error
-		if errors.As(err, &refused); (refused == nil) != (test.want == "") || refused != nil && refused.Reason != test.want {
+		errors.As(err, &refused)
+		if (refused == nil) != (test.want == "") || refused != nil && refused.Reason != test.want {
 			t.Errorf("declaring queue %s with the dead-letter exchange %s returned %v, want %q", test.queue, test.exchange, err, test.want)
 		}
 	}

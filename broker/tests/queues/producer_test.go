@@ -156,7 +156,8 @@ func TestDeadLetterIsNotTreatedAsDuplicate(t *testing.T) {
 	bt.Must(t, bt.Next(t, p.Subscribe("q")).Reject(false))
 	dead := p.Subscribe("dead")
 	bodies := []string{string(bt.Next(t, dead).Body), string(bt.Next(t, dead).Body)}
-	if slices.Sort(bodies); !slices.Equal(bodies, []string{"1", "2"}) {
+	slices.Sort(bodies)
+	if !slices.Equal(bodies, []string{"1", "2"}) {
 		t.Errorf(bt.BrokenPromise+"the dead letters are %v, want 1 and 2", bodies)
 	}
 	p.PublishSequences("dead", 1)

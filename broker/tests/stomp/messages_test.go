@@ -88,7 +88,8 @@ func TestPropertiesBecomeHeaders(t *testing.T) {
 	want := strings.Fields(propertyHeaders + ` reply-to:/reply-queue/r text:a\c\n int:-2 bool:true float:1.5 time:7` +
 		" subscription:s destination:/queue/q redelivered:false content-length:1 message-id:" + f.Get("message-id"))
 	slices.Sort(want)
-	if slices.Sort(f.Headers); !slices.Equal(f.Headers, want) {
+	slices.Sort(f.Headers)
+	if !slices.Equal(f.Headers, want) {
 		t.Errorf("got %q, want %q", f.Headers, want)
 	}
 }

@@ -22,7 +22,8 @@ func TestTheHandshakeChecksThePathAndChoosesASubprotocol(t *testing.T) {
 		if got, err := c.Upgrade("/stomp", nil, strings.Fields(offer)...); got != want || err != nil {
 			t.Fatalf("the offer %q gave %q and %v, want %q", offer, got, err, want)
 		}
-		if c.Send("CONNECT"); !c.Expect("CONNECTED").Binary {
+		c.Send("CONNECT")
+		if !c.Expect("CONNECTED").Binary {
 			t.Error("got a text, want a binary message as the setting says")
 		}
 	}

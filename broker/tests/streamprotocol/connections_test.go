@@ -53,7 +53,8 @@ func TestABadFrameEndsTheConnection(t *testing.T) {
 		c.Call(proto.OK, proto.DeclarePublisher, one, "", "s")
 		c.Write([]byte(frame))
 		var got proto.Code
-		if c.Expect(proto.Close, new(uint32), &got); got != want {
+		c.Expect(proto.Close, new(uint32), &got)
+		if got != want {
 			t.Errorf("%x got %v, want %v", frame, got, want)
 		}
 		c.ExpectEnd()

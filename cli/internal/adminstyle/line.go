@@ -94,13 +94,15 @@ func parseFlag(typed *cli.Command, args []string) (f flag, length int) {
 			value, joined = args[0][2:], true
 		}
 	}
-	if length = 1; takesValue && !joined && len(args) > 1 {
+	length = 1
+	if takesValue && !joined && len(args) > 1 {
 		length, value = 2, args[1]
 	}
 	if name == "-u" && strings.Contains(value, ":") { // The flag is our --url, not rabbitmqadmin's user.
 		f.option = ""
 	}
-	if f.shown = args[:length]; f.option == "password" {
+	f.shown = args[:length]
+	if f.option == "password" {
 		f.shown = []string{"-p", "PASSWORD"}
 	}
 	return f, length

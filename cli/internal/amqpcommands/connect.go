@@ -244,7 +244,8 @@ func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error)
 	if c.Context.Err() != nil || err != nil {
 		cancel() // fn has already waited as long as needed.
 	}
-	if closing := connected.Close(ctx); err == nil && c.Context.Err() == nil {
+	closing := connected.Close(ctx)
+	if err == nil && c.Context.Err() == nil {
 		err = closing
 	}
 	told.Wait()

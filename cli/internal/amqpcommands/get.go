@@ -76,7 +76,8 @@ func get(c *cli.Context, queue string) error {
 		if err := settleAll(s, last.DeliveryTag, requeue, noAck); err != nil {
 			return err
 		}
-		switch left := int64(last.MessageCount); {
+		left := int64(last.MessageCount)
+		switch {
 		case c.Bool("quiet"):
 		case requeue:
 			ui.Say(c, "%s put back, %s in the queue", ui.Plural(n, "message"), ui.Thousands(left+int64(n)))

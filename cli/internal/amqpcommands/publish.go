@@ -95,7 +95,8 @@ func publish(c *cli.Context) error {
 		took := time.Since(started)
 		switch {
 		case c.Bool("json"):
-			if printing := ui.PrintJSON(c.App.Writer, p.result(took)); err == nil {
+			printing := ui.PrintJSON(c.App.Writer, p.result(took))
+			if err == nil {
 				err = printing
 			}
 		case !c.Bool("quiet"):

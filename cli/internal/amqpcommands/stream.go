@@ -75,7 +75,8 @@ func (k *consumer) read(ctx context.Context, came func()) error {
 		} else if err != nil {
 			return err
 		}
-		if came(); r.Missed > 0 {
+		came()
+		if r.Missed > 0 {
 			k.warn("warning: the stream removed %s before offset %d", ui.Plural(r.Missed, "unread message"), r.Offset)
 		}
 		k.printer.offset = &r.Offset
@@ -84,7 +85,8 @@ func (k *consumer) read(ctx context.Context, came func()) error {
 		} else if err != nil {
 			return err
 		}
-		if k.lastOffset = r.Offset; k.count > 0 && k.received.Load() >= k.count {
+		k.lastOffset = r.Offset
+		if k.count > 0 && k.received.Load() >= k.count {
 			return nil
 		}
 	}

@@ -68,7 +68,8 @@ func TestAReleaseWarnsIfItCannotReadTheCounts(t *testing.T) {
 		t.Cleanup(server.Close)
 		r := clitest.Shell{URL: server.URL}.Run(t, "", "delayed", "release", "q", "--all")
 		const warning = `warning: cannot tell whether queue "q" dropped messages during the release`
-		if r.Want(t, exit.OK); !strings.Contains(r.Stderr, warning) || !strings.Contains(r.Stderr, c.reason) {
+		r.Want(t, exit.OK)
+		if !strings.Contains(r.Stderr, warning) || !strings.Contains(r.Stderr, c.reason) {
 			t.Errorf("%+v: standard error is %q, want the warning with its reason", c, r.Stderr)
 		}
 	}

@@ -20,7 +20,8 @@ func TestDeadLettersAreRetried(t *testing.T) {
 	clitest.Run(t, "", "retry", "dead", "--match", "TWO", "--to", "elsewhere", "--api", api).Want(t, exit.OK, "1 message was moved")
 	printed := func(text string, r clitest.Result) {
 		t.Helper()
-		if r.Want(t, exit.OK); !strings.Contains(r.Stdout, text) {
+		r.Want(t, exit.OK)
+		if !strings.Contains(r.Stdout, text) {
 			t.Errorf("want %q in the output, got %s", text, r.Stdout)
 		}
 	}

@@ -32,7 +32,8 @@ func PolicyWords(table amqp.Table) (words []string) {
 
 // words returns the flag with the value, or nil if the flag can't express the value.
 func (f *boundFlag) words(value any) []string {
-	switch kind := f.Kind; v := value.(type) {
+	kind := f.Kind
+	switch v := value.(type) {
 	case bool:
 		if kind == catalogue.Boolean && v {
 			return []string{"--" + f.Flag}

@@ -84,7 +84,8 @@ func inView(v *apitypes.Cluster, publishes bool, queueRuns func() bool) *Cause {
 		return nil
 	}
 	cause := &Cause{Text: "an alarm blocks publishers: " + strings.Join(alarms, ", ")}
-	if cause.Hint = "consume or purge queues, or raise --memory-high-watermark of mirrormq serve"; strings.Contains(cause.Text, "disk") {
+	cause.Hint = "consume or purge queues, or raise --memory-high-watermark of mirrormq serve"
+	if strings.Contains(cause.Text, "disk") {
 		cause.Hint = "free disk space, consume or purge queues, or shorten the retention of streams; mirrormq status shows the limit"
 	}
 	return cause

@@ -30,7 +30,8 @@ func (t *translator) addLogins() {
 		delete(values, p.Key)
 	}
 	t.certificateLogins = slices.Contains(config.Mechanisms, loginconf.External)
-	if text, _ := json.Marshal(values); len(values) > 0 { // A map of strings can always be encoded.
+	text, _ := json.Marshal(values)
+	if len(values) > 0 { // A map of strings can always be encoded.
 		from := t.logins[0]
 		t.set(LoginsFlag, string(text), Setting{File: cmp.Or(from.File, "the file")}, "the keys are RabbitMQ's")
 	}

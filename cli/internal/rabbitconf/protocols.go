@@ -189,7 +189,8 @@ func (t *translator) addProtocolSettings() map[string]string {
 			values[s.Key] = s.Value
 		}
 	}
-	if text, _ := json.Marshal(values); len(values) > 0 { // A map of strings can always be encoded.
+	text, _ := json.Marshal(values)
+	if len(values) > 0 { // A map of strings can always be encoded.
 		t.set(ProtocolsFlag, string(text), Setting{File: cmp.Or(t.protocols[0].File, "the file")}, "the keys are RabbitMQ's")
 	}
 	return values

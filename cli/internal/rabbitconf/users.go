@@ -41,7 +41,8 @@ func (t *translator) addUser() {
 		case "default_permissions":
 			t.set("default-"+name, cmp.Or(s.Value, "^$"), s, "") // An empty flag would allow everything.
 		case "default_user_tags":
-			if tagged = s; s.Value == "true" {
+			tagged = s
+			if s.Value == "true" {
 				tags = append(tags, name)
 			}
 		}

@@ -83,7 +83,8 @@ func (x *ctl) problemOf(ctx context.Context, check string) (string, error) {
 // checkFailed returns the error of a failed check. Its message is the given text, or the object o
 // with --formatter json.
 func (x *ctl) checkFailed(text string, o object) error {
-	if o["result"] = "error"; x.wantsJSON() {
+	o["result"] = "error"
+	if x.wantsJSON() {
 		text = encode(o)
 	}
 	return &ctlError{exitUnavailable, text, true}

@@ -39,8 +39,11 @@ func fetchFeatureFlags(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 func enableFeatureFlag(ctx context.Context, x *ctl, args []string) error {
 	if args[0] == "all" {
 		x.say("Enabling all feature flags ...")
-	} else if x.say("Enabling feature flag %q ...", args[0]); !slices.Contains(featureFlags, args[0]) {
-		return &ctlError{exitUsage, "Error:\nThis feature flag is not supported by node " + x.broker, true}
+	} else {
+		x.say("Enabling feature flag %q ...", args[0])
+		if !slices.Contains(featureFlags, args[0]) {
+			return &ctlError{exitUsage, "Error:\nThis feature flag is not supported by node " + x.broker, true}
+		}
 	}
 	_, err := x.nodes(ctx)
 	return err

@@ -192,7 +192,8 @@ func (x *ctl) wantsJSON() bool { return x.options["formatter"] == "json" }
 
 // answer prints a command's result: the text, or the object for --formatter json.
 func (x *ctl) answer(text string, o object) error {
-	if x.answered = true; x.wantsJSON() {
+	x.answered = true
+	if x.wantsJSON() {
 		text = encode(o)
 	}
 	_, err := fmt.Fprintln(x.out, text)

@@ -83,7 +83,8 @@ func checkPortListener(ctx context.Context, x *ctl, args []string) error {
 	for _, l := range listeners {
 		ports = append(ports, l.Port)
 	}
-	if slices.Sort(ports); !slices.Contains(ports, port) {
+	slices.Sort(ports)
+	if !slices.Contains(ports, port) {
 		text := fmt.Sprintf("No listener for port %d is active on node %s. Found listeners that use the following ports: %s",
 			port, x.broker, strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", "))
 		return x.checkFailed(text, object{"missing": args[0], "ports": ports, "listeners": listeners})
@@ -102,7 +103,8 @@ func checkProtocolListener(ctx context.Context, x *ctl, args []string) error {
 	for _, l := range listeners {
 		protocols = append(protocols, l.Protocol)
 	}
-	if slices.Sort(protocols); !slices.Contains(protocols, wanted) {
+	slices.Sort(protocols)
+	if !slices.Contains(protocols, wanted) {
 		text := fmt.Sprintf("No listener for protocol %s is active on node %s. Found listeners for the following protocols: %s", wanted, x.broker, strings.Join(protocols, ", "))
 		return x.checkFailed("Error:\n"+text, object{"missing": wanted, "protocols": protocols, "listeners": listeners})
 	}

@@ -69,7 +69,8 @@ func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 
 	run(t, "rabbitmqctl suspend_listeners").Want(t, exit.OK) // A suspended port must not delay the stop.
 	run(t, "rabbitmqctl shutdown").Want(t, exit.OK)
-	if receive(t, s.Ended); !s.Cmd.ProcessState.Success() {
+	receive(t, s.Ended)
+	if !s.Cmd.ProcessState.Success() {
 		t.Errorf("the broker ended with %v, want exit code 0", s.Cmd.ProcessState)
 	}
 	run(t, "rabbitmqctl stop").Want(t, exitUnavailable)

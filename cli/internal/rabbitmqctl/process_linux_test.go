@@ -42,7 +42,8 @@ func TestAStopWaitsAsLongAsTheBrokersProcessLives(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				begun := time.Now()
-				if await(ctx); time.Since(begun) != want {
+				await(ctx)
+				if time.Since(begun) != want {
 					t.Errorf("waited %v for the %s process %q, want %v", time.Since(begun), state, word, want)
 				}
 			})

@@ -82,7 +82,8 @@ func runCluster(c *cli.Context) error {
 		l.say("%s is also the data directory of a single broker, whose messages this cluster doesn't have; to start that broker, run: %s serve --data %s", l.data, ui.ProgramName(), ui.ShellWord(l.data))
 	}
 	l.run(ctx)
-	switch cause := context.Cause(ctx); {
+	cause := context.Cause(ctx)
+	switch {
 	case c.Context.Err() == nil:
 		return cause
 	case l.killed():

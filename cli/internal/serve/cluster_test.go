@@ -210,7 +210,8 @@ func TestAManuallyRestartedBrokerIsAdopted(t *testing.T) {
 	if isRunning(b2.Cmd.Process) {
 		t.Fatal("b2 still runs, want it stopped with the cluster")
 	}
-	if <-b2.Ended; !b2.Cmd.ProcessState.Success() {
+	<-b2.Ended
+	if !b2.Cmd.ProcessState.Success() {
 		t.Errorf("b2 ended with %v, want a clean stop", b2.Cmd.ProcessState)
 	}
 }

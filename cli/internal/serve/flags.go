@@ -237,7 +237,8 @@ func parseMapping(flag, text string) (map[string]string, error) {
 	}
 	settings := make(map[string]string)
 	for key, node := range nodes {
-		if settings[key] = node.Value; node.Kind != yaml.ScalarNode {
+		settings[key] = node.Value
+		if node.Kind != yaml.ScalarNode {
 			return nil, exit.Usagef("--%s: %s needs a single value: write the whole key on one line, and a query 'in quotes'", flag, key)
 		}
 	}

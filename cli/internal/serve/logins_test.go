@@ -41,7 +41,8 @@ func TestTheOperatorTestsALoginWithoutAnyUser(t *testing.T) {
 		text string
 	}{"secret": {exit.OK, "tags             management\nvhost /          accepted"}, "wrong": {exit.Refused, "http             refused in"}} {
 		got := clitest.Run(t, password, "login", "test", "shop", "--vhost", "/", "--password-stdin", "--data", data)
-		if testsupport.ExpectText(t, "the output", got.Stdout, want.text); got.Code != want.code {
+		testsupport.ExpectText(t, "the output", got.Stdout, want.text)
+		if got.Code != want.code {
 			t.Errorf("%s: got the exit code %d, want %d", password, got.Code, want.code)
 		}
 	}

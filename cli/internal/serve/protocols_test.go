@@ -70,7 +70,8 @@ func TestTheClustersLinesToTryWork(t *testing.T) {
 	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}, "Sec-Websocket-Version": {"13"}, "Sec-Websocket-Key": {strings.Repeat("A", 22) + "=="}}
 	response, err := http.DefaultClient.Do(request)
 	testsupport.Must(t, err)
-	if response.Body.Close(); response.StatusCode != http.StatusSwitchingProtocols {
+	response.Body.Close()
+	if response.StatusCode != http.StatusSwitchingProtocols {
 		t.Errorf("the WebSocket handshake got %s, want 101", response.Status)
 	}
 }

@@ -151,7 +151,8 @@ func TestATranslatedDirectoryConfiguresTheSameBroker(t *testing.T) {
 		t.Fatalf("got %+v, %v, want the settings of the directory", want, err)
 	}
 	got, err := configOf(t, "--config", writeConfig(t, clitest.Run(t, "", "translate", dir).Want(t, exit.OK).Stdout))
-	if got.Logger, want.Logger = nil, nil; err != nil || fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
+	got.Logger, want.Logger = nil, nil
+	if err != nil || fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 }

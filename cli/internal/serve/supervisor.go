@@ -93,7 +93,8 @@ func (s *supervisor) follow(ctx context.Context) {
 		s.logger.Warn("the broker can't read the watchdog settings, and will not feed the watchdog", "err", err)
 	}
 	watched := interval > 0
-	if interval /= 4; !watched {
+	interval /= 4
+	if !watched {
 		interval = 10 * time.Second
 	}
 	ticker := time.NewTicker(interval)

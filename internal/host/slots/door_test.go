@@ -24,7 +24,8 @@ func TestAFullDoorOpensWhenAPlaceIsLeftOrExpires(t *testing.T) {
 			t.Errorf("waited %v at a full door, want %v", waited, placeTime)
 		}
 		synctest.Wait()
-		if second.Leave(); len(door.places) != 1 {
+		second.Leave()
+		if len(door.places) != 1 {
 			t.Errorf("%d places are taken after an expired one was left, want 1", len(door.places))
 		}
 		last.Leave()

@@ -43,7 +43,8 @@ func (r *Reader) takeDevices(payload []byte) error {
 	for in.Len() > 0 && !in.Failed() {
 		vhost, isRetained := in.Text(), false
 		d := r.Devices[vhost]
-		if in.Flags(&isRetained); isRetained {
+		in.Flags(&isRetained)
+		if isRetained {
 			d.Retained = append(d.Retained, devices.ParseRetained(&in))
 		} else {
 			d.Sessions = append(d.Sessions, new(devices.ParseChange(&in).Session))

@@ -20,7 +20,8 @@ func TestDevicesAreReadFromSeveralSections(t *testing.T) {
 	testsupport.Must(t, w.Devices(want))
 	testsupport.Must(t, w.End())
 	r, err := NewReader(&out)
-	if testsupport.Must(t, err); !reflect.DeepEqual(r.Devices, want) {
+	testsupport.Must(t, err)
+	if !reflect.DeepEqual(r.Devices, want) {
 		t.Errorf("got %+v, want %+v", r.Devices, want)
 	}
 	if err := r.takeDevices([]byte("\x01/\x01\x05a")); !errors.Is(err, ErrDamaged) {

@@ -36,7 +36,8 @@ func splitHidden(encoded []byte) (messages []byte, sections hidden) {
 		encoded, _ = cutMessage(encoded, &m)
 		parts, _ := m.cutHidden()
 		for i, part := range parts {
-			if all[i] = append(binary.AppendUvarint(all[i], uint64(len(part))), part...); len(part) > 0 || sections[i] != nil {
+			all[i] = append(binary.AppendUvarint(all[i], uint64(len(part))), part...)
+			if len(part) > 0 || sections[i] != nil {
 				sections[i] = all[i]
 			}
 		}

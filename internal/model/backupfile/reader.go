@@ -70,7 +70,8 @@ func (r *Reader) Next(m *Message) error {
 			return r.err
 		}
 		k, payload, err := r.next()
-		if r.err = err; err == nil {
+		r.err = err
+		if err == nil {
 			r.take(k, payload)
 		}
 	}

@@ -98,7 +98,8 @@ type sectionReader struct {
 func (r *sectionReader) begin() error {
 	head := make([]byte, len(backupMagic)+1)
 	n, err := io.ReadFull(r.r, head)
-	if r.at = int64(n); err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+	r.at = int64(n)
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return err
 	}
 	if known := min(n, len(backupMagic)); n == 0 || string(head[:known]) != backupMagic[:known] {

@@ -26,15 +26,18 @@ func (r *Reader) NextStreamPart() (*chunks.Part, error) {
 	}
 	if r.stream == nil {
 		k, payload, err := r.next()
-		if r.err = err; err != nil {
+		r.err = err
+		if err != nil {
 			return nil, err
 		}
-		if r.begin(k, payload); !r.atStream {
+		r.begin(k, payload)
+		if !r.atStream {
 			return nil, nil
 		}
 	}
 	p, err := chunks.ParsePart(r.stream)
-	if r.stream = nil; err != nil {
+	r.stream = nil
+	if err != nil {
 		r.err = r.sections.damaged(r.sections.at, "preceded by "+err.Error())
 		return nil, r.err
 	}

@@ -100,7 +100,8 @@ func (t *Tree[V]) visit(key string, more bool, f func(V)) {
 		return
 	}
 	word, key, more := strings.Cut(key, ".")
-	if t.children["*"].visit(key, more, f); word != "*" && word != "#" {
+	t.children["*"].visit(key, more, f)
+	if word != "*" && word != "#" {
 		t.children[word].visit(key, more, f)
 	}
 }

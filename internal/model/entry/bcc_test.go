@@ -16,7 +16,8 @@ func TestBCCKeysAreParsedApartFromTheProperties(t *testing.T) {
 		if err != nil || string(c.Properties) != "\x00\x00" || !slices.Equal(c.BCC.Strings(), want) {
 			t.Errorf("%q is parsed as %+v (%v), want empty properties and the keys %q", encoded, c, err, want)
 		}
-		if c.BCC = EncodeKeys(want); string(c.Append(nil)) != encoded {
+		c.BCC = EncodeKeys(want)
+		if string(c.Append(nil)) != encoded {
 			t.Errorf("the content is encoded as %q, want %q", c.Append(nil), encoded)
 		}
 	}

@@ -116,7 +116,8 @@ func (s *Set) Remove(r entry.Range) {
 	for i := s.smallBlock(r.First); i < len(s.earlier); {
 		b := &s.earlier[i]
 		end := b.end()
-		if b.remove(r); b.empty() {
+		b.remove(r)
+		if b.empty() {
 			s.earlier = slices.Delete(s.earlier, i, i+1)
 		} else {
 			i++

@@ -52,7 +52,8 @@ func TestASetMatchesAMap(t *testing.T) {
 			}
 		}
 		all := s.Clone()
-		if all.RemoveAll(s.Ranges()); !all.Empty() {
+		all.RemoveAll(s.Ranges())
+		if !all.Empty() {
 			t.Fatalf("seed %d: %v remain after RemoveAll, want none", seed, all.Ranges())
 		}
 	}

@@ -137,7 +137,8 @@ func (r *reader) tokens() *Tokens {
 			t.KeyFiles[id] = path
 		}
 	}
-	if t.ScopePrefix = t.Audience + "."; r.has(p + "scope_prefix") {
+	t.ScopePrefix = t.Audience + "."
+	if r.has(p + "scope_prefix") {
 		t.ScopePrefix = strings.Trim(r.text(p+"scope_prefix"), `'"`)
 	}
 	path, query := cmp.Or(r.text(p+"discovery_endpoint_path"), wellKnown), encodeQuery(r.table(p+"discovery_endpoint_params."))

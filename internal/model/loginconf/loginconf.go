@@ -80,7 +80,8 @@ func Parse(settings map[string]string) (Config, []Problem) {
 		CertificateIndex: r.number("ssl_cert_login_san_index", 0, 1<<16),
 		TokensOnly:       r.yes("management.disable_basic_auth", false),
 	}
-	if kind := r.oneOf("ssl_cert_login_san_type", "dns", "ip", "email", "uri", "other_name"); strings.HasPrefix(c.CertificateName, "subject_") {
+	kind := r.oneOf("ssl_cert_login_san_type", "dns", "ip", "email", "uri", "other_name")
+	if strings.HasPrefix(c.CertificateName, "subject_") {
 		c.CertificateName = kind
 	}
 	if c.uses(LDAP) {

@@ -147,7 +147,8 @@ func Parse(values map[string]string) (Config, error) {
 
 func name(field *string) func(string) error {
 	return func(v string) error {
-		if *field = v; v == "" || len(v) > 255 {
+		*field = v
+		if v == "" || len(v) > 255 {
 			return errors.New("want a name of 1 to 255 bytes")
 		}
 		return nil
@@ -166,7 +167,8 @@ func host(field *string) func(string) error {
 
 func path(field *string) func(string) error {
 	return func(v string) error {
-		if *field = v; !strings.HasPrefix(v, "/") || strings.ContainsAny(v, "?# ") {
+		*field = v
+		if !strings.HasPrefix(v, "/") || strings.ContainsAny(v, "?# ") {
 			return errors.New("want a path such as /ws")
 		}
 		return nil
@@ -188,7 +190,8 @@ func number(field *uint32, least, most uint32) func(string) error {
 
 func either(field *bool, yes, no string) func(string) error {
 	return func(v string) error {
-		if *field = v == yes; v != yes && v != no {
+		*field = v == yes
+		if v != yes && v != no {
 			return fmt.Errorf("want %s or %s", yes, no)
 		}
 		return nil

@@ -59,7 +59,8 @@ func (d *driver) clientOp(r *rand.Rand) []byte {
 		return d.must(AppendDeclareExchange(nil, &e))
 	case 3, 4, 5:
 		q := anyOf(r, &Queue{Group: 1}, &Queue{Group: entry.Volatile, Exclusive: true, Owner: "c", Broker: "b", Boot: 1})
-		if q.Vhost, q.Name, q.Type = "/", queue, "classic"; history != nil {
+		q.Vhost, q.Name, q.Type = "/", queue, "classic"
+		if history != nil {
 			q = history
 		}
 		d.lastID++

@@ -353,7 +353,8 @@ func TestBehaviour09PredeclaredExchanges(t *testing.T) {
 			if x.Internal {
 				got += "|internal"
 			}
-			if got += " "; !x.Durable || x.AutoDelete || !x.Predeclared {
+			got += " "
+			if !x.Durable || x.AutoDelete || !x.Predeclared {
 				t.Errorf("exchange %+v, want it durable, predeclared and not auto-delete", x)
 			}
 		}

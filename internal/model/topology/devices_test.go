@@ -24,7 +24,8 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 	d := newDriver(t)
 	d.apply(AppendPutVhost(nil, Vhost{Name: "v"}))
 	large := &devices.Retained{Key: "large", Message: bytes.Repeat([]byte("x"), 4<<20)}
-	if d.apply(AppendRetain(appendSampleDevices(nil, "v"), "v", large)); d.fx.Changed || !d.fx.DevicesChanged {
+	d.apply(AppendRetain(appendSampleDevices(nil, "v"), "v", large))
+	if d.fx.Changed || !d.fx.DevicesChanged {
 		t.Errorf("got the effects %+v, want a change of the devices that spares the caches of routes", d.fx)
 	}
 	usage := d.state.DevicesUsage()
@@ -36,11 +37,13 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 	}
 
 	takeover := AppendChangeSession(nil, "v", &devices.Change{IfHolder: 1, Parts: devices.HolderPart, Session: devices.Session{Client: "c", Holder: devices.Holder{ID: 2}}})
-	if expectCode(t, "a takeover", d.do(takeover), OK); !slices.Equal(d.fx.FormerHolders, []uint64{1}) {
+	expectCode(t, "a takeover", d.do(takeover), OK)
+	if !slices.Equal(d.fx.FormerHolders, []uint64{1}) {
 		t.Errorf("the former holders are %v, want 1", d.fx.FormerHolders)
 	}
 	expectCode(t, "a second takeover from the same holder", d.do(takeover), InUse)
-	if d.apply(AppendDeleteVhost(nil, "v")); d.state.DevicesUsage() != (devices.Usage{}) {
+	d.apply(AppendDeleteVhost(nil, "v"))
+	if d.state.DevicesUsage() != (devices.Usage{}) {
 		t.Errorf("the usage is %+v without the vhost, want none", d.state.DevicesUsage())
 	}
 	expectCode(t, "a change without the vhost", d.do(takeover), NoVhost)

@@ -18,7 +18,8 @@ func TestTheFormatLevelNeverFalls(t *testing.T) {
 			t.Errorf("raising the level to %d gave %v and level %d, want %v and level %d", c.raised, r.Code, d.state.FormatLevel(), c.code, c.want)
 		}
 	}
-	if d.restart(); d.state.FormatLevel() != 2 {
+	d.restart()
+	if d.state.FormatLevel() != 2 {
 		t.Errorf("the format level is %d after a restart, want 2", d.state.FormatLevel())
 	}
 }

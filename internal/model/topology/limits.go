@@ -64,7 +64,8 @@ func (o putLimit) apply(s *State, fx *Effects) OpResult {
 	if next == nil {
 		next = make(Limits)
 	}
-	if next[o.name] = o.value; o.remove {
+	next[o.name] = o.value
+	if o.remove {
 		delete(next, o.name)
 	}
 	*limits, fx.LimitsChanged = next, true

@@ -93,7 +93,8 @@ func TestAnAssignmentChangesOnlyFromItsCurrentNumber(t *testing.T) {
 	want := map[LinkID]Assignment{id: {"b1", d.state.Applied(), true}}
 	d.expectCode(AppendAssignLink(nil, id, first, "", false), Exists)
 	d.do(AppendDeleteVhost(AppendWithdrawBroker(nil, "b2", true), "/"))
-	if d.restart(); !maps.Equal(d.state.Assignments(), want) || !slices.Equal(d.state.Withdrawn(), []string{"b2"}) {
+	d.restart()
+	if !maps.Equal(d.state.Assignments(), want) || !slices.Equal(d.state.Withdrawn(), []string{"b2"}) {
 		t.Errorf("the assignments are %v, and %v are withdrawn; want %v and b2", d.state.Assignments(), d.state.Withdrawn(), want)
 	}
 }

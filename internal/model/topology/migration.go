@@ -64,7 +64,8 @@ func (o swapMigration) apply(s *State, _ *Effects) OpResult {
 	case o.owner != "" && s.Actor(o.owner) == nil:
 		return OpResult{Code: NoUser, Name: o.owner}
 	default:
-		if stored.value = o.value; o.owner != "" && o.owner != stored.owner {
+		stored.value = o.value
+		if o.owner != "" && o.owner != stored.owner {
 			stored.owner, stored.revision = o.owner, s.applied
 		}
 		s.migration[migrationKey(MigrationRecord)] = stored

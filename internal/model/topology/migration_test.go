@@ -27,7 +27,8 @@ func TestAMigrationChangesOnlyFromItsLatestState(t *testing.T) {
 		t.Error("a backup or the list of parameters has the migration, want it hidden")
 	}
 	d.state.Survive(sampleMembers(7))
-	if d.restart(); d.state.Migration().Owner != "" || d.state.Migration().Value != "second" {
+	d.restart()
+	if d.state.Migration().Owner != "" || d.state.Migration().Value != "second" {
 		t.Errorf("after a recovery the record is %+v, want it without an owner", d.state.Migration())
 	}
 	d.do(AppendSwapMigration(nil, "f", "second", "", ""))

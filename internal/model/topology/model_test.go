@@ -632,7 +632,8 @@ func (w *twins) compare(t *rapid.T) {
 		}
 		var got []string
 		for _, q := range found {
-			if got = append(got, q.Name); s.QueueByID(q.ID) != q {
+			got = append(got, q.Name)
+			if s.QueueByID(q.ID) != q {
 				t.Fatalf("state %d routes to an outdated record of queue %s", i, q.Name)
 			}
 		}

@@ -38,7 +38,8 @@ func TestPolicyIndexAgreesWithLinearSearch(t *testing.T) {
 			}))
 			ops = AppendDeletePolicy(ops, "/", fmt.Sprint(random.IntN(12)), false)
 		}
-		switch d.apply(ops); round % 10 {
+		d.apply(ops)
+		switch round % 10 {
 		case 0:
 			d.restart()
 		case 5:

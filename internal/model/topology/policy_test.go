@@ -48,7 +48,8 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	check(int64(5), int64(3), int32(9))
 	d = policed(t)
 	record := d.state.Queue("/", "orders.eu")
-	if d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}}); len(d.fx.QueuesConfigured) != 1 {
+	d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}})
+	if len(d.fx.QueuesConfigured) != 1 {
 		t.Errorf("QueuesConfigured lists %d queues, want 1", len(d.fx.QueuesConfigured))
 	}
 	if got := record.Argument("x-max-length"); got != int64(2) { // The record was read before the change, but it shows the new policy too.
@@ -73,7 +74,8 @@ func TestPolicySetsAlternateExchange(t *testing.T) {
 	if route() != 1 {
 		t.Error("an unroutable message did not reach the policy's alternate exchange")
 	}
-	if d.do(AppendDeletePolicy(nil, "/", "long", false)); route() != 0 {
+	d.do(AppendDeletePolicy(nil, "/", "long", false))
+	if route() != 0 {
 		t.Error("the alternate exchange is still used after its policy was deleted")
 	}
 }

@@ -209,11 +209,12 @@ func TestRouteAgreesWithLinearScan(t *testing.T) {
 			if d.do(d.bind(b)).Code == OK {
 				bindings = append(bindings, b)
 			}
-			if i := r.IntN(len(bindings)); r.IntN(3) == 0 {
-				if d.do(d.unbind(bindings[i])).Code != OK {
-					t.Fatalf("unbinding %+v failed, want OK", bindings[i])
+			chosen := r.IntN(len(bindings))
+			if r.IntN(3) == 0 {
+				if d.do(d.unbind(bindings[chosen])).Code != OK {
+					t.Fatalf("unbinding %+v failed, want OK", bindings[chosen])
 				}
-				bindings = slices.Delete(bindings, i, i+1)
+				bindings = slices.Delete(bindings, chosen, chosen+1)
 			}
 		}
 		for i := range 400 {

@@ -58,12 +58,14 @@ func TestAccessVersionChangesWithPermissions(t *testing.T) {
 		AppendDeleteUser(nil, "u"),
 	} {
 		before := d.state.AccessVersion()
-		if d.do(ops); d.state.AccessVersion() == before || !d.fx.Changed {
+		d.do(ops)
+		if d.state.AccessVersion() == before || !d.fx.Changed {
 			t.Errorf("op %d did not change the access version, or did not set Changed", ops[0])
 		}
 	}
 	before := d.state.AccessVersion()
-	if d.queue("q"); d.state.AccessVersion() != before {
+	d.queue("q")
+	if d.state.AccessVersion() != before {
 		t.Error("declaring a queue changed the access version")
 	}
 }
@@ -137,7 +139,8 @@ func TestVolatileQueuesOfEarlierBootsAreDeleted(t *testing.T) {
 	if len(d.fx.QueuesDeleted) != 1 || d.fx.QueuesDeleted[0].Name != "old" {
 		t.Errorf("deleted %+v, want only the queue 'old'", d.fx.QueuesDeleted)
 	}
-	if d.do(AppendDeleteVolatile(nil, "b1", 0)); len(d.state.queues) != 2 {
+	d.do(AppendDeleteVolatile(nil, "b1", 0))
+	if len(d.state.queues) != 2 {
 		t.Errorf("%d queues are left, want 2", len(d.state.queues))
 	}
 }
@@ -175,13 +178,16 @@ func TestUnbindingTheLastBindingDeletesItsAutoDeleteExchange(t *testing.T) {
 	one, two := Binding{Vhost: "/", Source: "x", Destination: "q", RoutingKey: "a"}, Binding{Vhost: "/", Source: "x", ToExchange: true, Destination: "x", RoutingKey: "#"}
 	d.do(d.bind(one))
 	d.do(d.bind(two))
-	if d.do(d.unbind(one)); d.state.Exchange("/", "x") == nil {
+	d.do(d.unbind(one))
+	if d.state.Exchange("/", "x") == nil {
 		t.Fatal("the exchange was deleted while it still had a binding")
 	}
-	if d.do(d.unbind(two)); d.state.Exchange("/", "x") != nil {
+	d.do(d.unbind(two))
+	if d.state.Exchange("/", "x") != nil {
 		t.Fatal("the exchange still exists after its last binding was removed")
 	}
-	if d.do(d.must(AppendDeclareExchange(nil, &Exchange{Vhost: "/", Name: "x", Kind: "direct", AutoDelete: true}))); d.state.Exchange("/", "x") == nil {
+	d.do(d.must(AppendDeclareExchange(nil, &Exchange{Vhost: "/", Name: "x", Kind: "direct", AutoDelete: true})))
+	if d.state.Exchange("/", "x") == nil {
 		t.Fatal("an auto-delete exchange was deleted before its first binding")
 	}
 }

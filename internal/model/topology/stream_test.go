@@ -60,7 +60,8 @@ func TestAPolicyOverridesAStreamsArgumentsEvenUpwards(t *testing.T) {
 		t.Errorf("the limits are %v and %v, want the operator's 20 and the policy's 7D", size, age)
 	}
 	f := federated{changes: new(uint64)}
-	if f.noteQueue(q, q.Policies()); len(f.queues) > 0 {
+	f.noteQueue(q, q.Policies())
+	if len(f.queues) > 0 {
 		t.Error("the stream is federated, want no link")
 	}
 }
@@ -68,7 +69,8 @@ func TestAPolicyOverridesAStreamsArgumentsEvenUpwards(t *testing.T) {
 func TestADefaultOfStreamsSparesTheBrokersOwnQueues(t *testing.T) {
 	for name, want := range map[string]bool{"events": true, "aliveness-test": false, "mqtt-subscription-aqos1": false} {
 		q := &Queue{Name: name, Durable: true}
-		if q.TakeDefaultType("stream", nil); q.IsStream() != want {
+		q.TakeDefaultType("stream", nil)
+		if q.IsStream() != want {
 			t.Errorf("%s has the type %q, want a stream: %v", name, q.Type, want)
 		}
 	}

@@ -93,10 +93,12 @@ func TestEffectsListDeletedUsers(t *testing.T) {
 	if len(d.fx.UsersDeleted) > 0 {
 		t.Errorf("after a user was added, UsersDeleted is %q, want none", d.fx.UsersDeleted)
 	}
-	if d.do(AppendDeleteUser(nil, "u")); !slices.Equal(d.fx.UsersDeleted, []string{"u"}) {
+	d.do(AppendDeleteUser(nil, "u"))
+	if !slices.Equal(d.fx.UsersDeleted, []string{"u"}) {
 		t.Errorf("UsersDeleted is %q, want u", d.fx.UsersDeleted)
 	}
-	if d.do(AppendDeleteUser(nil, "u")); len(d.fx.UsersDeleted) > 0 {
+	d.do(AppendDeleteUser(nil, "u"))
+	if len(d.fx.UsersDeleted) > 0 {
 		t.Errorf("UsersDeleted for a missing user: %q, want none", d.fx.UsersDeleted)
 	}
 }
@@ -122,7 +124,8 @@ func TestRestoredStateGetsUnusedAccessVersion(t *testing.T) {
 	versions[d.state.AccessVersion()] = true
 	old := d.state
 	d.restart()
-	if d.state.Replace(old); versions[d.state.AccessVersion()] {
+	d.state.Replace(old)
+	if versions[d.state.AccessVersion()] {
 		t.Errorf("access version %d was already used by the old state", d.state.AccessVersion())
 	}
 }

@@ -52,7 +52,8 @@ func TestMessagesCrossProtocols(t *testing.T) {
 			}
 		}
 		slices.Sort(got)
-		if slices.Sort(want); !slices.Equal(got, want) {
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
 			t.Errorf("%s to %s: got %s\nwant %s", from, to, strings.Join(got, " "), strings.Join(want, " "))
 		}
 	}

@@ -144,7 +144,8 @@ func (x exchanger) checkOneQueue() {
 func (x exchanger) drain(queue string) (bodies []string) {
 	for {
 		d, ok, err := x.Get(queue, true)
-		if x.must(err); !ok {
+		x.must(err)
+		if !ok {
 			return bodies
 		}
 		bodies = append(bodies, string(d.Body))

@@ -88,7 +88,8 @@ type mqttSession struct {
 
 func (s *mqttSession) play(line string) {
 	first, rest, _ := strings.Cut(strings.ReplaceAll(line, "$id", s.id), " ")
-	switch parts := strings.Split(rest, " | "); first {
+	parts := strings.Split(rest, " | ")
+	switch first {
 	case "ours", "theirs":
 		if *onRabbitMQ == (first == "theirs") {
 			s.play(rest)
@@ -110,7 +111,8 @@ func (s *mqttSession) play(line string) {
 func (s *mqttSession) playClient(name, verb, rest string) {
 	if version, err := strconv.ParseUint(strings.TrimPrefix(verb, "dial"), 10, 8); err == nil {
 		s.clients[name] = mqtttest.Dial(s.TB, s.address, version)
-		if fields, want, _ := strings.Cut(rest, " | "); !strings.HasPrefix(verb, "dial") {
+		fields, want, _ := strings.Cut(rest, " | ")
+		if !strings.HasPrefix(verb, "dial") {
 			s.clients[name].Connect(fields+" client="+s.word+name, want)
 		}
 		return
@@ -118,7 +120,8 @@ func (s *mqttSession) playClient(name, verb, rest string) {
 	if s.clients[name] == nil {
 		s.playClient(name, "5", "clean=1")
 	}
-	switch c := s.clients[name]; verb {
+	c := s.clients[name]
+	switch verb {
 	case ">":
 		c.Send(rest)
 	case "<":
@@ -164,7 +167,8 @@ func (s *mqttSession) playAMQP(line mqtttest.Packet) {
 		headers := amqp.Table{}
 		for _, header := range line.All("header") {
 			name, value, _ := strings.Cut(header, ":")
-			if headers[name] = value; value == "true" {
+			headers[name] = value
+			if value == "true" {
 				headers[name] = true
 			} else if n, err := strconv.Atoi(value); err == nil {
 				headers[name] = n

@@ -173,7 +173,8 @@ func (r *randomTopology) rejectAll(layer int) {
 		queue := r.name(layer, i)
 		for {
 			d, ok, err := r.ch.Get(queue, false)
-			if r.must(err); !ok {
+			r.must(err)
+			if !ok {
 				break
 			}
 			r.note(d.Body, "in "+queue, d.RoutingKey, d.Headers)

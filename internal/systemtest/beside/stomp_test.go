@@ -26,7 +26,8 @@ func startSTOMP(t *testing.T, withMQTT bool) (asked, []string) {
 	var program launch.Program
 	config := launch.Config{Dir: t.TempDir(), HTTP: true, MQTT: withMQTT}
 	if *onRabbitMQ {
-		if program = peer.RabbitMQ(t); !onRabbitMQ4() {
+		program = peer.RabbitMQ(t)
+		if !onRabbitMQ4() {
 			t.Skip("the scripts hold the answers of RabbitMQ 4")
 		}
 		host, port, _ := strings.Cut(at[1], ":")

@@ -92,7 +92,8 @@ func (a asked) appendTo(stream string, bodies ...string) {
 			p.Headers = amqp.Table{"x-stream-filter-value": body}
 		}
 		confirm, err := ch.PublishWithDeferredConfirm("", stream, true, false, p)
-		if a.must(err); !confirm.Wait() {
+		a.must(err)
+		if !confirm.Wait() {
 			a.Fatalf("%s was not confirmed", body)
 		}
 	}

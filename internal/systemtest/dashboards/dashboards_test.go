@@ -215,7 +215,8 @@ func ourOwn(t *testing.T, p *prometheus) {
 	rules := 0
 	for _, g := range answer.Data.Groups {
 		for _, r := range g.Rules {
-			if rules++; r.Health != "ok" || r.State == "firing" {
+			rules++
+			if r.Health != "ok" || r.State == "firing" {
 				t.Errorf("the alert is %+v, want it healthy and not firing", r)
 			}
 		}

@@ -48,7 +48,8 @@ scrape_configs:
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait() // It was killed.
 		log.Close()
-		if text, _ := os.ReadFile(log.Name()); t.Failed() {
+		text, _ := os.ReadFile(log.Name())
+		if t.Failed() {
 			t.Logf("the log of prometheus: %.3000s", text)
 		}
 	})

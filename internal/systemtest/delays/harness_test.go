@@ -133,7 +133,8 @@ func (b *broker) fill(queue string, n int, due func() time.Time) {
 	body := make([]byte, bodySize)
 	for sent, confirmed := 0, 0; confirmed < n; {
 		if sent == n || sent-confirmed > unconfirmed-perWrite {
-			if confirmed++; !(<-confirms).Ack {
+			confirmed++
+			if !(<-confirms).Ack {
 				b.t.Fatalf("message %d was not confirmed", confirmed)
 			}
 			continue

@@ -151,8 +151,9 @@ func (p *project) start(name string) *container {
 	}
 	s := p.services[name]
 	for other, needs := range s.DependsOn {
-		if c := p.start(other); needs.Condition == "service_healthy" {
-			c.healthy()
+		dependency := p.start(other)
+		if needs.Condition == "service_healthy" {
+			dependency.healthy()
 		}
 	}
 	c := p.create(name)

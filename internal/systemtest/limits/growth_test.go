@@ -103,7 +103,8 @@ func (g growth) flood(exchange, queue string, n int, message func(i int) (wire.T
 				remedy()
 			}
 			q, before := g.queue(queue), got
-			if got = max(got, q.Stats().Publish.Total); g.delays {
+			got = max(got, q.Stats().Publish.Total)
+			if g.delays {
 				got = max(got, q.Stats().Publish.Total+q.Delayed)
 			}
 			return got > before
@@ -147,7 +148,8 @@ func (g growth) pausedKeys() {
 	})
 	wait.For(g.t, "the queue to hold back messages", func() bool { return g.lines("a queue holds back messages") > 0 })
 	q := g.queue("jobs")
-	if g.t.Logf("%d paused, %d ready, %d purges", q.Delayed, q.Ready, purges); purges == 0 && q.Delayed+q.Ready+q.Unacked != uint64(g.times*1_300_000) {
+	g.t.Logf("%d paused, %d ready, %d purges", q.Delayed, q.Ready, purges)
+	if purges == 0 && q.Delayed+q.Ready+q.Unacked != uint64(g.times*1_300_000) {
 		g.t.Errorf("BROKEN PROMISE: the queue has %+v, want all messages", q)
 	}
 	_, err = g.QueuePurge("jobs", false)
@@ -187,7 +189,8 @@ func (g growth) histories() {
 		}
 		return nil
 	}))
-	if g.t.Logf("%d of %d binds were refused", refused.Load(), len(subscribers)); refused.Load() == 0 {
+	g.t.Logf("%d of %d binds were refused", refused.Load(), len(subscribers))
+	if refused.Load() == 0 {
 		g.t.Error("no bind was refused, want refusals once the memory is full")
 	}
 }

@@ -87,7 +87,8 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 	var gap time.Duration
 	for _, s := range bystanders {
 		_, longest, err := s.since()
-		if gap = max(gap, longest); err != nil || longest > maxVanishGap {
+		gap = max(gap, longest)
+		if err != nil || longest > maxVanishGap {
 			t.Errorf("the client of the %s queue waited %v (error: %v), want %v at most", s.queue, longest, err, maxVanishGap)
 		}
 	}

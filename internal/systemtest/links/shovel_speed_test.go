@@ -94,7 +94,8 @@ func (c *contender) measure(t *testing.T) {
 		if now := <-poll.C; now.After(deadline) {
 			t.Fatalf("%s has passed only %d of %d messages", c.name, arrived, c.messages)
 		}
-		if arrived = c.to.ready("out"); first == 0 {
+		arrived = c.to.ready("out")
+		if first == 0 {
 			first, began = arrived, time.Now()
 		}
 	}

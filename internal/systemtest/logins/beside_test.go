@@ -31,7 +31,8 @@ func rightsOf(t *testing.T, c *amqp091.Connection, err error) string {
 	var rights []string
 	try := func(name string, f func(*amqp091.Channel) bool) {
 		ch, err := c.Channel()
-		if must(t, err); f(ch) {
+		must(t, err)
+		if f(ch) {
 			rights = append(rights, name)
 		}
 	}
@@ -55,7 +56,8 @@ func rightsOf(t *testing.T, c *amqp091.Connection, err error) string {
 func whoIs(t *testing.T, b *launch.Broker, user, password string) string {
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, b.HTTPURL()+"/api/whoami", nil)
 	must(t, err)
-	if r.SetBasicAuth(user, password); user == "" {
+	r.SetBasicAuth(user, password)
+	if user == "" {
 		r.Header.Set("Authorization", "Bearer "+password)
 	}
 	answer, err := http.DefaultClient.Do(r)

@@ -51,7 +51,8 @@ func TestTenThousandClientsAskOnceForEachLogin(t *testing.T) {
 			t.Cleanup(func() { conn.Close() })
 		})
 	}
-	if all.Wait(); service.Asked("user") != logins || service.Asked("vhost") != logins {
+	all.Wait()
+	if service.Asked("user") != logins || service.Asked("vhost") != logins {
 		t.Errorf("got %d requests for users and %d for vhosts, want %d each", service.Asked("user"), service.Asked("vhost"), logins)
 	}
 }

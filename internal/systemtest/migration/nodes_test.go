@@ -26,7 +26,8 @@ var busyCluster = launch.Config{
 
 func TestThreeNodesWithLinksLoseOneNodeInEachStep(t *testing.T) {
 	systemtest.Suite(t)
-	if peer.RabbitMQ(t); peer.Major() != "4" {
+	peer.RabbitMQ(t)
+	if peer.Major() != "4" {
 		systemtest.Impossible(t, "the test needs RabbitMQ 4")
 	}
 	ours := launch.MirrorMQ{Binary: systemtest.Binary(t)}
@@ -196,7 +197,8 @@ func (o *operator) checkLinks(linked []*flow, done apitypes.Migration) {
 		o.t.Errorf("the finish warns of %q, and leaves out %q; the old broker has the parameters %s", done.Warnings, leftOut, left)
 	}
 	queues := o.sites[partnerSide].get("queues?columns=name")
-	if testsupport.ExpectText(o.t, "the partner's queues", queues, `east"`); strings.Count(queues, "federation:") != 1 {
+	testsupport.ExpectText(o.t, "the partner's queues", queues, `east"`)
+	if strings.Count(queues, "federation:") != 1 {
 		o.t.Errorf("the partner has the queues %s, want one for federation", queues)
 	}
 	for _, f := range linked {
@@ -246,7 +248,8 @@ func (o *operator) startRequester() (await, stop func()) {
 			must(o.t, channel.Publish("", "requests", false, false, amqp091.Publishing{Body: []byte(body), ReplyTo: "mine"}))
 			for {
 				d, got, err := channel.Get("mine", true)
-				if must(o.t, err); !got {
+				must(o.t, err)
+				if !got {
 					return errorUnless(heard["answer"] && heard["event"])
 				}
 				heard[d.Type] = heard[d.Type] || string(d.Body) == body

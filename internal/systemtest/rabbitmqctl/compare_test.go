@@ -159,7 +159,8 @@ func (s *side) call(t *testing.T, line string) result {
 	}
 	var out, errOut strings.Builder
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Config.Dir, &out, &errOut
-	if err := cmd.Run(); cmd.ProcessState == nil || ctx.Err() != nil {
+	err := cmd.Run()
+	if cmd.ProcessState == nil || ctx.Err() != nil {
 		t.Fatalf("%s: %s: %v", s.Program.Name(), line, err)
 	}
 	said, _, _ := strings.Cut(errOut.String(), "\nUsage\n") // The usage texts are not compared.

@@ -91,7 +91,8 @@ func (b *Broker) launch(mayExit bool) error {
 	b.mu.process = p
 	go func() {
 		defer close(p.judged)
-		if <-p.Done(); !p.expected.Load() {
+		<-p.Done()
+		if !p.expected.Load() {
 			b.timeline.Note("%s exited unexpectedly: %v", b.Name, p.State())
 			b.problem("%s exited unexpectedly: %v\n%s", b.Name, p.State(), p.Tail(8192))
 		}
@@ -116,7 +117,8 @@ func (b *Broker) answers() bool {
 func (b *Broker) AwaitReady(ctx context.Context) error {
 	var answer error
 	err := wait.Poll(ctx, func() error {
-		if answer = b.get(ctx, "/readyz", nil); !b.answers() {
+		answer = b.get(ctx, "/readyz", nil)
+		if !b.answers() {
 			answer = errors.New("it is not running")
 			return nil
 		}
@@ -164,7 +166,8 @@ func (b *Broker) terminate(ctx context.Context) error {
 // pause(true) sends SIGSTOP and waits until the process has stopped. pause(false) sends SIGCONT.
 func (b *Broker) pause(paused bool) error {
 	p := b.process()
-	if p.paused.Store(paused); !paused {
+	p.paused.Store(paused)
+	if !paused {
 		return p.Signal(resumeSignal)
 	}
 	if err := p.Signal(pauseSignal); err != nil {

@@ -144,7 +144,8 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 			if !ok {
 				return errClosed
 			}
-			if window, answered = p.take(window, c), answered+1; p.limit > 0 && !c.Ack {
+			window, answered = p.take(window, c), answered+1
+			if p.limit > 0 && !c.Ack {
 				return errors.New("a message was nacked")
 			}
 		case reason := <-closed:

@@ -134,11 +134,13 @@ func TestDevicesOfALostBrokerLeaveTheirWills(t *testing.T) {
 		fields := fmt.Sprint("session-expiry=3600 client=", i)
 		device := r.connect(victim, fields+" will-qos=2 will-topic=will will-payload="+victim.Name).Subscribe("t:1")
 		r.must(fault.Strike(r.ctx, r.cluster, victim))
-		if watcher.Receive("payload=" + victim.Name); fault.Name == CutOff.Name {
+		watcher.Receive("payload=" + victim.Name)
+		if fault.Name == CutOff.Name {
 			device.ExpectClosed("0x83")
 		}
 		r.connect(well, fields, "present=1").Disconnect()
-		if r.must(fault.Mend(r.ctx, r.cluster, victim)); fault.Name == Paused.Name {
+		r.must(fault.Mend(r.ctx, r.cluster, victim))
+		if fault.Name == Paused.Name {
 			device.ExpectClosed("0x8e")
 		}
 		r.awaitMQTT()

@@ -106,7 +106,8 @@ func TestTheOneMirrorWithAllMessagesIsPromoted(t *testing.T) {
 	for range times(1, 20) {
 		seen += r.promoted(Killed, r.leader(), time.Second)
 	}
-	if r.judge(); seen == 0 {
+	r.judge()
+	if seen == 0 {
 		t.Fatal("no promotion was checked, because each killed broker had already lost its leadership; want at least one promotion")
 	}
 }

@@ -63,7 +63,8 @@ func (s *Solo) Start(data string) {
 // TryStart starts the broker, and kills it once it is ready. The broker may also exit before that.
 func (s *Solo) TryStart(data string) {
 	s.t.Helper()
-	if err := s.start(data, true); s.answers() {
+	err := s.start(data, true)
+	if s.answers() {
 		s.Check(err)
 	}
 	s.Kill()

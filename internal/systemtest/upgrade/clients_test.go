@@ -90,7 +90,8 @@ func awaitReady(t *testing.T, ch *amqp091.Channel, queue string, want int) {
 	t.Helper()
 	wait.Until(t, "the messages of "+queue, func() error {
 		q, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
-		if must(t, err); q.Messages != want {
+		must(t, err)
+		if q.Messages != want {
 			return fmt.Errorf(systemtest.BrokenPromise+"%d messages are ready, want %d", q.Messages, want)
 		}
 		return nil

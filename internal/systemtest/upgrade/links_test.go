@@ -218,7 +218,8 @@ func (r *reader) useLinks() {
 		routes = append(slices.Clone(routes), r.manifest.Migrated)
 		wait.Until(r.t, "the stored migration", func() error {
 			got := new(migration)
-			if call(r.t, "GET", r.http[0], "/api/migration", nil, got); !reflect.DeepEqual(got, want) {
+			call(r.t, "GET", r.http[0], "/api/migration", nil, got)
+			if !reflect.DeepEqual(got, want) {
 				return fmt.Errorf("the migration is %+v, want %+v", got, want)
 			}
 			return nil

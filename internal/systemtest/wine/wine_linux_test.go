@@ -67,7 +67,8 @@ func (w *windows) serve(t *testing.T) *broker {
 	p, err := launch.Run(command, filepath.Join(t.TempDir(), "output"))
 	testsupport.Must(t, err)
 	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
+		p.Kill()
+		if t.Failed() {
 			t.Logf("the broker's log:\n%s", p.Tail(1<<20))
 		}
 	})
@@ -80,7 +81,8 @@ func (w *windows) serve(t *testing.T) *broker {
 func (b *broker) interrupt(t *testing.T) {
 	t.Helper()
 	testsupport.Must(t, b.Signal(syscall.SIGINT))
-	if <-b.Done(); !b.State().Success() {
+	<-b.Done()
+	if !b.State().Success() {
 		t.Errorf("after Ctrl-C the broker ended with %v, want exit code 0", b.State())
 	}
 }

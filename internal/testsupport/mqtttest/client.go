@@ -72,7 +72,8 @@ func (w *webSocket) Read(b []byte) (int, error) {
 			_, err = io.ReadFull(w.Conn, w.unread)
 		}
 		if err != nil || h.OpCode != ws.OpBinary {
-			if w.unread = nil; err == nil && h.OpCode == ws.OpClose {
+			w.unread = nil
+			if err == nil && h.OpCode == ws.OpClose {
 				return 0, io.EOF
 			}
 			return 0, fmt.Errorf("got the opcode %d and the error %v, want a binary message", h.OpCode, err)
@@ -160,7 +161,8 @@ func (c *Client) Publish(fields string) {
 func (c *Client) Receive(fields string) Packet {
 	c.T.Helper()
 	p := c.Expect("PUBLISH " + fields)
-	switch id := " id=" + p.Get("id"); p.Number("qos") {
+	id := " id=" + p.Get("id")
+	switch p.Number("qos") {
 	case 1:
 		c.Send("PUBACK" + id)
 	case 2:

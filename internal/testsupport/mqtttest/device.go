@@ -99,7 +99,8 @@ func (d *Device) Serve(socket net.Conn) error {
 func (d *Device) handle(socket net.Conn, p Packet) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	switch id := p.Get("id"); p.Kind() {
+	id := p.Get("id")
+	switch p.Kind() {
 	case "silence":
 		d.send(Packet{"PINGREQ"})
 	case "CONNACK":
@@ -129,7 +130,8 @@ func (d *Device) resume(socket net.Conn, p Packet) error {
 	case p.Number("present") == 0 && d.mu.subscribed:
 		return fmt.Errorf("%w: got %v, want a session that is present", ErrBroken, p)
 	}
-	if d.mu.socket = socket; !d.mu.subscribed {
+	d.mu.socket = socket
+	if !d.mu.subscribed {
 		d.send(Parse("SUBSCRIBE id=65535 " + d.Filters))
 	}
 	for _, p := range d.mu.sent {
@@ -166,10 +168,12 @@ func (d *Device) answered(p Packet) error {
 		return fmt.Errorf("%w: got %v, which answers none of %v", ErrBroken, p, d.mu.sent)
 	}
 	m := d.mu.sent[i]
-	if d.mu.sent = slices.Delete(d.mu.sent, i, i+1); p.Kind() == "PUBCOMP" || p.Number("reason") >= 0x80 {
+	d.mu.sent = slices.Delete(d.mu.sent, i, i+1)
+	if p.Kind() == "PUBCOMP" || p.Number("reason") >= 0x80 {
 		return nil
 	}
-	if d.Acknowledged(m); p.Kind() == "PUBREC" {
+	d.Acknowledged(m)
+	if p.Kind() == "PUBREC" {
 		release := Packet{"PUBREL", "id=" + p.Get("id")}
 		d.mu.sent = append(d.mu.sent, release)
 		d.send(release)

@@ -82,7 +82,8 @@ func (f *Fleet) Serve(ctx context.Context, lifetime time.Duration, dial func(*ra
 		context.AfterFunc(connected, func() { socket.Close() })
 		err = f.devices[i].Serve(socket)
 		f.locked(func() {
-			if f.mu.connections++; errors.Is(err, ErrBroken) || errors.Is(err, ErrMalformed) {
+			f.mu.connections++
+			if errors.Is(err, ErrBroken) || errors.Is(err, ErrMalformed) {
 				f.mu.problems = append(f.mu.problems, fmt.Sprintf("device %d: %v", i, err))
 			}
 		})
@@ -147,7 +148,8 @@ func (f *Fleet) Judge() (summary string, problems []string) {
 		for payload, qos := range all {
 			for _, i := range []int{(sender + 1) % len(f.devices), (sender + 2) % len(f.devices)} {
 				times := f.mu.received[i][payload]
-				if repeated += max(times-1, 0); times == 0 || times > 1 && qos == 2 {
+				repeated += max(times-1, 0)
+				if times == 0 || times > 1 && qos == 2 {
 					problems = append(problems, fmt.Sprintf("device %d got the message %s of QoS %d %d times", i, payload, qos, times))
 				}
 			}

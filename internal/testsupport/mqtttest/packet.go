@@ -90,7 +90,8 @@ func (p Packet) appendProperties(dst []byte, version uint64, prefix string) []by
 			if name != prefix+known.name {
 				continue
 			}
-			switch list = append(list, id); known.size {
+			list = append(list, id)
+			switch known.size {
 			case text:
 				list = appendText(list, value)
 			case pair:
@@ -110,7 +111,8 @@ func (p Packet) appendProperties(dst []byte, version uint64, prefix string) []by
 func (p Packet) Encode(version uint64) []byte {
 	var flags uint64
 	var body []byte
-	switch id := appendNumber(nil, p.Number("id"), 2); p.Kind() {
+	id := appendNumber(nil, p.Number("id"), 2)
+	switch p.Kind() {
 	case "CONNECT":
 		body = p.connect(version)
 	case "PUBLISH":
@@ -123,7 +125,8 @@ func (p Packet) Encode(version uint64) []byte {
 		flags, body = 2, p.appendProperties(id, version, "")
 		for _, filter := range p.All("filter") {
 			filter, options, _ := strings.Cut(filter, ":")
-			if body = appendText(body, filter); p.Kind() == "SUBSCRIBE" {
+			body = appendText(body, filter)
+			if p.Kind() == "SUBSCRIBE" {
 				body = append(body, byte(number(options)))
 			}
 		}
@@ -172,7 +175,8 @@ func Read(input *bufio.Reader, version uint64) (Packet, error) {
 	if err != nil {
 		return nil, fmt.Errorf("within %s: %w", d.packet.Kind(), err)
 	}
-	if d.decode(head & 15); d.failed || len(d.rest) > 0 {
+	d.decode(head & 15)
+	if d.failed || len(d.rest) > 0 {
 		return nil, fmt.Errorf("%w: %v, and then %.20q", ErrMalformed, d.packet, d.rest)
 	}
 	return d.packet, nil
@@ -236,7 +240,8 @@ func (d *decoder) decode(flags byte) {
 		d.add("topic", "%s", d.text())
 		d.add("dup", "%d", flags>>3)
 		d.add("retain", "%d", flags&1)
-		if d.add("qos", "%d", flags>>1&3); flags&6 != 0 {
+		d.add("qos", "%d", flags>>1&3)
+		if flags&6 != 0 {
 			d.add("id", "%d", d.number(2))
 		}
 		d.properties()
@@ -253,7 +258,8 @@ func (d *decoder) decode(flags byte) {
 		if kind != "DISCONNECT" {
 			d.add("id", "%d", d.number(2))
 		}
-		if d.add("reason", "%#x", d.number(min(len(d.rest), int(d.version)/5))); len(d.rest) > 0 {
+		d.add("reason", "%#x", d.number(min(len(d.rest), int(d.version)/5)))
+		if len(d.rest) > 0 {
 			d.properties()
 		}
 	}

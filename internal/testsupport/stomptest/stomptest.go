@@ -180,7 +180,8 @@ func (c *Client) Next() Frame {
 	c.T.Helper()
 	for {
 		f, err := c.Read()
-		if testsupport.Must(c.T, err); f.Command != "HEARTBEAT" {
+		testsupport.Must(c.T, err)
+		if f.Command != "HEARTBEAT" {
 			return f
 		}
 	}

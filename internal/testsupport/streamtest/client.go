@@ -121,7 +121,8 @@ func (c *Client) Call(want proto.Code, key proto.Key, fields ...any) (rest proto
 	c.Send(key, append([]any{uint32(7)}, fields...)...)
 	var correlation uint32
 	var got proto.Code
-	if c.Expect(key|proto.Response, &correlation, &got, &rest); got != want || correlation != 7 {
+	c.Expect(key|proto.Response, &correlation, &got, &rest)
+	if got != want || correlation != 7 {
 		c.T.Fatalf("the command %#x with %.300v got %v for the request %d, want %v for 7", key, fields, got, correlation, want)
 	}
 	return rest
@@ -132,7 +133,8 @@ func (c *Client) Call(want proto.Code, key proto.Key, fields ...any) (rest proto
 func (c *Client) ExpectSilence(stream string) {
 	c.T.Helper()
 	c.Call(proto.OK, proto.Stats, stream)
-	if c.Call(proto.OK, proto.Stats, stream); len(c.early) > 0 {
+	c.Call(proto.OK, proto.Stats, stream)
+	if len(c.early) > 0 {
 		c.T.Fatalf("got the frames %.200x, want none", c.early)
 	}
 }
@@ -198,7 +200,8 @@ func (c *Client) ExpectUpdate(subscription uint8, active bool) (answer func(prot
 	c.T.Helper()
 	var correlation uint32
 	var id, flag uint8
-	if c.Expect(proto.ConsumerUpdate, &correlation, &id, &flag); id != subscription || (flag == 1) != active {
+	c.Expect(proto.ConsumerUpdate, &correlation, &id, &flag)
+	if id != subscription || (flag == 1) != active {
 		c.T.Fatalf("subscription %d got the update %d, want %d to get %v", id, flag, subscription, active)
 	}
 	return func(at proto.Offset) { c.Send(proto.ConsumerUpdate|proto.Response, correlation, proto.OK, at) }

@@ -70,7 +70,8 @@ func (s *scanner) want(what string) error { return fmt.Errorf("line %d: want %s"
 // term reads the next term. It returns a map as a list of pairs.
 func (s *scanner) term(depth int) (Term, error) {
 	s.skip()
-	switch t := (Term{Line: s.line}); {
+	t := (Term{Line: s.line})
+	switch {
 	case depth > maxNesting:
 		return t, s.want("fewer nested brackets")
 	case s.take("["):
@@ -85,7 +86,8 @@ func (s *scanner) term(depth int) (Term, error) {
 			return t, s.want("an atom, a number, a string, a list or a tuple")
 		}
 		s.advance(len(match[0]))
-		if t.Text = match[3]; match[1]+match[2] != "" {
+		t.Text = match[3]
+		if match[1]+match[2] != "" {
 			quoted := match[1] + match[2]
 			t.Text = escape.ReplaceAllString(quoted[1:len(quoted)-1], "$1")
 		}
@@ -123,7 +125,8 @@ func ParseList(text string) ([]Term, error) {
 		return nil, s.want("a list in [brackets]")
 	}
 	list, err := s.items('[', "]", 0)
-	if s.take("."); err == nil && s.skip() {
+	s.take(".")
+	if err == nil && s.skip() {
 		err = s.want("the end of the file")
 	}
 	return list.Items, err

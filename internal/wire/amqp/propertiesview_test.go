@@ -18,7 +18,8 @@ func TestAViewOfPropertiesEncodesWhatItLoaded(t *testing.T) {
 		if got, ok := view.Get(FlagAppID); string(got) != p.AppID || ok != (p.Present&FlagAppID != 0) {
 			t.Fatalf("seed %d: app_id is %q, %t, want %q", seed, got, ok, p.AppID)
 		}
-		if view.Load(raw[:len(raw)-1]); p.Present != 0 && view.Present != p.Present&(p.Present-1) {
+		view.Load(raw[:len(raw)-1])
+		if p.Present != 0 && view.Present != p.Present&(p.Present-1) {
 			t.Fatalf("seed %d: without the last byte the flags are %x, want all of %x but the last", seed, view.Present, p.Present)
 		}
 	}

@@ -84,7 +84,8 @@ func cutComposite(b []byte, into *Fields) (descriptor uint64, rest []byte) {
 		if !ok || field.Kind >= List && !field.valid(2) {
 			return 0, nil
 		}
-		if b = after; i < uint32(len(into)) {
+		b = after
+		if i < uint32(len(into)) {
 			into[i] = field
 		}
 	}

@@ -226,7 +226,8 @@ func (r *Reader) next() (v Value) {
 	} else {
 		v, r.rest, ok = cutContent(r.code, r.rest)
 	}
-	if r.left--; !ok {
+	r.left--
+	if !ok {
 		r.left, r.malformed = 0, true
 	}
 	return v

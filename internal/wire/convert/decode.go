@@ -118,7 +118,8 @@ func FilterValue(encoded []byte) (value []byte, ok bool) {
 	}
 	for r := sections.MessageAnnotations.Elements(); r.More(); {
 		key, _ := r.Next().Text()
-		if v := r.Next(); string(key) == FilterKey {
+		v := r.Next()
+		if string(key) == FilterKey {
 			value, _ = v.Text()
 			return value, len(value) > 0
 		}
@@ -189,7 +190,8 @@ func (d *Decoder) replaces(key []byte) bool { return d.hasOffset && string(key) 
 func (d *Decoder) readAnnotations(annotations amqp10.Value, m *Message) (original amqp.RawProperties) {
 	for r := annotations.Elements(); r.More(); {
 		key, _ := r.Next().Text()
-		switch v := r.Next(); string(key) {
+		v := r.Next()
+		switch string(key) {
 		case annotationExchange:
 			m.Exchange, _ = d.shortText(v)
 		case annotationRoutingKey:
@@ -256,7 +258,8 @@ func (d *Decoder) readApplicationProperties(properties amqp10.Value, stored bool
 	}
 	for r := properties.Elements(); r.More(); {
 		key, ok := r.Next().Text()
-		switch v := r.Next(); {
+		v := r.Next()
+		switch {
 		case !ok, !stored && (string(key) == headerCC || string(key) == headerBCC): // They would route the message.
 			d.dropped++
 		default:

@@ -33,7 +33,8 @@ func AppendDelivery(dst []byte, m *Message, redelivered bool) ([]byte, Gaps) {
 // appendAcquisition appends the header's fields first-acquirer and delivery-count.
 func (e *encoder) appendAcquisition(dst []byte, f *fields) []byte {
 	dst = amqp10.AppendBool(f.at(dst, 3), !e.redelivered)
-	if headers, _ := e.properties.Get(amqp.FlagHeaders); e.redelivered {
+	headers, _ := e.properties.Get(amqp.FlagHeaders)
+	if e.redelivered {
 		if field, ok := amqp.RawTable(headers).Lookup(headerDeliveries); ok {
 			n, _ := field.Integer()
 			dst = amqp10.AppendUint(f.at(dst, 4), uint32(n))

@@ -19,7 +19,8 @@ func AppendAMQP10(dst []byte, m *Message) []byte {
 	// The annotations precede most of what can be inexact. Few messages need the second attempt.
 	for keepOriginal := e.inexact; ; keepOriginal = true {
 		head, gaps := e.appendHead(dst[:start], m, keepOriginal)
-		if dst = head; keepOriginal || !e.inexact {
+		dst = head
+		if keepOriginal || !e.inexact {
 			return gaps.AppendBody(dst, m.Body)
 		}
 	}

@@ -95,7 +95,8 @@ func (d *Decoder) DecodeWhole(encoded []byte, offset int64) Message {
 // keep encodes Message.Sections. REQUIRES: convert has made the body from these sections.
 func (d *Decoder) keep(sections *amqp10.Message, body []byte) []byte {
 	b := binary.AppendUvarint(d.sections[:0], uint64(len(body)))
-	if b = varint.AppendBytes(b, sections.EncodedAnnotations); sections.EncodedAnnotations == nil {
+	b = varint.AppendBytes(b, sections.EncodedAnnotations)
+	if sections.EncodedAnnotations == nil {
 		b = amqp10.AppendNull(append(b[:len(b)-1], 1))
 	}
 	content, rest := body, []byte(nil)

@@ -61,7 +61,8 @@ func (m *Publish) Append(dst []byte, v Version) []byte {
 	if m.Dup {
 		flags |= 8
 	}
-	if dst = appendBytes(appendHead(dst, KindPublish, flags, m.length(v)), m.Topic); m.QoS > 0 {
+	dst = appendBytes(appendHead(dst, KindPublish, flags, m.length(v)), m.Topic)
+	if m.QoS > 0 {
 		dst = binary.BigEndian.AppendUint16(dst, m.ID)
 	}
 	return append(m.Properties.append(dst, v), m.Payload...)

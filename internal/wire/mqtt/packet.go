@@ -141,7 +141,8 @@ type decoder struct {
 }
 
 func (d *decoder) fail(r Reason, format string, args ...any) {
-	if d.rest = nil; d.err == nil {
+	d.rest = nil
+	if d.err == nil {
 		d.err = Errorf(r, format, args...)
 	}
 }

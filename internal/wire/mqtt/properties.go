@@ -159,7 +159,8 @@ func (p Properties) Content() (kept Properties) {
 
 // WithNumber appends a property that is a number.
 func (p Properties) WithNumber(id Property, n uint32) Properties {
-	if p = append(p, byte(id)); id == SubscriptionID {
+	p = append(p, byte(id))
+	if id == SubscriptionID {
 		return binary.AppendUvarint(p, uint64(n))
 	}
 	for i := id.numberSize() - 1; i >= 0; i-- {

@@ -105,7 +105,8 @@ func (p *parser) predicate() expression {
 		return not(p.predicate())
 	}
 	e := p.sum()
-	if operator := p.token; p.accept("=", "<>", "!=", "<", "<=", ">", ">=") {
+	operator := p.token
+	if p.accept("=", "<>", "!=", "<", "<=", ">", ">=") {
 		return binary(operator, e, p.sum(), compare)
 	}
 	is := p.accept("IS")
@@ -206,13 +207,15 @@ func (p *parser) operand() (e expression) {
 		return constant(textOf([]byte(p.quoted())))
 	case span(token, 0, digits) > 0:
 		v, err := parseNumber(token)
-		if e = constant(v); err != nil {
+		e = constant(v)
+		if err != nil {
 			p.fail(err.Error())
 		}
 	case span(token, 0, letters) > 0:
 		e = p.identifier()
 	case strings.HasPrefix(token, "["):
-		if e = p.in.applicationProperty(unquote(token)); strings.ContainsFunc(token, isControl) {
+		e = p.in.applicationProperty(unquote(token))
+		if strings.ContainsFunc(token, isControl) {
 			p.fail("the name has a control character")
 		}
 	default:

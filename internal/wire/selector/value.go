@@ -85,7 +85,8 @@ func compare(operator string, a, b value) value {
 	case a.kind == unknown || b.kind == unknown:
 		return value{}
 	case a.kind == integer && b.kind == integer && a.negative == b.negative:
-		if order = cmp.Compare(a.magnitude, b.magnitude); a.negative {
+		order = cmp.Compare(a.magnitude, b.magnitude)
+		if a.negative {
 			order = -order
 		}
 	case a.isNumber() && b.isNumber():

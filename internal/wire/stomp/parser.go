@@ -39,7 +39,8 @@ type Parser struct {
 // is valid until the next call. After an error, the input can't be split into frames any more.
 func (p *Parser) Cut(b []byte) (f *Frame, used int, err error) {
 	clear(p.frame.Headers) // They would keep the caller's old buffer alive.
-	if p.frame = (Frame{Headers: p.frame.Headers[:0]}); cap(p.texts) > 256 {
+	p.frame = (Frame{Headers: p.frame.Headers[:0]})
+	if cap(p.texts) > 256 {
 		p.texts = nil
 	}
 	if p.rest > 0 {

@@ -22,13 +22,15 @@ func parse(t *testing.T, p Parser, input string, piece int) (lines []string) {
 			if err != nil {
 				return append(lines, "error: "+err.Error())
 			}
-			if unread = unread[used:]; f == nil {
+			unread = unread[used:]
+			if f == nil {
 				break
 			}
 			if f.Command != nil {
 				head, body = fmt.Sprintf("%s %q", f.Command, f.Headers), nil
 			}
-			if body = append(body, f.Body...); f.Rest == 0 {
+			body = append(body, f.Body...)
+			if f.Rest == 0 {
 				lines = append(lines, head+" "+string(body))
 			}
 		}

@@ -200,7 +200,8 @@ func Append(dst []byte, fields ...any) []byte {
 		case Raw:
 			dst = append(dst, v...)
 		case Offset:
-			if dst = order.AppendUint16(dst, v.Kind); v.Kind >= AtOffset {
+			dst = order.AppendUint16(dst, v.Kind)
+			if v.Kind >= AtOffset {
 				dst = order.AppendUint64(dst, v.Value)
 			}
 		case []string:

@@ -28,7 +28,8 @@ type Request struct {
 
 // fields returns the fields of the request's command in their order, or nil if clients don't send it.
 func (r *Request) fields() []any {
-	switch n := &r.Correlation; r.Key {
+	n := &r.Correlation
+	switch r.Key {
 	case Publish:
 		return []any{&r.ID, &r.count, &r.entries}
 	case Credit:
@@ -110,12 +111,14 @@ func (r *Request) Entries(f func(Entry)) error {
 		}
 		start := s.rest
 		if len(start) > 0 && start[0] >= 0x80 {
-			if s.take(1); s.number(2) == 0 {
+			s.take(1)
+			if s.number(2) == 0 {
 				s.failed = true
 			}
 			s.take(4)
 		}
-		if s.take(s.number(4)); s.failed {
+		s.take(s.number(4))
+		if s.failed {
 			return fmt.Errorf("%w: entry %d of a publish is cut off, or is an empty batch", ErrMalformed, i+1)
 		}
 		e.Bytes = start[:len(start)-len(s.rest)]

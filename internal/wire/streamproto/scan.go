@@ -69,14 +69,16 @@ func Scan(b []byte, fields ...any) error {
 		case *Raw:
 			*v, s.rest = s.rest, nil
 		case *Offset:
-			if *v = (Offset{Kind: uint16(s.number(2))}); v.Kind >= AtOffset {
+			*v = (Offset{Kind: uint16(s.number(2))})
+			if v.Kind >= AtOffset {
 				v.Value = s.number(8)
 			}
 			s.failed = s.failed || v.Kind > AtTime
 		case *[]string:
 			s.list(func() { *v = append(*v, string(s.text())) })
 		case *map[string]string:
-			if *v = map[string]string{}; len(s.rest) > 0 {
+			*v = map[string]string{}
+			if len(s.rest) > 0 {
 				s.list(func() {
 					key := string(s.text())
 					(*v)[key] = string(s.text())

@@ -88,7 +88,8 @@ func (r *Reader) Read(p []byte) (n int, err error) {
 	raw, err := r.From.Read(p)
 	for in := p[:raw]; r.err == nil && len(in) > 0; {
 		if !r.inFrame {
-			if in = r.readHeader(in); !r.inFrame {
+			in = r.readHeader(in)
+			if !r.inFrame {
 				break
 			}
 		}

@@ -23,7 +23,8 @@ func (s *Server) sortedExchanges(wanted func(*apitypes.Exchange) bool) []apitype
 }
 
 func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, args []string) {
-	if in := shownVhosts(r, args); s.checkPath(w, r, args) {
+	in := shownVhosts(r, args)
+	if s.checkPath(w, r, args) {
 		list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return in(e.Vhost) })
 		writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 	}
@@ -119,7 +120,8 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 }
 
 func (s *Server) bindings(w http.ResponseWriter, r *http.Request, args []string) {
-	if in := shownVhosts(r, args); s.checkPath(w, r, args) {
+	in := shownVhosts(r, args)
+	if s.checkPath(w, r, args) {
 		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return in(b.Vhost) }))
 	}
 }

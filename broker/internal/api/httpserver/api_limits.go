@@ -87,7 +87,8 @@ func parseLimit(of topology.LimitOf, name string, text json.RawMessage) (most in
 	case string(text) != "null" && json.Unmarshal(text, &most) == nil:
 		return most, ""
 	}
-	if problem = name + " should be a number, actually was " + string(text); !of.User {
+	problem = name + " should be a number, actually was " + string(text)
+	if !of.User {
 		problem = invalid(problem)
 	}
 	return 0, problem

@@ -198,7 +198,8 @@ func (g *getRequest) view(d *messaging.Delivery, from *amqp.Properties) apitypes
 	if !from.Timestamp.IsZero() {
 		p.Timestamp = from.Timestamp.Unix()
 	}
-	if m.Properties = json.RawMessage(marshal(p)); string(marshal(p)) == "{}" {
+	m.Properties = json.RawMessage(marshal(p))
+	if string(marshal(p)) == "{}" {
 		m.Properties = []any{} // RabbitMQ prints empty properties as [].
 	}
 	body := d.Body

@@ -141,7 +141,8 @@ func (s *Server) Call(ctx context.Context, user, method, path string, body, resu
 	r = s.withViewer(r, id)
 	a := &answer{header: make(http.Header)}
 	s.asked.ServeHTTP(a, r)
-	if a.WriteHeader(http.StatusOK); a.status >= http.StatusMultipleChoices {
+	a.WriteHeader(http.StatusOK)
+	if a.status >= http.StatusMultipleChoices {
 		failure := struct{ Reason string }{http.StatusText(a.status)}
 		_ = json.Unmarshal(a.body.Bytes(), &failure) // If the body has no reason, the status text is used.
 		return a.status, errors.New(failure.Reason)

@@ -118,7 +118,8 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	if !ok {
 		return
 	}
-	if p.Value = string(value); links.IsComponent(p.Component) {
+	p.Value = string(value)
+	if links.IsComponent(p.Component) {
 		p.Owner = viewerOf(r).owner()
 		if stored := withKey(s.allParameters(), p); stored != nil && r.URL.Query().Get("keep_secrets") == "true" {
 			p.Value = links.KeepSecrets(p, *stored)
@@ -236,7 +237,8 @@ func (s *Server) keepParameter(ctx context.Context, p topology.Parameter) (creat
 		level = s.topology.AwaitLinkLevel(ctx)
 	}
 	created, err = s.submit(ctx, edit{ops: topology.AppendPutOwnedParameter(nil, p, level), creates: creates})
-	switch which := []any{"component", p.Component, "name", p.Name, "vhost", p.Vhost}; {
+	which := []any{"component", p.Component, "name", p.Name, "vhost", p.Vhost}
+	switch {
 	case err != nil:
 	case p.Owner != "" && level < topology.LinkLevel:
 		s.config.Logger.Warn("a link was stored, but stays stopped until an administrator restarts it", append(which, "reason", links.ErrOldBrokers)...)

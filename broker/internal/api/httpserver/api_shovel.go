@@ -20,7 +20,8 @@ func changedAt(l *apitypes.Link) string {
 // newShovelView shows a link as RabbitMQ does. RabbitMQ has one state for all shovels that are down.
 func newShovelView(l *apitypes.Link) apitypes.Shovel {
 	v := apitypes.Shovel{Node: l.Node, Timestamp: changedAt(l), Vhost: l.Vhost, Name: l.Name, Type: "dynamic", State: l.State}
-	switch from, to := &l.Source, &l.Destination; {
+	from, to := &l.Source, &l.Destination
+	switch {
 	case l.Down():
 		v.State, v.Reason = apitypes.LinkTerminated, l.Reason
 	case l.State == apitypes.LinkRunning:

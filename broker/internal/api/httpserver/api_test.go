@@ -39,7 +39,8 @@ func TestClientFindsAndClosesItsConnection(t *testing.T) {
 	}
 	r := request("DELETE", "/api/connections/"+url.PathEscape(peer))
 	r.Header.Set("X-Reason", "maintenance")
-	if serve(s, r); f.closed[peer] != "maintenance" {
+	serve(s, r)
+	if f.closed[peer] != "maintenance" {
 		t.Fatalf("the close reasons are %v, want the reason 'maintenance'", f.closed)
 	}
 }
@@ -155,7 +156,8 @@ func TestListsAreSortedBeforeTheyArePaged(t *testing.T) {
 		}
 		var names []any
 		for _, q := range p.Items {
-			if names = append(names, q["name"]); len(q) != 1 {
+			names = append(names, q["name"])
+			if len(q) != 1 {
 				t.Errorf("%s: got %v, want only the name", query, q)
 			}
 		}

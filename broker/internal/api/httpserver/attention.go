@@ -143,7 +143,8 @@ func (d *discards) add(now time.Time, q *apitypes.Queue) bool {
 			continue // A queue without room exists to discard messages.
 		}
 		n -= d.total[i]
-		if d.recent, d.last = d.recent+n, now; n > most {
+		d.recent, d.last = d.recent+n, now
+		if n > most {
 			most, d.cause = n, cause
 		}
 	}

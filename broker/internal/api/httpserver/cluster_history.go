@@ -176,7 +176,8 @@ func (r *rates) history(w window, all bool, vhosts []string) apitypes.History {
 		v.Publish, v.Deliver, v.Ack = append(v.Publish, rates.Publish), append(v.Deliver, rates.Deliver), append(v.Ack, rates.Ack)
 		v.Redeliver, v.Unroutable = append(v.Redeliver, rates.Redeliver), append(v.Unroutable, rates.Unroutable)
 	}
-	if v.Uncounted = h.uncounted; h.whole.seconds > 0 {
+	v.Uncounted = h.uncounted
+	if h.whole.seconds > 0 {
 		rates := current.rates()
 		v.Current = &rates
 	}

@@ -245,7 +245,8 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 			for known && next < tick && next <= now {
 				add(&before)
 			}
-			if copy(before[:], row); tick == next && next <= now {
+			copy(before[:], row)
+			if tick == next && next <= now {
 				add(&before)
 			}
 			known = true

@@ -39,7 +39,8 @@ type question struct {
 }
 
 func (q question) by(v *viewer) question {
-	if q.User = v.name; v.id != nil && !v.id.IsInternal() {
+	q.User = v.name
+	if v.id != nil && !v.id.IsInternal() {
 		q.User, q.Identity = nobody, v.id.Encode()
 	}
 	return q
@@ -159,7 +160,8 @@ func (o *others) askAll(ctx context.Context, source Others, q question, i inquir
 	replies := make([]reply, len(i.to))
 	var asking sync.WaitGroup
 	for n, broker := range i.to {
-		if q.Path = i.path; i.named {
+		q.Path = i.path
+		if i.named {
 			q.Path += url.PathEscape(broker)
 		}
 		text := marshal(q)

@@ -52,7 +52,8 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		if !in(q.Vhost) {
 			continue
 		}
-		if all++; wanted.name(q.Name) {
+		all++
+		if wanted.name(q.Name) {
 			filtered = append(filtered, q)
 		}
 	}

@@ -288,7 +288,8 @@ func (r *rates) vhosts() map[string]rate[queueSample] {
 	sums := make(map[string]rate[queueSample])
 	for name, q := range r.mu.queues {
 		sum := sums[name.Vhost]
-		if sum.after.add(q.after); q.seconds > 0 {
+		sum.after.add(q.after)
+		if q.seconds > 0 {
 			sum.before.add(q.before)
 			sum.seconds = q.seconds
 		}

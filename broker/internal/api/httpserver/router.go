@@ -40,7 +40,8 @@ func (s *Server) routes(withLimits bool) []route {
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {
 		if read := routes[i].methods[http.MethodGet]; read != nil {
-			if read = unlessUnchecked(read); withLimits {
+			read = unlessUnchecked(read)
+			if withLimits {
 				read = s.limiters.reads.limitAPI(read)
 			}
 			routes[i].methods = maps.Clone(routes[i].methods) // Routes may share the map.

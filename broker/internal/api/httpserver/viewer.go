@@ -74,7 +74,8 @@ func (s *Server) withViewer(r *http.Request, id *login.Identity) *http.Request {
 			return err == nil
 		}}
 		v.mayOwn = id.HasOwnRights() && s.topology.FormatLevel() >= topology.OutsideOwnerLevel
-		if v.connects = id.Name; id.HasOwnRights() && s.findUser(id.Name) != nil {
+		v.connects = id.Name
+		if id.HasOwnRights() && s.findUser(id.Name) != nil {
 			v.connects = nobody
 		}
 	}

@@ -236,7 +236,8 @@ func peerStates(s *snapshot, add addSeries) {
 func messageSizes(s *snapshot, desc *prometheus.Desc) prometheus.Metric {
 	t, buckets, sum := s.totals(), make(map[float64]uint64), uint64(0)
 	for i, n := range t.Sizes {
-		if sum += n; i < len(figures.MessageSizes) {
+		sum += n
+		if i < len(figures.MessageSizes) {
 			buckets[float64(figures.MessageSizes[i])] = sum
 		}
 	}

@@ -56,7 +56,8 @@ func (s *Source) setClients(state apitypes.Clients) error {
 	if err := s.Listeners.Suspend(state != apitypes.ClientsServed); err != nil {
 		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	}
-	if s.clients.state = state; state == apitypes.ClientsStopped {
+	s.clients.state = state
+	if state == apitypes.ClientsStopped {
 		s.servers.Transport.Disconnect("broker forced connection closure with reason 'shutdown'")
 	}
 	return nil

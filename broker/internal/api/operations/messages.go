@@ -33,7 +33,8 @@ func (s *Source) readable(ctx context.Context, user *login.Identity, vhost, name
 	if err := checkRight(ctx, user, reading(vhost, name)); err != nil {
 		return nil, err
 	}
-	if s.View(func(state *topology.State) { q = state.Queue(vhost, name) }); q == nil {
+	s.View(func(state *topology.State) { q = state.Queue(vhost, name) })
+	if q == nil {
 		return nil, apitypes.ErrNotFound
 	}
 	return q, nil

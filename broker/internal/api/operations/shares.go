@@ -106,7 +106,8 @@ func (s *Source) withPlacement(group apitypes.Group) apitypes.ClusterGroup {
 		return g
 	}
 	for _, number := range p.Copies() {
-		switch name := members.Member(number).Name; {
+		name := members.Member(number).Name
+		switch {
 		case !slices.Contains(p.Brokers, number):
 			change.From = append(change.From, name)
 		case !slices.Contains(p.Before, number):

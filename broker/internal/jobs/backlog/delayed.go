@@ -75,7 +75,8 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 		return done, err
 	}
 	result, err := g.EndDelays(ctx, q.ID, cancel, idRanges(ids))
-	if done.Messages = result.N; err == nil && result.Code != queue.OK {
+	done.Messages = result.N
+	if err == nil && result.Code != queue.OK {
 		err = fmt.Errorf("%w: the queue is changing its group, or was deleted: try again", apitypes.ErrRefused)
 	}
 	return done, err

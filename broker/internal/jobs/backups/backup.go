@@ -101,7 +101,8 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 		case q.Group >= entry.Volatile:
 			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", apitypes.ErrRefused, q.Name)
 		default:
-			if groups = []entry.GroupID{q.Group}; q.Former != 0 {
+			groups = []entry.GroupID{q.Group}
+			if q.Former != 0 {
 				groups = []entry.GroupID{q.Former, q.Group}
 			}
 		}

@@ -125,7 +125,8 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 		for k := i + 1; k < len(m.Copies); k++ {
 			other := m.Copies[k]
 			also, wanted := e.targets[other.Queue]
-			if other.Queue = first.Queue; wanted && also.Group == to.Group && other == first {
+			other.Queue = first.Queue
+			if wanted && also.Group == to.Group && other == first {
 				queues = append(queues, also.Queue)
 				takers = append(takers, also)
 				also.count(m)
@@ -201,7 +202,8 @@ func (e *enqueuer) dropNewerParts(m *backupfile.Message, content entry.Content) 
 	if level >= topology.AMQP10Level || len(content.BCC)+len(content.Sections) == 0 {
 		return
 	}
-	if content.Sections = nil; level < 2 {
+	content.Sections = nil
+	if level < 2 {
 		content.BCC = nil
 	}
 	m.Content = content.Append(nil)

@@ -94,7 +94,8 @@ func TestPlanRestoresRules(t *testing.T) {
 	} {
 		p := &plan{}
 		p.compareRules(wanted, withUsers(t, r.now), "root")
-		if p.queues = []*topology.Queue{{Vhost: "/"}}; r.now != nil {
+		p.queues = []*topology.Queue{{Vhost: "/"}}
+		if r.now != nil {
 			p.findFull(withUsers(t, topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 0)))
 			r.conflicts++
 		}

@@ -272,7 +272,8 @@ func (c *changes) add(ops []byte, err error) {
 	if c.err != nil {
 		return
 	}
-	if c.err = err; err != nil {
+	c.err = err
+	if err != nil {
 		return
 	}
 	if c.ops, c.count = ops, c.count+1; c.count == maxChanges || len(c.ops) >= maxChangeBytes {

@@ -55,7 +55,8 @@ func (p *plan) planUsers(d *File) error {
 	manages := false
 	for _, name := range slices.Sorted(maps.Keys(p.users)) {
 		u := p.users[name]
-		if manages = manages || u.Manages(); u != p.now.User(name) {
+		manages = manages || u.Manages()
+		if u != p.now.User(name) {
 			p.newUsers = append(p.newUsers, *u)
 		}
 	}

@@ -18,7 +18,8 @@ func (d *File) FitLavinMQ() {
 			continue
 		}
 		p.Name, p.ApplyTo, p.Definition = p.Name+"-without-"+limit, "classic_queues", maps.Clone(p.Definition)
-		if delete(p.Definition, limit); len(p.Definition) == 0 {
+		delete(p.Definition, limit)
+		if len(p.Definition) == 0 {
 			p.Definition = noSetting()
 		}
 		d.LeftOut = append(d.LeftOut, one.At.LeftOut(limit, "only quorum queues keep it; classic queues get the policy '"+p.Name+"'"))

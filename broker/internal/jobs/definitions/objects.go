@@ -209,7 +209,8 @@ func (p *plan) warnOfDelayedDeadLetters(d *File) error {
 		}
 	}
 	for _, b := range d.Bindings {
-		if to := (key{b.Is.Vhost, b.Is.Destination}); b.Is.ToExchange {
+		to := (key{b.Is.Vhost, b.Is.Destination})
+		if b.Is.ToExchange {
 			sources[to] = append(sources[to], b.Is.Source)
 		}
 	}

@@ -171,7 +171,8 @@ func (p *plan) planPolicies(d *File) error {
 func (p *plan) ops() ([]byte, error) {
 	b, err := topology.AppendFence(raftgroup.TakeOps(), p.options.Fence, p.rules.level), error(nil)
 	add := func(ops []byte, failed error) {
-		if b = ops; err == nil {
+		b = ops
+		if err == nil {
 			err = failed
 		}
 	}

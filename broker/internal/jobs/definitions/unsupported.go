@@ -102,7 +102,8 @@ func (d *File) RemoveSettings(reason string, choose func(*topology.Policy) []str
 		names := choose(&one.Is)
 		rest := maps.Clone(one.Is.Definition)
 		maps.DeleteFunc(rest, func(name string, _ any) bool { return slices.Contains(names, name) })
-		switch settings := strings.Join(names, ", "); {
+		settings := strings.Join(names, ", ")
+		switch {
 		case len(names) == 0:
 		case len(rest) > 0:
 			one.Is.Definition = rest

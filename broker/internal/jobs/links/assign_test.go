@@ -81,7 +81,8 @@ func TestEveryPlacementBecomesEvenAndNoLinkMovesTwice(t *testing.T) {
 				if step.revoked && revoked[step.id] {
 					t.Fatalf("seed %d: link %s is revoked twice, want at most once", seed, step.id.Name)
 				}
-				if revoked[step.id] = revoked[step.id] || step.revoked; step.revoked && brokers[step.broker] != expired {
+				revoked[step.id] = revoked[step.id] || step.revoked
+				if step.revoked && brokers[step.broker] != expired {
 					delete(assigned, step.id) // The broker gives the link back.
 				}
 			}

@@ -36,7 +36,8 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 		if err == nil {
 			err = Guard(r.logger, func() error { return r.CleanUp(try, a) })
 		}
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return
 		}
 		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {

@@ -104,7 +104,8 @@ func dialAny[T any](ctx context.Context, uris []string, dial func(context.Contex
 func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 	end := &End{URI: e.redacted, Vhost: e.vhost, User: e.user, Local: e.isLocal()}
 	if end.Vhost == "" {
-		if end.Vhost = a.ID.Vhost; a.ID.Kind == apitypes.LinkShovel {
+		end.Vhost = a.ID.Vhost
+		if a.ID.Kind == apitypes.LinkShovel {
 			end.Vhost = "/"
 		}
 	}

@@ -96,7 +96,8 @@ func (w *watchedChannel) failure() error {
 	if !w.IsClosed() {
 		return nil
 	}
-	if <-w.closed; w.reason == nil {
+	<-w.closed
+	if w.reason == nil {
 		return w.end.Explain(errConnectionLost)
 	}
 	return w.end.Explain(w.reason)

@@ -189,7 +189,8 @@ func wrapHeaders(table amqp.RawTable) []byte {
 		}
 		entry := table[:len(table)-len(rest)]
 		interpreted := string(name) == "CC" || len(name) > 2 && string(name[:2]) == "x-"
-		if table = rest; libraryDecodes(field, 1) && (count < maxLibraryFields/2 || interpreted) {
+		table = rest
+		if libraryDecodes(field, 1) && (count < maxLibraryFields/2 || interpreted) {
 			kept = append(kept, entry...)
 		} else {
 			wrapped = append(wrapped, entry...)
@@ -217,7 +218,8 @@ func unwrapHeaders(table amqp.RawTable) []byte {
 			if !skip[string(name)] {
 				unwrapped = append(unwrapped, entries[:len(entries)-len(rest)]...)
 			}
-			if entries = rest; i == 0 {
+			entries = rest
+			if i == 0 {
 				skip[string(name)] = true
 			}
 		}

@@ -111,7 +111,8 @@ func (s *socket) batch(f func() error) error {
 	if s.out.batches--; s.out.batches > 0 {
 		return err
 	}
-	if flushErr := s.out.Flush(); err == nil {
+	flushErr := s.out.Flush()
+	if err == nil {
 		err = flushErr
 	}
 	return err

@@ -158,12 +158,14 @@ func (e *Engine) round(ctx context.Context) (busy bool) {
 		return true
 	}
 	own := e.own(v, serves)
-	if e.stopOthers(ctx, v, own); len(own) > 0 {
+	e.stopOthers(ctx, v, own)
+	if len(own) > 0 {
 		e.lease.keep(ctx)
 		held := e.lease.valid()
 		v = e.views.current() // Read the topology again, because acquiring a lease brings the local topology up to date.
 		own = e.own(v, serves)
-		if e.stopOthers(ctx, v, own); held {
+		e.stopOthers(ctx, v, own)
+		if held {
 			e.startMissing(v, own)
 		}
 	} else if len(e.mu.runners) == 0 {
@@ -200,7 +202,8 @@ func (e *Engine) stopOthers(ctx context.Context, v *view, own map[topology.LinkI
 		if number, isOwn := own[id]; !isOwn || !r.matches(v.byID[id], number) {
 			r.stop()
 		}
-		if r.sample(now); r.stopping && r.idle() {
+		r.sample(now)
+		if r.stopping && r.idle() {
 			delete(e.mu.runners, id)
 			e.cleanUpAfter(ctx, r, v)
 		}

@@ -48,7 +48,8 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 		}))
 		plan := func(s *topology.State) (specs []Spec) {
-			if r.plans.Add(1); r.streaming.Load() {
+			r.plans.Add(1)
+			if r.streaming.Load() {
 				<-time.After(slowPlan)
 			}
 			for _, p := range s.Parameters() {
@@ -59,7 +60,8 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			return specs
 		}
 		serves := func() bool {
-			if r.polls.Add(1); r.streaming.Load() {
+			r.polls.Add(1)
+			if r.streaming.Load() {
 				r.apply(topology.AppendPutParameter(nil, topology.Parameter{Name: "p", Value: "1"}))
 			}
 			return !r.stopped.Load()
@@ -97,7 +99,8 @@ func (r *engineRig) apply(ops []byte) []topology.OpResult {
 
 // reach counts a call. If the broker is cut off, reach blocks until ctx ends.
 func (r *engineRig) reach(ctx context.Context, count *atomic.Int64) error {
-	if count.Add(1); r.cutOff.Load() {
+	count.Add(1)
+	if r.cutOff.Load() {
 		<-ctx.Done()
 	}
 	return ctx.Err()
@@ -143,7 +146,8 @@ func (r *engineRig) expect(state string, attempts int64) (l apitypes.Link) {
 func (r *engineRig) expectLogged(text string, times int) {
 	r.t.Helper()
 	var log string
-	if r.View(func(*topology.State) { log = r.log.String() }); strings.Count(log, text) != times {
+	r.View(func(*topology.State) { log = r.log.String() })
+	if strings.Count(log, text) != times {
 		r.t.Fatalf("want %q %d times in the log:\n%s", text, times, log)
 	}
 }
@@ -175,13 +179,15 @@ func TestEngineIsIdleWithoutLinksAndCommitsNothingForARunningOne(t *testing.T) {
 		ops, _ := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 1, Vhost: "/", Name: "q"})
 		r.apply(ops)
 		r.pass(time.Minute)
-		if r.expect(apitypes.LinkRunning, 1); r.commits.Load() != commits || r.plans.Load() != plans {
+		r.expect(apitypes.LinkRunning, 1)
+		if r.commits.Load() != commits || r.plans.Load() != plans {
 			t.Errorf("%d more commits and %d more plans, want none", r.commits.Load()-commits, r.plans.Load()-plans)
 		}
 		r.put("", "")
 		before := r.polls.Load() + r.renewals.Load()
 		r.pass(time.Minute)
-		if r.expect("", 1); r.polls.Load()+r.renewals.Load() != before {
+		r.expect("", 1)
+		if r.polls.Load()+r.renewals.Load() != before {
 			t.Error("the engine still does rounds, want none without links")
 		}
 	})

@@ -164,7 +164,8 @@ func (l *federationLink) checkUpstreamSite(there topology.Site) error {
 func (l *federationLink) checkTrust(a *Attempt) (err error) {
 	a.Config.Metadata.View(func(s *topology.State) {
 		if u := s.Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
-			if err = errors.New("trust-user-id needs an owner with the tag impersonator"); topology.IsOutsideOwner(a.Owner) {
+			err = errors.New("trust-user-id needs an owner with the tag impersonator")
+			if topology.IsOutsideOwner(a.Owner) {
 				return
 			}
 			err = fmt.Errorf("%w. Run: mirrormq rabbitmqctl set_user_tags %s", err,

@@ -67,7 +67,8 @@ func (b *binder) prepare() error {
 		return err
 	}
 	// If both exist, an earlier attempt was interrupted. Either may be incomplete, or have stale bindings.
-	if b.isStale = hasA && hasB; hasA && !hasB {
+	b.isStale = hasA && hasB
+	if hasA && !hasB {
 		return b.fill("B")
 	}
 	return b.fill("A")

@@ -26,7 +26,8 @@ func catalogsOf(s *topology.State) (list []*catalog) {
 		if len(list) == 0 || list[len(list)-1].vhost != p.Vhost {
 			list = append(list, &catalog{state: s, vhost: p.Vhost, chosen: make(map[*topology.Applied][]upstream)})
 		}
-		if c := list[len(list)-1]; p.Component == topology.UpstreamComponent {
+		c := list[len(list)-1]
+		if p.Component == topology.UpstreamComponent {
 			c.upstreams = append(c.upstreams, p)
 		} else {
 			c.sets = append(c.sets, p)

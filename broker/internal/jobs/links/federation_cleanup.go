@@ -112,7 +112,8 @@ func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topol
 		}
 		if err == nil {
 			there := siteOf(end)
-			if end.Close(); there.Is(site) {
+			end.Close()
+			if there.Is(site) {
 				return next, nil
 			}
 		}

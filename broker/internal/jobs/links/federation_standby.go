@@ -92,7 +92,8 @@ func (b *binder) serve(ctx context.Context, pump *Pump) error {
 
 // claim deletes the stale bindings, or sets b.madeWay. REQUIRES: the link consumes from the queue.
 func (b *binder) claim() (err error) {
-	if b.madeWay = false; b.hasRivals() {
+	b.madeWay = false
+	if b.hasRivals() {
 		if b.madeWay, err = b.isTaken(1); b.madeWay || err != nil {
 			return err
 		}

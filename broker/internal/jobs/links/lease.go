@@ -43,7 +43,8 @@ func (l *lease) keep(ctx context.Context) {
 		return
 	}
 	// The links may have gone to other brokers meanwhile, so the local topology must catch up.
-	if l.drop(); l.replica.CatchUp(request) == nil {
+	l.drop()
+	if l.replica.CatchUp(request) == nil {
 		held, end := context.WithCancelCause(context.WithoutCancel(ctx))
 		l.held, l.cancel, l.renewed = held, end, asked
 		l.timer = time.AfterFunc(leaseTime-time.Since(asked), func() { end(errNoLease) })

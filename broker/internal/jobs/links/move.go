@@ -138,7 +138,8 @@ func updateMove(ctx context.Context, a *Attempt, before *moveRecord, change func
 		if m == nil || m.HasEnded() || m.Next.After != before.Next.After || !m.Started.Equal(before.Started) || m.stored.Owner != a.Owner {
 			return nil
 		}
-		if change(m); m.value() == m.stored.Value {
+		change(m)
+		if m.value() == m.stored.Value {
 			return nil
 		}
 		if err := m.save(ctx, a.Config.Metadata); err != nil {

@@ -169,7 +169,8 @@ func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) 
 		if m.HasEnded() || m.StoppedBy != "" && !isOwnerless {
 			return m.view(), nil
 		}
-		if m.StoppedBy = user; isOwnerless { // No broker runs the move, so none would end it.
+		m.StoppedBy = user
+		if isOwnerless { // No broker runs the move, so none would end it.
 			m.end()
 		}
 		if err := m.save(ctx, metadata); err != nil {

@@ -166,7 +166,8 @@ func (a *Attempt) waiting(reason string) {
 		if l.State != apitypes.LinkRunning || l.Reason == reason {
 			return
 		}
-		if l.Reason = reason; reason != "" {
+		l.Reason = reason
+		if reason != "" {
 			isNew = l.LastError != reason
 			l.LastError, l.LastErrorAt = reason, time.Now()
 		}

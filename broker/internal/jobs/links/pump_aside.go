@@ -83,7 +83,8 @@ func (t *transfer) divert(m *message) bool {
 
 // awaitRoute sets a message aside until a route leads to a queue.
 func (t *transfer) awaitRoute(m *message, r route, reason string) {
-	if t.setAside(m, reason); !r.anyKey {
+	t.setAside(m, reason)
+	if !r.anyKey {
 		t.releaseRoute(m, m.exchangeRoute()) // The other keys may work.
 	}
 	m.confirm, m.returned = nil, false
@@ -94,7 +95,8 @@ func (t *transfer) awaitRoute(m *message, r route, reason string) {
 	if a.unrouted[r][0] != m {
 		return
 	}
-	if a.due = append(a.due, m); a.retry == nil {
+	a.due = append(a.due, m)
+	if a.retry == nil {
 		a.retry = time.After(maxPause + time.Duration(len(a.unrouted))*retryPerRoute)
 	}
 }
@@ -180,7 +182,8 @@ func (t *transfer) reopen(refusal *amqp.Error, cause error) error {
 
 // deny marks the link as down, until the destination accepts the message's route.
 func (t *transfer) deny(m *message, cause error) {
-	if t.aside.denial = fmt.Errorf("%w%s", cause, m.risk()); !m.denied {
+	t.aside.denial = fmt.Errorf("%w%s", cause, m.risk())
+	if !m.denied {
 		m.denied = true
 		t.aside.denied++
 	}

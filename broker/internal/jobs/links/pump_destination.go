@@ -123,7 +123,8 @@ func (p *publisher) write(messages []*message) error {
 			o := &m.out
 			p.largestBody = max(p.largestBody, len(o.Body))
 			if p.hasForeignUserID(o) {
-				if p.sentForeignUserID = true; p.movesUserID {
+				p.sentForeignUserID = true
+				if p.movesUserID {
 					o.SetHeader("x-original-user-id", o.UserId)
 					o.UserId = ""
 				}
@@ -132,7 +133,8 @@ func (p *publisher) write(messages []*message) error {
 			if err != nil {
 				return err
 			}
-			if m.confirm = confirmed; p.confirms {
+			m.confirm = confirmed
+			if p.confirms {
 				m.confirm = confirm
 			}
 		}

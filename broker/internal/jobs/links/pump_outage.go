@@ -60,7 +60,8 @@ func (t *transfer) reconnect(ctx context.Context, cause error) error {
 			return err
 		}
 		to, err := t.redial(ctx)
-		if cause = atDestination(err); err == nil {
+		cause = atDestination(err)
+		if err == nil {
 			t.to, t.alone, t.window = to, nil, 1
 		}
 	}
@@ -93,7 +94,8 @@ func (t *transfer) showState() {
 		t.attempt.down(fmt.Errorf("%s: %s", stallNotice, t.aside.reason))
 		return
 	}
-	if t.attempt.Running(t.from.exactlyOnce() && !t.inexact); t.aside.reason != "" {
+	t.attempt.Running(t.from.exactlyOnce() && !t.inexact)
+	if t.aside.reason != "" {
 		t.attempt.waiting(t.aside.reason)
 	}
 }
@@ -103,7 +105,8 @@ func (t *transfer) showState() {
 // attempt would end in this way for as long as the destination takes nothing.
 func (t *transfer) noteFit() {
 	if fitting := t.attempt.fitting; fitting != nil {
-		if *fitting = 0; t.from.isFull() {
+		*fitting = 0
+		if t.from.isFull() {
 			*fitting = max((t.unacked+len(t.incoming))/2, 1)
 		}
 	}

@@ -77,7 +77,8 @@ func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err err
 	if trial && c.countsReturns {
 		deliveries, err = c.consumeFirst()
 	}
-	if c.fullPrefetch = prefetch; deliveries == nil && err == nil {
+	c.fullPrefetch = prefetch
+	if deliveries == nil && err == nil {
 		c.fullPrefetch = 0
 		deliveries, err = c.subscribe(c.tag, prefetch, c.pump.ConsumerArguments)
 	}

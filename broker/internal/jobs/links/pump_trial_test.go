@@ -50,7 +50,8 @@ func (q *countingQueue) widen(byOne bool) error {
 
 func (q *countingQueue) ack(acks []ack) error {
 	for _, a := range acks {
-		if q.keys[a.tag] = ""; a.multiple {
+		q.keys[a.tag] = ""
+		if a.multiple {
 			clear(q.keys[:a.tag])
 		}
 	}
@@ -126,7 +127,8 @@ func TestRestartsCountAgainstAtMostTwoMessages(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				a := &Attempt{Config: &Config{Logger: slog.New(slog.DiscardHandler)}}
 				p := &Pump{Prefetch: 10, cautious: true, redial: func(context.Context) (destination, error) { return nil, amqp.ErrClosed }}
-				if err := p.transfer(ctx, a, q, &keyedDestination{}); ctx.Err() == nil {
+				err := p.transfer(ctx, a, q, &keyedDestination{})
+				if ctx.Err() == nil {
 					t.Errorf("%s: the pump has ended early: %v", c.name, err)
 				}
 				cancel()

@@ -88,7 +88,8 @@ func (r *runner) start(held context.Context, ended func()) {
 
 // stop ends the link for good. It does not wait.
 func (r *runner) stop() {
-	if r.stopping = true; r.cancel != nil {
+	r.stopping = true
+	if r.cancel != nil {
 		r.cancel()
 	}
 }

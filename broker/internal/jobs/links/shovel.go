@@ -60,7 +60,8 @@ func (s *shovel) run(ctx context.Context, a *Attempt) error {
 	}
 	ctx, cancel := context.WithDeadline(ctx, run.began.Add(s.lifetime))
 	defer cancel()
-	if err := run.attempt(ctx, a); time.Since(run.began) < s.lifetime {
+	err := run.attempt(ctx, a)
+	if time.Since(run.began) < s.lifetime {
 		return err
 	}
 	return nil

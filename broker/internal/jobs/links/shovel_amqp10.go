@@ -168,7 +168,8 @@ func (r *receiver) consume(prefetch int, trial bool) (<-chan *message, error) {
 	r.unsettled.Lock()
 	kept := len(r.unsettled.byTag)
 	r.unsettled.Unlock()
-	if r.restOfCredit = 0; trial {
+	r.restOfCredit = 0
+	if trial {
 		r.restOfCredit = prefetch - 1
 	}
 	if err := r.giveCredit(prefetch - r.restOfCredit + kept - r.allowed); err != nil {
@@ -265,7 +266,8 @@ func (r *receiver) ack(acks []ack) error {
 			return r.fail(err)
 		}
 	}
-	if r.allowed -= len(accepted); r.pause == nil {
+	r.allowed -= len(accepted)
+	if r.pause == nil {
 		return nil
 	}
 	return r.giveCredit(len(accepted))
@@ -344,7 +346,8 @@ func (s *sender) publish(messages []*message) error {
 		}
 		s.sentForeignUserID = s.sentForeignUserID || s.mayRefuse(m)
 		s.change(sent)
-		if s.moveUserID(sent); s.awaiting == nil {
+		s.moveUserID(sent)
+		if s.awaiting == nil {
 			if err := s.link.Send(context.Background(), sent, nil); err != nil {
 				return s.fail(err)
 			}

@@ -202,7 +202,8 @@ func addHeaders(to *amqp10.Message, headers amqp.Table) error {
 		if err = cmp.Or(err, one.UnmarshalBinary(encoded)); err != nil {
 			return err
 		}
-		switch name = validText(name); value.(type) {
+		name = validText(name)
+		switch value.(type) {
 		case amqp.Table, []any:
 			if !strings.HasPrefix(name, "x-") {
 				name = "x-opt-" + name

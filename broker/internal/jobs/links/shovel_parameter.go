@@ -128,7 +128,8 @@ func (s *shovel) parseReconnectDelay(k *keyReader) {
 		if err != nil || seconds < 0 {
 			k.fail("reconnect-delay should be a number of seconds, or 0 for no reconnect")
 		}
-		if s.reconnectDelay = 0; seconds > 0 {
+		s.reconnectDelay = 0
+		if seconds > 0 {
 			s.reconnectDelay = max(time.Duration(min(seconds, maxShovelDelay.Seconds())*float64(time.Second)), minReconnectDelay)
 		}
 	}

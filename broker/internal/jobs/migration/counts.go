@@ -80,7 +80,8 @@ func (c *counts) update(vhost, queue string, change func(*apitypes.MigrationCoun
 	key := queueKey{vhost, queue}
 	before, known := c.mu.all[key]
 	after := before
-	if change(&after); after != before || !known {
+	change(&after)
+	if after != before || !known {
 		c.mu.all[key], c.mu.changed[key] = after, true
 	}
 }

@@ -211,7 +211,8 @@ func (d *driver) decide(ctx context.Context, r *record, watching *watch, v *surv
 		d.logger.Info("the migration goes to another step", "step", next.Step, "back", next.Back)
 	}
 	return d.change(ctx, r.position, func(r *record) {
-		if r.moveTo(next); next.Phase == phaseCleanUp && f.remaining != "" && r.bridgesMessages() {
+		r.moveTo(next)
+		if next.Phase == phaseCleanUp && f.remaining != "" && r.bridgesMessages() {
 			r.addRemarks("messages may have stayed at " + leavingSide(r.Back) + ": " + f.remaining)
 		}
 	})

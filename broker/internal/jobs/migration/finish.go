@@ -56,7 +56,8 @@ func (d *driver) cleanUp(ctx context.Context, r *record) error {
 	}
 	if r.locksOut() {
 		v := &survey{mode: r.mode()}
-		if v.readClients(ctx, d.session); len(v.clients) > 0 { // An unknown number is no reason to stay.
+		v.readClients(ctx, d.session)
+		if len(v.clients) > 0 { // An unknown number is no reason to stay.
 			remarks = append(remarks, clientsRemain(len(v.clients), false)+", and their messages stay there")
 		}
 	}

@@ -105,7 +105,8 @@ func (o *obstacleWatch) find(ctx context.Context, s *session, v *survey) string 
 		*o = obstacleWatch{}
 	} else if !o.isClear && time.Since(o.planned) >= s.timing.Quiet {
 		h, err := s.planHandover(ctx)
-		if o.planned = time.Now(); err == nil {
+		o.planned = time.Now()
+		if err == nil {
 			o.text = h.obstacle()
 			o.isClear = o.text == ""
 		}
@@ -143,7 +144,8 @@ func (d *driver) handOver(ctx context.Context, r *record, v *survey) error {
 		return base.Sleep(ctx, d.timing.Poll)
 	}
 	return d.change(ctx, r.position, func(r *record) {
-		if r.Links = false; problem != nil {
+		r.Links = false
+		if problem != nil {
 			r.addRemarks("some links were not stopped at the old broker: " + problem.Error())
 		}
 	})
@@ -330,7 +332,8 @@ func (d *driver) giveLinksBack(ctx context.Context, forced bool) error {
 		}
 		for _, l := range h.Links {
 			var here topology.Parameter
-			if d.metadata.View(func(s *topology.State) { here = topology.ByKey(s.Parameters())[l.Key()] }); here.Owner != "" {
+			d.metadata.View(func(s *topology.State) { here = topology.ByKey(s.Parameters())[l.Key()] })
+			if here.Owner != "" {
 				if err := d.checkFeeds(ctx, h, l, []string{d.clusterName()}, h.OldNames); err != nil {
 					return err
 				}

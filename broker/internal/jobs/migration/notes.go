@@ -65,7 +65,8 @@ func putValues(ctx context.Context, metadata links.Metadata, fence topology.Migr
 		return err
 	}
 	var current topology.MigrationFence
-	if metadata.View(func(s *topology.State) { current = s.MigrationFence() }); current != fence {
+	metadata.View(func(s *topology.State) { current = s.MigrationFence() })
+	if current != fence {
 		return errReplaced
 	}
 	return nil

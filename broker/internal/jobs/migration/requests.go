@@ -232,7 +232,8 @@ func (m *Service) checkFinish(ctx context.Context, user string, r *record) error
 	defer s.old.Close()
 	v := &survey{mode: r.mode()}
 	if !r.Back && s.old.HasAPI() {
-		if v.readNodes(ctx, s.old); v.down == "" {
+		v.readNodes(ctx, s.old)
+		if v.down == "" {
 			if err := v.readOld(ctx, s.old); err != nil {
 				return refused("the queues of the old broker are unknown: %w", err)
 			}

@@ -66,7 +66,8 @@ func (p position) after(request string, force bool) (position, error) {
 		p = position{Step: apitypes.StepBridge, Back: !p.Back}
 	case p.Step == apitypes.StepDone:
 	case request == requestDrain:
-		if p.DrainRequested = true; p.Step == apitypes.StepBridge {
+		p.DrainRequested = true
+		if p.Step == apitypes.StepBridge {
 			p.Step = apitypes.StepDrain
 		}
 	case p.Step == apitypes.StepMake:
@@ -157,8 +158,11 @@ func (w *watch) next(p position, f facts, quiet time.Duration) (next position, w
 func (w *watch) nextInFinish(p position, f facts, quiet time.Duration) (next position, waiting string) {
 	if p.Forced {
 		f.clients, f.passed, f.remaining = 0, w.passed, f.movable
-	} else if f.remaining = cmp.Or(f.remaining, f.consumed); w.quietSince.After(w.began) {
-		w.began = w.quietSince // The last client has returned its unacked messages after the older counts.
+	} else {
+		f.remaining = cmp.Or(f.remaining, f.consumed)
+		if w.quietSince.After(w.began) {
+			w.began = w.quietSince // The last client has returned its unacked messages after the older counts.
+		}
 	}
 	switch waiting, _ = w.compare(f); {
 	case f.clients > 0:

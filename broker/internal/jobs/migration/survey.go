@@ -53,7 +53,8 @@ func (k queueKey) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'
 
 func (s *session) survey(ctx context.Context, m mode) *survey {
 	v := &survey{mode: m, began: time.Now()}
-	if v.readClients(ctx, s); v.err == nil && !m.back {
+	v.readClients(ctx, s)
+	if v.err == nil && !m.back {
 		v.readNodes(ctx, s.old)
 		v.vhosts, v.err = s.old.Vhosts(ctx)
 	}
@@ -88,7 +89,8 @@ func (v *survey) readClients(ctx context.Context, s *session) {
 		v.clients, v.hasClients, v.err = s.clientsOfLink(ctx)
 		return
 	}
-	if all = s.own.others(all); err == nil && !v.mode.last {
+	all = s.own.others(all)
+	if err == nil && !v.mode.last {
 		all, v.links = s.withoutLinks(ctx, all)
 	} else if err == nil {
 		all = slices.DeleteFunc(all, func(c oldbroker.Connection) bool { return c.Internal && s.isLeaked(ctx, c) })
@@ -170,7 +172,8 @@ func (v *survey) readOld(ctx context.Context, old *oldbroker.Client) error {
 	v.listed = make(map[queueKey]bool, len(queues))
 	for _, q := range queues {
 		key := queueKey{q.Vhost, q.Name}
-		if v.listed[key] = true; !q.IsBridged() {
+		v.listed[key] = true
+		if !q.IsBridged() {
 			continue
 		}
 		v.queues = append(v.queues, surveyedQueue{queueKey: key, ready: q.Ready, unacked: q.Unacked, held: q.Held, uncounted: !q.Counted})

@@ -55,13 +55,15 @@ func (w *workers) keep(ctx context.Context, what string, run func() error) {
 			began := time.Now()
 			recovered := time.AfterFunc(s.timing.Quiet, func() { s.warn(what, "") })
 			err := links.Guard(s.logger, run)
-			if recovered.Stop(); err == nil || ctx.Err() != nil {
+			recovered.Stop()
+			if err == nil || ctx.Err() != nil {
 				return
 			}
 			if time.Since(began) > s.timing.MaxRetry {
 				pause = s.timing.Retry
 			}
-			if s.warn(what, what+": "+err.Error()); base.Sleep(ctx, pause) != nil {
+			s.warn(what, what+": "+err.Error())
+			if base.Sleep(ctx, pause) != nil {
 				return
 			}
 		}
@@ -72,7 +74,8 @@ func (w *workers) keepSurveying(ctx context.Context) error {
 	var obstacles obstacleWatch
 	for ctx.Err() == nil {
 		m, changed := w.session.mode()
-		if v := w.session.survey(ctx, m); ctx.Err() == nil {
+		v := w.session.survey(ctx, m)
+		if ctx.Err() == nil {
 			v.obstacle = obstacles.find(ctx, w.session, v)
 			w.surveyed.Store(v)
 			w.session.hasDeadNode.Store(len(v.nodesDown) > 0)

@@ -166,7 +166,8 @@ func TestConfirmsOutOfOrderTakeLittleMemory(t *testing.T) {
 		t.Errorf("a million confirms take %d bytes, want at most 130000", bytes)
 	}
 	c.Add(1, 1, false)
-	if c.Append(nil, frameEncoder{}); c.words != nil || c.low != 1_000_000 {
+	c.Append(nil, frameEncoder{})
+	if c.words != nil || c.low != 1_000_000 {
 		t.Errorf("c.low = %d and len(c.words) = %d, want 1000000 and 0", c.low, len(c.words))
 	}
 }

@@ -16,7 +16,8 @@ func reportedSeconds(before func(second int), look func(time.Time) []apitypes.Ca
 	for second := 5; second <= 1800; second += 5 {
 		before(second)
 		if len(look(time.Unix(int64(second), 0))) > 0 {
-			if last, found = second, found+1; first == 0 {
+			last, found = second, found+1
+			if first == 0 {
 				first = second
 			}
 		}

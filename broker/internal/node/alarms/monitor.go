@@ -137,7 +137,8 @@ func (c *memoryCheck) check(limit int64, measure func() int64, collect func()) (
 		collect()
 		used = measure()
 	}
-	if c.lasted, c.within = c.lasted+1, c.within+1; used > limit {
+	c.lasted, c.within = c.lasted+1, c.within+1
+	if used > limit {
 		c.within = 0
 	}
 	if limit <= 0 || used <= mark || c.within == withinChecks {

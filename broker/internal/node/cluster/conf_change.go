@@ -100,7 +100,8 @@ func (e *election) proposeChange(now time.Time) {
 		return
 	}
 	if !any {
-		if e.reportRebalanced(now, m); e.hasWantedMembers(m) {
+		e.reportRebalanced(now, m)
+		if e.hasWantedMembers(m) {
 			e.stableAt = at
 		}
 		return
@@ -311,7 +312,8 @@ func (e *election) voterNames(m replicate.Members) []string {
 		if byName[name] != 0 {
 			continue
 		}
-		if byName[name] = id; !slices.Contains(preferred, name) {
+		byName[name] = id
+		if !slices.Contains(preferred, name) {
 			others = append(others, name)
 		}
 	}

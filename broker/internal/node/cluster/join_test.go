@@ -113,7 +113,8 @@ func TestStaleBrokerAcceptsRaftFromARejoinedPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	b1.SetMembers(joined)
-	if b1.admitReplacements(replicate.Members{}); !b1.Trusted("b3") {
+	b1.admitReplacements(replicate.Members{})
+	if !b1.Trusted("b3") {
 		t.Error("b3 is not trusted although it is a member")
 	}
 }

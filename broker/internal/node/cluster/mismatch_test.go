@@ -19,10 +19,12 @@ func TestCheckReleaseReportsAnUnsupportedPeer(t *testing.T) {
 		t.Errorf("a serving broker logged %q and failed with %v, want one line and no failure", &log, b.failure)
 	}
 	b.notReady = true
-	if b.checkRelease("b3", 1, PhaseUnknown); b.failure != nil {
+	b.checkRelease("b3", 1, PhaseUnknown)
+	if b.failure != nil {
 		t.Errorf("with a peer of release 0.2.0, a starting broker failed with %v, want it to start", b.failure)
 	}
-	if b.checkRelease("b3", 0, PhaseUnknown); !strings.Contains(fmt.Sprint(b.failure), want) {
+	b.checkRelease("b3", 0, PhaseUnknown)
+	if !strings.Contains(fmt.Sprint(b.failure), want) {
 		t.Errorf("with a peer of release 0.1.0, a starting broker failed with %v, want %q", b.failure, want)
 	}
 }

@@ -140,7 +140,8 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 		}
 		fence := m.repairFence()
 		n, err := m.deleteFrom(ctx, q, ifUnused, ifEmpty)
-		if ready += n; err != nil {
+		ready += n
+		if err != nil {
 			return 0, err
 		}
 		if m.current(q).Group != q.Group || m.isHeld(q) {

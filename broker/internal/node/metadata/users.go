@@ -30,7 +30,8 @@ func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made 
 		return false, nil
 	}
 	m.View(func(s *topology.State) {
-		if users = len(s.Users()); s.User(topology.Guest) != nil {
+		users = len(s.Users())
+		if s.User(topology.Guest) != nil {
 			users--
 		}
 	})

@@ -33,10 +33,12 @@ func TestHealthChecksAreQuietAndAProxyGetsAHint(t *testing.T) {
 			socket, err := listener.Accept()
 			testsupport.Must(t, err)
 			_, err = io.WriteString(client, c.sent)
-			if testsupport.Must(t, err); c.reset {
+			testsupport.Must(t, err)
+			if c.reset {
 				testsupport.Must(t, client.(*net.TCPConn).SetLinger(0))
 			}
-			if client.Close(); secure {
+			client.Close()
+			if secure {
 				socket = tls.Server(socket, new(tls.Config))
 			}
 			var lines strings.Builder

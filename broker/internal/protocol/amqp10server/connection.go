@@ -44,7 +44,8 @@ var errClosed = errors.New("closed")
 
 func (c *connection) serve(ctx context.Context, socket net.Conn, input *stream.Reader) {
 	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
-	if c.Input.TakeOver(input); err == nil {
+	c.Input.TakeOver(input)
+	if err == nil {
 		err = c.handshake(ctx)
 	}
 	if err != nil {
@@ -77,7 +78,8 @@ func (c *connection) read(ctx context.Context) error {
 			c.attend(ctx)
 		}
 		size, err := c.frame.Cut(c.Input.Unread(), maxFrame)
-		switch c.Input.Discard(size); {
+		c.Input.Discard(size)
+		switch {
 		case err != nil:
 			c.close(faultf(ofConnection, "connection:framing-error", "%v", err))
 			return nil

@@ -52,13 +52,15 @@ func faultOf(e *amqp.Error) *fault {
 	case amqp.CodeResourceLocked:
 		condition = "resource-locked"
 	case amqp.CodePreconditionFailed:
-		if condition = "precondition-failed"; strings.Contains(e.Text, "user_id property") {
+		condition = "precondition-failed"
+		if strings.Contains(e.Text, "user_id property") {
 			condition = "unauthorized-access"
 		} else if strings.Contains(e.Text, "': queue limit in vhost '") {
 			condition = "resource-limit-exceeded"
 		}
 	case amqp.CodeAccessRefused:
-		if condition = "unauthorized-access"; !strings.HasPrefix(reason, "cannot publish to internal ") {
+		condition = "unauthorized-access"
+		if !strings.HasPrefix(reason, "cannot publish to internal ") {
 			ends = ofSession
 		}
 	case amqp.CodeNotAllowed:

@@ -63,7 +63,8 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 	}
 	l.session.publishes = true
 	l.conn.WillPublish() // During an alarm, the link's first credit comes with a closed window.
-	if l.count = attach[9].Or(0); l.settled {
+	l.count = attach[9].Or(0)
+	if l.settled {
 		return answer, nil
 	}
 	return answer, l.EnableConfirms()
@@ -96,7 +97,8 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 	if s.nextIncoming == s.incomingLimit {
 		return nil, faultf(ofSession, "session:window-violation", "the client has sent more transfers than the session's window allows")
 	}
-	if s.nextIncoming++; s.shut {
+	s.nextIncoming++
+	if s.shut {
 		if s.conn.alarmBytes += len(f.Payload); s.conn.alarmBytes > maxAlarmBytes {
 			s.conn.ReadDuringAlarms(false)
 		}
@@ -149,7 +151,8 @@ func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
 		l.parts = append(make([]byte, 0, min(2*size, most)), l.parts...)
 	}
 	l.parts = append(l.parts, f.Payload...)
-	if l.conn.Hold(cap(l.parts) - before); l.continues {
+	l.conn.Hold(cap(l.parts) - before)
+	if l.continues {
 		return nil
 	}
 	defer l.dropParts()
@@ -184,7 +187,8 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	} else if err != nil {
 		return err
 	}
-	if l.returned = false; !l.settled {
+	l.returned = false
+	if !l.settled {
 		l.confirms.Lock()
 		l.confirms.waiting = append(l.confirms.waiting, l.delivery)
 		l.confirms.Unlock()
@@ -303,7 +307,8 @@ func (s sink) AppendReturn(dst []byte, _ entry.Content) []byte {
 	s.confirms.Lock()
 	tag := s.confirms.base + uint64(len(s.confirms.waiting))
 	s.confirms.Unlock()
-	if released := s.answer(dst, tag, false, amqp10.Released, nil); !s.sendsToQueue() {
+	released := s.answer(dst, tag, false, amqp10.Released, nil)
+	if !s.sendsToQueue() {
 		return released
 	}
 	return dst

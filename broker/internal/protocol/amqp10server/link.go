@@ -68,7 +68,8 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	case err != nil:
 	case l.consumes:
 		mode = modeUnsettled
-		if source, err = l.attachSource(ctx, f); l.settled {
+		source, err = l.attachSource(ctx, f)
+		if l.settled {
 			mode = modeSettled
 		}
 	default:
@@ -87,7 +88,8 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 		paired, start := amqp10.BeginCompound(nil)
 		b = b.Null(2).Encoded(amqp10.EndMap(amqp10.AppendBool(amqp10.AppendSymbol(paired, "paired"), true), start, 1))
 	}
-	if s.conn.sendFrame(b.EndFrame()); err == nil && !l.consumes {
+	s.conn.sendFrame(b.EndFrame())
+	if err == nil && !l.consumes {
 		s.sendFlow(l)
 	}
 	return l, err

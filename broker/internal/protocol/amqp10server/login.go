@@ -82,7 +82,8 @@ func (c *connection) readHeader(want string) error {
 func (c *connection) readFrame(kind byte, performative uint64) error {
 	for {
 		size, err := c.frame.Cut(c.Input.Unread(), maxLoginFrame)
-		switch c.Input.Discard(size); {
+		c.Input.Discard(size)
+		switch {
 		case err == nil && size == 0:
 			err = c.Fill()
 		case err != nil, c.frame.Descriptor == 0:
@@ -147,7 +148,8 @@ func (c *connection) open(identity *login.Identity) *fault {
 	f := &c.frame.Fields
 	c.container, c.frameSize = string(f[0].Bytes), int(min(f[2].Or(maxFrame), maxFrame))
 	vhost, named := strings.CutPrefix(string(f[1].Bytes), "vhost:")
-	if c.vhost = "/"; named {
+	c.vhost = "/"
+	if named {
 		c.vhost = vhost
 	}
 	// Some clients send only at the announced timeout, so the broker announces half of its own, and sends at half of theirs.

@@ -108,7 +108,8 @@ func (l *link) creditResponses(limit uint32, drain, echo bool) {
 	o := &l.session.out
 	l.conn.inTurn(0, func(dst []byte) []byte {
 		l.responseLimit = limit
-		if dst = o.appendResponses(dst); drain {
+		dst = o.appendResponses(dst)
+		if drain {
 			l.responded += l.responseCredit()
 		}
 		if drain || echo {

@@ -113,7 +113,8 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 			answer, err = l.describeSource(&source, &spec)
 		}
 	}
-	if l.acks = !spec.NoAck; err == nil {
+	l.acks = !spec.NoAck
+	if err == nil {
 		err = l.finish(l.Consume(ctx, spec, func(string) {}))
 	}
 	if err != nil {
@@ -193,7 +194,8 @@ func (s *session) dispose(f *amqp10.Fields) error {
 		return nil
 	}
 	for _, d := range s.unsettled.take(first, last) {
-		if d.link.Await(); d.link.IsOpen() {
+		d.link.Await()
+		if d.link.IsOpen() {
 			_ = d.link.Settle(d.tag, false, outcome) // It fails only for a delivery that has timed out.
 		}
 	}

@@ -54,7 +54,8 @@ func (o *output) setLimit(dst []byte, limit uint32) []byte {
 
 // resume lets the answers and the deliveries go on that the backlog or the window has stopped.
 func (o *output) resume(dst []byte) []byte {
-	if dst = o.appendResponses(dst); len(o.backlog) > 0 {
+	dst = o.appendResponses(dst)
+	if len(o.backlog) > 0 {
 		return dst
 	}
 	owed := o.owed
@@ -120,7 +121,8 @@ func (o *output) endTransfer(dst []byte, start, payload int, t transfer) []byte 
 		}
 		return dst
 	}
-	if dst = amqp10.EndFrame(dst, start); o.hasRoom() {
+	dst = amqp10.EndFrame(dst, start)
+	if o.hasRoom() {
 		o.next++
 		return dst
 	}

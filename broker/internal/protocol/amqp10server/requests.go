@@ -55,7 +55,8 @@ func (r *request) serve(ctx context.Context, target string) (status int, value [
 		return http.StatusNoContent, nil, r.renew()
 	}
 	name := r.name(unescape(escaped))
-	if r.reserved = strings.HasPrefix(name, "amq.") && (r.method == http.MethodPut || parts[0] == "exchanges"); r.bad != nil {
+	r.reserved = strings.HasPrefix(name, "amq.") && (r.method == http.MethodPut || parts[0] == "exchanges")
+	if r.bad != nil {
 		return 0, nil, r.bad
 	}
 	count := func(n uint32) { value = object{"message_count": amqp10.AppendUlong(nil, uint64(n))}.encoded() }
@@ -169,7 +170,8 @@ func (r *request) declareExchange(ctx context.Context, name string) error {
 		Name: name, Type: cmp.Or(r.text("type"), "direct"), Durable: r.flag("durable", true), AutoDelete: r.flag("auto_delete", false), Internal: r.flag("internal", false),
 		Arguments: r.arguments(),
 	}
-	if r.require(topology.IsKnownKind(spec.Type), "unknown exchange type %.100q", spec.Type); r.bad != nil {
+	r.require(topology.IsKnownKind(spec.Type), "unknown exchange type %.100q", spec.Type)
+	if r.bad != nil {
 		return r.bad
 	}
 	return r.finish(r.DeclareExchange(ctx, spec, func() {}))
@@ -193,7 +195,8 @@ func (r *request) serveBindings(ctx context.Context, route, selector string) (st
 		}
 	}
 	b.Source, b.Destination = r.name(b.Source), r.name(b.Destination)
-	if r.require(len(b.RoutingKey) <= math.MaxUint8, "a binding's key may have at most 255 bytes"); r.bad != nil {
+	r.require(len(b.RoutingKey) <= math.MaxUint8, "a binding's key may have at most 255 bytes")
+	if r.bad != nil {
 		return 0, nil, r.bad
 	}
 	switch route {

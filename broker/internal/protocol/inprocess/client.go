@@ -107,7 +107,8 @@ func (c *Client) do(invalid error, request func() error) error {
 	c.conn.Turn().Begin()
 	defer c.conn.Turn().End()
 	err := request()
-	if c.conn.Flush(); err != nil {
+	c.conn.Flush()
+	if err != nil {
 		c.fail(err)
 	}
 	c.channel.Await()

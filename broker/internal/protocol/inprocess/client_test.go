@@ -130,7 +130,8 @@ func TestNothingIsAckedOrPublishedAfterTheCallerHasLeft(t *testing.T) {
 				leave()
 				return request(c)
 			})
-			if synctest.Wait(); err == nil || len(g.Ops()) > 0 {
+			synctest.Wait()
+			if err == nil || len(g.Ops()) > 0 {
 				t.Errorf("%s: got %v and %d submissions, want an error and none", name, err, len(g.Ops()))
 			}
 		})

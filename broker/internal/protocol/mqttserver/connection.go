@@ -97,7 +97,8 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 func (c *connection) read(ctx context.Context) error {
 	for {
 		p, size, err := mqtt.Cut(c.Input.Unread(), c.server.maxPacket())
-		if c.Input.Discard(size); err == nil && !c.Admit(nextOf(p.Kind), size) {
+		c.Input.Discard(size)
+		if err == nil && !c.Admit(nextOf(p.Kind), size) {
 			err = errDisconnect
 		} else if err == nil && size > 0 {
 			err = c.handle(ctx, p)
@@ -195,7 +196,8 @@ func (c *connection) commit(ctx context.Context) error {
 	}
 	if len(b.ops) > 0 || b.catchesUp {
 		var err error
-		if c.WaitFor(func() { err = c.server.record(ctx, b.ops) }); err != nil {
+		c.WaitFor(func() { err = c.server.record(ctx, b.ops) })
+		if err != nil {
 			return err
 		}
 		if !c.holdsSession() {

@@ -86,14 +86,16 @@ func (f *flights) end(done *flight) {
 	if done.isActive {
 		f.active--
 	}
-	if done.isActive, done.id = false, 0; done.step != awaitsCopy {
+	done.isActive, done.id = false, 0
+	if done.step != awaitsCopy {
 		f.list = slices.DeleteFunc(f.list, func(f *flight) bool { return f == done })
 	}
 }
 
 // settleSoon asks the reader to settle a delivery. REQUIRES: mu held; so do the methods up to noteReceived.
 func (s *sender) settleSoon(from source, to messaging.Outcome) {
-	if c := &s.mu.chores; from.ch != nil {
+	c := &s.mu.chores
+	if from.ch != nil {
 		if c.settlements = append(c.settlements, settlement{from, to}); len(c.settlements) == 1 {
 			s.conn.Socket.Interrupt()
 		}
@@ -110,7 +112,8 @@ func (s *sender) newFlight(o *outgoing) *flight {
 	}
 	s.mu.list = append(s.mu.list, f)
 	s.mu.active++
-	if c := &s.mu.chores; !f.isSaved {
+	c := &s.mu.chores
+	if !f.isSaved {
 		c.mustSave, c.unsaved = true, append(c.unsaved, f)
 		s.conn.Socket.Interrupt()
 	}
@@ -245,7 +248,8 @@ func (s *sender) finish(c chores) error {
 	}
 	s.pump()
 	s.mu.Unlock()
-	if c.settle(); len(c.settlements) > 0 && !s.conn.AwaitStored() {
+	c.settle()
+	if len(c.settlements) > 0 && !s.conn.AwaitStored() {
 		return mqtt.Errorf(mqtt.Unavailable, "a queue has not stored an acknowledgement of QoS 2")
 	}
 	for _, f := range c.received {

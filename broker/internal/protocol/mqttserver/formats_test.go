@@ -55,7 +55,8 @@ func TestReleaseWaitsForTheRepeatedPublish(t *testing.T) {
 	c := withFlights()
 	c.parseFlights(withFlights(&flight{id: 1, uid: sample.uid, step: awaitsRec}).appendFlights(nil))
 	c.sender.rejoin(&outgoing{message: sample, from: source{ch: &channel{qos: 2}}})
-	if c.sender.acknowledge(mqtt.KindPubRec, 1, mqtt.Success); len(c.sender.takeChores().received) > 0 {
+	c.sender.acknowledge(mqtt.KindPubRec, 1, mqtt.Success)
+	if len(c.sender.takeChores().received) > 0 {
 		t.Error("PUBREL is due, want it to wait until the PUBLISH is written")
 	}
 }

@@ -50,7 +50,8 @@ type hubBinding struct {
 
 // joinHub starts a subscription of a clean session. It may wait for other brokers.
 func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
-	if s := c.server; c.hub == nil {
+	s := c.server
+	if c.hub == nil {
 		s.mu.Lock()
 		if c.hub = s.mu.hubs[c.vhost]; c.hub == nil {
 			c.hub = s.startHub(c.vhost)
@@ -58,7 +59,8 @@ func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
 		c.hub.members[c] = true
 		s.mu.Unlock()
 	}
-	if <-c.hub.ready; c.hub.err != nil {
+	<-c.hub.ready
+	if c.hub.err != nil {
 		return c.hub.err
 	}
 	return c.hub.add(ctx, sub)
@@ -106,7 +108,8 @@ func (s *Server) startHub(vhost string) *hub {
 func (h *hub) run() {
 	s := h.server
 	h.err = h.open(s, h.vhost, "MQTT clean sessions", h.consume)
-	if close(h.ready); h.err == nil {
+	close(h.ready)
+	if h.err == nil {
 		h.attend()
 	}
 	s.mu.Lock()
@@ -177,7 +180,8 @@ func (h *hub) flush() {
 func (h *hub) add(ctx context.Context, s *subscription) error {
 	h.mu.Lock()
 	key := s.key
-	if word, _, _ := strings.Cut(key, "."); h.mu.bindings[key] == nil && len(h.mu.bindings) >= exactBindings {
+	word, _, _ := strings.Cut(key, ".")
+	if h.mu.bindings[key] == nil && len(h.mu.bindings) >= exactBindings {
 		if key = word + ".#"; h.mu.bindings[key] == nil && len(h.mu.bindings) >= 2*exactBindings {
 			key = "#"
 		}

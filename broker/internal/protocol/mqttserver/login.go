@@ -52,7 +52,8 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 		return nil, err
 	}
 	connect, err := p.Connect()
-	if c.version = connect.Version; err != nil {
+	c.version = connect.Version
+	if err != nil {
 		return nil, err
 	}
 	if err := c.negotiate(&connect); err != nil {

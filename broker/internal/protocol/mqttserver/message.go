@@ -131,7 +131,8 @@ func messageOf(d *messaging.Delivery) (m *message) {
 	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
 	if m == nil || !bytes.Equal(appendKey(nil, m.topic), key) {
 		m = &message{topic: appendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange)}
-		if m.hasTopic = mqtt.IsTopic(m.topic); d.Properties.IsPersistent() {
+		m.hasTopic = mqtt.IsTopic(m.topic)
+		if d.Properties.IsPersistent() {
 			m.qos = 1
 		}
 	}

@@ -92,7 +92,8 @@ func (p peer) Write(b []byte, slot *slots.Slot) error {
 }
 
 func (p peer) Describe(d *apitypes.Connection) {
-	if d.Protocol, d.AuthMechanism = "MQTT "+p.c.version.String(), p.c.mechanism; p.c.IsWeb() {
+	d.Protocol, d.AuthMechanism = "MQTT "+p.c.version.String(), p.c.mechanism
+	if p.c.IsWeb() {
 		d.Protocol = "Web " + d.Protocol
 	}
 	d.Timeout = p.c.keepAlive()

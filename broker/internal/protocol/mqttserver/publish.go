@@ -54,9 +54,12 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		a.reason = mqtt.NoSubscribers
 	}
 	sequence, isRepeated := c.inbound.sequences[p.ID]
+	if p.QoS >= 2 {
+		a.kind = mqtt.KindPubRec
+	}
 	if p.QoS < 2 {
 		sequence, isRepeated = 0, false
-	} else if a.kind = mqtt.KindPubRec; !isRepeated {
+	} else if !isRepeated {
 		if sequence, err = c.receive(p.ID); err != nil {
 			return err
 		}
@@ -150,7 +153,8 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 		return 0, mqtt.Errorf(mqtt.TooManyInFlight, "more than %d messages of QoS 2 await their PUBREL", most)
 	}
 	if c.lasting {
-		if in.last++; in.producer == 0 {
+		in.last++
+		if in.producer == 0 {
 			in.producer = base.RandomID()
 		}
 		c.batch.parts |= devices.FlightsPart
@@ -182,7 +186,8 @@ func (c *connection) noteStored() (settled uint64) {
 func (c *connection) release(id uint16) {
 	reason := mqtt.UnknownID
 	if _, found := c.inbound.sequences[id]; found {
-		if reason = mqtt.Success; c.lasting {
+		reason = mqtt.Success
+		if c.lasting {
 			c.batch.parts |= devices.FlightsPart
 		}
 		delete(c.inbound.sequences, id)
@@ -320,7 +325,8 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 				break
 			}
 		}
-		if dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason); a.sequence > 0 && len(s.mu.stored) < maxOldInbound {
+		dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+		if a.sequence > 0 && len(s.mu.stored) < maxOldInbound {
 			s.mu.stored = append(s.mu.stored, a.sequence)
 		}
 	}

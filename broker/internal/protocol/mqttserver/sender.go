@@ -56,7 +56,8 @@ func outgoingFor(m *message, matched []*subscription) (o outgoing, wanted bool) 
 			continue
 		}
 		o.qos, o.retain = max(o.qos, min(m.qos, s.Options.QoS())), o.retain || m.retain && s.Options.KeepsRetain()
-		if wanted, o.slashed = true, o.slashed && !s.matches(string(m.topic)); s.ID != 0 && !slices.Contains(o.ids, s.ID) {
+		wanted, o.slashed = true, o.slashed && !s.matches(string(m.topic))
+		if s.ID != 0 && !slices.Contains(o.ids, s.ID) {
 			o.ids = append(o.ids, s.ID)
 		}
 	}
@@ -243,7 +244,8 @@ func (s *sender) pump() {
 			if o.flight != nil && !o.flight.isSaved {
 				break
 			}
-			if s.mu.bytes -= o.size; o.message != nil {
+			s.mu.bytes -= o.size
+			if o.message != nil {
 				dst = s.appendPublish(dst, o)
 			}
 		}
@@ -252,7 +254,8 @@ func (s *sender) pump() {
 	})
 	clear(s.mu.waiting[:n])
 	s.mu.stuck = time.Time{}
-	if s.mu.admitted -= n; n < len(s.mu.waiting) {
+	s.mu.admitted -= n
+	if n < len(s.mu.waiting) {
 		s.mu.waiting = s.mu.waiting[n:]
 	} else {
 		s.mu.waiting = s.mu.waiting[:0]
@@ -310,7 +313,8 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	if s.conn.version < mqtt.V5 {
 		return p
 	}
-	if p.Properties = slices.Clip(o.properties); o.expires {
+	p.Properties = slices.Clip(o.properties)
+	if o.expires {
 		seconds, _ := o.remaining()
 		p.Properties = p.Properties.WithNumber(mqtt.MessageExpiry, seconds)
 	}

@@ -40,7 +40,8 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 	if err != nil {
 		return false, err
 	}
-	if c.server.setHolder(c.holder, c); !c.holdsSession() {
+	c.server.setHolder(c.holder, c)
+	if !c.holdsSession() {
 		return false, errTakenOver
 	}
 	return c.resume(ctx, session, present)
@@ -71,7 +72,8 @@ func (c *connection) resume(ctx context.Context, session *devices.Session, prese
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.QueuesNamed(c.vhost, c.queues) })
 	list := parseSubscriptions(c, session.Subscriptions)
-	if c.lasting = c.expiry > 0 || present || len(queues) > 0; !present && len(queues) > 0 {
+	c.lasting = c.expiry > 0 || present || len(queues) > 0
+	if !present && len(queues) > 0 {
 		list, present = c.subscriptionsOf(queues), true
 		c.batch.parts |= devices.SubscriptionsPart
 	}

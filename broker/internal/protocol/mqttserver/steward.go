@@ -146,7 +146,8 @@ func (s *Server) look(ctx context.Context, at time.Time) {
 	sweeps := serving != nil && at.Sub(t.swept) >= sweepTime
 	s.Store.View(func(state *topology.State) {
 		for vhost, d := range state.AllDevices() {
-			if sessions[vhost] = slices.Collect(d.Sessions()); sweeps && len(d.Expired(now)) > 0 {
+			sessions[vhost] = slices.Collect(d.Sessions())
+			if sweeps && len(d.Expired(now)) > 0 {
 				expired = topology.AppendExpireRetained(expired, vhost, now)
 			}
 		}
@@ -161,7 +162,8 @@ func (s *Server) look(ctx context.Context, at time.Time) {
 			}
 		}
 	}
-	if t.absent = absent; sweeps {
+	t.absent = absent
+	if sweeps {
 		t.swept = at
 	}
 	if len(expired) > 0 {
@@ -226,7 +228,8 @@ func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, i
 	}
 	// Only these queues are deleted, even if the client has come back and has declared new ones by then.
 	queues, ends := s.queuesOf(vhost, old.Client), endOf(old, now) <= now
-	if change.ID, change.Broker, change.Tidying = id, s.Broker, true; ends {
+	change.ID, change.Broker, change.Tidying = id, s.Broker, true
+	if ends {
 		change.Expiry, change.Parts = 0, change.Parts|devices.SubscriptionsPart
 	}
 	s.Store.View(func(t *topology.State) {
@@ -263,7 +266,8 @@ func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Se
 	if m == nil {
 		return nil
 	}
-	if m.born = time.Now().UnixMilli(); m.retain {
+	m.born = time.Now().UnixMilli()
+	if m.retain {
 		retained := m.retained()
 		if _, fits := s.growthBy(vhost, retained, 0); !fits {
 			s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit", "vhost", vhost, "topic", string(m.topic))

@@ -43,7 +43,8 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 			continue
 		}
 		delete(c.subscriptions, s.Filter)
-		if ended = append(ended, s); c.lasting || s.isShared {
+		ended = append(ended, s)
+		if c.lasting || s.isShared {
 			c.batch.parts |= devices.SubscriptionsPart
 		}
 		if err := c.unbind(ctx, s); err != nil {
@@ -78,7 +79,8 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 				}
 				continue
 			}
-			if results[i] = mqtt.Reason(s.Options.QoS()); !s.isShared && s.Options.WantsRetained(old == nil) {
+			results[i] = mqtt.Reason(s.Options.QoS())
+			if !s.isShared && s.Options.WantsRetained(old == nil) {
 				wantRetained = append(wantRetained, s)
 			}
 		}
@@ -124,7 +126,8 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	}
 	c.list(s)
 	if s.isShared { // Save it first: the last member of a shared subscription deletes its queue.
-		if c.batch.parts |= devices.SubscriptionsPart; old == nil {
+		c.batch.parts |= devices.SubscriptionsPart
+		if old == nil {
 			if err := c.commit(ctx); err != nil {
 				return err
 			}
@@ -236,7 +239,8 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 			return ch, err
 		}
 		waited := time.Since(began)
-		if c.WaitFor(func() { err = base.Sleep(ctx, pollTime+waited/4) }); err != nil || waited > consumeTime || c.State() != messaging.Running {
+		c.WaitFor(func() { err = base.Sleep(ctx, pollTime+waited/4) })
+		if err != nil || waited > consumeTime || c.State() != messaging.Running {
 			return nil, mqtt.Errorf(mqtt.Unavailable, "the queue %q has another consumer", name)
 		}
 	}
@@ -246,7 +250,8 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 // has the queue, so it need not fit the session's expiry.
 func (c *connection) declare(ctx context.Context, ch *channel, name string) error {
 	exists := false
-	if c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil }); exists {
+	c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil })
+	if exists {
 		return nil
 	}
 	q := messaging.QueueSpec{Name: name, Durable: true, SkipCounts: true}

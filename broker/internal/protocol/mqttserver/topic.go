@@ -44,7 +44,8 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 	s := &subscription{Subscription: given, conn: c, topics: given.Filter}
 	if rest, is := strings.CutPrefix(s.Filter, devices.SharePrefix); is {
 		group, topics, _ := strings.Cut(rest, "/")
-		if s.topics, s.isShared = topics, true; !mqtt.IsTopic([]byte(group)) || len(group) > maxKey || s.Options.NoLocal() {
+		s.topics, s.isShared = topics, true
+		if !mqtt.IsTopic([]byte(group)) || len(group) > maxKey || s.Options.NoLocal() {
 			return nil
 		}
 		// A member's unacknowledged message goes to another member, so it may arrive twice.
@@ -120,7 +121,8 @@ func (x *index) add(s *subscription) {
 
 func (x *index) remove(s *subscription) {
 	set, _ := x.Get(s.key)
-	if delete(set, s); len(set) == 0 {
+	delete(set, s)
+	if len(set) == 0 {
 		x.Delete(s.key)
 	}
 }

@@ -90,7 +90,8 @@ func (c *connection) serve(ctx context.Context, socket net.Conn) {
 func (c *connection) read(ctx context.Context) error {
 	for {
 		f, used, err := c.parser.Cut(c.Input.Unread())
-		switch c.Input.Discard(used); {
+		c.Input.Discard(used)
+		switch {
 		case err != nil:
 			c.report(&refusal{message: "Bad frame", detail: err.Error(), fatal: true}, receipt{})
 			return nil
@@ -157,7 +158,8 @@ func (c *connection) report(err error, of receipt) {
 		}
 		r = refusalOf(cause)
 	}
-	if r.receipt = of; r.fatal {
+	r.receipt = of
+	if r.fatal {
 		c.fatal.Store(r)
 		c.Fail(cause)
 	} else {

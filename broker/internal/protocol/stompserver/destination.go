@@ -89,7 +89,8 @@ func (s *Server) appendDestination(dst, exchange, key []byte) []byte {
 	case s.TopicExchange:
 		return appendSegment(append(dst, "/topic"...), key)
 	}
-	if dst = appendSegment(append(dst, "/exchange"...), exchange); len(key) > 0 {
+	dst = appendSegment(append(dst, "/exchange"...), exchange)
+	if len(key) > 0 {
 		dst = appendSegment(dst, key)
 	}
 	return dst

@@ -48,7 +48,8 @@ func (c *connection) readConnect() (*stomp.Frame, error) {
 			return new(stomp.Frame), nil
 		}
 		f, used, err := c.parser.Cut(input)
-		switch c.Input.Discard(used); {
+		c.Input.Discard(used)
+		switch {
 		case err != nil:
 			return nil, refuse("Bad frame", "%v", err)
 		case f != nil && string(f.Command) != "CONNECT" && string(f.Command) != "STOMP":

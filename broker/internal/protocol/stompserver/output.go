@@ -78,7 +78,8 @@ type peer struct {
 }
 
 func (p peer) Describe(d *apitypes.Connection) {
-	if d.Protocol, d.AuthMechanism = "STOMP "+p.c.parser.Version.String(), p.c.mechanism; p.c.IsWeb() {
+	d.Protocol, d.AuthMechanism = "STOMP "+p.c.parser.Version.String(), p.c.mechanism
+	if p.c.IsWeb() {
 		d.Protocol = "Web " + d.Protocol
 	}
 	p.DescribeTLS(d)
@@ -122,7 +123,8 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	ch, c, from := s.ch, s.ch.conn, len(dst)
 	v := c.parser.Version
 	var room [128]byte
-	if dst = append(dst, "MESSAGE\n"...); ch.id != "" {
+	dst = append(dst, "MESSAGE\n"...)
+	if ch.id != "" {
 		dst = stomp.AppendHeader(dst, v, "subscription", ch.id)
 	}
 	dst = stomp.AppendHeader(dst, v, "destination", c.server.appendDestination(room[:0], d.Exchange, d.RoutingKey))
@@ -132,7 +134,8 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	if v == stomp.V12 && ch.mode != ackAuto {
 		dst = stomp.AppendHeader(dst, v, "ack", id)
 	}
-	if dst = stomp.AppendLength(appendProperties(dst, v, d.Properties), d.Size); d.LargeBody == nil {
+	dst = stomp.AppendLength(appendProperties(dst, v, d.Properties), d.Size)
+	if d.LargeBody == nil {
 		dst = append(append(dst, d.Body...), stomp.End...)
 	}
 	return c.wrap(dst, from, d.LargeBody)

@@ -57,7 +57,8 @@ func setProperty(p *amqp.Properties, h stomp.Header) error {
 	case "message-id":
 		return refuse("Invalid header", "'message-id' is not allowed on 'SEND'.\n")
 	case "persistent":
-		if p.DeliveryMode = 0; isTrue(string(h.Value)) {
+		p.DeliveryMode = 0
+		if isTrue(string(h.Value)) {
 			p.DeliveryMode = 2
 		}
 		return nil
@@ -72,7 +73,8 @@ func setProperty(p *amqp.Properties, h stomp.Header) error {
 	}
 	for _, t := range textProperties {
 		if t.header == string(h.Name) {
-			if *t.field(p) = string(h.Value); len(h.Value) > maxName {
+			*t.field(p) = string(h.Value)
+			if len(h.Value) > maxName {
 				return refuse("Invalid header", "%s is longer than %d bytes", t.header, maxName)
 			}
 			return nil
@@ -84,7 +86,8 @@ func setProperty(p *amqp.Properties, h stomp.Header) error {
 	var value any = string(h.Value)
 	if string(h.Name) == "x-producer-sequence" { // The broker reads this header only as a number.
 		n, err := number(h.Name, h.Value, 1, 1<<62)
-		if value = n; err != nil {
+		value = n
+		if err != nil {
 			return err
 		}
 	}

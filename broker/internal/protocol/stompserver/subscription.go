@@ -93,7 +93,8 @@ func (ch *channel) start(ctx context.Context, f *stomp.Frame, d destination, spe
 	if err == nil && d.exchange != "" {
 		err = ch.finish(ch.Bind(ctx, topology.Binding{Source: d.exchange, Destination: ch.queue, RoutingKey: d.key}, func() {}))
 	}
-	if spec.Queue = ch.queue; err == nil {
+	spec.Queue = ch.queue
+	if err == nil {
 		err = ch.finish(ch.Consume(ctx, spec, func(string) { ch.conn.answer(r) }))
 	}
 	return err

@@ -80,7 +80,8 @@ func (c *connection) serve(ctx context.Context, socket net.Conn) {
 // cut moves the next frame from the input into c.request, and returns its length: 0 if it is incomplete.
 func (c *connection) cut(limit int) (used int, err error) {
 	f, used, err := proto.Cut(c.Input.Unread(), limit)
-	if c.Input.Discard(used); used > 0 {
+	c.Input.Discard(used)
+	if used > 0 {
 		err = c.request.Parse(f)
 	}
 	return used, err
@@ -98,7 +99,8 @@ func (c *connection) read(ctx context.Context) error {
 		if !c.Admit(c.next(used), used) || c.State() != messaging.Running {
 			return nil
 		}
-		switch c.takeNews(); {
+		c.takeNews()
+		switch {
 		case used == 0:
 			if err := c.Await(); err != nil {
 				return err

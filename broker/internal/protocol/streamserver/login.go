@@ -143,11 +143,13 @@ func (c *connection) renew(ctx context.Context) {
 	case given.Certificate == nil && given.User != c.user:
 		err = proto.UserChanged
 	default:
-		if c.WaitFor(func() { _, err = c.server.Authenticate(ctx, given) }); err != nil {
+		c.WaitFor(func() { _, err = c.server.Authenticate(ctx, given) })
+		if err != nil {
 			err = proto.LoginRefused
 		}
 	}
-	if c.answer(codeOf(err)); err != nil {
+	c.answer(codeOf(err))
+	if err != nil {
 		c.Fail(amqp.NotAllowed("the new secret is refused: %v", err))
 	}
 }

@@ -118,7 +118,8 @@ func (c *connection) publish(r *proto.Request) {
 		p.frames.Add(all)
 		p.AppendToStream(p.stream, p.producer, entries)
 	}
-	if clear(entries); cap(entries) <= maxKeptEntries {
+	clear(entries)
+	if cap(entries) <= maxKeptEntries {
 		c.entries = entries[:0]
 	}
 }

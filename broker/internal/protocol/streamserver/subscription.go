@@ -188,7 +188,8 @@ func (c *connection) updated(r *proto.Request) {
 		if s.timeout == nil || s.update != r.Correlation {
 			continue
 		}
-		switch s.stopWaiting(); {
+		s.stopWaiting()
+		switch {
 		case !s.active:
 			s.stopped()
 		case r.Offset.Kind == proto.AsSubscribed:

@@ -170,7 +170,8 @@ func (c *Conn) Admit(next Next, size int) bool {
 	if state == messaging.Running {
 		return true
 	}
-	if c.release(); state == messaging.Closing {
+	c.release()
+	if state == messaging.Closing {
 		if c.lateBytes += size; c.lateBytes > MaxLateBytes || time.Since(c.released) >= NoticeTime {
 			return false
 		}
@@ -216,7 +217,8 @@ func (c *Conn) Await() error {
 	if err := c.Fill(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
-	if c.setDeadline(); c.State() == messaging.Running {
+	c.setDeadline()
+	if c.State() == messaging.Running {
 		c.Attend()
 	}
 	return nil

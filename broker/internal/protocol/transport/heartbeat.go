@@ -52,7 +52,8 @@ func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 		return // Keep the connection: its last publishes may be waiting for an alarm to end.
 	}
 	stalled := c.Stalled()
-	if h.quiet++; h.In == 0 || h.isAlive(c, s, stalled) {
+	h.quiet++
+	if h.In == 0 || h.isAlive(c, s, stalled) {
 		h.quiet = 0
 	}
 	// Wait for one beat more than two intervals, in case a heartbeat arrives just as the timer fires.

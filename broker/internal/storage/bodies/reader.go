@@ -145,7 +145,8 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	}
 	if group.Applied() < index {
 		var err error
-		if r.slot.ReleaseDuring(func() { err = group.AwaitApplied(index) }); err != nil {
+		r.slot.ReleaseDuring(func() { err = group.AwaitApplied(index) })
+		if err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,8 @@ type countedLog struct {
 }
 
 func (l *countedLog) Read(index uint64, dst []byte) ([]byte, error) {
-	if l.reads++; l.err != nil {
+	l.reads++
+	if l.err != nil {
 		return nil, l.err
 	}
 	return append(dst[:0], byte(index)), nil
@@ -35,7 +36,8 @@ func TestReadersShareAnEntry(t *testing.T) {
 				t.Fatalf("read %v (error: %v), want entry %d", got, err, index)
 			}
 		}
-		if r.Release(); r.buffer != nil {
+		r.Release()
+		if r.buffer != nil {
 			t.Fatal("an idle reader keeps a buffer, want none")
 		}
 	}

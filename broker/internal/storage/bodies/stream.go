@@ -74,7 +74,8 @@ func (r *StreamReader) Await(ctx context.Context) error {
 // Errors: *streamfiles.Damage, if no copy that can be reached has the next chunk.
 func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
 	run, err := r.read(ctx, buffer)
-	if r.end = run.End; err != nil {
+	r.end = run.End
+	if err != nil {
 		return nil, err
 	}
 	if len(run.Data) == 0 {
@@ -101,7 +102,8 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 	if !damaged {
 		return run, nil
 	}
-	if files.RepairSoon(damage); answered {
+	files.RepairSoon(damage)
+	if answered {
 		return run, nil
 	}
 	_ = files.Repair(ctx, damage) // It can rebuild an index alone. The next read reports what is left.
@@ -196,7 +198,8 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 	}
 	for from := 0; err == nil; from += pieceBytes {
 		end := min(from+pieceBytes, len(run.Data))
-		if err = s.sendPiece(to, gateway.NewRunPiece(m, run, from, end)); end == len(run.Data) {
+		err = s.sendPiece(to, gateway.NewRunPiece(m, run, from, end))
+		if end == len(run.Data) {
 			break
 		}
 	}

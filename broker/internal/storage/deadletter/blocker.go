@@ -96,7 +96,8 @@ func (w *Worker) completed(to entry.GroupID, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := w.window(to)
-	if g.inFlight.Remove(size); len(g.full.blocked) > 0 && g.hasRoom() {
+	g.inFlight.Remove(size)
+	if len(g.full.blocked) > 0 && g.hasRoom() {
 		w.changed.Broadcast()
 	}
 }

@@ -32,7 +32,8 @@ func (f *fates) failed(letters []int32, results []queue.OpResult) {
 		if f.groups[letters[r.Op]]--; f.groups[letters[r.Op]] > 0 {
 			continue
 		}
-		if f.lost++; r.Code == queue.Full {
+		f.lost++
+		if r.Code == queue.Full {
 			f.discard(figures.TargetFull)
 		} else {
 			f.discard(figures.NoRoute) // The target queue was deleted meanwhile.

@@ -56,7 +56,8 @@ func (ch *channel) remove(q entry.QueueID, r entry.Range) {
 	if s == nil {
 		return
 	}
-	if s.Remove(r); s.Empty() && len(ch.unacked) > keptQueues {
+	s.Remove(r)
+	if s.Empty() && len(ch.unacked) > keptQueues {
 		delete(ch.unacked, q)
 		delete(ch.by, q)
 	}

@@ -92,7 +92,8 @@ func (c *Client) submitLocked(s *Submission) {
 	for _, n := range s.Settlements {
 		c.settled(n)
 	}
-	if c.enqueue(c.submitMessage(s)); !held {
+	c.enqueue(c.submitMessage(s))
+	if !held {
 		c.sendWaiting()
 	}
 }
@@ -132,7 +133,8 @@ func (c *Client) sendWaiting() {
 		if c.mu.state == disconnected || m.Kind == MsgSubmit && c.mu.leader != c.Self && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps())) {
 			break
 		}
-		if sent++; !c.mu.send(m) {
+		sent++
+		if !c.mu.send(m) {
 			c.disconnect()
 		}
 	}

@@ -190,7 +190,8 @@ func TestASubmissionThatWaitedKeepsItsDeliveryTime(t *testing.T) {
 	}
 	var delays []time.Duration
 	u.Remote = link(func(m *Message) bool {
-		if b, op := new(queue.Batch), new(queue.Op); m.Kind == MsgSubmit {
+		b, op := new(queue.Batch), new(queue.Op)
+		if m.Kind == MsgSubmit {
 			_ = b.Open(queue.AppendSubmission(queue.AppendBatch(nil, 0), 1, 1, m.SubmittedOps()))
 			for b.NextSubmission(); b.NextOp(op); {
 				delays = append(delays, op.Delay.For)

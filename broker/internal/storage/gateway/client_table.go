@@ -40,7 +40,8 @@ func (t *table[K, V]) remove(key K) {
 	}
 	delete(t.all, key)
 	id := value.channelID()
-	if delete(t.byChannel[id], key); len(t.byChannel[id]) == 0 {
+	delete(t.byChannel[id], key)
+	if len(t.byChannel[id]) == 0 {
 		delete(t.byChannel, id)
 	}
 }

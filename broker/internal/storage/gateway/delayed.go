@@ -88,7 +88,8 @@ func (c *Client) Ahead(ctx context.Context, of func(context.Context) (time.Time,
 		if err != nil {
 			return 0, err
 		}
-		if milliseconds = min(milliseconds, ours.Sub(theirs).Milliseconds()+1); time.Since(began) <= goodReading {
+		milliseconds = min(milliseconds, ours.Sub(theirs).Milliseconds()+1)
+		if time.Since(began) <= goodReading {
 			break
 		}
 	}

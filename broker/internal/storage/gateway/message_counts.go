@@ -134,7 +134,8 @@ func (m *Message) Counts(counts []QueueCounts) error {
 				},
 			},
 		}
-		if c := &counts[i]; fields == fieldsWithoutReasons { // The older counts tell four of the reasons.
+		c := &counts[i]
+		if fields == fieldsWithoutReasons { // The older counts tell four of the reasons.
 			c.Removed = figures.Removed{
 				figures.Acked: c.Acked, figures.TakenWithoutAck: c.DeliveredNoAck + c.GotNoAck,
 				figures.OverDeliveryLimit: c.OverDeliveryLimit, figures.Duplicate: c.Deduplicated,

@@ -77,7 +77,8 @@ func (o *ownerships) refuse(key OwnershipKey, ranges []entry.Range, epoch uint32
 // finish records that a leader has answered all claims of an epoch.
 func (o *ownerships) finish(epoch uint32) {
 	partial := o.partial
-	if o.partial = nil; o.known(epoch) {
+	o.partial = nil
+	if o.known(epoch) {
 		return // The ownership of earlier deliveries is already known.
 	}
 	o.epoch = epoch

@@ -135,7 +135,8 @@ func (s *Session) finishResume() {
 	}
 	srv := s.server
 	if len(s.claims) > 0 {
-		if s.state = contesting; !srv.othersResumed() {
+		s.state = contesting
+		if !srv.othersResumed() {
 			// The session's broker may have been unreachable when this broker became the leader.
 			srv.recovery.awaited[s.broker] = true
 			return

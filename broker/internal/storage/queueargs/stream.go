@@ -67,7 +67,8 @@ func StreamReading(q *topology.Queue, arguments amqp.Table, now time.Time) (star
 	}
 	for _, v := range values {
 		text, isText := v.(string)
-		if filter.Values = append(filter.Values, text); !isText {
+		filter.Values = append(filter.Values, text)
+		if !isText {
 			refusal = invalid("x-stream-filter", "a string or an array of strings")
 		}
 	}

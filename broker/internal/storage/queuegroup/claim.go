@@ -121,7 +121,8 @@ func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 		call = g.loop.Call
 	}
 	called := call(func() {
-		if term = g.loop.Term(); !stillLeads() {
+		term = g.loop.Term()
+		if !stillLeads() {
 			return
 		}
 		g.server.AfterRecovery(func() {

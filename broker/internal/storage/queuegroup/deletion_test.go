@@ -137,10 +137,13 @@ func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	u.run()
 	b1.DeadLetter(b1.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
 	u.run()
-	if told := b1.asksToDelete(conditions{}); !u.isDeadLettering(linkQueue) {
+	refused := b1.asksToDelete(conditions{})
+	if !u.isDeadLettering(linkQueue) {
 		t.Fatal("the queue has no dead-letter job, want one")
-	} else if u.run(); !slices.Equal(*told, []error{gateway.ErrDeadLettering}) {
-		t.Errorf("the delete returned %v, want ErrDeadLettering", *told)
+	}
+	u.run()
+	if !slices.Equal(*refused, []error{gateway.ErrDeadLettering}) {
+		t.Errorf("the delete returned %v, want ErrDeadLettering", *refused)
 	}
 	if _, there := u.state.Queue(linkQueue); !there {
 		t.Error("the queue was deleted although the delete was refused")

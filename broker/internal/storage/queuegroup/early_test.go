@@ -37,7 +37,8 @@ func newUnsyncedLeader(t *testing.T) (*leaderUnderTest, *earlyConsensus) {
 	u.setConsensus(order)
 	u.config.Cluster = new(joinableCluster)
 	b1.Submit(&gateway.Submission{Ops: publishOps(), Early: true})
-	if u.expectLeft(1, 1); order.early != 1 {
+	u.expectLeft(1, 1)
+	if order.early != 1 {
 		t.Fatalf("%d entries are early, want 1", order.early)
 	}
 	order.held = true
@@ -53,7 +54,8 @@ func TestABrokerThatJoinsGetsOnlyDurableMessages(t *testing.T) {
 	order.held = false
 	b2.expect("2")
 	b1.Submit(&gateway.Submission{Ops: publishOps(), Early: true})
-	if b2.expect("3"); order.early != 1 {
+	b2.expect("3")
+	if order.early != 1 {
 		t.Errorf("%d entries are early, want only the one from before the join", order.early)
 	}
 }
@@ -68,7 +70,8 @@ func TestAListShowsOnlyDurableMessages(t *testing.T) {
 		}()
 		synctest.Wait()
 		u.run()
-		if synctest.Wait(); len(listed) > 0 {
+		synctest.Wait()
+		if len(listed) > 0 {
 			t.Fatal("the messages are listed, want the list to wait for the disk")
 		}
 		order.held = false

@@ -29,7 +29,8 @@ func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 			for _, q := range part {
 				info, there := g.state.Queue(q.ID)
 				if next := info.Settings.Configured(g.config.Metadata.Settings(q)); there && !reflect.DeepEqual(next, info.Settings) {
-					if ops = queue.AppendConfigure(ops, q.ID, next); g.maySweep() {
+					ops = queue.AppendConfigure(ops, q.ID, next)
+					if g.maySweep() {
 						ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
 					}
 				}

@@ -116,7 +116,8 @@ func TestTheLeaseCoversOnlyLastingClassicQueues(t *testing.T) {
 			b1.poll()
 			b1.expect("")
 			resume()
-			if u.run(); len(b1.got) != 3 {
+			u.run()
+			if len(b1.got) != 3 {
 				t.Errorf("the answers are %q, want three", b1.got)
 			}
 		})

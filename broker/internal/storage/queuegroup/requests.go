@@ -181,7 +181,8 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 		d, remaining, found := g.dispatcher.Get(q, channel, false)
 		switch {
 		case found:
-			if traffic := g.trafficOf(q); noAck {
+			traffic := g.trafficOf(q)
+			if noAck {
 				traffic.GotNoAck++
 			} else {
 				traffic.Got++

@@ -127,7 +127,8 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	// queue may already have copied the messages to its new group. And if another consumer has become
 	// the single active one, only that consumer may get messages.
 	taken := g.state.Departed(q) || g.dispatcher.ActiveElsewhere(q, channel)
-	if refused = held; !taken || !g.MayBeReassigned(s.gateway.ID()) {
+	refused = held
+	if !taken || !g.MayBeReassigned(s.gateway.ID()) {
 		refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
 	}
 	if len(refused) == 0 {

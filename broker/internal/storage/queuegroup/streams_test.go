@@ -45,7 +45,8 @@ func TestNoCheckpointIsWrittenUnlessTheStreamsAreSynced(t *testing.T) {
 func TestOnlyTheMessagesOfQueuesCountAsEnqueues(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	enqueues := &u.config.Counters.Enqueues
-	if u.publish(1); enqueues.Load() != 1 {
+	u.publish(1)
+	if enqueues.Load() != 1 {
 		t.Errorf("got the count %d after a publish to a queue, want 1", enqueues.Load())
 	}
 	ops := queue.AppendCreate(raftgroup.TakeOps(), 9, queue.Settings{Stream: queue.StreamSettings{SegmentBytes: 100, FilterBytes: 16}})

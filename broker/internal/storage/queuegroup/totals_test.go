@@ -15,7 +15,8 @@ func TestTotalsKeepTheRemovalsOfAQueueWithoutPublishes(t *testing.T) {
 	var before, after gateway.QueueCounts
 	before.Removed[figures.Refused] = 10
 	totals.Record(1, 1, &before)
-	if totals.Record(1, 2, &after); after.Removed != before.Removed {
+	totals.Record(1, 2, &after)
+	if after.Removed != before.Removed {
 		t.Errorf("the removals under the next leader are %v, want %v", after.Removed, before.Removed)
 	}
 }
@@ -38,7 +39,8 @@ func TestTotalsNeverFall(t *testing.T) {
 		{"the new group counts 7 more", 2, 3, 7, 147},
 	} {
 		c := gateway.QueueCounts{Published: step.acked, QueueTraffic: gateway.QueueTraffic{Acked: step.acked}}
-		if totals.Record(1, Epoch(step.group, step.term, &c), &c); c.Acked != step.want {
+		totals.Record(1, Epoch(step.group, step.term, &c), &c)
+		if c.Acked != step.want {
 			t.Errorf("%s: the total of acks is %d, want %d", step.name, c.Acked, step.want)
 		}
 	}

@@ -88,10 +88,12 @@ func TestAnEarlyAlarmDoesNotLoseALaterDeadline(t *testing.T) {
 	c := newClockedLoop(t)
 	c.WakeBy(c.now.Add(time.Millisecond))
 	c.submit(Submission{MayLinger: true})
-	if c.pass(AckLinger - time.Millisecond); c.log.proposed != 0 {
+	c.pass(AckLinger - time.Millisecond)
+	if c.log.proposed != 0 {
 		t.Fatal("the ack was proposed before its time")
 	}
-	if c.pass(time.Millisecond); c.log.proposed != 1 || len(c.timers) > 0 {
+	c.pass(time.Millisecond)
+	if c.log.proposed != 1 || len(c.timers) > 0 {
 		t.Errorf("after AckLinger there are %d entries and %d timers, want one entry and no timer", c.log.proposed, len(c.timers))
 	}
 }
@@ -101,7 +103,8 @@ func TestAnEarlierDeadlineReplacesTheTimer(t *testing.T) {
 	c.submit(Submission{})
 	c.submit(Submission{MayLinger: true})
 	c.submit(Submission{MayWait: true})
-	if c.pass(publishLinger); c.log.proposed != 2 || len(c.timers) > 0 {
+	c.pass(publishLinger)
+	if c.log.proposed != 2 || len(c.timers) > 0 {
 		t.Errorf("after publishLinger there are %d entries and %d timers, want two entries and no timer", c.log.proposed, len(c.timers))
 	}
 }
@@ -110,11 +113,13 @@ func TestNoAlarmRingsWhileSubmissionsWaitForTheLog(t *testing.T) {
 	c := newClockedLoop(t)
 	c.log.inFlight = maxInFlight
 	c.submit(Submission{MayLinger: true})
-	if c.pass(3 * AckLinger); c.fired != 1 {
+	c.pass(3 * AckLinger)
+	if c.fired != 1 {
 		t.Errorf("%d timers fired, want only the one that ends the lingering", c.fired)
 	}
 	c.log.inFlight = 0
-	if c.rounds(); c.log.proposed != 1 {
+	c.rounds()
+	if c.log.proposed != 1 {
 		t.Errorf("%d entries were proposed after the log had caught up, want 1", c.log.proposed)
 	}
 }

@@ -112,7 +112,8 @@ func TestDelayedPublishesShareAnEntryWithFewOtherBytes(t *testing.T) {
 			bytes := map[rune]int{'L': 3 * ordinaryPerDelayed, 's': ordinaryPerDelayed, 'd': 1}[size]
 			l.SubmitInternal(&Submission{Ops: make([]byte, bytes), Delays: size == 'd'})
 		}
-		if l.propose(); log.proposed != want || len(l.pending) > 0 {
+		l.propose()
+		if log.proposed != want || len(l.pending) > 0 {
 			t.Errorf("%s: got %d entries and %d pending submissions, want %d entries at once", sizes, log.proposed, len(l.pending), want)
 		}
 		for l.Round() {

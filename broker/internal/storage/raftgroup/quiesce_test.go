@@ -65,7 +65,8 @@ func TestPendingWorkKeepsLoopTicking(t *testing.T) {
 			e := &calmElections{}
 			u.SetElections(e)
 			begin(u, e)
-			if u.pass(2 * quietTicks); u.Quiescent() {
+			u.pass(2 * quietTicks)
+			if u.Quiescent() {
 				t.Error("the loop is quiescent, want it to keep ticking")
 			}
 		})
@@ -95,12 +96,14 @@ func TestReadOnlyCallLeavesLoopQuiescent(t *testing.T) {
 	u, _ := quiescentLoop(t)
 	looked := false
 	u.CallReadOnly(func() { looked = true })
-	if u.Round(); !looked || !u.Quiescent() {
+	u.Round()
+	if !looked || !u.Quiescent() {
 		t.Errorf("the call ran: %t, the loop is quiescent: %t; want both", looked, u.Quiescent())
 	}
 	u.CallReadOnly(func() {})
 	u.Call(func() {})
-	if u.Round(); u.Quiescent() {
+	u.Round()
+	if u.Quiescent() {
 		t.Error("a call did not rouse the loop")
 	}
 }

@@ -44,10 +44,12 @@ func TestANewLeaderWaitsUntilFormerLeasesHaveEnded(t *testing.T) {
 	u.elapse(ReadLease)
 	u.consensus.term = 3
 	u.elapse(ReadLease)
-	if u.elapse(ReadLease); u.Term() != 0 || !u.alarm.at.After(u.clock) {
+	u.elapse(ReadLease)
+	if u.Term() != 0 || !u.alarm.at.After(u.clock) {
 		t.Fatalf("one lease after the election, the term is %d and the alarm is at %v; want 0 and a later time", u.Term(), u.alarm.at)
 	}
-	if u.elapse(ReadLease / 4); u.Term() != 3 {
+	u.elapse(ReadLease / 4)
+	if u.Term() != 3 {
 		t.Errorf("the term is %d after the wait, want 3", u.Term())
 	}
 }
@@ -63,7 +65,8 @@ func TestAReadLeaseEndsWithAnyDoubt(t *testing.T) {
 		u.readWithRound(0)
 		before := u.HoldsReadLease()
 		doubt(u)
-		if u.Round(); !before || u.HoldsReadLease() {
+		u.Round()
+		if !before || u.HoldsReadLease() {
 			t.Errorf("%s: the leader held a lease before: %t, and after: %t; want true and false", name, before, u.HoldsReadLease())
 		}
 	}

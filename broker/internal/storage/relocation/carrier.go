@@ -401,7 +401,8 @@ func (c *carrier) submit(ctx context.Context, ops []byte, n int, remove func()) 
 	}
 	size := len(ops)
 	for c.isFull() {
-		if c.wait(ctx, stopTime); ctx.Err() != nil || base.IsClosed(c.stopping) || c.hasFailed() {
+		c.wait(ctx, stopTime)
+		if ctx.Err() != nil || base.IsClosed(c.stopping) || c.hasFailed() {
 			return errStopped
 		}
 	}

@@ -35,7 +35,8 @@ func (c *carrier) startDelayed(ctx context.Context, number uint64) error {
 // carryDelayed submits the next page of delayed messages to the new group, or ends the pass.
 func (c *carrier) carryDelayed(ctx context.Context) error {
 	page, err := c.from.Delayed(ctx, c.queue.ID, c.delayed.number, c.delayed.next)
-	if c.delayed.next = 0; err != nil {
+	c.delayed.next = 0
+	if err != nil {
 		return err
 	}
 	ops, unsent := c.takeOps(), 0
@@ -48,7 +49,8 @@ func (c *carrier) carryDelayed(ctx context.Context) error {
 		if content != nil {
 			ops = appendDelayed(ops, c.queue.ID, d, &c.delayed, content)
 		}
-		if unsent++; len(ops) < submitBytes && i+1 < len(page) {
+		unsent++
+		if len(ops) < submitBytes && i+1 < len(page) {
 			continue
 		}
 		c.change(func() { c.mu.messages += unsent })

@@ -90,7 +90,8 @@ func parseEntries(b []byte) (entries []log.Entry, err error) {
 // parseEnd decodes an end message: the checkpoint's size and checksum.
 func parseEnd(b []byte) (size uint64, sum uint32, err error) {
 	r := varint.NewReader(b)
-	if size = r.Uvarint(); r.Len() != 4 {
+	size = r.Uvarint()
+	if r.Len() != 4 {
 		return 0, 0, fmt.Errorf("%w: end of a transfer", errMalformed)
 	}
 	return size, binary.LittleEndian.Uint32(r.Rest()), nil

@@ -153,7 +153,8 @@ func (u *Transfers) send(r *Replica, term, id uint64, name string) *sender {
 		if (s.group == entry.Topology) != topology {
 			continue
 		}
-		if others++; s.name == name {
+		others++
+		if s.name == name {
 			return nil
 		}
 	}

@@ -83,7 +83,8 @@ func catalogOf(s *topology.State, vhost string) *Catalog {
 		c.AddExchange(Exchange{x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, links.ClientTable(x.Arguments)})
 	}
 	for _, q := range s.Queues(vhost) {
-		if c.AddQueue(q.Name, isTemporary(q)); isTemporary(q) {
+		c.AddQueue(q.Name, isTemporary(q))
+		if isTemporary(q) {
 			for _, b := range s.BindingsToQueue(vhost, q.Name) {
 				c.AddBinding(q.Name, b.Source, b.RoutingKey, links.ClientTable(b.Arguments))
 			}

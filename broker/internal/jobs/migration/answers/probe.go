@@ -83,7 +83,8 @@ func (s *side) mayHaveQueue(ctx context.Context, source, queue string) (bool, er
 	}
 	exists, err := s.hasQueue(ctx, queue)
 	t.probed = time.Now()
-	if t.misses++; exists {
+	t.misses++
+	if exists {
 		t.misses = 0
 	}
 	if err != nil {

@@ -130,7 +130,8 @@ func (s *side) connect(ctx context.Context) error {
 		return s.dialError
 	}
 	end, err := s.dial(ctx)
-	if s.dialError, s.lastDial = err, time.Now(); err == nil {
+	s.dialError, s.lastDial = err, time.Now()
+	if err == nil {
 		s.connection = newConnection(end)
 	}
 	return err
@@ -148,7 +149,8 @@ func (s *side) take(hold func(int), deliveries <-chan amqp.Delivery, taken chan<
 	defer close(taken)
 	for d := range deliveries {
 		size := links.SizeOf(&d)
-		if hold(size); s.held.Add(int64(size))-int64(size) < maxHeld {
+		hold(size)
+		if s.held.Add(int64(size))-int64(size) < maxHeld {
 			taken <- &d
 			continue
 		}

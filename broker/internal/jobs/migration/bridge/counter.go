@@ -49,7 +49,8 @@ func (c *counter) patienceFor(name string) (time.Duration, error) {
 	case before == nil:
 		return min(countPatience+2*c.took, countTimeout), nil
 	case base.IsClosed(before.done):
-		if delete(c.late, name); errors.Is(before.err, errMissing) {
+		delete(c.late, name)
+		if errors.Is(before.err, errMissing) {
 			return countTimeout, nil
 		}
 		return countTimeout, before.err
@@ -100,7 +101,8 @@ func (c *counter) count(name string) (Side, error) {
 		return Side{}, errLate
 	case <-answered:
 	}
-	if c.took = time.Since(this.start); this.err == nil {
+	c.took = time.Since(this.start)
+	if this.err == nil {
 		c.channel = ch
 	}
 	return Side{Ready: q.Messages, Consumers: q.Consumers}, this.err

@@ -43,7 +43,8 @@ func TestChangesOfTheModeResumeABridgeOnlyTwice(t *testing.T) {
 			if q.haltedAt == 0 {
 				q.haltedAt, q.halts = 20, q.halts+1
 			}
-			if q.setMode(mode); q.haltedAt == 0 {
+			q.setMode(mode)
+			if q.haltedAt == 0 {
 				resumed++
 			}
 		}

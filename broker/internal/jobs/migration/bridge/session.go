@@ -101,7 +101,8 @@ func (s *session) sweep(ctx, connected context.Context) error {
 		if err := s.failure(ctx); err != nil {
 			return err
 		}
-		if s.visit(connected, q); time.Since(s.looked) > s.config.Poll/10 {
+		s.visit(connected, q)
+		if time.Since(s.looked) > s.config.Poll/10 {
 			s.look()
 		}
 	}

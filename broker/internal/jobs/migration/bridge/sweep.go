@@ -105,8 +105,11 @@ func (s *session) count(q *queue, w *worker, now *situation) (known, late bool) 
 	if err == nil {
 		q.counting = retry{}
 		now.old.Consumers -= q.deadConsumers(now.old, s.config)
-	} else if q.counting.failed(s.config); missing && (now.here != Side{} || q.mode.drains()) {
-		q.counting.pause = min(q.counting.pause, s.config.Turn/4) // A client may declare the queue at any time.
+	} else {
+		q.counting.failed(s.config)
+		if missing && (now.here != Side{} || q.mode.drains()) {
+			q.counting.pause = min(q.counting.pause, s.config.Turn/4) // A client may declare the queue at any time.
+		}
 	}
 	q.locked(func() {
 		status := &q.mu.status

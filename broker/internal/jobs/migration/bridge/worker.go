@@ -106,7 +106,8 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 		From: from, To: to, Queue: q.name, Prefetch: prefetch, Exclusive: w.exclusive,
 		ConsumerTag: consumerTag, ConsumerArguments: amqp.Table{"x-priority": int32(consumerPriority)},
 		Rewrite: func(d *amqp.Delivery, out *links.Outgoing) bool {
-			if w.take(d); w.direction == toHere {
+			w.take(d)
+			if w.direction == toHere {
 				addressHere(d, out, q.name)
 			} else {
 				addressOld(d, out, q.name)
@@ -138,7 +139,8 @@ func (w *worker) take(d *amqp.Delivery) {
 	count := deliveries(d)
 	w.queue.locked(func() {
 		w.latest[w.taken%prefetch], w.highest = count, max(w.highest, count)
-		if w.taken++; d.Redelivered {
+		w.taken++
+		if d.Redelivered {
 			w.countTwice()
 		}
 	})

@@ -55,7 +55,8 @@ func compare(old, here inventory, live bool, known memory, missing map[fingerpri
 			default:
 				side.mine.doubted[o] = definition
 				// One list may be older than the other, so wait for a second round.
-				if d.known[f], d.missing[f] = shared, true; missing[f] {
+				d.known[f], d.missing[f] = shared, true
+				if missing[f] {
 					side.mine.unbind[o] = definition
 				}
 			}

@@ -36,7 +36,8 @@ type memory map[fingerprint]history
 func baseline(old, here inventory) memory {
 	m := make(memory, len(here))
 	for o := range here {
-		if m[o.fingerprint()] = local; old[o] != nil {
+		m[o.fingerprint()] = local
+		if old[o] != nil {
 			m[o.fingerprint()] = shared
 		}
 	}

@@ -118,7 +118,8 @@ func TestAFailedRequestSaysWhatToCheck(t *testing.T) {
 		},
 	} {
 		_, err := clientOf(t, handler, apitypes.MigrationSource{}).Connections(t.Context())
-		if expectError(t, err, want); errors.Is(err, ErrUnavailable) {
+		expectError(t, err, want)
+		if errors.Is(err, ErrUnavailable) {
 			t.Errorf("%v counts as a missing feature, want a failure", err)
 		}
 	}
@@ -155,7 +156,8 @@ func playList(n, lost int) http.HandlerFunc {
 			}
 			return "[" + strings.Join(list, ",") + "]"
 		}
-		switch gone := min(page-1, 1) * lost; {
+		gone := min(page-1, 1) * lost
+		switch {
 		case r.URL.Path == "/api/whoami":
 			fmt.Fprint(w, administrator)
 		case page == 0:

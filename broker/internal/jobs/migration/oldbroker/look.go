@@ -148,14 +148,16 @@ func (c *Client) surveyClients(ctx context.Context, s *survey) (err error) {
 		return err
 	}
 	s.clients, err = c.Connections(ctx)
-	if s.knowsClients = err == nil; isFailure(err) {
+	s.knowsClients = err == nil
+	if isFailure(err) {
 		return err
 	}
 	if s.vhostLimits, err = c.ConnectionLimits(ctx, "vhost"); isFailure(err) {
 		return err
 	}
 	s.userLimits, err = c.ConnectionLimits(ctx, "user")
-	if s.knowsUserLimit = err == nil; isFailure(err) {
+	s.knowsUserLimit = err == nil
+	if isFailure(err) {
 		return err
 	}
 	return nil

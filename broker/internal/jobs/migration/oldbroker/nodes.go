@@ -26,7 +26,8 @@ func (c *Client) Nodes(ctx context.Context) (all, down []string, err error) {
 		return nil, nil, err
 	}
 	for _, node := range nodes {
-		if all = append(all, node.Get("name").Str); node.Get("running").Type == gjson.False {
+		all = append(all, node.Get("name").Str)
+		if node.Get("running").Type == gjson.False {
 			down = append(down, node.Get("name").Str)
 		}
 		for _, other := range node.Get("partitions").Array() {
@@ -57,7 +58,8 @@ func (c *Client) ClusterNames(ctx context.Context) (names []string, err error) {
 	nodes, _, err := c.Nodes(ctx)
 	for _, other := range nodes {
 		otherID, _, _ := strings.Cut(other, "@")
-		if names = append(names, other, otherID+"@"+host); strings.HasPrefix(name, node) {
+		names = append(names, other, otherID+"@"+host)
+		if strings.HasPrefix(name, node) {
 			names = append(names, other+name[len(node):]) // The rest is the domain.
 		}
 	}

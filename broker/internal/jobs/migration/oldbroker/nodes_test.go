@@ -32,7 +32,8 @@ func TestEachNodeIsAskedForItsDelayedMessages(t *testing.T) {
 		testsupport.Must(t, err)
 		exchanges, unasked, err := client.DelayedOnAllNodes(t.Context())
 		client.Close()
-		if testsupport.Must(t, err); fmt.Sprint(exchanges[0].Delayed, unasked) != want {
+		testsupport.Must(t, err)
+		if fmt.Sprint(exchanges[0].Delayed, unasked) != want {
 			t.Errorf("got %d messages and the unasked nodes %v, want %s", exchanges[0].Delayed, unasked, want)
 		}
 	}
@@ -62,7 +63,8 @@ func TestABrokerWithoutStatistics(t *testing.T) {
 		t.Errorf("the definitions have %s (%v), want %s", got, err, want)
 	}
 	clients, err := c.Connections(t.Context())
-	if testsupport.Must(t, err); !clients[0].Bare || clients[0].Address.String() != "[::1]:39690" || clients[0].Internal || !clients[1].Internal {
+	testsupport.Must(t, err)
+	if !clients[0].Bare || clients[0].Address.String() != "[::1]:39690" || clients[0].Internal || !clients[1].Internal {
 		t.Errorf("the clients are %#v, want one at [::1]:39690 and an internal one", clients)
 	}
 }

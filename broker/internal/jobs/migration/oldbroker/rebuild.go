@@ -94,7 +94,8 @@ func (c *Client) rebuildObjects(ctx context.Context) (sections, error) {
 	}
 	known := map[string]map[apitypes.QueueName]bool{"exchange": {}, "queue": {}}
 	for _, x := range exchanges {
-		if known["exchange"][x.QueueName] = true; x.Name != "" && !strings.HasPrefix(x.Name, "amq.") {
+		known["exchange"][x.QueueName] = true
+		if x.Name != "" && !strings.HasPrefix(x.Name, "amq.") {
 			s["exchanges"] = append(s["exchanges"], objectOf(map[string]any{
 				"vhost": x.Vhost, "name": x.Name, "type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal, "arguments": x.Arguments,
 			}))

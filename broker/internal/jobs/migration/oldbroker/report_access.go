@@ -79,7 +79,8 @@ func (s *survey) checkUnread(f *findings) {
 func (s *survey) checkLimits(f *findings) {
 	inVhost, ofUser := make(map[string]int64), int64(0)
 	for _, client := range s.clients {
-		if inVhost[client.Vhost]++; client.User == s.user {
+		inVhost[client.Vhost]++
+		if client.User == s.user {
 			ofUser++
 		}
 	}

@@ -22,7 +22,8 @@ func (s *survey) checkPolicies(f *findings) {
 			continue
 		}
 		here, mine := map[string]any{}, &topology.Queue{Name: q.Name, Type: q.Type}
-		if attach[q.Vhost](mine); mine.Policies() != nil {
+		attach[q.Vhost](mine)
+		if mine.Policies() != nil {
 			here = mine.Policies().Definition
 		}
 		if !q.showsPolicy && len(s.preview.Policies[q.Vhost]) > 0 {
@@ -43,7 +44,8 @@ func (s *survey) checkPolicies(f *findings) {
 // policyDifferences skips the settings that only choose how RabbitMQ stores a queue.
 func policyDifferences(there, here map[string]any) (list []string) {
 	text := func(value any) string {
-		if encoded, _ := json.Marshal(value); value != nil { // Each value comes from JSON, or has passed the checks of a policy.
+		encoded, _ := json.Marshal(value)
+		if value != nil { // Each value comes from JSON, or has passed the checks of a policy.
 			return string(encoded)
 		}
 		return "not set"

@@ -147,7 +147,8 @@ func (c *Client) requestAt(ctx context.Context, api apiAddress, method, path str
 		defer response.Body.Close()
 		answer, err = io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	}
-	switch name := method + " " + target; {
+	name := method + " " + target
+	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, fmt.Errorf("%s: the old broker did not answer within %v", name, c.timeout)
 	case err != nil:
