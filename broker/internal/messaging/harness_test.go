@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // newTestService returns a service for which every queue belongs to the group g.
@@ -37,7 +37,7 @@ func word(dst []byte, format string, args ...any) []byte {
 func text(s string) Encode { return func(dst []byte) []byte { return word(dst, "%s", s) } }
 
 func (p textPeer) Write(b []byte, slot *slots.Slot) error {
-	_, err := stream.NewSink(p.to, slot).Write(b)
+	_, err := buffers.NewSink(p.to, slot).Write(b)
 	return err
 }
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // ErrProtocolHeader is returned by Reader.ProtocolHeader for a client that
@@ -18,7 +18,7 @@ var ErrProtocolHeader = errors.New("amqp: not the protocol header of AMQP 0-9-1"
 
 // Reader reads frames from a stream. It is not safe for concurrent use.
 type Reader struct {
-	stream.Reader
+	buffers.Reader
 	// maxPayload is the longest payload that is accepted.
 	maxPayload uint32
 	// err is a sticky error: a malformed frame, or the end of the stream.

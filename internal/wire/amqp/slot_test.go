@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // steps is a Slot that reports each call to the test.
@@ -61,7 +61,7 @@ func TestReaderHasNoSlotWhileItWaits(t *testing.T) {
 func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 	one, other := testsupport.TCPPair(t)
 	slot := make(steps)
-	s := stream.NewSink(one, slot)
+	s := buffers.NewSink(one, slot)
 	sent := bytes.Repeat([]byte("0123456789abcdef"), 2<<20) // more than the socket buffers hold
 	type result struct {
 		n   int
@@ -103,7 +103,7 @@ func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 func TestSinkWriteFailsWhenTheSocketIsClosed(t *testing.T) {
 	one, _ := testsupport.TCPPair(t)
 	slot := make(steps)
-	s := stream.NewSink(one, slot)
+	s := buffers.NewSink(one, slot)
 	wrote := make(chan error)
 	go func() {
 		_, err := s.Write(make([]byte, 32<<20))

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // Config configures a Server.
@@ -30,7 +30,7 @@ type Config struct {
 	// returns no URLs for a standalone broker, and must not block.
 	ClientAddresses func(client net.Addr) []any
 	// AMQP10 serves a client whose input begins with a protocol header of AMQP 1.0. It may be nil.
-	AMQP10 func(context.Context, net.Conn, *stream.Reader)
+	AMQP10 func(context.Context, net.Conn, *buffers.Reader)
 }
 
 // Server serves AMQP connections.

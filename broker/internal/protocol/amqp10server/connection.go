@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
 )
 
 // connection is a client's connection. The goroutine that runs connection.serve is called the reader.
@@ -42,7 +42,7 @@ type connection struct {
 // errClosed ends the reader's loop after the client's close.
 var errClosed = errors.New("closed")
 
-func (c *connection) serve(ctx context.Context, socket net.Conn, input *stream.Reader) {
+func (c *connection) serve(ctx context.Context, socket net.Conn, input *buffers.Reader) {
 	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
 	c.Input.TakeOver(input)
 	if err == nil {

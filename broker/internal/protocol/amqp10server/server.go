@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // CompatibleVersion is the RabbitMQ version whose AMQP 1.0 clients can expect. They choose features by it.
@@ -46,7 +46,7 @@ type Server struct {
 }
 
 // Serve serves one connection until it has ended. It takes over the input, which begins with a protocol header.
-func (s *Server) Serve(ctx context.Context, socket net.Conn, input *stream.Reader) {
+func (s *Server) Serve(ctx context.Context, socket net.Conn, input *buffers.Reader) {
 	c := &connection{server: s}
 	c.serve(ctx, socket, input)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
 
@@ -30,7 +30,7 @@ type Conn struct {
 
 	Log       *slog.Logger
 	Socket    Socket
-	Input     stream.Reader
+	Input     buffers.Reader
 	Heartbeat Heartbeat
 	Plain     *messaging.Channel // takes the messages that get no answer; the protocol opens it after Begin
 	Farewell  []byte             // the last words, which Leave writes

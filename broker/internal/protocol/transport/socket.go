@@ -12,7 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/wire/stream"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 const (
@@ -30,10 +30,10 @@ var ErrEvicted = errors.New("client has left, and a new one needs its place")
 // Socket is a client's socket. It has those methods of messaging.Peer that are the same for all protocols.
 type Socket struct {
 	Conn  net.Conn
-	Input *stream.Reader
+	Input *buffers.Reader
 
 	tls     *tls.ConnectionState // nil without TLS
-	sink    *stream.Sink         // owned by the connection's writer
+	sink    *buffers.Sink        // owned by the connection's writer
 	sent    atomic.Uint64        // bytes written
 	evicted atomic.Bool
 }
@@ -93,7 +93,7 @@ func (s *Socket) IsEvicted() bool { return s.evicted.Load() }
 // Write implements messaging.Peer. So do the following methods.
 func (s *Socket) Write(b []byte, slot *slots.Slot) error {
 	if s.sink == nil {
-		s.sink = stream.NewSink(s.Conn, slot)
+		s.sink = buffers.NewSink(s.Conn, slot)
 	}
 	n, err := s.sink.Write(b)
 	s.sent.Add(uint64(n))

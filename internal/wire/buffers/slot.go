@@ -1,4 +1,4 @@
-package stream
+package buffers
 
 // Slot is the right to use a processor. A server grants slots to a few of its connections at a time. A
 // Reader or Sink holds its slot while working, and releases it while waiting for the peer. The method

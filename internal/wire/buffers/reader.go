@@ -1,6 +1,6 @@
-// Package stream reads and writes the bytes of connections, for the codecs of all protocols. It owns
+// Package buffers reads and writes the bytes of connections, for the codecs of all protocols. It owns
 // the pooled buffers, and gives up a connection's turn to use a CPU while the connection waits.
-package stream
+package buffers
 
 import (
 	"io"
