@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
@@ -49,7 +49,7 @@ func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
 func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}) }
-func (b *Broker) AMQPConfig() amqp091.Config        { return b.amqpConfig() }
+func (b *Broker) AMQPConfig() amqp091server.Config  { return b.amqpConfig() }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
 func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(reason) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
@@ -79,7 +79,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
-	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091.New(b.server, b.amqpConfig())})
+	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091server.New(b.server, b.amqpConfig())})
 	return s
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -23,17 +23,17 @@ func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
 // front is an AMQP server with a messaging service of its own.
 type front struct {
 	*messaging.Service
-	*amqp091.Server
+	*amqp091server.Server
 }
 
 type frontConfig struct {
 	messaging.Config
-	AMQP amqp091.Config
+	AMQP amqp091server.Config
 }
 
 func newFront(m messaging.Metadata, c frontConfig) front {
 	service := messaging.New(m, c.Config)
-	return front{service, amqp091.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), c.AMQP)}
+	return front{service, amqp091server.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), c.AMQP)}
 }
 
 // testFrontConfig returns the configuration that most tests use.

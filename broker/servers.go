@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
@@ -121,8 +121,8 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 }
 
 // amqpConfig returns the configuration of the AMQP server.
-func (b *Broker) amqpConfig() amqp091.Config {
-	return amqp091.Config{
+func (b *Broker) amqpConfig() amqp091server.Config {
+	return amqp091server.Config{
 		Version: BuildVersion, Ports: b.listeners.Ports(),
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
 		Authenticate: b.logins.Authenticate, Mechanisms: b.logins.Mechanisms(), ClientAddresses: b.cluster.ClientAddresses,

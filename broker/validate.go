@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
@@ -103,8 +103,8 @@ func (c Config) validateClients(refuse func(format string, args ...any)) {
 	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
 		refuse("heartbeat %v: must be from 0 to 65535s", c.Heartbeat)
 	}
-	if c.FrameMax < amqp091.MinFrameMax || c.FrameMax > 1<<30 {
-		refuse("frame max %d: must be from %d to %d", c.FrameMax, amqp091.MinFrameMax, 1<<30)
+	if c.FrameMax < amqp091server.MinFrameMax || c.FrameMax > 1<<30 {
+		refuse("frame max %d: must be from %d to %d", c.FrameMax, amqp091server.MinFrameMax, 1<<30)
 	}
 	if c.MaxConnections < 0 {
 		refuse("max connections %d: must be at least 1", c.MaxConnections)

@@ -23,7 +23,7 @@
 //
 // The protocol checks that names and routing keys have at most 255 bytes, that amqp.AppendTable accepts
 // each table, and that a message's properties fit into one frame of AMQP 0-9-1. Package inprocess is the
-// shortest example, but it reads no socket. Package amqp091 has the whole loop, in connection.read.
+// shortest example, but it reads no socket. Package amqp091server has the whole loop, in connection.read.
 //
 // The files of the requests:
 //

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -20,12 +20,12 @@ import (
 // server is a service behind an AMQP 0-9-1 server.
 type server struct {
 	*messaging.Service
-	*amqp091.Server
+	*amqp091server.Server
 }
 
 func newTestServer(state *topology.State, g messaging.Group) server {
 	service := messaging.NewTestService(state, g)
-	return server{service, amqp091.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), amqp091.Config{
+	return server{service, amqp091server.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), amqp091server.Config{
 		ChannelMax: 2047, FrameMax: 131072, Heartbeat: time.Minute,
 		Authenticate: fakes.AnyLogin, ClientAddresses: fakes.NoAddresses,
 	})}
@@ -42,8 +42,8 @@ func TestOnlyPublishesWithConfirmsTimeOut(t *testing.T) {
 			if confirms {
 				c.Send(t, amqp.AppendMethod(nil, 1, &amqp.ConfirmSelect{}))
 			}
-			for _, size := range []uint64{10, 2 * amqp091.MinFrameMax, messaging.OwnSubmissionBytes} {
-				c.Send(t, amqp.AppendBody(publishOn(1, size, nil), 1, amqp091.MinFrameMax, make([]byte, size)))
+			for _, size := range []uint64{10, 2 * amqp091server.MinFrameMax, messaging.OwnSubmissionBytes} {
+				c.Send(t, amqp.AppendBody(publishOn(1, size, nil), 1, amqp091server.MinFrameMax, make([]byte, size)))
 				got := <-g.submitted
 				if got.NoTimeout == confirms {
 					t.Errorf("%d bytes, confirms %t: NoTimeout is %t, want %t", size, confirms, got.NoTimeout, !confirms)

@@ -1,4 +1,4 @@
-// Package amqp10server serves the clients of AMQP 1.0, as RabbitMQ 4 does (docs/messaging/amqp10.md). Package amqp091
+// Package amqp10server serves the clients of AMQP 1.0, as RabbitMQ 4 does (docs/messaging/amqp10.md). Package amqp091server
 // reads the protocol header on the AMQP ports, and hands these clients over. Package messaging moves the messages,
 // and package convert translates them.
 //

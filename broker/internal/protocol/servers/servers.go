@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp10server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
@@ -32,7 +32,7 @@ type Config struct {
 	Sockets   *sockets.Limit
 	Life      Life
 	Logger    *slog.Logger
-	AMQP      amqp091.Config
+	AMQP      amqp091server.Config
 	MQTT      mqttserver.Config   // Start fills in what the other fields determine
 	Stream    streamserver.Server // likewise
 	Home      func(entry.GroupID) (leader string, members []string)
@@ -41,7 +41,7 @@ type Config struct {
 // All holds the running servers. Transport stops them.
 type All struct {
 	Transport *transport.Server
-	AMQP      *amqp091.Server
+	AMQP      *amqp091server.Server
 	MQTT      *mqttserver.Server
 }
 
@@ -62,12 +62,12 @@ func Start(c Config) All {
 		Transport: t, Broker: c.MQTT.Broker, Version: c.AMQP.Version, Authenticate: c.AMQP.Authenticate, Mechanisms: c.AMQP.Mechanisms,
 		Anonymous: settings.Anonymous, Home: c.Home, IdleTimeout: c.AMQP.Heartbeat, MaxMessage: c.MQTT.MaxMessage,
 	}).Serve
-	amqp := amqp091.New(t, c.AMQP)
+	amqp := amqp091server.New(t, c.AMQP)
 	serve(amqp, listeners.AMQP, listeners.AMQPS)
 
 	stomp := &stompserver.Server{
 		STOMP: settings.STOMP, Transport: t, Authenticate: c.AMQP.Authenticate, MaxProperties: maxProperties,
-		Product: "RabbitMQ/" + amqp091.CompatibleVersion + " MirrorMQ/" + c.AMQP.Version, // Some clients choose their dialect by the first name.
+		Product: "RabbitMQ/" + amqp091server.CompatibleVersion + " MirrorMQ/" + c.AMQP.Version, // Some clients choose their dialect by the first name.
 	}
 	serve(stomp, listeners.STOMP, listeners.STOMPS)
 	serve(stomp.Over(settings.WebSTOMP), listeners.WebSTOMP, listeners.WebSTOMPS)
@@ -82,7 +82,7 @@ func Start(c Config) All {
 
 	stream := c.Stream
 	stream.Stream, stream.Transport, stream.Authenticate, stream.Mechanisms = settings.Stream, t, c.AMQP.Authenticate, c.AMQP.Mechanisms
-	stream.CompatibleVersion, stream.Version = amqp091.CompatibleVersion, c.AMQP.Version
+	stream.CompatibleVersion, stream.Version = amqp091server.CompatibleVersion, c.AMQP.Version
 	for _, kind := range []listeners.Kind{listeners.Stream, listeners.Streams} {
 		serve(stream.For(string(kind)), kind)
 	}

@@ -1,4 +1,4 @@
-package amqp091
+package amqp091server
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"

@@ -1,4 +1,4 @@
-// Package amqp091 serves the clients of AMQP 0-9-1, which are RabbitMQ's clients. It owns the handshake,
+// Package amqp091server serves the clients of AMQP 0-9-1, which are RabbitMQ's clients. It owns the handshake,
 // frames, the numbers of channels, and the handshakes that close channels and connections. Package
 // transport has the sockets, and package messaging does everything that the methods ask for.
 //
@@ -11,4 +11,4 @@
 //
 // Each connection has one goroutine here, the reader (connection.serve), and a timer for heartbeats. The
 // goroutines of package messaging call the methods in output.go.
-package amqp091
+package amqp091server
