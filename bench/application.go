@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // wrongAnswer is the error of a step that failed verification.
@@ -18,21 +18,21 @@ func (w wrongAnswer) Error() string { return string(w) }
 // application plays one pattern with amqp091-go, on one goroutine. It has two connections: the sender
 // publishes, declares and polls, and the worker consumes.
 type application struct {
-	dial                   func() (*amqp.Connection, *amqp.Channel, error)
-	senderConn, workerConn *amqp.Connection
-	sender, worker         *amqp.Channel
+	dial                   func() (*amqp091.Connection, *amqp091.Channel, error)
+	senderConn, workerConn *amqp091.Connection
+	sender, worker         *amqp091.Channel
 	// deliveries belongs to the worker's consumer, and replies to the sender's consumer of direct
 	// replies. Each is nil until its consumer starts.
-	deliveries, replies <-chan amqp.Delivery
+	deliveries, replies <-chan amqp091.Delivery
 
 	queue     string
-	arguments amqp.Table // of the queue
-	message   amqp.Publishing
+	arguments amqp091.Table // of the queue
+	message   amqp091.Publishing
 	run       uint64
 	// sent and received are the sequence numbers of the last messages.
 	sent, received uint64
 	// held is the delivery that the step requeue rejects next, and requeues counts the rejects of its message.
-	held     amqp.Delivery
+	held     amqp091.Delivery
 	requeues int
 	// unmeasured is the time that steps spent on preparations.
 	unmeasured time.Duration
@@ -44,7 +44,7 @@ func (r *run) openApplication(ctx context.Context, url string) (a *application, 
 	a = &application{queue: r.queueName(0), arguments: r.topology().Arguments(), run: r.id}
 	a.message.Body = newBody(r.Sizes.Largest(), r.id)
 	if !r.Transient {
-		a.message.DeliveryMode = amqp.Persistent
+		a.message.DeliveryMode = amqp091.Persistent
 	}
 	connect := func(network, address string) (net.Conn, error) {
 		socket, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -53,8 +53,8 @@ func (r *run) openApplication(ctx context.Context, url string) (a *application, 
 		}
 		return socket, err
 	}
-	a.dial = func() (*amqp.Connection, *amqp.Channel, error) {
-		conn, err := amqp.DialConfig(url, amqp.Config{Locale: "en_US", Dial: connect})
+	a.dial = func() (*amqp091.Connection, *amqp091.Channel, error) {
+		conn, err := amqp091.DialConfig(url, amqp091.Config{Locale: "en_US", Dial: connect})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -78,14 +78,14 @@ func (a *application) aside(do func() error) error {
 }
 
 // nextMessage returns the next message to publish. Its body is valid until the next call.
-func (a *application) nextMessage() amqp.Publishing {
+func (a *application) nextMessage() amqp091.Publishing {
 	a.sent++
 	stamp{sequence: a.sent, run: a.run}.put(a.message.Body)
 	return a.message
 }
 
 // verify checks that d is the next message, and that it is intact.
-func (a *application) verify(d amqp.Delivery) error {
+func (a *application) verify(d amqp091.Delivery) error {
 	a.received++
 	switch s, err := readStamp(d.Body); {
 	case err != nil || s.run != a.run:
@@ -96,14 +96,14 @@ func (a *application) verify(d amqp.Delivery) error {
 	return nil
 }
 
-func (a *application) publish(ch *amqp.Channel, queue string) error {
+func (a *application) publish(ch *amqp091.Channel, queue string) error {
 	return ch.Publish("", queue, false, false, a.nextMessage())
 }
 
 // fill publishes messages and waits for their confirms.
 // REQUIRES: the sender is in confirm mode.
 func (a *application) fill(messages int) (err error) {
-	confirms := make([]*amqp.DeferredConfirmation, messages)
+	confirms := make([]*amqp091.DeferredConfirmation, messages)
 	for i := range confirms {
 		if confirms[i], err = a.sender.PublishWithDeferredConfirm("", a.queue, false, false, a.nextMessage()); err != nil {
 			return err
@@ -126,7 +126,7 @@ func (a *application) consume(prefetch int) (err error) {
 }
 
 // next waits for a consumer's next delivery.
-func next(deliveries <-chan amqp.Delivery) (amqp.Delivery, error) {
+func next(deliveries <-chan amqp091.Delivery) (amqp091.Delivery, error) {
 	d, open := <-deliveries
 	if !open {
 		return d, errors.New("the consumer was cancelled, or its channel was closed")
@@ -155,7 +155,7 @@ func (a *application) get(queue string) error {
 }
 
 // ask sends a request, lets the worker return its body, and verifies that reply.
-func (a *application) ask(replyTo string, replies <-chan amqp.Delivery) error {
+func (a *application) ask(replyTo string, replies <-chan amqp091.Delivery) error {
 	message := a.nextMessage()
 	message.ReplyTo = replyTo
 	if err := a.sender.Publish("", a.queue, false, false, message); err != nil {
@@ -165,7 +165,7 @@ func (a *application) ask(replyTo string, replies <-chan amqp.Delivery) error {
 	if err != nil {
 		return err
 	}
-	err = a.worker.Publish("", request.ReplyTo, false, false, amqp.Publishing{Body: request.Body})
+	err = a.worker.Publish("", request.ReplyTo, false, false, amqp091.Publishing{Body: request.Body})
 	if err = errors.Join(err, request.Ack(false)); err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
@@ -57,7 +57,7 @@ func Idle(ctx context.Context, target Target, connections, channels int, settle 
 		return result, err
 	}
 	start := now()
-	conns, err := open(connections, func(int) (*amqp.Connection, error) { return openIdle(ctx, target.URLs[0], channels) })
+	conns, err := open(connections, func(int) (*amqp091.Connection, error) { return openIdle(ctx, target.URLs[0], channels) })
 	defer func() { _ = closeClients(conns) }() // the measurement is over
 	if err != nil {
 		return result, fmt.Errorf("bench: opened only %d of %d connections: %w", len(conns), connections, err)
@@ -66,7 +66,7 @@ func Idle(ctx context.Context, target Target, connections, channels int, settle 
 	if err := base.Sleep(ctx, settle); err != nil {
 		return result, err
 	}
-	if slices.ContainsFunc(conns, (*amqp.Connection).IsClosed) {
+	if slices.ContainsFunc(conns, (*amqp091.Connection).IsClosed) {
 		return result, errors.New("bench: the broker closed an idle connection")
 	}
 	result.After, err = procstat.Of(target.PIDs...)
@@ -74,11 +74,11 @@ func Idle(ctx context.Context, target Target, connections, channels int, settle 
 }
 
 // openIdle opens a connection and its channels. It returns the connection even if a channel fails.
-func openIdle(ctx context.Context, url string, channels int) (*amqp.Connection, error) {
+func openIdle(ctx context.Context, url string, channels int) (*amqp091.Connection, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	conn, err := amqp.Dial(url)
+	conn, err := amqp091.Dial(url)
 	for i := 0; i < channels && err == nil; i++ {
 		_, err = conn.Channel()
 	}

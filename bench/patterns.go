@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // pattern is one way in which ordinary programs use a broker.
@@ -191,7 +191,7 @@ func useDurableQueue(a *application) error {
 
 // useOnce takes the results of a declare. It passes one message through the queue, and deletes the
 // queue.
-func useOnce(a *application, q amqp.Queue, declaring error) error {
+func useOnce(a *application, q amqp091.Queue, declaring error) error {
 	if declaring != nil {
 		return declaring
 	}

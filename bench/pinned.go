@@ -8,7 +8,7 @@ import (
 	"io"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
@@ -107,17 +107,17 @@ func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, rep
 const pinnedBody = "the old message that a consumer holds"
 
 // hold publishes a message and takes it without acking.
-func hold(ch *amqp.Channel, queue string) (amqp.Delivery, error) {
+func hold(ch *amqp091.Channel, queue string) (amqp091.Delivery, error) {
 	if err := ch.Confirm(false); err != nil {
-		return amqp.Delivery{}, fmt.Errorf("bench: confirm.select: %w", err)
+		return amqp091.Delivery{}, fmt.Errorf("bench: confirm.select: %w", err)
 	}
 	confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false,
-		amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(pinnedBody)})
+		amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: []byte(pinnedBody)})
 	if err != nil {
-		return amqp.Delivery{}, fmt.Errorf("bench: publish: %w", err)
+		return amqp091.Delivery{}, fmt.Errorf("bench: publish: %w", err)
 	}
 	if !confirm.Wait() {
-		return amqp.Delivery{}, errors.New("bench: the message to hold was nacked")
+		return amqp091.Delivery{}, errors.New("bench: the message to hold was nacked")
 	}
 	held, ok, err := ch.Get(queue, false)
 	if !ok {
@@ -127,7 +127,7 @@ func hold(ch *amqp.Channel, queue string) (amqp.Delivery, error) {
 }
 
 // stillHeld requeues the held message and checks that it is redelivered.
-func stillHeld(ch *amqp.Channel, queue string, held amqp.Delivery) error {
+func stillHeld(ch *amqp091.Channel, queue string, held amqp091.Delivery) error {
 	if err := held.Nack(false, true); err != nil {
 		return fmt.Errorf("bench: requeue the held message: %w", err)
 	}

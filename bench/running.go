@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
@@ -85,7 +85,7 @@ func runningOf(items []string, others []Peer) (Peer, error) {
 func (t Target) check() error {
 	for i, one := range t.URLs {
 		// The parser's error is not returned, because it may quote the password.
-		if _, err := amqp.ParseURI(one); err != nil || !isURL(one) {
+		if _, err := amqp091.ParseURI(one); err != nil || !isURL(one) {
 			return fmt.Errorf("URL %d is not an AMQP URL: use amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, "+
 				"and escape special characters, such as %%40 for @", i+1)
 		}
@@ -110,7 +110,7 @@ const greetingTimeout = 10 * time.Second
 // returns the product and version that the last broker reports.
 func (t Target) greet() (version string, err error) {
 	for i, one := range t.URLs {
-		conn, err := amqp.DialConfig(one, amqp.Config{Dial: amqp.DefaultDial(greetingTimeout)})
+		conn, err := amqp091.DialConfig(one, amqp091.Config{Dial: amqp091.DefaultDial(greetingTimeout)})
 		if err != nil {
 			return "", fmt.Errorf("bench: running broker %s: URL %d: %w", t.Name, i+1, err)
 		}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	library "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/broker"
@@ -145,9 +145,9 @@ func TestStopTellsClientsAndWaitsForThem(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	f, address := serveFront(t, b)
-	reading, err := library.Dial("amqp://guest:guest@" + address + "/")
+	reading, err := amqp091.Dial("amqp://guest:guest@" + address + "/")
 	bt.Must(t, err)
-	told := reading.NotifyClose(make(chan *library.Error, 1))
+	told := reading.NotifyClose(make(chan *amqp091.Error, 1))
 	rude := bt.OpenChannelRaw(t, address) // This client never answers connection.close.
 	strange := bt.DialRaw(t, address)     // This client never sends anything.
 	ctx, endGrace := context.WithCancel(t.Context())
@@ -252,12 +252,12 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 	bt.DeclareQueue(t, publisher, "q", nil)
 	bt.Must(t, publisher.Confirm(false))
 	const n = 1000
-	confirms := publisher.NotifyPublish(make(chan library.Confirmation, n))
+	confirms := publisher.NotifyPublish(make(chan amqp091.Confirmation, n))
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	go func() {
 		for i := range n {
-			err := publisher.PublishWithContext(ctx, "", "q", false, false, library.Publishing{Body: fmt.Append(nil, i)})
+			err := publisher.PublishWithContext(ctx, "", "q", false, false, amqp091.Publishing{Body: fmt.Append(nil, i)})
 			if err != nil {
 				t.Error(err)
 				return

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // directReplyTo is the pseudo-queue of direct reply-to. A broker delivers a reply only to the channel
@@ -114,7 +114,7 @@ func (p *Producer) listen(ch *channel) {
 }
 
 // answer hands a reply to its call. It drops a reply that comes late, or for the second time.
-func (p *Producer) answer(d *amqp.Delivery) {
+func (p *Producer) answer(d *amqp091.Delivery) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.mu.calls[d.CorrelationId]; c != nil {

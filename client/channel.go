@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // Headers of an idempotent producer's messages.
@@ -18,14 +18,14 @@ const returnsBuffer = 256
 
 // channel is a producer's AMQP channel on one connection. Only Producer.send publishes on it.
 type channel struct {
-	*amqp.Channel
+	*amqp091.Channel
 	session *session
-	closed  chan *amqp.Error // receives the reason why the AMQP channel closed; then this Go channel is closed too
-	why     *amqp.Error      // the same reason, stored here once Producer.send has received it
+	closed  chan *amqp091.Error // receives the reason why the AMQP channel closed; then this Go channel is closed too
+	why     *amqp091.Error      // the same reason, stored here once Producer.send has received it
 	// returns receives unroutable messages. The reader goroutine of amqp091-go sends a returned
 	// message here before it completes that message's confirmation. So once a confirmation is done,
 	// any return for the message has already arrived.
-	returns chan amqp.Return
+	returns chan amqp091.Return
 	// listening is true while the channel has a consumer for the replies to calls.
 	listening atomic.Bool
 }
@@ -38,8 +38,8 @@ func openChannel(s *session) (*channel, error) {
 	}
 	c := &channel{
 		Channel: ch, session: s,
-		closed:  ch.NotifyClose(make(chan *amqp.Error, 1)),
-		returns: ch.NotifyReturn(make(chan amqp.Return, returnsBuffer)),
+		closed:  ch.NotifyClose(make(chan *amqp091.Error, 1)),
+		returns: ch.NotifyReturn(make(chan amqp091.Return, returnsBuffer)),
 	}
 	if err := ch.Confirm(false); err != nil {
 		_ = ch.Close() // The first error matters more.
@@ -66,7 +66,7 @@ func newEncoder(name string, idempotent bool) *encoder {
 }
 
 // publish sends a message over a channel.
-func (e *encoder) publish(ch *channel, m *Message, sequence int64) (*amqp.DeferredConfirmation, error) {
+func (e *encoder) publish(ch *channel, m *Message, sequence int64) (*amqp091.DeferredConfirmation, error) {
 	id := m.MessageID
 	if id == "" {
 		id = e.ids.of(e.name, sequence)

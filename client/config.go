@@ -10,13 +10,13 @@ import (
 	"path/filepath"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/oauth2"
 )
 
 // SASL is an authentication mechanism with its response, such as amqp091-go's
 // PlainAuth and ExternalAuth.
-type SASL = amqp.Authentication
+type SASL = amqp091.Authentication
 
 // Config says how a client connects. A field that is zero gets its default, so Config{} is a good
 // start.

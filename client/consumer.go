@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 const (
@@ -174,7 +174,7 @@ func (c *Client) newConsumer(queue string, config ConsumerConfig) (*consumer, er
 	}, nil
 }
 
-func (k *consumer) arguments() amqp.Table {
+func (k *consumer) arguments() amqp091.Table {
 	table := arguments{}
 	table.add("x-priority", int64(k.config.Priority), k.config.Priority != 0)
 	table.addTime("x-consumer-timeout", k.config.Timeout)
@@ -182,7 +182,7 @@ func (k *consumer) arguments() amqp.Table {
 	if k.reader != nil {
 		k.reader.addTo(table, k.current != nil)
 	}
-	return amqp.Table(table)
+	return amqp091.Table(table)
 }
 
 // enter registers a consumer, so that Close waits for it. The returned context ends when the client
@@ -363,7 +363,7 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 				refused = time.Now()
 			}
 			mine := k.client.declared.of(k.queue)
-			if k.current == nil || time.Since(refused) > refusedFor || replyCode(err) == amqp.NotFound && len(mine) == 0 {
+			if k.current == nil || time.Since(refused) > refusedFor || replyCode(err) == amqp091.NotFound && len(mine) == 0 {
 				return nil, err
 			}
 			// Redeclare the queue, because the broker may have deleted it when the old connection ended.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // declared holds a client's declarations in order, so that the client can repeat them on each new
@@ -111,7 +111,7 @@ func restore(ctx context.Context, s *session, list []Declaration, timeout time.D
 		if !isRefusal(err) {
 			return err
 		}
-		if replyCode(err) == amqp.ResourceLocked && time.Since(begun) < lockedFor {
+		if replyCode(err) == amqp091.ResourceLocked && time.Since(begun) < lockedFor {
 			if err := sleep(ctx, pauses.pause()); err != nil {
 				return err
 			}
@@ -137,7 +137,7 @@ func declareAll(ctx context.Context, s *session, list []Declaration, timeout tim
 	late := time.AfterFunc(timeout, func() { cancel(errNoAnswer) })
 	defer late.Stop()
 	var made atomic.Int64 // Atomic, since the goroutine that increments it may outlive this call.
-	err := onChannel(ctx, s, func(ch *amqp.Channel) error {
+	err := onChannel(ctx, s, func(ch *amqp091.Channel) error {
 		for _, item := range list {
 			if err := item.declare(ch); err != nil {
 				return err
@@ -152,7 +152,7 @@ func declareAll(ctx context.Context, s *session, list []Declaration, timeout tim
 
 // onChannel runs fn with a new channel. If ctx ends, onChannel returns early, and fn keeps running
 // until its request completes or the connection closes.
-func onChannel(ctx context.Context, s *session, fn func(*amqp.Channel) error) error {
+func onChannel(ctx context.Context, s *session, fn func(*amqp091.Channel) error) error {
 	_, err := within(ctx, func() (struct{}, error) {
 		ch, err := s.conn.Channel()
 		if err == nil {
@@ -167,7 +167,7 @@ func onChannel(ctx context.Context, s *session, fn func(*amqp.Channel) error) er
 // call runs fn with a channel of the consuming connection. It retries if the connection breaks, so
 // fn must be safe to repeat. After an error fn may still be running, so the caller must not read
 // variables that fn writes.
-func (c *Client) call(ctx context.Context, fn func(*amqp.Channel) error) error {
+func (c *Client) call(ctx context.Context, fn func(*amqp091.Channel) error) error {
 	for {
 		s, err := c.consuming.session(ctx)
 		if err != nil {
@@ -196,7 +196,7 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 			return err
 		}
 	}
-	err := c.call(ctx, func(ch *amqp.Channel) error {
+	err := c.call(ctx, func(ch *amqp091.Channel) error {
 		for _, item := range items {
 			if err := item.declare(ch); err != nil {
 				return err
@@ -244,10 +244,10 @@ func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 		c.declared.forget(item) // Forget it first, or a consumer would redeclare the deleted queue.
 	}
 	for len(items) > 0 {
-		err := c.call(ctx, func(ch *amqp.Channel) error {
+		err := c.call(ctx, func(ch *amqp091.Channel) error {
 			for len(items) > 0 {
 				err := items[0].remove(ch)
-				missing := replyCode(err) == amqp.NotFound
+				missing := replyCode(err) == amqp091.NotFound
 				if err == nil || missing {
 					items = items[1:]
 				}
@@ -273,7 +273,7 @@ func (c *Client) Purge(ctx context.Context, queue string) (dropped int, err erro
 		return 0, err
 	}
 	var count int // Don't use the named result: the request may finish after Purge has returned.
-	err = c.call(ctx, func(ch *amqp.Channel) error {
+	err = c.call(ctx, func(ch *amqp091.Channel) error {
 		n, err := ch.QueuePurge(queue, false)
 		count = n
 		return err
@@ -297,7 +297,7 @@ func (c *Client) Inspect(ctx context.Context, queue string) (QueueInfo, error) {
 		return QueueInfo{}, err
 	}
 	var info QueueInfo
-	err := c.call(ctx, func(ch *amqp.Channel) error {
+	err := c.call(ctx, func(ch *amqp091.Channel) error {
 		q, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
 		info = QueueInfo{q.Name, q.Messages, q.Consumers}
 		return err

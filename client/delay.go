@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 const (
@@ -60,7 +60,7 @@ func (r waitingRoom) name() string {
 
 // declare creates the room. It fails if the target exchange is missing, because the broker would
 // then drop the messages after their delay.
-func (r waitingRoom) declare(ch *amqp.Channel) error {
+func (r waitingRoom) declare(ch *amqp091.Channel) error {
 	if r.exchange != "" {
 		if err := ch.ExchangeDeclarePassive(r.exchange, "", true, false, false, false, nil); err != nil {
 			return err
@@ -77,7 +77,7 @@ func (r waitingRoom) declare(ch *amqp.Channel) error {
 		// Declare the queue first, to restart its expiry timer. If the queue expired during the next
 		// steps, the exchange would be auto-deleted.
 		queue,
-		Exchange{Name: r.name(), Kind: amqp.ExchangeFanout, AutoDelete: true},
+		Exchange{Name: r.name(), Kind: amqp091.ExchangeFanout, AutoDelete: true},
 		Binding{Exchange: r.name(), Queue: r.name()},
 	} {
 		if err := item.declare(ch); err != nil {
@@ -190,7 +190,7 @@ func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 
 // invalidateRooms forces all rooms to be redeclared if a publish failed because its room is gone.
 func (c *Client) invalidateRooms(r *pending, err error) {
-	if replyCode(err) == amqp.NotFound && strings.HasPrefix(r.message.Exchange, roomPrefix) {
+	if replyCode(err) == amqp091.NotFound && strings.HasPrefix(r.message.Exchange, roomPrefix) {
 		c.rooms.Clear()
 	}
 }

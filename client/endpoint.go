@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // endpoint is a broker to connect to.
@@ -40,7 +40,7 @@ func parseEndpoints(urls string) ([]endpoint, error) {
 var errUnreadableURL = errors.New("the URL can't be parsed; in a password, write %2F for /, %40 for @, %23 for #, %3F for ? and %25 for %")
 
 func parseEndpoint(text string) (endpoint, error) {
-	uri, err := amqp.ParseURI(text)
+	uri, err := amqp091.ParseURI(text)
 	if err != nil {
 		// Errors from net/url quote the URL or the offending part, which may be the password.
 		var inURL *url.Error

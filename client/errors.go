@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 var (
@@ -49,7 +49,7 @@ var (
 
 // BrokerError is a broker's error reply, with its AMQP code and text, such as 404 NOT_FOUND. Use
 // errors.As to find a *BrokerError in this package's errors.
-type BrokerError = amqp.Error
+type BrokerError = amqp091.Error
 
 // UnroutableError is returned for a message that was routed to no queue.
 type UnroutableError struct {
@@ -118,7 +118,7 @@ func isRejection(err error) bool {
 // returns false for the reply codes 320 and 541, with which a stopping broker closes connections.
 func isRefusal(err error) bool {
 	var reply *BrokerError
-	return errors.As(err, &reply) && reply.Server && reply.Code != amqp.ConnectionForced && reply.Code != amqp.InternalError
+	return errors.As(err, &reply) && reply.Server && reply.Code != amqp091.ConnectionForced && reply.Code != amqp091.InternalError
 }
 
 // replyCode returns the AMQP reply code of a broker's error, or 0.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // These values of Exchange.Kind are built into MirrorMQ. RabbitMQ needs a plugin for most of them.
@@ -85,7 +85,7 @@ func (d *Deduplication) addTo(table arguments) {
 }
 
 // arguments is a table of x-arguments or headers under construction.
-type arguments amqp.Table
+type arguments amqp091.Table
 
 func (a arguments) add(name string, value any, given bool) {
 	if given {

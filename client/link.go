@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // link maintains one of a client's connections, and reconnects to another broker when it breaks.
@@ -171,7 +171,7 @@ func (l *link) round(ctx context.Context, lost string) (*session, error) {
 			return s, nil
 		}
 		errs = append(errs, err)
-		if errors.Is(err, amqp.ErrVhost) || errors.Is(err, amqp.ErrCredentials) {
+		if errors.Is(err, amqp091.ErrVhost) || errors.Is(err, amqp091.ErrCredentials) {
 			closed++
 		}
 		if ctx.Err() != nil || isRefusal(err) || closed == 2 {
@@ -205,7 +205,7 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 
 // clusterNodes returns the client URLs of a cluster's brokers, which MirrorMQ advertises in its
 // server properties. RabbitMQ advertises none.
-func clusterNodes(properties amqp.Table) []string {
+func clusterNodes(properties amqp091.Table) []string {
 	list, _ := properties["cluster_nodes"].([]any)
 	var nodes []string
 	for _, node := range list {

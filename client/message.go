@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // maxShort is the maximum length in bytes of AMQP's short strings: names, keys and
@@ -144,14 +144,14 @@ func invalid(format string, args ...any) error {
 }
 
 // publishing converts the message for amqp091-go, using the given headers and id.
-func (m *Message) publishing(headers Headers, id string) amqp.Publishing {
-	p := amqp.Publishing{
+func (m *Message) publishing(headers Headers, id string) amqp091.Publishing {
+	p := amqp091.Publishing{
 		Headers: headers, ContentType: m.ContentType, ContentEncoding: m.ContentEncoding,
-		DeliveryMode: amqp.Persistent, Priority: m.Priority, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo,
+		DeliveryMode: amqp091.Persistent, Priority: m.Priority, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo,
 		MessageId: id, Timestamp: m.Timestamp, Type: m.Type, UserId: m.UserID, AppId: m.AppID, Body: m.Body,
 	}
 	if m.Transient {
-		p.DeliveryMode = amqp.Transient
+		p.DeliveryMode = amqp091.Transient
 	}
 	if m.TTL > 0 {
 		p.Expiration = strconv.FormatInt(m.TTL.Milliseconds(), 10)
@@ -160,12 +160,12 @@ func (m *Message) publishing(headers Headers, id string) amqp.Publishing {
 }
 
 // newMessage extracts the message from a delivery.
-func newMessage(d *amqp.Delivery) Message {
+func newMessage(d *amqp091.Delivery) Message {
 	m := Message{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Body: d.Body, Headers: d.Headers,
 		ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, CorrelationID: d.CorrelationId,
 		ReplyTo: d.ReplyTo, Type: d.Type, AppID: d.AppId, Timestamp: d.Timestamp, MessageID: d.MessageId,
-		UserID: d.UserId, Priority: d.Priority, Transient: d.DeliveryMode != amqp.Persistent,
+		UserID: d.UserId, Priority: d.Priority, Transient: d.DeliveryMode != amqp091.Persistent,
 	}
 	if ttl, err := strconv.ParseInt(d.Expiration, 10, 64); err == nil {
 		m.TTL = time.Duration(ttl) * time.Millisecond

@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // pending tracks a message from Publish until it ends, that is, until it has a result.
@@ -20,8 +20,8 @@ type pending struct {
 	call    *call // set if the message is the request of a Call
 
 	// The producer's mutex guards the following fields until the message has ended.
-	confirmation *amqp.DeferredConfirmation // nil until the message is sent
-	sent         bool                       // true if the message was sent at least once, perhaps on an earlier connection
+	confirmation *amqp091.DeferredConfirmation // nil until the message is sent
+	sent         bool                          // true if the message was sent at least once, perhaps on an earlier connection
 	ended        bool
 	err          error            // the result; set when the message ends
 	returned     *UnroutableError // set if the broker returned the message

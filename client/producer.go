@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 const (
@@ -104,7 +104,7 @@ type Producer struct {
 		probing int
 		closed  bool
 		// earlyReturns holds each basic.return that arrived before its message was in the in-flight list.
-		earlyReturns []amqp.Return
+		earlyReturns []amqp091.Return
 		// calls holds the calls that have no result yet, by correlation id.
 		calls map[string]*call
 		// callbacks holds observer callbacks to run after unlocking. The slice "settled" is scratch space

@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // maxSpan bounds the distance between the oldest and the newest sequence number in flight, even if
@@ -127,7 +127,7 @@ func (p *Producer) refuse(r *pending, err error) {
 
 // posted adds a sent message to the list of messages in flight. If the send failed, the message goes
 // back to the waiting list.
-func (p *Producer) posted(ch *channel, r *pending, confirmation *amqp.DeferredConfirmation) {
+func (p *Producer) posted(ch *channel, r *pending, confirmation *amqp091.DeferredConfirmation) {
 	p.mu.Lock()
 	defer p.unlock()
 	switch {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // lateConfirm is how long Producer.settle waits for the confirm of the oldest message in flight
@@ -31,7 +31,7 @@ func (p *Producer) settle() {
 			tick.Reset(lateConfirm)
 			ticking = true
 		}
-		var returns <-chan amqp.Return
+		var returns <-chan amqp091.Return
 		if at.channel != nil && at.channel != exhausted {
 			returns = at.channel.returns
 		}
@@ -167,7 +167,7 @@ func (p *Producer) noteReturns(ch *channel) {
 	}
 }
 
-func (p *Producer) note(r amqp.Return) {
+func (p *Producer) note(r amqp091.Return) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.noteReturn(&r)
@@ -176,7 +176,7 @@ func (p *Producer) note(r amqp.Return) {
 // noteReturn marks a message as returned by the broker. If several messages have the same id, the
 // oldest is marked. If the message is not in the flight list yet, the return is saved in
 // earlyReturns. REQUIRES: mu held.
-func (p *Producer) noteReturn(back *amqp.Return) {
+func (p *Producer) noteReturn(back *amqp091.Return) {
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && r.returned == nil && p.isReturned(r, back) {
 			r.returned = newUnroutableError(back)
@@ -199,7 +199,7 @@ func (p *Producer) claim(r *pending) {
 }
 
 // isReturned reports whether the given basic.return belongs to the message r.
-func (p *Producer) isReturned(r *pending, back *amqp.Return) bool {
+func (p *Producer) isReturned(r *pending, back *amqp091.Return) bool {
 	if !p.config.NotIdempotent {
 		return back.Headers[sequenceHeader] == r.sequence
 	}
@@ -210,7 +210,7 @@ func (p *Producer) isReturned(r *pending, back *amqp.Return) bool {
 	return back.MessageId == id && back.Exchange == r.message.Exchange && back.RoutingKey == r.message.RoutingKey
 }
 
-func newUnroutableError(back *amqp.Return) *UnroutableError {
+func newUnroutableError(back *amqp091.Return) *UnroutableError {
 	return &UnroutableError{int(back.ReplyCode), back.ReplyText, back.Exchange, back.RoutingKey}
 }
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // ConsumerConfig.RetryPauses works as follows:
@@ -84,12 +84,12 @@ func retryExchange(queue string) string {
 }
 
 // declare creates the retry exchange. The broker deletes it together with the queue.
-func (r *retrier) declare(ch *amqp.Channel) error {
+func (r *retrier) declare(ch *amqp091.Channel) error {
 	// An exchange that never had a binding would stay, so check first that the queue exists.
 	if _, err := ch.QueueDeclarePassive(r.queue, false, false, false, false, nil); err != nil {
 		return err
 	}
-	if err := (Exchange{Name: r.exchange, Kind: amqp.ExchangeFanout, AutoDelete: true}).declare(ch); err != nil {
+	if err := (Exchange{Name: r.exchange, Kind: amqp091.ExchangeFanout, AutoDelete: true}).declare(ch); err != nil {
 		return err
 	}
 	return Binding{Exchange: r.exchange, Queue: r.queue}.declare(ch)
@@ -98,7 +98,7 @@ func (r *retrier) declare(ch *amqp.Channel) error {
 // prepare declares all that the retries need on a connection's broker. A producer would declare a
 // waiting room on its first use. But then a missing permission would show late, and RabbitMQ 3.10 loses
 // a quorum queue with its confirmed messages if it is killed just after the queue's creation.
-func (r *retrier) prepare(s *session, ch *amqp.Channel) error {
+func (r *retrier) prepare(s *session, ch *amqp091.Channel) error {
 	if err := r.declare(ch); err != nil || hasDelays(s) {
 		return r.explain(s, err)
 	}
@@ -113,7 +113,7 @@ func (r *retrier) prepare(s *session, ch *amqp.Channel) error {
 // explain adds to a refusal of access all the permissions that the retries need on a connection's
 // broker. It returns other errors unchanged.
 func (r *retrier) explain(s *session, err error) error {
-	if replyCode(err) != amqp.AccessRefused {
+	if replyCode(err) != amqp091.AccessRefused {
 		return err
 	}
 	names := r.exchange
@@ -125,7 +125,7 @@ func (r *retrier) explain(s *session, err error) error {
 
 // hasDelays reports whether a connection's broker knows Message.DeliverAfter.
 func hasDelays(s *session) bool {
-	capabilities, _ := s.conn.Properties["capabilities"].(amqp.Table)
+	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
 	return capabilities[delaysCapability] == true
 }
 

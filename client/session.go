@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/oauth2"
 )
 
@@ -19,7 +19,7 @@ var errLost = errors.New("client: connection lost")
 
 // session is one connection to one broker, from the handshake to its end.
 type session struct {
-	conn *amqp.Connection
+	conn *amqp091.Connection
 	from endpoint
 	pipe *pipe         // conn's socket
 	done chan struct{} // closed when the connection is gone
@@ -45,8 +45,8 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 	s := &session{conn: conn, pipe: pipe, from: to, done: make(chan struct{})}
 	s.mu.free = make(chan struct{})
 	close(s.mu.free)
-	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
-	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
+	closed := conn.NotifyClose(make(chan *amqp091.Error, 1))
+	blocked := conn.NotifyBlocked(make(chan amqp091.Blocking, 1))
 	open, stop := context.WithCancel(context.Background())
 	go func() {
 		defer stop()
@@ -60,13 +60,13 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 
 // dial opens an AMQP connection. It gives up when ctx ends or DialTimeout has passed. It also
 // returns the token with which it has logged in, if any.
-func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp.Connection, _ *pipe, token *oauth2.Token, err error) {
+func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Connection, _ *pipe, token *oauth2.Token, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
 	release := func() bool { return true } // After release() is called, ctx no longer interrupts the socket.
-	config := amqp.Config{
-		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
+	config := amqp091.Config{
+		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp091.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {
 			var d net.Dialer
 			socket, err := d.DialContext(ctx, network, address)
@@ -84,14 +84,14 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp.Conne
 		if token, err = fetchToken(ctx, c.Tokens); err != nil {
 			return nil, nil, nil, err
 		}
-		config.SASL = []SASL{&amqp.PlainAuth{Password: token.AccessToken}}
+		config.SASL = []SASL{&amqp091.PlainAuth{Password: token.AccessToken}}
 	}
 	if c.TLS != nil {
 		config.TLSClientConfig = c.TLS.Clone() // Clone the TLS config, because amqp091-go sets the server's name in it.
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
-	conn, err := amqp.DialConfig(to.url, config)
+	conn, err := amqp091.DialConfig(to.url, config)
 	if !release() {
 		err = context.Cause(ctx)
 	}
@@ -102,7 +102,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp.Conne
 }
 
 // watch tracks the connection's state until it closes.
-func (s *session) watch(closed <-chan *amqp.Error, blocked <-chan amqp.Blocking, notify func(State, error)) {
+func (s *session) watch(closed <-chan *amqp091.Error, blocked <-chan amqp091.Blocking, notify func(State, error)) {
 	defer close(s.done)
 	s.err = errLost
 	for {
@@ -157,7 +157,7 @@ func (s *session) pause(ctx context.Context, d time.Duration) error {
 }
 
 // block records that the broker has blocked or unblocked publishers.
-func (s *session) block(b amqp.Blocking) {
+func (s *session) block(b amqp091.Blocking) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {

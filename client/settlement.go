@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // settlement is the outcome of a delivery.
@@ -21,7 +21,7 @@ const (
 // settlements sends one channel's acks and nacks to the broker. One goroutine writes them.
 // Settlements that arrive during a write form the next batch, and consecutive tags share one ack.
 type settlements struct {
-	channel *amqp.Channel
+	channel *amqp091.Channel
 	wake    chan struct{}
 	done    chan struct{}
 
@@ -38,7 +38,7 @@ type settlements struct {
 	ahead runs
 }
 
-func newSettlements(ch *amqp.Channel) *settlements {
+func newSettlements(ch *amqp091.Channel) *settlements {
 	s := &settlements{channel: ch, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	s.mu.others = make(map[uint64]settlement)
 	go s.run()

@@ -3,19 +3,19 @@ package client
 import (
 	"context"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // subscription is a consumer on one AMQP channel over one connection.
 type subscription struct {
 	*settlements
 	session    *session
-	channel    *amqp.Channel
+	channel    *amqp091.Channel
 	tag        string
 	queue      string
 	noAck      bool
-	deliveries <-chan amqp.Delivery
-	closed     chan *amqp.Error
+	deliveries <-chan amqp091.Delivery
+	closed     chan *amqp091.Error
 	revoked    chan string // receives the broker's basic.cancel
 	stopped    bool        // the application has ended the subscription
 	counts     *counters
@@ -30,7 +30,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 		}
 		fresh := &subscription{
 			session: s, channel: ch, tag: k.tag, queue: k.queue, noAck: k.config.NoAck,
-			closed: ch.NotifyClose(make(chan *amqp.Error, 1)), revoked: ch.NotifyCancel(make(chan string, 1)),
+			closed: ch.NotifyClose(make(chan *amqp091.Error, 1)), revoked: ch.NotifyCancel(make(chan string, 1)),
 			counts: &k.client.counts,
 		}
 		err = ch.Qos(max(k.config.Prefetch, 0), 0, false)
@@ -50,7 +50,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 }
 
 // delivery wraps one of the subscription's AMQP deliveries.
-func (s *subscription) delivery(d *amqp.Delivery) *Delivery {
+func (s *subscription) delivery(d *amqp091.Delivery) *Delivery {
 	s.counts.delivered.Add(1)
 	if d.Redelivered {
 		s.counts.redelivered.Add(1)

@@ -6,20 +6,20 @@ import (
 	"maps"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // Headers holds the headers of a message or the arguments of a declaration.
 // Values may have the types that AMQP tables can hold: bool, integers, floats, string,
 // []byte, time.Time, nil, []any and Headers.
-type Headers = amqp.Table
+type Headers = amqp091.Table
 
 // Declaration is a Queue, an Exchange or a Binding.
 type Declaration interface {
 	// declare creates the object unless it exists.
-	declare(*amqp.Channel) error
+	declare(*amqp091.Channel) error
 	// remove deletes the object. It returns nil if the object does not exist.
-	remove(*amqp.Channel) error
+	remove(*amqp091.Channel) error
 	// id identifies the declaration within its client.
 	id() declarationID
 	validate() error
@@ -138,7 +138,7 @@ func (q Queue) validate() error {
 }
 
 // arguments returns the x-arguments that correspond to the queue's fields.
-func (q Queue) arguments() amqp.Table {
+func (q Queue) arguments() amqp091.Table {
 	table := arguments{}
 	add := table.add
 	add("x-queue-type", q.Type, q.Type != "")
@@ -164,15 +164,15 @@ func (q Queue) arguments() amqp.Table {
 	q.DelayedRetry.addTo(table)
 	q.Deduplication.addTo(table)
 	maps.Copy(table, q.Arguments)
-	return amqp.Table(table)
+	return amqp091.Table(table)
 }
 
-func (q Queue) declare(ch *amqp.Channel) error {
+func (q Queue) declare(ch *amqp091.Channel) error {
 	_, err := ch.QueueDeclare(q.Name, !q.Transient, q.AutoDelete, q.Exclusive, false, q.arguments())
 	return err
 }
 
-func (q Queue) remove(ch *amqp.Channel) error {
+func (q Queue) remove(ch *amqp091.Channel) error {
 	_, err := ch.QueueDelete(q.Name, false, false, false)
 	return err
 }
@@ -216,7 +216,7 @@ func (e Exchange) validate() error {
 	return checkTable("the exchange's arguments", e.arguments())
 }
 
-func (e Exchange) arguments() amqp.Table {
+func (e Exchange) arguments() amqp091.Table {
 	table := arguments{}
 	table.add("alternate-exchange", e.Alternate, e.Alternate != "")
 	table.add("hash-header", e.HashHeader, e.HashHeader != "")
@@ -225,10 +225,10 @@ func (e Exchange) arguments() amqp.Table {
 	table.add("x-delayed-type", e.Kind, e.Delayed)
 	e.Deduplication.addTo(table)
 	maps.Copy(table, e.Arguments)
-	return amqp.Table(table)
+	return amqp091.Table(table)
 }
 
-func (e Exchange) declare(ch *amqp.Channel) error {
+func (e Exchange) declare(ch *amqp091.Channel) error {
 	kind := e.Kind
 	if e.Delayed {
 		kind = "x-delayed-message"
@@ -236,7 +236,7 @@ func (e Exchange) declare(ch *amqp.Channel) error {
 	return ch.ExchangeDeclare(e.Name, kind, !e.Transient, e.AutoDelete, e.Internal, false, e.arguments())
 }
 
-func (e Exchange) remove(ch *amqp.Channel) error { return ch.ExchangeDelete(e.Name, false, false) }
+func (e Exchange) remove(ch *amqp091.Channel) error { return ch.ExchangeDelete(e.Name, false, false) }
 
 // Binding routes messages from an exchange to a queue or to another exchange.
 type Binding struct {
@@ -264,14 +264,14 @@ func (b Binding) validate() error {
 	return checkTable("the binding's arguments", b.Arguments)
 }
 
-func (b Binding) declare(ch *amqp.Channel) error {
+func (b Binding) declare(ch *amqp091.Channel) error {
 	if b.Queue != "" {
 		return ch.QueueBind(b.Queue, b.RoutingKey, b.Exchange, false, b.Arguments)
 	}
 	return ch.ExchangeBind(b.ToExchange, b.RoutingKey, b.Exchange, false, b.Arguments)
 }
 
-func (b Binding) remove(ch *amqp.Channel) error {
+func (b Binding) remove(ch *amqp091.Channel) error {
 	if b.Queue != "" {
 		return ch.QueueUnbind(b.Queue, b.RoutingKey, b.Exchange, b.Arguments)
 	}

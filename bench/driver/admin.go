@@ -3,14 +3,14 @@ package driver
 import (
 	"fmt"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // amqpAdmin is a connection for declaring and deleting over AMQP. Its speed does not matter, so both
 // AMQP drivers use amqp091-go for this connection.
 type amqpAdmin struct {
-	conn *amqp.Connection
-	ch   *amqp.Channel
+	conn *amqp091.Connection
+	ch   *amqp091.Channel
 }
 
 // OpenAdmin implements Driver.
@@ -43,8 +43,8 @@ func (r Route) arguments() map[string]any {
 }
 
 // Arguments returns the arguments with which t's queues are declared over AMQP.
-func (t Topology) Arguments() amqp.Table {
-	arguments := amqp.Table{}
+func (t Topology) Arguments() amqp091.Table {
+	arguments := amqp091.Table{}
 	for name, value := range map[string]string{"x-queue-type": t.QueueType, "x-ack-quorum": t.AckQuorum} {
 		if value != "" {
 			arguments[name] = value
@@ -57,7 +57,7 @@ func (t Topology) Arguments() amqp.Table {
 // fanout exchange, and binds the queues to it.
 func (a *amqpAdmin) Declare(t Topology) error {
 	if t.Exchange != "" {
-		if err := a.ch.ExchangeDeclare(t.Exchange, amqp.ExchangeFanout, true, false, false, false, nil); err != nil {
+		if err := a.ch.ExchangeDeclare(t.Exchange, amqp091.ExchangeFanout, true, false, false, false, nil); err != nil {
 			return fmt.Errorf("driver: declare %s: %w", t.Exchange, err)
 		}
 	}

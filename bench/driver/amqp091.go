@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // AMQP091 is the Driver that uses github.com/rabbitmq/amqp091-go.
@@ -14,8 +14,8 @@ type AMQP091 struct{}
 
 // channel is an AMQP connection with one channel. A goroutine watches both for failures.
 type channel struct {
-	conn    *amqp.Connection
-	ch      *amqp.Channel
+	conn    *amqp091.Connection
+	ch      *amqp091.Channel
 	failed  chan error
 	once    sync.Once
 	closed  chan struct{}  // closed when Close is called; later failures are ignored
@@ -23,8 +23,8 @@ type channel struct {
 }
 
 // Dial opens a connection with one channel, using amqp091-go.
-func Dial(url string) (*amqp.Connection, *amqp.Channel, error) {
-	conn, err := amqp.Dial(url)
+func Dial(url string) (*amqp091.Connection, *amqp091.Channel, error) {
+	conn, err := amqp091.Dial(url)
 	if err != nil {
 		return nil, nil, fmt.Errorf("driver: connect: %w", err)
 	}
@@ -41,7 +41,7 @@ func openChannel(url string) (*channel, error) {
 		return nil, err
 	}
 	c := &channel{conn: conn, ch: ch, failed: make(chan error, 1), closed: make(chan struct{})}
-	lost := ch.NotifyClose(make(chan *amqp.Error, 1))
+	lost := ch.NotifyClose(make(chan *amqp091.Error, 1))
 	c.running.Go(func() {
 		select {
 		case reason := <-lost:
@@ -64,7 +64,7 @@ func (c *channel) Close() error {
 		close(c.closed)
 		err = c.conn.Close()
 		c.running.Wait()
-		if errors.Is(err, amqp.ErrClosed) {
+		if errors.Is(err, amqp091.ErrClosed) {
 			err = nil
 		}
 	})
@@ -86,7 +86,7 @@ func (AMQP091) OpenPublisher(url string, to Route, confirmed func(tag uint64, mu
 		return nil, errors.Join(fmt.Errorf("driver: confirm.select: %w", err), c.Close())
 	}
 	// If one confirm from the broker covers several tags, amqp091-go splits it into single confirms.
-	confirms := c.ch.NotifyPublish(make(chan amqp.Confirmation, 1024))
+	confirms := c.ch.NotifyPublish(make(chan amqp091.Confirmation, 1024))
 	c.running.Go(func() {
 		for confirm := range confirms {
 			confirmed(confirm.DeliveryTag, false, confirm.Ack)
@@ -96,9 +96,9 @@ func (AMQP091) OpenPublisher(url string, to Route, confirmed func(tag uint64, mu
 }
 
 func (p *amqpPublisher) Publish(persistent bool, body []byte) error {
-	message := amqp.Publishing{ContentType: "application/octet-stream", Body: body}
+	message := amqp091.Publishing{ContentType: "application/octet-stream", Body: body}
 	if persistent {
-		message.DeliveryMode = amqp.Persistent
+		message.DeliveryMode = amqp091.Persistent
 	}
 	return p.ch.PublishWithContext(context.Background(), p.to.Exchange, p.to.Queue, false, false, message)
 }

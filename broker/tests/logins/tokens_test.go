@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/oauth2"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
@@ -121,7 +121,7 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 			t.Errorf("the policies of the queue %s say %s, want %s", queue, got, want)
 		}
 	}
-	bt.NewClient(t, s.here).Declare("jobs", amqp.Table{"x-queue-type": "quorum"}) // The limit must not refuse a client's declaration.
+	bt.NewClient(t, s.here).Declare("jobs", amqp091.Table{"x-queue-type": "quorum"}) // The limit must not refuse a client's declaration.
 
 	s.request("drain")
 	s.awaitStep(apitypes.StepReady)
@@ -142,7 +142,7 @@ func TestAdditionsAndUnbindingsAreCopiedButDeletionsAreNot(t *testing.T) {
 	}
 	s.start()
 
-	old.Declare("from old", amqp.Table{"x-max-length": int32(5)})
+	old.Declare("from old", amqp091.Table{"x-max-length": int32(5)})
 	old.Bind("from old", "k", "amq.topic")
 	bt.AddUser(t, s.old, ".*", ".*", ".*")
 	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/late", `{"pattern":"^none","definition":{"max-length":1}}`, 201)
@@ -242,7 +242,7 @@ func TestAnUnbindingWithArgumentsIsCopied(t *testing.T) {
 	old := bt.NewClient(t, s.old)
 	old.Declare("q", nil)
 	for _, qos := range []float32{1, 2} {
-		if err := old.QueueBind("q", "a.#", "amq.topic", false, amqp.Table{"options": amqp.Table{"qos": qos}}); err != nil {
+		if err := old.QueueBind("q", "a.#", "amq.topic", false, amqp091.Table{"options": amqp091.Table{"qos": qos}}); err != nil {
 			t.Fatal(err)
 		}
 	}

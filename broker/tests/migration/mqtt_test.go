@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
@@ -112,7 +112,7 @@ func TestACleanSessionHearsTheOldBroker(t *testing.T) {
 	s, old := startWithSessions(t)
 	device := s.device("clean=1").Subscribe("news:0")
 	wait.For(t, "a message from the old broker", func() bool {
-		old.Send("amq.topic", "news", amqp.Publishing{})
+		old.Send("amq.topic", "news", amqp091.Publishing{})
 		_, err := device.Read(50 * time.Millisecond)
 		return err == nil
 	})

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
@@ -56,8 +56,8 @@ func urlsOf(c *cli.Context) ([]string, error) {
 
 // session is one AMQP connection with one channel.
 type session struct {
-	*amqp.Channel
-	conn    *amqp.Connection
+	*amqp091.Channel
+	conn    *amqp091.Connection
 	vhost   string
 	release func() bool // stops watching the context
 
@@ -104,7 +104,7 @@ func connect(c *cli.Context) (*session, error) {
 
 func dial(c *cli.Context, url string) (*session, error) {
 	ctx, timeout := c.Context, c.Duration("connect-timeout")
-	uri, err := amqp.ParseURI(url)
+	uri, err := amqp091.ParseURI(url)
 	if err != nil {
 		if _, is := errors.AsType[*neturl.Error](err); is { // Replace this error, because it quotes the URL with its password.
 			err = errors.New("it can't be read; in a password write %2F for a /, %40 for an @")
@@ -113,8 +113,8 @@ func dial(c *cli.Context, url string) (*session, error) {
 	}
 	s := &session{vhost: uri.Vhost}
 	host, _ := os.Hostname() // The host name is only informative.
-	config := amqp.Config{
-		Properties: amqp.NewConnectionProperties(),
+	config := amqp091.Config{
+		Properties: amqp091.NewConnectionProperties(),
 		Dial: func(network, at string) (net.Conn, error) {
 			d := net.Dialer{Timeout: timeout}
 			conn, err := d.DialContext(ctx, network, at)
@@ -135,7 +135,7 @@ func dial(c *cli.Context, url string) (*session, error) {
 	// An interrupted command must exit even if the broker has stopped reading.
 	s.release = context.AfterFunc(ctx, func() { s.abort(closeTimeout) })
 	stop := brokerurl.OnHTTP(ctx, []string{url}, s.cut)
-	s.conn, err = amqp.DialConfig(url, config)
+	s.conn, err = amqp091.DialConfig(url, config)
 	stop()
 	if err == nil {
 		s.Channel, err = s.conn.Channel()
@@ -151,18 +151,18 @@ func dial(c *cli.Context, url string) (*session, error) {
 }
 
 // dialError distinguishes a broker that refuses the connection from an unreachable broker.
-func dialError(broker string, uri amqp.URI, err error) error {
-	var reply *amqp.Error
+func dialError(broker string, uri amqp091.URI, err error) error {
+	var reply *amqp091.Error
 	switch {
 	case !errors.As(err, &reply):
-	case reply.Code == amqp.AccessRefused:
+	case reply.Code == amqp091.AccessRefused:
 		return exit.Errorf(exit.Refused, "check user and password in --url or MIRRORMQ_URL; guest may log in over loopback only",
 			"%s refused the login of user %q", broker, uri.Username)
-	case reply.Code == amqp.NotAllowed && strings.Contains(reply.Reason, "limit ("):
+	case reply.Code == amqp091.NotAllowed && strings.Contains(reply.Reason, "limit ("):
 		return exit.Errorf(exit.Refused, "close a connection, or ask an administrator to raise the limit", "%s refused another connection: %s", broker, reply.Reason)
-	case reply.Code == amqp.NotAllowed && strings.Contains(reply.Reason, "refused for user"):
+	case reply.Code == amqp091.NotAllowed && strings.Contains(reply.Reason, "refused for user"):
 		return exit.Errorf(exit.Refused, exit.PermitHint(uri.Username, uri.Vhost), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)
-	case reply.Code == amqp.NotAllowed, errors.Is(err, amqp.ErrVhost):
+	case reply.Code == amqp091.NotAllowed, errors.Is(err, amqp091.ErrVhost):
 		return exit.Errorf(exit.Refused, "name the vhost with --vhost, or as the path of --url; see mirrormq vhost list, or create it: mirrormq vhost add "+ui.ShellWord(uri.Vhost), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)
 	}
 	return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", broker, err)
@@ -279,7 +279,7 @@ func tellStates(c *cli.Context, role client.Role, states <-chan client.Status) {
 // tellCause prints why the broker has given up on a request, and reports whether it found a cause. A
 // command that keeps trying would otherwise never get to tell it.
 func tellCause(c *cli.Context, say func(string, ...any), lost error) bool {
-	if reply, is := errors.AsType[*amqp.Error](lost); !is || reply.Code != amqp.InternalError {
+	if reply, is := errors.AsType[*amqp091.Error](lost); !is || reply.Code != amqp091.InternalError {
 		return false
 	}
 	cause := diagnose.OfCluster(c)
@@ -291,7 +291,7 @@ func tellCause(c *cli.Context, say func(string, ...any), lost error) bool {
 
 // whyLost returns the text of err without the AMQP reply code.
 func whyLost(err error) string {
-	if reply, is := errors.AsType[*amqp.Error](err); is {
+	if reply, is := errors.AsType[*amqp091.Error](err); is {
 		return reply.Reason
 	}
 	return err.Error()
@@ -308,7 +308,7 @@ func connectError(ctx context.Context, err error) error {
 		if !errors.As(err, &refused) {
 			return exit.Errorf(exit.Usage, "URLs look like "+brokerurl.DefaultURL, "--url: %w", err)
 		}
-		err = dialError(refused.Broker, amqp.URI{Username: refused.User, Vhost: refused.Vhost}, refused.Err)
+		err = dialError(refused.Broker, amqp091.URI{Username: refused.User, Vhost: refused.Vhost}, refused.Err)
 		if !exit.HasCode(err, exit.Connect) {
 			return err
 		}

@@ -4,12 +4,12 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 func TestAConnectionLimitIsNotReportedAsAWrongVhost(t *testing.T) {
-	reply := &amqp.Error{Code: amqp.NotAllowed, Reason: "access to vhost '/' refused for user 'guest': connection limit (1) is reached"}
-	if err := dialError("here:5672", amqp.URI{Vhost: "/"}, reply); !strings.Contains(err.Error(), "refused another connection") {
+	reply := &amqp091.Error{Code: amqp091.NotAllowed, Reason: "access to vhost '/' refused for user 'guest': connection limit (1) is reached"}
+	if err := dialError("here:5672", amqp091.URI{Vhost: "/"}, reply); !strings.Contains(err.Error(), "refused another connection") {
 		t.Errorf("got %v, want an error about the connection limit", err)
 	}
 }

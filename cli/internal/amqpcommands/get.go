@@ -3,7 +3,7 @@ package amqpcommands
 import (
 	"slices"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
@@ -46,7 +46,7 @@ func get(c *cli.Context, queue string) error {
 		return err
 	}
 	return withSession(c, func(s *session) error {
-		var last amqp.Delivery
+		var last amqp091.Delivery
 		n := 0
 		for ; n < count; n++ {
 			d, ok, err := s.Get(queue, noAck)

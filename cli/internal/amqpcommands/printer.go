@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
@@ -65,7 +65,7 @@ type messageView struct {
 }
 
 // print writes one message to the buffer. Call flush to write the buffer out.
-func (p *printer) print(d *amqp.Delivery, remaining *uint32) error {
+func (p *printer) print(d *amqp091.Delivery, remaining *uint32) error {
 	switch p.format {
 	case "raw":
 		_, err := p.out.Write(d.Body)
@@ -106,14 +106,14 @@ func (p *printer) write(text []byte) error {
 
 // delivery prints a client.Delivery, the SDK's type for a received message, to the buffer.
 func (p *printer) delivery(d *client.Delivery) error {
-	view := amqp.Delivery{
+	view := amqp091.Delivery{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Redelivered: d.Redelivered, Body: d.Body, Headers: d.Headers,
 		ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, CorrelationId: d.CorrelationID, ReplyTo: d.ReplyTo,
 		MessageId: d.MessageID, Timestamp: d.Timestamp, Type: d.Type, UserId: d.UserID, AppId: d.AppID,
-		DeliveryMode: amqp.Persistent, Priority: d.Priority,
+		DeliveryMode: amqp091.Persistent, Priority: d.Priority,
 	}
 	if d.Transient {
-		view.DeliveryMode = amqp.Transient
+		view.DeliveryMode = amqp091.Transient
 	}
 	if d.TTL > 0 {
 		view.Expiration = strconv.FormatInt(d.TTL.Milliseconds(), 10)
@@ -124,7 +124,7 @@ func (p *printer) delivery(d *client.Delivery) error {
 func (p *printer) flush() error { return p.out.Flush() }
 
 // properties returns the message's non-empty properties.
-func properties(d *amqp.Delivery) map[string]any {
+func properties(d *amqp091.Delivery) map[string]any {
 	m := map[string]any{}
 	for name, value := range map[string]string{
 		"content_type": d.ContentType, "content_encoding": d.ContentEncoding, "correlation_id": d.CorrelationId,

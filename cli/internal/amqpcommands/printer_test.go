@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
-func printed(t *testing.T, format string, deliveries ...amqp.Delivery) string {
+func printed(t *testing.T, format string, deliveries ...amqp091.Delivery) string {
 	t.Helper()
 	var b bytes.Buffer
 	p := &printer{format: format, out: bufio.NewWriter(&b)}
@@ -31,16 +31,16 @@ func printed(t *testing.T, format string, deliveries ...amqp.Delivery) string {
 }
 
 func TestOutputFormats(t *testing.T) {
-	a, b := amqp.Delivery{Body: []byte("a")}, amqp.Delivery{Body: []byte("b\x00")}
+	a, b := amqp091.Delivery{Body: []byte("a")}, amqp091.Delivery{Body: []byte("b\x00")}
 	if got := printed(t, "body", a, b); got != "a\nb\x00\n" {
 		t.Errorf("format body printed %q, want one body per line", got)
 	}
 	if got := printed(t, "raw", a, b); got != "ab\x00" {
 		t.Errorf("format raw printed %q, want the bodies without separators", got)
 	}
-	full := amqp.Delivery{
+	full := amqp091.Delivery{
 		Exchange: "e", RoutingKey: "k", Redelivered: true, Body: []byte("é"), DeliveryMode: 2, Priority: 3, ContentType: "text/plain",
-		Timestamp: time.Unix(7, 0), Headers: amqp.Table{"n": int32(1), "t": amqp.Table{"x": "y"}},
+		Timestamp: time.Unix(7, 0), Headers: amqp091.Table{"n": int32(1), "t": amqp091.Table{"x": "y"}},
 	}
 	want := `{"exchange":"e","routing_key":"k","redelivered":true,"properties":{"content_type":"text/plain","delivery_mode":2,` +
 		`"headers":{"n":1,"t":{"x":"y"}},"priority":3,"timestamp":7},"payload_bytes":2,"payload":"é","payload_encoding":"string"}` + "\n"
@@ -48,13 +48,13 @@ func TestOutputFormats(t *testing.T) {
 		t.Errorf("json: got  %s\nwant %s", got, want)
 	}
 	var v messageView
-	if err := json.Unmarshal([]byte(printed(t, "json", amqp.Delivery{Body: []byte{0xff, 0}})), &v); err != nil {
+	if err := json.Unmarshal([]byte(printed(t, "json", amqp091.Delivery{Body: []byte{0xff, 0}})), &v); err != nil {
 		t.Fatal(err)
 	}
 	if v.Payload != "/wA=" || v.Encoding != "base64" || v.Bytes != 2 {
 		t.Errorf("a binary body is printed as %+v, want 2 bytes in base64", v)
 	}
-	odd := amqp.Delivery{Headers: amqp.Table{"nan": math.NaN()}}
+	odd := amqp091.Delivery{Headers: amqp091.Table{"nan": math.NaN()}}
 	if err := json.Unmarshal([]byte(printed(t, "json", odd)), &v); err != nil {
 		t.Errorf("want valid JSON even for a header that JSON can't represent: %v", err)
 	}
@@ -78,7 +78,7 @@ func TestMessagesAreEscapedOnTerminalsOnly(t *testing.T) {
 					if err != nil {
 						return err
 					}
-					if err := p.print(&amqp.Delivery{Body: []byte(body)}, nil); err != nil {
+					if err := p.print(&amqp091.Delivery{Body: []byte(body)}, nil); err != nil {
 						return err
 					}
 					return p.flush()

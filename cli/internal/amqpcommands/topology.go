@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
@@ -89,7 +89,7 @@ func declareQueue(c *cli.Context, name string) error {
 }
 
 // withPolicyHint points to "policy set" if an existing queue lacks a wanted argument that a policy can set.
-func withPolicyHint(err error, queue string, wanted amqp.Table) error {
+func withPolicyHint(err error, queue string, wanted amqp091.Table) error {
 	f := exit.Classify(err)
 	for name := range wanted {
 		if a := catalogue.Named(name); a != nil && a.PolicyKey != "" && strings.Contains(f.Error(), "inequivalent arg '"+name+"'") {
@@ -138,7 +138,7 @@ func BindCommand() *cli.Command {
    mirrormq bind logs archive --to-exchange --routing-key '#'`,
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
-			return bind(c, "bound to", (*amqp.Channel).ExchangeBind, (*amqp.Channel).QueueBind)
+			return bind(c, "bound to", (*amqp091.Channel).ExchangeBind, (*amqp091.Channel).QueueBind)
 		},
 	}
 }
@@ -154,15 +154,15 @@ Examples:
    mirrormq unbind logs errors --routing-key '*.error'`,
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
-			return bind(c, "unbound from", (*amqp.Channel).ExchangeUnbind,
-				func(ch *amqp.Channel, queue, key, exchange string, _ bool, t amqp.Table) error {
+			return bind(c, "unbound from", (*amqp091.Channel).ExchangeUnbind,
+				func(ch *amqp091.Channel, queue, key, exchange string, _ bool, t amqp091.Table) error {
 					return ch.QueueUnbind(queue, key, exchange, t)
 				})
 		},
 	}
 }
 
-type bindFunc func(ch *amqp.Channel, destination, key, source string, noWait bool, t amqp.Table) error
+type bindFunc func(ch *amqp091.Channel, destination, key, source string, noWait bool, t amqp091.Table) error
 
 func bind(c *cli.Context, verb string, exchange, queue bindFunc) error {
 	args, err := cmdline.Positional(c, "an exchange", "a queue (or, with --to-exchange, an exchange)")
@@ -182,7 +182,7 @@ func bind(c *cli.Context, verb string, exchange, queue bindFunc) error {
 			return err
 		}
 		if table == nil {
-			table = amqp.Table{}
+			table = amqp091.Table{}
 		}
 		ui.WarnOfBlanks(c, c.String("routing-key"))
 		return ui.Report(c, bindingResult{args[0], s.vhost, args[1], kind, c.String("routing-key"), table},
@@ -236,7 +236,7 @@ func DeleteCommand() *cli.Command {
 // exists runs a passive declare before a delete. AMQP's delete succeeds for a missing object,
 // but a user who mistypes a name should get an error. The declare uses a separate channel, because
 // an error closes the channel.
-func exists(s *session, passive func(*amqp.Channel) error) error {
+func exists(s *session, passive func(*amqp091.Channel) error) error {
 	ch, err := s.conn.Channel()
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func exists(s *session, passive func(*amqp.Channel) error) error {
 
 func deleteQueue(c *cli.Context, name string) error {
 	return withSession(c, func(s *session) error {
-		err := exists(s, func(ch *amqp.Channel) error {
+		err := exists(s, func(ch *amqp091.Channel) error {
 			_, err := ch.QueueDeclarePassive(name, false, false, false, false, nil)
 			return err
 		})
@@ -266,7 +266,7 @@ func deleteQueue(c *cli.Context, name string) error {
 
 func deleteExchange(c *cli.Context, name string) error {
 	return withSession(c, func(s *session) error {
-		err := exists(s, func(ch *amqp.Channel) error {
+		err := exists(s, func(ch *amqp091.Channel) error {
 			return ch.ExchangeDeclarePassive(name, "direct", false, false, false, false, nil)
 		})
 		if gone, err := missing(c, err, nameResult{name, s.vhost}); gone || err != nil {

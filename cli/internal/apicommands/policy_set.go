@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
@@ -89,7 +89,7 @@ func wantedPolicy(c *cli.Context) (p policy, err error) {
 
 // objectsOf returns the default of --apply-to. RabbitMQ's default, "all", was turned down: a policy
 // for queues would then displace the policy of an exchange with a matching name.
-func objectsOf(definition amqp.Table) string {
+func objectsOf(definition amqp091.Table) string {
 	objects := map[string]bool{}
 	for key := range definition {
 		a := catalogue.OfPolicyKey(key)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
@@ -80,7 +80,7 @@ func TestHeldKeysAndTimeoutsAreListed(t *testing.T) {
 	run("queue declare q --group-header g")
 	run("publish q m --header g=a --count 2")
 	run("publish q m --header g=b")
-	conn, err := amqp.Dial(url)
+	conn, err := amqp091.Dial(url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestHeldKeysAndTimeoutsAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	run("publish q m --header g=c")
-	if _, err := ch.Consume("q", "", false, false, false, false, amqp.Table{"x-consumer-timeout": 1}); err != nil {
+	if _, err := ch.Consume("q", "", false, false, false, false, amqp091.Table{"x-consumer-timeout": 1}); err != nil {
 		t.Fatal(err)
 	}
 	wantEnd(`LEADER +TIMEOUTS\n.* b1 +1\n`)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
@@ -78,12 +78,12 @@ func (t Target) Flags() (flags []cli.Flag) {
 
 // Read returns the settings from --arg and from the named flags, which win. It warns of each --arg
 // that MirrorMQ does not know, but keeps it: the broker may be RabbitMQ with a plugin.
-func (t Target) Read(c *cli.Context) (amqp.Table, error) {
+func (t Target) Read(c *cli.Context) (amqp091.Table, error) {
 	given, err := ParseTable("arg", c.StringSlice("arg"))
 	if err != nil {
 		return nil, err
 	}
-	table := amqp.Table{}
+	table := amqp091.Table{}
 	maps.Copy(table, given)
 	offered := t
 	if t == OperatorPolicy { // One command sets both kinds of policies.

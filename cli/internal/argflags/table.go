@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
@@ -16,11 +16,11 @@ const MaxName = 255
 // ParseTable reads --header and --arg flags: name=text is a string, name:=JSON is a number, a
 // boolean, null, an array or an object. Whole numbers become int64; brokers ignore the width when
 // they compare integers.
-func ParseTable(flag string, pairs []string) (amqp.Table, error) {
+func ParseTable(flag string, pairs []string) (amqp091.Table, error) {
 	if len(pairs) == 0 {
 		return nil, nil
 	}
-	t := amqp.Table{}
+	t := amqp091.Table{}
 	for _, pair := range pairs {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || name == "" || name == ":" {
@@ -40,7 +40,7 @@ func ParseTable(flag string, pairs []string) (amqp.Table, error) {
 		if err := d.Decode(&v); err != nil || !json.Valid([]byte(value)) {
 			return nil, exit.Usagef("--%s %q: %q is not JSON; for text write %s=%s", flag, pair, value, name, value)
 		}
-		t[name] = tables.Field[amqp.Table](v)
+		t[name] = tables.Field[amqp091.Table](v)
 	}
 	return t, nil
 }

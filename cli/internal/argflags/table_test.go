@@ -4,16 +4,16 @@ import (
 	"reflect"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 func TestTables(t *testing.T) {
 	got, err := ParseTable("arg", []string{
 		"a=text", "b=x=y,z", "n:=5", "f:=1.5", "t:=true", "list:=[1,\"x\"]", "table:={\"k\":2}", "empty=", "null:=null",
 	})
-	want := amqp.Table{
+	want := amqp091.Table{
 		"a": "text", "b": "x=y,z", "n": int64(5), "f": 1.5, "t": true, "list": []any{int64(1), "x"},
-		"table": amqp.Table{"k": int64(2)}, "empty": "", "null": nil,
+		"table": amqp091.Table{"k": int64(2)}, "empty": "", "null": nil,
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("ParseTable returned %#v, %v; want %#v", got, err, want)

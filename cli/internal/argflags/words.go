@@ -6,20 +6,20 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
 // ParseObject reads a JSON object as a table. The second result is false if the text is no object.
-func ParseObject(text string) (amqp.Table, bool) {
+func ParseObject(text string) (amqp091.Table, bool) {
 	parsed, err := ParseTable("", []string{"object:=" + text})
-	table, is := parsed["object"].(amqp.Table)
+	table, is := parsed["object"].(amqp091.Table)
 	return table, is && err == nil
 }
 
 // PolicyWords returns the flags from which Policy.Read makes the table. The words are not quoted for a shell.
-func PolicyWords(table amqp.Table) (words []string) {
+func PolicyWords(table amqp091.Table) (words []string) {
 	rest := maps.Clone(table)
 	for _, f := range Policy.flags() {
 		if written := f.words(table[f.key]); written != nil {
@@ -51,7 +51,7 @@ func (f *boundFlag) words(value any) []string {
 }
 
 // argWords returns the --arg flags from which ParseTable makes the table.
-func argWords(table amqp.Table) (words []string) {
+func argWords(table amqp091.Table) (words []string) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		text, isText := table[name].(string)
 		if !isText {

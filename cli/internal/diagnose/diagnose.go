@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
@@ -64,7 +64,7 @@ func explain(c *cli.Context, err error) error {
 
 // search looks for the causes that fit a failure. It returns nil if it finds none.
 func search(c *cli.Context, brokers *brokerurl.List, f *exit.Error, err error) *Cause {
-	var reply *amqp.Error
+	var reply *amqp091.Error
 	switch text := f.Error(); {
 	case f.Code == exit.Connect:
 		if cause := wrongScheme(c.Context, brokers); cause != nil {
@@ -77,7 +77,7 @@ func search(c *cli.Context, brokers *brokerurl.List, f *exit.Error, err error) *
 		return missingVhost(c, brokers)
 	case f.Code == exit.Timeout,
 		f.Code == exit.Undelivered && strings.Contains(text, "nacked"),
-		errors.As(err, &reply) && reply.Code == amqp.InternalError,
+		errors.As(err, &reply) && reply.Code == amqp091.InternalError,
 		f.Code == exit.Failure && strings.Contains(text, "INTERNAL_ERROR"):
 		return OfCluster(c)
 	}

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
@@ -84,7 +84,7 @@ func Classify(err error) *Error {
 	if f, is := errors.AsType[*Error](err); is {
 		return f
 	}
-	if refused, is := errors.AsType[*amqp.Error](err); is {
+	if refused, is := errors.AsType[*amqp091.Error](err); is {
 		return classifyReply(refused, err)
 	}
 	var network net.Error
@@ -144,7 +144,7 @@ var refusals = []struct{ says, hint string }{
 }
 
 // classifyReply reads the reply code of an AMQP exception.
-func classifyReply(reply *amqp.Error, err error) *Error {
+func classifyReply(reply *amqp091.Error, err error) *Error {
 	f := &Error{Code: Failure, Err: err}
 	if reply.Server || reply.Code != 0 {
 		f.Err = errors.New(strings.TrimSpace(reply.Reason))
@@ -155,22 +155,22 @@ func classifyReply(reply *amqp.Error, err error) *Error {
 		}
 	}
 	switch reply.Code {
-	case amqp.NotFound:
+	case amqp091.NotFound:
 		f.Code = NotFound
 		f.Hint = notFoundHint(reply.Reason)
-	case amqp.AccessRefused, amqp.PreconditionFailed, amqp.NotAllowed:
+	case amqp091.AccessRefused, amqp091.PreconditionFailed, amqp091.NotAllowed:
 		f.Code = Refused
 		if of := deniedReply.FindStringSubmatch(reply.Reason); of != nil {
 			f.Hint = PermitHint(of[2], of[1])
 		}
-	case amqp.ResourceLocked:
+	case amqp091.ResourceLocked:
 		f.Code = Refused
 		f.Hint = "the queue is exclusive to another connection; it goes away with that connection"
-	case amqp.ConnectionForced:
+	case amqp091.ConnectionForced:
 		f.Code = Connect
 		f.Hint = "the broker is shutting down, or an operator closed this connection; try again"
-	case amqp.ChannelError, amqp.FrameError, amqp.InternalError:
-		if errors.Is(err, amqp.ErrClosed) {
+	case amqp091.ChannelError, amqp091.FrameError, amqp091.InternalError:
+		if errors.Is(err, amqp091.ErrClosed) {
 			f.Code, f.Err = Connect, errors.New("the connection is closed")
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"net"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 func TestExitCodesOfErrors(t *testing.T) {
@@ -19,13 +19,13 @@ func TestExitCodesOfErrors(t *testing.T) {
 		{errors.New("x"), Failure},
 		{Usagef("x"), Usage},
 		{fmt.Errorf("around: %w", Errorf(Empty, "", "x")), Empty},
-		{&amqp.Error{Code: 404, Reason: "NOT_FOUND - no queue 'q' in vhost '/'", Server: true}, NotFound},
-		{&amqp.Error{Code: 403, Reason: "ACCESS_REFUSED", Server: true}, Refused},
-		{&amqp.Error{Code: 405, Reason: "RESOURCE_LOCKED", Server: true}, Refused},
-		{&amqp.Error{Code: 406, Reason: "PRECONDITION_FAILED", Server: true}, Refused},
-		{&amqp.Error{Code: 530, Reason: "NOT_ALLOWED", Server: true}, Refused},
-		{&amqp.Error{Code: 320, Reason: "CONNECTION_FORCED", Server: true}, Connect},
-		{amqp.ErrClosed, Connect},
+		{&amqp091.Error{Code: 404, Reason: "NOT_FOUND - no queue 'q' in vhost '/'", Server: true}, NotFound},
+		{&amqp091.Error{Code: 403, Reason: "ACCESS_REFUSED", Server: true}, Refused},
+		{&amqp091.Error{Code: 405, Reason: "RESOURCE_LOCKED", Server: true}, Refused},
+		{&amqp091.Error{Code: 406, Reason: "PRECONDITION_FAILED", Server: true}, Refused},
+		{&amqp091.Error{Code: 530, Reason: "NOT_ALLOWED", Server: true}, Refused},
+		{&amqp091.Error{Code: 320, Reason: "CONNECTION_FORCED", Server: true}, Connect},
+		{amqp091.ErrClosed, Connect},
 		{&net.OpError{Op: "read", Err: errors.New("reset")}, Connect},
 		{io.EOF, Connect},
 		{context.Canceled, Interrupted},

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
@@ -43,10 +43,10 @@ func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 	s := serveLocally(t)
 	run(t, "rabbitmqctl wait /no/such.pid -q").Want(t, exit.OK)
 	c, ch := systemtest.Connect(t, s.AMQP)
-	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 
 	run(t, "rabbitmqctl suspend_listeners").Want(t, exit.OK)
-	if _, err := amqp.Dial(s.AMQP); err == nil {
+	if _, err := amqp091.Dial(s.AMQP); err == nil {
 		t.Error("a client connected after suspend_listeners, want a closed port")
 	}
 	if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
@@ -57,7 +57,7 @@ func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 	systemtest.Connect(t, s.AMQP)
 
 	run(t, "rabbitmqctl stop_app").Want(t, exit.OK)
-	if e := receive(t, closed); e == nil || e.Code != amqp.ConnectionForced {
+	if e := receive(t, closed); e == nil || e.Code != amqp091.ConnectionForced {
 		t.Errorf("stop_app closed the connection with %v, want code 320", e)
 	}
 	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
@@ -87,10 +87,10 @@ func TestNewLimitsBlockAndUnblockPublishers(t *testing.T) {
 		{"set_disk_free_limit 900000GB", "set_disk_free_limit mem_relative 0", "low on disk"},
 	} {
 		c, ch := systemtest.Connect(t, s.AMQP)
-		blocked := c.NotifyBlocked(make(chan amqp.Blocking, 2))
+		blocked := c.NotifyBlocked(make(chan amqp091.Blocking, 2))
 		run(t, "rabbitmqctl "+limit.raise).Want(t, exit.OK)
 		run(t, "rabbitmq-diagnostics check_local_alarms").Want(t, exitUnavailable, "alarm on node b1")
-		testsupport.Must(t, ch.Publish("", "nowhere", false, false, amqp.Publishing{}))
+		testsupport.Must(t, ch.Publish("", "nowhere", false, false, amqp091.Publishing{}))
 		if b := receive(t, blocked); !b.Active || b.Reason != limit.reason {
 			t.Errorf("%s: the publisher got %+v, want to be blocked as %q", limit.raise, b, limit.reason)
 		}

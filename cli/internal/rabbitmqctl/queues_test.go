@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
@@ -38,7 +38,7 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 	run(t, "rabbitmqctl -s list_bindings").WantOut(t, "\texchange\tq\tqueue\tq\t[]\n")
 
 	c, ch := systemtest.Connect(t, s.AMQP)
-	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 	if _, err := ch.Consume("q", "tag", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestAUsersConnectionsAreClosedEverywhereOrTheCommandFails(t *testing.T) {
 	amqpURL, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
 	c, _ := systemtest.Connect(t, amqpURL)
-	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 	run(t, "rabbitmqctl close_all_user_connections guest revoked").Want(t, exit.OK)
 	if e := receive(t, closed); e == nil || !strings.Contains(e.Reason, "revoked") {
 		t.Errorf("the connection ended with %v, want the given reason", e)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	azure "github.com/Azure/go-amqp"
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
@@ -91,7 +91,7 @@ func listFields(name string, v reflect.Value) (fields []string) {
 	return fields
 }
 
-func (a asked) bindToTopic(queue string) *amqp.Channel {
+func (a asked) bindToTopic(queue string) *amqp091.Channel {
 	ch := a.channel()
 	_, err := ch.QueueDeclare(queue, true, false, false, false, nil)
 	a.must(err)
@@ -102,13 +102,13 @@ func (a asked) bindToTopic(queue string) *amqp.Channel {
 func (a asked) speak091() speaker {
 	ch := a.bindToTopic("old")
 	return speaker{func() {
-		a.must(ch.Publish("amq.topic", "t", false, false, amqp.Publishing{
+		a.must(ch.Publish("amq.topic", "t", false, false, amqp091.Publishing{
 			ContentType: "text/plain", ContentEncoding: "utf-8", DeliveryMode: 2, Priority: 3, CorrelationId: "c", ReplyTo: "r", Expiration: "600000",
 			MessageId: "m", Timestamp: time.Unix(1e9, 0), Type: "y", UserId: "guest", AppId: "a", Body: []byte("body"),
-			Headers: amqp.Table{"text": "v", "int": int32(1), "bool": true, "list": []any{"e"}, "x-text": "v"},
+			Headers: amqp091.Table{"text": "v", "int": int32(1), "bool": true, "list": []any{"e"}, "x-text": "v"},
 		}))
 	}, func() []string {
-		var d amqp.Delivery
+		var d amqp091.Delivery
 		wait.For(a, "a message", func() (ok bool) {
 			d, ok, _ = ch.Get("old", true)
 			return ok

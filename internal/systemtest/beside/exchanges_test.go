@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
@@ -22,13 +22,13 @@ var exchangePlugins = []string{
 // exchanger is a channel in confirm mode.
 type exchanger struct {
 	asked
-	*amqp.Channel
+	*amqp091.Channel
 }
 
 // checkExchangeTypes follows the READMEs of these plugins in RabbitMQ 3.10. The brokers' hashes differ, so
 // it checks only what holds for any hash.
 func checkExchangeTypes(t *testing.T, a asked) {
-	conn, err := amqp.Dial(a.amqp)
+	conn, err := amqp091.Dial(a.amqp)
 	a.must(err)
 	defer conn.Close()
 	open := func(t *testing.T) exchanger {
@@ -49,14 +49,14 @@ func checkExchangeTypes(t *testing.T, a asked) {
 func checkRefusals(t *testing.T, open func(*testing.T) exchanger) {
 	for i, c := range []struct {
 		kind      string
-		arguments amqp.Table
+		arguments amqp091.Table
 		key, want string
 	}{
-		{"x-consistent-hash", amqp.Table{"hash-header": "h", "hash-property": "message_id"}, "1", "hash-header and hash-property are mutually exclusive"},
-		{"x-consistent-hash", amqp.Table{"hash-property": "type"}, "1", "Unsupported property: type"},
+		{"x-consistent-hash", amqp091.Table{"hash-header": "h", "hash-property": "message_id"}, "1", "hash-header and hash-property are mutually exclusive"},
+		{"x-consistent-hash", amqp091.Table{"hash-property": "type"}, "1", "Unsupported property: type"},
 		{"x-consistent-hash", nil, "a", `The binding key must be an integer: <<"a">>`},
 		{"x-consistent-hash", nil, "0", "The binding key must be greater than 0"},
-		{"x-recent-history", amqp.Table{"x-recent-history-length": int32(0)}, "", "Invalid argument 0, 'x-recent-history-length' must be a positive integer"},
+		{"x-recent-history", amqp091.Table{"x-recent-history-length": int32(0)}, "", "Invalid argument 0, 'x-recent-history-length' must be a positive integer"},
 	} {
 		x, name := open(t), fmt.Sprint("refusing-", i)
 		err := x.ExchangeDeclare(name, c.kind, true, false, false, false, c.arguments)
@@ -65,7 +65,7 @@ func checkRefusals(t *testing.T, open func(*testing.T) exchanger) {
 			x.must(err)
 			err = x.QueueBind(name, c.key, name, false, nil)
 		}
-		var refusal *amqp.Error
+		var refusal *amqp091.Error
 		if !errors.As(err, &refusal) || refusal.Code != 406 || !strings.HasPrefix(refusal.Reason, "PRECONDITION_FAILED - "+c.want) {
 			t.Errorf("%s with %v and the key %q: got %v, want 406 %s", c.kind, c.arguments, c.key, err, c.want)
 		}
@@ -80,9 +80,9 @@ func (x exchanger) bindNew(queue, key, exchange string) {
 }
 
 // send publishes n messages, and waits for their confirms.
-func (x exchanger) send(exchange string, n int, message func(i int) (key string, p amqp.Publishing)) {
+func (x exchanger) send(exchange string, n int, message func(i int) (key string, p amqp091.Publishing)) {
 	x.Helper()
-	var confirms []*amqp.DeferredConfirmation
+	var confirms []*amqp091.DeferredConfirmation
 	for i := range n {
 		key, p := message(i)
 		confirm, err := x.PublishWithDeferredConfirm(exchange, key, false, false, p)
@@ -100,23 +100,23 @@ func (x exchanger) send(exchange string, n int, message func(i int) (key string,
 func (x exchanger) checkOneQueue() {
 	for name, c := range map[string]struct {
 		kind      string
-		arguments amqp.Table
-		set       func(value int, key *string, p *amqp.Publishing)
+		arguments amqp091.Table
+		set       func(value int, key *string, p *amqp091.Publishing)
 	}{
-		"by-key":         {"x-consistent-hash", nil, func(v int, key *string, _ *amqp.Publishing) { *key = fmt.Sprint(v) }},
-		"by-modulus":     {"x-modulus-hash", nil, func(v int, key *string, _ *amqp.Publishing) { *key = fmt.Sprint(v) }},
-		"by-header":      {"x-consistent-hash", amqp.Table{"hash-header": "h"}, func(v int, _ *string, p *amqp.Publishing) { p.Headers = amqp.Table{"h": fmt.Sprint(v)} }},
-		"by-message-id":  {"x-consistent-hash", amqp.Table{"hash-property": "message_id"}, func(v int, _ *string, p *amqp.Publishing) { p.MessageId = fmt.Sprint(v) }},
-		"by-correlation": {"x-consistent-hash", amqp.Table{"hash-property": "correlation_id"}, func(v int, _ *string, p *amqp.Publishing) { p.CorrelationId = fmt.Sprint(v) }},
-		"by-timestamp":   {"x-consistent-hash", amqp.Table{"hash-property": "timestamp"}, func(v int, _ *string, p *amqp.Publishing) { p.Timestamp = time.Unix(int64(v+1), 0) }},
-		"by-chance":      {"x-random", nil, func(int, *string, *amqp.Publishing) {}},
+		"by-key":         {"x-consistent-hash", nil, func(v int, key *string, _ *amqp091.Publishing) { *key = fmt.Sprint(v) }},
+		"by-modulus":     {"x-modulus-hash", nil, func(v int, key *string, _ *amqp091.Publishing) { *key = fmt.Sprint(v) }},
+		"by-header":      {"x-consistent-hash", amqp091.Table{"hash-header": "h"}, func(v int, _ *string, p *amqp091.Publishing) { p.Headers = amqp091.Table{"h": fmt.Sprint(v)} }},
+		"by-message-id":  {"x-consistent-hash", amqp091.Table{"hash-property": "message_id"}, func(v int, _ *string, p *amqp091.Publishing) { p.MessageId = fmt.Sprint(v) }},
+		"by-correlation": {"x-consistent-hash", amqp091.Table{"hash-property": "correlation_id"}, func(v int, _ *string, p *amqp091.Publishing) { p.CorrelationId = fmt.Sprint(v) }},
+		"by-timestamp":   {"x-consistent-hash", amqp091.Table{"hash-property": "timestamp"}, func(v int, _ *string, p *amqp091.Publishing) { p.Timestamp = time.Unix(int64(v+1), 0) }},
+		"by-chance":      {"x-random", nil, func(int, *string, *amqp091.Publishing) {}},
 	} {
 		x.must(x.ExchangeDeclare(name, c.kind, true, false, false, false, c.arguments))
 		queues := []string{name + "-a", name + "-b", name + "-c"}
 		for _, queue := range queues {
 			x.bindNew(queue, "1", name)
 		}
-		x.send(name, 120, func(i int) (key string, p amqp.Publishing) {
+		x.send(name, 120, func(i int) (key string, p amqp091.Publishing) {
 			p.Body = fmt.Append(nil, i%60)
 			c.set(i%60, &key, &p)
 			return key, p
@@ -154,16 +154,16 @@ func (x exchanger) drain(queue string) (bodies []string) {
 
 func (x exchanger) checkHistory() {
 	declare := func() {
-		x.must(x.ExchangeDeclare("recent", "x-recent-history", true, false, false, false, amqp.Table{"x-recent-history-length": int32(3)}))
+		x.must(x.ExchangeDeclare("recent", "x-recent-history", true, false, false, false, amqp091.Table{"x-recent-history-length": int32(3)}))
 	}
 	declare()
-	x.send("recent", 6, func(i int) (string, amqp.Publishing) {
-		return fmt.Sprint(i % 2), amqp.Publishing{Body: fmt.Append(nil, i), Headers: amqp.Table{"x-recent-history-no-store": i == 4}}
+	x.send("recent", 6, func(i int) (string, amqp091.Publishing) {
+		return fmt.Sprint(i % 2), amqp091.Publishing{Body: fmt.Append(nil, i), Headers: amqp091.Table{"x-recent-history-no-store": i == 4}}
 	})
 	x.bindNew("late", "any", "recent")
 	x.has("late", "2", "3", "5")
 	x.bindNew("late", "any", "recent") // The binding is not new.
-	x.send("recent", 1, func(int) (string, amqp.Publishing) { return "1", amqp.Publishing{Body: []byte("6")} })
+	x.send("recent", 1, func(int) (string, amqp091.Publishing) { return "1", amqp091.Publishing{Body: []byte("6")} })
 	x.has("late", "2", "3", "5", "6")
 
 	x.must(x.ExchangeDeclare("behind", "fanout", true, false, false, false, nil))
@@ -178,6 +178,6 @@ func (x exchanger) checkHistory() {
 	x.must(x.ExchangeDelete("recent", false, false))
 	declare()
 	x.bindNew("later", "", "recent")
-	x.send("recent", 1, func(int) (string, amqp.Publishing) { return "", amqp.Publishing{Body: []byte("7")} })
+	x.send("recent", 1, func(int) (string, amqp091.Publishing) { return "", amqp091.Publishing{Body: []byte("7")} })
 	x.has("later", "7")
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -22,13 +22,13 @@ func (a asked) refused(code int, text string, try func() error) {
 		err = try()
 		return err != nil
 	})
-	if refusal, ok := errors.AsType[*amqp.Error](err); !ok || refusal.Code != code || !strings.Contains(refusal.Reason, text) {
+	if refusal, ok := errors.AsType[*amqp091.Error](err); !ok || refusal.Code != code || !strings.Contains(refusal.Reason, text) {
 		a.Errorf("got %v, want the refusal %d %s", err, code, text)
 	}
 }
 
-func (a asked) connect() (*amqp.Connection, error) {
-	conn, err := amqp.Dial(a.amqp)
+func (a asked) connect() (*amqp091.Connection, error) {
+	conn, err := amqp091.Dial(a.amqp)
 	if err == nil {
 		a.Cleanup(func() { _ = conn.Close() }) // The connection may already be closed.
 	}
@@ -44,7 +44,7 @@ func (a asked) another() error {
 	return err
 }
 
-func (a asked) channel() *amqp.Channel {
+func (a asked) channel() *amqp091.Channel {
 	a.Helper()
 	_, ch := systemtest.Connect(a, a.amqp)
 	return ch
@@ -121,11 +121,11 @@ func TestTopicPermissions(t *testing.T) {
 	a.expect("PUT", "topic-permissions/%2f/guest", `{"exchange":"amq.topic","write":"^{username}\\.","read":"^eu\\."}`, 204, "")
 	a.refused(403, "access to topic 'other.x' in exchange 'amq.topic' in vhost '/' refused for user 'guest'", func() error {
 		ch := a.channel()
-		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
+		closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
 		ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 		defer cancel()
 		for _, key := range []string{"guest.x", "other.x"} {
-			if err := ch.PublishWithContext(ctx, "amq.topic", key, false, false, amqp.Publishing{}); err != nil {
+			if err := ch.PublishWithContext(ctx, "amq.topic", key, false, false, amqp091.Publishing{}); err != nil {
 				return err
 			}
 		}

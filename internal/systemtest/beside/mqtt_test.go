@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -83,7 +83,7 @@ type mqttSession struct {
 	address, word string
 	clients       map[string]*mqtttest.Client
 	id            string // of the latest PUBLISH that a line with "<" has got
-	channel       *amqp.Channel
+	channel       *amqp091.Channel
 }
 
 func (s *mqttSession) play(line string) {
@@ -152,7 +152,7 @@ func (s *mqttSession) playClient(name, verb, rest string) {
 // playAMQP takes a verb and its fields. The session's queue has the session's word as its name.
 func (s *mqttSession) playAMQP(line mqtttest.Packet) {
 	if s.channel == nil {
-		connection, err := amqp.Dial(s.amqp)
+		connection, err := amqp091.Dial(s.amqp)
 		s.must(err)
 		s.Cleanup(func() { connection.Close() })
 		s.channel, err = connection.Channel()
@@ -164,7 +164,7 @@ func (s *mqttSession) playAMQP(line mqtttest.Packet) {
 		s.must(err)
 		s.must(s.channel.QueueBind(s.word, line[1], "amq.topic", false, nil))
 	case ">":
-		headers := amqp.Table{}
+		headers := amqp091.Table{}
 		for _, header := range line.All("header") {
 			name, value, _ := strings.Cut(header, ":")
 			headers[name] = value
@@ -174,12 +174,12 @@ func (s *mqttSession) playAMQP(line mqtttest.Packet) {
 				headers[name] = n
 			}
 		}
-		s.must(s.channel.Publish("amq.topic", line.Get("key"), false, false, amqp.Publishing{
+		s.must(s.channel.Publish("amq.topic", line.Get("key"), false, false, amqp091.Publishing{
 			Body: []byte(line.Get("body")), DeliveryMode: uint8(line.Number("mode")), ContentType: line.Get("content-type"), Headers: headers,
 			CorrelationId: line.Get("correlation"), Expiration: line.Get("expiration"), ReplyTo: line.Get("reply-to"), MessageId: line.Get("message-id"),
 		}))
 	case "<", "sees":
-		var d amqp.Delivery
+		var d amqp091.Delivery
 		wait.For(s, "a message", func() bool {
 			var found bool
 			var err error
@@ -197,7 +197,7 @@ func (s *mqttSession) playAMQP(line mqtttest.Packet) {
 }
 
 // fieldsOf returns the fields of a delivery that are not empty. A header that is no text has its type.
-func fieldsOf(d amqp.Delivery) mqtttest.Packet {
+func fieldsOf(d amqp091.Delivery) mqtttest.Packet {
 	fields := mqtttest.Packet{
 		"key=" + d.RoutingKey, "body=" + string(d.Body), fmt.Sprint("mode=", d.DeliveryMode), "content-type=" + d.ContentType,
 		"correlation=" + d.CorrelationId, "expiration=" + d.Expiration, "reply-to=" + d.ReplyTo, "message-id=" + d.MessageId,

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
@@ -67,7 +67,7 @@ func reportMissing(t *testing.T, label string, lines, others []string) {
 // playTopologies declares random topologies and publishes through them. It returns a sorted list with
 // a line for each delivery and each basic.return.
 func playTopologies(a asked) (lines []string) {
-	conn, err := amqp.Dial(a.amqp)
+	conn, err := amqp091.Dial(a.amqp)
 	a.must(err)
 	defer conn.Close()
 	for i := range uint64(topologies) {
@@ -93,7 +93,7 @@ const layers, perLayer = 3, 4
 
 type randomTopology struct {
 	asked
-	ch     *amqp.Channel
+	ch     *amqp091.Channel
 	number uint64
 	random *rand.Rand
 	lines  []string
@@ -114,7 +114,7 @@ func (r *randomTopology) key() string {
 
 func (r *randomTopology) declareLayer(layer int) {
 	for i := range perLayer {
-		ofExchange, ofQueue := amqp.Table{}, amqp.Table{}
+		ofExchange, ofQueue := amqp091.Table{}, amqp091.Table{}
 		if r.random.IntN(3) == 0 {
 			ofExchange["alternate-exchange"] = r.anyName(layer)
 		}
@@ -135,16 +135,16 @@ func (r *randomTopology) declareLayer(layer int) {
 			bind = r.ch.ExchangeBind
 		}
 		pattern := r.pick(r.key(), r.key(), r.key(), r.pick("*", "a.*", "#.c", "*.b.#"))
-		r.must(bind(r.anyName(layer), pattern, r.anyName(layer), false, amqp.Table{"colour": r.pick("red", "blue")}))
+		r.must(bind(r.anyName(layer), pattern, r.anyName(layer), false, amqp091.Table{"colour": r.pick("red", "blue")}))
 	}
 }
 
 func (r *randomTopology) publishAll() {
 	r.must(r.ch.Confirm(false))
-	returns := r.ch.NotifyReturn(make(chan amqp.Return, messagesEach))
-	confirms := r.ch.NotifyPublish(make(chan amqp.Confirmation, messagesEach))
+	returns := r.ch.NotifyReturn(make(chan amqp091.Return, messagesEach))
+	confirms := r.ch.NotifyPublish(make(chan amqp091.Confirmation, messagesEach))
 	for i := range messagesEach {
-		headers := amqp.Table{"colour": r.pick("red", "blue")}
+		headers := amqp091.Table{"colour": r.pick("red", "blue")}
 		for _, name := range []string{"CC", "BCC"} {
 			if n := r.random.IntN(3); n > 0 {
 				headers[name] = []any{r.key(), r.key()}[:n]
@@ -154,7 +154,7 @@ func (r *randomTopology) publishAll() {
 		if i%10 == 0 {
 			exchange = ""
 		}
-		r.must(r.ch.Publish(exchange, r.key(), true, false, amqp.Publishing{Headers: headers, Body: fmt.Appendf(nil, "t%d m%d", r.number, i)}))
+		r.must(r.ch.Publish(exchange, r.key(), true, false, amqp091.Publishing{Headers: headers, Body: fmt.Appendf(nil, "t%d m%d", r.number, i)}))
 	}
 	for range messagesEach {
 		if c := <-confirms; !c.Ack {
@@ -186,13 +186,13 @@ func (r *randomTopology) rejectAll(layer int) {
 	}
 }
 
-func (r *randomTopology) note(body []byte, place, key string, headers amqp.Table) {
+func (r *randomTopology) note(body []byte, place, key string, headers amqp091.Table) {
 	if onRabbitMQ4() && headers["x-death"] != nil {
 		delete(headers, "CC") // It keeps this header when x-dead-letter-routing-key replaces the keys.
 	}
 	line := fmt.Sprintf("%s %s, key %q, CC %#v, BCC %#v", body, place, key, headers["CC"], headers["BCC"])
 	if deaths, _ := headers["x-death"].([]any); len(deaths) > 0 {
-		latest := deaths[0].(amqp.Table)
+		latest := deaths[0].(amqp091.Table)
 		keys := latest["routing-keys"]
 		if onRabbitMQ4() {
 			keys = []any{} // It lists the keys in another order, and sometimes lists none after a second death.

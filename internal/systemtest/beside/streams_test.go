@@ -7,18 +7,18 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-func streamArguments(more amqp.Table) amqp.Table {
-	arguments := amqp.Table{"x-queue-type": "stream"}
+func streamArguments(more amqp091.Table) amqp091.Table {
+	arguments := amqp091.Table{"x-queue-type": "stream"}
 	maps.Copy(arguments, more)
 	return arguments
 }
 
-func (a asked) declareStream(name string, more amqp.Table) error {
+func (a asked) declareStream(name string, more amqp091.Table) error {
 	_, err := a.channel().QueueDeclare(name, true, false, false, false, streamArguments(more))
 	return err
 }
@@ -44,7 +44,7 @@ func TestDeclaringStreams(t *testing.T) {
 		if c.want == "" {
 			want = map[bool]string{true: "Invalid value for  ", false: "Exceeded max value for "}[c.name == "x-stream-filter-size-bytes"] + c.name
 		}
-		a.refused(406, want, func() error { return a.declareStream("s", amqp.Table{c.name: c.value}) })
+		a.refused(406, want, func() error { return a.declareStream("s", amqp091.Table{c.name: c.value}) })
 	}
 	for want, q := range map[string]struct {
 		name                           string
@@ -60,15 +60,15 @@ func TestDeclaringStreams(t *testing.T) {
 		})
 	}
 
-	a.must(a.declareStream("s", amqp.Table{"x-max-age": "7D", "x-stream-filter-size-bytes": 32}))
-	a.must(a.declareStream("s", amqp.Table{"x-max-age": "7D"}))
+	a.must(a.declareStream("s", amqp091.Table{"x-max-age": "7D", "x-stream-filter-size-bytes": 32}))
+	a.must(a.declareStream("s", amqp091.Table{"x-max-age": "7D"}))
 	a.refused(406, "inequivalent arg 'x-max-age"+of+": received '168h' but current is '7D'", func() error {
-		return a.declareStream("s", amqp.Table{"x-max-age": "168h"})
+		return a.declareStream("s", amqp091.Table{"x-max-age": "168h"})
 	})
 	for _, name := range []string{"x-max-length-bytes", "x-stream-max-segment-size-bytes", "x-initial-cluster-size"} {
-		a.refused(406, "inequivalent arg '"+name, func() error { return a.declareStream("s", amqp.Table{"x-max-age": "7D", name: 5}) })
+		a.refused(406, "inequivalent arg '"+name, func() error { return a.declareStream("s", amqp091.Table{"x-max-age": "7D", name: 5}) })
 	}
-	a.refused(406, "inequivalent arg 'x-queue-type", func() error { return a.declareStream("s", amqp.Table{"x-queue-type": "quorum"}) })
+	a.refused(406, "inequivalent arg 'x-queue-type", func() error { return a.declareStream("s", amqp091.Table{"x-queue-type": "quorum"}) })
 
 	a.expect("PUT", "policies/%2f/p", `{"pattern":"s","definition":{"max-age":"7d"}}`, 400, "is not a valid max age")
 	a.expect("PUT", "policies/%2f/p", `{"pattern":"s","definition":{"stream-filter-size-bytes":256}}`, 400, "256 is not a valid filter size")
@@ -87,9 +87,9 @@ func (a asked) appendTo(stream string, bodies ...string) {
 	ch := a.channel()
 	a.must(ch.Confirm(false))
 	for _, body := range bodies {
-		p := amqp.Publishing{Body: []byte(body)}
+		p := amqp091.Publishing{Body: []byte(body)}
 		if body != "none" {
-			p.Headers = amqp.Table{"x-stream-filter-value": body}
+			p.Headers = amqp091.Table{"x-stream-filter-value": body}
 		}
 		confirm, err := ch.PublishWithDeferredConfirm("", stream, true, false, p)
 		a.must(err)
@@ -99,14 +99,14 @@ func (a asked) appendTo(stream string, bodies ...string) {
 	}
 }
 
-func (a asked) subscribe(prefetch int, arguments amqp.Table) (<-chan amqp.Delivery, error) {
+func (a asked) subscribe(prefetch int, arguments amqp091.Table) (<-chan amqp091.Delivery, error) {
 	ch := a.channel()
 	a.must(ch.Qos(prefetch, 0, false))
 	return ch.Consume("s", "", false, false, false, false, arguments)
 }
 
 // bodiesUntilEnd returns the bodies before "end". It nacks each message, which only gives credit.
-func (a asked) bodiesUntilEnd(deliveries <-chan amqp.Delivery) (bodies []string) {
+func (a asked) bodiesUntilEnd(deliveries <-chan amqp091.Delivery) (bodies []string) {
 	a.Helper()
 	for {
 		select {
@@ -129,17 +129,17 @@ func TestReadingStreams(t *testing.T) {
 	a.must(a.declareStream("s", nil))
 	a.appendTo("s", "a", "none", "b")
 	all := []string{"a", "none", "b", "new"}
-	from := func(offset any) amqp.Table { return amqp.Table{"x-stream-offset": offset} }
+	from := func(offset any) amqp091.Table { return amqp091.Table{"x-stream-offset": offset} }
 	cases := []struct {
-		arguments amqp.Table
+		arguments amqp091.Table
 		want      []string
 	}{
 		{nil, all[3:]}, {from("next"), all[3:]}, {from("first"), all}, {from("last"), all[2:]}, {from(0), all}, {from(int64(1)), all[1:]},
 		{from("1h"), all}, {from(time.Unix(1, 0)), all},
-		{amqp.Table{"x-stream-offset": 0, "x-stream-filter": "end"}, nil},
-		{amqp.Table{"x-stream-offset": 0, "x-stream-filter": []any{"b", "end"}, "x-stream-match-unfiltered": true}, all[1:3]},
+		{amqp091.Table{"x-stream-offset": 0, "x-stream-filter": "end"}, nil},
+		{amqp091.Table{"x-stream-offset": 0, "x-stream-filter": []any{"b", "end"}, "x-stream-match-unfiltered": true}, all[1:3]},
 	}
-	var deliveries []<-chan amqp.Delivery
+	var deliveries []<-chan amqp091.Delivery
 	for _, c := range cases {
 		d, err := a.subscribe(1, c.arguments)
 		a.must(err)
@@ -158,27 +158,27 @@ func TestWhatAStreamRefuses(t *testing.T) {
 	a := start(t)
 	a.must(a.declareStream("s", nil))
 	const stream = "queue 's' in vhost '/'"
-	consume := func(prefetch int, arguments amqp.Table) func() error {
+	consume := func(prefetch int, arguments amqp091.Table) func() error {
 		return func() error { _, err := a.subscribe(prefetch, arguments); return err }
 	}
 	a.refused(406, "consumer prefetch count is not set for stream "+stream, consume(0, nil))
-	a.refused(406, "invalid arg 'x-priority' for "+stream+" of queue type rabbit_stream_queue", consume(1, amqp.Table{"x-priority": 1}))
+	a.refused(406, "invalid arg 'x-priority' for "+stream+" of queue type rabbit_stream_queue", consume(1, amqp091.Table{"x-priority": 1}))
 	a.refused(406, fmt.Sprintf(`invalid arg 'x-stream-offset' for %s: {invalid_stream_offset_arg,{longstr,<<"1x">>}}`, stream),
-		consume(1, amqp.Table{"x-stream-offset": "1x"}))
-	for want, try := range map[string]func(*amqp.Channel) error{
-		"automatic acknowledgement not supported by stream " + stream: func(ch *amqp.Channel) error {
+		consume(1, amqp091.Table{"x-stream-offset": "1x"}))
+	for want, try := range map[string]func(*amqp091.Channel) error{
+		"automatic acknowledgement not supported by stream " + stream: func(ch *amqp091.Channel) error {
 			a.must(ch.Qos(1, 0, false))
 			_, err := ch.Consume("s", "", true, false, false, false, nil)
 			return err
 		},
-		stream + " does not support global qos": func(ch *amqp.Channel) error {
+		stream + " does not support global qos": func(ch *amqp091.Channel) error {
 			a.must(ch.Qos(1, 0, false))
 			a.must(ch.Qos(1, 0, true))
 			_, err := ch.Consume("s", "", false, false, false, false, nil)
 			return err
 		},
-		"basic.get not supported by stream queues " + stream:   func(ch *amqp.Channel) error { _, _, err := ch.Get("s", false); return err },
-		"queue.purge not supported by stream queues " + stream: func(ch *amqp.Channel) error { _, err := ch.QueuePurge("s", false); return err },
+		"basic.get not supported by stream queues " + stream:   func(ch *amqp091.Channel) error { _, _, err := ch.Get("s", false); return err },
+		"queue.purge not supported by stream queues " + stream: func(ch *amqp091.Channel) error { _, err := ch.QueuePurge("s", false); return err },
 	} {
 		a.refused(540, want, func() error { return try(a.channel()) })
 	}

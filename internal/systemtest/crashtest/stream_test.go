@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -55,7 +55,7 @@ func TestStreamsSurviveKills(t *testing.T) {
 	defer stopPublishing()
 	for i, b := range c.Brokers {
 		readers.Go(func() {
-			retry(reading, c.Brokers[i:i+1], func(ch *amqp.Channel) error { return r.read(ch, i, b.Name) })
+			retry(reading, c.Brokers[i:i+1], func(ch *amqp091.Channel) error { return r.read(ch, i, b.Name) })
 		})
 	}
 	publisher.Go(func() { retry(publishing, c.Brokers, r.publish) })
@@ -88,8 +88,8 @@ func streamRounds() int { return min(max(*rounds, 4), 8) }
 func streamBody(n int) []byte { return []byte(strings.Repeat(fmt.Sprintf("%7d ", n), bodyBytes/8)) }
 
 // onChannel calls f with a new connection, which is closed when ctx ends.
-func onChannel(ctx context.Context, b *testcluster.Broker, f func(*amqp.Channel) error) error {
-	connection, err := b.Dial(amqp.Config{})
+func onChannel(ctx context.Context, b *testcluster.Broker, f func(*amqp091.Channel) error) error {
+	connection, err := b.Dial(amqp091.Config{})
 	if err != nil {
 		return err
 	}
@@ -104,15 +104,15 @@ func onChannel(ctx context.Context, b *testcluster.Broker, f func(*amqp.Channel)
 }
 
 // retry runs a client on random brokers until ctx ends. The kills make it fail.
-func retry(ctx context.Context, brokers []*testcluster.Broker, client func(*amqp.Channel) error) {
+func retry(ctx context.Context, brokers []*testcluster.Broker, client func(*amqp091.Channel) error) {
 	for base.Sleep(ctx, 20*time.Millisecond) == nil {
 		_ = onChannel(ctx, brokers[rand.IntN(len(brokers))], client)
 	}
 }
 
-func declareStreams(ch *amqp.Channel) error {
+func declareStreams(ch *amqp091.Channel) error {
 	for name, retained := range map[string]int64{"all": 1 << 40, "few": 1_000_000} {
-		arguments := amqp.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": min(retained/2, 8_000_000), "x-max-length-bytes": retained}
+		arguments := amqp091.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": min(retained/2, 8_000_000), "x-max-length-bytes": retained}
 		if _, err := ch.QueueDeclare(name, true, false, false, false, arguments); err != nil {
 			return err
 		}
@@ -124,15 +124,15 @@ func declareStreams(ch *amqp.Channel) error {
 }
 
 // publish sends each number once, so a message that arrives twice is the broker's fault.
-func (r *streamRun) publish(ch *amqp.Channel) error {
+func (r *streamRun) publish(ch *amqp091.Channel) error {
 	if err := ch.Confirm(false); err != nil {
 		return err
 	}
 	for {
-		confirms := make(map[int]*amqp.DeferredConfirmation)
+		confirms := make(map[int]*amqp091.DeferredConfirmation)
 		for range window {
 			r.mu.published++ // Only this goroutine uses the field.
-			confirm, err := ch.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp.Publishing{Body: streamBody(r.mu.published)})
+			confirm, err := ch.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{Body: streamBody(r.mu.published)})
 			if err != nil {
 				return err
 			}
@@ -149,12 +149,12 @@ func (r *streamRun) publish(ch *amqp.Channel) error {
 }
 
 // read continues after the last message that the broker's reader got.
-func (r *streamRun) read(ch *amqp.Channel, reader int, name string) error {
+func (r *streamRun) read(ch *amqp091.Channel, reader int, name string) error {
 	next := len(r.mu.read[reader]) // Only this goroutine changes the slice.
 	if err := ch.Qos(window, 0, false); err != nil {
 		return err
 	}
-	deliveries, err := ch.Consume("all", "", false, false, false, false, amqp.Table{"x-stream-offset": next})
+	deliveries, err := ch.Consume("all", "", false, false, false, false, amqp091.Table{"x-stream-offset": next})
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -96,7 +96,7 @@ func keep(t *testing.T, c *client) {
 		_, err := c.plain.QueueDeclare(q, true, false, false, false, nil)
 		must(t, err)
 		for range n {
-			must(t, c.plain.PublishWithContext(t.Context(), "", q, false, false, amqp.Publishing{Body: []byte("m")}))
+			must(t, c.plain.PublishWithContext(t.Context(), "", q, false, false, amqp091.Publishing{Body: []byte("m")}))
 		}
 	}
 	_, err := c.plain.Consume("held", "", false, false, false, false, nil)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -83,17 +83,17 @@ func (l *load) remember(ctx context.Context) {
 type client struct {
 	*load
 	url                  string
-	confirming, plain    *amqp.Channel
+	confirming, plain    *amqp091.Channel
 	work, auto, polled   string // names of queues
 	again, both, nowhere string // the name of a queue, the name of an exchange, and an unused name
 }
 
 // open connects to the broker and starts consumers.
 func (l *load) open(t *testing.T, i int, url string) *client {
-	connection, err := amqp.Dial(url)
+	connection, err := amqp091.Dial(url)
 	must(t, err)
 	t.Cleanup(func() { connection.Close() })
-	channel := func() *amqp.Channel {
+	channel := func() *amqp091.Channel {
 		ch, err := connection.Channel()
 		must(t, err)
 		return ch
@@ -123,7 +123,7 @@ func (l *load) open(t *testing.T, i int, url string) *client {
 var must = testsupport.Must
 
 // consume acks deliveries. If the last argument is true, it first requeues each message once.
-func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
+func (c *client) consume(deliveries <-chan amqp091.Delivery, noAck, twice bool) {
 	for d := range deliveries {
 		c.count("delivered", 1)
 		if d.Redelivered {
@@ -160,19 +160,19 @@ func (c *client) run(ctx context.Context) error {
 }
 
 func (c *client) publish(ctx context.Context) error {
-	send := func(ch *amqp.Channel, exchange, key string, mandatory bool, size int) error {
+	send := func(ch *amqp091.Channel, exchange, key string, mandatory bool, size int) error {
 		c.count("published", 1)
 		c.count("bytes", size)
 		if size == smallBody {
 			c.count("small", 1)
 		}
-		return ch.PublishWithContext(ctx, exchange, key, mandatory, false, amqp.Publishing{Body: make([]byte, size)})
+		return ch.PublishWithContext(ctx, exchange, key, mandatory, false, amqp091.Publishing{Body: make([]byte, size)})
 	}
 	for range 3 {
 		c.count("published", 1)
 		c.count("small", 1)
 		c.count("bytes", smallBody)
-		confirm, err := c.confirming.PublishWithDeferredConfirm(c.both, "", false, false, amqp.Publishing{Body: make([]byte, smallBody)})
+		confirm, err := c.confirming.PublishWithDeferredConfirm(c.both, "", false, false, amqp091.Publishing{Body: make([]byte, smallBody)})
 		if err != nil {
 			return err
 		}
@@ -232,7 +232,7 @@ func (c *client) declare() error {
 }
 
 func (c *client) connect() error {
-	connection, err := amqp.Dial(c.url)
+	connection, err := amqp091.Dial(c.url)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (c *client) connect() error {
 	c.count("small", 1)
 	c.count("bytes", smallBody)
 	c.count("dropped", 1)
-	err = ch.Publish("", c.nowhere, false, false, amqp.Publishing{Body: make([]byte, smallBody)})
+	err = ch.Publish("", c.nowhere, false, false, amqp091.Publishing{Body: make([]byte, smallBody)})
 	c.count("connections opened", 1)
 	c.count("channels opened", 1)
 	c.count("channels closed", 1)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -147,7 +147,7 @@ func (b *bed) spread() {
 }
 
 func declare(at *testcluster.Broker, queue string) error {
-	connection, err := at.Dial(amqp.Config{})
+	connection, err := at.Dial(amqp091.Config{})
 	if err != nil {
 		return err
 	}

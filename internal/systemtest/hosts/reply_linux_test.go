@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -18,12 +18,12 @@ import (
 func TestRepliesArriveAlthoughTheLinkToTheirQueueIsCut(t *testing.T) {
 	b := start(t, 3)
 	b.must(base.Sleep(t.Context(), meets))
-	owner, err := b.cluster.Brokers[2].Dial(amqp.Config{})
+	owner, err := b.cluster.Brokers[2].Dial(amqp091.Config{})
 	b.must(err)
 	defer owner.Close()
 	replies, queue, err := replyQueue(owner)
 	b.must(err)
-	answerer, err := b.cluster.Brokers[1].Dial(amqp.Config{})
+	answerer, err := b.cluster.Brokers[1].Dial(amqp091.Config{})
 	b.must(err)
 	defer answerer.Close()
 	channel, err := answerer.Channel()
@@ -32,7 +32,7 @@ func TestRepliesArriveAlthoughTheLinkToTheirQueueIsCut(t *testing.T) {
 
 	answer := func(n int) error {
 		began := time.Now()
-		confirmed, err := channel.PublishWithDeferredConfirmWithContext(t.Context(), "", queue, true, false, amqp.Publishing{Body: fmt.Append(nil, n)})
+		confirmed, err := channel.PublishWithDeferredConfirmWithContext(t.Context(), "", queue, true, false, amqp091.Publishing{Body: fmt.Append(nil, n)})
 		if err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func TestRepliesArriveAlthoughTheLinkToTheirQueueIsCut(t *testing.T) {
 	b.judge()
 }
 
-func replyQueue(owner *amqp.Connection) (<-chan amqp.Delivery, string, error) {
+func replyQueue(owner *amqp091.Connection) (<-chan amqp091.Delivery, string, error) {
 	channel, err := owner.Channel()
 	if err != nil {
 		return nil, "", err

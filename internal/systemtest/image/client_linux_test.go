@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // published returns the address of a port that the compose file publishes.
@@ -24,7 +24,7 @@ func (c *container) published(port string) string {
 // client is an AMQP channel in confirm mode. To the broker, its connection comes from another host.
 type client struct {
 	c *container
-	*amqp.Channel
+	*amqp091.Channel
 }
 
 // login connects to a vhost as USER:PASSWORD.
@@ -35,7 +35,7 @@ func (c *container) login(user, vhost string) client {
 
 func (c *container) dial(url string, secure *tls.Config) client {
 	c.t.Helper()
-	connection, err := amqp.DialTLS(url, secure)
+	connection, err := amqp091.DialTLS(url, secure)
 	must(c.t, err)
 	c.t.Cleanup(func() { _ = connection.Close() }) // The broker may have stopped.
 	channel, err := connection.Channel()
@@ -47,11 +47,11 @@ func (c *container) dial(url string, secure *tls.Config) client {
 // refuses checks that the broker refuses the login USER:PASSWORD.
 func (c *container) refuses(user string) {
 	c.t.Helper()
-	connection, err := amqp.Dial("amqp://" + user + "@" + c.published("5672"))
+	connection, err := amqp091.Dial("amqp://" + user + "@" + c.published("5672"))
 	if err == nil {
 		connection.Close()
 	}
-	if refusal, is := errors.AsType[*amqp.Error](err); !is || refusal.Code != amqp.AccessRefused {
+	if refusal, is := errors.AsType[*amqp091.Error](err); !is || refusal.Code != amqp091.AccessRefused {
 		c.t.Fatalf("logging in as %s returned %v, want 403", user, err)
 	}
 }
@@ -69,7 +69,7 @@ func (k client) send(exchange, key, body string) {
 	k.c.t.Helper()
 	ctx, cancel := context.WithTimeout(k.c.t.Context(), patience)
 	defer cancel()
-	confirm, err := k.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)})
+	confirm, err := k.PublishWithDeferredConfirm(exchange, key, false, false, amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: []byte(body)})
 	must(k.c.t, err)
 	if acked, err := confirm.WaitContext(ctx); !acked {
 		k.c.t.Fatalf("publishing %q: got a nack or the error %v, want an ack", body, err)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -197,7 +197,7 @@ func wideTransaction(ctx context.Context, b *broker) error {
 		return err
 	}
 	for range size(60_000, 10_000) {
-		if err := channel.PublishWithContext(ctx, wideExchange, "", false, false, amqp.Publishing{}); err != nil {
+		if err := channel.PublishWithContext(ctx, wideExchange, "", false, false, amqp091.Publishing{}); err != nil {
 			break // The commit reports the reason.
 		}
 	}

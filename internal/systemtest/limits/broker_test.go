@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
@@ -80,12 +80,12 @@ func (b *broker) url(user, password string) string {
 	return fmt.Sprintf("amqp://%s:%s@%s/", user, password, b.amqp)
 }
 
-func (b *broker) dial() (*amqp.Connection, error) {
-	return amqp.DialConfig(b.url("guest", "guest"), amqp.Config{Heartbeat: time.Minute, Dial: amqp.DefaultDial(30 * time.Second)})
+func (b *broker) dial() (*amqp091.Connection, error) {
+	return amqp091.DialConfig(b.url("guest", "guest"), amqp091.Config{Heartbeat: time.Minute, Dial: amqp091.DefaultDial(30 * time.Second)})
 }
 
 // channel opens a channel on a new connection, which the caller must close.
-func (b *broker) channel() (*amqp.Connection, *amqp.Channel, error) {
+func (b *broker) channel() (*amqp091.Connection, *amqp091.Channel, error) {
 	connection, err := b.dial()
 	if err != nil {
 		return nil, nil, err

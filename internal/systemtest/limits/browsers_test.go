@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -49,7 +49,7 @@ func TestBrowsersReconnect(t *testing.T) {
 	testsupport.Must(t, err)
 	defer connection.Close()
 	for i := range clients {
-		testsupport.Must(t, channel.PublishWithContext(t.Context(), "amq.topic", fmt.Sprint("user.", i, ".news"), false, false, amqp.Publishing{Body: fmt.Append(nil, i)}))
+		testsupport.Must(t, channel.PublishWithContext(t.Context(), "amq.topic", fmt.Sprint("user.", i, ".news"), false, false, amqp091.Publishing{Body: fmt.Append(nil, i)}))
 	}
 	for i, c := range clients {
 		c.Expect("MESSAGE", fmt.Sprint(i))

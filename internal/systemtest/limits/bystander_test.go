@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 )
@@ -23,7 +23,7 @@ type bystander struct {
 		passed    int
 		last      time.Time
 		longest   time.Duration // the longest gap between two messages
-		publisher *amqp.Connection
+		publisher *amqp091.Connection
 	}
 }
 
@@ -75,8 +75,8 @@ func standByQueue(ctx context.Context, b *broker, name string, durable bool) (*b
 }
 
 // pass publishes and consumes one message.
-func (s *bystander) pass(ctx context.Context, publisher *amqp.Channel, deliveries <-chan amqp.Delivery) error {
-	confirm, err := publisher.PublishWithDeferredConfirmWithContext(ctx, "", s.queue, false, false, amqp.Publishing{Body: make([]byte, 1024)})
+func (s *bystander) pass(ctx context.Context, publisher *amqp091.Channel, deliveries <-chan amqp091.Delivery) error {
+	confirm, err := publisher.PublishWithDeferredConfirmWithContext(ctx, "", s.queue, false, false, amqp091.Publishing{Body: make([]byte, 1024)})
 	if err != nil {
 		return fmt.Errorf("the bystander can't publish: %w", err)
 	}

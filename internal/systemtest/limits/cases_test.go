@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -205,13 +205,13 @@ func longExpressions(ctx context.Context, b *broker) error {
 }
 
 // declareRefused declares an exchange on a channel of its own, and returns the refusal, if any.
-func declareRefused(connection *amqp.Connection, name string, arguments amqp.Table) (refusal *amqp.Error, err error) {
+func declareRefused(connection *amqp091.Connection, name string, arguments amqp091.Table) (refusal *amqp091.Error, err error) {
 	channel, err := connection.Channel()
 	if err != nil {
 		return nil, err
 	}
 	err = channel.ExchangeDeclare(name, "fanout", true, false, false, false, arguments)
-	if errors.As(err, &refusal) && refusal.Code == amqp.PreconditionFailed {
+	if errors.As(err, &refusal) && refusal.Code == amqp091.PreconditionFailed {
 		return refusal, nil
 	}
 	return nil, errors.Join(err, channel.Close())
@@ -223,7 +223,7 @@ func largeArguments(_ context.Context, b *broker) error {
 		return err
 	}
 	defer connection.Close()
-	arguments := amqp.Table{"note": strings.Repeat("n", 125_000)}
+	arguments := amqp091.Table{"note": strings.Repeat("n", 125_000)}
 	return inParallel(10, func(i int) error {
 		for n := range size(450, 20) {
 			if refusal, err := declareRefused(connection, fmt.Sprint("large", i, "-", n), arguments); err != nil || refusal == nil {
@@ -248,12 +248,12 @@ func fullTopology(ctx context.Context, b *broker) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, vhost(http.MethodDelete)) }()
-	connection, err := amqp.DialConfig(b.url("guest", "guest"), amqp.Config{Vhost: "full"})
+	connection, err := amqp091.DialConfig(b.url("guest", "guest"), amqp091.Config{Vhost: "full"})
 	if err != nil {
 		return err
 	}
 	defer connection.Close()
-	arguments := amqp.Table{}
+	arguments := amqp091.Table{}
 	for i := range 1200 {
 		arguments[fmt.Sprintf("%03x", i)] = true
 	}
@@ -277,13 +277,13 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 	go func() {
 		guesses <- inParallel(50, func(i int) error {
 			for n := 0; guessing.Err() == nil; n++ {
-				connection, err := amqp.DialConfig(b.url("guest", fmt.Sprintf("%d-%d", i, n)), amqp.Config{
+				connection, err := amqp091.DialConfig(b.url("guest", fmt.Sprintf("%d-%d", i, n)), amqp091.Config{
 					Dial: func(network, address string) (net.Conn, error) { return from.DialContext(ctx, network, address) },
 				})
 				if err == nil {
 					return errors.Join(errors.New("a wrong password was accepted"), connection.Close())
 				}
-				if !errors.Is(err, amqp.ErrCredentials) {
+				if !errors.Is(err, amqp091.ErrCredentials) {
 					return fmt.Errorf("a login with a wrong password returned %w, want ErrCredentials", err)
 				}
 				answered.Add(1)
@@ -321,7 +321,7 @@ func consumersWithArguments(_ context.Context, b *broker) error {
 		return err
 	}
 	defer connection.Close()
-	arguments := amqp.Table{"note": strings.Repeat("n", 125_000)}
+	arguments := amqp091.Table{"note": strings.Repeat("n", 125_000)}
 	return inParallel(10, func(i int) error {
 		channel, err := connection.Channel()
 		for n := 0; n < size(765, 50) && err == nil; n++ {
@@ -335,7 +335,7 @@ func consumersWithArguments(_ context.Context, b *broker) error {
 // the queues if another case has filled the topology or the memory.
 func exclusiveQueues(_ context.Context, b *broker) error {
 	err := declareQueues(b, "exclusive", size(40_000, 1000), 50, true)
-	if refusal, ok := errors.AsType[*amqp.Error](err); ok && refusal.Code == amqp.PreconditionFailed && b.crowded {
+	if refusal, ok := errors.AsType[*amqp091.Error](err); ok && refusal.Code == amqp091.PreconditionFailed && b.crowded {
 		return nil
 	}
 	return err

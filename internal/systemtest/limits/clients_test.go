@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -82,7 +82,7 @@ func unreadBodies(ctx context.Context, b *broker) (err error) {
 // manyRoutes publishes with enough routing keys to fill each connection's route cache.
 func manyRoutes(ctx context.Context, b *broker) error {
 	const keys = 8000
-	connections := make([]*amqp.Connection, size(200, 20))
+	connections := make([]*amqp091.Connection, size(200, 20))
 	defer func() {
 		for _, c := range connections {
 			if c != nil {
@@ -97,7 +97,7 @@ func manyRoutes(ctx context.Context, b *broker) error {
 		}
 		connections[i] = connection
 		for k := range keys {
-			if err := channel.PublishWithContext(ctx, "amq.topic", fmt.Sprintf("%d.%0200d", i, k), false, false, amqp.Publishing{}); err != nil {
+			if err := channel.PublishWithContext(ctx, "amq.topic", fmt.Sprintf("%d.%0200d", i, k), false, false, amqp091.Publishing{}); err != nil {
 				return fmt.Errorf("routing key %d: %w", k, err)
 			}
 		}
@@ -178,7 +178,7 @@ func blockedDeaths(ctx context.Context, b *broker) (err error) {
 }
 
 // confirmed waits for a message's confirm.
-func confirmed(ctx context.Context, confirm *amqp.DeferredConfirmation) error {
+func confirmed(ctx context.Context, confirm *amqp091.DeferredConfirmation) error {
 	if ok, err := confirm.WaitContext(ctx); err != nil {
 		return err
 	} else if !ok {
@@ -188,11 +188,11 @@ func confirmed(ctx context.Context, confirm *amqp.DeferredConfirmation) error {
 }
 
 // publishOne puts a channel in confirm mode, publishes a message, and waits for its confirm.
-func publishOne(ctx context.Context, channel *amqp.Channel, exchange, key string, body []byte) error {
+func publishOne(ctx context.Context, channel *amqp091.Channel, exchange, key string, body []byte) error {
 	if err := channel.Confirm(false); err != nil {
 		return err
 	}
-	confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, exchange, key, false, false, amqp.Publishing{Body: body})
+	confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, exchange, key, false, false, amqp091.Publishing{Body: body})
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func publishConfirmed(ctx context.Context, b *broker, queue string, n int) error
 		return err
 	}
 	for range n {
-		confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, amqp.Publishing{})
+		confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, amqp091.Publishing{})
 		if err != nil {
 			return err
 		}
@@ -224,8 +224,8 @@ func publishConfirmed(ctx context.Context, b *broker, queue string, n int) error
 // raiseAlarm fills memoryQueue until publishers are blocked. The caller must purge that queue.
 func raiseAlarm(ctx context.Context, b *broker) error {
 	var socket net.Conn
-	connection, err := amqp.DialConfig(b.url("guest", "guest"), amqp.Config{Dial: func(network, address string) (_ net.Conn, err error) {
-		socket, err = amqp.DefaultDial(30*time.Second)(network, address)
+	connection, err := amqp091.DialConfig(b.url("guest", "guest"), amqp091.Config{Dial: func(network, address string) (_ net.Conn, err error) {
+		socket, err = amqp091.DefaultDial(30*time.Second)(network, address)
 		return socket, err
 	}})
 	if err != nil {
@@ -238,10 +238,10 @@ func raiseAlarm(ctx context.Context, b *broker) error {
 	if err != nil {
 		return err
 	}
-	blocked := connection.NotifyBlocked(make(chan amqp.Blocking, 10))
+	blocked := connection.NotifyBlocked(make(chan amqp091.Blocking, 10))
 	filling.Go(func() {
 		for body := make([]byte, 1<<20); ; {
-			if err := channel.PublishWithContext(ctx, "", memoryQueue, false, false, amqp.Publishing{Body: body}); err != nil {
+			if err := channel.PublishWithContext(ctx, "", memoryQueue, false, false, amqp091.Publishing{Body: body}); err != nil {
 				return // The socket was closed.
 			}
 		}
@@ -254,7 +254,7 @@ func raiseAlarm(ctx context.Context, b *broker) error {
 	}
 }
 
-func hasReady(channel *amqp.Channel, queue string, n int) (bool, error) {
+func hasReady(channel *amqp091.Channel, queue string, n int) (bool, error) {
 	q, err := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
 	return q.Messages == n, err
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
@@ -40,7 +40,7 @@ func TestLargeTransactions(t *testing.T) {
 		messages := size(50, 6) // Each message is 1 MiB.
 		for range size(5, 1) {
 			for range messages {
-				if err := channel.PublishWithContext(t.Context(), "", queue, false, false, amqp.Publishing{Body: make([]byte, 1<<20)}); err != nil {
+				if err := channel.PublishWithContext(t.Context(), "", queue, false, false, amqp091.Publishing{Body: make([]byte, 1<<20)}); err != nil {
 					return err
 				}
 			}

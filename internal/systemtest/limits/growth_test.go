@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -24,7 +24,7 @@ import (
 // growth is a broker with 512 MiB, and a channel to it that never publishes.
 type growth struct {
 	*broker
-	*amqp.Channel
+	*amqp091.Channel
 	t *testing.T
 	// times multiplies the input. Once is enough to kill or block a broker that lacks the bound.
 	times int
@@ -65,7 +65,7 @@ func TestGrowth(t *testing.T) {
 	}
 }
 
-func (g growth) declare(name string, durable bool, arguments amqp.Table) {
+func (g growth) declare(name string, durable bool, arguments amqp091.Table) {
 	g.t.Helper()
 	_, err := g.QueueDeclare(name, durable, false, false, false, arguments)
 	testsupport.Must(g.t, err)
@@ -114,9 +114,9 @@ func (g growth) flood(exchange, queue string, n int, message func(i int) (wire.T
 
 // keys fills the windows of 100 short queues. The alarm stops the publishes until the keys expire.
 func (g growth) keys() {
-	testsupport.Must(g.t, g.ExchangeDeclare("once", "x-message-deduplication", true, false, false, false, amqp.Table{"x-cache-ttl": 6000}))
+	testsupport.Must(g.t, g.ExchangeDeclare("once", "x-message-deduplication", true, false, false, false, amqp091.Table{"x-cache-ttl": 6000}))
 	for i := range 100 {
-		g.declare(fmt.Sprint("short", i), true, amqp.Table{"x-max-length": 1})
+		g.declare(fmt.Sprint("short", i), true, amqp091.Table{"x-max-length": 1})
 		testsupport.Must(g.t, g.QueueBind(fmt.Sprint("short", i), "", "once", false, nil))
 	}
 	g.flood("once", "short0", g.times*28_500, func(i int) (wire.Table, []byte) { return wire.Table{"x-deduplication-header": int64(i)}, nil }, nil)
@@ -126,7 +126,7 @@ func (g growth) keys() {
 // pausedKeys nacks messages with distinct order keys, each of which then pauses for an hour. The queue
 // holds back the rest. If these raise the alarm, a purge ends it.
 func (g growth) pausedKeys() {
-	g.declare("jobs", true, amqp.Table{"x-group-header": "key", "x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000})
+	g.declare("jobs", true, amqp091.Table{"x-group-header": "key", "x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000})
 	connection, consumer, err := g.channel()
 	testsupport.Must(g.t, err)
 	defer connection.Close()
@@ -160,12 +160,12 @@ func (g growth) pausedKeys() {
 // history, or be refused. The alarm ends when the subscribers leave.
 func (g growth) histories() {
 	const length = 1000
-	testsupport.Must(g.t, g.ExchangeDeclare("news", "x-recent-history", true, false, false, false, amqp.Table{"x-recent-history-length": length}))
-	g.declare("first", true, amqp.Table{"x-max-length": 1})
+	testsupport.Must(g.t, g.ExchangeDeclare("news", "x-recent-history", true, false, false, false, amqp091.Table{"x-recent-history-length": length}))
+	g.declare("first", true, amqp091.Table{"x-max-length": 1})
 	testsupport.Must(g.t, g.QueueBind("first", "", "news", false, nil))
 	body := make([]byte, 100_000)
 	g.flood("news", "first", length, func(int) (wire.Table, []byte) { return nil, body }, nil)
-	subscribers := make([]*amqp.Channel, g.times*8)
+	subscribers := make([]*amqp091.Channel, g.times*8)
 	for i := range subscribers {
 		connection, channel, err := g.channel()
 		testsupport.Must(g.t, err)
@@ -178,7 +178,7 @@ func (g growth) histories() {
 	testsupport.Must(g.t, inParallel(len(subscribers), func(i int) error {
 		name := fmt.Sprint("subscriber", i)
 		err := subscribers[i].QueueBind(name, "", "news", false, nil)
-		if refusal, is := errors.AsType[*amqp.Error](err); is && refusal.Code == amqp.PreconditionFailed && strings.Contains(refusal.Reason, "memory") {
+		if refusal, is := errors.AsType[*amqp091.Error](err); is && refusal.Code == amqp091.PreconditionFailed && strings.Contains(refusal.Reason, "memory") {
 			refused.Add(1)
 			return nil
 		} else if err != nil {
@@ -216,7 +216,7 @@ func (g growth) consumers() {
 // delayed messages must not keep their neighbours in memory or on disk.
 func (g growth) delayed(n int, durable bool) {
 	g.delays = true
-	g.declare("mixed", durable, amqp.Table{"x-max-length": 1})
+	g.declare("mixed", durable, amqp091.Table{"x-max-length": 1})
 	later, body := wire.Table{"x-delay": int32(3_600_000)}, make([]byte, 1000)
 	g.flood("", "mixed", g.times*n*201, func(i int) (wire.Table, []byte) {
 		if i%201 == 0 {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
@@ -27,10 +27,10 @@ var large = []struct {
 // closers holds connections that stay open until the end of a case.
 type closers struct {
 	mu   sync.Mutex
-	list []*amqp.Connection
+	list []*amqp091.Connection
 }
 
-func (c *closers) add(connection *amqp.Connection) {
+func (c *closers) add(connection *amqp091.Connection) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.list = append(c.list, connection)
@@ -70,7 +70,7 @@ func TestLarge(t *testing.T) {
 
 // each calls the callback n times. It spreads the calls over the given number of connections, with
 // the given number of channels on each connection.
-func each(b *broker, closing *closers, n, connections, channels int, do func(ch *amqp.Channel, i int) error) error {
+func each(b *broker, closing *closers, n, connections, channels int, do func(ch *amqp091.Channel, i int) error) error {
 	return inParallel(connections, func(c int) error {
 		connection, err := b.dial()
 		if err != nil {
@@ -104,7 +104,7 @@ func manyConnections(_ context.Context, b *broker, closing *closers) error {
 }
 
 func manyChannels(_ context.Context, b *broker, closing *closers) error {
-	return each(b, closing, 2047, 1, 2047, func(ch *amqp.Channel, _ int) error {
+	return each(b, closing, 2047, 1, 2047, func(ch *amqp091.Channel, _ int) error {
 		_, err := ch.QueueDeclarePassive("bystander", true, false, false, false, nil)
 		return err
 	})
@@ -113,7 +113,7 @@ func manyChannels(_ context.Context, b *broker, closing *closers) error {
 // manyQueues declares many queues and passes a message through the last one.
 func manyQueues(ctx context.Context, b *broker, closing *closers) error {
 	const queues = 100_000
-	err := each(b, closing, queues, 10, 50, func(ch *amqp.Channel, i int) error {
+	err := each(b, closing, queues, 10, 50, func(ch *amqp091.Channel, i int) error {
 		name := fmt.Sprint("q", i)
 		if _, err := ch.QueueDeclare(name, true, false, false, false, nil); err != nil {
 			return err
@@ -136,7 +136,7 @@ func through(ctx context.Context, b *broker, closing *closers, queue string) err
 	if err := channel.Confirm(false); err != nil {
 		return err
 	}
-	confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, "amq.direct", queue, true, false, amqp.Publishing{Body: []byte("here")})
+	confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, "amq.direct", queue, true, false, amqp091.Publishing{Body: []byte("here")})
 	if err != nil {
 		return err
 	}
@@ -155,8 +155,8 @@ func manyConsumers(ctx context.Context, b *broker, closing *closers) error {
 		return err
 	}
 	var mu sync.Mutex
-	var last <-chan amqp.Delivery
-	err := each(b, closing, 20_000, 1, 20, func(ch *amqp.Channel, i int) error {
+	var last <-chan amqp091.Delivery
+	err := each(b, closing, 20_000, 1, 20, func(ch *amqp091.Channel, i int) error {
 		deliveries, err := ch.Consume(fmt.Sprint("consumed", i%20), "", true, false, false, false, nil)
 		if i == 19 {
 			mu.Lock()
@@ -174,7 +174,7 @@ func manyConsumers(ctx context.Context, b *broker, closing *closers) error {
 	}
 	closing.add(connection)
 	for range 1000 { // Each of the queue's consumers gets one message.
-		if err := channel.PublishWithContext(ctx, "", "consumed19", false, false, amqp.Publishing{}); err != nil {
+		if err := channel.PublishWithContext(ctx, "", "consumed19", false, false, amqp091.Publishing{}); err != nil {
 			return err
 		}
 	}

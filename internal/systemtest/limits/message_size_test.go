@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
@@ -48,7 +48,7 @@ func publishBody(ctx context.Context, b *broker, queue string, body []byte) erro
 		return err
 	}
 	defer connection.Close()
-	closed := channel.NotifyClose(make(chan *amqp.Error, 1))
+	closed := channel.NotifyClose(make(chan *amqp091.Error, 1))
 	err = publishOne(ctx, channel, "", queue, body)
 	if channel.IsClosed() {
 		if why := <-closed; why != nil {

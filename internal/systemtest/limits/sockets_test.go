@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -32,7 +32,7 @@ func TestSilentSockets(t *testing.T) {
 	open(150, b.amqp)
 	open(50, b.http)
 	for range 60 { // Enough to fill several log segments.
-		confirm, err := channel.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, amqp.Publishing{Body: make([]byte, 1<<20)})
+		confirm, err := channel.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 1<<20)})
 		testsupport.Must(t, err)
 		if ok, err := confirm.WaitContext(t.Context()); !ok || err != nil {
 			t.Fatalf("a publish was not confirmed: %v", err)

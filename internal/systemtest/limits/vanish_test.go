@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -134,7 +134,7 @@ func (c vanishCase) publish(t *testing.T, b *broker) error {
 	}
 	err = channel.Tx()
 	for ; n > 0 && err == nil; n-- {
-		err = channel.PublishWithContext(t.Context(), "amq.fanout", "", false, false, amqp.Publishing{})
+		err = channel.PublishWithContext(t.Context(), "amq.fanout", "", false, false, amqp091.Publishing{})
 	}
 	return errors.Join(err, channel.TxCommit(), connection.Close())
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -29,7 +29,7 @@ func startScene(t *testing.T) *launch.Cluster {
 	define(t, cluster.Brokers[0], administration())
 	var clients sync.WaitGroup
 	t.Cleanup(clients.Wait) // Runs after the connections were closed.
-	consume := func(broker int, name, queue string, handle func(amqp.Delivery) error) {
+	consume := func(broker int, name, queue string, handle func(amqp091.Delivery) error) {
 		ch := connect(t, cluster.Brokers[broker], name)
 		must(t, ch.Qos(10, 0, false))
 		deliveries, err := ch.Consume(queue, name+"-1", false, false, false, false, nil)
@@ -40,14 +40,14 @@ func startScene(t *testing.T) *launch.Cluster {
 			}
 		})
 	}
-	consume(1, "order-service", "orders", func(d amqp.Delivery) error {
+	consume(1, "order-service", "orders", func(d amqp091.Delivery) error {
 		if d.DeliveryTag%200 == 1 {
 			return d.Reject(false)
 		}
 		return d.Ack(false)
 	})
-	consume(2, "mailer", "emails", func(amqp.Delivery) error { return nil })
-	consume(0, "thumbnailer", "thumbnails", func(d amqp.Delivery) error {
+	consume(2, "mailer", "emails", func(amqp091.Delivery) error { return nil })
+	consume(0, "thumbnailer", "thumbnails", func(d amqp091.Delivery) error {
 		pass(t, time.Second) // The attempt that fails.
 		return d.Reject(true)
 	})
@@ -57,13 +57,13 @@ func startScene(t *testing.T) *launch.Cluster {
 }
 
 // publish sends orders in waves, and a few other messages, until the test ends.
-func publish(t *testing.T, ch *amqp.Channel) {
+func publish(t *testing.T, ch *amqp091.Channel) {
 	sent := 0
-	send := func(n int, exchange, key string, headers amqp.Table) {
+	send := func(n int, exchange, key string, headers amqp091.Table) {
 		for range n {
 			sent++
 			body := fmt.Appendf(nil, `{"order":%d,"customer":"Ada Lovelace","items":[{"sku":"A-17","count":2}],"total":49.90}`, sent)
-			m := amqp.Publishing{ContentType: "application/json", DeliveryMode: amqp.Persistent, Headers: headers, Body: body}
+			m := amqp091.Publishing{ContentType: "application/json", DeliveryMode: amqp091.Persistent, Headers: headers, Body: body}
 			_ = ch.Publish(exchange, key, false, false, m) // Fails only when the test ends.
 		}
 	}
@@ -71,9 +71,9 @@ func publish(t *testing.T, ch *amqp.Channel) {
 	send(40, "", "emails", nil)
 	send(95, "", "audit", nil)
 	send(12, "", longName, nil)
-	send(25, "", "reminders", amqp.Table{"x-delay": 86_400_000})
+	send(25, "", "reminders", amqp091.Table{"x-delay": 86_400_000})
 	for i := 0; pass(t, time.Second); i++ {
-		send(int(30+15*math.Sin(float64(i)/9)), "shop", "order.created", amqp.Table{"region": "eu"})
+		send(int(30+15*math.Sin(float64(i)/9)), "shop", "order.created", amqp091.Table{"region": "eu"})
 		send(8, "shop", "invoice.due", nil)
 		send(i%20/16*3, "shop", "order.craeted", nil)
 	}
@@ -89,11 +89,11 @@ func pass(t *testing.T, d time.Duration) bool {
 	}
 }
 
-func connect(t *testing.T, broker *launch.Broker, name string) *amqp.Channel {
+func connect(t *testing.T, broker *launch.Broker, name string) *amqp091.Channel {
 	t.Helper()
-	properties := amqp.NewConnectionProperties()
+	properties := amqp091.NewConnectionProperties()
 	properties.SetClientConnectionName(name)
-	c, err := amqp.DialConfig(broker.URL(), amqp.Config{Heartbeat: time.Minute, Properties: properties})
+	c, err := amqp091.DialConfig(broker.URL(), amqp091.Config{Heartbeat: time.Minute, Properties: properties})
 	must(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	ch, err := c.Channel()

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -57,7 +57,7 @@ func (b *broker) crash() {
 	b.Kill()
 }
 
-func (b *broker) channel() *amqp.Channel {
+func (b *broker) channel() *amqp091.Channel {
 	b.t.Helper()
 	_, channel := systemtest.Connect(b.t, b.URL())
 	return channel
@@ -67,12 +67,12 @@ func (b *broker) channel() *amqp.Channel {
 // program can receive them only after a restart, from the broker's disk.
 func (b *broker) holdOrders(n int) {
 	b.t.Helper()
-	deliveries, err := b.channel().Consume("orders", "", false, false, false, false, amqp.Table{"x-priority": 1})
+	deliveries, err := b.channel().Consume("orders", "", false, false, false, false, amqp091.Table{"x-priority": 1})
 	must(b.t, err)
 	for range n {
 		select {
 		case d := <-deliveries:
-			if d.DeliveryMode != amqp.Persistent {
+			if d.DeliveryMode != amqp091.Persistent {
 				b.t.Fatalf("%q has the delivery mode %d, want a persistent message", d.Body, d.DeliveryMode)
 			}
 		case <-time.After(patience):

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -106,13 +106,13 @@ func populate(t *testing.T, url string) {
 	_, ch := systemtest.Connect(t, url)
 	must(t, ch.Confirm(false))
 	must(t, ch.ExchangeDeclare("events", "topic", true, false, false, false, nil))
-	for name, arguments := range map[string]amqp.Table{"orders": {"x-max-length": 9}, "safe": {"x-queue-type": "quorum"}, "watched": nil} {
+	for name, arguments := range map[string]amqp091.Table{"orders": {"x-max-length": 9}, "safe": {"x-queue-type": "quorum"}, "watched": nil} {
 		_, err := ch.QueueDeclare(name, true, false, false, false, arguments)
 		must(t, err)
 	}
 	must(t, ch.QueueBind("orders", "order.*", "events", false, nil))
 	for _, queue := range []string{"orders", "orders", "safe"} {
-		confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{Body: []byte("hello")})
+		confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp091.Publishing{Body: []byte("hello")})
 		must(t, err)
 		if !confirm.Wait() {
 			t.Fatalf("a message to %s was not confirmed, want a confirm", queue)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
@@ -38,7 +38,7 @@ func TestAPowerFailureBetweenAWriteAndItsFsyncBreaksNoPromise(t *testing.T) {
 		b.Judge()
 
 		channel, deliveries = subscribe(t, b, name)
-		b.Check(channel.Publish("", name, false, false, amqp.Publishing{Body: []byte("end")}))
+		b.Check(channel.Publish("", name, false, false, amqp091.Publishing{Body: []byte("end")}))
 		received, survived := <-seen, 0
 		for m := next(t, deliveries); string(m.Body) != "end"; m = next(t, deliveries) {
 			if string(m.Body) != fmt.Sprint(survived) || survived < received && !m.Redelivered {
@@ -53,9 +53,9 @@ func TestAPowerFailureBetweenAWriteAndItsFsyncBreaksNoPromise(t *testing.T) {
 }
 
 // subscribe declares a classic queue and consumes it.
-func subscribe(t *testing.T, b *testcluster.Solo, name string) (*amqp.Channel, <-chan amqp.Delivery) {
+func subscribe(t *testing.T, b *testcluster.Solo, name string) (*amqp091.Channel, <-chan amqp091.Delivery) {
 	t.Helper()
-	connection, err := amqp.Dial(b.URL())
+	connection, err := amqp091.Dial(b.URL())
 	b.Check(err)
 	t.Cleanup(func() { _ = connection.Close() })
 	channel, err := connection.Channel()
@@ -69,9 +69,9 @@ func subscribe(t *testing.T, b *testcluster.Solo, name string) (*amqp.Channel, <
 
 // publishAndReceive sends numbers through a queue, one after the other, until the connection breaks. It
 // returns how many arrived. It closes the channel running after some hundred.
-func publishAndReceive(channel *amqp.Channel, name string, deliveries <-chan amqp.Delivery, running chan struct{}) (n int) {
+func publishAndReceive(channel *amqp091.Channel, name string, deliveries <-chan amqp091.Delivery, running chan struct{}) (n int) {
 	enough := 500 + rand.IntN(500)
-	for channel.Publish("", name, false, false, amqp.Publishing{Body: fmt.Append(nil, n)}) == nil {
+	for channel.Publish("", name, false, false, amqp091.Publishing{Body: fmt.Append(nil, n)}) == nil {
 		if _, ok := <-deliveries; !ok {
 			break
 		}
@@ -85,7 +85,7 @@ func publishAndReceive(channel *amqp.Channel, name string, deliveries <-chan amq
 	return n
 }
 
-func next(t *testing.T, deliveries <-chan amqp.Delivery) (d amqp.Delivery) {
+func next(t *testing.T, deliveries <-chan amqp091.Delivery) (d amqp091.Delivery) {
 	t.Helper()
 	select {
 	case d = <-deliveries:

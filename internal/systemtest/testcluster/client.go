@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 )
@@ -44,7 +44,7 @@ func (l *Load) client(b *Broker, queue string, number uint64) client {
 }
 
 // work is what a client does on a connection. The last argument is the connection's number in the ledger.
-type work func(context.Context, *amqp.Connection, *amqp.Channel, int32) error
+type work func(context.Context, *amqp091.Connection, *amqp091.Channel, int32) error
 
 // run repeatedly connects and passes the connection to the callback, until ctx ends.
 func (c *client) run(ctx context.Context, session work) {
@@ -57,7 +57,7 @@ func (c *client) run(ctx context.Context, session work) {
 }
 
 func (c *client) connect(ctx context.Context, session work) error {
-	connection, err := c.broker.Dial(amqp.Config{Heartbeat: clientHeartbeat})
+	connection, err := c.broker.Dial(amqp091.Config{Heartbeat: clientHeartbeat})
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (c *client) connect(ctx context.Context, session work) error {
 	return err
 }
 
-func (c *client) consume(ctx context.Context, channel *amqp.Channel) (<-chan amqp.Delivery, error) {
+func (c *client) consume(ctx context.Context, channel *amqp091.Channel) (<-chan amqp091.Delivery, error) {
 	if err := channel.Qos(prefetch, 0, false); err != nil {
 		return nil, err
 	}
@@ -107,13 +107,13 @@ type publisher struct {
 	quiet <-chan struct{}
 }
 
-func (p *publisher) session(ctx context.Context, connection *amqp.Connection, channel *amqp.Channel, number int32) error {
+func (p *publisher) session(ctx context.Context, connection *amqp091.Connection, channel *amqp091.Channel, number int32) error {
 	if err := channel.Confirm(false); err != nil {
 		return err
 	}
 	config := p.load.config
-	confirms := channel.NotifyPublish(make(chan amqp.Confirmation, config.Window))
-	closed := connection.NotifyClose(make(chan *amqp.Error, 1))
+	confirms := channel.NotifyPublish(make(chan amqp091.Confirmation, config.Window))
+	closed := connection.NotifyClose(make(chan *amqp091.Error, 1))
 	interval := time.Second / time.Duration(p.rate)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -131,7 +131,7 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 			window, sent = append(window, m), sent+1
 			size := bodyHead + p.random.IntN(max(2*p.size-bodyHead, 1))
 			err := channel.PublishWithContext(ctx, "", p.queue, false, false,
-				amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.encode(size)})
+				amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: m.encode(size)})
 			if err != nil {
 				return p.drain(confirms, window, err)
 			}
@@ -159,7 +159,7 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 	return nil
 }
 
-func closeError(reason *amqp.Error) error {
+func closeError(reason *amqp091.Error) error {
 	if reason == nil {
 		return errClosed
 	}
@@ -167,7 +167,7 @@ func closeError(reason *amqp.Error) error {
 }
 
 // take records a confirm. The client library delivers confirms in order of tag.
-func (p *publisher) take(window []message, c amqp.Confirmation) []message {
+func (p *publisher) take(window []message, c amqp091.Confirmation) []message {
 	published := p.load.cluster.Ledger.confirm(window[0], c.Ack)
 	if c.Ack {
 		p.meter.eventAfter(published)
@@ -176,7 +176,7 @@ func (p *publisher) take(window []message, c amqp.Confirmation) []message {
 }
 
 // drain records the confirms that arrived before the connection closed.
-func (p *publisher) drain(confirms <-chan amqp.Confirmation, window []message, reason error) error {
+func (p *publisher) drain(confirms <-chan amqp091.Confirmation, window []message, reason error) error {
 	timeout := time.NewTimer(time.Second)
 	defer timeout.Stop()
 	for {
@@ -195,12 +195,12 @@ func (p *publisher) drain(confirms <-chan amqp.Confirmation, window []message, r
 // consumer acks half of its deliveries immediately, and the rest a little later.
 type consumer struct{ client }
 
-func (c *consumer) session(ctx context.Context, _ *amqp.Connection, channel *amqp.Channel, number int32) error {
+func (c *consumer) session(ctx context.Context, _ *amqp091.Connection, channel *amqp091.Channel, number int32) error {
 	deliveries, err := c.consume(ctx, channel)
 	if err != nil {
 		return err
 	}
-	var held []amqp.Delivery
+	var held []amqp091.Delivery
 	late := time.NewTicker(ackPause)
 	defer late.Stop()
 	for {

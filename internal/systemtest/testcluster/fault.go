@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
@@ -112,7 +112,7 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 // keepWriting makes the brokers write to their logs until ctx ends, even if publishers are blocked.
 func keepWriting(ctx context.Context, through *Broker) {
 	for ; ctx.Err() == nil; _ = base.Sleep(ctx, poll) {
-		connection, err := through.Dial(amqp.Config{})
+		connection, err := through.Dial(amqp091.Config{})
 		if err != nil {
 			continue
 		}

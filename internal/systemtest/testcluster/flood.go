@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"sync"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -17,7 +17,7 @@ import (
 // FloodConfig says what a Flood does with its queue.
 type FloodConfig struct {
 	Queue     string
-	Arguments amqp.Table
+	Arguments amqp091.Table
 	// Each broker in Publishers gets one publisher, and each broker in Consumers gets one consumer.
 	Publishers, Consumers []*Broker
 	Window                int // each publisher's limit of unconfirmed messages, and each consumer's prefetch
@@ -87,8 +87,8 @@ func (c *Cluster) StartFlood(config FloodConfig) (*Flood, error) {
 
 // declare declares a queue through the first publisher's broker. If there are no publishers, it
 // uses the first consumer's broker.
-func declare(publishers, consumers []*Broker, queue string, arguments amqp.Table) error {
-	connection, err := amqp.Dial(append(publishers[:len(publishers):len(publishers)], consumers...)[0].URL())
+func declare(publishers, consumers []*Broker, queue string, arguments amqp091.Table) error {
+	connection, err := amqp091.Dial(append(publishers[:len(publishers):len(publishers)], consumers...)[0].URL())
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -52,12 +52,12 @@ type run struct {
 }
 
 // quorum returns the arguments for a queue with the given ack quorum.
-func quorum(of any) amqp.Table {
-	return amqp.Table{"x-queue-type": "quorum", "x-ack-quorum": of}
+func quorum(of any) amqp091.Table {
+	return amqp091.Table{"x-queue-type": "quorum", "x-ack-quorum": of}
 }
 
 // start starts brokers and clients.
-func start(t *testing.T, brokers int, arguments amqp.Table, args ...string) *run {
+func start(t *testing.T, brokers int, arguments amqp091.Table, args ...string) *run {
 	t.Helper()
 	return startIn(t, directory(t), brokers, arguments, args...)
 }
@@ -70,13 +70,13 @@ func directory(t *testing.T) string {
 	return filepath.Join(*keep, fmt.Sprintf("%s-%d", strings.ReplaceAll(t.Name(), "/", "-"), os.Getpid()))
 }
 
-func startIn(t *testing.T, dir string, brokers int, arguments amqp.Table, args ...string) *run {
+func startIn(t *testing.T, dir string, brokers int, arguments amqp091.Table, args ...string) *run {
 	t.Helper()
 	return startBrokers(t, dir, brokers, args...).withClients(arguments)
 }
 
 // withClients starts the clients, on a queue with the given arguments.
-func (r *run) withClients(arguments amqp.Table) *run {
+func (r *run) withClients(arguments amqp091.Table) *run {
 	r.t.Helper()
 	starting, cancel := context.WithTimeout(r.ctx, recoverTime)
 	defer cancel()

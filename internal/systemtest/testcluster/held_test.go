@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
@@ -33,7 +33,7 @@ func TestClientsKeepUnackedMessagesWhenAllLinksBreak(t *testing.T) {
 		consumer := r.session(c.Mirrors(lead)[0])
 		deliveries, err := consumer.Consume(queue, "", false, false, false, false, nil)
 		r.must(err)
-		next := func(want string) (d amqp.Delivery) {
+		next := func(want string) (d amqp091.Delivery) {
 			t.Helper()
 			select {
 			case d = <-deliveries:

@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // Host is a separate network environment for one broker. The broker's clients run on the same host
@@ -51,7 +51,7 @@ func (b *Broker) dial(ctx context.Context, network, address string) (net.Conn, e
 }
 
 // Dial opens an AMQP connection to the broker.
-func (b *Broker) Dial(config amqp.Config) (*amqp.Connection, error) {
+func (b *Broker) Dial(config amqp091.Config) (*amqp091.Connection, error) {
 	config.Dial = func(network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), dialTime)
 		defer cancel()
@@ -61,5 +61,5 @@ func (b *Broker) Dial(config amqp.Config) (*amqp.Connection, error) {
 		}
 		return connection, err
 	}
-	return amqp.DialConfig(b.URL(), config)
+	return amqp091.DialConfig(b.URL(), config)
 }

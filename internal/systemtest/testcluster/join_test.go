@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -32,7 +32,7 @@ const (
 var joins = flag.Int("joins", 0, "number of rounds in which two brokers join a cluster of three; 0 skips the test")
 
 // joinArguments are queue arguments that put each new queue in the group with the fewest queues.
-var joinArguments = amqp.Table{"x-queue-type": "quorum", "x-queue-leader-locator": "balanced"}
+var joinArguments = amqp091.Table{"x-queue-type": "quorum", "x-queue-leader-locator": "balanced"}
 
 // Two brokers join a cluster of three under load. Each gets its share of the queue groups and
 // serves its own clients. Meanwhile the test kills and restarts a broker in three situations: just

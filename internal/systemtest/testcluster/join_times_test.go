@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
@@ -103,7 +103,7 @@ func (r *run) measureJoin() (took time.Duration, idle, meanwhile float64) {
 	defer cancel()
 	brokers := r.cluster.Brokers
 	f, err := r.cluster.StartFlood(FloodConfig{
-		Queue: "passing", Arguments: amqp.Table{"x-queue-type": "quorum"}, Publishers: brokers, Consumers: brokers, Window: 500, Size: 1024,
+		Queue: "passing", Arguments: amqp091.Table{"x-queue-type": "quorum"}, Publishers: brokers, Consumers: brokers, Window: 500, Size: 1024,
 	})
 	r.must(err)
 	rate := func(happens func()) float64 {

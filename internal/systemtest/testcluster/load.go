@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -29,7 +29,7 @@ type LoadConfig struct {
 	Queue string
 	// Also holds the names of additional queues.
 	Also      []string
-	Arguments amqp.Table
+	Arguments amqp091.Table
 	Rate      int // messages per second, per publisher
 	Window    int // each publisher's limit of unconfirmed messages
 	Size      int // mean body size in bytes

@@ -6,28 +6,28 @@ import (
 	"fmt"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // session is a test's own AMQP channel, separate from the clients that generate the load.
 type session struct {
-	*amqp.Channel
+	*amqp091.Channel
 	// blocked receives the notifications connection.blocked and connection.unblocked.
-	blocked chan amqp.Blocking
+	blocked chan amqp091.Blocking
 }
 
 // session connects to a broker and opens a channel in confirm mode.
 func (r *run) session(b *Broker) *session {
 	r.t.Helper()
-	connection, err := amqp.Dial(b.URL())
+	connection, err := amqp091.Dial(b.URL())
 	r.must(err)
 	r.t.Cleanup(func() { connection.Close() })
 	channel, err := connection.Channel()
 	r.must(err)
 	r.must(channel.Confirm(false))
-	return &session{channel, connection.NotifyBlocked(make(chan amqp.Blocking, 8))}
+	return &session{channel, connection.NotifyBlocked(make(chan amqp091.Blocking, 8))}
 }
 
 // publish publishes messages and waits for their confirms.
@@ -35,10 +35,10 @@ func (r *run) publish(s *session, queue string, bodies ...[]byte) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, recoverTime)
 	defer cancel()
-	var confirms []*amqp.DeferredConfirmation
+	var confirms []*amqp091.DeferredConfirmation
 	for _, body := range bodies {
 		confirm, err := s.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false,
-			amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body})
+			amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: body})
 		r.must(err)
 		confirms = append(confirms, confirm)
 	}
@@ -52,7 +52,7 @@ func (r *run) publish(s *session, queue string, bodies ...[]byte) {
 }
 
 // told waits for the next connection.blocked or unblocked.
-func (r *run) told(s *session) amqp.Blocking {
+func (r *run) told(s *session) amqp091.Blocking {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, recoverTime)
 	defer cancel()
@@ -65,7 +65,7 @@ func (r *run) told(s *session) amqp.Blocking {
 	case <-ctx.Done():
 		r.fail(errors.New("timed out waiting for connection.blocked or unblocked"))
 	}
-	return amqp.Blocking{}
+	return amqp091.Blocking{}
 }
 
 // drained waits until a broker says that a queue is empty.

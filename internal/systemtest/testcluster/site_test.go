@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -134,7 +134,7 @@ func (s *site) startPublisher() (stop func()) {
 // Both sites use the same producer name and sequence numbers. If the links forwarded those headers,
 // one site's messages would look like duplicates of the other's.
 func (s *site) publishUntil(running context.Context) bool {
-	connection, err := s.living().Dial(amqp.Config{Heartbeat: clientHeartbeat})
+	connection, err := s.living().Dial(amqp091.Config{Heartbeat: clientHeartbeat})
 	if err != nil {
 		return false
 	}
@@ -145,9 +145,9 @@ func (s *site) publishUntil(running context.Context) bool {
 	}
 	for {
 		m := message{s.number, s.confirmed.Load() + 1}
-		confirm, err := channel.PublishWithDeferredConfirm(siteExchange, s.name, false, false, amqp.Publishing{
-			DeliveryMode: amqp.Persistent, Body: m.encode(200),
-			Headers: amqp.Table{"x-producer": "publisher", "x-producer-sequence": int64(m.seq)},
+		confirm, err := channel.PublishWithDeferredConfirm(siteExchange, s.name, false, false, amqp091.Publishing{
+			DeliveryMode: amqp091.Persistent, Body: m.encode(200),
+			Headers: amqp091.Table{"x-producer": "publisher", "x-producer-sequence": int64(m.seq)},
 		})
 		if err != nil {
 			return false

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -123,7 +123,7 @@ func (s *Solo) Publish(number, n, size int) error {
 // marker to another queue. The marker's confirm proves that the earlier acks are synced.
 func (s *Solo) Consume() error {
 	c, ledger := s.client(), s.load.cluster.Ledger
-	return c.connect(s.t.Context(), func(ctx context.Context, _ *amqp.Connection, channel *amqp.Channel, number int32) error {
+	return c.connect(s.t.Context(), func(ctx context.Context, _ *amqp091.Connection, channel *amqp091.Channel, number int32) error {
 		markers, err := channel.QueueDeclare(c.queue+".marker", true, false, false, false, s.load.config.Arguments)
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func (s *Solo) Consume() error {
 			if err != nil {
 				return err
 			}
-			marker, err := channel.PublishWithDeferredConfirm("", markers.Name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent})
+			marker, err := channel.PublishWithDeferredConfirm("", markers.Name, false, false, amqp091.Publishing{DeliveryMode: amqp091.Persistent})
 			if err != nil || !marker.Wait() {
 				return errors.Join(err, errors.New("the marker was not confirmed"))
 			}
@@ -150,7 +150,7 @@ func (s *Solo) Consume() error {
 }
 
 // take receives and acks n messages. It gives up after wait.Patience without a delivery.
-func (s *Solo) take(deliveries <-chan amqp.Delivery, connection int32, n int) (acked []message, err error) {
+func (s *Solo) take(deliveries <-chan amqp091.Delivery, connection int32, n int) (acked []message, err error) {
 	for len(acked) < n && err == nil {
 		select {
 		case d, ok := <-deliveries:
@@ -172,7 +172,7 @@ func (s *Solo) take(deliveries <-chan amqp.Delivery, connection int32, n int) (a
 func (s *Solo) Judge() Counts {
 	s.t.Helper()
 	c, ledger, connected := s.client(), s.load.cluster.Ledger, false
-	err := c.connect(s.t.Context(), func(ctx context.Context, _ *amqp.Connection, channel *amqp.Channel, number int32) error {
+	err := c.connect(s.t.Context(), func(ctx context.Context, _ *amqp091.Connection, channel *amqp091.Channel, number int32) error {
 		connected = true
 		queue, err := channel.QueueDeclarePassive(c.queue, true, false, false, false, nil)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	azure "github.com/Azure/go-amqp"
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -49,8 +49,8 @@ func (r *run) startProtocols() *protocolLoad {
 	brokers := r.cluster.Brokers
 	r.awaitMQTT()
 	for name, kind := range map[string]string{sectionsQueue: "quorum", sectionsStream: "stream", roundsStream: "stream"} {
-		r.must(r.withChannel(brokers[0], func(ch *amqp.Channel) error {
-			_, err := ch.QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": kind, "x-stream-max-segment-size-bytes": 4096})
+		r.must(r.withChannel(brokers[0], func(ch *amqp091.Channel) error {
+			_, err := ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-queue-type": kind, "x-stream-max-segment-size-bytes": 4096})
 			return err
 		}))
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -65,7 +65,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	use()
 	r.awaitShovels(b[1], before >= topology.LinkLevel, "mixed", "old")
 	r.publishOnce(b[1])
-	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
+	r.must(r.withChannel(b[2], func(ch *amqp091.Channel) error {
 		if left, err := ch.QueuePurge("once", false); err != nil || left != 1 {
 			return fmt.Errorf(systemtest.BrokenPromise+"a publish that was retried after the upgrade is in the queue %d times, want once (%v)", left, err)
 		}
@@ -129,17 +129,17 @@ func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 // publishOnce publishes an idempotent producer's first message. Further calls publish duplicates of it.
 func (r *run) publishOnce(b *Broker) {
 	r.t.Helper()
-	r.must(r.withChannel(b, func(ch *amqp.Channel) error {
+	r.must(r.withChannel(b, func(ch *amqp091.Channel) error {
 		if _, err := ch.QueueDeclare("once", true, false, false, false, nil); err != nil {
 			return err
 		}
-		return r.publishConfirmed(ch, "once", amqp.Table{"x-producer": "p", "x-producer-sequence": int64(1)})
+		return r.publishConfirmed(ch, "once", amqp091.Table{"x-producer": "p", "x-producer-sequence": int64(1)})
 	}))
 }
 
 // publishConfirmed publishes a message whose body is its queue's name, and waits for the confirm.
-func (r *run) publishConfirmed(ch *amqp.Channel, queue string, headers amqp.Table) error {
-	confirm, err := ch.PublishWithDeferredConfirmWithContext(r.ctx, "", queue, true, false, amqp.Publishing{Headers: headers, Body: []byte(queue)})
+func (r *run) publishConfirmed(ch *amqp091.Channel, queue string, headers amqp091.Table) error {
+	confirm, err := ch.PublishWithDeferredConfirmWithContext(r.ctx, "", queue, true, false, amqp091.Publishing{Headers: headers, Body: []byte(queue)})
 	if err != nil {
 		return err
 	}
@@ -200,22 +200,22 @@ func (r *run) changeQueues() {
 	all := r.cluster.Brokers
 	for i, b := range all {
 		name := fmt.Sprintf("changed-%s-%d", b.Name, r.cluster.Timeline.now())
-		r.must(r.withChannel(b, func(ch *amqp.Channel) error {
+		r.must(r.withChannel(b, func(ch *amqp091.Channel) error {
 			if _, err := ch.QueueDeclare(name, i != 0, false, false, false, nil); err != nil {
 				return err
 			}
 			return r.publishConfirmed(ch, name, nil)
 		}))
 		next := all[(i+1)%len(all)]
-		err := r.withChannel(next, func(ch *amqp.Channel) error {
+		err := r.withChannel(next, func(ch *amqp091.Channel) error {
 			_, err := ch.QueueDelete(name, true, true, false)
 			return err
 		})
-		var refusal *amqp.Error
-		if !errors.As(err, &refusal) || refusal.Code != amqp.PreconditionFailed {
+		var refusal *amqp091.Error
+		if !errors.As(err, &refusal) || refusal.Code != amqp091.PreconditionFailed {
 			r.fail(fmt.Errorf("%s answered the deletion of the non-empty queue %s with %v, want 406", next.Name, name, err))
 		}
-		r.must(r.withChannel(next, func(ch *amqp.Channel) error {
+		r.must(r.withChannel(next, func(ch *amqp091.Channel) error {
 			m, ok, err := ch.Get(name, true)
 			if err != nil || !ok || string(m.Body) != name {
 				return fmt.Errorf(systemtest.BrokenPromise+"%s returned the body %q (found: %t, error: %v) from %s, want the queue's name", next.Name, m.Body, ok, err, name)
@@ -227,8 +227,8 @@ func (r *run) changeQueues() {
 }
 
 // withChannel runs f with a channel to b in confirm mode.
-func (r *run) withChannel(b *Broker, f func(*amqp.Channel) error) error {
-	conn, err := amqp.Dial(b.URL())
+func (r *run) withChannel(b *Broker, f func(*amqp091.Channel) error) error {
+	conn, err := amqp091.Dial(b.URL())
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // queue models a queue's expected content, by RabbitMQ's rules.

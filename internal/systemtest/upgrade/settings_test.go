@@ -13,7 +13,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )

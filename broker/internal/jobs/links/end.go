@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -37,9 +37,9 @@ func IsHelper(name string) bool { return strings.HasPrefix(name, MigrationPrefix
 // End is a link's AMQP 0-9-1 connection to one broker.
 type End struct {
 	// Connection.Properties holds the broker's server properties.
-	Connection *amqp.Connection
+	Connection *amqp091.Connection
 	// Channel is for declarations. A pump, which passes on the messages, opens channels of its own.
-	Channel *amqp.Channel
+	Channel *amqp091.Channel
 	URI     string // the URI that answered, without secrets
 	Vhost   string
 	User    string
@@ -109,10 +109,10 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 			end.Vhost = "/"
 		}
 	}
-	config := amqp.Config{
+	config := amqp091.Config{
 		Vhost: end.Vhost, SASL: e.logins(), Heartbeat: e.heartbeat, Locale: "en_US",
 		ChannelMax: uint16(e.channelMax), FrameSize: e.frameMax,
-		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
+		Properties: amqp091.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
 	}
 	var err error
 	if end.Local {
@@ -123,11 +123,11 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 			return nil, err
 		}
 		end.User = end.owner.Name
-		config.SASL = []amqp.Authentication{&amqp.PlainAuth{Username: end.User}}
+		config.SASL = []amqp091.Authentication{&amqp091.PlainAuth{Username: end.User}}
 	}
 	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
 		wrapper := &headerWrapper{socket: s}
-		if end.Connection, err = amqp.Open(wrapper, config); err != nil {
+		if end.Connection, err = amqp091.Open(wrapper, config); err != nil {
 			return end.explainHandshake(err)
 		}
 		wrapper.frameMax.Store(int64(end.Connection.Config.FrameSize))
@@ -220,8 +220,8 @@ func (localAddress) Network() string { return entry.LinkNetwork }
 // String implements net.Addr.
 func (a localAddress) String() string { return string(a) }
 
-func (e *endpoint) logins() []amqp.Authentication {
-	var logins []amqp.Authentication
+func (e *endpoint) logins() []amqp091.Authentication {
+	var logins []amqp091.Authentication
 	mechanisms := e.mechanisms
 	if len(mechanisms) == 0 {
 		mechanisms = []string{"PLAIN", "AMQPLAIN"}
@@ -229,11 +229,11 @@ func (e *endpoint) logins() []amqp.Authentication {
 	for _, name := range mechanisms {
 		switch name {
 		case "PLAIN":
-			logins = append(logins, &amqp.PlainAuth{Username: e.user, Password: e.password})
+			logins = append(logins, &amqp091.PlainAuth{Username: e.user, Password: e.password})
 		case "AMQPLAIN":
-			logins = append(logins, &amqp.AMQPlainAuth{Username: e.user, Password: e.password})
+			logins = append(logins, &amqp091.AMQPlainAuth{Username: e.user, Password: e.password})
 		case "EXTERNAL":
-			logins = append(logins, &amqp.ExternalAuth{})
+			logins = append(logins, &amqp091.ExternalAuth{})
 		}
 	}
 	return logins
@@ -247,7 +247,7 @@ func (e *End) Close() {
 }
 
 // closeChannel closes one channel. If the broker does not answer in time, closeChannel closes the socket.
-func (e *End) closeChannel(ch *amqp.Channel, timeout time.Duration) error {
+func (e *End) closeChannel(ch *amqp091.Channel, timeout time.Duration) error {
 	if e.Shared {
 		timeout = lastAckTimeout
 	}
@@ -257,8 +257,8 @@ func (e *End) closeChannel(ch *amqp.Channel, timeout time.Duration) error {
 // requireExchange returns the broker's error if an exchange is missing. A broker may forbid the question
 // and still allow a publish, so that refusal is no error.
 func (e *End) requireExchange(name string) error {
-	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
-	if e.reopenAfter(err, amqp.AccessRefused) != nil {
+	err := e.Channel.ExchangeDeclarePassive(name, amqp091.ExchangeFanout, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp091.AccessRefused) != nil {
 		return nil
 	}
 	return e.Explain(err)
@@ -266,8 +266,8 @@ func (e *End) requireExchange(name string) error {
 
 // reopenAfter replaces the end's channel if err is a refusal with the given code, and returns that
 // refusal. Otherwise it returns nil.
-func (e *End) reopenAfter(err error, code int) *amqp.Error {
-	var refusal *amqp.Error
+func (e *End) reopenAfter(err error, code int) *amqp091.Error {
+	var refusal *amqp091.Error
 	if !errors.As(err, &refusal) || refusal.Code != code {
 		return nil
 	}
@@ -280,8 +280,8 @@ func (e *End) reopenAfter(err error, code int) *amqp.Error {
 }
 
 func (e *End) hasExchange(name string) (bool, error) {
-	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
-	if e.reopenAfter(err, amqp.NotFound) != nil {
+	err := e.Channel.ExchangeDeclarePassive(name, amqp091.ExchangeFanout, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp091.NotFound) != nil {
 		return false, nil
 	}
 	return err == nil, err
@@ -289,9 +289,9 @@ func (e *End) hasExchange(name string) (bool, error) {
 
 // FindQueue returns a queue's counts, or nil if the queue does not exist. It changes nothing, except that it
 // restarts the timer of x-expires.
-func (e *End) FindQueue(name string) (*amqp.Queue, error) {
+func (e *End) FindQueue(name string) (*amqp091.Queue, error) {
 	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
-	if e.reopenAfter(err, amqp.NotFound) != nil {
+	if e.reopenAfter(err, amqp091.NotFound) != nil {
 		return nil, nil
 	}
 	return &q, err

@@ -7,7 +7,7 @@ import (
 	"net"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 var errConnectionLost = errors.New("the connection was lost")
@@ -24,7 +24,7 @@ func (e *End) Explain(err error) error {
 // explain shortens an error of the network or of amqp091-go. The result names no local port, so that a
 // repeated failure has the same text and is logged only once.
 func explain(err error) error {
-	var refusal *amqp.Error
+	var refusal *amqp091.Error
 	var network *net.OpError
 	var lookup *net.DNSError
 	switch {
@@ -34,7 +34,7 @@ func explain(err error) error {
 			return errors.New(refusal.Reason)
 		case strings.Contains(refusal.Reason, "i/o timeout"):
 			return errors.New("the connection was lost: the broker's heartbeats have stopped")
-		case strings.Contains(refusal.Reason, amqp.ErrSyntax.Reason):
+		case strings.Contains(refusal.Reason, amqp091.ErrSyntax.Reason):
 			return errors.New("the broker sent a frame that the link can't decode")
 		}
 		return errConnectionLost
@@ -50,13 +50,13 @@ func explain(err error) error {
 
 // explainHandshake says why a broker did not open the connection.
 func (e *End) explainHandshake(err error) error {
-	var refusal *amqp.Error
+	var refusal *amqp091.Error
 	switch {
-	case errors.Is(err, amqp.ErrSASL):
+	case errors.Is(err, amqp091.ErrSASL):
 		return errors.New("the broker refused the login: it does not offer the URI's auth_mechanism")
-	case errors.Is(err, amqp.ErrCredentials):
+	case errors.Is(err, amqp091.ErrCredentials):
 		return errors.New("the broker refused the login: check the user and the password")
-	case errors.Is(err, amqp.ErrVhost):
+	case errors.Is(err, amqp091.ErrVhost):
 		return fmt.Errorf("the broker refused access to vhost '%s'", e.Vhost)
 	case errors.As(err, &refusal) && refusal.Server:
 		return fmt.Errorf("the broker refused the login: %s", refusal.Reason)
@@ -68,10 +68,10 @@ func (e *End) explainHandshake(err error) error {
 
 // watchedChannel is a channel that remembers why it was closed.
 type watchedChannel struct {
-	*amqp.Channel
+	*amqp091.Channel
 	end    *End
 	closed chan struct{}
-	reason *amqp.Error // set before the Go channel watchedChannel.closed is closed
+	reason *amqp091.Error // set before the Go channel watchedChannel.closed is closed
 }
 
 func (e *End) openChannel() (*watchedChannel, error) {
@@ -80,7 +80,7 @@ func (e *End) openChannel() (*watchedChannel, error) {
 		return nil, e.Explain(err)
 	}
 	w := &watchedChannel{Channel: ch, end: e, closed: make(chan struct{})}
-	reasons := ch.NotifyClose(make(chan *amqp.Error, 1))
+	reasons := ch.NotifyClose(make(chan *amqp091.Error, 1))
 	go func() {
 		w.reason = <-reasons
 		close(w.closed)

@@ -3,13 +3,13 @@ package links
 import (
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // Prepare turns another end's delivery into a message that a migration can publish at this end without a
 // pump. The function address may change the message, like Pump.Rewrite. The result fits is false if the
 // message's headers would make the broker close the connection.
-func (e *End) Prepare(d *amqp.Delivery, address func(*Outgoing)) (out Outgoing, fits bool) {
+func (e *End) Prepare(d *amqp091.Delivery, address func(*Outgoing)) (out Outgoing, fits bool) {
 	out = outgoingOf(d)
 	out.Headers = new(once).mark(out.Headers, stamp{})
 	address(&out)
@@ -31,7 +31,7 @@ const MaxHeld = maxHeldBytes
 func (e *End) Hold(size int) { e.socket.release(-size) }
 
 // SizeOf returns about the bytes that a delivery takes in memory.
-func SizeOf(d *amqp.Delivery) int {
+func SizeOf(d *amqp091.Delivery) int {
 	out := outgoingOf(d)
 	return len(d.Body) + headerFrameSize(&out.Publishing)
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -177,12 +177,12 @@ func (l *federationLink) checkTrust(a *Attempt) (err error) {
 
 // pump returns a pump with the upstream's settings. For the argument rewrite, see Pump.Rewrite. The pump
 // may replace its destination, so the caller must close Pump.To in the end.
-func (l *federationLink) pump(a *Attempt, from, to *End, queue string, rewrite func(*amqp.Delivery, *Outgoing) bool) *Pump {
+func (l *federationLink) pump(a *Attempt, from, to *End, queue string, rewrite func(*amqp091.Delivery, *Outgoing) bool) *Pump {
 	p := &Pump{
 		From: from, To: to, Queue: queue, ConsumerTag: l.consumerTag, Prefetch: l.prefetch, AckMode: l.ackMode,
 		cautious: true, oneExchange: true,
 		TrustsUserID: l.trustUserID, // See checkTrust.
-		Rewrite: func(d *amqp.Delivery, out *Outgoing) bool {
+		Rewrite: func(d *amqp091.Delivery, out *Outgoing) bool {
 			if !l.trustUserID {
 				out.UserId = ""
 			}

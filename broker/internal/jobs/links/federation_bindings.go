@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -99,8 +99,8 @@ func (b *binder) fill(suffix string) error {
 	there, err := b.end.hasExchange(name)
 	if err == nil && !there {
 		err = b.link.declareInternalExchange(b.end, name, b.kind)
-		var refusal *amqp.Error
-		if errors.As(err, &refusal) && (refusal.Code == amqp.CommandInvalid || strings.Contains(refusal.Reason, "exchange type")) {
+		var refusal *amqp091.Error
+		if errors.As(err, &refusal) && (refusal.Code == amqp091.CommandInvalid || strings.Contains(refusal.Reason, "exchange type")) {
 			return errUnknownKind
 		}
 	}
@@ -127,9 +127,9 @@ func (b *binder) send(bind bool, set, except map[string]upstreamBinding) (err er
 			return errConnectionLost
 		}
 	}
-	name, change := internalExchange(b.queue, b.suffix), (*amqp.Channel).ExchangeUnbind
+	name, change := internalExchange(b.queue, b.suffix), (*amqp091.Channel).ExchangeUnbind
 	if bind {
-		change = (*amqp.Channel).ExchangeBind
+		change = (*amqp091.Channel).ExchangeBind
 	}
 	for i, u := range list {
 		err := change(b.channel.Channel, name, u.key, b.link.source, i < len(list)-1, ClientTable(u.arguments))
@@ -262,8 +262,8 @@ func (l *federationLink) upstreamArguments(local codec.Table, there topology.Sit
 }
 
 // ClientTable converts a table of the topology to the types of amqp091-go.
-func ClientTable(t codec.Table) amqp.Table {
-	converted := make(amqp.Table, len(t))
+func ClientTable(t codec.Table) amqp091.Table {
+	converted := make(amqp091.Table, len(t))
 	for name, value := range t {
 		converted[name] = clientValue(value)
 	}
@@ -277,7 +277,7 @@ func clientValue(value any) any {
 	case []any:
 		return convertList(v, clientValue)
 	case codec.Decimal:
-		return amqp.Decimal{Scale: v.Scale, Value: int32(v.Value)}
+		return amqp091.Decimal{Scale: v.Scale, Value: int32(v.Value)}
 	}
 	return value
 }

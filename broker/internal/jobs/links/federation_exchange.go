@@ -8,7 +8,7 @@ import (
 	"maps"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -35,7 +35,7 @@ var suffixes = []string{"A", "B"}
 func (l *federationLink) runExchange(ctx context.Context, a *Attempt) error {
 	err := l.runExchangeWith(ctx, a, topology.UpstreamExchangeKind)
 	if errors.Is(err, errUnknownKind) { // The upstream has closed the connection, so start over.
-		return l.runExchangeWith(ctx, a, amqp.ExchangeFanout)
+		return l.runExchangeWith(ctx, a, amqp091.ExchangeFanout)
 	}
 	return err
 }
@@ -73,11 +73,11 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *Attempt, intern
 func (l *federationLink) exchangePump(a *Attempt, from, to *End, queue string) *Pump {
 	hop := siteOf(from).Fields()
 	hop["uri"], hop["exchange"] = from.URI, l.source
-	return l.pump(a, from, to, queue, func(d *amqp.Delivery, out *Outgoing) bool {
+	return l.pump(a, from, to, queue, func(d *amqp091.Delivery, out *Outgoing) bool {
 		if !topology.MayTravel(d.Headers, l.downstream()) { // The internal exchange may be a plain fanout.
 			return false
 		}
-		newest := amqp.Table(maps.Clone(hop))
+		newest := amqp091.Table(maps.Clone(hop))
 		newest["redelivered"] = d.Redelivered
 		out.Exchange = l.id.Name
 		out.SetHeader(topology.ReceivedFromHeader, append([]any{newest}, tablesIn(d.Headers[topology.ReceivedFromHeader])...))
@@ -94,7 +94,7 @@ func (l *federationLink) downstream() topology.Downstream {
 func tablesIn(value any) (tables []any) {
 	list, _ := value.([]any)
 	for _, item := range list {
-		if _, isTable := item.(amqp.Table); isTable {
+		if _, isTable := item.(amqp091.Table); isTable {
 			tables = append(tables, item)
 		}
 	}
@@ -128,7 +128,7 @@ func UpstreamQueue(source, vhost string, downstream topology.Site, exchange stri
 // declareUpstreamQueue declares the link's queue. An existing queue keeps its arguments, because
 // replacing it would lose messages.
 func (l *federationLink) declareUpstreamQueue(a *Attempt, e *End, name string) error {
-	arguments := amqp.Table{purposeArgument: "federation", "x-queue-type": l.queueType}
+	arguments := amqp091.Table{purposeArgument: "federation", "x-queue-type": l.queueType}
 	if l.expires > 0 {
 		arguments["x-expires"] = l.expires
 	}
@@ -136,7 +136,7 @@ func (l *federationLink) declareUpstreamQueue(a *Attempt, e *End, name string) e
 		arguments["x-message-ttl"] = l.messageTTL
 	}
 	_, err := e.Channel.QueueDeclare(name, true, false, false, false, arguments)
-	if refusal := e.reopenAfter(err, amqp.PreconditionFailed); refusal != nil && strings.Contains(refusal.Reason, "inequivalent arg") {
+	if refusal := e.reopenAfter(err, amqp091.PreconditionFailed); refusal != nil && strings.Contains(refusal.Reason, "inequivalent arg") {
 		a.Config.Logger.Warn("the upstream queue of a federation link keeps its old arguments; set the new ones with a policy at the upstream",
 			"vhost", l.id.Vhost, "exchange", l.id.Name, "upstream", l.id.Upstream, "queue", name, "reason", refusal.Reason)
 		return nil
@@ -160,7 +160,7 @@ func (l *federationLink) checkNamesake(e *End, queue string) error {
 		if there {
 			err = l.declareInternalExchange(e, name, topology.UpstreamExchangeKind)
 		}
-		refusal := e.reopenAfter(err, amqp.PreconditionFailed)
+		refusal := e.reopenAfter(err, amqp091.PreconditionFailed)
 		if refusal != nil && strings.Contains(refusal.Reason, "arg '"+topology.DownstreamIDArgument) {
 			return fmt.Errorf("%w, %q. %s", errNamesake, l.here.Cluster, renameAdvice)
 		}
@@ -173,7 +173,7 @@ func (l *federationLink) checkNamesake(e *End, queue string) error {
 
 // declareInternalExchange declares an auto-delete exchange, which goes away when the queue expires.
 func (l *federationLink) declareInternalExchange(e *End, name, kind string) error {
-	arguments := amqp.Table(l.downstream().Arguments())
+	arguments := amqp091.Table(l.downstream().Arguments())
 	arguments[purposeArgument] = "federation"
 	return e.Channel.ExchangeDeclare(name, kind, true, true, true, false, arguments)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -24,7 +24,7 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 		return err
 	}
 	defer from.Close()
-	pump := l.pump(a, from, to, l.source, func(d *amqp.Delivery, out *Outgoing) bool {
+	pump := l.pump(a, from, to, l.source, func(d *amqp091.Delivery, out *Outgoing) bool {
 		recordVisit(d, out, from.URI, l.source)
 		out.ToQueue(l.id.Name)
 		return true
@@ -34,7 +34,7 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 		return atSource(from.Explain(err))
 	}
 	a.Running(newOnce(a, from.Connection.Properties, to.Connection.Properties, l.ackMode == OnConfirm).active)
-	pump.ConsumerArguments = amqp.Table{"x-priority": int64(linkPriority)}
+	pump.ConsumerArguments = amqp091.Table{"x-priority": int64(linkPriority)}
 	pump.mover.applies = func() (deduplicates bool) {
 		a.Config.Metadata.View(func(s *topology.State) {
 			q := s.Queue(l.id.Vhost, l.id.Name)
@@ -110,7 +110,7 @@ func awaitFailure(ctx context.Context, from, to *End) error {
 
 // recordVisit adds the source queue to a message's header x-received-from. A message may pass a link
 // many times, so each queue has one table, which counts the visits.
-func recordVisit(d *amqp.Delivery, out *Outgoing, uri, queue string) {
+func recordVisit(d *amqp091.Delivery, out *Outgoing, uri, queue string) {
 	hops := tablesIn(d.Headers[topology.ReceivedFromHeader])
 	if len(hops) == 0 {
 		out.SetHeader("x-original-exchange", d.Exchange)
@@ -118,13 +118,13 @@ func recordVisit(d *amqp.Delivery, out *Outgoing, uri, queue string) {
 	}
 	var visits int64
 	hops = slices.DeleteFunc(hops, func(item any) bool {
-		hop := item.(amqp.Table)
+		hop := item.(amqp091.Table)
 		same := hop["uri"] == uri && hop["queue"] == queue
 		if same {
 			visits, _ = codec.Integer(hop["visit-count"])
 		}
 		return same
 	})
-	newest := amqp.Table{"uri": uri, "queue": queue, "redelivered": d.Redelivered, "visit-count": visits + 1}
+	newest := amqp091.Table{"uri": uri, "queue": queue, "redelivered": d.Redelivered, "visit-count": visits + 1}
 	out.SetHeader(topology.ReceivedFromHeader, append([]any{newest}, hops...))
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
@@ -140,12 +140,12 @@ func (k *keyReader) texts(key string, known func(name string) bool) map[string]s
 }
 
 // table returns an object as an AMQP table.
-func (k *keyReader) table(key string) amqp.Table {
+func (k *keyReader) table(key string) amqp091.Table {
 	_, inner := k.nested(key)
 	if hasLongName(inner.object) {
 		k.fail("%s has a name of more than %d bytes", key, maxName)
 	}
-	return tables.Convert[amqp.Table](inner.object)
+	return tables.Convert[amqp091.Table](inner.object)
 }
 
 // hasLongName reports whether decoded JSON has a name, at any depth, that is too long for an AMQP table.

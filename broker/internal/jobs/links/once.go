@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"maps"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -54,7 +54,7 @@ type stamp struct {
 
 // newOnce returns the hooks for an attempt. source and destination are the server properties of the
 // two ends. If confirms is true, the link acks a message only after the destination confirmed it.
-func newOnce(a *Attempt, source, destination amqp.Table, confirms bool) *once {
+func newOnce(a *Attempt, source, destination amqp091.Table, confirms bool) *once {
 	var to apitypes.LinkEnd
 	a.Update(func(l *apitypes.Link) { to = l.Destination })
 	return &once{
@@ -63,17 +63,17 @@ func newOnce(a *Attempt, source, destination amqp.Table, confirms bool) *once {
 	}
 }
 
-func hasCapability(serverProperties amqp.Table, name string) bool {
-	capabilities, _ := serverProperties["capabilities"].(amqp.Table)
+func hasCapability(serverProperties amqp091.Table, name string) bool {
+	capabilities, _ := serverProperties["capabilities"].(amqp091.Table)
 	return capabilities[name] == true
 }
 
 // consumerArguments returns the arguments of basic.consume. It does not change the given table.
-func (o *once) consumerArguments(given amqp.Table) amqp.Table {
+func (o *once) consumerArguments(given amqp091.Table) amqp091.Table {
 	if !o.active {
 		return given
 	}
-	arguments := amqp.Table{}
+	arguments := amqp091.Table{}
 	maps.Copy(arguments, given)
 	arguments[entry.IdentityKey] = true
 	return arguments
@@ -81,7 +81,7 @@ func (o *once) consumerArguments(given amqp.Table) amqp.Table {
 
 // take removes the identity from a delivery's headers, and returns the stamp for its publish. Unless
 // the link asked the source for identities, the header comes from a publisher and is ignored.
-func (o *once) take(headers amqp.Table) stamp {
+func (o *once) take(headers amqp091.Table) stamp {
 	identity, _ := headers[entry.IdentityKey].([]byte)
 	delete(headers, entry.IdentityKey)
 	origin, id, ok := entry.CutIdentity(identity)
@@ -127,7 +127,7 @@ func (m *mover) mark(s stamp) stamp {
 //   - All publishes of a link have one user, so the producers of different users would collide. A
 //     message that comes late would also lie below its producer's window.
 //   - A numeric ack quorum may exceed the destination's number of copies.
-func (o *once) mark(headers amqp.Table, s stamp) amqp.Table {
+func (o *once) mark(headers amqp091.Table, s stamp) amqp091.Table {
 	switch quorum, _ := headers[ackQuorumHeader].(string); quorum {
 	case "leader", "majority", "all":
 	default:
@@ -139,7 +139,7 @@ func (o *once) mark(headers amqp.Table, s stamp) amqp.Table {
 		return headers
 	}
 	if headers == nil {
-		headers = make(amqp.Table, 2)
+		headers = make(amqp091.Table, 2)
 	}
 	headers[producerHeader], headers[sequenceHeader] = s.producer, s.sequence
 	return headers

@@ -4,24 +4,24 @@ import (
 	"maps"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-func serverWith(capabilities ...string) amqp.Table {
-	table := amqp.Table{"publisher_confirms": true}
+func serverWith(capabilities ...string) amqp091.Table {
+	table := amqp091.Table{"publisher_confirms": true}
 	for _, name := range capabilities {
 		table[name] = true
 	}
-	return amqp.Table{"broker": "MirrorMQ", "capabilities": table}
+	return amqp091.Table{"broker": "MirrorMQ", "capabilities": table}
 }
 
 func TestExactlyOnceNeedsBothEndsAndConfirms(t *testing.T) {
 	current, older := serverWith(entry.IdentityCapability, entry.LinkProducerCapability), serverWith()
 	for _, c := range []struct {
 		name                string
-		source, destination amqp.Table
+		source, destination amqp091.Table
 		confirms, want      bool
 	}{
 		{"two current brokers", current, current, true, true},
@@ -31,12 +31,12 @@ func TestExactlyOnceNeedsBothEndsAndConfirms(t *testing.T) {
 		{"no confirms", current, current, false, false},
 	} {
 		o := newOnce(new(Attempt), c.source, c.destination, c.confirms)
-		headers := amqp.Table{
+		headers := amqp091.Table{
 			entry.IdentityKey: entry.Identity{Queue: 1, Message: 1}.Append(nil),
 			producerHeader:    "a client's", sequenceHeader: int64(9), ackQuorumHeader: int32(5), "kept": true,
 		}
 		headers = o.mark(headers, o.take(headers))
-		want := amqp.Table{"kept": true}
+		want := amqp091.Table{"kept": true}
 		if c.want {
 			want[producerHeader], want[sequenceHeader] = o.producer, int64(2)
 		}
@@ -54,8 +54,8 @@ func TestDifferentIdentitiesGetDifferentStamps(t *testing.T) {
 	}
 	first, seen := newOnce(new(Attempt), server, server, true), map[stamp]bool{}
 	for _, id := range identities {
-		s := first.take(amqp.Table{entry.IdentityKey: id.Append(nil)})
-		again := newOnce(new(Attempt), server, server, true).take(amqp.Table{entry.IdentityKey: id.Append(nil)})
+		s := first.take(amqp091.Table{entry.IdentityKey: id.Append(nil)})
+		again := newOnce(new(Attempt), server, server, true).take(amqp091.Table{entry.IdentityKey: id.Append(nil)})
 		if seen[s] || s != again || s.sequence < 1 || s.sequence > idsPerProducer {
 			t.Errorf("identity %+v got the stamp %v in one attempt and %v in another; want equal stamps that no other identity has, with a sequence inside the producer's window", id, s, again)
 		}

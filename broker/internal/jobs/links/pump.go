@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -40,7 +40,7 @@ type Pump struct {
 	Queue    string
 	// ConsumerTag defaults to the link's name.
 	ConsumerTag       string
-	ConsumerArguments amqp.Table
+	ConsumerArguments amqp091.Table
 	// Exclusive makes the source refuse other consumers while the pump consumes.
 	Exclusive bool
 	// Prefetch bounds the unacked messages; 0 means maxPrefetch.
@@ -57,7 +57,7 @@ type Pump struct {
 	// Rewrite, if not nil, may change a message before it is published. out starts as a copy of d, and
 	// shares its headers, which may be nil. If Rewrite returns false, the message is acked and dropped.
 	// Rewrite runs on a goroutine of the pump, one message at a time.
-	Rewrite func(d *amqp.Delivery, out *Outgoing) (pass bool)
+	Rewrite func(d *amqp091.Delivery, out *Outgoing) (pass bool)
 	// Repeat, if not nil, may change a message that the pump publishes again. The destination has not
 	// confirmed the earlier publish, but may have stored it.
 	Repeat func(out *Outgoing)
@@ -95,13 +95,13 @@ type Outgoing struct {
 	// Mandatory makes the pump keep a message that no queue takes. A publish to the default exchange
 	// always counts as mandatory.
 	Mandatory bool
-	amqp.Publishing
+	amqp091.Publishing
 }
 
 // SetHeader sets a header, also in a message that has no headers yet.
 func (o *Outgoing) SetHeader(name string, value any) {
 	if o.Headers == nil {
-		o.Headers = amqp.Table{}
+		o.Headers = amqp091.Table{}
 	}
 	o.Headers[name] = value
 }
@@ -116,8 +116,8 @@ func (o *Outgoing) ToQueue(name string) {
 	}
 }
 
-func outgoingOf(d *amqp.Delivery) Outgoing {
-	return Outgoing{Exchange: d.Exchange, Key: d.RoutingKey, Publishing: amqp.Publishing{
+func outgoingOf(d *amqp091.Delivery) Outgoing {
+	return Outgoing{Exchange: d.Exchange, Key: d.RoutingKey, Publishing: amqp091.Publishing{
 		Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding,
 		DeliveryMode: d.DeliveryMode, Priority: d.Priority, CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo,
 		Expiration: d.Expiration, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type,

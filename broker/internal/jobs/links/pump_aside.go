@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // A message that the destination can't take must neither be lost nor stop the other messages. So a pump
@@ -154,7 +154,7 @@ func (t *transfer) settleAside(m *message) {
 
 // reopen continues after the destination has closed the channel because of one message. The destination
 // does not say which message, so the pump publishes one at a time until the refusal repeats.
-func (t *transfer) reopen(refusal *amqp.Error, cause error) error {
+func (t *transfer) reopen(refusal *amqp091.Error, cause error) error {
 	_, _ = t.sortFlight() // The results are not needed: a returned message is republished, and then returned again.
 	m := t.alone
 	isKnown := len(t.refused) > 0 && t.refused[0] == m
@@ -166,7 +166,7 @@ func (t *transfer) reopen(refusal *amqp.Error, cause error) error {
 	case adapted || err != nil:
 	case !isKnown:
 		t.window, t.lastRefusal = 1, time.Now()
-	case refusal.Code == amqp.PreconditionFailed:
+	case refusal.Code == amqp091.PreconditionFailed:
 		m.unfit, t.lastRefusal = "the destination refuses a message: "+refusal.Reason, time.Time{}
 	default:
 		r := m.exchangeRoute()

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // publisher is a pump's destination in AMQP 0-9-1.
@@ -22,11 +22,11 @@ type publisher struct {
 	sentForeignUserID bool
 	exchanges         map[string]bool
 	// returns has room for every message in flight, because the library drops a return that finds no room.
-	returns chan amqp.Return
+	returns chan amqp091.Return
 }
 
 func (p *Pump) openDestination(a *Attempt) (*publisher, error) {
-	p.To.watchBlocked.Do(func() { go p.To.reportBlocked(a, p.To.Connection.NotifyBlocked(make(chan amqp.Blocking, 1))) })
+	p.To.watchBlocked.Do(func() { go p.To.reportBlocked(a, p.To.Connection.NotifyBlocked(make(chan amqp091.Blocking, 1))) })
 	to := &publisher{confirms: p.AckMode == OnConfirm, movesUserID: p.AckMode != OnConfirm && !p.TrustsUserID}
 	return to, to.open(p.To, min(p.prefetch(), maxWindow))
 }
@@ -40,7 +40,7 @@ func (p *publisher) open(e *End, window int) error {
 	if !p.confirms {
 		return nil
 	}
-	p.returns = ch.NotifyReturn(make(chan amqp.Return, window))
+	p.returns = ch.NotifyReturn(make(chan amqp091.Return, window))
 	return ch.explain(ch.Confirm(false))
 }
 
@@ -63,12 +63,12 @@ func (p *publisher) hasForeignUserID(o *Outgoing) bool {
 // refusal recognizes a refusal by its code. A broker sends 404 for a missing exchange, 403 for a
 // forbidden route, and 406 if it rejects a message's size, properties or headers. Without confirms, the
 // pump can't tell which message has caused a 406.
-func (p *publisher) refusal() *amqp.Error {
+func (p *publisher) refusal() *amqp091.Error {
 	if p.failure() == nil || p.reason == nil {
 		return nil
 	}
 	code := p.reason.Code
-	if code == amqp.NotFound || code == amqp.AccessRefused || code == amqp.PreconditionFailed && p.confirms {
+	if code == amqp091.NotFound || code == amqp091.AccessRefused || code == amqp091.PreconditionFailed && p.confirms {
 		return p.reason
 	}
 	return nil
@@ -83,7 +83,7 @@ func (p *publisher) reopen() (adapted bool, err error) {
 
 // reportBlocked shows the destination's alarms in End.Blocked and in the link's status. It ends with the
 // connection.
-func (e *End) reportBlocked(a *Attempt, changes <-chan amqp.Blocking) {
+func (e *End) reportBlocked(a *Attempt, changes <-chan amqp091.Blocking) {
 	for change := range changes {
 		reason := ""
 		if change.Active {

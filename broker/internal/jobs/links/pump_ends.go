@@ -1,7 +1,7 @@
 package links
 
 import (
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 )
@@ -100,7 +100,7 @@ type destination interface {
 	// pump would then pass those a second time.
 	mayRefuse(*message) bool
 	// refusal returns the broker's reason if the failure concerns only one message or its route, or nil.
-	refusal() *amqp.Error
+	refusal() *amqp091.Error
 	// reopen recovers from a refusal. It reports whether the method publish now avoids the refusal.
 	reopen() (adapted bool, err error)
 	// abort closes the socket.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -38,7 +38,7 @@ func (t *transfer) survive(ctx context.Context, err error) error {
 	if ctx.Err() != nil || !errors.Is(err, errDestination) {
 		return err
 	}
-	if refusal := t.to.refusal(); refusal != nil && (refusal.Code == amqp.PreconditionFailed || t.redial != nil) {
+	if refusal := t.to.refusal(); refusal != nil && (refusal.Code == amqp091.PreconditionFailed || t.redial != nil) {
 		err = t.reopen(refusal, err)
 	}
 	if err == nil || t.redial == nil {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -38,7 +38,7 @@ type consumer struct {
 	// nextOffset is where the next basic.consume continues in a stream; 0 before the first delivery.
 	nextOffset int64
 	// deliveries passes the deliveries of each basic.consume to the goroutine that fills consumer.messages.
-	deliveries chan (<-chan amqp.Delivery)
+	deliveries chan (<-chan amqp091.Delivery)
 }
 
 func (p *Pump) openSource(a *Attempt) (*consumer, error) {
@@ -46,7 +46,7 @@ func (p *Pump) openSource(a *Attempt) (*consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	var destination amqp.Table
+	var destination amqp091.Table
 	if p.To != nil { // p.To is nil if the shovel's destination is an AMQP 1.0 broker.
 		destination = p.To.Connection.Properties
 	}
@@ -58,7 +58,7 @@ func (p *Pump) openSource(a *Attempt) (*consumer, error) {
 	}, nil
 }
 
-func (c *consumer) subscribe(tag string, prefetch int, arguments amqp.Table) (<-chan amqp.Delivery, error) {
+func (c *consumer) subscribe(tag string, prefetch int, arguments amqp091.Table) (<-chan amqp091.Delivery, error) {
 	if err := c.Qos(prefetch, 0, false); err != nil {
 		return nil, c.explain(err)
 	}
@@ -73,7 +73,7 @@ func (c *consumer) subscribe(tag string, prefetch int, arguments amqp.Table) (<-
 
 func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err error) {
 	c.goroutines.Wait()
-	var deliveries <-chan amqp.Delivery
+	var deliveries <-chan amqp091.Delivery
 	if trial && c.countsReturns {
 		deliveries, err = c.consumeFirst()
 	}
@@ -85,7 +85,7 @@ func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err err
 	if err != nil {
 		return nil, err
 	}
-	c.deliveries = make(chan (<-chan amqp.Delivery), 2)
+	c.deliveries = make(chan (<-chan amqp091.Delivery), 2)
 	c.deliveries <- deliveries
 	// The library buffers deliveries without a bound. Take them from it at once, and count their bytes.
 	messages := make(chan *message, prefetch)
@@ -110,7 +110,7 @@ func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err err
 }
 
 // admit turns a delivery into the message to publish.
-func (p *Pump) admit(d *amqp.Delivery, once *once) *message {
+func (p *Pump) admit(d *amqp091.Delivery, once *once) *message {
 	stamp := p.mover.mark(once.take(d.Headers))
 	m := &message{tag: d.DeliveryTag, out: outgoingOf(d)}
 	m.dropped = p.Rewrite != nil && !p.Rewrite(d, &m.out)
@@ -123,7 +123,7 @@ func (p *Pump) admit(d *amqp.Delivery, once *once) *message {
 }
 
 // headerFrameSize returns an upper bound for the size of a message's content header.
-func headerFrameSize(p *amqp.Publishing) int {
+func headerFrameSize(p *amqp091.Publishing) int {
 	const fixed = 64 // the frame's head and end, the lengths, the numbers, and the name x-original-user-id
 	return fixed + fieldSize(p.Headers) + len(p.ContentType) + len(p.ContentEncoding) + len(p.CorrelationId) +
 		len(p.ReplyTo) + len(p.Expiration) + len(p.MessageId) + len(p.Type) + len(p.UserId) + len(p.AppId)
@@ -141,7 +141,7 @@ func fieldSize(value any) int {
 		for _, item := range v {
 			size += fieldSize(item)
 		}
-	case amqp.Table:
+	case amqp091.Table:
 		for name, item := range v {
 			size += len(name) + fieldSize(item)
 		}

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -63,14 +63,14 @@ func (t *transfer) deniesAll() bool {
 // consumeFirst starts a consumer with a prefetch of 1. It returns no deliveries if the source can't have a
 // trial. A broker that is unlike RabbitMQ may apply the next prefetch to this consumer too. In a stream,
 // the next consumer would not continue at the next message; only streams refuse x-priority.
-func (c *consumer) consumeFirst() (<-chan amqp.Delivery, error) {
+func (c *consumer) consumeFirst() (<-chan amqp091.Delivery, error) {
 	if c.end.Connection.Properties["product"] != "RabbitMQ" {
 		return nil, nil
 	}
-	arguments := amqp.Table{"x-priority": int32(0)}
+	arguments := amqp091.Table{"x-priority": int32(0)}
 	maps.Copy(arguments, c.pump.ConsumerArguments)
 	deliveries, err := c.subscribe(c.trialTag("first"), 1, arguments)
-	if err == nil || c.failure() == nil || c.reason == nil || c.reason.Code != amqp.PreconditionFailed {
+	if err == nil || c.failure() == nil || c.reason == nil || c.reason.Code != amqp091.PreconditionFailed {
 		return deliveries, err
 	}
 	ch, err := c.end.openChannel()
@@ -115,7 +115,7 @@ func (r *receiver) widen(byOne bool) error {
 }
 
 // returnsOf returns how often a quorum queue has counted a message against its delivery limit.
-func returnsOf(d *amqp.Delivery) (n int64) {
+func returnsOf(d *amqp091.Delivery) (n int64) {
 	if d.Redelivered {
 		n, _ = codec.Integer(d.Headers["x-delivery-count"])
 	}

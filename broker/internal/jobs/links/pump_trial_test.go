@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -78,7 +78,7 @@ type keyedDestination struct {
 func (d *keyedDestination) publish(batch []*message) error {
 	for _, m := range batch {
 		if m.out.Key == "denied" {
-			d.closed = amqp.ErrClosed
+			d.closed = amqp091.ErrClosed
 			return d.closed
 		}
 		a := &answer{done: make(chan struct{}), acked: m.out.Key != "full"}
@@ -101,7 +101,7 @@ func (*keyedDestination) unfit(*message) string   { return "" }
 func (*keyedDestination) mayRefuse(*message) bool { return false }
 func (*keyedDestination) failed() <-chan struct{} { return nil }
 func (d *keyedDestination) failure() error        { return d.closed }
-func (*keyedDestination) refusal() *amqp.Error    { return &amqp.Error{Code: amqp.NotFound} }
+func (*keyedDestination) refusal() *amqp091.Error { return &amqp091.Error{Code: amqp091.NotFound} }
 func (d *keyedDestination) reopen() (bool, error) { d.closed = nil; return false, nil }
 
 func TestRestartsCountAgainstAtMostTwoMessages(t *testing.T) {
@@ -126,7 +126,7 @@ func TestRestartsCountAgainstAtMostTwoMessages(t *testing.T) {
 			for range 3 {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				a := &Attempt{Config: &Config{Logger: slog.New(slog.DiscardHandler)}}
-				p := &Pump{Prefetch: 10, cautious: true, redial: func(context.Context) (destination, error) { return nil, amqp.ErrClosed }}
+				p := &Pump{Prefetch: 10, cautious: true, redial: func(context.Context) (destination, error) { return nil, amqp091.ErrClosed }}
 				err := p.transfer(ctx, a, q, &keyedDestination{})
 				if ctx.Err() == nil {
 					t.Errorf("%s: the pump has ended early: %v", c.name, err)

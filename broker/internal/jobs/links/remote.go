@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -69,11 +69,11 @@ func (a *Attempt) OwnURIs(ctx context.Context, uris []string) map[string]bool {
 		e.timeout = greetingTimeout
 		greetings.Go(func() {
 			_, _ = a.connect(ctx, e, func(s *socket) error { // Without a mechanism, the handshake fails after the greeting.
-				c, err := amqp.Open(s, amqp.Config{})
+				c, err := amqp091.Open(s, amqp091.Config{})
 				mu.Lock()
 				defer mu.Unlock()
 				for _, uri := range same {
-					own[uri] = errors.Is(err, amqp.ErrSASL) && c.Properties[entry.ClusterIDProperty] == fmt.Sprintf("%016x", id)
+					own[uri] = errors.Is(err, amqp091.ErrSASL) && c.Properties[entry.ClusterIDProperty] == fmt.Sprintf("%016x", id)
 				}
 				return err
 			})

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -138,7 +138,7 @@ func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (t
 // durable, unless the end is predeclared. An existing queue keeps its own arguments.
 func (e *shovelEnd) ensureQueue(a *Attempt, at *End) (messages int, declared bool, err error) {
 	q, err := at.Channel.QueueDeclarePassive(e.queue, true, false, false, false, nil)
-	if !e.predeclared && at.reopenAfter(err, amqp.NotFound) != nil {
+	if !e.predeclared && at.reopenAfter(err, amqp091.NotFound) != nil {
 		q, err = at.Channel.QueueDeclare(e.queue, true, false, false, false, e.queueArgs)
 		if declared = err == nil; declared {
 			a.Config.Logger.Info("a shovel has declared a missing queue",
@@ -219,12 +219,12 @@ func bindTemporaryQueue(e *End, exchange, key string) (string, error) {
 
 // rewriter returns the function that sets each message's destination and applies the shovel's
 // dest-* settings.
-func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
+func (s *shovel) rewriter(a *Attempt) func(*amqp091.Delivery, *Outgoing) bool {
 	if s.to.protocol == protocol10 {
 		return nil // See rewriter10.
 	}
 	hop := s.hop(a)
-	return func(_ *amqp.Delivery, out *Outgoing) bool {
+	return func(_ *amqp091.Delivery, out *Outgoing) bool {
 		if s.to.queue != "" {
 			out.ToQueue(s.to.queue)
 		} else {
@@ -253,9 +253,9 @@ func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
 }
 
 // hop returns this shovel's entry for the header x-shovelled.
-func (s *shovel) hop(a *Attempt) amqp.Table {
+func (s *shovel) hop(a *Attempt) amqp091.Table {
 	cluster, _ := a.Config.Cluster()
-	hop := amqp.Table{"shovelled-by": cluster, "shovel-type": "dynamic", "shovel-name": a.ID.Name, "shovel-vhost": a.ID.Vhost}
+	hop := amqp091.Table{"shovelled-by": cluster, "shovel-type": "dynamic", "shovel-name": a.ID.Name, "shovel-vhost": a.ID.Vhost}
 	a.Update(func(l *apitypes.Link) { hop["src-uri"], hop["dest-uri"] = l.Source.URI, l.Destination.URI })
 	for side, e := range map[string]*shovelEnd{"src": &s.from, "dest": &s.to} {
 		if e.queue != "" {

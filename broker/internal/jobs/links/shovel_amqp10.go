@@ -10,7 +10,7 @@ import (
 	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 )
@@ -387,7 +387,7 @@ func (s *sender) disconnect() {
 }
 
 func (s *sender) unfit(*message) string                  { return "" }
-func (s *sender) refusal() *amqp.Error                   { return nil }
+func (s *sender) refusal() *amqp091.Error                { return nil }
 func (s *sender) reopen() (bool, error)                  { return false, s.failure() }
 func (s *sender) hasReturns() bool                       { return false }
 func (s *sender) takeReturns([]*message) (string, error) { return "", nil }

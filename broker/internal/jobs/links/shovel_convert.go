@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	amqp10 "github.com/Azure/go-amqp"
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 	codec10 "github.com/mirrormq/mirrormq/internal/wire/amqp10"
@@ -27,17 +27,17 @@ const (
 )
 
 // deliveryOf converts an AMQP 1.0 message.
-func deliveryOf(m *amqp10.Message) (amqp.Delivery, error) {
+func deliveryOf(m *amqp10.Message) (amqp091.Delivery, error) {
 	sections, err := sectionsOf(m)
 	if err != nil {
-		return amqp.Delivery{}, err
+		return amqp091.Delivery{}, err
 	}
 	converted := new(convert.Decoder).Publish(sections)
 	var p codec.Properties
 	if err := p.Parse(converted.Properties); err != nil {
-		return amqp.Delivery{}, err
+		return amqp091.Delivery{}, err
 	}
-	d := amqp.Delivery{
+	d := amqp091.Delivery{
 		Headers: ClientTable(p.Headers), ContentType: p.ContentType, ContentEncoding: p.ContentEncoding,
 		DeliveryMode: p.DeliveryMode, CorrelationId: p.CorrelationID, ReplyTo: p.ReplyTo, Expiration: p.Expiration,
 		MessageId: p.MessageID, Timestamp: p.Timestamp, Type: p.Type, UserId: p.UserID, AppId: p.AppID, Body: converted.Body,
@@ -161,7 +161,7 @@ func message10Of(m *message) (*amqp10.Message, error) {
 
 func convertOutgoing(from *Outgoing) (*amqp10.Message, error) {
 	p := codec.Properties{
-		DeliveryMode: cmp.Or(from.DeliveryMode, amqp.Transient), Priority: from.Priority, CorrelationID: from.CorrelationId,
+		DeliveryMode: cmp.Or(from.DeliveryMode, amqp091.Transient), Priority: from.Priority, CorrelationID: from.CorrelationId,
 		MessageID: from.MessageId, Timestamp: from.Timestamp, Type: from.Type, UserID: from.UserId,
 	}
 	if milliseconds, err := strconv.ParseInt(from.Expiration, 10, 64); err == nil {
@@ -191,7 +191,7 @@ func convertOutgoing(from *Outgoing) (*amqp10.Message, error) {
 
 // addHeaders makes application properties of headers. Those can't hold tables and arrays, which therefore
 // become annotations. So the header CC doesn't route the message again.
-func addHeaders(to *amqp10.Message, headers amqp.Table) error {
+func addHeaders(to *amqp10.Message, headers amqp091.Table) error {
 	to.ApplicationProperties = map[string]any{}
 	for name, value := range headers {
 		if name == wrappedHeader {
@@ -204,7 +204,7 @@ func addHeaders(to *amqp10.Message, headers amqp.Table) error {
 		}
 		name = validText(name)
 		switch value.(type) {
-		case amqp.Table, []any:
+		case amqp091.Table, []any:
 			if !strings.HasPrefix(name, "x-") {
 				name = "x-opt-" + name
 			}
@@ -221,7 +221,7 @@ func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") 
 // codecValue reverses clientValue.
 func codecValue(value any) any {
 	switch v := value.(type) {
-	case amqp.Table:
+	case amqp091.Table:
 		table := make(codec.Table, len(v))
 		for name, item := range v {
 			table[name] = codecValue(item)
@@ -229,7 +229,7 @@ func codecValue(value any) any {
 		return table
 	case []any:
 		return convertList(v, codecValue)
-	case amqp.Decimal:
+	case amqp091.Decimal:
 		return codec.Decimal(v)
 	}
 	return value

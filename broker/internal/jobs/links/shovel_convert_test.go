@@ -8,7 +8,7 @@ import (
 	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 func TestAShovelConvertsFromAMQP10(t *testing.T) {
@@ -54,9 +54,9 @@ func TestAShovelKeepsTextOfAMQP10ThatIsNotUTF8(t *testing.T) {
 }
 
 func TestAShovelConvertsToAMQP10(t *testing.T) {
-	sent, err := message10Of(&message{out: Outgoing{Exchange: "e", Key: "k", Publishing: amqp.Publishing{
+	sent, err := message10Of(&message{out: Outgoing{Exchange: "e", Key: "k", Publishing: amqp091.Publishing{
 		Body: []byte("b"), AppId: "shop", ReplyTo: "a b", Type: "t", ContentType: "é", Expiration: "0", MessageId: "urn:uuid:01000000-0000-0000-0000-000000000000",
-		Headers: amqp.Table{"n": int32(1), "x-é": "v", "x-null": nil, "x-exchange": "own", "CC": []any{"q"}, "table": amqp.Table{"a": true}, wrappedHeader: []byte{1}},
+		Headers: amqp091.Table{"n": int32(1), "x-é": "v", "x-null": nil, "x-exchange": "own", "CC": []any{"q"}, "table": amqp091.Table{"a": true}, wrappedHeader: []byte{1}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
@@ -73,12 +73,12 @@ func TestAShovelConvertsToAMQP10(t *testing.T) {
 // A message that the library can't send would hold up all later ones.
 func TestEveryMessageOfAMQP091CanBeSentAsAMQP10(t *testing.T) {
 	const bad = "\xff"
-	values := []any{nil, bad, []byte{}, amqp.Decimal{Scale: 1, Value: 5}, math.NaN(), time.Unix(math.MaxInt64/2, 0), time.Unix(-1e12, 0), uint8(1), 1, []any{}, amqp.Table{}}
+	values := []any{nil, bad, []byte{}, amqp091.Decimal{Scale: 1, Value: 5}, math.NaN(), time.Unix(math.MaxInt64/2, 0), time.Unix(-1e12, 0), uint8(1), 1, []any{}, amqp091.Table{}}
 	for _, value := range values {
-		sent, err := message10Of(&message{out: Outgoing{Exchange: bad, Key: bad, Publishing: amqp.Publishing{
+		sent, err := message10Of(&message{out: Outgoing{Exchange: bad, Key: bad, Publishing: amqp091.Publishing{
 			ContentType: "é", ContentEncoding: bad, DeliveryMode: 9, CorrelationId: bad, ReplyTo: bad, Expiration: "never",
 			MessageId: bad, Type: bad, UserId: bad, AppId: bad,
-			Headers: amqp.Table{"a": value, "x-a": value, bad: value, "x-" + bad: value, "x-exchange": value, "x-in": []any{amqp.Table{bad: value, "é": value, "a": value}}},
+			Headers: amqp091.Table{"a": value, "x-a": value, bad: value, "x-" + bad: value, "x-exchange": value, "x-in": []any{amqp091.Table{bad: value, "é": value, "a": value}}},
 		}}})
 		if err == nil {
 			_, err = sent.MarshalBinary()

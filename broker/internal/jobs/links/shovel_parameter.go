@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // The values of src-protocol and dest-protocol.
@@ -37,10 +37,10 @@ type shovel struct {
 	deleteAfter    int
 	lifetime       time.Duration // after which the shovel deletes itself; 0 for never
 	consumerName   string
-	consumerArgs   amqp.Table
+	consumerArgs   amqp091.Table
 
 	addForwardHeaders, addTimestamp bool
-	overwrites                      []func(*amqp.Publishing) // dest-publish-properties
+	overwrites                      []func(*amqp091.Publishing) // dest-publish-properties
 	sections10                      struct{ properties, application, annotations map[string]string }
 }
 
@@ -50,7 +50,7 @@ type shovelEnd struct {
 	uris          []string
 	queue         string
 	exchange, key *string // nil if absent; "" is the default exchange, and a valid routing key
-	queueArgs     amqp.Table
+	queueArgs     amqp091.Table
 	predeclared   bool
 	address       string // AMQP 1.0 only
 }
@@ -172,27 +172,27 @@ func (s *shovel) parseSource(k *keyReader) {
 func (s *shovel) parseProperties(outer *keyReader) {
 	name, k := outer.nested("dest-publish-properties", "publish-properties")
 	defer outer.finishNested(name, k)
-	text := func(key string, field func(*amqp.Publishing) *string) {
+	text := func(key string, field func(*amqp091.Publishing) *string) {
 		if value := k.text(key); value != nil {
-			s.overwrites = append(s.overwrites, func(p *amqp.Publishing) { *field(p) = *value })
+			s.overwrites = append(s.overwrites, func(p *amqp091.Publishing) { *field(p) = *value })
 		}
 	}
-	number := func(key string, most int64, set func(*amqp.Publishing, int64)) {
+	number := func(key string, most int64, set func(*amqp091.Publishing, int64)) {
 		if n, ok := k.whole(most, key); ok {
-			s.overwrites = append(s.overwrites, func(p *amqp.Publishing) { set(p, n) })
+			s.overwrites = append(s.overwrites, func(p *amqp091.Publishing) { set(p, n) })
 		}
 	}
-	text("content_type", func(p *amqp.Publishing) *string { return &p.ContentType })
-	text("content_encoding", func(p *amqp.Publishing) *string { return &p.ContentEncoding })
-	text("correlation_id", func(p *amqp.Publishing) *string { return &p.CorrelationId })
-	text("reply_to", func(p *amqp.Publishing) *string { return &p.ReplyTo })
-	text("expiration", func(p *amqp.Publishing) *string { return &p.Expiration })
-	text("message_id", func(p *amqp.Publishing) *string { return &p.MessageId })
-	text("type", func(p *amqp.Publishing) *string { return &p.Type })
-	text("user_id", func(p *amqp.Publishing) *string { return &p.UserId })
-	text("app_id", func(p *amqp.Publishing) *string { return &p.AppId })
+	text("content_type", func(p *amqp091.Publishing) *string { return &p.ContentType })
+	text("content_encoding", func(p *amqp091.Publishing) *string { return &p.ContentEncoding })
+	text("correlation_id", func(p *amqp091.Publishing) *string { return &p.CorrelationId })
+	text("reply_to", func(p *amqp091.Publishing) *string { return &p.ReplyTo })
+	text("expiration", func(p *amqp091.Publishing) *string { return &p.Expiration })
+	text("message_id", func(p *amqp091.Publishing) *string { return &p.MessageId })
+	text("type", func(p *amqp091.Publishing) *string { return &p.Type })
+	text("user_id", func(p *amqp091.Publishing) *string { return &p.UserId })
+	text("app_id", func(p *amqp091.Publishing) *string { return &p.AppId })
 	k.text("cluster_id") // AMQP 0-9-1 has retired this property, and the library does not send it.
-	number("delivery_mode", math.MaxUint8, func(p *amqp.Publishing, n int64) { p.DeliveryMode = uint8(n) })
-	number("priority", math.MaxUint8, func(p *amqp.Publishing, n int64) { p.Priority = uint8(n) })
-	number("timestamp", math.MaxInt64, func(p *amqp.Publishing, n int64) { p.Timestamp = time.Unix(n, 0) })
+	number("delivery_mode", math.MaxUint8, func(p *amqp091.Publishing, n int64) { p.DeliveryMode = uint8(n) })
+	number("priority", math.MaxUint8, func(p *amqp091.Publishing, n int64) { p.Priority = uint8(n) })
+	number("timestamp", math.MaxInt64, func(p *amqp091.Publishing, n int64) { p.Timestamp = time.Unix(n, 0) })
 }

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/answers"
@@ -128,7 +128,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 		if c := catalogs[x.Vhost]; c != nil {
 			c.AddExchange(answers.Exchange{
 				Name: x.Name, Kind: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
-				Arguments: tables.Convert[amqp.Table](x.Arguments),
+				Arguments: tables.Convert[amqp091.Table](x.Arguments),
 			})
 		}
 	}
@@ -138,7 +138,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 			if oldbroker.IsRabbitMQ(s.oldBroker, 1, 0) {
 				copier.RestoreVoids(b.Arguments)
 			}
-			c.AddBinding(b.Destination, b.Source, b.RoutingKey, tables.Convert[amqp.Table](b.Arguments))
+			c.AddBinding(b.Destination, b.Source, b.RoutingKey, tables.Convert[amqp091.Table](b.Arguments))
 		}
 	}
 	return catalogs, err

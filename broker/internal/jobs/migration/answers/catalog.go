@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -28,20 +28,20 @@ type Catalog struct {
 type Exchange struct {
 	Name, Kind                    string
 	Durable, AutoDelete, Internal bool
-	Arguments                     amqp.Table
+	Arguments                     amqp091.Table
 }
 
 // mayVanish reports whether the exchange is auto-delete, and has a kind that every broker knows. An
 // unknown kind would close the connection that declares it.
 func (x *Exchange) mayVanish() bool {
 	return x != nil && x.AutoDelete &&
-		slices.Contains([]string{amqp.ExchangeDirect, amqp.ExchangeFanout, amqp.ExchangeTopic, amqp.ExchangeHeaders}, x.Kind)
+		slices.Contains([]string{amqp091.ExchangeDirect, amqp091.ExchangeFanout, amqp091.ExchangeTopic, amqp091.ExchangeHeaders}, x.Kind)
 }
 
 // binding is a binding of a temporary queue.
 type binding struct {
 	exchange, key string
-	arguments     amqp.Table
+	arguments     amqp091.Table
 	// declare, if not nil, is the exchange, which the relay declares before it binds. An auto-delete exchange
 	// disappears when its subscriber moves, and when the relay loses its connection. Its publishers need it.
 	declare *Exchange
@@ -63,7 +63,7 @@ func (c *Catalog) AddExchange(x Exchange) { c.exchanges[x.Name] = &x }
 
 // AddBinding lists a binding of a queue that was added before. It ignores the default exchange, and the
 // exchanges in which a broker reports on itself, such as amq.rabbitmq.log.
-func (c *Catalog) AddBinding(queue, exchange, key string, arguments amqp.Table) {
+func (c *Catalog) AddBinding(queue, exchange, key string, arguments amqp091.Table) {
 	if c.queues[queue] && exchange != "" && !strings.HasPrefix(exchange, "amq.rabbitmq.") {
 		c.bindings[queue] = append(c.bindings[queue], binding{exchange: exchange, key: key, arguments: arguments})
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
@@ -47,7 +47,7 @@ func TestTheNumberOfShadowsIsBounded(t *testing.T) {
 }
 
 func TestBindingsThatDifferInAnArgumentsTypeAreDifferent(t *testing.T) {
-	number, text := binding{arguments: amqp.Table{"a": int64(1)}}, binding{arguments: amqp.Table{"a": "1"}}
+	number, text := binding{arguments: amqp091.Table{"a": int64(1)}}, binding{arguments: amqp091.Table{"a": "1"}}
 	if number.id() == text.id() {
 		t.Errorf("expected two ids, got %s twice", text.id())
 	}

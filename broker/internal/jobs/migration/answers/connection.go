@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
@@ -23,7 +23,7 @@ const (
 // however many inboxes there are. A refused declare or publish closes only its own channel.
 type connection struct {
 	end                              *links.End
-	declaring, publishing, consuming *amqp.Channel // each is nil until it is needed
+	declaring, publishing, consuming *amqp091.Channel // each is nil until it is needed
 	inboxes                          map[string]*inbox
 	// refused holds when the broker last refused to declare an inbox, by the inbox's name.
 	refused map[string]time.Time
@@ -33,7 +33,7 @@ type connection struct {
 
 func newConnection(end *links.End) *connection {
 	c := &connection{end: end, declaring: end.Channel, inboxes: map[string]*inbox{}, refused: map[string]time.Time{}}
-	notices := end.Connection.NotifyBlocked(make(chan amqp.Blocking, 1))
+	notices := end.Connection.NotifyBlocked(make(chan amqp091.Blocking, 1))
 	go func() {
 		for notice := range notices { // The channel closes with the connection.
 			c.blocked.Store(notice.Active)
@@ -48,7 +48,7 @@ func (c *connection) isBroken() bool {
 }
 
 // reopen makes *ch an open channel.
-func (c *connection) reopen(ch **amqp.Channel) (err error) {
+func (c *connection) reopen(ch **amqp091.Channel) (err error) {
 	if *ch == nil || (*ch).IsClosed() {
 		*ch, err = c.end.Connection.Channel()
 	}
@@ -56,7 +56,7 @@ func (c *connection) reopen(ch **amqp.Channel) (err error) {
 }
 
 // declare runs a call that the broker may refuse.
-func (c *connection) declare(f func(*amqp.Channel) error) error {
+func (c *connection) declare(f func(*amqp091.Channel) error) error {
 	if err := c.reopen(&c.declaring); err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (c *connection) declare(f func(*amqp.Channel) error) error {
 	return err
 }
 
-func (c *connection) consume(queue string) (<-chan amqp.Delivery, error) {
+func (c *connection) consume(queue string) (<-chan amqp091.Delivery, error) {
 	if c.consuming == nil {
 		if err := c.reopen(&c.consuming); err != nil {
 			return nil, err

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 )
@@ -48,8 +48,8 @@ func (s *side) declareInbox(ctx context.Context, name, target string) (*inbox, e
 		return in, nil
 	}
 	in, err := s.newInbox(ctx, name, target)
-	var refusal *amqp.Error
-	if errors.As(err, &refusal) && (refusal.Code == amqp.ResourceLocked || refusal.Code == amqp.NotFound || !refusal.Server) {
+	var refusal *amqp091.Error
+	if errors.As(err, &refusal) && (refusal.Code == amqp091.ResourceLocked || refusal.Code == amqp091.NotFound || !refusal.Server) {
 		s.number = (s.number + 1) % spareNames
 		return s.newInbox(ctx, name, target)
 	}
@@ -65,8 +65,8 @@ func (s *side) newInbox(ctx context.Context, name, target string) (*inbox, error
 		if time.Since(c.refused[in.name]) < s.config.Interval {
 			return errors.New("the broker has just refused it")
 		}
-		if err := c.declare(func(ch *amqp.Channel) error {
-			_, err := ch.QueueDeclare(in.name, false, false, true, false, amqp.Table{
+		if err := c.declare(func(ch *amqp091.Channel) error {
+			_, err := ch.QueueDeclare(in.name, false, false, true, false, amqp091.Table{
 				"x-queue-type": "classic", "x-overflow": "drop-head",
 				"x-max-length": int32(maxInboxMessages), "x-max-length-bytes": int32(maxInboxBytes),
 			})
@@ -100,7 +100,7 @@ func (s *side) deleteInbox(ctx context.Context, name string) error {
 			return nil
 		}
 		delete(c.inboxes, name)
-		return c.declare(func(ch *amqp.Channel) error {
+		return c.declare(func(ch *amqp091.Channel) error {
 			_, err := ch.QueueDelete(in.name, false, false, false)
 			return err
 		})
@@ -127,7 +127,7 @@ func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) erro
 	if err != nil {
 		return err
 	}
-	declare := func(f func(*amqp.Channel) error) error {
+	declare := func(f func(*amqp091.Channel) error) error {
 		return s.call(ctx, func(c *connection) error { return c.declare(f) })
 	}
 	maps.DeleteFunc(in.tried, func(_ string, at time.Time) bool { return time.Since(at) > s.config.idleTime() })
@@ -137,11 +137,11 @@ func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) erro
 		}
 		in.tried[id] = time.Now()
 		if x := b.declare; x != nil { // After a refusal, the exchange may exist all the same. The bind tells.
-			_ = declare(func(ch *amqp.Channel) error {
+			_ = declare(func(ch *amqp091.Channel) error {
 				return ch.ExchangeDeclare(x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, false, x.Arguments)
 			})
 		}
-		if refusal := declare(func(ch *amqp.Channel) error { return ch.QueueBind(in.name, b.key, b.exchange, false, b.arguments) }); refusal != nil {
+		if refusal := declare(func(ch *amqp091.Channel) error { return ch.QueueBind(in.name, b.key, b.exchange, false, b.arguments) }); refusal != nil {
 			err = fmt.Errorf("binding queue %q to exchange %q: %w", name, b.exchange, refusal)
 			if s.inbox(name) == nil {
 				return err
@@ -156,7 +156,7 @@ func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) erro
 		}
 		delete(in.bindings, id)
 		delete(in.tried, id)
-		if err := declare(func(ch *amqp.Channel) error { return ch.QueueUnbind(in.name, b.key, b.exchange, b.arguments) }); err != nil {
+		if err := declare(func(ch *amqp091.Channel) error { return ch.QueueUnbind(in.name, b.key, b.exchange, b.arguments) }); err != nil {
 			return fmt.Errorf("unbinding queue %q from exchange %q: %w", name, b.exchange, err)
 		}
 	}

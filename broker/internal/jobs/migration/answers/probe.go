@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // A probe is a passive declare. It costs round trips, and RabbitMQ logs an error if the queue is missing
@@ -97,13 +97,13 @@ func (s *side) mayHaveQueue(ctx context.Context, source, queue string) (bool, er
 // hasQueue sends a probe. REQUIRES: called in a job.
 func (s *side) hasQueue(ctx context.Context, queue string) (bool, error) {
 	err := s.call(ctx, func(c *connection) error {
-		return c.declare(func(ch *amqp.Channel) error {
+		return c.declare(func(ch *amqp091.Channel) error {
 			_, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
 			return err
 		})
 	})
-	if refusal, ok := errors.AsType[*amqp.Error](err); ok && refusal.Server && refusal.Recover {
-		return refusal.Code != amqp.NotFound, nil // Another client's exclusive queue is locked.
+	if refusal, ok := errors.AsType[*amqp091.Error](err); ok && refusal.Server && refusal.Recover {
+		return refusal.Code != amqp091.NotFound, nil // Another client's exclusive queue is locked.
 	}
 	return err == nil, err
 }

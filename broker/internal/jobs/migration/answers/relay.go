@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -71,8 +71,8 @@ func (r *Relay) Run(ctx context.Context, listOld func(context.Context) (*Catalog
 		})
 	}
 	for _, s := range []*side{r.old.sender, r.here.sender, r.old, r.here} {
-		s.onConsume = func(hold func(int), in *inbox, deliveries <-chan amqp.Delivery) {
-			taken := make(chan *amqp.Delivery, prefetch)
+		s.onConsume = func(hold func(int), in *inbox, deliveries <-chan amqp091.Delivery) {
+			taken := make(chan *amqp091.Delivery, prefetch)
 			start(func() { s.take(hold, deliveries, taken) })
 			start(func() { r.forward(s, hold, in, taken) })
 		}
@@ -150,7 +150,7 @@ func (r *Relay) placeShadows(s *side, home, other *Catalog) {
 
 // forward passes the messages of an inbox on the side "from" to the client's queue on the other side.
 // It drops a message that it can't publish.
-func (r *Relay) forward(from *side, hold func(int), in *inbox, deliveries <-chan *amqp.Delivery) {
+func (r *Relay) forward(from *side, hold func(int), in *inbox, deliveries <-chan *amqp091.Delivery) {
 	defer close(in.ended)
 	to := r.opposite(from)
 	for d := range deliveries {
@@ -172,7 +172,7 @@ func (r *Relay) address(to *side, queue string, out *links.Outgoing) {
 	out.ToQueue(queue)
 	switch {
 	case to == r.here:
-		out.SetHeader(entry.BridgeHeader, amqp.Table{"exchange": exchange, "key": key})
+		out.SetHeader(entry.BridgeHeader, amqp091.Table{"exchange": exchange, "key": key})
 	case exchange != "":
 		out.SetHeader("x-original-exchange", exchange)
 		// RabbitMQ lets only the owner bind an exclusive queue, so an exchange of ours can't keep the key. But

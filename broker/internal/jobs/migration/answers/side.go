@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -25,7 +25,7 @@ type side struct {
 	dial     func(context.Context) (*links.End, error)
 	warnings *warnings
 	// onConsume starts the goroutine that empties an inbox.
-	onConsume func(hold func(int), in *inbox, deliveries <-chan amqp.Delivery)
+	onConsume func(hold func(int), in *inbox, deliveries <-chan amqp091.Delivery)
 	held      atomic.Int64 // the bytes of the messages that have left the side's inboxes, and are not published yet
 	jobs      chan job
 	// sender publishes to the same broker, and has no sender itself. A broker with an alarm stops reading from
@@ -145,7 +145,7 @@ func (s *side) disconnect() {
 }
 
 // take passes deliveries on, and counts their bytes until release. The library would buffer them without a bound.
-func (s *side) take(hold func(int), deliveries <-chan amqp.Delivery, taken chan<- *amqp.Delivery) {
+func (s *side) take(hold func(int), deliveries <-chan amqp091.Delivery, taken chan<- *amqp091.Delivery) {
 	defer close(taken)
 	for d := range deliveries {
 		size := links.SizeOf(&d)
@@ -159,7 +159,7 @@ func (s *side) take(hold func(int), deliveries <-chan amqp.Delivery, taken chan<
 	}
 }
 
-func (s *side) release(hold func(int), d *amqp.Delivery, size int) {
+func (s *side) release(hold func(int), d *amqp091.Delivery, size int) {
 	s.held.Add(-int64(size))
 	hold(-size)
 	_ = d.Ack(false) // The ack only renews the prefetch. After an error, the inbox is gone.
@@ -167,7 +167,7 @@ func (s *side) release(hold func(int), d *amqp.Delivery, size int) {
 
 // publish sends a delivery of the other side to the address that the function address sets.
 // REQUIRES: called in a job.
-func (s *side) publish(ctx context.Context, d *amqp.Delivery, address func(*links.Outgoing)) error {
+func (s *side) publish(ctx context.Context, d *amqp091.Delivery, address func(*links.Outgoing)) error {
 	// A new connection would be blocked too, and RabbitMQ keeps the abandoned ones until its alarm ends.
 	for s.connection != nil && s.connection.blocked.Load() {
 		if err := base.Sleep(ctx, s.config.Interval); err != nil {

@@ -4,14 +4,14 @@ import (
 	"log/slog"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 func TestTheRelayHoldsABoundedNumberOfBytes(t *testing.T) {
 	s, body := &side{warnings: &warnings{logger: slog.New(slog.DiscardHandler)}}, make([]byte, 16<<20)
-	deliveries, taken := make(chan amqp.Delivery, prefetch), make(chan *amqp.Delivery, prefetch)
+	deliveries, taken := make(chan amqp091.Delivery, prefetch), make(chan *amqp091.Delivery, prefetch)
 	for range prefetch {
-		deliveries <- amqp.Delivery{Body: body}
+		deliveries <- amqp091.Delivery{Body: body}
 	}
 	close(deliveries)
 	atSocket := 0

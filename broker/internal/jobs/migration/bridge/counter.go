@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -26,9 +26,9 @@ var errLate = errors.New("the queue has not answered yet")
 // counter counts the messages and consumers of queues at one broker. One goroutine owns it.
 type counter struct {
 	end     *links.End
-	calls   *sync.WaitGroup // ends when the connection is closed
-	channel *amqp.Channel   // nil until it is needed
-	took    time.Duration   // by the latest call that answered in time
+	calls   *sync.WaitGroup  // ends when the connection is closed
+	channel *amqp091.Channel // nil until it is needed
+	took    time.Duration    // by the latest call that answered in time
 	late    map[string]*call
 }
 
@@ -67,7 +67,7 @@ func (c *counter) count(name string) (Side, error) {
 	if err != nil {
 		return Side{}, err
 	}
-	var q amqp.Queue
+	var q amqp091.Queue
 	ch, answered, abandoned := c.channel, make(chan struct{}), make(chan struct{})
 	this := &call{start: time.Now(), done: make(chan struct{})}
 	c.channel = nil
@@ -80,8 +80,8 @@ func (c *counter) count(name string) (Side, error) {
 		if err == nil {
 			q, err = ch.QueueDeclarePassive(name, true, false, false, false, nil)
 		}
-		var refusal *amqp.Error
-		if errors.As(err, &refusal) && refusal.Code == amqp.NotFound && !unavailable.MatchString(refusal.Reason) {
+		var refusal *amqp091.Error
+		if errors.As(err, &refusal) && refusal.Code == amqp091.NotFound && !unavailable.MatchString(refusal.Reason) {
 			this.err = errMissing
 		} else if err != nil {
 			this.err = c.end.Explain(err)

@@ -3,13 +3,13 @@ package bridge
 import (
 	"context"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
 
 // onChannel runs f on a channel of its own, because a refusal closes the channel.
-func onChannel(e *links.End, f func(*amqp.Channel) error) error {
+func onChannel(e *links.End, f func(*amqp091.Channel) error) error {
 	ch, err := e.Connection.Channel()
 	if err != nil {
 		return e.Explain(err)
@@ -21,8 +21,8 @@ func onChannel(e *links.End, f func(*amqp.Channel) error) error {
 // openEntrance declares the exchange that leads to a queue of the old broker. The exchange is
 // auto-delete, so that it never outlasts the queue.
 func openEntrance(old *links.End, queue string) error {
-	return onChannel(old, func(ch *amqp.Channel) error {
-		if err := ch.ExchangeDeclare(entrance(queue), amqp.ExchangeFanout, true, true, false, false, nil); err != nil {
+	return onChannel(old, func(ch *amqp091.Channel) error {
+		if err := ch.ExchangeDeclare(entrance(queue), amqp091.ExchangeFanout, true, true, false, false, nil); err != nil {
 			return err
 		}
 		return ch.QueueBind(queue, "", entrance(queue), false, nil)
@@ -31,7 +31,7 @@ func openEntrance(old *links.End, queue string) error {
 
 // removeEntrances deletes the exchanges that lead to the given queues, as far as they exist.
 func removeEntrances(old *links.End, queues ...string) error {
-	return onChannel(old, func(ch *amqp.Channel) error {
+	return onChannel(old, func(ch *amqp091.Channel) error {
 		for _, queue := range queues {
 			if err := ch.ExchangeDelete(entrance(queue), false, false); err != nil {
 				return err

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -37,7 +37,7 @@ func entrance(queue string) string {
 }
 
 // deliveries returns how often the source has delivered a message before, as far as it tells.
-func deliveries(d *amqp.Delivery) int64 {
+func deliveries(d *amqp091.Delivery) int64 {
 	if !d.Redelivered && d.Headers[redeliveredHeader] != true {
 		return 0
 	}
@@ -46,7 +46,7 @@ func deliveries(d *amqp.Delivery) int64 {
 }
 
 // addressHere addresses a message of the old broker to a queue of this cluster.
-func addressHere(d *amqp.Delivery, out *links.Outgoing, queue string) {
+func addressHere(d *amqp091.Delivery, out *links.Outgoing, queue string) {
 	exchange, count := d.Exchange, deliveries(d)
 	if strings.HasPrefix(exchange, entrancePrefix) {
 		for _, header := range []string{spareExchangeHeader, exchangeHeader} {
@@ -62,11 +62,11 @@ func addressHere(d *amqp.Delivery, out *links.Outgoing, queue string) {
 		delete(out.Headers, countHeader)
 	}
 	out.Exchange, out.Key = "", queue
-	out.SetHeader(entry.BridgeHeader, amqp.Table{"exchange": exchange, "key": d.RoutingKey, "deliveries": count})
+	out.SetHeader(entry.BridgeHeader, amqp091.Table{"exchange": exchange, "key": d.RoutingKey, "deliveries": count})
 }
 
 // addressOld addresses a message of this cluster to a queue of the old broker.
-func addressOld(d *amqp.Delivery, out *links.Outgoing, queue string) {
+func addressOld(d *amqp091.Delivery, out *links.Outgoing, queue string) {
 	header := exchangeHeader
 	if _, taken := out.Headers[header]; taken {
 		header = spareExchangeHeader
@@ -82,7 +82,7 @@ func addressOld(d *amqp.Delivery, out *links.Outgoing, queue string) {
 func markRepeat(to direction, out *links.Outgoing) {
 	if to == toOld {
 		out.SetHeader(redeliveredHeader, true)
-	} else if origin, ok := out.Headers[entry.BridgeHeader].(amqp.Table); ok && origin["deliveries"] == int64(0) {
+	} else if origin, ok := out.Headers[entry.BridgeHeader].(amqp091.Table); ok && origin["deliveries"] == int64(0) {
 		origin["deliveries"] = int64(1)
 	}
 }

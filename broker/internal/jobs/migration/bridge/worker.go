@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 )
@@ -104,8 +104,8 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 	q := w.queue
 	return &links.Pump{
 		From: from, To: to, Queue: q.name, Prefetch: prefetch, Exclusive: w.exclusive,
-		ConsumerTag: consumerTag, ConsumerArguments: amqp.Table{"x-priority": int32(consumerPriority)},
-		Rewrite: func(d *amqp.Delivery, out *links.Outgoing) bool {
+		ConsumerTag: consumerTag, ConsumerArguments: amqp091.Table{"x-priority": int32(consumerPriority)},
+		Rewrite: func(d *amqp091.Delivery, out *links.Outgoing) bool {
 			w.take(d)
 			if w.direction == toHere {
 				addressHere(d, out, q.name)
@@ -135,7 +135,7 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 }
 
 // take counts a message that the source has delivered.
-func (w *worker) take(d *amqp.Delivery) {
+func (w *worker) take(d *amqp091.Delivery) {
 	count := deliveries(d)
 	w.queue.locked(func() {
 		w.latest[w.taken%prefetch], w.highest = count, max(w.highest, count)
