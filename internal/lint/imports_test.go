@@ -16,6 +16,8 @@ type forbidden struct {
 	why      string
 }
 
+const clientLibrary = "github.com/rabbitmq/amqp091-go"
+
 // ours is a list that matches every package of this module.
 var ours = []string{""}
 
@@ -76,6 +78,9 @@ func TestImportsFollowTheLayers(t *testing.T) {
 				t.Fatal(err)
 			}
 			checkPure(t, s, imported)
+			if imported == clientLibrary && spec.Name != nil && spec.Name.Name != "amqp091" {
+				t.Errorf("%s: import the client library as amqp091: the name amqp means our codec", s.position(spec))
+			}
 			target, own := strings.CutPrefix(imported, module+"/")
 			if !own || target == s.room {
 				continue

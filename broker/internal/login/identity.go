@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -113,8 +112,7 @@ func (id *Identity) Check(ctx context.Context, q Question) error {
 	case answered:
 		return fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text)
 	default:
-		_, reason, _ := strings.Cut(refusal.Text, " - ")
-		return unavailable{errors.New(reason)}
+		return unavailable{errors.New(refusal.Reason())}
 	}
 }
 

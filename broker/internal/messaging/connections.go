@@ -51,7 +51,7 @@ func (r *connections) add(c *Connection) *amqp.Error {
 	case r.mu.closing != nil:
 		return r.mu.closing
 	case r.limit > 0 && r.mu.places >= r.limit && !c.essential:
-		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit)
+		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit).OfKind(amqp.KindLimitReached)
 	}
 	r.mu.open[c.id] = c
 	r.mu.places++
@@ -167,7 +167,7 @@ func (s *Service) RecheckStale() {
 // service then refuses new connections.
 func (s *Service) CloseAll(reason string) {
 	s.connections.mu.Lock()
-	s.connections.mu.closing = amqp.ConnectionForced("%s", reason)
+	s.connections.mu.closing = amqp.ConnectionForced("%s", reason).OfKind(amqp.KindShutdown)
 	s.connections.mu.Unlock()
 	s.Disconnect(reason)
 }
@@ -181,11 +181,11 @@ func (s *Service) AwaitEnded(ctx context.Context) {
 	}
 }
 
-// Disconnect closes all connections with 320 CONNECTION_FORCED. Unlike CloseAll, it has no effect on
-// later connections.
+// Disconnect closes all connections with 320 CONNECTION_FORCED, as a shutdown does. Unlike CloseAll, it has
+// no effect on later connections.
 func (s *Service) Disconnect(reason string) {
 	for _, c := range s.connections.list() {
-		c.forceClosed(amqp.ConnectionForced("%s", reason))
+		c.forceClosed(amqp.ConnectionForced("%s", reason).OfKind(amqp.KindShutdown))
 	}
 }
 

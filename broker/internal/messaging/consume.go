@@ -130,7 +130,7 @@ func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
 	o.mu.Unlock()
 	switch {
 	case count >= maxConsumers:
-		return amqp.NotAllowed("reached maximum (%d) of consumers per connection", maxConsumers)
+		return amqp.NotAllowed("reached maximum (%d) of consumers per connection", maxConsumers).OfKind(amqp.KindLimitReached)
 	case m.Tag == "":
 		m.Tag = generatedName("amq.ctag-")
 	case used:

@@ -16,7 +16,7 @@ func (c *Connection) checkProperties(properties amqp.RawProperties) error {
 		return nil
 	}
 	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.impersonator() {
-		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user)
+		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user).OfKind(amqp.KindWrongUserID)
 	}
 	if expiration, ok := properties.Expiration(); ok {
 		return checkExpiration(string(expiration))

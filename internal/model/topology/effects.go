@@ -81,7 +81,7 @@ func (r OpResult) Refusal(vhost string) *amqp.Error {
 		}
 		return SystemExchangeRefused(vhost, r.Name)
 	case Full:
-		return amqp.PreconditionFailed("%s", r.Name)
+		return amqp.PreconditionFailed("%s", r.Name).OfKind(amqp.KindLimitReached)
 	}
 	return amqp.PreconditionFailed("invalid topology change: %s %s", r.Code, r.Name)
 }

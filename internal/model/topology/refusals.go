@@ -21,7 +21,7 @@ func describe(kind ResourceKind, vhost, name string) string {
 
 // NoSuchQueue returns error 404 (docs/contributing/behaviours.md, behaviour 1).
 func NoSuchQueue(vhost, name string) *amqp.Error {
-	return amqp.NotFound("no %s", describe(QueueKind, vhost, name))
+	return amqp.NotFound("no %s", describe(QueueKind, vhost, name)).OfKind(amqp.KindNoQueue)
 }
 
 // NoSuchExchange returns error 404 (docs/contributing/behaviours.md, behaviour 1).
@@ -61,7 +61,7 @@ func QueueLocked(vhost, name string) *amqp.Error {
 // QueueInExclusiveUse returns error 403 for a conflict with an exclusive consumer
 // (docs/contributing/behaviours.md, behaviour 5).
 func QueueInExclusiveUse(vhost, name string) *amqp.Error {
-	return amqp.AccessRefused("%s in exclusive use", describe(QueueKind, vhost, name))
+	return amqp.AccessRefused("%s in exclusive use", describe(QueueKind, vhost, name)).OfKind(amqp.KindExclusiveUse)
 }
 
 // QueueInUse returns error 406 for a delete with the if-unused flag, if the queue has consumers.
@@ -71,17 +71,20 @@ func QueueInUse(vhost, name string) *amqp.Error {
 
 // VhostLimitReached returns error 530 for exceeding a vhost's connection limit.
 func VhostLimitReached(vhost, user string, limit int) *amqp.Error {
-	return amqp.NotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", vhost, user, limit)
+	return amqp.NotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", vhost, user, limit).
+		OfKind(amqp.KindLimitReached)
 }
 
 // UserLimitReached returns error 530 for exceeding a user's connection limit.
 func UserLimitReached(user string, limit int) *amqp.Error {
-	return amqp.NotAllowed("connection refused for user '%s': user connection limit (%d) is reached", user, limit)
+	return amqp.NotAllowed("connection refused for user '%s': user connection limit (%d) is reached", user, limit).
+		OfKind(amqp.KindLimitReached)
 }
 
 // ChannelLimitReached returns error 530 for exceeding a user's channel limit.
 func ChannelLimitReached(user string, limit int) *amqp.Error {
-	return amqp.NotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, limit)
+	return amqp.NotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, limit).
+		OfKind(amqp.KindLimitReached)
 }
 
 // QueueNotEmpty returns error 406 for a delete with the if-empty flag, if the queue has messages.
@@ -161,7 +164,7 @@ func CheckExchangeDeletion(vhost, name string) *amqp.Error {
 // (docs/contributing/behaviours.md, behaviour 6).
 func CheckPublish(x *Exchange) *amqp.Error {
 	if x.Internal {
-		return amqp.AccessRefused("cannot publish to internal %s", describe(ExchangeKind, x.Vhost, x.Name))
+		return amqp.AccessRefused("cannot publish to internal %s", describe(ExchangeKind, x.Vhost, x.Name)).OfKind(amqp.KindInternalExchange)
 	}
 	return nil
 }

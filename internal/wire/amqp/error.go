@@ -14,6 +14,8 @@ const maxReplyText = 255
 // constructor: NotFound, PreconditionFailed and so on.
 type Error struct {
 	Code uint16
+	// Kind names the cause, if Code does not. It is not sent.
+	Kind Kind
 	// Text begins with the code's name, as RabbitMQ's texts do:
 	// "NOT_FOUND - no queue 'q' in vhost '/'". Invariant: at most 255 bytes.
 	Text string
@@ -28,11 +30,14 @@ type Error struct {
 
 // AsAccessRefused returns the error 403 with the same reason.
 func (e *Error) AsAccessRefused() *Error {
-	_, reason, _ := strings.Cut(e.Text, " - ")
-	refusal := AccessRefused("%s", reason)
+	refusal := AccessRefused("%s", e.Reason())
+	refusal.Kind = e.Kind
 	refusal.Temporary = e.Temporary
 	return refusal
 }
+
+// Reason returns the text without the code's name: "no queue 'q' in vhost '/'".
+func (e *Error) Reason() string { return strings.TrimPrefix(e.Text, ReplyName(e.Code)+" - ") }
 
 // Error returns the code and the text.
 func (e *Error) Error() string { return fmt.Sprintf("%d %s", e.Code, e.Text) }

@@ -2,12 +2,10 @@ package httpserver
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
-	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -60,9 +58,7 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 
 // answerRefusal writes the response for an error that would close an AMQP client's channel or connection.
 func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
-	// Strip the name of the reply code, such as "PRECONDITION_FAILED - ".
-	_, reason, _ := strings.Cut(refusal.Text, " - ")
-	reason = cmp.Or(reason, refusal.Text)
+	reason := refusal.Reason()
 	code := refusal.Code
 	if refusal.Temporary {
 		code = amqp.CodeInternalError

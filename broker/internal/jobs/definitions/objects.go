@@ -18,17 +18,11 @@ const maxKey = 255
 
 const isReserved = "this name is reserved for the broker"
 
-// reason returns a refusal's text without the leading name of its reply code.
-func reason(refusal *amqp.Error) string {
-	_, text, _ := strings.Cut(refusal.Text, " - ")
-	return cmp.Or(text, refusal.Text)
-}
-
 // checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
 // earlier check. If refusal is not nil, checkNew returns its reason.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	if refusal != nil {
-		return reason(refusal)
+		return refusal.Reason()
 	}
 	return cmp.Or(topology.CheckName(name), topology.CheckTable(arguments))
 }
@@ -37,7 +31,7 @@ func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 // refusal. rest is the result of the same check without those arguments.
 func (p *plan) excuse(at Position, refusal, rest *amqp.Error) *amqp.Error {
 	if rest == nil {
-		p.warnings = append(p.warnings, at.String()+": an argument has no effect: "+reason(refusal))
+		p.warnings = append(p.warnings, at.String()+": an argument has no effect: "+refusal.Reason())
 	}
 	return rest
 }
@@ -101,7 +95,7 @@ func (p *plan) skipIfDifferent(at Position, difference *amqp.Error) {
 		p.kept++
 		return
 	}
-	p.skip(at, "the existing object is kept: "+reason(difference))
+	p.skip(at, "the existing object is kept: "+difference.Reason())
 }
 
 func (p *plan) planQueues(d *File) error {
@@ -181,10 +175,10 @@ func (p *plan) planBindings(d *File) error {
 			return fmt.Sprintf("its routing key has more than %d bytes", maxKey)
 		}
 		if refusal := topology.CheckBinding(from, &wanted); refusal != nil {
-			return reason(refusal)
+			return refusal.Reason()
 		}
 		if refusal := topology.CheckNewBinding(&wanted); refusal != nil {
-			return reason(refusal)
+			return refusal.Reason()
 		}
 		if problem := topology.CheckTable(wanted.Arguments); problem != "" {
 			return problem

@@ -45,7 +45,7 @@ func (f *fault) encoded() []byte {
 // faultOf translates an error of package messaging.
 func faultOf(e *amqp.Error) *fault {
 	ends, condition := ofLink, "internal-error"
-	_, reason, _ := strings.Cut(e.Text, " - ")
+	reason := e.Reason()
 	switch e.Code {
 	case amqp.CodeNotFound:
 		condition = "not-found"
@@ -53,14 +53,15 @@ func faultOf(e *amqp.Error) *fault {
 		condition = "resource-locked"
 	case amqp.CodePreconditionFailed:
 		condition = "precondition-failed"
-		if strings.Contains(e.Text, "user_id property") {
+		switch e.Kind {
+		case amqp.KindWrongUserID:
 			condition = "unauthorized-access"
-		} else if strings.Contains(e.Text, "': queue limit in vhost '") {
+		case amqp.KindLimitReached:
 			condition = "resource-limit-exceeded"
 		}
 	case amqp.CodeAccessRefused:
 		condition = "unauthorized-access"
-		if !strings.HasPrefix(reason, "cannot publish to internal ") {
+		if e.Kind != amqp.KindInternalExchange {
 			ends = ofSession
 		}
 	case amqp.CodeNotAllowed:

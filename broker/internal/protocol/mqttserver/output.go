@@ -2,7 +2,6 @@ package mqttserver
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -52,11 +51,11 @@ func reasonOf(err error) *mqtt.Error {
 	switch {
 	case !is:
 		return mqtt.Errorf(reason, "%v", err)
-	case e.Code == amqp.CodeConnectionForced && strings.Contains(e.Text, "shutdown"):
+	case e.Kind == amqp.KindShutdown:
 		reason = mqtt.ShuttingDown
 	case e.Code == amqp.CodeConnectionForced:
 		reason = mqtt.AdministrativeClose
-	case e.Code == amqp.CodeResourceError || e.Code == amqp.CodeNotAllowed && strings.Contains(e.Text, "limit"):
+	case e.Code == amqp.CodeResourceError || e.Kind == amqp.KindLimitReached:
 		reason = mqtt.QuotaExceeded
 	case e.Code == amqp.CodeAccessRefused || e.Code == amqp.CodeNotAllowed:
 		reason = mqtt.NotAuthorized

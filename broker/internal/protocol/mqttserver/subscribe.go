@@ -2,7 +2,6 @@ package mqttserver
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"time"
@@ -235,7 +234,7 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 	spec := messaging.ConsumerSpec{Queue: name, Tag: name, Exclusive: !isShared}
 	for began := time.Now(); ; {
 		err = ch.finish(ch.Consume(ctx, spec, func(string) {}))
-		if e, is := errors.AsType[*amqp.Error](err); !is || e.Text != topology.QueueInExclusiveUse(c.vhost, name).Text {
+		if amqp.KindOf(err) != amqp.KindExclusiveUse {
 			return ch, err
 		}
 		waited := time.Since(began)

@@ -3,7 +3,6 @@ package stompserver
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -75,7 +74,7 @@ func (c *connection) subscribe(ctx context.Context, f *stomp.Frame, r receipt) e
 	const attempts = 5
 	for range attempts {
 		err = ch.start(ctx, f, d, spec, r)
-		if e, is := errors.AsType[*amqp.Error](err); !is || d.kind == existingQueue || e.Text != topology.NoSuchQueue(c.vhost, ch.queue).Text {
+		if d.kind == existingQueue || amqp.KindOf(err) != amqp.KindNoQueue {
 			break
 		}
 	}
