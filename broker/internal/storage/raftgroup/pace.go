@@ -9,8 +9,8 @@ import "time"
 //     waiting for confirms. If so, it sets Submission.MayWait.
 //  2. The leader asks its entryPace how long such a submission may linger (Loop.lingerEndWith).
 //
-// Fewer entries mean less work for all brokers. At 2,000 messages/s this saves 22 % of the CPU time,
-// and the median confirm takes 23 % less time: see "Lingering publishes" in docs/contributing/performance.md.
+// Fewer entries mean less work for all brokers, so even the median confirm comes sooner. "Lingering
+// publishes" in docs/contributing/performance.md tells how to measure that.
 // The alternative, Config.CommitDelay, needs no estimate of the pace, but it also delays publishers
 // that wait for their confirms.
 
