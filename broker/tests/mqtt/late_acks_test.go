@@ -2,10 +2,12 @@ package mqtt
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 )
 
@@ -64,6 +66,35 @@ func testLatePubComp(c *cluster, version uint64, id string) {
 	s.Expect("PUBREL id=" + next)
 	s.Disconnect()
 	c.at(3).dial(version).Connect(lasting+id, "present=1").Expect("PUBREL id=" + next)
+}
+
+// The test moves the second queue on to the place at which both queues would have the same packet id, if they
+// drew their ids from one range.
+func TestALateAcknowledgementSettlesNoMessageOfAnotherSharedSubscription(t *testing.T) {
+	const sharedIDs = 28669
+	b := start(t)
+	s, p := b.connect(lasting+"c").Subscribe("$share/g/first:1", "$share/g/second:1"), b.clean()
+	p.Publish("qos=1 topic=first payload=done")
+	first := s.Receive("payload=done").Number("id")
+	p.Publish("qos=1 topic=second payload=done")
+	second := s.Receive("payload=done").Number("id")
+	s.Disconnect()
+
+	between := (first + 2*sharedIDs - second - 1) % sharedIDs
+	if between > 0 {
+		p.Send(slices.Repeat([]string{"PUBLISH topic=second"}, int(between-1))...)
+		p.Publish("qos=1 topic=second")
+	}
+	b.request("DELETE", "queues/%2f/"+devices.SharedQueue("$share/g/second")+"/contents", "")
+	p.Publish("qos=1 topic=second payload=unprocessed")
+
+	s = b.connect(lasting+"c", "present=1")
+	unprocessed := s.Expect("PUBLISH payload=unprocessed").Get("id")
+	s.Send(fmt.Sprint("PUBACK id=", first)) // The client had got that message twice.
+	s.Disconnect()
+
+	p.Publish("qos=1 topic=second payload=later")
+	b.connect(lasting+"c", "present=1").Expect("PUBLISH payload=unprocessed id=" + unprocessed)
 }
 
 // leaveUnacknowledged gives the session "c" one message that it acknowledges, and three that it doesn't. It

@@ -240,12 +240,13 @@ type channel struct {
 	conn  *connection
 	share atomic.Pointer[subscription] // nil unless the queue is a shared subscription's
 	qos   byte                         // the highest QoS of the queue's subscriptions
+	ids   idRange                      // of the queue's messages; guarded by the sender's mutex
 }
 
 // openChannel opens a channel. Its number only names it in lists, so it need not be unique for ever.
 func (c *connection) openChannel() (ch *channel, err error) {
 	c.channels = c.channels%math.MaxUint16 + 1
-	ch = &channel{conn: c}
+	ch = &channel{conn: c, ids: ownIDs}
 	if ch.Channel, err = c.OpenChannel(c.channels, sink{ch: ch}); err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ func (s *sender) settleSoon(from source, to messaging.Outcome) {
 }
 
 func (s *sender) newFlight(o *outgoing) *flight {
-	f := &flight{id: s.mu.freeID(o.packetID), isActive: true, isSaved: o.qos == 1 || !s.conn.lasting}
+	f := &flight{id: s.mu.freeID(o.wantedID()), isActive: true, isSaved: o.qos == 1 || !s.conn.lasting}
 	if o.qos == 2 {
 		f.step, f.uid = awaitsRec, o.uid
 	}

@@ -1,36 +1,80 @@
 package mqttserver
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // A client may acknowledge a message on a later connection than the one that brought it. So a queued message's
 // packet id follows from its place in its queue. Every broker then repeats the message with the same id, as
-// MQTT-4.4.0-1 demands, and saves nothing for that. Each source has its own range of ids:
+// MQTT-4.4.0-1 demands, and saves nothing for that. Each queue has its own range of ids, because a late
+// acknowledgement would otherwise settle a message of another queue:
 //
 //	1 to 8,191         spare ids: for a message without a queue, and for one whose id is in use
 //	8,192 to 36,860    the session's own queue
-//	36,861 to 65,529   shared queues
+//	36,861 to 65,529   the session's shared queues, in equal parts
 //
 // Brokers of consecutive releases must agree on these numbers. The spare ids come first, because release 0.4.0
 // counts each connection's ids from 1.
 const (
 	// spareIDs exceeds the number of a session's flights: see maxOrphans.
-	spareIDs = 8191
-	// queuedIDs is a prime, so that the high bits of a message's id count too. They hold its priority.
-	queuedIDs                 = 28669
-	firstOwnID, firstSharedID = spareIDs + 1, spareIDs + 1 + queuedIDs
+	spareIDs  = 8191
+	queuedIDs = 28669
+	// maxSharedRanges keeps each range larger than the largest window. Further shared queues use the ranges
+	// again. Smaller ranges would do more harm than that, because their own ids would return too soon.
+	maxSharedRanges = 16
 )
 
-// packetIDOf returns the packet id of a queued message. Each queue begins at a random place, so that a new queue
-// of the same name doesn't repeat the ids of the former one.
-func packetIDOf(d *messaging.Delivery, isShared bool) uint16 {
-	place := uint16((uint64(d.Queue)%queuedIDs + uint64(d.Message)%queuedIDs) % queuedIDs)
-	if isShared {
-		return firstSharedID + place
+// idRange holds the packet ids of one queue. Its size is odd, so that the high bits of a message's id count too.
+// They hold its priority.
+type idRange struct{ first, size uint16 }
+
+var ownIDs = idRange{first: spareIDs + 1, size: queuedIDs}
+
+// sharedIDs returns the range of one of a session's shared queues. The rank counts from 0.
+func sharedIDs(rank, queues int) idRange {
+	parts := min(queues, maxSharedRanges)
+	size := queuedIDs / parts
+	if size%2 == 0 {
+		size--
 	}
-	return firstOwnID + place
+	first := spareIDs + 1 + queuedIDs + rank%parts*size
+	return idRange{first: uint16(first), size: uint16(size)}
+}
+
+// placeOf returns a number that grows by 1 with each message of a queue. Each queue begins at a random place, so
+// that a new queue of the same name doesn't repeat the ids of the former one.
+func placeOf(d *messaging.Delivery) uint64 { return uint64(d.Queue)%queuedIDs + uint64(d.Message) }
+
+// at returns the packet id of the message at a place.
+func (r idRange) at(place uint64) uint16 { return r.first + uint16(place%uint64(r.size)) }
+
+// divideSharedIDs gives the shared queues their ranges, in the order of their names. So each connection of a session
+// finds the same ranges, until the client adds or ends a shared subscription. The reader calls it after such a change,
+// and before the sender resumes.
+func (c *connection) divideSharedIDs() {
+	var shared []*channel
+	for _, name := range slices.Sorted(maps.Keys(c.consumers)) {
+		if ch := c.consumers[name]; ch.share.Load() != nil {
+			shared = append(shared, ch)
+		}
+	}
+	c.sender.mu.Lock()
+	defer c.sender.mu.Unlock()
+	for rank, ch := range shared {
+		ch.ids = sharedIDs(rank, len(shared))
+	}
+}
+
+// wantedID returns the packet id of a queued message, and 0 for any other. REQUIRES: the sender's mutex is held.
+func (o *outgoing) wantedID() uint16 {
+	if o.from.ch == nil {
+		return 0
+	}
+	return o.from.ch.ids.at(o.place)
 }
 
 // freeID returns the wanted id, or a spare one if that is 0 or in use. Each connection begins at a random

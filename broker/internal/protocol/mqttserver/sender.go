@@ -31,15 +31,15 @@ var errStuck = mqtt.Errorf(mqtt.QuotaExceeded, "the broker is low on memory, and
 // outgoing is a message on its way to one client.
 type outgoing struct {
 	*message
-	ids      []uint32 // the identifiers of the subscriptions
-	from     source
-	flight   *flight // nil for QoS 0, and until the message is admitted
-	size     int
-	packetID uint16 // see packetIDOf; 0 unless the message comes from a queue
-	qos      byte
-	retain   bool
-	dup      bool
-	slashed  bool // the client gets the topic with slashes for dots, because only that form matches its filters
+	ids     []uint32 // the identifiers of the subscriptions
+	from    source
+	flight  *flight // nil for QoS 0, and until the message is admitted
+	size    int
+	place   uint64 // see placeOf; 0 unless the message comes from a queue
+	qos     byte
+	retain  bool
+	dup     bool
+	slashed bool // the client gets the topic with slashes for dots, because only that form matches its filters
 }
 
 // source names a delivery from one of the connection's queues. It is zero for other messages.
@@ -133,7 +133,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 		o.qos, o.slashed, wanted = min(m.qos, ch.qos), false, true
 	}
 	o.from, o.dup = source{ch, d.Tag}, d.Redelivered
-	o.packetID = packetIDOf(d, ch.share.Load() != nil)
+	o.place = placeOf(d)
 	if !d.Redelivered && ch.qos == 2 && ch.share.Load() == nil {
 		s.endOrphans()
 	}

@@ -102,6 +102,7 @@ func (c *connection) resume(ctx context.Context, session *devices.Session, prese
 			}
 		}
 	}
+	c.divideSharedIDs()
 	return present, nil
 }
 

@@ -50,6 +50,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 			return err
 		}
 	}
+	c.divideSharedIDs()
 	if err = c.commit(ctx); err == nil {
 		c.WaitFor(func() { err = c.server.discard(ctx, c.vhost, nil, sharedQueues(ended)) })
 	}
@@ -96,6 +97,7 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 		}
 	}
 	c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindSubAck, id, results) })
+	c.divideSharedIDs()
 	c.sender.resume(retained)
 	return refusal // As in RabbitMQ, a client without the right is disconnected.
 }
