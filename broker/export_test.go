@@ -49,13 +49,19 @@ func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
 func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}) }
-func (b *Broker) AMQPConfig() amqp091server.Config  { return b.amqpConfig() }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
 func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(reason) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
 func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
 func (b *Broker) WhyFailed() error                  { return b.life.Failure() }
 func (b *Broker) CheckpointNow()                    { b.checkpointNow() }
+
+// AMQPConfig returns the whole configuration of the server of AMQP 0-9-1.
+func (b *Broker) AMQPConfig() amqp091server.Config {
+	config := b.amqpConfig()
+	config.Settings = b.serverSettings()
+	return config
+}
 
 // BeforeDroppingCopy makes the broker call the given function before it drops a copy of a group.
 // If the function returns an error, the drop fails.
@@ -79,7 +85,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
-	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091server.New(b.server, b.amqpConfig())})
+	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091server.New(b.server, b.AMQPConfig())})
 	return s
 }
 

@@ -13,10 +13,12 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp10server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/streamserver"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -106,13 +108,13 @@ func (b *Broker) anyAlarm() string {
 // startServers accepts the clients of all protocols.
 func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	all := servers.Start(servers.Config{
-		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger, AMQP: b.amqpConfig(), Home: b.operations.Home,
-		MQTT: mqttserver.Config{
-			Store: b.metadata, Broker: b.config.Name, Pause: b.pause,
-			MaxMessage: int(b.config.largestMessage(machine.Memory())), MaxStored: b.metadata.MaxDevices(),
-		},
+		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger,
+		Shared: b.serverSettings(),
+		AMQP:   b.amqpConfig(),
+		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
+		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause, MaxStored: b.metadata.MaxDevices()},
 		Stream: streamserver.Server{
-			Broker: b.config.Name, Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf, MaxMessage: int(b.config.largestMessage(machine.Memory())),
+			Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
 		},
 	})
@@ -120,12 +122,24 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	b.operations.Serve(b.messaging, all)
 }
 
-// amqpConfig returns the configuration of the AMQP server.
+// serverSettings returns the settings that the servers of all protocols share.
+func (b *Broker) serverSettings() transport.Settings {
+	const contentHead = 12 // the bytes before the properties in a content header frame
+	return transport.Settings{
+		Broker:        b.config.Name,
+		Version:       BuildVersion,
+		Authenticate:  b.logins.Authenticate,
+		Mechanisms:    b.logins.Mechanisms(),
+		MaxMessage:    int(b.config.largestMessage(machine.Memory())),
+		MaxProperties: b.config.FrameMax - contentHead,
+	}
+}
+
+// amqpConfig returns the settings that only the server of AMQP 0-9-1 needs.
 func (b *Broker) amqpConfig() amqp091server.Config {
 	return amqp091server.Config{
-		Version: BuildVersion, Ports: b.listeners.Ports(),
+		Ports: b.listeners.Ports(), ClientAddresses: b.cluster.ClientAddresses,
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
-		Authenticate: b.logins.Authenticate, Mechanisms: b.logins.Mechanisms(), ClientAddresses: b.cluster.ClientAddresses,
 	}
 }
 

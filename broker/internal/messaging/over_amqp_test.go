@@ -27,7 +27,7 @@ func newTestServer(state *topology.State, g messaging.Group) server {
 	service := messaging.NewTestService(state, g)
 	return server{service, amqp091server.New(transport.New(service, nil, slog.New(slog.DiscardHandler)), amqp091server.Config{
 		ChannelMax: 2047, FrameMax: 131072, Heartbeat: time.Minute,
-		Authenticate: fakes.AnyLogin, ClientAddresses: fakes.NoAddresses,
+		Settings: transport.Settings{Authenticate: fakes.AnyLogin}, ClientAddresses: fakes.NoAddresses,
 	})}
 }
 

@@ -30,7 +30,7 @@ func newLimitedServer(state *topology.State, g messaging.Group, connections int,
 	})
 	return New(transport.New(service, limit, slog.New(slog.DiscardHandler)), Config{
 		ChannelMax: 2047, FrameMax: 131072, Heartbeat: time.Minute,
-		Authenticate: fakes.AnyLogin, ClientAddresses: fakes.NoAddresses,
+		Settings: transport.Settings{Authenticate: fakes.AnyLogin}, ClientAddresses: fakes.NoAddresses,
 	})
 }
 

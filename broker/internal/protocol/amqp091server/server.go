@@ -7,7 +7,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -16,16 +15,12 @@ import (
 
 // Config configures a Server.
 type Config struct {
-	Version          string         // the broker's version
+	transport.Settings
 	Ports            map[string]int // the ports of the broker's listeners, by scheme
 	ChannelMax       uint16         // maximum number of channels per connection
 	FrameMax         uint32         // maximum size of a frame, in bytes
 	Heartbeat        time.Duration  // the interval offered to clients
 	HandshakeTimeout time.Duration  // default 10 s
-	// Authenticate checks a login. The error's text is for the log, not for the client. The error wraps
-	// base.ErrLoginUnchecked if the password was not checked.
-	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
-	Mechanisms   []string // SASL mechanisms; default PLAIN and AMQPLAIN
 	// ClientAddresses returns the URLs at which the given client can reach the cluster's brokers. It
 	// returns no URLs for a standalone broker, and must not block.
 	ClientAddresses func(client net.Addr) []any
@@ -40,7 +35,7 @@ type Server struct {
 	properties amqp.Table // the server properties for connection.start
 }
 
-// New returns a server for some of the sockets of the given transport.
+// New returns a server for some of the sockets of the given transport. Without Mechanisms, it offers PLAIN and AMQPLAIN.
 func New(sockets *transport.Server, config Config) *Server {
 	config.HandshakeTimeout = cmp.Or(config.HandshakeTimeout, transport.LoginTimeout)
 	return &Server{Server: sockets, config: config, properties: serverProperties(config)}

@@ -5,7 +5,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
@@ -31,18 +30,13 @@ const maxAlarmBytes = 4 << 20
 
 // Server serves connections of AMQP 1.0.
 type Server struct {
-	Transport *transport.Server
-	Broker    string // the broker's name
-	Version   string
-	// Authenticate checks a login. Mechanisms lists the configured SASL mechanisms.
-	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
-	Mechanisms   []string
-	Anonymous    protocolconf.Login
+	transport.Settings // MaxMessage counts all sections of a message.
+	Transport          *transport.Server
+	Anonymous          protocolconf.Login
 	// Home returns a group's leader or "", and the brokers that have a copy.
 	Home func(entry.GroupID) (leader string, members []string)
 	// IdleTimeout is how long a client may be silent; 0 for no limit.
 	IdleTimeout time.Duration
-	MaxMessage  int // in bytes, with all sections
 }
 
 // Serve serves one connection until it has ended. It takes over the input, which begins with a protocol header.

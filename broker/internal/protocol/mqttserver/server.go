@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
@@ -31,16 +30,12 @@ type Store interface {
 
 // Config configures a Server.
 type Config struct {
+	transport.Settings // MaxMessage bounds a payload.
 	protocolconf.MQTT
 	Transport *transport.Server
 	Store     Store
-	Broker    string // this broker's name
-	// MaxMessage bounds a payload. MaxProperties bounds the properties, so that AMQP consumers can receive them.
-	MaxMessage, MaxProperties int
 	// MaxStored bounds the memory of all sessions, and also that of all retained messages, in bytes.
 	MaxStored int64
-	// Authenticate checks a login, as amqp091.Config.Authenticate does.
-	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
 	// CallContext bounds a wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 	// CutOff returns an error while this broker has no majority.

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/streamserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 // Life runs the broker's goroutines. lifecycle.State documents the methods.
@@ -25,17 +25,21 @@ type Life interface {
 	CutOff() error
 }
 
-// Config holds what the servers need. The other protocols take the logins and the version from AMQP's.
+// Config holds what the servers need.
 type Config struct {
 	Service   *messaging.Service
 	Listeners *listeners.Set
 	Sockets   *sockets.Limit
 	Life      Life
 	Logger    *slog.Logger
-	AMQP      amqp091server.Config
-	MQTT      mqttserver.Config   // Start fills in what the other fields determine
-	Stream    streamserver.Server // likewise
-	Home      func(entry.GroupID) (leader string, members []string)
+	Shared    transport.Settings
+
+	// These hold what only one server needs from the broker. Start adds Shared, the transport, and the
+	// protocol's settings from Listeners.
+	AMQP   amqp091server.Config
+	AMQP10 amqp10server.Server
+	MQTT   mqttserver.Config
+	Stream streamserver.Server
 }
 
 // All holds the running servers. Transport stops them.
@@ -47,44 +51,84 @@ type All struct {
 
 // Start accepts clients on all listeners for messages.
 func Start(c Config) All {
-	const contentHead = 12 // the bytes before the properties in a content header frame
-	t, settings, maxProperties := transport.New(c.Service, c.Sockets, c.Logger), c.Listeners.Protocols(), int(c.AMQP.FrameMax)-contentHead
-	serve := func(p transport.Protocol, kinds ...listeners.Kind) {
-		for _, l := range c.Listeners.Of(kinds...) {
-			c.Life.Spawn(func() {
-				if err := t.Serve(l, p); err != nil {
-					c.Logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
-				}
-			})
-		}
+	s := starter{
+		Config:    c,
+		transport: transport.New(c.Service, c.Sockets, c.Logger),
+		protocols: c.Listeners.Protocols(),
 	}
-	c.AMQP.AMQP10 = (&amqp10server.Server{
-		Transport: t, Broker: c.MQTT.Broker, Version: c.AMQP.Version, Authenticate: c.AMQP.Authenticate, Mechanisms: c.AMQP.Mechanisms,
-		Anonymous: settings.Anonymous, Home: c.Home, IdleTimeout: c.AMQP.Heartbeat, MaxMessage: c.MQTT.MaxMessage,
-	}).Serve
-	amqp := amqp091server.New(t, c.AMQP)
-	serve(amqp, listeners.AMQP, listeners.AMQPS)
+	amqp := s.startAMQP()
+	s.startSTOMP()
+	mqtt := s.startMQTT()
+	s.startStream()
+	return All{Transport: s.transport, AMQP: amqp, MQTT: mqtt}
+}
 
-	stomp := &stompserver.Server{
-		STOMP: settings.STOMP, Transport: t, Authenticate: c.AMQP.Authenticate, MaxProperties: maxProperties,
-		Product: "RabbitMQ/" + amqp091server.CompatibleVersion + " MirrorMQ/" + c.AMQP.Version, // Some clients choose their dialect by the first name.
+// starter holds what Start gives to every server.
+type starter struct {
+	Config
+	transport *transport.Server
+	protocols protocolconf.Config
+}
+
+// serve accepts a protocol's clients on those of the given listeners that are open.
+func (s starter) serve(p transport.Protocol, kinds ...listeners.Kind) {
+	for _, l := range s.Listeners.Of(kinds...) {
+		s.Life.Spawn(func() {
+			if err := s.transport.Serve(l, p); err != nil {
+				s.Logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
+			}
+		})
 	}
-	serve(stomp, listeners.STOMP, listeners.STOMPS)
-	serve(stomp.Over(settings.WebSTOMP), listeners.WebSTOMP, listeners.WebSTOMPS)
+}
 
-	m := c.MQTT
-	m.MQTT, m.Transport, m.Authenticate, m.MaxProperties, m.CallContext = settings.MQTT, t, c.AMQP.Authenticate, maxProperties, c.Life.CallContext
-	m.CutOff = c.Life.CutOff
-	mqtt := mqttserver.New(m)
-	c.Life.Spawn(func() { mqtt.Run(c.Life.Context()) })
-	serve(mqtt.Over(nil), listeners.MQTT, listeners.MQTTS)
-	serve(mqtt.Over(&settings.WebMQTT), listeners.WebMQTT, listeners.WebMQTTS)
+// startAMQP serves both versions of AMQP. The server of 0-9-1 hands the clients of 1.0 over.
+func (s starter) startAMQP() *amqp091server.Server {
+	amqp10 := s.AMQP10
+	amqp10.Settings = s.Shared
+	amqp10.Transport = s.transport
+	amqp10.Anonymous = s.protocols.Anonymous
 
-	stream := c.Stream
-	stream.Stream, stream.Transport, stream.Authenticate, stream.Mechanisms = settings.Stream, t, c.AMQP.Authenticate, c.AMQP.Mechanisms
-	stream.CompatibleVersion, stream.Version = amqp091server.CompatibleVersion, c.AMQP.Version
+	config := s.AMQP
+	config.Settings = s.Shared
+	config.AMQP10 = amqp10.Serve
+	server := amqp091server.New(s.transport, config)
+	s.serve(server, listeners.AMQP, listeners.AMQPS)
+	return server
+}
+
+func (s starter) startSTOMP() {
+	server := &stompserver.Server{
+		Settings:  s.Shared,
+		Transport: s.transport,
+		STOMP:     s.protocols.STOMP,
+		// Some clients choose their dialect by the first name.
+		Product: "RabbitMQ/" + amqp091server.CompatibleVersion + " MirrorMQ/" + s.Shared.Version,
+	}
+	s.serve(server, listeners.STOMP, listeners.STOMPS)
+	s.serve(server.Over(s.protocols.WebSTOMP), listeners.WebSTOMP, listeners.WebSTOMPS)
+}
+
+func (s starter) startMQTT() *mqttserver.Server {
+	config := s.MQTT
+	config.Settings = s.Shared
+	config.Transport = s.transport
+	config.MQTT = s.protocols.MQTT
+	config.CallContext = s.Life.CallContext
+	config.CutOff = s.Life.CutOff
+	server := mqttserver.New(config)
+	s.Life.Spawn(func() { server.Run(s.Life.Context()) })
+	s.serve(server.Over(nil), listeners.MQTT, listeners.MQTTS)
+	s.serve(server.Over(&s.protocols.WebMQTT), listeners.WebMQTT, listeners.WebMQTTS)
+	return server
+}
+
+func (s starter) startStream() {
+	server := s.Stream
+	server.Settings = s.Shared
+	server.Transport = s.transport
+	server.Stream = s.protocols.Stream
+	server.CompatibleVersion = amqp091server.CompatibleVersion
 	for _, kind := range []listeners.Kind{listeners.Stream, listeners.Streams} {
-		serve(stream.For(string(kind)), kind)
+		s.serve(server.For(string(kind)), kind)
 	}
-	return All{t, amqp, mqtt}
 }

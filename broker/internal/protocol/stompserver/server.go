@@ -18,20 +18,17 @@ import (
 	"context"
 	"net"
 
-	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 // Server serves the connections of some listeners.
 type Server struct {
-	Transport *transport.Server
+	transport.Settings
 	protocolconf.STOMP
-	Web           *protocolconf.Web // nil unless the clients speak WebSocket
-	Product       string            // the header server of CONNECTED
-	MaxProperties int               // bounds a message's encoded properties, so that AMQP consumers can receive them
-	// Authenticate checks a login, as amqp091.Config.Authenticate does.
-	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
+	Transport *transport.Server
+	Web       *protocolconf.Web // nil unless the clients speak WebSocket
+	Product   string            // the header server of CONNECTED
 }
 
 // Over returns a server like s for clients that speak WebSocket.

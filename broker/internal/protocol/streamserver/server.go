@@ -19,7 +19,6 @@ import (
 	"context"
 	"net"
 
-	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
@@ -27,19 +26,15 @@ import (
 
 // Server serves the connections of a listener.
 type Server struct {
-	Transport *transport.Server
+	transport.Settings
 	protocolconf.Stream
-	Broker string // this broker's name
+	Transport *transport.Server
 	// Advertised returns HOST:PORT of each reachable broker that has a URL with the given scheme, by name.
 	Advertised func(scheme string) map[string]string
 	Copies     func(entry.GroupID) []string // returns the brokers that have a copy of the group
 	Leader     func(entry.GroupID) string   // returns "" if the group's leader is unknown
 	// Clients choose their features by CompatibleVersion, which is a version of RabbitMQ.
-	Version, CompatibleVersion string
-	MaxMessage                 int // in bytes
-	// Authenticate and Mechanisms are described in amqp091.Config.
-	Authenticate func(context.Context, login.Credentials) (*login.Identity, error)
-	Mechanisms   []string
+	CompatibleVersion string
 
 	scheme string
 }
