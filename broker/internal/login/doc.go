@@ -8,6 +8,8 @@
 // The result of a login is an Identity, which answers later questions about rights. A user of another
 // backend never gets the rights of an internal user of the same name, unless the chain says so.
 //
+// The protocols that have SASL get a client's credentials from one function, SASL.Credentials.
+//
 // Before any backend is asked, an address that sends wrong passwords is slowed down (throttle.go). The
 // answers of remote backends are shared and cached (remote.go).
 package login

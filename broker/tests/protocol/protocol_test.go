@@ -203,7 +203,7 @@ func TestBehaviour19Login(t *testing.T) {
 	for name, o := range map[string]bt.RawOptions{
 		"a mechanism that isn't offered": {Mechanism: "EXTERNAL", Response: "x", Capabilities: can},
 		"a malformed PLAIN response":     {Mechanism: "PLAIN", Response: "guest", Capabilities: can},
-		"an authorization identity":      {Mechanism: "PLAIN", Response: "guest\x00guest\x00guest", Capabilities: can},
+		"another user's identity":        {Mechanism: "PLAIN", Response: "admin\x00guest\x00guest", Capabilities: can},
 		"a malformed AMQPLAIN response":  {Mechanism: "AMQPLAIN", Response: "\x05LOGINS", Capabilities: can},
 	} {
 		t.Log(name)

@@ -3,7 +3,7 @@
 // transport has the sockets, and package messaging does everything that the methods ask for.
 //
 //	a new socket                      server.go; in_process.go for links
-//	connection.start to open-ok       handshake.go, sasl.go
+//	connection.start to open-ok       handshake.go
 //	the reader's loop, channel.open   connection.go
 //	the methods of a channel          methods.go, publish.go, channel.go
 //	all output                        output.go

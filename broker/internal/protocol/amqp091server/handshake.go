@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -208,12 +208,29 @@ func (c *connection) awaitClose() {
 	}
 }
 
+var (
+	supportedMechanisms = []string{loginconf.Plain, loginconf.AMQPlain, loginconf.External}
+	passwordMechanisms  = []string{loginconf.Plain, loginconf.AMQPlain}
+)
+
+// sasl describes how this client can log in.
+func (c *connection) sasl() login.SASL {
+	allowed := c.server.config.Mechanisms
+	if _, isLink := c.socket.Conn.(inProcessConn); isLink { // A link has no certificate, and must work even if clients need one.
+		allowed = passwordMechanisms
+	}
+	return login.SASL{
+		Allowed: allowed, Supported: supportedMechanisms,
+		Remote: c.socket.Conn.RemoteAddr(), Certificate: c.socket.Certificate(),
+	}
+}
+
 // authenticate sends connection.start and checks the credentials of start-ok.
 func (c *connection) authenticate(ctx context.Context, client *messaging.Client) error {
-	offered := c.mechanisms()
+	sasl := c.sasl()
 	start := &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.Conn.RemoteAddr()),
-		Mechanisms: strings.Join(offered, " "), Locales: "en_US",
+		Mechanisms: strings.Join(sasl.Offered(), " "), Locales: "en_US",
 	}
 	if err := c.writeMethod(start); err != nil {
 		return err
@@ -229,12 +246,9 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	// The Rust client lapin writes nothing between connection.blocked and connection.unblocked, and RabbitMQ
 	// tolerates that. Only the product name distinguishes lapin from a client that hangs.
 	c.heartbeat.PausesWhileBlocked = ok.ClientProperties["product"] == "lapin"
-	if !slices.Contains(offered, ok.Mechanism) {
-		return fmt.Errorf("the authentication mechanism %.32q is not among those offered to this client, %q", ok.Mechanism, offered)
-	}
-	given, err := c.credentials(ok.Mechanism, ok.Response)
+	given, err := sasl.Credentials(ok.Mechanism, []byte(ok.Response))
 	if err != nil {
-		return fmt.Errorf("%s: %w", ok.Mechanism, err)
+		return err
 	}
 	err = c.admit(ctx, given, client)
 	c.socket.Conn.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.

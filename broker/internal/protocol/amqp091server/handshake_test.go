@@ -3,39 +3,8 @@ package amqp091server
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
-
-func TestCredentials(t *testing.T) {
-	table, err := amqp.AppendTable(nil, amqp.Table{"LOGIN": "u", "PASSWORD": "p", "extra": int32(1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, test := range []struct {
-		mechanism, response string
-		user, password      string
-		fails               bool
-	}{
-		{"PLAIN", "\x00u\x00p", "u", "p", false},
-		{"PLAIN", "\x00u\x00", "u", "", false},
-		{"PLAIN", "\x00\x00", "", "", false},
-		{"PLAIN", "a\x00u\x00p", "", "", true},
-		{"PLAIN", "u\x00p", "", "", true},
-		{"PLAIN", "\x00u\x00p\x00", "", "", true},
-		{"PLAIN", "", "", "", true},
-		{"AMQPLAIN", string(table[4:]), "u", "p", false},
-		{"AMQPLAIN", string(table), "", "", true},
-		{"AMQPLAIN", "", "", "", true},
-		{"AMQPLAIN", "\x05LOGINS\x00\x00\x00\x01u", "", "", true},
-		{"AMQPLAIN", "\x05LOGINI\x00\x00\x00\x01\x08PASSWORDS\x00\x00\x00\x01p", "", "", true},
-	} {
-		got, err := (&connection{socket: transport.Socket{Conn: inProcessConn{}}}).credentials(test.mechanism, test.response)
-		if got.User != test.user || got.Password != test.password || (err != nil) != test.fails {
-			t.Errorf("got user %q, password %q, error %v; want %#v", got.User, got.Password, err, test)
-		}
-	}
-}
 
 func TestNegotiation(t *testing.T) {
 	offer := &amqp.ConnectionTune{ChannelMax: 2047, FrameMax: 131072}

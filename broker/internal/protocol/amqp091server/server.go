@@ -38,6 +38,9 @@ type Server struct {
 // New returns a server for some of the sockets of the given transport. Without Mechanisms, it offers PLAIN and AMQPLAIN.
 func New(sockets *transport.Server, config Config) *Server {
 	config.HandshakeTimeout = cmp.Or(config.HandshakeTimeout, transport.LoginTimeout)
+	if config.Mechanisms == nil {
+		config.Mechanisms = passwordMechanisms
+	}
 	return &Server{Server: sockets, config: config, properties: serverProperties(config)}
 }
 

@@ -1,7 +1,6 @@
 package amqp10server
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -98,17 +97,16 @@ func (c *connection) readFrame(kind byte, performative uint64) error {
 	}
 }
 
-func (c *connection) mechanisms() []string {
-	return slices.DeleteFunc(slices.Clone(c.server.Mechanisms), func(name string) bool {
-		return name == loginconf.AMQPlain || name == loginconf.External && c.Socket.Certificate() == nil ||
-			name == loginconf.Anonymous && c.server.Anonymous.User == ""
-	})
-}
+var supportedMechanisms = []string{loginconf.Plain, loginconf.External, loginconf.Anonymous}
 
 // authenticate runs SASL.
 func (c *connection) authenticate(ctx context.Context) (*login.Identity, error) {
-	offered := c.mechanisms()
-	if err := c.Socket.WriteNow(amqp10.NewFrame([]byte(amqp10.SASLHeader), amqp10.FrameSASL, 0, amqp10.SASLMechanisms).Symbols(offered...).EndFrame()); err != nil {
+	sasl := login.SASL{
+		Allowed: c.server.Mechanisms, Supported: supportedMechanisms, Anonymous: c.server.Anonymous,
+		Remote: c.Socket.Conn.RemoteAddr(), Certificate: c.Socket.Certificate(),
+	}
+	offer := amqp10.NewFrame([]byte(amqp10.SASLHeader), amqp10.FrameSASL, 0, amqp10.SASLMechanisms).Symbols(sasl.Offered()...).EndFrame()
+	if err := c.Socket.WriteNow(offer); err != nil {
 		return nil, err
 	}
 	if err := c.readFrame(amqp10.FrameSASL, amqp10.SASLInit); err != nil {
@@ -117,19 +115,11 @@ func (c *connection) authenticate(ctx context.Context) (*login.Identity, error) 
 	outcome := func(code uint8) []byte {
 		return amqp10.NewFrame(nil, amqp10.FrameSASL, 0, amqp10.SASLOutcome).Ubyte(code).EndFrame()
 	}
-	c.mechanism, c.Farewell = string(c.frame.Fields[0].Bytes), outcome(saslRefused)
-	given := login.Credentials{Remote: c.Socket.Conn.RemoteAddr()}
-	switch parts := bytes.Split(c.frame.Fields[1].Bytes, []byte{0}); {
-	case !slices.Contains(offered, c.mechanism):
-		return nil, fmt.Errorf("the authentication mechanism %.32q is not among those offered to this client, %q", c.mechanism, offered)
-	case c.mechanism == loginconf.Anonymous:
-		given.User, given.Password = c.server.Anonymous.User, c.server.Anonymous.Password
-	case c.mechanism == loginconf.External:
-		given.Certificate = c.Socket.Certificate()
-	case len(parts) == 3 && (len(parts[0]) == 0 || bytes.Equal(parts[0], parts[1])): // No user may act for another.
-		given.User, given.Password = string(parts[1]), string(parts[2])
-	default:
-		return nil, errors.New("PLAIN: malformed credentials")
+	c.mechanism = string(c.frame.Fields[0].Bytes)
+	c.Farewell = outcome(saslRefused)
+	given, err := sasl.Credentials(c.mechanism, c.frame.Fields[1].Bytes)
+	if err != nil {
+		return nil, err
 	}
 	identity, err := c.server.Authenticate(ctx, given)
 	c.Socket.Conn.SetDeadline(time.Now().Add(transport.LoginTimeout)) // The login may have waited behind other logins.

@@ -160,7 +160,7 @@ func (c *connection) handle(ctx context.Context) {
 	case proto.ConsumerUpdate | proto.Response:
 		c.updated(r)
 	case proto.SASLHandshake:
-		c.answer(proto.OK, c.mechanisms())
+		c.answer(proto.OK, c.sasl().Offered())
 	case proto.SASLAuthenticate:
 		c.renew(ctx)
 	case proto.CommandVersions:

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net"
 	"runtime"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -50,7 +48,7 @@ func (c *connection) greet(ctx context.Context, client *messaging.Client) error 
 			"platform": runtime.Version(), "cluster_name": s.Transport.Service.Greeting().ClusterName,
 		}))
 	case r.Key == proto.SASLHandshake:
-		return c.Socket.WriteNow(c.appendAnswer(nil, proto.OK, c.mechanisms()))
+		return c.Socket.WriteNow(c.appendAnswer(nil, proto.OK, c.sasl().Offered()))
 	case r.Key == proto.SASLAuthenticate && !loggedIn:
 		if err := c.authenticate(ctx, client); err != nil {
 			c.Farewell = c.appendAnswer(nil, codeOf(err))
@@ -85,30 +83,26 @@ func shownProperties(given map[string]string) amqp.Table {
 	return shown
 }
 
-// mechanisms returns the SASL mechanisms for this client. EXTERNAL needs a verified certificate.
-func (c *connection) mechanisms() []string {
-	if c.server.Mechanisms == nil {
-		return []string{loginconf.Plain}
+var supportedMechanisms = []string{loginconf.Plain, loginconf.External}
+
+// sasl describes how this client can log in.
+func (c *connection) sasl() login.SASL {
+	return login.SASL{
+		Allowed: c.server.Mechanisms, Supported: supportedMechanisms,
+		Remote: c.Socket.Conn.RemoteAddr(), Certificate: c.Socket.Certificate(),
 	}
-	return slices.DeleteFunc(slices.Clone(c.server.Mechanisms), func(name string) bool {
-		return name != loginconf.Plain && (name != loginconf.External || c.Socket.Certificate() == nil)
-	})
 }
 
-// credentials reads the request SASLAuthenticate.
-func (c *connection) credentials() (given login.Credentials, err error) {
-	given.Remote = c.Socket.Conn.RemoteAddr()
-	switch mechanism, parts := c.request.Text, strings.SplitN(string(c.request.Secret), "\x00", 4); {
-	case !slices.Contains(c.mechanisms(), mechanism):
-		err = fmt.Errorf("the mechanism %.40q is not offered: %w", mechanism, proto.UnknownMechanism)
-	case mechanism == loginconf.External:
-		given.Certificate = c.Socket.Certificate()
-	case len(parts) != 3 || parts[0] != "" && parts[0] != parts[1]: // No user may act for another one.
-		err = fmt.Errorf("malformed credentials: %w", proto.SASLError)
-	default:
-		given.User, given.Password = parts[1], parts[2]
+// credentials reads the request SASLAuthenticate. An error wraps the code for the answer.
+func (c *connection) credentials() (login.Credentials, error) {
+	given, err := c.sasl().Credentials(c.request.Text, c.request.Secret)
+	switch {
+	case errors.Is(err, login.ErrNotOffered):
+		return given, fmt.Errorf("%w: %w", err, proto.UnknownMechanism)
+	case err != nil:
+		return given, fmt.Errorf("%w: %w", err, proto.SASLError)
 	}
-	return given, err
+	return given, nil
 }
 
 func (c *connection) authenticate(ctx context.Context, client *messaging.Client) error {
