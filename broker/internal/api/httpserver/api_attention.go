@@ -1,33 +1,11 @@
 package httpserver
 
 import (
-	"cmp"
 	"net/http"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
-
-// maxShownCases limits the cases that a response lists for each reason.
-const maxShownCases = 20
-
-// advice holds the reasons, most urgent first, and tells the operator what to do about each.
-var advice = []apitypes.Attention{
-	{Reason: apitypes.ReasonUnavailable, Advice: "Start or reconnect the queue's brokers. A queue needs a majority of its copies."},
-	{Reason: apitypes.ReasonDiscarding, Advice: "These messages are gone. A dead-letter exchange that leads to a queue with room keeps the next ones."},
-	{Reason: apitypes.ReasonBrokenExchange, Advice: "Declare the exchange and bind a queue to it, or correct the name. Until then, dead letters are discarded."},
-	{Reason: apitypes.ReasonNearLimit, Advice: "Add consumers or raise the limit. A full queue drops or refuses messages."},
-	{Reason: apitypes.ReasonUnroutable, Advice: "Bind or declare a queue for this key, or correct the publisher. An alternate exchange would keep such messages."},
-	{Reason: apitypes.ReasonStuckConsumers, Advice: "Check that the program runs and acknowledges. Closing its connection requeues the messages; a consumer timeout does that for you."},
-	{Reason: apitypes.ReasonRedeliveryLoop, Advice: "Look for the error in the consumer's log. A delivery limit with a dead-letter exchange sets such messages aside."},
-	{Reason: apitypes.ReasonGrowing, Advice: "Add consumers, raise their prefetch, or slow the publishers."},
-	{Reason: apitypes.ReasonNoConsumers, Advice: "Start a consumer. If nobody needs the messages, purge or delete the queue."},
-	{Reason: apitypes.ReasonOldMessages, Advice: "Look at the first messages, and add consumers. A message TTL removes outdated messages."},
-}
-
-// retryAdvice replaces the advice to purge messages or let them expire, if a queue receives dead letters.
-const retryAdvice = "Fix the cause of the dead letters, then retry them on the page or with mirrormq retry. Other messages need consumers."
 
 // attention responds with everything that needs attention, in one vhost or in all that the user may see.
 func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string) {
@@ -39,96 +17,17 @@ func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string
 	for _, v := range read(s.topology, (*topology.State).Vhosts) {
 		shown[v.Name] = in(v.Name)
 	}
-	writeJSON(w, s.rates.attention(shown).shownTo(viewerOf(r)))
+	writeJSON(w, shownTo(viewerOf(r), s.sampler.Attention(shown)))
 }
 
-// findings collects cases by reason. It has the order of advice.
-type findings []apitypes.Attention
-
-func newFindings() findings { return slices.Clone(advice) }
-
-// add counts a case, and keeps it if it is among those with the most messages.
-func (f findings) add(reason string, c apitypes.Case) {
-	a := &f[slices.IndexFunc(f, func(a apitypes.Attention) bool { return a.Reason == reason })]
-	a.Count++
-	if c.DeadLetters && (reason == apitypes.ReasonNoConsumers || reason == apitypes.ReasonOldMessages) {
-		a.Advice = retryAdvice
-	}
-	if len(a.Cases) == maxShownCases && compareCases(c, a.Cases[maxShownCases-1]) >= 0 {
-		return
-	}
-	at, _ := slices.BinarySearchFunc(a.Cases, c, compareCases)
-	a.Cases = slices.Insert(a.Cases, at, c)
-	a.Cases = a.Cases[:min(len(a.Cases), maxShownCases)]
-}
-
-func compareCases(a, b apitypes.Case) int {
-	if order := cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Queue, b.Queue)); order != 0 {
-		return order
-	}
-	return cmp.Or(cmp.Compare(b.Age, a.Age), cmp.Compare(a.ConsumerTag, b.ConsumerTag))
-}
-
-// addQueue adds the cases of one queue.
-func (f findings) addQueue(name apitypes.QueueName, q *queueSample, clients *clientCases) {
-	for bit, reason := range attentionNames {
-		if q.needs&(1<<bit) == 0 {
-			continue
-		}
-		switch attention(1 << bit) {
-		case stuckConsumers:
-			for _, c := range clients.stuck[name] {
-				f.add(reason, c)
-			}
-		case redeliveryLoop:
-			f.add(reason, clients.loops[name])
-		case discarding:
-			f.add(reason, apitypes.Case{Vhost: name.Vhost, Queue: name.Name, Messages: q.discards.recent, Cause: q.discards.cause.String()})
-		case brokenExchange:
-			f.add(reason, *q.brokenExchange)
-		default:
-			f.add(reason, apitypes.Case{Vhost: name.Vhost, Queue: name.Name, Messages: q.messages(), DeadLetters: q.getsDeadLetters})
-		}
-	}
-}
-
-// shownTo returns the reasons that have cases. It removes the clients that the viewer may not see.
-func (f findings) shownTo(v *viewer) []apitypes.Attention {
-	for _, a := range f {
+// shownTo removes from the cases the clients that the viewer may not see.
+func shownTo(v *viewer, found []apitypes.Attention) []apitypes.Attention {
+	for _, a := range found {
 		for i := range a.Cases {
 			if c := &a.Cases[i]; c.Channel != nil && !v.owns(c.Channel.User) {
 				c.Channel, c.ConsumerTag = nil, ""
 			}
 		}
 	}
-	return slices.DeleteFunc(f, func(a apitypes.Attention) bool { return a.Count == 0 })
-}
-
-// attention returns the findings of the last round in the given vhosts. It takes O(queues) time.
-func (r *rates) attention(vhosts map[string]bool) findings {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f := newFindings()
-	for name, q := range r.mu.queues {
-		if q.after.needs != 0 && vhosts[name.Vhost] {
-			f.addQueue(name, &q.after, &r.mu.cases)
-		}
-	}
-	for name, c := range r.mu.cases.unroutable {
-		if vhosts[name.Vhost] {
-			f.add(apitypes.ReasonUnroutable, c)
-		}
-	}
-	return f
-}
-
-// queueAttention returns the findings of the last round for one queue.
-func (r *rates) queueAttention(name apitypes.QueueName) findings {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f := newFindings()
-	if q := r.mu.queues[name]; q != nil {
-		f.addQueue(name, &q.after, &r.mu.cases)
-	}
-	return f
+	return found
 }

@@ -151,8 +151,8 @@ func (s *Server) channel(w http.ResponseWriter, r *http.Request, args []string) 
 
 // connectionView adds the rates to a connection.
 func (s *Server) connectionView(c *apitypes.Connection) apitypes.Connection {
-	v, r := *c, s.rates.connection(c.Name)
-	v.BytesInDetails.Rate, v.BytesOutDetails.Rate = trafficRates(&r)
+	v := *c
+	v.BytesInDetails.Rate, v.BytesOutDetails.Rate = s.sampler.ConnectionRates(c.Name)
 	v.ClientProperties = jsonTable(c.ClientProperties)
 	if name, ok := v.ClientProperties["connection_name"]; ok {
 		v.UserName = fmt.Sprint(name)
@@ -163,6 +163,6 @@ func (s *Server) connectionView(c *apitypes.Connection) apitypes.Connection {
 // channelView adds the rates to a channel.
 func (s *Server) channelView(c *apitypes.Channel) apitypes.Channel {
 	v := *c
-	v.MessageStats = newMessageStats(&c.Counters, s.rates.channel(c.Name), nil)
+	v.MessageStats = s.sampler.ChannelStats(c)
 	return v
 }

@@ -36,7 +36,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ap
 	if ownOnly(r) {
 		return s.exchangeView
 	}
-	s.rates.asked.Store(askedRounds) // Start sampling the rates. Sampling also drops the stored totals of deleted exchanges.
+	s.sampler.Demand() // Start sampling the rates. Sampling also drops the stored totals of deleted exchanges.
 	others := make(map[apitypes.QueueName]*apitypes.ExchangeStats)
 	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
 	replies := s.askOthers(w, r, path)
@@ -51,7 +51,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ap
 		}
 		for i := range list {
 			name := list[i].Key()
-			s.rates.peers.take(name, a.broker, asked, list[i].MessageStats.Totals())
+			s.sampler.Peers().Take(name, a.broker, asked, list[i].MessageStats.Totals())
 			if others[name] == nil {
 				others[name] = &apitypes.ExchangeStats{}
 			}
@@ -63,7 +63,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ap
 		if more := others[name]; more != nil {
 			v.MessageStats.Add(more)
 		}
-		s.rates.peers.addTo(name, v.MessageStats.Totals())
+		s.sampler.Peers().AddTo(name, v.MessageStats.Totals())
 		if silent {
 			v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = apitypes.UnknownRate(), apitypes.UnknownRate()
 		}

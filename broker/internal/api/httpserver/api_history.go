@@ -1,12 +1,14 @@
 package httpserver
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -33,9 +35,9 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) 
 			}
 		}
 	}
-	v := s.rates.history(wanted, all, vhosts)
+	v := s.sampler.History(wanted, all, vhosts)
 	// The history is in memory. After a restart, the other brokers know the earlier part.
-	if len(v.Timestamps) == 0 || time.Since(time.UnixMilli(v.Timestamps[0])) < wanted.age-wanted.incr-time.Minute {
+	if len(v.Timestamps) == 0 || time.Since(time.UnixMilli(v.Timestamps[0])) < wanted.Age-wanted.Step-time.Minute {
 		query := url.Values{"age": {r.URL.Query().Get("age")}, "incr": {r.URL.Query().Get("incr")}} // The merge needs all columns.
 		for _, a := range s.askOthers(w, r, pathOf(r)+"?"+query.Encode()) {
 			var other apitypes.History
@@ -48,7 +50,7 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) 
 }
 
 // historyWindow reads the parameters "age" and "incr". The default is 120 points in ten minutes.
-func historyWindow(r *http.Request) (window, error) {
+func historyWindow(r *http.Request) (sampling.Window, error) {
 	read := func(name string, otherwise int) (time.Duration, error) {
 		text := r.URL.Query().Get(name)
 		n, err := positive(text, otherwise)
@@ -59,10 +61,10 @@ func historyWindow(r *http.Request) (window, error) {
 	}
 	age, err := read("age", 600)
 	if err != nil {
-		return window{}, err
+		return sampling.Window{}, err
 	}
 	incr, err := read("incr", int(age.Seconds())/120)
-	return window{age, incr}, err
+	return sampling.Window{Age: age, Step: incr}, err
 }
 
 // prependHistory adds those points of another broker's history that are older than all points of h.
@@ -87,4 +89,25 @@ func prepend[T any](to *[]T, older []T, n int) {
 	joined := make([]T, n, n+len(*to))
 	copy(joined, older)
 	*to = append(joined, *to...)
+}
+
+// reportPath is the route of a broker's report on its clients. Only other brokers can request it.
+const reportPath = "client-report"
+
+func (s *Server) clientReport(w http.ResponseWriter, _ *http.Request, _ []string) {
+	writeJSON(w, s.sampler.ClientReport())
+}
+
+// askReports implements sampling.Config.AskReports. It waits up to othersTime for a silent broker.
+func (s *Server) askReports(ctx context.Context) map[string]*sampling.ClientReport {
+	source := s.config.Source
+	reports := make(map[string]*sampling.ClientReport)
+	for _, a := range s.reporters.askAll(ctx, source, question{Method: http.MethodGet}, inquiry{path: reportPath, to: source.Others()}) {
+		report := new(sampling.ClientReport)
+		if !a.decode(report) { // Release 0.2.0 responds with 404.
+			report = nil
+		}
+		reports[a.broker] = report
+	}
+	return reports
 }

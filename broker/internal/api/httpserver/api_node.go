@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -20,9 +21,9 @@ import (
 func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 	source, viewer := s.config.Source, viewerOf(r)
 	node, totals := source.Node(), s.totals()
-	churn, whole := s.rates.total(), s.rates.whole(windowsOf(r))
+	whole := s.sampler.Broker(windowsOf(r))
 	queues := apitypes.QueueTotals{
-		MessagesDetails: whole.messages(), ReadyDetails: whole.ready(), UnackedDetails: whole.unacked(), DelayedDetails: whole.delayed(),
+		MessagesDetails: whole.Messages(), ReadyDetails: whole.Ready(), UnackedDetails: whole.Unacked(), DelayedDetails: whole.Delayed(),
 	}
 	if !viewer.has(monitoring) {
 		queues = s.narrow(&totals, viewer)
@@ -35,7 +36,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 		Runtime: runtime.Version(), RuntimeInFull: runtime.Version(),
 		ProductName: "MirrorMQ", ProductVersion: s.config.Version,
 		ClusterName: cluster.ClusterName, RatesMode: "basic",
-		MessageStats: *whole.stats(&totals.Counters), ChurnRates: newChurnView(&totals, &churn), QueueTotals: queues,
+		MessageStats: *whole.Stats(&totals.Counters), ChurnRates: s.sampler.ChurnRates(&totals), QueueTotals: queues,
 		ObjectTotals: apitypes.ObjectTotals{
 			Channels: totals.Channels, Connections: totals.Connections, Consumers: totals.Consumers,
 			Exchanges: totals.Exchanges, Queues: totals.Queues,
@@ -64,14 +65,8 @@ func (s *Server) totals() figures.Totals {
 		return source.Totals(source.Queues())
 	}
 	totals := source.Totals(nil)
-	setQueues(&totals, s.rates.total().after)
+	sampling.SetQueueSums(&totals, s.sampler.Totals())
 	return totals
-}
-
-// setQueues copies into t only those totals that are sums over all queues.
-func setQueues(t *figures.Totals, from figures.Totals) {
-	t.Queues, t.MessagesReady, t.MessagesUnacked, t.MessagesBytes = from.Queues, from.MessagesReady, from.MessagesUnacked, from.MessagesBytes
-	t.MessagesDelayed = from.MessagesDelayed
 }
 
 // addOthers adds the other brokers' numbers to this broker's overview.
@@ -87,7 +82,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *apitypes.O
 			v.ForgetRates() // That broker is up but gave no usable reply. Its clients may be busy, so the rates are unknown.
 			continue
 		}
-		s.rates.peers.take(wholeBroker, a.broker, asked, other.Totals())
+		s.sampler.Peers().Take(sampling.WholeBroker, a.broker, asked, other.Totals())
 		v.MessageStats.Add(&other.MessageStats)
 		v.ChurnRates.Add(&other.ChurnRates)
 		v.Brokers = append(v.Brokers, a.broker)
@@ -100,7 +95,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *apitypes.O
 			*v.Listeners = append(*v.Listeners, *other.Listeners...)
 		}
 	}
-	s.rates.peers.addTo(wholeBroker, v.Totals())
+	s.sampler.Peers().AddTo(sampling.WholeBroker, v.Totals())
 }
 
 // narrow recounts the totals, and includes only the objects that the requesting user may see. It
@@ -108,7 +103,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *apitypes.O
 // counters still cover all vhosts.
 func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates apitypes.QueueTotals) {
 	source, mayAccess := s.config.Source, viewer.cachedMayAccess()
-	setQueues(totals, figures.Totals{})
+	sampling.SetQueueSums(totals, figures.Totals{})
 	totals.Consumers = 0
 	for _, q := range source.Queues() {
 		if mayAccess(q.Vhost) {
@@ -118,7 +113,7 @@ func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates apitypes.
 			totals.MessagesUnacked += q.Unacked
 			totals.MessagesDelayed += q.Delayed
 			totals.MessagesBytes += q.Bytes
-			v := s.queueView(&q, windows{})
+			v := s.queueView(&q, sampling.Windows{})
 			rates.MessagesDetails.Rate += v.MessagesDetails.Rate
 			rates.ReadyDetails.Rate += v.ReadyDetails.Rate
 			rates.UnackedDetails.Rate += v.UnackedDetails.Rate
@@ -219,7 +214,7 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 // resetStatistics clears the history of samples. It does not reset the counters, which are kept
 // separately for each client.
 func (s *Server) resetStatistics(w http.ResponseWriter, _ *http.Request, _ []string) {
-	s.rates.clearHistory()
+	s.sampler.ClearHistory()
 	w.WriteHeader(http.StatusNoContent)
 }
 

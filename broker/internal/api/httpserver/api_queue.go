@@ -63,7 +63,7 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 		}
 	}
 	v.Details, v.Holders = &list, &holders
-	if found := s.rates.queueAttention(q.Key()).shownTo(viewerOf(r)); len(found) > 0 {
+	if found := shownTo(viewerOf(r), s.sampler.QueueAttention(q.Key())); len(found) > 0 {
 		v.AttentionDetails = &found
 	}
 	writeObject(w, r, v)

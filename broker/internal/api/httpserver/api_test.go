@@ -6,7 +6,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -347,27 +346,27 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 		}
 		return read(q), read(o)
 	}
-	s.rates.sample(t.Context(), now)
+	s.sampler.Sample(t.Context(), now)
 	if q, total := rateOf(); q != 0 || total != 0 {
 		t.Fatalf("rates after one sample: %v, %v, want 0 and 0", q, total)
 	}
 	f.queueList[0].Publish += 50
 	f.totals.Publish += 100
-	s.rates.sample(t.Context(), now.Add(5*time.Second))
+	s.sampler.Sample(t.Context(), now.Add(5*time.Second))
 	if q, total := rateOf(); q != 10 || total != 20 {
 		t.Fatalf("rates after two samples: %v, %v, want 10 and 20", q, total)
 	}
 	f.queueList[0].Publish = 0 // The queue was deleted and declared again.
-	s.rates.sample(t.Context(), now.Add(10*time.Second))
+	s.sampler.Sample(t.Context(), now.Add(10*time.Second))
 	if q, _ := rateOf(); q != 0 {
 		t.Fatalf("rate after the counter was reset: %v, want 0", q)
 	}
 	f.queueList[0].Ready, f.totals.MessagesReady = 50, 55
 	get[[]object](t, s, "/api/exchanges")
 	f.exchangeList[0].MessageStats.PublishIn, f.exchangeList[0].MessageStats.PublishOut, f.channelList[0].Ack, f.totals.QueuesDeclared = 10, 20, 30, 40
-	s.rates.sample(t.Context(), now.Add(15*time.Second))
+	s.sampler.Sample(t.Context(), now.Add(15*time.Second))
 	f.queueList[0].Ready, f.totals.MessagesReady = 0, 5
-	s.rates.sample(t.Context(), now.Add(20*time.Second))
+	s.sampler.Sample(t.Context(), now.Add(20*time.Second))
 	for path, want := range map[string]string{
 		"queues/%2f/q2?": "messages_details:-10 messages_ready_details:-10 messages_unacknowledged_details:0",
 		"overview?":      "messages_details:-10 messages_ready_details:-10",
@@ -384,42 +383,25 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 		}
 	}
 	f.exchangeList[0].MessageStats.PublishIn, f.exchangeList[0].MessageStats.PublishOut, f.channelList[0].Ack, f.totals.QueuesDeclared = 20, 40, 60, 80
-	s.rates.sample(t.Context(), now.Add(25*time.Second))
+	s.sampler.Sample(t.Context(), now.Add(25*time.Second))
 	x := get[object](t, s, "/api/exchanges/%2f/amq.default")["message_stats"].(object)
 	c := get[[]object](t, s, "/api/channels")[0]["message_stats"].(object)
 	churn := get[object](t, s, "/api/overview")["churn_rates"].(object)
 	if got := fmt.Sprint(x["publish_in_details"], x["publish_out_details"], c["ack_details"], churn["queue_declared_details"]); got != "map[rate:2] map[rate:4] map[rate:6] map[rate:8]" {
 		t.Errorf("rates of exchange, channel and churn: %s, want 2, 4, 6 and 8", got)
 	}
-	f.queueList = slices.Delete(f.queueList, 0, 1)
-	s.rates.sample(t.Context(), now.Add(30*time.Second))
-	if n := len(s.rates.mu.queues); n != 1 {
-		t.Fatalf("samples are kept for %d queues after one of two was deleted, want 1", n)
-	}
 }
 
-func TestExchangesAndChannelsAreSampledOnDemand(t *testing.T) {
-	s := newServer(newFake())
-	now := time.Unix(1000, 0)
-	sampled := func(rounds int) int {
-		for range rounds {
-			now = now.Add(DefaultSampleInterval)
-			s.rates.sample(t.Context(), now)
-		}
-		return len(s.rates.mu.exchanges) + len(s.rates.mu.channels)
-	}
-	get[object](t, s, "/api/overview")
-	get[[]object](t, s, "/api/queues")
-	if n := sampled(2); n != 0 {
-		t.Errorf("%d objects are sampled before any request, want 0", n)
-	}
-	for _, path := range []string{"/api/exchanges", "/api/channels"} {
-		get[[]object](t, s, path)
-		if n := sampled(askedRounds); n == 0 {
-			t.Errorf("%s: no objects are sampled after the request, want some", path)
-		}
-		if n := sampled(1); n != 0 {
-			t.Errorf("%s: %d objects are still sampled after more than askedRounds sampling rounds without a request, want 0", path, n)
+func TestOnlyRequestsForExchangesAndChannelsStartTheirSampling(t *testing.T) {
+	for path, want := range map[string]bool{"overview": false, "queues": false, "exchanges": true, "channels": true} {
+		f := newFake()
+		s := newServer(f)
+		get[any](t, s, "/api/"+path)
+		s.sampler.Sample(t.Context(), time.Unix(1000, 0))
+		f.channelList[0].Ack += 5
+		s.sampler.Sample(t.Context(), time.Unix(1005, 0))
+		if got := s.sampler.ChannelStats(&f.channelList[0]).Ack.Rate > 0; got != want {
+			t.Errorf("after a request for %s, channels are sampled: %t, want %t", path, got, want)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -24,7 +25,8 @@ func (s *Server) vhost(w http.ResponseWriter, r *http.Request, args []string) {
 // queues only once, no matter how often the returned function is called.
 func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 	sums := s.vhostSums()
-	recents, protected := s.rates.vhosts(), s.protectedVhosts()
+	recents := s.sampler.Vhosts()
+	protected := s.protectedVhosts()
 	state := map[string]string{}
 	for _, b := range s.brokers() {
 		if b.Running {
@@ -32,16 +34,15 @@ func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 		}
 	}
 	return func(v *topology.Vhost) apitypes.Vhost {
-		tags, sum, recently := notNil(v.Tags), sums[v.Name], recent{rate: recents[v.Name]}
-		if sum == nil {
-			sum = &queueSample{}
-		}
+		tags := notNil(v.Tags)
+		sum, recently := sums[v.Name], recents[v.Name]
 		return apitypes.Vhost{
 			Name: v.Name, Description: v.Description, Tags: tags, QueueType: v.QueueType(s.config.DefaultQueueType),
 			Metadata: apitypes.VhostMetadata{Description: v.Description, Tags: tags},
-			Messages: sum.messages(), Ready: sum.ready, Unacked: sum.unacked, Delayed: sum.delayed, DelayedDetails: recently.delayed(),
-			MessagesDetails: recently.messages(), ReadyDetails: recently.ready(), UnackedDetails: recently.unacked(),
-			MessageStats: *recently.stats(&sum.Counters), Protected: protected[v.Name],
+			Messages: sum.Ready + sum.Unacked + sum.Delayed, Ready: sum.Ready, Unacked: sum.Unacked, Delayed: sum.Delayed,
+			MessagesDetails: recently.Messages(), ReadyDetails: recently.Ready(),
+			UnackedDetails: recently.Unacked(), DelayedDetails: recently.Delayed(),
+			MessageStats: *recently.Stats(&sum.Counters), Protected: protected[v.Name],
 			ClusterState: state,
 		}
 	}
@@ -49,19 +50,18 @@ func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 
 // vhostSums sums the counts of each vhost's queues. If there are many queues, it returns the sums
 // from the last sample instead.
-func (s *Server) vhostSums() map[string]*queueSample {
-	sums := make(map[string]*queueSample)
+func (s *Server) vhostSums() map[string]sampling.Counts {
+	sums := make(map[string]sampling.Counts)
 	if len(s.config.Source.QueueNames()) >= manyQueues {
-		for name, recently := range s.rates.vhosts() {
-			sums[name] = &recently.after
+		for name, recently := range s.sampler.Vhosts() {
+			sums[name] = recently.Counts()
 		}
 		return sums
 	}
 	for _, q := range s.config.Source.Queues() {
-		if sums[q.Vhost] == nil {
-			sums[q.Vhost] = &queueSample{}
-		}
-		sums[q.Vhost].add(newQueueSample(&q))
+		sum := sums[q.Vhost]
+		sum.Add(&q)
+		sums[q.Vhost] = sum
 	}
 	return sums
 }

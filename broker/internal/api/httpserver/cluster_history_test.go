@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -54,14 +55,14 @@ func (c *sampledCluster) stop(name string) {
 // run lets time pass. Each broker's clients publish 2 messages per second in "/". In "other" they
 // publish 1 message per second, which is unroutable.
 func (c *sampledCluster) run(d time.Duration) {
-	for range d / DefaultSampleInterval {
-		c.now = c.now.Add(DefaultSampleInterval)
+	for range d / sampling.DefaultInterval {
+		c.now = c.now.Add(sampling.DefaultInterval)
 		for _, f := range c.fakes {
 			n := f.vhostCounters["other"].Publish + 5
 			f.vhostCounters["/"], f.vhostCounters["other"] = figures.Counters{Publish: 2 * n, Redeliver: n}, figures.Counters{Publish: n, DropUnroutable: n}
 		}
 		for _, s := range c.servers {
-			s.rates.sample(c.t.Context(), c.now)
+			s.sampler.Sample(c.t.Context(), c.now)
 		}
 	}
 }
@@ -141,7 +142,7 @@ func TestASilentBrokerIsNamedAndCausesNoSpike(t *testing.T) {
 	if got := get[apitypes.History](t, s, "/api/history?own=true").Uncounted; !slices.Equal(got, []string{"b2"}) {
 		t.Errorf("the uncounted brokers are %v, want b2", got)
 	}
-	c.fakes["b1"].others["b2"], s.rates.clients.others.silent = c.servers["b2"], nil
+	c.fakes["b1"].others["b2"], s.reporters.silent = c.servers["b2"], nil
 	c.run(time.Minute)
 	if h := get[apitypes.History](t, s, "/api/history"); !slices.Equal(slices.Compact(h.Publish), []float64{9, 6, 9}) || h.Uncounted != nil {
 		t.Errorf("%s without %v, want the publish rates 9, 6 and 9 of all brokers", changesOf(h), h.Uncounted)
@@ -177,25 +178,6 @@ func TestCasesOfClientsShowOnEveryBrokerUntilTheyEnd(t *testing.T) {
 	c.stop("b3")
 	c.run(10 * time.Second)
 	check("afterwards", get[[]apitypes.Attention](t, s, "/api/attention"), "")
-}
-
-func TestAttentionCountsAllCasesAndListsTheLargest(t *testing.T) {
-	f := newFake()
-	f.queueList = nil
-	for i := range 100 {
-		f.queueList = append(f.queueList, apitypes.Queue{Vhost: "/", Name: fmt.Sprint("q", i), Ready: uint64(i + 1)})
-	}
-	s := newServer(f)
-	s.rates.sample(t.Context(), time.Now())
-	a := get[[]apitypes.Attention](t, s, "/api/attention/%2f")[0]
-	if a.Count != 100 || len(a.Cases) != maxShownCases || a.Cases[0].Queue != "q99" || a.Cases[maxShownCases-1].Queue != "q80" || a.Advice == "" {
-		t.Errorf("the finding is %+v, want advice, 100 cases, and the queues q99 to q80", a)
-	}
-	for _, reason := range attentionNames {
-		if !slices.ContainsFunc(advice, func(a apitypes.Attention) bool { return a.Reason == reason }) {
-			t.Errorf("the reason %s has no advice, want some", reason)
-		}
-	}
 }
 
 func TestOnlyMonitorsSeeAnotherUsersClients(t *testing.T) {

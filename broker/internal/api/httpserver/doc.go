@@ -8,7 +8,7 @@
 // permissions, vhosts, policies, parameters and limits need only the [Topology], so they read and change
 // it themselves.
 //
-// The package stores only the samples from which it computes rates, and the reports of other brokers.
+// Package sampling owns the rates, the histories and the reasons for attention.
 // A "view" is an object with the derived fields that a response needs.
 //
 // The main files are:
@@ -28,11 +28,7 @@
 //	limiter.go  limits concurrent requests and unread responses
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorts lists by a field, and limits responses to the requested fields
-//	rates.go    samples counters and computes the rates for RabbitMQ's "…_details" fields
-//	client_reports.go  collects every broker's report on its clients, in each round of sampling
-//	cluster_history.go  the backlog and the rates of each vhost, in the whole cluster
-//	attention.go  the reasons why a queue needs an operator
-//	peer_totals.go  keeps the cluster's totals from falling when other brokers stop
+//	windows.go  reads which part of a history a request asks for
 //
 // To add a resource to the management API, write a handler and add a line to router.go. The web
 // page is in package page, and the metrics are in package metrics.

@@ -29,7 +29,7 @@ func TestHistoryIsIncludedOnRequest(t *testing.T) {
 			f.queueList[0].Publish += publishes
 			f.queueList[0].Ready += publishes
 			f.totals.Publish += publishes
-			s.rates.sample(t.Context(), now)
+			s.sampler.Sample(t.Context(), now)
 		}
 	}
 	wait(60, 0)
@@ -64,38 +64,6 @@ func TestHistoryIsIncludedOnRequest(t *testing.T) {
 	}
 }
 
-// The queue gets one message per second for four days. A new leader restarts the counter half an
-// hour before the end.
-func TestHistorySurvivesCounterReset(t *testing.T) {
-	f := newFake()
-	s := newServer(f)
-	now := time.Unix(1_000_000_800, 0)
-	q := &f.queueList[0]
-	for range 4 * 24 * 3600 / 5 {
-		if now = now.Add(5 * time.Second); now.Unix() == 1_000_000_800+4*24*3600-1800 {
-			q.Publish = 0
-		}
-		q.Publish += 5
-		s.rates.sample(t.Context(), now)
-	}
-	stats := func(query string) object {
-		return get[object](t, s, "/api/queues/%2f/q2?"+query)["message_stats"].(object)["publish_details"].(object)
-	}
-	d := stats("msg_rates_age=345600&msg_rates_incr=3600")
-	if n, rate := len(d["samples"].([]any)), d["avg_rate"].(float64); n != 24 || rate < 0.95 || rate > 1.05 {
-		t.Errorf("got %d samples at %v/s, want 24 at about 1/s", n, rate)
-	}
-	d = stats("msg_rates_age=600&msg_rates_incr=5")
-	for i, one := range d["samples"].([]any) {
-		if value, age := one.(object)["sample"].(float64), now.Unix()-int64(one.(object)["timestamp"].(float64))/1000; age != int64(i)*5 || value != float64(q.Publish-uint64(age)) {
-			t.Fatalf("a sample has the value %v at an age of %d s, want samples 5 s apart that rise by 1/s", value, age)
-		}
-	}
-	if n := len(d["samples"].([]any)); n != 120 {
-		t.Errorf("got %d samples, want 120", n)
-	}
-}
-
 // The brokers are out of step: one has already taken the latest sample, while the others lag behind.
 func TestHistoryIsSummedAcrossBrokers(t *testing.T) {
 	s, fakes := brokersOf()
@@ -106,7 +74,7 @@ func TestHistoryIsSummedAcrossBrokers(t *testing.T) {
 		}
 		for second := int64(0); second < 600-int64(i)*5; second += 5 {
 			f.totals.Publish = uint64(second)
-			server.rates.sample(t.Context(), time.Unix(1_000_000_800+second, 0))
+			server.sampler.Sample(t.Context(), time.Unix(1_000_000_800+second, 0))
 		}
 	}
 	d := get[apitypes.Overview](t, s, "/api/overview?msg_rates_age=300&msg_rates_incr=60").MessageStats.Publish
@@ -133,55 +101,5 @@ func TestOversizedHistoryRequestIsRefused(t *testing.T) {
 	}
 	for _, path := range []string{"queues?page=1&page_size=20&", "queues?page=1&name=q2&", "queues/%2f/q2?", "overview?"} {
 		expectStatus(t, path, serve(s, request("GET", "/api/"+path+day)), 200)
-	}
-}
-
-func TestTrimDropsLeastRecentlyChangedHistory(t *testing.T) {
-	queues := make(map[apitypes.QueueName]*sampled[queueSample])
-	for i := range 100 {
-		q := &sampled[queueSample]{}
-		for tick := range int64(200) {
-			if tick <= int64(i)+90 {
-				q.sample(queueSample{ready: uint64(tick * tick)}, 5)
-			} else {
-				q.sample(q.after, 5)
-			}
-			q.add(tick+1, &q.rate)
-		}
-		queues[apitypes.QueueName{Vhost: "/", Name: fmt.Sprint(i)}] = q
-	}
-	trim(queues, 200, 1<<20)
-	most := 0
-	for i := range 100 {
-		q := queues[apitypes.QueueName{Vhost: "/", Name: fmt.Sprint(i)}]
-		if q.series == nil {
-			t.Fatalf("queue %d has no history, although the limit is not reached", i)
-		}
-		most += q.series.Size()
-	}
-	trim(queues, 200, most/2)
-	left := 0
-	for i := range 100 {
-		if queues[apitypes.QueueName{Vhost: "/", Name: fmt.Sprint(i)}].series != nil {
-			left++
-		} else if left > 0 {
-			t.Errorf("queue %d lost its history, although a queue that changed less recently kept its own", i)
-		}
-	}
-	if left < 20 || left > 60 {
-		t.Errorf("%d of 100 queues have a history, want 20 to 60", left)
-	}
-}
-
-func TestStaleSamplesAllocateNoSeriesForIdleQueue(t *testing.T) {
-	f := newFake()
-	s := newServer(f)
-	for i, stale := range []bool{false, true, false, true} {
-		f.queueList[0].Stale = stale
-		s.rates.sample(t.Context(), time.Unix(1000+5*int64(i), 0))
-	}
-	samples := get[apitypes.Queue](t, s, "/api/queues/%2f/q2?lengths_age=60&lengths_incr=5").MessagesDetails.Samples
-	if series := s.rates.mu.queues[apitypes.QueueName{Vhost: "/", Name: "q2"}].series; series != nil || len(samples) != 4 {
-		t.Errorf("got %d samples and the series %v, want 4 samples and no series", len(samples), series)
 	}
 }

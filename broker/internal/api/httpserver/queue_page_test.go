@@ -22,12 +22,12 @@ func TestQueuePagesMatchUnpagedList(t *testing.T) {
 			Counters: figures.Counters{Publish: uint64(i % 97)},
 		})
 	}
-	s.rates.sample(t.Context(), time.Unix(1000, 0))
+	s.sampler.Sample(t.Context(), time.Unix(1000, 0))
 	for i := range f.queueList {
 		f.queueList[i].Publish += uint64(i % 13)
 		f.queueList[i].Ready += uint64(i % 11)
 	}
-	s.rates.sample(t.Context(), time.Unix(1005, 0))
+	s.sampler.Sample(t.Context(), time.Unix(1005, 0))
 	for _, c := range []struct{ sort, filter, part string }{
 		{}, {sort: "&sort=name"}, {sort: "&sort=messages&sort_reverse=true"}, {sort: "&sort=messages_ready_details.rate"},
 		{"&sort=consumers", "&name=q1", "q1"}, {sort: "&sort=message_stats.publish_details.rate&sort_reverse=true"},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -30,7 +31,7 @@ func TestUnknownQueueRatesAreOmitted(t *testing.T) {
 		{"the new leader's second sample", 350, 310, false, 2, "10.0", "10.0"},
 	} {
 		q.Publish, q.Ack, q.Stale, q.Epoch = step.published, step.acked, step.stale, step.epoch
-		s.rates.sample(t.Context(), time.Unix(1000+5*int64(i), 0))
+		s.sampler.Sample(t.Context(), time.Unix(1000+5*int64(i), 0))
 		for _, path := range []string{"/api/queues/%2f/q2", "/api/vhosts/%2f"} {
 			stats := gjson.Get(body(serve(s, request("GET", path))), "message_stats")
 			publish, ack := stats.Get("publish_details.rate").Raw, stats.Get("ack_details.rate").Raw
@@ -57,7 +58,7 @@ func TestOverviewTotalsSurvivePeerRestart(t *testing.T) {
 		}
 	}
 	check("with all brokers", "", 30)
-	s.rates.peers.take(wholeBroker, "b2", time.Now().Add(-time.Hour), new(apitypes.Overview).Totals())
+	s.sampler.Peers().Take(sampling.WholeBroker, "b2", time.Now().Add(-time.Hour), new(apitypes.Overview).Totals())
 	check("after an outdated reply from b2", "", 30)
 	b2 := fakes[0].others["b2"]
 	delete(fakes[0].others, "b2")
@@ -87,7 +88,7 @@ func TestExchangeTotalsSurvivePeerRestart(t *testing.T) {
 	check("with all brokers", "", 15, "0")
 	b2 := fakes[0].others["b2"]
 	delete(fakes[0].others, "b2")
-	s.rates.sample(t.Context(), time.Unix(1000, 0))
+	s.sampler.Sample(t.Context(), time.Unix(1000, 0))
 	check("with b2 down", "", 15, "0")
 	fakes[0].others["b2"], fakes[1].exchangeList[0].MessageStats.PublishIn = b2, 2
 	check("after b2's restart", "", 17, "0")
@@ -95,8 +96,10 @@ func TestExchangeTotalsSurvivePeerRestart(t *testing.T) {
 	check("with b2 silent", "", 17, "")
 	check("for b1 alone", "?own=true", 5, "0")
 	fakes[0].exchangeList = nil
-	s.rates.sample(t.Context(), time.Unix(1005, 0))
-	if left := s.rates.peers.records[apitypes.QueueName{Vhost: "/", Name: "x"}]; left != nil {
-		t.Errorf("the deleted exchange has the records %v, want none", left)
+	s.sampler.Sample(t.Context(), time.Unix(1005, 0))
+	var left apitypes.ExchangeStats
+	s.sampler.Peers().AddTo(apitypes.QueueName{Vhost: "/", Name: "x"}, left.Totals())
+	if left.PublishIn != 0 {
+		t.Errorf("the deleted exchange still counts %d publishes of other brokers, want 0", left.PublishIn)
 	}
 }

@@ -14,12 +14,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	webpage "github.com/mirrormq/mirrormq/broker/internal/api/page"
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
-
-// DefaultSampleInterval is the time between two samples for rates, the same
-// as RabbitMQ's.
-const DefaultSampleInterval = 5 * time.Second
 
 // Config configures a Server.
 type Config struct {
@@ -34,7 +31,7 @@ type Config struct {
 	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
-	// rates are computed from. 0 means DefaultSampleInterval.
+	// rates are computed from. 0 means sampling.DefaultInterval.
 	SampleInterval time.Duration
 	// Token is a secret that gives administrator rights to a client on this machine. Such a client
 	// needs no user account. "" disables the token.
@@ -52,9 +49,6 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	if c.SampleInterval <= 0 {
-		c.SampleInterval = DefaultSampleInterval
-	}
 	if c.MaxSockets <= 0 {
 		c.MaxSockets = DefaultMaxSockets
 	}
@@ -65,22 +59,22 @@ func (c *Config) setDefaults() {
 
 // Server is the HTTP side of one broker.
 type Server struct {
-	config   Config
-	topology Topology
-	rates    *rates
-	http     *http.Server
-	open     []*http.Server // servers that require no login
-	limiters limiters
-	sockets  sockets
-	streams  streams
-	asked    *router       // serves requests from other brokers
-	self     func() string // the broker's name
-	others   others
+	config    Config
+	topology  Topology
+	sampler   *sampling.Sampler
+	http      *http.Server
+	open      []*http.Server // servers that require no login
+	limiters  limiters
+	sockets   sockets
+	streams   streams
+	asked     *router       // serves requests from other brokers
+	self      func() string // the broker's name
+	others    others        // for requests
+	reporters others        // for the sampler, whose timeouts must not make requests skip a broker
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
 	signInLines xrate.Sometimes
 
-	cancel context.CancelFunc
-	done   sync.WaitGroup
+	done sync.WaitGroup
 }
 
 // New makes a Server and attaches its Source to the metrics. The Server serves nothing until Start
@@ -88,9 +82,10 @@ type Server struct {
 func New(c Config) *Server {
 	c.setDefaults()
 	s := &Server{
-		config: c, topology: c.Source, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets},
+		config: c, topology: c.Source, limiters: newLimiters(), sockets: sockets{most: c.MaxSockets},
 		signInLines: xrate.Sometimes{First: 20, Interval: time.Second},
 	}
+	s.sampler = sampling.New(sampling.Config{Source: c.Source, AskReports: s.askReports, Interval: c.SampleInterval})
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
 	s.asked = newRouter(append(s.routes(false), route{reportPath, administrating, map[string]handler{http.MethodGet: s.clientReport}}))
 	c.Metrics.Attach(c.Source, c.Version)
@@ -153,12 +148,10 @@ func (s *Server) Handler() http.Handler {
 // Start serves on the listeners and samples the counters for rates, until Close. The Server takes
 // ownership of the listeners. Start returns at once.
 func (s *Server) Start(listeners ...net.Listener) {
-	ctx, cancel := context.WithCancel(context.Background())
-	s.cancel = cancel
 	for _, l := range listeners {
 		s.serve(s.http, l)
 	}
-	s.done.Go(func() { s.rates.run(ctx) })
+	s.sampler.Start()
 }
 
 // StartOpen serves handler on l without authentication, until Close. It returns at once. REQUIRES:
@@ -188,9 +181,7 @@ func (s *Server) Close(ctx context.Context) error {
 		}
 		err = errors.Join(err, failed)
 	}
-	if s.cancel != nil {
-		s.cancel()
-	}
+	s.sampler.Stop()
 	s.done.Wait()
 	return err
 }

@@ -3,16 +3,15 @@ package httpserver
 import (
 	"context"
 	"io"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -37,6 +36,7 @@ type Authenticator interface {
 // inside their items. The errors named below are in package apitypes.
 type Source interface {
 	metrics.Source
+	sampling.Source
 	Topology
 	Messages
 	Others
@@ -98,11 +98,6 @@ type Source interface {
 	// text. It returns ErrNotFound if there is no such connection.
 	CloseConnection(name, reason string) error
 	Consumers() []apitypes.Consumer
-	// VhostCounters returns the counters of this broker's clients, by vhost.
-	VhostCounters() map[string]figures.Counters
-	// ClientCases returns the cases among this broker's clients that need attention. It is called once
-	// in each round of sampling.
-	ClientCases(now time.Time) apitypes.ClientCases
 
 	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
 	// that was not accepted. Existing users, permissions, policies, limits and parameters are

@@ -13,9 +13,9 @@ import (
 
 // exchangeView adds this broker's rates to an exchange.
 func (s *Server) exchangeView(e *apitypes.Exchange) apitypes.Exchange {
-	v, r := *e, s.rates.exchange(e.Key())
+	v := *e
 	v.Arguments = jsonTable(e.Arguments)
-	v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = trafficRates(&r)
+	v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = s.sampler.ExchangeRates(e.Key())
 	return v
 }
 

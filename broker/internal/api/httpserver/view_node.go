@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 var nodeBasics = apitypes.NodeBasics{RatesMode: "basic", Plugins: []string{}, Compatible: apitypes.FollowedRabbitMQ}
@@ -34,17 +33,4 @@ func (s *Server) nodeView(n *apitypes.Node) apitypes.Node {
 	log.Fsyncs = s.config.Metrics.Fsyncs()
 	v.Log, v.Groups = &log, views(s.groups(), func(g *apitypes.ClusterGroup) apitypes.Group { return g.Group })
 	return v
-}
-
-func newChurnView(t *figures.Totals, r *rate[figures.Totals]) apitypes.ChurnRates {
-	details := func(get func(*figures.Totals) uint64) apitypes.Details { return apitypes.Details{Rate: r.of(get)} }
-	return apitypes.ChurnRates{
-		ConnectionsOpened: t.ConnectionsOpened, ConnectionsOpenedDetails: details(func(t *figures.Totals) uint64 { return t.ConnectionsOpened }),
-		ConnectionsClosed: t.ConnectionsClosed, ConnectionsClosedDetails: details(func(t *figures.Totals) uint64 { return t.ConnectionsClosed }),
-		ChannelsOpened: t.ChannelsOpened, ChannelsOpenedDetails: details(func(t *figures.Totals) uint64 { return t.ChannelsOpened }),
-		ChannelsClosed: t.ChannelsClosed, ChannelsClosedDetails: details(func(t *figures.Totals) uint64 { return t.ChannelsClosed }),
-		QueuesDeclared: t.QueuesDeclared, QueuesDeclaredDetails: details(func(t *figures.Totals) uint64 { return t.QueuesDeclared }),
-		QueuesCreated: t.QueuesCreated, QueuesCreatedDetails: details(func(t *figures.Totals) uint64 { return t.QueuesCreated }),
-		QueuesDeleted: t.QueuesDeleted, QueuesDeletedDetails: details(func(t *figures.Totals) uint64 { return t.QueuesDeleted }),
-	}
 }

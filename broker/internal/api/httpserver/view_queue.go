@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -13,7 +14,7 @@ import (
 // and returns false.
 func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*apitypes.Queue) apitypes.Queue, ok bool) {
 	requested := windowsOf(r)
-	if queues*requested.numbers(s.rates.interval) > maxNumbers {
+	if queues*s.sampler.NumbersPerQueue(requested) > maxNumbers {
 		badRequest(w, fmt.Sprintf("too much history for %d queues: ask for fewer queues (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
 		return nil, false
 	}
@@ -21,18 +22,20 @@ func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int)
 }
 
 // queueView adds rates, history and derived fields to a queue.
-func (s *Server) queueView(q *apitypes.Queue, w windows) apitypes.Queue {
-	v, r := *q, s.rates.queue(q, w)
+func (s *Server) queueView(q *apitypes.Queue, w sampling.Windows) apitypes.Queue {
+	v := *q
+	r := s.sampler.Queue(q, w)
 	v.Arguments, v.Effective = jsonTable(q.Arguments), jsonTable(q.Effective)
 	v.Messages = q.Ready + q.Unacked + q.Delayed
-	all, ready, unacked, delayed := r.messages(), r.ready(), r.unacked(), r.delayed()
+	all, ready, unacked, delayed := r.Messages(), r.Ready(), r.Unacked(), r.Delayed()
 	v.MessagesDetails, v.ReadyDetails, v.UnackedDetails, v.DelayedDetails = &all, &ready, &unacked, &delayed
-	v.MessageStats, v.Attention = r.stats(&q.Counters), r.after.needs.names()
+	v.MessageStats = r.Stats(&q.Counters)
+	v.Attention = r.Attention()
 	if !q.Oldest.IsZero() {
 		v.OldestAge = max(time.Since(q.Oldest), 0).Milliseconds()
 	}
 	v.QueueStorage = storageOf(&v)
-	v.Capacity = r.capacity(q)
+	v.Capacity = r.Capacity(q)
 	v.Utilisation = v.Capacity
 	if len(q.Members) > 0 {
 		v.Leader = q.Node

@@ -1,4 +1,4 @@
-package httpserver
+package sampling
 
 import (
 	"maps"
@@ -32,7 +32,8 @@ func (a *activity) add(tick int64, row activityRow, seconds float64) {
 	}
 	a.sample(row, seconds)
 	if a.series == nil {
-		a.since, a.series = tick, history.NewSeries(historySpan, tick, row[:])
+		a.since = tick
+		a.series = history.NewSeries(historySpan, tick, row[:])
 	} else {
 		a.series.Add(historySpan, tick, row[:])
 	}
@@ -57,7 +58,9 @@ func (h *clusterHistory) add(tick int64, seconds float64, queues []apitypes.Queu
 	for i := range queues {
 		if q := &queues[i]; q.Backlog()+q.Unacked+q.Delayed > 0 {
 			row := rowOf(q.Vhost)
-			row[0], row[1], row[2] = row[0]+q.Ready, row[1]+q.Unacked, row[2]+q.Delayed
+			row[0] += q.Ready
+			row[1] += q.Unacked
+			row[2] += q.Delayed
 		}
 	}
 	for vhost, counted := range news.flows {
@@ -120,12 +123,12 @@ func (p *activityPoint) rates() apitypes.CurrentRates {
 
 // each calls fn for the first row of each step within the window, and for the newest row. It also
 // passes the row of the previous call, and the seconds since that row.
-func (a *activity) each(w window, now int64, interval time.Duration, fn func(tick int64, before, after *activityRow, seconds float64)) {
+func (a *activity) each(w Window, now int64, interval time.Duration, fn func(tick int64, before, after *activityRow, seconds float64)) {
 	if a.series == nil {
 		return
 	}
-	step := max(int64(w.incr/interval), 1)
-	from := now - min(int64(w.age/interval), historySpan.Every*historySpan.Long)
+	step := max(int64(w.Step/interval), 1)
+	from := now - min(int64(w.Age/interval), historySpan.Every*historySpan.Long)
 	var before activityRow
 	last := int64(-1)
 	a.series.Each(historySpan, from, now, func(tick int64, row []uint64) {
@@ -141,21 +144,21 @@ func (a *activity) each(w window, now int64, interval time.Duration, fn func(tic
 	})
 }
 
-// history returns the sum of the named vhosts' histories, or the whole history if all is set.
-func (r *rates) history(w window, all bool, vhosts []string) apitypes.History {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	h := &r.mu.cluster
+// History returns the sum of the named vhosts' histories, or the whole history if all is set.
+func (s *Sampler) History(w Window, all bool, vhosts []string) apitypes.History {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := &s.mu.cluster
 	// The whole history sets the timestamps, so that unused vhosts show zeros.
 	points := make(map[int64]*activityPoint)
-	h.whole.each(w, r.mu.tick, r.interval, func(tick int64, _, _ *activityRow, _ float64) { points[tick] = new(activityPoint) })
+	h.whole.each(w, s.mu.tick, s.interval, func(tick int64, _, _ *activityRow, _ float64) { points[tick] = new(activityPoint) })
 	var current activityPoint
 	add := func(a *activity) {
 		if a == nil || a.seconds <= 0 {
 			return
 		}
 		current.add(&a.before, &a.after, a.seconds)
-		a.each(w, r.mu.tick, r.interval, func(tick int64, before, after *activityRow, seconds float64) {
+		a.each(w, s.mu.tick, s.interval, func(tick int64, before, after *activityRow, seconds float64) {
 			if p := points[tick]; p != nil {
 				p.add(before, after, seconds)
 			}
@@ -171,10 +174,15 @@ func (r *rates) history(w window, all bool, vhosts []string) apitypes.History {
 	for _, tick := range slices.Sorted(maps.Keys(points)) {
 		p := points[tick]
 		rates := p.rates()
-		v.Timestamps = append(v.Timestamps, time.Unix(0, tick*int64(r.interval)).UnixMilli())
-		v.Ready, v.Unacked, v.Delayed = append(v.Ready, uint64(p[0])), append(v.Unacked, uint64(p[1])), append(v.Delayed, uint64(p[2]))
-		v.Publish, v.Deliver, v.Ack = append(v.Publish, rates.Publish), append(v.Deliver, rates.Deliver), append(v.Ack, rates.Ack)
-		v.Redeliver, v.Unroutable = append(v.Redeliver, rates.Redeliver), append(v.Unroutable, rates.Unroutable)
+		v.Timestamps = append(v.Timestamps, time.Unix(0, tick*int64(s.interval)).UnixMilli())
+		v.Ready = append(v.Ready, uint64(p[0]))
+		v.Unacked = append(v.Unacked, uint64(p[1]))
+		v.Delayed = append(v.Delayed, uint64(p[2]))
+		v.Publish = append(v.Publish, rates.Publish)
+		v.Deliver = append(v.Deliver, rates.Deliver)
+		v.Ack = append(v.Ack, rates.Ack)
+		v.Redeliver = append(v.Redeliver, rates.Redeliver)
+		v.Unroutable = append(v.Unroutable, rates.Unroutable)
 	}
 	v.Uncounted = h.uncounted
 	if h.whole.seconds > 0 {

@@ -1,4 +1,4 @@
-package httpserver
+package sampling
 
 import (
 	"slices"
@@ -8,17 +8,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-// peerTotals remembers the other brokers' totals, so that the cluster's totals don't fall when a
-// broker stops or restarts. The key of a record is an exchange's name, or wholeBroker. A record for
+// PeerTotals remembers the other brokers' totals, so that the cluster's totals don't fall when a
+// broker stops or restarts. The key of a record is an exchange's name, or WholeBroker. A record for
 // a broker is created when that broker first reports a total above zero.
-type peerTotals struct {
+type PeerTotals struct {
 	mu      sync.Mutex
 	records map[apitypes.QueueName][]peerTotal
 }
 
-// wholeBroker is the key of the overview's totals. No exchange has this key, because the name of a
+// Peers returns the record of the other brokers' totals. A round drops the deleted exchanges from it,
+// but only on Demand.
+func (s *Sampler) Peers() *PeerTotals { return &s.peers }
+
+// WholeBroker is the key of the overview's totals. No exchange has this key, because the name of a
 // vhost is never empty.
-var wholeBroker = apitypes.QueueName{}
+var WholeBroker = apitypes.QueueName{}
 
 // peerTotal holds one broker's totals. They are in the same order as the result of
 // apitypes.Overview.Totals or apitypes.ExchangeStats.Totals.
@@ -29,9 +33,9 @@ type peerTotal struct {
 	former   []uint64  // totals of the broker's earlier runs
 }
 
-// take records the totals of a broker's reply, and zeroes them in the reply. The argument "asked" is
+// Take records the totals of a broker's reply, and zeroes them in the reply. The argument "asked" is
 // the time when the request was sent.
-func (p *peerTotals) take(of apitypes.QueueName, broker string, asked time.Time, totals []*uint64) {
+func (p *PeerTotals) Take(of apitypes.QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := slices.IndexFunc(p.records[of], func(b peerTotal) bool { return b.broker == broker })
@@ -40,7 +44,8 @@ func (p *peerTotals) take(of apitypes.QueueName, broker string, asked time.Time,
 			return
 		}
 		at = len(p.records[of])
-		p.records[of] = append(p.records[of], peerTotal{broker: broker, current: make([]uint64, len(totals)), former: make([]uint64, len(totals))})
+		first := peerTotal{broker: broker, current: make([]uint64, len(totals)), former: make([]uint64, len(totals))}
+		p.records[of] = append(p.records[of], first)
 	}
 	b := &p.records[of][at]
 	fell := false
@@ -63,8 +68,8 @@ func (p *peerTotals) take(of apitypes.QueueName, broker string, asked time.Time,
 	}
 }
 
-// addTo adds all recorded totals to the given totals of this broker.
-func (p *peerTotals) addTo(of apitypes.QueueName, totals []*uint64) {
+// AddTo adds all recorded totals to the given totals of this broker.
+func (p *PeerTotals) AddTo(of apitypes.QueueName, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, n := range totals {
@@ -75,10 +80,10 @@ func (p *peerTotals) addTo(of apitypes.QueueName, totals []*uint64) {
 }
 
 // keepOnly drops the records of deleted exchanges, which are those missing from the given list.
-func (p *peerTotals) keepOnly(exchanges []apitypes.Exchange) {
+func (p *PeerTotals) keepOnly(exchanges []apitypes.Exchange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	kept := map[apitypes.QueueName][]peerTotal{wholeBroker: p.records[wholeBroker]}
+	kept := map[apitypes.QueueName][]peerTotal{WholeBroker: p.records[WholeBroker]}
 	for i := range exchanges {
 		name := exchanges[i].Key()
 		if records := p.records[name]; records != nil {

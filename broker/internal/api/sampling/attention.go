@@ -1,4 +1,4 @@
-package httpserver
+package sampling
 
 import (
 	"math"
@@ -27,8 +27,9 @@ const (
 
 // attentionNames holds the reasons' names in the API, in bit order.
 var attentionNames = [...]string{
-	apitypes.ReasonOldMessages, apitypes.ReasonNoConsumers, apitypes.ReasonGrowing, apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers,
-	apitypes.ReasonNearLimit, apitypes.ReasonBrokenExchange, apitypes.ReasonDiscarding, apitypes.ReasonUnavailable,
+	apitypes.ReasonOldMessages, apitypes.ReasonNoConsumers, apitypes.ReasonGrowing,
+	apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers, apitypes.ReasonNearLimit,
+	apitypes.ReasonBrokenExchange, apitypes.ReasonDiscarding, apitypes.ReasonUnavailable,
 }
 
 const (
@@ -85,7 +86,8 @@ func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	if q.Delayed > 0 && strings.HasPrefix(overflow, "reject-publish") {
 		length, bytes = length+q.Delayed, q.Bytes-q.BytesUnacked // Delayed messages can fill such a queue.
 	}
-	if float64(length) >= nearLimitFraction*limitOf(q, "max-length") || float64(bytes) >= nearLimitFraction*limitOf(q, "max-length-bytes") {
+	isNear := func(n uint64, limit string) bool { return float64(n) >= nearLimitFraction*limitOf(q, limit) }
+	if isNear(length, "max-length") || isNear(bytes, "max-length-bytes") {
 		a |= nearLimit
 	}
 	return a
@@ -114,7 +116,8 @@ type trend struct {
 func (t *trend) add(now time.Time, length uint64) (rises bool) {
 	if window := now.UnixNano() / int64(trendWindow); window != t.window {
 		t.lows = [4]uint64{length, t.lows[0], t.lows[1], t.lows[2]}
-		t.window, t.known = window, min(t.known+1, len(t.lows))
+		t.window = window
+		t.known = min(t.known+1, len(t.lows))
 	}
 	t.lows[0] = min(t.lows[0], length)
 	return t.known == len(t.lows) && t.lows[0] >= t.lows[1] && t.lows[1] > t.lows[2] && t.lows[2] > t.lows[3]
@@ -143,7 +146,8 @@ func (d *discards) add(now time.Time, q *apitypes.Queue) bool {
 			continue // A queue without room exists to discard messages.
 		}
 		n -= d.total[i]
-		d.recent, d.last = d.recent+n, now
+		d.recent += n
+		d.last = now
 		if n > most {
 			most, d.cause = n, cause
 		}
@@ -162,7 +166,11 @@ type clientCases struct {
 // newClientCases merges the cases of all brokers. A queue has at most one case of a loop, and an
 // exchange has at most one case.
 func newClientCases(reported apitypes.ClientCases) clientCases {
-	c := clientCases{map[apitypes.QueueName][]apitypes.Case{}, map[apitypes.QueueName]apitypes.Case{}, map[apitypes.QueueName]apitypes.Case{}}
+	c := clientCases{
+		stuck:      map[apitypes.QueueName][]apitypes.Case{},
+		loops:      map[apitypes.QueueName]apitypes.Case{},
+		unroutable: map[apitypes.QueueName]apitypes.Case{},
+	}
 	for _, one := range reported[apitypes.ReasonStuckConsumers] {
 		name := apitypes.QueueName{Vhost: one.Vhost, Name: one.Queue}
 		c.stuck[name] = append(c.stuck[name], one)
@@ -175,7 +183,8 @@ func newClientCases(reported apitypes.ClientCases) clientCases {
 	for _, one := range reported[apitypes.ReasonUnroutable] {
 		if one.Exchange != nil {
 			name := apitypes.QueueName{Vhost: one.Vhost, Name: *one.Exchange}
-			one.Messages, one.Age = one.Messages+c.unroutable[name].Messages, max(one.Age, c.unroutable[name].Age)
+			one.Messages += c.unroutable[name].Messages
+			one.Age = max(one.Age, c.unroutable[name].Age)
 			c.unroutable[name] = one
 		}
 	}

@@ -1,9 +1,8 @@
-package httpserver
+package sampling
 
 import (
 	"context"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -15,14 +14,11 @@ import (
 // report on their clients. Each broker then has the whole cluster's history, which stays complete when
 // another broker stops. Summing the brokers' histories on request would lose the stopped broker's part.
 
-// reportPath is the route of the report. Only other brokers can request it.
-const reportPath = "client-report"
-
 // flow counts the messages that were published, delivered, acked, redelivered and unroutable.
 type flow [5]uint64
 
-// clientReport is a broker's report on its clients. It travels as JSON.
-type clientReport struct {
+// ClientReport is a broker's report on its clients. It travels as JSON.
+type ClientReport struct {
 	Flows map[string]flow      `json:"flows"` // by vhost, since the broker's start
 	Cases apitypes.ClientCases `json:"cases"` // as of the broker's last round
 }
@@ -37,10 +33,10 @@ type clientNews struct {
 // clientReports collects the reports of all brokers.
 type clientReports struct {
 	source Source
-	others others
+	ask    func(context.Context) map[string]*ClientReport // see Config.AskReports
 	// last holds the previous round's reports by broker, with "" for this one. The sampling goroutine owns
 	// it. Older reports are dropped, because the messages of several rounds would show as a spike in one.
-	last map[string]*clientReport
+	last map[string]*ClientReport
 
 	mu struct {
 		sync.Mutex
@@ -48,9 +44,11 @@ type clientReports struct {
 	}
 }
 
-// own returns this broker's report.
-func (c *clientReports) own() *clientReport {
-	report := &clientReport{Flows: make(map[string]flow)}
+// ClientReport returns this broker's report, for the other brokers.
+func (s *Sampler) ClientReport() *ClientReport { return s.clients.own() }
+
+func (c *clientReports) own() *ClientReport {
+	report := &ClientReport{Flows: make(map[string]flow)}
 	for vhost, n := range c.source.VhostCounters() {
 		report.Flows[vhost] = flow{n.Publish, n.DeliverGet(), n.Ack, n.Redeliver, n.DropUnroutable + n.ReturnUnroutable}
 	}
@@ -60,24 +58,19 @@ func (c *clientReports) own() *clientReport {
 	return report
 }
 
-func (s *Server) clientReport(w http.ResponseWriter, _ *http.Request, _ []string) {
-	writeJSON(w, s.rates.clients.own())
-}
-
-// collect takes one round of reports. It waits up to othersTime for a silent broker.
+// collect takes one round of reports. It may wait for a silent broker.
 func (c *clientReports) collect(ctx context.Context, now time.Time) clientNews {
 	cases := c.source.ClientCases(now)
 	c.mu.Lock()
 	c.mu.cases = cases
 	c.mu.Unlock()
 	news := clientNews{flows: make(map[string]flow), cases: make(apitypes.ClientCases)}
-	reports := map[string]*clientReport{"": c.own()}
-	for _, a := range c.others.askAll(ctx, c.source, question{Method: http.MethodGet}, inquiry{path: reportPath, to: c.source.Others()}) {
-		var report clientReport
-		if a.decode(&report) {
-			reports[a.broker] = &report
-		} else { // Release 0.2.0 responds with 404.
-			news.uncounted = append(news.uncounted, a.broker)
+	reports := map[string]*ClientReport{"": c.own()}
+	for broker, report := range c.ask(ctx) {
+		if report != nil {
+			reports[broker] = report
+		} else {
+			news.uncounted = append(news.uncounted, broker)
 		}
 	}
 	slices.Sort(news.uncounted)
@@ -89,7 +82,7 @@ func (c *clientReports) collect(ctx context.Context, now time.Time) clientNews {
 }
 
 // add adds a broker's cases, and the messages since its last report, which may be nil.
-func (news *clientNews) add(last, report *clientReport) {
+func (news *clientNews) add(last, report *ClientReport) {
 	for reason, cases := range report.Cases {
 		news.cases[reason] = append(news.cases[reason], cases...)
 	}
