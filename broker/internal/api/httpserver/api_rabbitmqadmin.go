@@ -45,7 +45,7 @@ func runCommand(w http.ResponseWriter, r *http.Request, api http.Handler) {
 		if err != nil {
 			return 0, nil, err
 		}
-		inner.RemoteAddr, inner.Host, inner.Header = r.RemoteAddr, r.Host, r.Header.Clone() // remoteAddr reads all three.
+		inner.RemoteAddr, inner.Host, inner.Header = r.RemoteAddr, r.Host, r.Header.Clone() // remote.Addr reads all three.
 		inner.Header.Del("Accept-Encoding")
 		response := &answer{header: http.Header{}}
 		api.ServeHTTP(response, inner)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
@@ -22,7 +23,7 @@ func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, 
 	if !s.checkVhost(w, r, vhost) {
 		return false
 	}
-	login := inprocess.Login{User: viewerOf(r).name, Identity: viewerOf(r).id, Vhost: vhost, Address: remoteAddr(r), Log: s.config.Logger}
+	login := inprocess.Login{User: viewerOf(r).name, Identity: viewerOf(r).id, Vhost: vhost, Address: remote.Addr(r), Log: s.config.Logger}
 	if login.User == "" {
 		refuse(w, "this needs a user with permissions in the virtual host: the data directory's token has no such permissions")
 		return false

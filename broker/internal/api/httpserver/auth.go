@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -15,6 +16,10 @@ import (
 
 // realm appears in the browser's password dialogue.
 const realm = `Basic realm="MirrorMQ Management"`
+
+// pageHeader marks requests from the web page. The page has a login form, so these requests must
+// not trigger the browser's password dialogue.
+const pageHeader = "X-Requested-With"
 
 var (
 	errNoCredentials = errors.New("the request has no credentials")
@@ -54,9 +59,9 @@ func (s *Server) identify(r *http.Request) (*login.Identity, error) {
 	case notOpened != nil:
 		return nil, errNoCredentials
 	case isBearer && s.config.Authenticator.Checker().Ways().Tokens:
-		return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{Password: token, IsToken: true, Remote: remoteAddr(r)})
+		return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{Password: token, IsToken: true, Remote: remote.Addr(r)})
 	}
-	id, err := s.sessionOf(r)
+	id, err := s.sessions.User(r, s.config.Authenticator.Checker())
 	if err != nil && !errors.Is(err, login.ErrUnavailable) {
 		err = errNoCredentials
 	}
@@ -67,7 +72,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login.I
 	if s.config.Authenticator.Opened() == nil && !s.config.Authenticator.Checker().Ways().Passwords {
 		return nil, errTokensOnly
 	}
-	return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{User: user, Password: password, Remote: remoteAddr(r)})
+	return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{User: user, Password: password, Remote: remote.Addr(r)})
 }
 
 // refuseLogin responds to a failed login.
@@ -104,13 +109,13 @@ func askForLogin(w http.ResponseWriter, r *http.Request) {
 // isOperator reports whether a request comes from this machine and carries the token from the data
 // directory.
 func (s *Server) isOperator(r *http.Request, token string) bool {
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || s.config.Token == "" || subtle.ConstantTimeCompare([]byte(token), []byte(s.config.Token)) == 0 {
 		return false
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	from := remote.Addr().Unmap()
-	return !forwardedFromElsewhere(r) && (from.IsLoopback() || local != nil && local.AddrPort().Addr().Unmap() == from)
+	from := peer.Addr().Unmap()
+	return !remote.ForwardedFromElsewhere(r) && (from.IsLoopback() || local != nil && local.AddrPort().Addr().Unmap() == from)
 }
 
 // ownOrigin refuses cross-origin browser requests that could change state, because the browser

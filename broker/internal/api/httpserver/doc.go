@@ -8,7 +8,8 @@
 // permissions, vhosts, policies, parameters and limits need only the [Topology], so they read and change
 // it themselves.
 //
-// Package sampling owns the rates, the histories and the reasons for attention.
+// Package sampling owns the rates, the histories and the reasons for attention. Package websession owns the
+// cookies that browsers send instead of a password, and package remote finds a client's address.
 // A "view" is an object with the derived fields that a response needs.
 //
 // The main files are:
@@ -16,8 +17,6 @@
 //	server.go   listens, stops, and dispatches requests to health checks, metrics or the API
 //	router.go   the table of API paths: one line for each resource and method
 //	auth.go     HTTP basic authentication for all paths except health checks and metrics
-//	session.go  signed cookies, which browsers send instead of a password
-//	remote.go   finds the client's address, even behind a proxy
 //	topology.go reads and changes the topology
 //	api_*.go    one file for each family of resources
 //	api_move_messages.go  the web page's "move messages" action, and retrying dead letters

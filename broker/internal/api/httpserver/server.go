@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	webpage "github.com/mirrormq/mirrormq/broker/internal/api/page"
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
+	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
 
@@ -62,6 +63,7 @@ type Server struct {
 	config    Config
 	topology  Topology
 	sampler   *sampling.Sampler
+	sessions  *websession.Sessions
 	http      *http.Server
 	open      []*http.Server // servers that require no login
 	limiters  limiters
@@ -86,6 +88,7 @@ func New(c Config) *Server {
 		signInLines: xrate.Sometimes{First: 20, Interval: time.Second},
 	}
 	s.sampler = sampling.New(sampling.Config{Source: c.Source, AskReports: s.askReports, Interval: c.SampleInterval})
+	s.sessions = s.newSessions()
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
 	s.asked = newRouter(append(s.routes(false), route{reportPath, administrating, map[string]handler{http.MethodGet: s.clientReport}}))
 	c.Metrics.Attach(c.Source, c.Version)
@@ -117,7 +120,7 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET /ports", s.ports)
 	mux.Handle("GET "+waysPath, s.opened(loginWays))
 	mux.Handle("GET "+signInPath, s.opened(s.startSignIn))
-	mux.Handle("GET "+callbackPath, s.opened(s.finishSignIn))
+	mux.Handle("GET "+websession.CallbackPath, s.opened(s.finishSignIn))
 	mux.HandleFunc("GET /cli/rabbitmqadmin", serveScript)
 	if s.config.Prove != nil {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)

@@ -1,6 +1,13 @@
-package httpserver
+// Package remote tells where an HTTP request comes from, even behind a proxy. It owns the reading of
+// proxy headers, and has no state.
+//
+// Any client can send proxy headers. The broker therefore uses them only to restrict a client's
+// rights, and never takes the client's address from them. If it did, an attacker could claim a new
+// address for each guessed password.
+package remote
 
 import (
+	"cmp"
 	"net"
 	"net/http"
 	"net/netip"
@@ -9,18 +16,14 @@ import (
 	"strings"
 )
 
-// Any client can send proxy headers. The broker therefore uses them only to restrict a client's
-// rights, and never takes the client's address from them. If it did, an attacker could claim a new
-// address for each guessed password.
-
-// remoteAddr returns the client's address. An invalid address becomes 0.0.0.0, which grants nothing.
+// Addr returns the client's address. An invalid address becomes 0.0.0.0, which grants nothing.
 //
 // It also replaces a loopback address by 0.0.0.0 if a proxy header or the Host header names another
 // host. The check of Host prevents DNS rebinding: an attacker can point a host name to this machine,
 // and a browser then treats the attacker's page and the broker's page as the same origin.
-func remoteAddr(r *http.Request) net.Addr {
+func Addr(r *http.Request) net.Addr {
 	ap, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || forwardedFromElsewhere(r)) {
+	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || ForwardedFromElsewhere(r)) {
 		return &net.TCPAddr{IP: net.IPv4zero}
 	}
 	return net.TCPAddrFromAddrPort(ap)
@@ -37,19 +40,22 @@ func namesLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
 }
 
-// forwardedFromElsewhere reports whether a proxy names any client or host other than loopback.
-func forwardedFromElsewhere(r *http.Request) bool {
+// ForwardedFromElsewhere reports whether a proxy names any client or host other than loopback.
+func ForwardedFromElsewhere(r *http.Request) bool {
 	named := slices.Concat(proxyValues(r, "for"), proxyValues(r, "host"), headerItems(r, "X-Real-IP"))
 	return slices.ContainsFunc(named, func(host string) bool { return !namesLoopback(host) })
 }
 
-// overHTTPS reports whether the client uses TLS, to the broker or to a proxy.
-func overHTTPS(r *http.Request) bool {
+// OverHTTPS reports whether the client uses TLS, to the broker or to a proxy.
+func OverHTTPS(r *http.Request) bool {
 	if protocols := proxyValues(r, "proto"); len(protocols) > 0 {
 		return strings.EqualFold(protocols[0], "https")
 	}
 	return r.TLS != nil
 }
+
+// Host returns the host that the client has named, to the broker or to a proxy.
+func Host(r *http.Request) string { return cmp.Or(append(proxyValues(r, "host"), r.Host)...) }
 
 // proxyValues returns the values of X-Forwarded-NAME, and of the parameter NAME in Forwarded (RFC 7239).
 func proxyValues(r *http.Request, name string) []string {
