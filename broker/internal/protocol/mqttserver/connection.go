@@ -243,6 +243,9 @@ type channel struct {
 	ids   idRange                      // of the queue's messages; guarded by the sender's mutex
 }
 
+// isOwnReliableQueue reports whether the channel consumes the session's own queue for QoS 1 and 2.
+func (ch *channel) isOwnReliableQueue() bool { return ch.qos != 0 && ch.share.Load() == nil }
+
 // openChannel opens a channel. Its number only names it in lists, so it need not be unique for ever.
 func (c *connection) openChannel() (ch *channel, err error) {
 	c.channels = c.channels%math.MaxUint16 + 1

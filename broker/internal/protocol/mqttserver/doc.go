@@ -6,7 +6,7 @@
 //	the reader's loop                        connection.go
 //	PUBLISH from a client, and its answer    publish.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
-//	PUBLISH to a client, and its answer      sender.go, flights.go, packet_id.go
+//	PUBLISH to a client, and its answer      sender.go, pump.go, outgoing.go, packet_id.go, flights.go, flights_saved.go
 //	a connection that was replaced           fence.go
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go

@@ -1,18 +1,17 @@
 package mqttserver
 
 import (
-	"encoding/binary"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // step says what a flight waits for. The numbers from awaitsRec on are saved, so never change them.
+//
+//	QoS 1   awaitsAck -PUBACK-> end
+//	QoS 2   awaitsRec -PUBREC-> awaitsComp -PUBCOMP-> end, or awaitsCopy for an orphan
 type step uint8
 
 const (
@@ -33,14 +32,14 @@ const (
 
 // flight is a message of QoS 1 or 2 that the client has not finished with.
 type flight struct {
-	uid       uint64
+	uid       uint64   // of a message of QoS 2; 0 for a retained one
 	sources   []source // the deliveries to settle
 	id        uint16
 	step      step
 	isActive  bool // it counts towards the window
-	isSaved   bool
-	isWritten bool
-	isOrphan  bool
+	isSaved   bool // it is saved, or needs no save
+	isWritten bool // the client may have its PUBLISH
+	isOrphan  bool // see orphanTime
 }
 
 // flights is the part of a sender that follows the client's acknowledgements.
@@ -86,7 +85,8 @@ func (f *flights) end(done *flight) {
 	if done.isActive {
 		f.active--
 	}
-	done.isActive, done.id = false, 0
+	done.isActive = false
+	done.id = 0
 	if done.step != awaitsCopy {
 		f.list = slices.DeleteFunc(f.list, func(f *flight) bool { return f == done })
 	}
@@ -94,27 +94,32 @@ func (f *flights) end(done *flight) {
 
 // settleSoon asks the reader to settle a delivery. REQUIRES: mu held; so do the methods up to noteReceived.
 func (s *sender) settleSoon(from source, to messaging.Outcome) {
+	if from.ch == nil {
+		return
+	}
 	c := &s.mu.chores
-	if from.ch != nil {
-		if c.settlements = append(c.settlements, settlement{from, to}); len(c.settlements) == 1 {
-			s.conn.Socket.Interrupt()
-		}
+	c.settlements = append(c.settlements, settlement{from, to})
+	if len(c.settlements) == 1 { // The reader takes all of them at once.
+		s.conn.Socket.Interrupt()
 	}
 }
 
+// newFlight begins the flight of a message of QoS 1 or 2.
 func (s *sender) newFlight(o *outgoing) *flight {
-	f := &flight{id: s.mu.freeID(o.wantedID()), isActive: true, isSaved: o.qos == 1 || !s.conn.lasting}
+	f := &flight{id: s.mu.freeID(o.wantedID()), step: awaitsAck, isActive: true}
 	if o.qos == 2 {
-		f.step, f.uid = awaitsRec, o.uid
+		f.step = awaitsRec
+		f.uid = o.uid
 	}
 	if o.from.ch != nil {
 		f.sources = []source{o.from}
 	}
 	s.mu.list = append(s.mu.list, f)
 	s.mu.active++
-	c := &s.mu.chores
+	f.isSaved = o.qos == 1 || !s.conn.lasting
 	if !f.isSaved {
-		c.mustSave, c.unsaved = true, append(c.unsaved, f)
+		s.mu.chores.mustSave = true
+		s.mu.chores.unsaved = append(s.mu.chores.unsaved, f)
 		s.conn.Socket.Interrupt()
 	}
 	return f
@@ -122,7 +127,7 @@ func (s *sender) newFlight(o *outgoing) *flight {
 
 // isOnce reports whether a message comes from the session's own queue, and can be told from its copies.
 func (o *outgoing) isOnce() bool {
-	return o.uid != 0 && o.from.ch != nil && o.from.ch.qos != 0 && o.from.ch.share.Load() == nil
+	return o.uid != 0 && o.from.ch != nil && o.from.ch.isOwnReliableQueue()
 }
 
 // dropCopies drops the waiting copies of a message that the client has finished with. A queue delivers a
@@ -139,27 +144,36 @@ func (s *sender) dropCopies(uid uint64) {
 	s.mu.waiting = s.mu.waiting[:s.mu.admitted+len(kept)]
 }
 
-// rejoin reports whether a message from the session's queue has a flight already, and continues that flight.
-func (s *sender) rejoin(o *outgoing) bool {
+// earlierFlightOf returns the flight that an earlier delivery of the same message has begun, or nil.
+func (s *sender) earlierFlightOf(o *outgoing) *flight {
 	if !o.isOnce() {
-		return false
+		return nil
 	}
-	i := slices.IndexFunc(s.mu.list, func(f *flight) bool { return f.uid == o.uid })
-	if i < 0 {
-		return false
+	if i := slices.IndexFunc(s.mu.list, func(f *flight) bool { return f.uid == o.uid }); i >= 0 {
+		return s.mu.list[i]
 	}
-	switch f := s.mu.list[i]; {
+	return nil
+}
+
+// rejoin continues a flight with another delivery of its message. A new flight would give the client a second copy.
+func (s *sender) rejoin(o *outgoing, f *flight) {
+	switch {
 	case f.step != awaitsRec: // The client has the message. The flight stays an orphan, in case this ack is lost too.
 		s.settleSoon(o.from, messaging.Acked)
 		o.message = nil
-	case f.isOrphan:
-		f.sources, f.isOrphan, f.isActive, s.mu.active = []source{o.from}, false, true, s.mu.active+1
+	case f.isOrphan: // An earlier connection may have sent it, so this one repeats it with the same id.
+		f.sources = []source{o.from}
+		f.isOrphan = false
 		f.isWritten = false // Some clients repeat PUBREC by themselves, and PUBREL must not overtake this PUBLISH.
-		o.flight, o.qos, o.dup = f, 2, true
-	default:
-		f.sources, o.message = append(f.sources, o.from), nil
+		f.isActive = true
+		s.mu.active++
+		o.flight = f
+		o.qos = 2
+		o.dup = true
+	default: // This connection is sending it already. The client's answer settles both deliveries.
+		f.sources = append(f.sources, o.from)
+		o.message = nil
 	}
-	return true
 }
 
 // endOrphans is called for a message that was never delivered before. All older ones have come by then.
@@ -180,76 +194,113 @@ func (s *sender) endOrphans() {
 
 // noteReceived makes a flight's PUBREL due.
 func (s *sender) noteReceived(f *flight) {
-	c := &s.mu.chores
-	c.mustSave = c.mustSave || s.conn.lasting && f.step == awaitsRec
-	f.step, c.received = awaitsComp, append(c.received, f)
+	if s.conn.lasting && f.step == awaitsRec {
+		s.mu.chores.mustSave = true
+	}
+	f.step = awaitsComp
+	s.mu.chores.received = append(s.mu.chores.received, f)
 }
 
-// acknowledge handles PUBACK, PUBREC and PUBCOMP. It ignores a packet that fits no flight.
+// acknowledge handles PUBACK, PUBREC and PUBCOMP. Only the reader calls it.
 func (s *sender) acknowledge(k mqtt.Kind, id uint16, r mqtt.Reason) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f, refused := s.mu.find(id), r >= mqtt.Unspecified
+	refused := r >= mqtt.Unspecified
+	f := s.mu.find(id)
 	switch {
-	case f == nil && k == mqtt.KindPubRec && !refused:
+	case f != nil && f.isWritten:
+		s.advance(f, k, refused)
+	case f == nil && k == mqtt.KindPubRec && !refused: // The client would wait for PUBREL for ever.
 		s.conn.sendAck(mqtt.KindPubRel, id, mqtt.UnknownID)
-	case f == nil || !f.isWritten:
-	case k == mqtt.KindPubAck && f.step == awaitsAck, k == mqtt.KindPubRec && f.step == awaitsRec && refused:
-		to := messaging.Acked
-		if refused {
-			to = messaging.Rejected
-		}
-		for _, from := range f.sources {
-			s.mu.chores.settlements = append(s.mu.chores.settlements, settlement{from, to})
-		}
-		s.mu.end(f)
-	case k == mqtt.KindPubRec && f.step != awaitsAck:
-		s.noteReceived(f)
-	case k == mqtt.KindPubComp && f.step == awaitsComp && len(f.sources) == 0:
-		if f.isOrphan && f.uid != 0 {
-			f.step = awaitsCopy
-		} else if f.uid != 0 && s.conn.lasting {
-			s.dropCopies(f.uid)
-		}
-		s.mu.end(f)
 	}
 	s.pump()
 }
 
-func (s *sender) takeChores() (c chores) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c, s.mu.chores = s.mu.chores, chores{}
-	return c
+// advance takes a flight to its next step. It ignores a packet that doesn't fit the present one.
+// REQUIRES: mu held; so do the next two methods.
+func (s *sender) advance(f *flight, k mqtt.Kind, refused bool) {
+	switch k {
+	case mqtt.KindPubAck:
+		if f.step == awaitsAck {
+			s.settleAndEnd(f, refused)
+		}
+	case mqtt.KindPubRec:
+		if f.step == awaitsRec && refused {
+			s.settleAndEnd(f, refused)
+		} else if f.step != awaitsAck { // A repeated PUBREC gets another PUBREL.
+			s.noteReceived(f)
+		}
+	case mqtt.KindPubComp:
+		isSettled := len(f.sources) == 0 // Otherwise PUBREL is still due: see finish.
+		if f.step == awaitsComp && isSettled {
+			s.complete(f)
+		}
+	}
 }
 
-func (s *sender) takeSettlements() (c chores) {
+// settleAndEnd ends a flight with the client's first answer. The reader is awake, so it needs no interrupt.
+func (s *sender) settleAndEnd(f *flight, refused bool) {
+	to := messaging.Acked
+	if refused {
+		to = messaging.Rejected
+	}
+	for _, from := range f.sources {
+		s.mu.chores.settlements = append(s.mu.chores.settlements, settlement{from, to})
+	}
+	s.mu.end(f)
+}
+
+// complete ends a flight after PUBCOMP. The client would take any further copy of its message for a new one.
+func (s *sender) complete(f *flight) {
+	switch {
+	case f.uid == 0: // No queue has a copy.
+	case f.isOrphan:
+		f.step = awaitsCopy
+	case s.conn.lasting:
+		s.dropCopies(f.uid)
+	}
+	s.mu.end(f)
+}
+
+func (s *sender) takeChores() chores {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c.settlements, s.mu.chores.settlements = s.mu.chores.settlements, nil
-	return c
+	taken := s.mu.chores
+	s.mu.chores = chores{}
+	return taken
+}
+
+func (s *sender) takeSettlements() chores {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	taken := chores{settlements: s.mu.chores.settlements}
+	s.mu.chores.settlements = nil
+	return taken
 }
 
 // finish does the chores that have waited for the save. Only the reader calls it.
+//
+// PUBREL waits until the queue has stored the message's ack. After PUBREL the client forgets the message, and
+// would take a redelivery for a new one.
 func (s *sender) finish(c chores) error {
 	if len(c.unsaved)+len(c.received) == 0 {
 		return nil
 	}
+	var acks chores
 	s.mu.Lock()
 	for _, f := range c.unsaved {
 		f.isSaved = true
 	}
-	c.settlements = nil
 	for _, f := range c.received {
 		for _, from := range f.sources {
-			c.settlements = append(c.settlements, settlement{from, messaging.Acked})
+			acks.settlements = append(acks.settlements, settlement{from, messaging.Acked})
 		}
 		f.sources = nil
 	}
 	s.pump()
 	s.mu.Unlock()
-	c.settle()
-	if len(c.settlements) > 0 && !s.conn.AwaitStored() {
+	acks.settle()
+	if len(acks.settlements) > 0 && !s.conn.AwaitStored() {
 		return mqtt.Errorf(mqtt.Unavailable, "a queue has not stored an acknowledgement of QoS 2")
 	}
 	for _, f := range c.received {
@@ -258,60 +309,4 @@ func (s *sender) finish(c chores) error {
 		}
 	}
 	return nil
-}
-
-// appendFlights encodes the unfinished exchanges of QoS 2, in both directions.
-func (c *connection) appendFlights(dst []byte) []byte {
-	numbers := func(all ...uint64) {
-		for _, n := range all {
-			dst = binary.AppendUvarint(dst, n)
-		}
-	}
-	c.inbound.settled = c.noteStored()
-	numbers(c.inbound.producer, c.inbound.last, uint64(len(c.inbound.sequences)))
-	for _, id := range slices.Sorted(maps.Keys(c.inbound.sequences)) {
-		numbers(uint64(id), c.inbound.sequences[id])
-	}
-	c.sender.mu.Lock()
-	defer c.sender.mu.Unlock()
-	for _, f := range c.sender.mu.list {
-		if f.step != awaitsAck {
-			numbers(uint64(f.id), f.uid, uint64(f.step))
-		}
-	}
-	return dst
-}
-
-// parseFlights continues the exchanges that appendFlights has saved.
-func (c *connection) parseFlights(b []byte) {
-	if len(b) == 0 {
-		return
-	}
-	r, s := varint.NewReader(b), &c.sender
-	c.inbound.producer, c.inbound.last = r.Uvarint(), r.Uvarint()
-	for range r.Count(2) {
-		base.Put(&c.inbound.sequences, uint16(r.Uvarint()), r.Uvarint())
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for r.Len() > 0 && !r.Failed() {
-		s.mu.list = append(s.mu.list, &flight{id: uint16(r.Uvarint()), uid: r.Uvarint(), step: step(r.Uvarint()), isSaved: true, isWritten: true, isOrphan: true})
-	}
-	// The oldest orphans go first, and those that the client has finished with before all others.
-	for _, takesAny := range [...]bool{false, true} {
-		excess := len(s.mu.list) - maxOrphans
-		s.mu.list = slices.DeleteFunc(s.mu.list, func(f *flight) bool {
-			isExcess := excess > 0 && (f.step == awaitsCopy || takesAny)
-			if isExcess {
-				excess--
-			}
-			return isExcess
-		})
-	}
-	for _, f := range s.mu.list {
-		if f.step == awaitsComp || f.uid == 0 { // No queue holds a retained message, so it never comes again.
-			s.noteReceived(f)
-		}
-	}
-	s.mu.resumed = time.Now()
 }

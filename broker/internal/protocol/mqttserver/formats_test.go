@@ -54,7 +54,7 @@ func TestOrphansAreBounded(t *testing.T) {
 func TestReleaseWaitsForTheRepeatedPublish(t *testing.T) {
 	c := withFlights()
 	c.parseFlights(withFlights(&flight{id: 1, uid: sample.uid, step: awaitsRec}).appendFlights(nil))
-	c.sender.rejoin(&outgoing{message: sample, from: source{ch: &channel{qos: 2}}})
+	c.sender.admit(&outgoing{message: sample, from: source{ch: &channel{qos: 2}}})
 	c.sender.acknowledge(mqtt.KindPubRec, 1, mqtt.Success)
 	if len(c.sender.takeChores().received) > 0 {
 		t.Error("PUBREL is due, want it to wait until the PUBLISH is written")

@@ -1,0 +1,85 @@
+package mqttserver
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// appendFlights encodes the unfinished exchanges of QoS 2, in both directions.
+func (c *connection) appendFlights(dst []byte) []byte {
+	numbers := func(all ...uint64) {
+		for _, n := range all {
+			dst = binary.AppendUvarint(dst, n)
+		}
+	}
+	c.inbound.settled = c.noteStored()
+	numbers(c.inbound.producer, c.inbound.last, uint64(len(c.inbound.sequences)))
+	for _, id := range slices.Sorted(maps.Keys(c.inbound.sequences)) {
+		numbers(uint64(id), c.inbound.sequences[id])
+	}
+	c.sender.mu.Lock()
+	defer c.sender.mu.Unlock()
+	for _, f := range c.sender.mu.list {
+		if f.step != awaitsAck {
+			numbers(uint64(f.id), f.uid, uint64(f.step))
+		}
+	}
+	return dst
+}
+
+// parseFlights continues the exchanges that appendFlights has saved.
+func (c *connection) parseFlights(b []byte) {
+	if len(b) == 0 {
+		return
+	}
+	r := varint.NewReader(b)
+	c.inbound.producer = r.Uvarint()
+	c.inbound.last = r.Uvarint()
+	for range r.Count(2) {
+		id := uint16(r.Uvarint())
+		sequence := r.Uvarint()
+		base.Put(&c.inbound.sequences, id, sequence)
+	}
+	var orphans []*flight
+	for r.Len() > 0 && !r.Failed() {
+		f := &flight{isSaved: true, isWritten: true, isOrphan: true}
+		f.id = uint16(r.Uvarint())
+		f.uid = r.Uvarint()
+		f.step = step(r.Uvarint())
+		orphans = append(orphans, f)
+	}
+	c.sender.adopt(orphans)
+}
+
+// adopt continues the flights of earlier connections. REQUIRES: the sender has no flights yet.
+func (s *sender) adopt(orphans []*flight) {
+	orphans = dropExcess(orphans, func(f *flight) bool { return f.step == awaitsCopy }) // The client has finished with these.
+	orphans = dropExcess(orphans, func(*flight) bool { return true })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.list = orphans
+	s.mu.resumed = time.Now()
+	for _, f := range orphans {
+		neverComesAgain := f.uid == 0 // No queue holds a retained message.
+		if f.step == awaitsComp || neverComesAgain {
+			s.noteReceived(f)
+		}
+	}
+}
+
+// dropExcess drops the oldest orphans that may go, until at most maxOrphans remain.
+func dropExcess(orphans []*flight, mayGo func(*flight) bool) []*flight {
+	excess := len(orphans) - maxOrphans
+	return slices.DeleteFunc(orphans, func(f *flight) bool {
+		if excess <= 0 || !mayGo(f) {
+			return false
+		}
+		excess--
+		return true
+	})
+}

@@ -1,0 +1,124 @@
+package mqttserver
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// outgoing is a message on its way to one client.
+type outgoing struct {
+	*message          // nil once the sender has decided not to send it
+	ids      []uint32 // the identifiers of the subscriptions
+	from     source
+	flight   *flight // nil for QoS 0, and until the message is admitted
+	size     int
+	place    uint64 // see placeOf; 0 unless the message comes from a queue
+	qos      byte   // of this copy; message.qos is the publisher's
+	retain   bool   // likewise
+	dup      bool
+	slashed  bool // the client gets the topic with slashes for dots, because only that form matches its filters
+}
+
+// source names a delivery from one of the connection's queues. It is zero for other messages.
+type source struct {
+	ch  *channel
+	tag uint64
+}
+
+// outgoingFor returns the one copy of a message that a client gets for all its subscriptions whose patterns match.
+// It returns false if all of them refuse the message.
+func outgoingFor(m *message, matched []*subscription) (o outgoing, wanted bool) {
+	o.message = m
+	o.size = outgoingSize + len(m.properties) + len(m.payload)
+	o.slashed = bytes.IndexByte(m.topic, '.') >= 0 // until a filter matches the topic as it is
+	for _, s := range matched {
+		if !s.refuses(m) {
+			wanted = true
+			o.addSubscription(s)
+		}
+	}
+	return o, wanted
+}
+
+// addSubscription makes the copy satisfy one more subscription.
+func (o *outgoing) addSubscription(s *subscription) {
+	granted := min(o.message.qos, s.Options.QoS())
+	o.qos = max(o.qos, granted)
+	if o.message.retain && s.Options.KeepsRetain() {
+		o.retain = true
+	}
+	if o.slashed && s.matches(string(o.topic)) {
+		o.slashed = false
+	}
+	if s.ID != 0 && !slices.Contains(o.ids, s.ID) {
+		o.ids = append(o.ids, s.ID)
+	}
+}
+
+// dropReason reports whether the client must not get a message, and why.
+func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
+	if o.expires && !o.dup { // The client may have begun to receive a redelivered message.
+		if _, alive := o.remaining(); !alive {
+			return figures.MQTTExpired, true
+		}
+	}
+	if !o.hasTopic {
+		return figures.MQTTNoTopic, true
+	}
+	upperBound := outgoingSize + len(o.topic) + len(o.properties) + len(o.payload) + 5*len(o.ids)
+	if upperBound <= int(s.conn.maxSize) { // Most messages need no exact size.
+		return 0, false
+	}
+	p := s.packetOf(o)
+	return figures.MQTTTooLarge, p.Size(s.conn.version) > int(s.conn.maxSize)
+}
+
+// packetOf returns a message's packet, without an alias.
+func (s *sender) packetOf(o *outgoing) mqtt.Publish {
+	p := mqtt.Publish{Topic: o.topic, QoS: o.qos, Retain: o.retain, Dup: o.dup && o.qos > 0, Payload: o.payload}
+	if o.slashed {
+		p.Topic = appendTopic(nil, p.Topic)
+	}
+	if o.flight != nil {
+		p.ID = o.flight.id
+	}
+	if s.conn.version < mqtt.V5 {
+		return p
+	}
+	p.Properties = slices.Clip(o.properties)
+	if o.expires {
+		seconds, _ := o.remaining()
+		p.Properties = p.Properties.WithNumber(mqtt.MessageExpiry, seconds)
+	}
+	for _, id := range o.ids {
+		p.Properties = p.Properties.WithNumber(mqtt.SubscriptionID, id)
+	}
+	return p
+}
+
+// appendPublish appends a message. The first topics get aliases. A message of QoS 0 is settled now, because no
+// acknowledgement will come. REQUIRES: mu held.
+func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
+	p := s.packetOf(o)
+	const aliasSize = 3 + 2 // the property, and what it may add to two lengths
+	if s.maxAliases > 0 && p.Size(mqtt.V5)+aliasSize <= int(s.conn.maxSize) {
+		if alias := s.mu.aliases[string(p.Topic)]; alias > 0 {
+			p.Topic = nil
+			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
+		} else if alias := uint32(len(s.mu.aliases) + 1); int(alias) <= s.maxAliases {
+			base.Put(&s.mu.aliases, string(p.Topic), alias)
+			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
+		}
+	}
+	if o.flight == nil {
+		s.settleSoon(o.from, messaging.Acked)
+	} else {
+		o.flight.isWritten = true
+	}
+	return p.Append(dst, s.conn.version)
+}

@@ -1,0 +1,121 @@
+package mqttserver
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+)
+
+// A message passes these states in sender.mu.waiting. It never overtakes another one.
+//
+//	state      means                                              until
+//	offered    it has no packet id yet                            the client's window has room; QoS 0 needs none
+//	admitted   it has a flight, unless its QoS is 0               the reader has saved the flight: see sender.finish
+//	ready      it is admitted, and no save is outstanding         fewer than maxUnwritten bytes wait for the socket
+//	written    its packet is in the output, and it leaves the list
+//
+// Only a flight of QoS 2 in a lasting session needs a save. If its PUBLISH went first, the next connection could
+// repeat the message under another id, and the client would take it twice.
+//
+// All methods of this file require that the sender's mutex is held.
+
+// pump moves the waiting messages on as far as they can go. Each event that ends a wait must call it: a new message,
+// an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
+func (s *sender) pump() {
+	if !s.isSending() || len(s.mu.waiting) == 0 {
+		return
+	}
+	s.admitOffered()
+	if !s.isReady(0) || s.mu.unwritten >= maxUnwritten {
+		return
+	}
+	written := s.writeReady()
+	s.removeWritten(written)
+}
+
+func (s *sender) isSending() bool {
+	return !s.mu.paused && !s.mu.closed && s.conn.State() == messaging.Running
+}
+
+// admitOffered admits messages until one has to wait for room in the window.
+func (s *sender) admitOffered() {
+	for s.mu.admitted < len(s.mu.waiting) {
+		next := &s.mu.waiting[s.mu.admitted]
+		if next.qos > 0 && s.mu.active >= s.window {
+			return
+		}
+		s.admit(next)
+		s.mu.admitted++
+	}
+}
+
+// admit gives a message the flight that it needs. If the client must not get it, its entry stays in the list
+// without the message, and writeReady skips it.
+func (s *sender) admit(o *outgoing) {
+	if earlier := s.earlierFlightOf(o); earlier != nil {
+		s.rejoin(o, earlier)
+		return
+	}
+	if reason, drops := s.dropReason(o); drops {
+		s.conn.server.dropped[reason].Add(1)
+		s.settleSoon(o.from, messaging.Rejected) // A dead-letter exchange gets it.
+		o.message = nil
+		return
+	}
+	if o.qos > 0 {
+		o.flight = s.newFlight(o)
+	}
+}
+
+// isReady reports whether the waiting message at an index is ready.
+func (s *sender) isReady(i int) bool {
+	if i >= s.mu.admitted {
+		return false
+	}
+	f := s.mu.waiting[i].flight
+	return f == nil || f.isSaved
+}
+
+// writeReady appends ready messages to the connection's output while that has room. It returns their number.
+func (s *sender) writeReady() (written int) {
+	s.conn.send(func(dst []byte) []byte {
+		dst = slices.Grow(dst, s.expectedOutput())
+		for s.isReady(written) && s.mu.unwritten < maxUnwritten {
+			o := &s.mu.waiting[written]
+			if o.message != nil {
+				before := len(dst)
+				dst = s.appendPublish(dst, o)
+				s.mu.unwritten += len(dst) - before
+			}
+			s.mu.bytes -= o.size
+			written++
+		}
+		return dst
+	})
+	return written
+}
+
+// expectedOutput guesses how many bytes writeReady appends, so that the output grows only once.
+func (s *sender) expectedOutput() int {
+	const packetHead = 32 // a guess for a packet's bytes beside its properties and its payload
+	contents := s.mu.bytes - len(s.mu.waiting)*outgoingSize
+	return min(contents+len(s.mu.waiting)*packetHead, maxUnwritten)
+}
+
+// removeWritten removes the first n messages from the list. An idle sender gives a long list to spareLists, so
+// that many idle clients hold no memory.
+func (s *sender) removeWritten(n int) {
+	clear(s.mu.waiting[:n])
+	s.mu.admitted -= n
+	s.mu.stuck = time.Time{}
+	switch {
+	case n < len(s.mu.waiting):
+		s.mu.waiting = s.mu.waiting[n:]
+	case cap(s.mu.waiting) > 1:
+		spareLists.Put(new(s.mu.waiting[:0]))
+		s.mu.waiting = nil
+	default:
+		s.mu.waiting = s.mu.waiting[:0]
+	}
+}
