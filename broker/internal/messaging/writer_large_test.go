@@ -30,14 +30,14 @@ func (b *oneBody) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 	return entry.Content{Properties: []byte{0, 0}, Body: b.body}, nil
 }
 
-// buffers is the size of the socket buffers, which accept data even if the client doesn't read.
-const buffers = 32 << 10
+// socketBuffer is the size of the socket buffers, which accept data even if the client doesn't read.
+const socketBuffer = 32 << 10
 
 // tcpPair returns both ends of a TCP connection with small buffers.
 func tcpPair(t *testing.T) (client, socket net.Conn) {
 	t.Helper()
 	client, socket = testsupport.TCPPair(t)
-	testsupport.Must(t, errors.Join(client.(*net.TCPConn).SetReadBuffer(buffers), socket.(*net.TCPConn).SetWriteBuffer(buffers)))
+	testsupport.Must(t, errors.Join(client.(*net.TCPConn).SetReadBuffer(socketBuffer), socket.(*net.TCPConn).SetWriteBuffer(socketBuffer)))
 	return client, socket
 }
 
