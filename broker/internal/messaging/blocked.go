@@ -18,53 +18,26 @@ func (s *Service) Block(reason string) {
 	defer r.mu.Unlock() // Keep the lock, so that consecutive alarms reach each connection in order.
 	r.mu.blocked = reason
 	for _, c := range r.mu.open {
-		c.block(reason)
+		c.outbox.block(reason)
 	}
 }
 
-// block makes the connection stop reading as soon as the client publishes. An empty reason unblocks
-// the client.
-func (c *Connection) block(reason string) {
-	o := &c.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.mu.blocked = reason
-	c.updateBlocked()
-	o.room.Broadcast()
+// clientAlarm is what an alarm means for one client. The outbox's mutex guards it.
+type clientAlarm struct {
+	reason     string // why publishers are blocked, "" when they are not
+	publishing bool   // the client has published, so it can be blocked
+	told       bool   // the client was told that it is blocked
+	readsOn    bool   // see Connection.ReadDuringAlarms
 }
 
-// setPublishing records that the client has published. From now on the client can be blocked.
-func (c *Connection) setPublishing() {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	c.outbox.mu.publishing = true
-	c.updateBlocked()
-}
-
-// updateBlocked stops the reader if the client is blocked. It tells the client if the client has become
-// blocked or unblocked. REQUIRES: the outbox's mutex is held.
-func (c *Connection) updateBlocked() {
-	o := &c.outbox
-	blocked := o.mu.blocked != "" && o.mu.publishing
-	if blocked {
-		o.checkRead.Store(true)
-	}
-	if blocked != o.mu.sentBlocked {
-		o.mu.sentBlocked = blocked
-		o.put(func(dst []byte) []byte { return c.peer.AppendBlocked(dst, o.mu.blocked) })
-	}
-}
-
-// BlockState returns how an alarm affects the client now. Safe from any goroutine.
-func (c *Connection) BlockState() BlockState {
-	o := &c.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (a *clientAlarm) state() BlockState {
 	switch {
-	case o.mu.blocked == "":
+	case a.reason == "":
 		return NoAlarm
-	case o.mu.publishing:
+	case a.publishing:
 		return Blocked
 	}
 	return Blocking
 }
+
+func (a *clientAlarm) stopsReader() bool { return a.state() == Blocked && !a.readsOn }

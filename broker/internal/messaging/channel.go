@@ -5,10 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/confirmed"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -68,36 +65,11 @@ type Channel struct {
 	rejections    rejections
 	unacked       unacked // has a lock of its own
 
-	// Guarded by the outbox's mutex.
-	released bool // the channel no longer counts as open
-	counts   figures.Counters
-	confirms confirms
-	tags     map[string]*consumer
-	dying    unfinishedRejections
-	// Channel.deleting is the queue that the client is deleting on this channel. Channel.cancelled
-	// holds the tags of the channel's consumers on that queue. The client hears of their end after
-	// the answer to its request.
-	deleting       entry.QueueID
-	cancelled      []string
-	sharedPrefetch sharedPrefetch
-}
+	published     atomic.Uint64 // counts the publishes in confirm mode, so it equals the tag of the last one
+	failedPublish atomic.Bool   // set before the nack of a publish that no queue has refused: see HasFailedPublish
 
-// OpenChannel opens a channel, unless a limit is reached. The number names the channel in lists and logs.
-func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
-	if refusal := c.countChannel(); refusal != nil {
-		return nil, refusal
-	}
-	ch := &Channel{conn: c, sink: sink, number: number, id: c.service.newChannelID()}
-	c.service.counts.channelsOpened.Add(1)
-	c.service.crowd.Add(1)
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	if c.channels == nil {
-		c.channels = make(map[*Channel]struct{})
-	}
-	c.channels[ch] = struct{}{}
-	c.openChannels++
-	return ch, nil
+	released bool          // guarded by the mutex of the connection's channelSet
+	out      channelOutput // guarded by the outbox's mutex
 }
 
 // IsOpen reports whether the channel has neither failed nor been closed. Safe from any goroutine.
@@ -126,7 +98,7 @@ func (ch *Channel) run(ctx context.Context, f func(context.Context) error) {
 
 // runWithin is like run, but the given boundContext sets the request's timeout.
 func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(context.Context) error) {
-	ch.conn.flush()
+	ch.conn.submitter.flush()
 	done := ch.begin()
 	go func() {
 		defer done()
@@ -149,8 +121,7 @@ func (ch *Channel) Await() {
 }
 
 func (ch *Channel) awaitRequest() {
-	ch.conn.flush()
-	ch.conn.wait(&ch.conn.slot, func() { ch.conn.relocations.whileIdle(func() { <-ch.busy }) })
+	ch.conn.submitter.waitFor(func() { <-ch.busy })
 	ch.busy = nil
 }
 
@@ -158,25 +129,12 @@ func (ch *Channel) awaitRequest() {
 func (ch *Channel) Busy() bool { return ch.busy != nil && !base.IsClosed(ch.busy) }
 
 // Send queues output for the client, if the channel is still open. Safe from any goroutine.
-func (ch *Channel) Send(encode Encode) {
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if ch.IsOpen() {
-		o.put(encode)
-	}
-}
+func (ch *Channel) Send(encode Encode) { ch.conn.outbox.sendIfOpen(ch, encode) }
 
 // Fail closes the channel because of an error, and tells the client with Sink.AppendClose. Call Flush
 // first if the caller is the reader: otherwise the channel's latest acks would come too late.
 func (ch *Channel) Fail(e *amqp.Error) {
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	failed := ch.state.CompareAndSwap(channelOpen, channelFailed)
-	if failed {
-		o.put(func(dst []byte) []byte { return ch.sink.AppendClose(dst, e) })
-	}
-	o.mu.Unlock()
+	failed := ch.conn.outbox.failChannel(ch, e)
 	if failed {
 		ch.conn.log.Info("channel closed", "channel", ch.number, "code", e.Code, "text", e.Text)
 		ch.release(func() {})
@@ -188,24 +146,12 @@ func (ch *Channel) Fail(e *amqp.Error) {
 // finished that work and the channel's dead letters, the callback runs, perhaps on a group's goroutine.
 // A partly received publish is kept.
 func (ch *Channel) release(done func()) {
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	open := !ch.released
-	ch.released = true
-	if open {
-		ch.conn.openChannels--
-	}
-	for _, s := range ch.tags {
-		ch.conn.removeConsumer(s.id)
-	}
-	ch.tags = nil
-	ch.sharedPrefetch.parked = nil
-	ch.confirms.closed, ch.confirms.tags = true, confirmed.Tags{}
-	o.mu.Unlock()
+	open := ch.conn.channels.release(ch)
+	ch.conn.outbox.closeChannel(ch)
 	if open {
 		ch.conn.service.counts.channelsClosed.Add(1)
 		ch.conn.service.crowd.Add(-1)
-		ch.conn.uncountChannel()
+		ch.conn.quota.removeChannel()
 	}
 	failed := ch.failedDeliveries()
 	ch.unacked.drop()
@@ -216,26 +162,22 @@ func (ch *Channel) release(done func()) {
 	for _, b := range groups {
 		b.group.EndChannel(ch.id, failed[b], wait.Done)
 	}
-	ch.afterRejections(wait.Done)
+	ch.conn.outbox.afterDeadLetters(ch, wait.Done)
 }
 
 // Close closes the channel at the client's request. It queues the answer once all unacked messages are
 // requeued or the wait times out. The channel is busy until then. A group without a leader requeues its
 // messages once it has a leader again.
 func (ch *Channel) Close(answer Encode) {
-	ch.conn.flush()
+	ch.conn.submitter.flush()
 	done := ch.begin()
 	ch.state.Store(channelClosed)
 	ch.conn.awaitWritten(ch.withoutAcks)
 	waiting, released := ch.conn.service.releaseContext()
 	context.AfterFunc(waiting, func() {
 		released()
-		// The lock holds the answer back until the channel is no longer busy, so the client can reuse its place.
-		o := &ch.conn.outbox
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.put(answer)
-		done()
+		// The client gets the answer only once the channel is no longer busy, so it can reuse the channel's place.
+		ch.conn.outbox.sendAfter(answer, done)
 	})
 	ch.release(released)
 	ch.dropContent()
@@ -246,9 +188,7 @@ func (ch *Channel) Close(answer Encode) {
 func (ch *Channel) Forget() {
 	ch.state.Store(channelClosed)
 	ch.dropContent()
-	ch.conn.outbox.mu.Lock()
-	defer ch.conn.outbox.mu.Unlock()
-	delete(ch.conn.channels, ch)
+	ch.conn.channels.forget(ch)
 }
 
 // TakesLatePublishes reports whether the channel still accepts publishes after Connection.Release.

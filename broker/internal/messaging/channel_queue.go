@@ -80,7 +80,7 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 			b.group.Limit(ch.id, n)
 		}
 	}
-	ch.conn.warnOfTextTimeout(q.Name, arguments)
+	ch.warnOfTextTimeout(q.Name, arguments)
 	s := &channelQueue{buffer: b, queue: q, channel: ch, get: id == 0, subscription: subscription{q.ID, id}, ownTimeout: arguments["x-consumer-timeout"]}
 	s.readDeduplication()
 	return s
@@ -103,7 +103,7 @@ func (s *channelQueue) deadLetters() bool {
 // reasonOfNacks returns the reason that the log records for a nack. The reason matters only with
 // delayed retry.
 func (s *channelQueue) reasonOfNacks() queue.Reason {
-	if retry := queueargs.Retry(s.queue); retry.Enabled() && s.buffer.conn.service.metadata.FormatLevel() >= topology.FeatureLevel {
+	if retry := queueargs.Retry(s.queue); retry.Enabled() && s.channel.conn.service.metadata.FormatLevel() >= topology.FeatureLevel {
 		return queue.Nacked
 	}
 	return queue.Failed
@@ -120,7 +120,7 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 			s.readDeduplication()
 		}
 		if s.deduplicates {
-			s.buffer.conn.freesKeys = true
+			s.buffer.submitter.noteFreedKeys()
 		}
 	}
 }
@@ -168,14 +168,14 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 			s.stream.grant(int(n))
 		}
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
-		s.buffer.conn.tally.of(s.channel).Ack += n
+		s.channel.conn.tally.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
 		return ops, settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
-		s.buffer.conn.tally.of(s.channel).Ack += entry.Count(s.acked)
+		s.channel.conn.tally.of(s.channel).Ack += entry.Count(s.acked)
 	}
 	if len(s.refused) > 0 {
 		ops = queue.AppendSettle(ops, q, s.refused)

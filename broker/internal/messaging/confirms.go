@@ -2,8 +2,6 @@ package messaging
 
 import (
 	"errors"
-	"slices"
-	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/confirmed"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -16,21 +14,17 @@ func (ch *Channel) EnableConfirms() error {
 	if ch.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.tally.flush(ch.conn) // Flush first, so that the statistics count earlier publishes as sent without confirms.
+	ch.conn.outbox.count(&ch.conn.tally) // Flush first, so that the statistics count earlier publishes as sent without confirms.
 	ch.mode.Store(modeConfirm)
 	return nil
 }
 
 // HasFailedPublish reports whether the channel has nacked a publish, or is about to, because the cluster has not
 // answered. If not, each nack so far stands for a queue's refusal. Safe from any goroutine.
-func (ch *Channel) HasFailedPublish() bool { return ch.confirms.failed.Load() }
+func (ch *Channel) HasFailedPublish() bool { return ch.failedPublish.Load() }
 
 // confirms is a channel's state in confirm mode. The outbox's mutex guards it.
 type confirms struct {
-	// published counts the channel's publishes, so it equals the tag of the last publish.
-	published atomic.Uint64
-	// failed is set before the nack of a publish that no queue has refused: see Channel.HasFailedPublish.
-	failed atomic.Bool
 	listed bool // whether the channel is in outbox.mu.confirms
 	closed bool // the channel is closed: nothing is sent
 	// confirms.total counts all tags passed to outbox.putConfirms. confirms.stored omits the nacked tags.
@@ -38,42 +32,6 @@ type confirms struct {
 	tags          confirmed.Tags
 	// pace estimates whether the publisher waits for its confirms.
 	pace raftgroup.PublisherPace
-}
-
-// putConfirms notes that the publishes with tags in [first, last] are confirmed, or nacked. The confirms
-// are encoded only when the writer takes them, so that one can cover as many publishes as possible.
-// REQUIRES: mu held.
-func (o *outbox) putConfirms(ch *Channel, first, last uint64, nack bool) {
-	c := &ch.confirms
-	c.total += last - first + 1
-	if !nack {
-		c.stored += last - first + 1
-	}
-	if c.closed {
-		return
-	}
-	c.tags.Add(first, last, nack)
-	if !c.listed {
-		c.listed = true
-		o.mu.confirms = append(o.mu.confirms, ch)
-	}
-	o.signal()
-}
-
-// arePipelining reports whether all publishers in a submission keep sending without waiting for a
-// confirm.
-func (o *outbox) arePipelining(publishes []confirmRange) bool {
-	if len(publishes) == 0 {
-		return false
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	all := true
-	for _, r := range publishes {
-		c := &r.to.confirms
-		all = c.pace.IsPipelining(c.published.Load()-c.total) && all
-	}
-	return all
 }
 
 // confirmRange is a run of one channel's publishes in a submission. The publishes have consecutive
@@ -112,31 +70,6 @@ func refusals(results []queue.OpResult) bool {
 		}
 	}
 	return false
-}
-
-// refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all
-// deleted. A queue leaves its group before it leaves the topology, so such a publish still had a
-// route. Its body is gone and can't be returned, and an ack alone would say that a queue has it.
-// A publish to several groups is refused once the last of those groups has reported no queue.
-func (o *outbox) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	results = slices.Clone(results)
-	for i, result := range results {
-		for len(ranges) > 0 && ranges[0].op+int(ranges[0].last-ranges[0].first) < result.Op {
-			ranges = ranges[1:]
-		}
-		if result.Code != queue.NoQueue || len(ranges) == 0 || ranges[0].op > result.Op || !ranges[0].mandatory {
-			continue
-		}
-		if shared := ranges[0].shared; shared != nil {
-			if shared.possible--; shared.possible > 0 {
-				continue
-			}
-		}
-		results[i].Code = queue.Full
-	}
-	return results
 }
 
 // splitRefused splits the ranges so that each refused publish has its own range, which is marked as

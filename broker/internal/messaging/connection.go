@@ -2,191 +2,89 @@ package messaging
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
-	"net"
+	"errors"
 	"sync"
-	"sync/atomic"
-	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
-// State is the state of a connection.
-type State = uint32
-
-// The states of a connection. In the states Closing and Abandoned, only late publishes are accepted: see
-// Channel.TakesLatePublishes.
-const (
-	Running   State = iota
-	Closing         // the broker has told the client that it closes the connection
-	Abandoned       // the client has closed its socket before all its input was read
-	Ended           // nothing more is read or queued for the client
-)
-
-// Client describes a client that has logged in.
-type Client struct {
-	Name        string       // see ConnectionName
-	Log         *slog.Logger // names the connection in each line
-	User, Vhost string
-	Identity    *login.Identity // has the name User; nil for one of the topology's users
-	// Properties are shown in the HTTP API. The keys connection_name and product name the client, and the
-	// keys in package entry mark links.
-	Properties   amqp.Table
-	Heartbeat    time.Duration // the client expects output this often; 0 for never
-	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
-	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
-	// names of such a client, so they are not stored with its messages, and its queues track them:
-	// see queue.AppendTracked.
-	ClientID string
-	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
-	WholeBodies bool
-	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
-	// that limits can't lock out the operator.
-	InProcess bool
-	// Essential exempts a connection of the broker itself from the broker's limit on connections too. A will
-	// is due even at that limit.
-	Essential bool
-}
-
-// ConnectionName returns a connection's name in RabbitMQ's format.
-func ConnectionName(local, remote net.Addr) string { return fmt.Sprintf("%s -> %s", remote, local) }
-
-// Connection is a client's connection. The protocol's goroutine that reads the client's input is called
-// the reader. It owns all fields, and only it may call the methods, unless noted otherwise.
+// Connection is a client's connection. It only puts its parts together and passes the protocol's calls on to them.
+// Each part owns its state, and points to the parts that it needs, never to the Connection.
+//
+// The protocol's goroutine that reads the client's input is called the reader. Only it may call the methods,
+// unless noted otherwise. The methods that end a connection are in closing.go, and plain questions in lookups.go.
 type Connection struct {
-	// These fields are constant.
-	service      *Service
-	peer         Peer
-	log          *slog.Logger
-	name         string // "127.0.0.1:54084 -> 127.0.0.1:5672"
-	id           string // unique in the cluster; identifies the owner of exclusive queues
-	user, vhost  string
-	clientID     string
-	properties   amqp.Table
-	started      time.Time
-	heartbeat    time.Duration
-	hearsCancels bool
-	wholeBodies  bool
-	inProcess    bool
-	essential    bool
-	link         bool // the client is a link: see entry.LinkProperty
-	localLink    bool // the client is a link that runs on this broker
-	bridge       bool // the client is a migration of this broker: see bridged.go
+	// These fields never change.
+	service *Service
+	peer    Peer
+	clientInfo
 
-	freesKeys bool        // the dirty buffers settle messages of a queue that deduplicates
-	promises  bool        // AwaitStored is flushing, so no submission may linger or be early
-	unrouted  bool        // a publish without a confirm had no route: see TakeRefused
-	publishes bool        // the client has published
-	exclusive atomic.Bool // the client has declared an exclusive queue; any goroutine may read it
-	uncounted bool        // the connection no longer counts toward connection limits
+	// The reader owns these parts.
+	turn      readerTurn // its turn to use a CPU, and its waits
+	access    access     // what the user may do
+	router    router     // which queues a publish goes to
+	publisher publisher  // producers' names, and rewritten properties
+	submitter submitter  // the ops that wait for the next flush
+	tally     tally      // the counts that are not in the shared counters yet
+	quota     quota      // the connection's place within the limits
 
-	state          atomic.Uint32
-	forced         atomic.Bool // the broker closed the connection, and the client is not at fault
-	dropsQueues    atomic.Bool // the connection's exclusive queues are being deleted
-	stalls         stalls      // tracks when the reader waits for this broker, not for the client
-	cause          atomic.Pointer[string]
-	cancelRequests context.CancelFunc
-	slot           slots.Slot     // the reader's turn to use a CPU
-	writing        sync.WaitGroup // counts the writer
-	work           sync.WaitGroup // counts waiting requests and closing channels
+	// All goroutines share these parts. Each has a lock of its own, or only atomic fields.
+	outbox     outbox          // the output, and all that must stay in order with it
+	life       lifecycle       // the state, and the ways to end
+	channels   channelSet      // the channels
+	supervisor supervisor      // overdue consumers, and consumers whose queues are relocated or deleted
+	stalls     stalls          // notices a hangup while the socket is not read
+	holding    holding         // the memory of unfinished requests
+	exclusive  exclusiveQueues // whether queues end with the connection
 
-	groupBuffers groupBuffers
-	dirty        []*groupBuffer // buffers that have ops to submit
-	routes       routeCache
-	permits      permitCache
-	identity     *login.Identity // nil for a user whom the topology alone knows
-	grants       *grants         // constant; nil unless the user has own rights
-	expiry       *time.Timer     // nil if the login never expires
-	relocations  relocations     // tracks queues that are relocated
-	tally        tally           // the reader's local counts, which it later adds to the shared counters
-
+	work sync.WaitGroup // counts waiting requests, closing channels and the pumps of streams
 	// streamReads has an element for each consumer that holds chunks. It is nil until a consumer reads a stream.
 	streamReads chan struct{}
+}
 
-	settled         uint64 // see SetSettled
-	linkProperties  []byte // reused by withoutLinkProducer
-	delayProperties []byte // see takeDelay
-	withSections    []byte // reused by SetPropertiesWith
-
-	outbox outbox
-	// Guarded by the outbox's mutex.
-	counts       figures.Counters
-	published    figures.Published
-	consumers    map[queue.ConsumerID]*consumer
-	channels     map[*Channel]struct{} // until Channel.Forget
-	openChannels int                   // the channels that are not released
-
-	timeouts overdue.Timer[*channelQueue]
-	holding  holding
+// newConnection wires the parts. They are fields, not pointers, so that they take one allocation together.
+func (s *Service) newConnection(client Client, peer Peer) *Connection {
+	c := &Connection{service: s, peer: peer, clientInfo: newClientInfo(&client, peer)}
+	info, out := &c.clientInfo, &c.outbox
+	out.init(peer, info, &s.crowd)
+	c.life = lifecycle{peer: peer, outbox: out, log: info.log}
+	c.holding = holding{service: s}
+	c.stalls = stalls{service: s, life: &c.life, outbox: out, holding: &c.holding}
+	c.supervisor = supervisor{service: s, client: info, peer: peer, life: &c.life, outbox: out, channels: &c.channels}
+	c.supervisor.timeouts.Init(&c.supervisor)
+	c.quota = quota{service: s, client: info, channels: &c.channels, outbox: out}
+	c.turn = readerTurn{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
+	c.submitter = submitter{service: s, outbox: out, turn: &c.turn, tally: &c.tally, cancelled: c.supervisor.consumerCancelled}
+	c.publisher = publisher{service: s, client: info, outbox: out}
+	c.access = access{service: s, client: info, life: &c.life, submitter: &c.submitter}
+	c.access.setIdentity(client.Identity)
+	c.router = router{service: s, client: info, access: &c.access, submitter: &c.submitter}
+	return c
 }
 
 // Connect checks that the user may use the vhost and that no limit is reached, and lists the connection.
 // The protocol then completes its handshake, and calls Start.
 func (s *Service) Connect(client Client, peer Peer) (*Connection, *amqp.Error) {
 	c := s.newConnection(client, peer)
-	if refusal := c.checkVhost(); refusal != nil {
+	if refusal := c.access.checkVhost(); refusal != nil {
 		return nil, refusal
 	}
-	if refusal := c.countConnection(); refusal != nil {
+	if refusal := c.quota.addConnection(); refusal != nil {
 		return nil, refusal
 	}
 	if refusal := s.connections.add(c); refusal != nil {
-		c.uncountConnection()
+		c.quota.undoAddConnection()
 		return nil, refusal
 	}
 	// The user or the vhost may have been deleted since the first check, so check again. Any later
 	// deletion is handled by CloseOrphans, which can now find the connection.
-	if refusal := c.checkVhost(); refusal != nil {
+	if refusal := c.access.checkVhost(); refusal != nil {
 		c.Withdraw()
 		return nil, refusal
 	}
 	return c, nil
-}
-
-func (s *Service) newConnection(client Client, peer Peer) *Connection {
-	c := &Connection{
-		service: s, peer: peer, log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost,
-		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		clientID: client.ClientID, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
-		link: client.Properties[entry.LinkProperty] == true, slot: slots.Slot{Of: s.slots},
-	}
-	if c.inProcess {
-		c.id = topology.BrokerOwnerPrefix + c.id
-	}
-	if id := client.Identity; id != nil && !id.IsInternal() {
-		c.identity = id
-		if id.HasOwnRights() {
-			c.grants = &grants{given: map[login.Question]bool{{Vhost: c.vhost}: false}} // Connect checks the vhost.
-		}
-	}
-	_, remote := peer.Addresses()
-	c.localLink = c.inProcess && remote.Network() == entry.LinkNetwork
-	c.bridge = c.localLink && c.properties[entry.BridgeProperty] == true
-	c.outbox.init()
-	c.timeouts.Init(timedConnection{c})
-	return c
-}
-
-// checkVhost may wait for a remote backend.
-func (c *Connection) checkVhost() (refusal *amqp.Error) {
-	exists := false
-	c.service.metadata.View(func(s *topology.State) {
-		if _, exists = s.Vhost(c.vhost); !exists || c.grants == nil {
-			refusal = s.CheckVhost(c.user, c.vhost)
-		}
-	})
-	if exists && c.grants != nil {
-		refusal, _ = c.identity.May(context.Background(), login.Question{Vhost: c.vhost})
-	}
-	return refusal
 }
 
 // Start starts the connection's writer. From now until End, the protocol writes only through Send. Start
@@ -197,57 +95,69 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 		name, _ = c.properties["product"].(string)
 	}
 	c.log.Info("connection opened", "user", c.user, "vhost", c.vhost, "client", name)
-	ctx, c.cancelRequests = context.WithCancel(ctx)
-	w := newWriter(ctx, c)
-	c.outbox.started, c.outbox.restart = c.started, func() { c.writing.Go(w.run) }
-	c.writing.Go(w.run)
-	c.watchExpiry()
+	ctx = c.life.start(ctx)
+	c.outbox.startWriter(newWriter(ctx, c).run)
+	c.access.watchExpiry()
 	return ctx
 }
 
+// OpenChannel opens a channel, unless a limit is reached. The number names the channel in lists and logs.
+func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
+	if refusal := c.quota.addChannel(); refusal != nil {
+		return nil, refusal
+	}
+	ch := &Channel{conn: c, sink: sink, number: number, id: c.service.newChannelID()}
+	c.service.counts.channelsOpened.Add(1)
+	c.service.crowd.Add(1)
+	c.channels.add(ch)
+	return ch, nil
+}
+
+// Renew replaces the token with which the client has logged in. It closes the channels that consume
+// from queues that the new token may not read. After an error, the connection must fail. Renew does
+// nothing for a client that has logged in without a token.
+func (c *Connection) Renew(token string) *amqp.Error {
+	renewed, refusal := c.access.renew(token)
+	if !renewed {
+		return refusal
+	}
+	for _, ch := range c.channels.all() {
+		ch.Await() // A consumer may be starting.
+	}
+	for _, s := range c.outbox.allConsumers() {
+		if isReplyQueue(s.queue.Name) {
+			continue
+		}
+		if refusal, is := errors.AsType[*amqp.Error](c.May(s.queue.Name, topology.Read)); is {
+			s.channel.Fail(refusal)
+		}
+	}
+	return nil
+}
+
 // State returns the connection's state. Safe from any goroutine.
-func (c *Connection) State() State { return c.state.Load() }
+func (c *Connection) State() State { return c.life.now() }
 
 // Stalled reports whether the connection waits for something inside this broker, and so doesn't read
 // its socket. Safe from any goroutine.
 func (c *Connection) Stalled() bool { return c.stalls.now() }
 
-// Turn is the reader's turn to use a CPU (see package slots). The reader must hold it while it handles
-// input, and must not hold it while it waits for input.
-type Turn struct{ c *Connection }
-
 // Turn returns the reader's turn.
-func (c *Connection) Turn() Turn { return Turn{c} }
-
-// Begin waits for the turn.
-func (t Turn) Begin() {
-	t.c.slot.Begin()
-	t.c.relocations.idle.Store(false)
-}
-
-// End gives the turn up. REQUIRES: Flush was called after the last publish, because a relocation does
-// not wait for a reader that has no turn.
-func (t Turn) End() {
-	t.c.relocations.idle.Store(true)
-	t.c.slot.End()
-}
+func (c *Connection) Turn() Turn { return Turn{&c.turn} }
 
 // Unflushed reports whether Flush has something to do.
-func (c *Connection) Unflushed() bool { return len(c.dirty)+len(c.tally.entries) > 0 }
+func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
 
 // Flush submits the publishes and settlements of all channels. It waits while too much is in flight.
 // The reader calls it when it has handled all input that has arrived, so that batches are large.
-func (c *Connection) Flush() {
-	c.flush()
-	c.tally.flush(c)
-}
+func (c *Connection) Flush() { c.submitter.flushAndCount() }
 
 // Attend does the work for which Peer.Interrupt was called. Consumers follow their relocated queues, and
 // those that have timed out end.
-func (c *Connection) Attend() { c.followQueues() }
+func (c *Connection) Attend() { c.supervisor.attend() }
 
 // MustPause reports whether the reader must call Pause before it handles its next piece of input.
-func (c *Connection) MustPause() bool { return c.outbox.checkRead.Load() }
+func (c *Connection) MustPause() bool { return c.outbox.mustPause() }
 
 // Pause waits while an alarm blocks the client, or while the client doesn't read its output.
 //
@@ -256,7 +166,7 @@ func (c *Connection) MustPause() bool { return c.outbox.checkRead.Load() }
 // returns, and MustPause stays true. Otherwise the state becomes Abandoned, and Pause calls the second
 // callback, which must call Release.
 func (c *Connection) Pause(handleFirst func() bool, release func()) {
-	c.flush()
+	c.submitter.flush()
 	// Pending output counts toward the memory that the connection holds, because the output stays in
 	// memory until the client reads it.
 	unread := c.outbox.unread()
@@ -264,28 +174,64 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	defer c.Hold(-unread)
 	for again := true; again; {
 		var left bool
-		c.wait(&c.slot, func() { c.relocations.whileIdle(func() { left = c.outbox.awaitReadable() }) })
+		c.turn.waitIdle(func() { left = c.outbox.awaitReadable() })
 		if left && c.State() == Running && handleFirst() {
 			return
 		}
 		if left {
 			c.leave(release)
 		}
-		again = c.followQueues() || left
+		again = c.supervisor.attend() || left
 	}
 }
 
 // WaitFor flushes, and calls f, which may wait for another machine. Only this connection waits with it.
-func (c *Connection) WaitFor(f func()) {
-	c.flush()
-	c.wait(&c.slot, func() { c.relocations.whileIdle(f) })
-}
+func (c *Connection) WaitFor(f func()) { c.submitter.waitFor(f) }
 
-// wait calls f and marks the connection as stalled until f returns. f blocks on something inside
-// this broker. Meanwhile, the calling goroutine gives up its slot (its turn to use a CPU).
-func (c *Connection) wait(slot *slots.Slot, f func()) {
-	c.stalls.begin(c)
-	slot.ReleaseDuring(f)
-	c.holding.touch()
-	c.stalls.end()
-}
+// AwaitStored flushes, and waits until all publishes and settlements so far are on the disks of a majority,
+// and the writer has taken their confirms. It returns false if some may be lost since the last call, or if the
+// connection closes first. A publish that a queue refuses does not count as lost: see TakeRefused.
+//
+// It costs one fsync, or two if an earlier submission was provisional.
+func (c *Connection) AwaitStored() bool { return c.submitter.awaitStored() }
+
+// AwaitConfirms flushes, and waits until the writer has taken the confirms and nacks of all publishes so far.
+// It promises nothing about other publishes, or about settlements. It returns false if the connection closes first.
+func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
+
+// TakeRefused reports whether a publish was refused since the last call, and no nack has told its client.
+// Either a queue refused it, or it had no route, and this broker is cut off, so that its routes may be outdated.
+// Call AwaitStored first.
+func (c *Connection) TakeRefused() bool { return c.publisher.takeRefused() }
+
+// WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
+func (c *Connection) WillPublish() { c.publisher.willPublish() }
+
+// SetSettled says that an MQTT client will never repeat a publish with a sequence number up to the given one,
+// unless that publish is stored. This keeps the queues' records small.
+func (c *Connection) SetSettled(sequence uint64) { c.publisher.setSettled(sequence) }
+
+// Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum
+// must return to 0. If all clients hold too much, the service closes some. Safe from any goroutine.
+func (c *Connection) Hold(n int) { c.holding.add(n) }
+
+// BlockState returns how an alarm affects the client now. Safe from any goroutine.
+func (c *Connection) BlockState() BlockState { return c.outbox.blockState() }
+
+// ReadDuringAlarms says whether the reader goes on while an alarm blocks publishers. The protocol itself must
+// then stop the client's publishes after Peer.AppendBlocked.
+func (c *Connection) ReadDuringAlarms(goesOn bool) { c.outbox.readDuringAlarms(goesOn) }
+
+// Send queues output for the client. Safe from any goroutine.
+func (c *Connection) Send(encode Encode) { c.outbox.send(encode) }
+
+// SendHeartbeat queues a heartbeat unless something else is about to be written. Safe from any goroutine.
+func (c *Connection) SendHeartbeat() { c.outbox.sendHeartbeat() }
+
+// SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
+// may use what the Sink's AppendDelivery uses, and may call this package. The size gives the bytes that encode
+// keeps in memory; they count as unread output. Safe from any goroutine.
+func (c *Connection) SendInTurn(size int, encode Encode) { c.outbox.sendInTurn(size, encode) }
+
+// Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
+func (c *Connection) Resume() { c.outbox.recheckStale() }

@@ -56,7 +56,7 @@ func (r *connections) add(c *Connection) *amqp.Error {
 	r.mu.open[c.id] = c
 	r.mu.places++
 	if r.mu.blocked != "" {
-		c.block(r.mu.blocked)
+		c.outbox.block(r.mu.blocked)
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func (r *connections) keeps(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.mu.open[id]
-	return c != nil && !c.dropsQueues.Load()
+	return c != nil && !c.exclusive.areGivenUp()
 }
 
 func (r *connections) remove(c *Connection) {
@@ -83,11 +83,10 @@ func (r *connections) remove(c *Connection) {
 		return
 	}
 	delete(r.mu.open, c.id)
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	r.mu.ended.Counters.Add(&c.counts)
-	addCounters(r.mu.endedIn, c)
-	r.mu.ended.Published.Add(&c.published)
+	sum := c.outbox.totals()
+	r.mu.ended.Counters.Add(&sum.counts)
+	addCounters(r.mu.endedIn, c.vhost, sum.counts)
+	r.mu.ended.Published.Add(&sum.published)
 	received, sent := c.peer.Traffic()
 	r.mu.ended.received += received
 	r.mu.ended.sent += sent
@@ -120,12 +119,12 @@ func (r *connections) counted() ([]*Connection, ended) {
 	return slices.AppendSeq(make([]*Connection, 0, len(r.mu.open)), maps.Values(r.mu.open)), r.mu.ended
 }
 
-// addCounters adds a connection's counters to those of its vhost. REQUIRES: the outbox's mutex is held.
-func addCounters(byVhost map[string]figures.Counters, c *Connection) {
-	if c.counts != (figures.Counters{}) {
-		sum := byVhost[c.vhost]
-		sum.Add(&c.counts)
-		byVhost[c.vhost] = sum
+// addCounters adds a connection's counters to those of its vhost.
+func addCounters(byVhost map[string]figures.Counters, vhost string, counts figures.Counters) {
+	if counts != (figures.Counters{}) {
+		sum := byVhost[vhost]
+		sum.Add(&counts)
+		byVhost[vhost] = sum
 	}
 }
 
@@ -137,9 +136,7 @@ func (s *Service) VhostCounters() map[string]figures.Counters {
 	open, byVhost := slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedIn)
 	r.mu.Unlock()
 	for _, c := range open {
-		c.outbox.mu.Lock()
-		addCounters(byVhost, c)
-		c.outbox.mu.Unlock()
+		addCounters(byVhost, c.vhost, c.outbox.totals().counts)
 	}
 	for vhost := range byVhost {
 		exists := false
@@ -185,7 +182,7 @@ func (s *Service) AwaitEnded(ctx context.Context) {
 // no effect on later connections.
 func (s *Service) Disconnect(reason string) {
 	for _, c := range s.connections.list() {
-		c.forceClosed(amqp.ConnectionForced("%s", reason).OfKind(amqp.KindShutdown))
+		c.life.forceClosed(amqp.ConnectionForced("%s", reason).OfKind(amqp.KindShutdown))
 	}
 }
 
@@ -196,7 +193,7 @@ func (s *Service) CloseConnection(name, reason string) bool {
 	for _, c := range s.connections.list() {
 		if c.name == name {
 			found = true
-			c.forceClosed(amqp.ConnectionForced("%s", reason))
+			c.life.forceClosed(amqp.ConnectionForced("%s", reason))
 		}
 	}
 	return found
@@ -213,7 +210,7 @@ func (s *Service) CloseOrphans(users, vhosts []string) {
 			if _, exists := state.Vhost(c.vhost); !exists || slices.Contains(vhosts, c.vhost) {
 				deleted = "vhost '" + c.vhost + "' is deleted"
 			}
-			if c.grants == nil && (state.Actor(c.user) == nil || slices.Contains(users, c.user)) {
+			if !c.access.hasOwnRights() && (state.Actor(c.user) == nil || slices.Contains(users, c.user)) {
 				deleted = "user '" + c.user + "' is deleted"
 			}
 		})

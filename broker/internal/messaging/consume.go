@@ -89,7 +89,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 		return err
 	}
 	c := ch.conn
-	b := c.groupBuffer(q.Group)
+	b := c.submitter.buffer(q.Group)
 	if b == nil {
 		return notHere(q)
 	}
@@ -120,20 +120,16 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 // nameConsumer generates a tag if the client sent none. It fails if the client's tag is in use on
 // the channel, or if the connection may have no more consumers.
 func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
-	if refusal := ch.conn.checkCrowded(); refusal != nil {
+	if refusal := ch.conn.quota.checkCrowded(); refusal != nil {
 		return refusal
 	}
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	_, used := ch.tags[m.Tag]
-	count := len(ch.conn.consumers)
-	o.mu.Unlock()
+	out := &ch.conn.outbox
 	switch {
-	case count >= maxConsumers:
+	case out.countConsumers() >= maxConsumers:
 		return amqp.NotAllowed("reached maximum (%d) of consumers per connection", maxConsumers).OfKind(amqp.KindLimitReached)
 	case m.Tag == "":
 		m.Tag = generatedName("amq.ctag-")
-	case used:
+	case out.consumerByTag(ch, m.Tag) != nil:
 		return amqp.NotAllowed("attempt to reuse consumer tag '%s'", m.Tag)
 	}
 	return nil
@@ -142,12 +138,9 @@ func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
 // attach attaches the consumer to its queue's group and waits for the result. The group's
 // goroutine calls the callback, so that its output precedes the first delivery.
 func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
-	ch, c := s.channel, s.channel.conn
-	c.outbox.mu.Lock()
-	c.addConsumer(s)
-	s.maxUnwritten = min(max(unwrittenBudget/len(c.consumers), minUnwritten), maxUnwritten)
-	c.outbox.mu.Unlock()
-	c.timeouts.Watch(s.timeout())
+	c := s.channel.conn
+	c.outbox.addConsumer(s)
+	c.supervisor.watch(s.timeout())
 	var err error
 	for again := true; again; again = s.retarget(err) {
 		result := make(chan error, 1)
@@ -169,37 +162,11 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		}
 		return nil
 	}
-	c.outbox.mu.Lock()
-	c.removeConsumer(s.id)
-	delete(ch.tags, s.tag)
-	c.outbox.mu.Unlock()
+	c.outbox.withdrawConsumer(s)
 	if errors.Is(err, queue.ErrExclusiveUse) {
 		return topology.QueueInExclusiveUse(s.queue.Vhost, s.queue.Name)
 	}
 	return orNoSuchQueue(err, s.queue)
-}
-
-// addConsumer registers a consumer under its id and its tag. REQUIRES: the outbox's mutex is held.
-func (c *Connection) addConsumer(s *consumer) {
-	if c.consumers == nil {
-		c.consumers = make(map[queue.ConsumerID]*consumer)
-	}
-	if s.channel.tags == nil {
-		s.channel.tags = make(map[string]*consumer)
-	}
-	c.consumers[s.id], s.channel.tags[s.tag] = s, s
-	c.service.crowd.Add(1)
-}
-
-// removeConsumer forgets a consumer's id, but not its tag. REQUIRES: the outbox's mutex is held.
-func (c *Connection) removeConsumer(id queue.ConsumerID) {
-	if s := c.consumers[id]; s != nil {
-		if s.stream != nil {
-			s.stream.end()
-		}
-		delete(c.consumers, id)
-		c.service.crowd.Add(-1)
-	}
 }
 
 // keptArguments returns the arguments that stay in memory with a consumer.
@@ -229,11 +196,8 @@ func consumerPriority(arguments amqp.Table) int32 {
 // the client wants an answer, Sink.AppendEnded follows the consumer's last delivery.
 func (ch *Channel) Cancel(tag string, answer bool) {
 	c := ch.conn
-	c.flush()
-	c.outbox.mu.Lock()
-	s := ch.tags[tag]
-	delete(ch.tags, tag)
-	c.outbox.mu.Unlock()
+	c.submitter.flush()
+	s := c.outbox.beginCancel(ch, tag)
 	if s == nil {
 		if answer {
 			ch.Send(func(dst []byte) []byte { return ch.sink.AppendEnded(dst, tag) })
@@ -242,66 +206,7 @@ func (ch *Channel) Cancel(tag string, answer bool) {
 	}
 	done := ch.begin()
 	s.channelQueue.buffer.group.Detach(s.id, func() {
-		c.outbox.mu.Lock()
-		c.removeConsumer(s.id)
-		ch.sharedPrefetch.sendAllTo(s, &c.outbox)
-		if answer {
-			c.outbox.putDelivery(delivery{to: s, isEnd: true})
-		}
-		c.outbox.mu.Unlock()
+		c.outbox.finishCancel(s, answer)
 		done()
 	})
-}
-
-// consumerCancelled tells the client that its consumer's queue was deleted. Called on
-// the group's goroutine.
-func (c *Connection) consumerCancelled(id queue.ConsumerID) {
-	c.outbox.mu.Lock()
-	s := c.consumers[id]
-	c.outbox.mu.Unlock()
-	if s == nil {
-		return
-	}
-	if c.hasToFollow(s) {
-		c.followSoon() // The queue was not deleted: it was relocated.
-		return
-	}
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	c.removeConsumer(id)
-	s.channel.sharedPrefetch.remove(s)
-	if s.channel.tags[s.tag] != s {
-		return // The client cancelled the consumer at the same time.
-	}
-	delete(s.channel.tags, s.tag)
-	if s.channel.deleting == s.queue.ID {
-		s.channel.cancelled = append(s.channel.cancelled, s.tag)
-	} else {
-		s.channel.tellCancelled(s.tag)
-	}
-}
-
-// tellCancelled tells the client that a consumer was cancelled. REQUIRES: the outbox's mutex
-// is held.
-func (ch *Channel) tellCancelled(tag string) {
-	if ch.conn.hearsCancels && ch.IsOpen() {
-		ch.conn.outbox.put(func(dst []byte) []byte { return ch.sink.AppendCancelled(dst, tag) })
-	}
-}
-
-// holdCancels delays tellCancelled for the channel's consumers of q, which is being deleted. The
-// delay lasts until the returned function is called.
-func (ch *Channel) holdCancels(q entry.QueueID) (release func()) {
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	ch.deleting = q
-	return func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		for _, tag := range ch.cancelled {
-			ch.tellCancelled(tag)
-		}
-		ch.deleting, ch.cancelled = 0, nil
-	}
 }

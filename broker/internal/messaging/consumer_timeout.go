@@ -39,7 +39,7 @@ type subscription struct {
 func (s *Service) PoliciesChanged(queues []*topology.Queue) {
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return queueargs.ConsumerTimeout(q, nil, s.config.ConsumerTimeout) > 0 }) {
 		for _, c := range s.connections.unsorted() {
-			c.timeouts.CheckSoon()
+			c.supervisor.checkSoon()
 		}
 	}
 }
@@ -62,66 +62,26 @@ func (s *consumer) timeout() time.Duration {
 	return s.channelQueue.timeout(s.queue)
 }
 
-// timedConnection implements overdue.Connection. Its methods are safe from any goroutine.
-type timedConnection struct{ *Connection }
-
-func (timedConnection) Now() time.Time { return time.Now() }
-
-func (timedConnection) AfterFunc(d time.Duration, f func()) func() bool {
-	return time.AfterFunc(d, f).Stop
-}
-
-func (c timedConnection) Running() bool { return c.state.Load() == Running }
-
-func (c timedConnection) Timeout(from *channelQueue) time.Duration {
-	return from.timeout(c.currentRecord(from.queue))
-}
-
-func (c timedConnection) Enforces() bool {
-	return c.service.metadata.FormatLevel() >= topology.FeatureLevel
-}
-
-// OnOverdue makes the reader call endOverdue.
-func (c timedConnection) OnOverdue() { c.followSoon() }
-
-func (c timedConnection) Ages() map[*channelQueue]time.Duration {
+// endIfOverdue starts timeOut for a subscription that the timer has found. Only the reader calls it.
+func (ch *Channel) endIfOverdue(from *channelQueue, timeout time.Duration) {
 	ages := make(map[*channelQueue]time.Duration)
-	c.outbox.mu.Lock()
-	for ch := range c.channels {
-		for _, s := range ch.tags {
-			if !s.noAck {
-				ages[s.channelQueue] = 0
-			}
-		}
-	}
-	c.outbox.mu.Unlock()
-	for _, ch := range c.channelList() {
-		ch.unacked.age(c.started, ages)
-	}
-	return ages
-}
-
-// endOverdue ends the subscriptions that the timer has found. Only the reader calls it.
-func (c *Connection) endOverdue() {
-	for from, timeout := range c.timeouts.Take() {
-		ch, ages := from.channel, make(map[*channelQueue]time.Duration)
-		ch.Await()
-		ch.unacked.age(c.started, ages)
-		if ch.IsOpen() && ages[from] >= timeout { // The delivery may be settled by now.
-			c.flush()
-			done := ch.begin()
-			go func() {
-				defer done()
-				ch.timeOut(from, timeout)
-			}()
-		}
+	ch.Await()
+	ch.unacked.age(ch.conn.started, ages)
+	if ch.IsOpen() && ages[from] >= timeout { // The delivery may be settled by now.
+		ch.conn.submitter.flush()
+		done := ch.begin()
+		go func() {
+			defer done()
+			ch.timeOut(from, timeout)
+		}()
 	}
 }
 
 // timeOut takes steps 2 to 5. It closes the channel unless tellCancelled can tell the client what has
 // happened. REQUIRES: the caller owns the channel.
 func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
-	c, of, s := ch.conn, from.subscription, ch.consumerOf(from.subscription)
+	c, of := ch.conn, from.subscription
+	s := c.outbox.consumerOf(ch, of)
 	paused := make(chan struct{})
 	if s == nil {
 		from.buffer.group.Call(gateway.NewTimeOut(of.queue, 0), func(*gateway.Message) { close(paused) })
@@ -129,9 +89,7 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	} else {
 		s.channelQueue.buffer.group.Call(gateway.NewTimeOut(of.queue, s.id), func(*gateway.Message) { close(paused) })
 		<-paused
-		c.outbox.mu.Lock()
-		ch.sharedPrefetch.sendAllTo(s, &c.outbox)
-		c.outbox.mu.Unlock()
+		c.outbox.sendParked(s)
 	}
 	reads := c.outbox.awaitDrained()
 	ch.takeBack(of)
@@ -148,26 +106,7 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	detached := make(chan struct{})
 	s.channelQueue.buffer.group.Detach(s.id, func() { close(detached) })
 	<-detached
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	c.removeConsumer(s.id)
-	ch.sharedPrefetch.sendAllTo(s, &c.outbox) // A new leader may have delivered more. Those deliveries time out later.
-	if ch.tags[s.tag] == s {
-		delete(ch.tags, s.tag)
-		ch.tellCancelled(s.tag)
-	}
-}
-
-// consumerOf returns a subscription's current consumer, or nil if it has none.
-func (ch *Channel) consumerOf(of subscription) *consumer {
-	ch.conn.outbox.mu.Lock()
-	defer ch.conn.outbox.mu.Unlock()
-	for _, s := range ch.tags {
-		if !s.noAck && s.channelQueue.subscription == of {
-			return s
-		}
-	}
-	return nil
+	c.outbox.endTimedOut(s)
 }
 
 // takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.
@@ -182,24 +121,4 @@ func (ch *Channel) takeBack(of subscription) {
 		}
 	}
 	ch.freePrefetch()
-}
-
-// awaitDrained waits until the writer has written everything that is in the outbox now. It returns
-// false if that takes longer than drainTime.
-func (o *outbox) awaitDrained() bool {
-	until := time.Now().Add(drainTime)
-	defer time.AfterFunc(drainTime, o.wake).Stop()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	last := o.mu.takes // the last batch to wait for
-	if len(o.mu.next.segments) > 0 {
-		last++
-	}
-	for o.mu.takes < last || o.mu.takes == last && o.mu.writing {
-		if o.mu.dead || !time.Now().Before(until) {
-			return false
-		}
-		o.room.Wait()
-	}
-	return true
 }

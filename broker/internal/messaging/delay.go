@@ -24,6 +24,5 @@ func (ch *Channel) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
 	if header == 0 {
 		return properties
 	}
-	c.delayProperties = queueargs.AppendNegatedDelay(c.delayProperties[:0], properties, header)
-	return c.delayProperties
+	return c.publisher.withNegatedDelay(properties, header)
 }

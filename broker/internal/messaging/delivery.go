@@ -3,7 +3,6 @@ package messaging
 import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // delivery is a message on its way to a client. It holds only a reference to the body. The writer
@@ -36,28 +35,4 @@ func (d *delivery) withCounts(properties []byte) []byte {
 		add("x-acquired-count", int64(d.acquired))
 	}
 	return properties
-}
-
-// deliver puts a group's deliveries into the outbox. Called on the group's goroutine.
-func (b *groupBuffer) deliver(deliveries []queue.Delivery, epoch uint32) {
-	c := b.conn
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	var to *consumer
-	for i := range deliveries {
-		d := &deliveries[i]
-		if to == nil || to.id != d.Consumer {
-			if to = c.consumers[d.Consumer]; to == nil {
-				continue // The consumer's channel was closed, and closing it requeues the message.
-			}
-		}
-		next := delivery{
-			to: to, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered, epoch: epoch,
-		}
-		if to.noAck || to.channel.globalPrefetch.Load() == 0 {
-			c.outbox.putDelivery(next)
-		} else {
-			to.channel.sharedPrefetch.offer(next, &c.outbox)
-		}
-	}
 }

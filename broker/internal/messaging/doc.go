@@ -28,11 +28,43 @@
 // The files of the requests:
 //
 //	queues, exchanges, bindings   queues.go, exchanges.go
-//	publishes and confirms        publish.go, confirms.go; producer.go for idempotent producers
+//	publishes and confirms        publish.go, confirms.go; publisher.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go
 //	transactions                  tx.go
 //	streams                       stream_consumer.go, stream_marks.go, stream_requests.go, stream_protocol.go
+//
+// # The parts of a connection
+//
+// A Connection (connection.go) only passes the protocol's calls on to its parts. Each part owns its state, and has
+// the file of its name. The reader, which is the protocol's goroutine, owns these parts:
+//
+//	readerTurn   the reader's turn to use a CPU, and all its waits (turn.go)
+//	access       what the user may do, and when the login expires
+//	router       which queues a publish goes to, with a cache
+//	publisher    producers' names, and the memory for rewritten properties
+//	submitter    the ops that wait for the next flush, in one groupBuffer for each group
+//	tally        the counts that are not in the shared counters yet
+//	quota        the connection's place within the limits on connections and channels
+//
+// All goroutines of the connection share these parts:
+//
+//	clientInfo        the client's names and settings, which never change (client.go)
+//	outbox            the output, the submissions in flight, the consumers and the counters
+//	lifecycle         the state, and the ways to leave the state Running
+//	channelSet        the channels
+//	supervisor        ends overdue consumers, and follows queues that are relocated or deleted
+//	stalls            notices that the client hangs up while its socket is not read
+//	holding           the memory of unfinished messages and transactions
+//	exclusiveQueues   whether queues end with the connection
+//
+// A part points only to the parts that it needs, and those don't point back. These are the main arrows:
+//
+//	router -> access -> submitter -> readerTurn -> stalls -> lifecycle -> outbox
+//	writer -> stalls -> holding
+//	supervisor, quota -> channelSet, outbox
+//
+// A Channel is not a part but a user of the parts: its requests reach them through its Connection.
 //
 // # Output
 //
@@ -43,35 +75,36 @@
 //
 // # Goroutines of a connection
 //
-//	reader      The protocol's goroutine. It owns the Connection, its channels and its
-//	            groupBuffers, and handles all requests that need not wait.
+//	reader      The protocol's goroutine. It owns the parts above and the channels, and
+//	            handles all requests that need not wait.
 //	writer      writer.run. It owns the struct writer, and the fields of consumer that are
 //	            marked as owned by the writer.
 //	a request   Channel.run starts a goroutine for a request that waits for the topology or a
 //	            group. That goroutine owns the channel until the request is done.
-//	groups      Each group's goroutine calls groupBuffer.deliver, submission.complete and other
+//	groups      Each group's goroutine calls outbox.deliver, submission.complete and other
 //	            callbacks. The callbacks change only state that a mutex guards, and never block.
 //
 // Mutexes guard the state that these goroutines share:
 //
-//	outbox.mu         the pending output, the conditions that block the reader, and the
-//	                  connection's consumers, channels and counters
-//	unacked.mu        a channel's unacked deliveries: the writer adds and the reader removes them
-//	sharedWindow.mu   the connections that wait for room in one group's window
-//	connections.mu    the broker's open connections
+//	outbox.mu           the outbox, and each channel's channelOutput; only the outbox's methods take it
+//	channelSet.mu       a connection's channels
+//	submitter.buffers   the map of a connection's groupBuffers
+//	unacked.mu          a channel's unacked deliveries: the writer adds and the reader removes them
+//	sharedWindow.mu     the connections that wait for room in one group's window
+//	connections.mu      the broker's open connections
 //
-// The lock order is: connections, outbox, then one of the others.
+// The lock order is: connections or submitter.buffers, then outbox, then unacked or sharedWindow.
 //
 // # A publish, until its confirm
 //
-//  1. BeginPublish looks up the queues in the connection's routeCache (route.go).
+//  1. BeginPublish looks up the queues with the connection's router (router.go).
 //  2. SetProperties checks the properties, and AddBody takes the body. enqueue appends the
 //     message as an op to the groupBuffer of each target group (group_buffer.go). If the body
 //     comes in one piece, this is the only time that it is copied.
 //  3. At the next Flush, or when 256 KiB of ops have accumulated, the ops of each group become one
 //     submission (groupBuffer.submit, submission.go).
 //  4. When the ops are applied and enough disks have them (the ack quorum), the group calls
-//     submission.complete, which records the outcome of the publishes in the channel's confirms.
+//     submission.complete, and outbox.complete records the outcome in the channel's confirms.
 //     If the ack quorum is below the majority, the group makes the call as soon as that quorum is
 //     reached, before the commit.
 //  5. The writer takes the confirms from the outbox, and one ack covers as many as it can (package
@@ -79,8 +112,7 @@
 //
 // # A delivery
 //
-//  1. The group calls groupBuffer.deliver (delivery.go), which puts references to the
-//     messages into the outbox.
+//  1. The group calls outbox.deliver (outbox_consumers.go), which queues references to the messages.
 //  2. writer.encode (writer.go) reads the body, gives the delivery its tag, adds it to the
 //     channel's unacked deliveries and lets the Sink append it to the buffer. If the process has been
 //     paused, writer.encode first checks that the channel still owns the message (stale.go).
@@ -107,8 +139,8 @@
 //	groupBuffer.deadLetter   while too many of the client's rejected messages await dead-lettering
 //	Connection.Pause         while the client has more than 4 MiB of unread confirms, returns and
 //	                         replies, or while an alarm blocks publishers
-//	Connection.awaitContents until there is room for a large message that has begun to arrive
-//	                         (held.go)
+//	holding.awaitContents    until there is room for a large message that has begun to arrive
+//	                         (holding.go)
 //
 // The group stops delivering to a consumer once consumer.maxUnwritten deliveries are waiting to be
 // written to the socket. The writer waits for memory before it reads a large body (writer_large.go).

@@ -17,6 +17,6 @@ func promisesNothing(q *topology.Queue) bool {
 
 // isEarly reports whether a publish may take effect before its fsync. The tag is 0 if the publish gets
 // no confirm.
-func (t *target) isEarly(tag uint64, r *route, o *queueargs.PublishOptions) bool {
-	return tag == 0 && t.early && o.Sequence == 0 && len(r.deduplicated) == 0 && !t.buffer.conn.link
+func (t *target) isEarly(tag uint64, r *route, o *queueargs.PublishOptions, ofLink bool) bool {
+	return tag == 0 && t.early && o.Sequence == 0 && len(r.deduplicated) == 0 && !ofLink
 }

@@ -19,7 +19,7 @@ type ExchangeSpec struct {
 func (ch *Channel) FindExchange(name string) error {
 	c := ch.conn
 	name = topology.StripName(name)
-	return c.firstRefusal(always(topology.CheckNotDefaultExchange(name)), func(s *topology.State) *amqp.Error {
+	return c.access.firstRefusal(always(topology.CheckNotDefaultExchange(name)), func(s *topology.State) *amqp.Error {
 		if s.Exchange(c.vhost, name) == nil {
 			return topology.NoSuchExchange(c.vhost, name)
 		}
@@ -44,8 +44,8 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 	if !topology.IsKnownKind(m.Type) || topology.CheckExchangeLevel(c.service.metadata.FormatLevel(), wanted) != nil {
 		return topology.UnknownExchangeKind(m.Type)
 	}
-	err := c.firstRefusal(always(topology.CheckNotDefaultExchange(m.Name)),
-		c.may(topology.Configure, topology.ExchangeKind, m.Name), find)
+	err := c.access.firstRefusal(always(topology.CheckNotDefaultExchange(m.Name)),
+		c.access.may(topology.Configure, topology.ExchangeKind, m.Name), find)
 	if err != nil {
 		return err
 	}
@@ -53,13 +53,13 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
 			return refusal
 		}
-		if refusal := c.checkIgnored("exchange", x.Name, x.Arguments, wanted.Arguments); refusal != nil {
+		if refusal := ch.checkIgnored("exchange", x.Name, x.Arguments, wanted.Arguments); refusal != nil {
 			return refusal
 		}
 		if x.HistoryQueue() == nil {
 			answer()
 		} else { // An earlier declaration may have ended between the exchange and its history queue.
-			ch.run(ctx, func(ctx context.Context) error { return c.declareHistory(ctx, x.Name, answer) })
+			ch.run(ctx, func(ctx context.Context) error { return ch.declareHistory(ctx, x.Name, answer) })
 		}
 		return nil
 	}
@@ -76,13 +76,14 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 				return refusal
 			}
 		}
-		return c.declareHistory(ctx, wanted.Name, answer)
+		return ch.declareHistory(ctx, wanted.Name, answer)
 	})
 }
 
 // declareHistory declares an exchange's history queue, if the exchange's type has one. It calls the
 // callback unless there is an error.
-func (c *Connection) declareHistory(ctx context.Context, exchange string, done func()) error {
+func (ch *Channel) declareHistory(ctx context.Context, exchange string, done func()) error {
+	c := ch.conn
 	var wanted *topology.Queue
 	c.service.metadata.View(func(s *topology.State) { wanted = s.Exchange(c.vhost, exchange).HistoryQueue() })
 	if wanted != nil {
@@ -101,21 +102,21 @@ func (ch *Channel) checkNewExchange(wanted *topology.Exchange) error {
 		always(topology.CheckNewExchangeName(wanted.Name)), always(topology.CheckNewExchange(wanted)),
 	}
 	if alternate, ok := wanted.Arguments["alternate-exchange"].(string); ok {
-		checks = append(checks, c.may(topology.Read, topology.ExchangeKind, wanted.Name),
-			c.may(topology.Write, topology.ExchangeKind, alternate))
+		checks = append(checks, c.access.may(topology.Read, topology.ExchangeKind, wanted.Name),
+			c.access.may(topology.Write, topology.ExchangeKind, alternate))
 	}
 	if q := wanted.HistoryQueue(); q != nil {
 		checks = append(checks, func(s *topology.State) *amqp.Error { return s.CheckQueueLimit(q).Refusal(q.Vhost) })
 	}
-	return c.firstRefusal(checks...)
+	return c.access.firstRefusal(checks...)
 }
 
 // DeleteExchange deletes an exchange, if it exists.
 func (ch *Channel) DeleteExchange(ctx context.Context, name string, ifUnused bool, answer func()) error {
 	c := ch.conn
 	name = topology.StripName(name)
-	err := c.firstRefusal(always(topology.CheckExchangeDeletion(c.vhost, name)),
-		c.may(topology.Configure, topology.ExchangeKind, name))
+	err := c.access.firstRefusal(always(topology.CheckExchangeDeletion(c.vhost, name)),
+		c.access.may(topology.Configure, topology.ExchangeKind, name))
 	if err != nil {
 		return err
 	}
@@ -150,18 +151,6 @@ func (ch *Channel) ChangeBindingIf(ctx context.Context, condition []byte, b topo
 	return ch.bind(ctx, add, appendOp, b, answer)
 }
 
-// BindingsLike returns the bindings that differ from b at most in their arguments. No permission is needed.
-func (c *Connection) BindingsLike(b topology.Binding) (found []topology.Binding) {
-	c.service.metadata.View(func(s *topology.State) {
-		for other := range s.UnsortedBindingsTo(c.vhost, b.Destination, b.ToExchange) {
-			if other.Source == b.Source && other.RoutingKey == b.RoutingKey {
-				found = append(found, other)
-			}
-		}
-	})
-	return found
-}
-
 // resolve completes a binding that a client has sent.
 func (ch *Channel) resolve(b *topology.Binding) error {
 	b.Vhost, b.Source = ch.conn.vhost, topology.StripName(b.Source)
@@ -193,13 +182,13 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 	if b.ToExchange {
 		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
 	}
-	err := c.firstRefusal(
-		c.may(topology.Write, kind, b.Destination),
+	err := c.access.firstRefusal(
+		c.access.may(topology.Write, kind, b.Destination),
 		always(destination),
 		always(topology.CheckNotDefaultExchange(b.Source)),
-		c.may(topology.Read, topology.ExchangeKind, b.Source),
+		c.access.may(topology.Read, topology.ExchangeKind, b.Source),
 		func(s *topology.State) *amqp.Error {
-			return c.checkTopics(s, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
+			return c.access.checkTopics(s, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
 		},
 		func(s *topology.State) *amqp.Error {
 			if x := s.Exchange(b.Vhost, b.Source); x != nil && add {
@@ -232,7 +221,7 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 		return err
 	}
 	if replays {
-		propose = c.addUnlessAlarm
+		propose = c.service.addUnlessAlarm
 	}
 	ops, err := appendOp(raftgroup.TakeOps(), &b)
 	if err != nil {
@@ -253,12 +242,12 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 
 // addUnlessAlarm is the proposer of a binding that gets a history. A binding gets its history only
 // once, so it is better refused than made without the history.
-func (c *Connection) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	if alarm := c.service.config.AwaitAlarm(ctx); alarm != "" {
+func (s *Service) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	if alarm := s.config.AwaitAlarm(ctx); alarm != "" {
 		raftgroup.GiveOps(ops)
 		return nil, amqp.PreconditionFailed("%s: a new binding can't get the recent history now", alarm)
 	}
-	return c.service.metadata.Add(ctx, ops)
+	return s.metadata.Add(ctx, ops)
 }
 
 // proposer is the type of Metadata.Change and Metadata.Add.

@@ -31,11 +31,11 @@ func (s *Service) Crowd() int64 { return s.crowd.Load() }
 // First returns the first connection.
 func (s *Service) First() *Connection { return s.connections.list()[0] }
 
-// NoticeHangup does what checkHangup does when the client has hung up.
+// NoticeHangup does what lifecycle.noticeHangup does when the client has hung up.
 func (c *Connection) NoticeHangup() { c.outbox.clientHasLeft() }
 
 // UseGroup pretends that the connection's first channel has consumed from a group.
 func (c *Connection) UseGroup(id entry.GroupID) {
-	ch := c.channelList()[0]
-	ch.groups = append(ch.groups, c.groupBuffer(id))
+	ch := c.channels.open()[0]
+	ch.groups = append(ch.groups, c.submitter.buffer(id))
 }

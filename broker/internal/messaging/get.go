@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -19,7 +18,7 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 		return notForStreams("basic.get", q)
 	}
 	c := ch.conn
-	b := c.groupBuffer(q.Group)
+	b := c.submitter.buffer(q.Group)
 	if b == nil {
 		return notHere(q)
 	}
@@ -31,7 +30,7 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 		select {
 		case r := <-answered:
 			if r.Err == nil {
-				s.answerGet(r)
+				c.outbox.answerGet(s, r)
 			}
 			return orNoSuchQueue(r.Err, q)
 		case <-ctx.Done(): // If a message arrives later, it is requeued when the channel closes.
@@ -39,34 +38,4 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 		}
 	})
 	return nil
-}
-
-// answerGet puts the answer into the outbox: the message, or that the queue is empty.
-func (s *consumer) answerGet(r gateway.GetReply) {
-	o := &s.channel.conn.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	var counted figures.Counters
-	switch {
-	case !r.Found:
-		counted.GetEmpty = 1
-	case s.noAck:
-		counted.GetNoAck = 1
-	default:
-		counted.Get = 1
-	}
-	s.channel.counts.Add(&counted)
-	s.channel.conn.counts.Add(&counted)
-	if !r.Found {
-		if s.channel.IsOpen() {
-			o.put(s.channel.sink.AppendEmpty)
-		}
-		return
-	}
-	s.written = r.Written
-	d := r.Delivery
-	o.putDelivery(delivery{
-		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
-		remaining: count32(r.Remaining), epoch: r.Epoch,
-	})
 }

@@ -1,8 +1,6 @@
 package messaging
 
 import (
-	"sync"
-
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -20,11 +18,11 @@ const publishOverhead = 48
 // groupBuffer collects the ops of one connection for one queue group until they are
 // submitted. The connection's reader owns the fields unless their comments say otherwise.
 type groupBuffer struct {
-	conn     *Connection
-	id       entry.GroupID
-	group    Group
-	receiver gateway.Receiver // takes deliveries; used by the group's goroutine
-	window   groupWindow      // guarded by the outbox's mutex
+	submitter *submitter
+	id        entry.GroupID
+	group     Group
+	receiver  gateway.Receiver // takes deliveries; used by the group's goroutine
+	window    groupWindow      // guarded by the outbox's mutex
 	// provisional is set if a submission has completed before it was on the disks of a majority: see
 	// stored.go. Guarded by the outbox's mutex.
 	provisional bool
@@ -37,42 +35,14 @@ type groupBuffer struct {
 	mix       raftgroup.Mix    // of those publishes
 	patient   bool             // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
-	dirty     bool             // whether this buffer is in conn.dirty
-}
-
-// groupBuffers holds a connection's buffers. It has a lock because several goroutines use it: the
-// reader, and the goroutines that handle requests that have to wait.
-type groupBuffers struct {
-	sync.Mutex
-	byID map[entry.GroupID]*groupBuffer
-}
-
-// groupBuffer returns the connection's buffer for a group, or nil if this broker can't
-// reach the group.
-func (c *Connection) groupBuffer(id entry.GroupID) *groupBuffer {
-	c.groupBuffers.Lock()
-	defer c.groupBuffers.Unlock()
-	if b := c.groupBuffers.byID[id]; b != nil {
-		return b
-	}
-	group := c.service.config.Group(id)
-	if group == nil {
-		return nil
-	}
-	b := &groupBuffer{conn: c, id: id, group: group, window: groupWindow{shared: c.service.windows.of(id)}}
-	b.receiver.Deliver, b.receiver.Cancelled = b.deliver, c.consumerCancelled
-	if c.groupBuffers.byID == nil {
-		c.groupBuffers.byID = make(map[entry.GroupID]*groupBuffer)
-	}
-	c.groupBuffers.byID[id] = b
-	return b
+	dirty     bool             // whether this buffer is in submitter.dirty
 }
 
 // markDirty schedules the buffer for the connection's next flush.
 func (b *groupBuffer) markDirty() {
 	if !b.dirty {
 		b.dirty = true
-		b.conn.dirty = append(b.conn.dirty, b)
+		b.submitter.flushLater(b)
 	}
 }
 
@@ -89,11 +59,11 @@ func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed b
 }
 
 // enqueue appends a whole publish to the ops.
-func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, properties, body []byte) {
+func (b *groupBuffer) enqueue(p *publisher, o *queueargs.PublishOptions, r *route, t *target, properties, body []byte) {
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
 	}
-	b.ops = append(b.conn.appendProducer(b.ops, o, r, t), r.deduplicated...)
+	b.ops = append(p.appendProducer(b.ops, o, r, t), r.deduplicated...)
 	b.ops = o.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
@@ -116,23 +86,13 @@ func (b *groupBuffer) confirmTo(to *Channel, tag uint64, mandatory bool, shared 
 	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, mandatory: mandatory, shared: shared})
 }
 
-// flush submits the connection's buffered ops to their groups.
-func (c *Connection) flush() {
-	for _, b := range c.dirty {
-		b.dirty = false
-		b.flush()
-	}
-	clear(c.dirty)
-	c.dirty, c.freesKeys = c.dirty[:0], false
-}
-
 // flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
 	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
 	// requeued message must be redelivered promptly.
-	mayLinger := b.published == 0 && !b.conn.promises
-	early := b.early == b.published && !b.conn.promises
+	mayLinger := b.published == 0 && !b.submitter.promises
+	early := b.early == b.published && !b.submitter.promises
 	for _, s := range b.settled {
 		s.listed, early = false, early && s.early
 		mayLinger = mayLinger && len(s.requeued)+len(s.nacked)+len(s.released) == 0
@@ -150,9 +110,9 @@ func (b *groupBuffer) flush() {
 	timesOut := len(confirms) > 0 && !b.patient
 	b.mix, b.patient = raftgroup.Mix{}, false
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
+	b.submitAsReader(&submission{confirms: confirms, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
-		MayLinger: mayLinger, MayWait: b.conn.outbox.arePipelining(confirms), Delays: delays, Early: early,
-	}}, &b.conn.slot, &b.conn.tally)
+		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,
+	}})
 }

@@ -71,50 +71,6 @@ func (h *heldMemory) removeHuge(size int) {
 	}
 }
 
-// holding is one connection's share of heldMemory.
-type holding struct {
-	bytes        atomic.Int64
-	partial      atomic.Int64  // the part of holding.bytes that is in partly received contents
-	lastProgress atomic.Int64  // the time from processStart to the last call of touch
-	contents     atomic.Int64  // announced sizes of the large contents being received
-	reserved     atomic.Int64  // the part of holding.contents that has a reservation
-	arrived      atomic.Uint64 // bytes of large contents received so far
-
-	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
-}
-
-// processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
-var processStart = time.Now()
-
-// touch restarts the measurement of how long the client has been quiet (see quietTime). It is called
-// when part of a content arrives, and after the reader has waited for something inside this broker.
-func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
-
-// progress records when a counter last grew significantly.
-type progress struct {
-	count uint64
-	since time.Time
-}
-
-// stalledFor returns the time since the counter (the argument count) last grew significantly; the
-// argument least is the smallest significant growth. If the flag counts is false, the measurement
-// restarts.
-func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
-	if !counts || count >= p.count+least || p.since.IsZero() {
-		p.count, p.since = count, now
-	}
-	return now.Sub(p.since)
-}
-
-// Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum
-// must return to 0. If all clients hold too much, the service closes some. Safe from any goroutine.
-func (c *Connection) Hold(n int) {
-	c.holding.bytes.Add(int64(n))
-	if held := &c.service.held; held.bytes.Add(int64(n)) > held.limit && n > 0 {
-		c.service.closeHolders()
-	}
-}
-
 // holder is a connection that closeHolders may close.
 type holder struct {
 	conn  *Connection
@@ -132,15 +88,13 @@ func (s *Service) closeHolders() {
 	var holders []holder
 	all, now := int64(0), time.Since(processStart)
 	for _, c := range s.connections.list() {
-		if c.state.Load() != Running {
+		if c.State() != Running {
 			continue
 		}
-		h := &c.holding
-		bytes := h.bytes.Load()
+		bytes, unreserved := c.holding.held()
 		all += bytes
-		if bytes -= h.reserved.Load(); bytes > 0 {
-			quiet := h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime && !c.stalls.now()
-			holders = append(holders, holder{c, bytes, quiet})
+		if unreserved > 0 {
+			holders = append(holders, holder{c, unreserved, c.holding.isQuiet(now) && !c.stalls.now()})
 		}
 	}
 	if all <= s.held.limit {
@@ -164,41 +118,10 @@ func (s *Service) closeHolders() {
 			h.conn.Abort(errUnread) // The client wouldn't read the reason either.
 			continue
 		}
-		h.conn.Fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d", h.bytes, s.held.limit))
+		h.conn.Fail(amqp.ResourceError(
+			"unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d",
+			h.bytes, s.held.limit))
 	}
-}
-
-// awaitContents waits for room for a large content, and counts the content. A connection that is
-// already receiving a large content doesn't wait, because the parts of the two contents may be
-// interleaved. awaitContents reports whether the content got a reservation.
-func (c *Connection) awaitContents(size int) (reserved bool) {
-	contents := &c.service.held.contents
-	count := func() {
-		c.holding.contents.Add(int64(size))
-		contents.bytes.Add(int64(size))
-	}
-	if reserved = contents.hasRoom(); reserved || c.holding.contents.Load() > 0 {
-		count()
-	} else {
-		c.wait(&c.slot, func() { c.outbox.awaitRoom(&waiter{out: &c.outbox}, contents, 0, count) })
-		reserved = true
-	}
-	if reserved {
-		c.holding.reserved.Add(int64(size))
-	}
-	return reserved
-}
-
-// freeContents undoes awaitContents when a large content is complete or dropped. reserved must be
-// the result of awaitContents.
-func (c *Connection) freeContents(size int, reserved bool) {
-	contents := &c.service.held.contents
-	if reserved {
-		c.holding.reserved.Add(int64(-size))
-	}
-	c.holding.contents.Add(int64(-size))
-	contents.bytes.Add(int64(-size))
-	contents.wakeNext()
 }
 
 // closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
@@ -215,11 +138,10 @@ func (s *Service) closeQuietHolders() {
 	}
 	s.held.closing.checked = now
 	for _, c := range s.connections.list() {
-		h := &c.holding
-		contents := h.contents.Load()
-		least := max(leastProgress, uint64(contents)/progressParts)
-		if h.receives.stalledFor(h.arrived.Load(), least, now, contents > 0 && !c.stalls.now()) >= quietTime {
-			c.Fail(amqp.ResourceError("client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
+		trickled := c.holding.trickledFor(now, c.stalls.now())
+		if trickled >= quietTime {
+			c.Fail(amqp.ResourceError(
+				"client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
 		}
 	}
 }

@@ -39,7 +39,8 @@ func (s *ignoredArguments) add(a ignoredArgument) bool {
 // checkIgnored logs the arguments that have no effect in the declaration of an existing queue or
 // exchange. The client believes that it has turned a feature on. A client that has asked for strict
 // declarations gets an error instead.
-func (c *Connection) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
+func (ch *Channel) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
+	c := ch.conn
 	for _, argument := range topology.IgnoredArguments(existing, wanted) {
 		if c.properties[entry.StrictDeclareProperty] == true {
 			return topology.CheckArgument(argument, fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, c.vhost), existing, wanted)
@@ -53,8 +54,9 @@ func (c *Connection) checkIgnored(kind, name string, existing, wanted amqp.Table
 }
 
 // warnOfTextTimeout logs that a queue's or a consumer's x-consumer-timeout has no effect, if it is text.
-func (c *Connection) warnOfTextTimeout(queue string, arguments amqp.Table) {
+func (ch *Channel) warnOfTextTimeout(queue string, arguments amqp.Table) {
 	const name = "x-consumer-timeout"
+	c := ch.conn
 	if _, isText := arguments[name].(string); isText && c.service.ignored.add(ignoredArgument{"text", c.vhost, queue, name}) {
 		c.log.Warn("an argument has no effect, because it is text: send a number", "queue", queue, "vhost", c.vhost, "argument", name)
 	}

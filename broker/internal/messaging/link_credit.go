@@ -135,31 +135,3 @@ func (s *consumer) afterPull() {
 		s.channel.conn.SendInTurn(0, s.channel.ResumeCredit)
 	}
 }
-
-// Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
-func (c *Connection) Resume() { c.outbox.recheckStale() }
-
-// ReadDuringAlarms says whether the reader goes on while an alarm blocks publishers. The protocol itself must
-// then stop the client's publishes after Peer.AppendBlocked.
-func (c *Connection) ReadDuringAlarms(goesOn bool) {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	c.outbox.mu.ignoresAlarms = goesOn
-	c.updateBlocked()
-}
-
-// SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
-// may use what the Sink's AppendDelivery uses, and may call this package. The size gives the bytes that encode
-// keeps in memory; they count as unread output. Safe from any goroutine.
-func (c *Connection) SendInTurn(size int, encode Encode) {
-	o := &c.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.mu.dead || o.mu.ending {
-		return
-	}
-	o.mu.next.segments = append(o.mu.next.segments, segment{inTurn: encode})
-	o.mu.next.ends += 1 + size/endBytes
-	o.checkUncredited()
-	o.signal()
-}

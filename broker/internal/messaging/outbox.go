@@ -5,170 +5,153 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
-const (
-	// maxControlBytes bounds the pending output for a client that publishes but does not read its
-	// confirms and returned messages. Beyond this limit the broker stops reading from the client.
-	maxControlBytes = 4 << 20
-	// endBytes is how much the end of a consumer (delivery.isEnd) counts toward maxControlBytes. Ends are
-	// queued among the deliveries, but a consumer's credit does not limit their number. They therefore
-	// have to be limited by maxControlBytes.
-	endBytes = 256
-	// idleControl and idleDeliveries bound the buffer capacity that an idle connection keeps.
-	idleControl    = 512
-	idleDeliveries = 8
-)
-
-// outgoing is one batch that the writer takes from the outbox. It holds deliveries, which the
-// writer encodes, and all other output (control bytes), which the protocol has already encoded.
-type outgoing struct {
-	control    []byte
-	deliveries []delivery
-	segments   []segment // the order in which control bytes and deliveries are written
-	ends       int       // number of consumers' ends in deliveries, plus the calls of SendInTurn, weighted by their sizes
-	// The writer holds back some deliveries (see stale.go). recheckStale is set when a group's leader
-	// has reported who owns those deliveries.
-	recheckStale bool
-	// tally holds the writer's counts for this batch.
-	tally tally
-}
-
-// segment is a run of control bytes, a run of deliveries (a count), or an argument of SendInTurn.
-// Invariant: exactly one field is set.
-type segment struct {
-	control, deliveries int
-	inTurn              Encode
-}
-
-// Len and At implement gateway.UpcomingBodies. They have pointer receivers, so the conversion to
-// that interface allocates nothing.
-func (out *outgoing) Len() int { return len(out.deliveries) }
-
-// At returns the location of the i-th delivery's body, or false if it is not in the log.
-func (out *outgoing) At(i int) (entry.GroupID, entry.Ref, bool) {
-	d := &out.deliveries[i]
-	if d.isEnd || d.to.stream != nil {
-		return 0, entry.Ref{}, false
-	}
-	return d.to.channelQueue.buffer.id, d.ref, true
-}
-
-// uncredited returns the size of the control bytes and consumers' ends. Unlike deliveries,
-// they are not bounded by a consumer's credit.
-func (out *outgoing) uncredited() int { return len(out.control) + out.ends*endBytes }
-
-// reset empties the batch and keeps its memory.
-func (out *outgoing) reset() {
-	clear(out.deliveries)
-	clear(out.segments)
-	out.control, out.deliveries, out.segments = out.control[:0], out.deliveries[:0], out.segments[:0]
-	out.ends, out.recheckStale = 0, false
-}
-
-// spareDeliveries holds the empty buffers, of type *[]delivery, that idle connections have given up.
-// A busy connection is idle between its batches, and would otherwise grow a new buffer for each.
-var spareDeliveries sync.Pool
-
-// trim frees memory that an idle connection need not keep.
-func (out *outgoing) trim() {
-	if cap(out.control) > idleControl {
-		out.control = nil
-	}
-	if cap(out.deliveries) > idleDeliveries {
-		spareDeliveries.Put(new(out.deliveries))
-		out.deliveries = nil
-	}
-	if cap(out.tally.entries) > 1 {
-		out.tally.entries = nil
-	}
-	if cap(out.segments) > idleDeliveries {
-		out.segments = nil
-	}
-}
-
-// outbox is the ordered queue of a connection's output, which the writer drains. The outbox's mutex
-// also guards the conditions that block the reader (backpressure.go), because the same events wake
-// the reader and the writer: a group confirms a submission, or the writer finishes a write.
+// outbox is where a connection's goroutines meet: the reader, the writer, waiting requests and the groups. It is
+// the ordered queue of the output, which the writer drains. It also holds the state that must change in one step
+// with that queue. For example, a consumer is removed and its end is queued in one step, so no delivery follows the end.
+//
+// One mutex guards all of it, so that a batch of deliveries or of confirms costs one lock. Only the outbox's methods
+// take that mutex, and they are safe from any goroutine unless they require it. They stand in three files:
+//
+//	outbox.go             the queue, the writer's side, and the reasons for which the reader pauses
+//	outbox_publishes.go   the submissions in flight, their confirms, and the counters
+//	outbox_consumers.go   the consumers and their deliveries
 //
 // Control bytes and consumers' ends are bounded in bytes: the broker stops reading from the client
 // that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
 type outbox struct {
+	peer   Peer
+	client *clientInfo
+	crowd  *atomic.Int64 // Service.crowd
+
 	mu struct {
 		sync.Mutex
-		next      outgoing
-		unwritten int    // bytes that the writer has taken and not written; see outgoing.uncredited
-		takes     uint64 // number of batches that outbox.take has returned; mu.writing is set while the latest batch is being written
-		writing   bool
-		confirms  []*Channel // the channels that have confirms to send
-
-		submissions gateway.Window // the connection's submissions in flight to all groups
-		// deadLetters counts the rejected messages that are not dead-lettered yet. They have a
-		// window of their own because dead-lettering may take long.
-		deadLetters gateway.Window
-
-		blocked       string // why publishers are blocked, "" when they are not
-		publishing    bool   // the client has published, so it can be blocked
-		sentBlocked   bool   // the client was told that it is blocked
-		ignoresAlarms bool   // see Connection.ReadDuringAlarms
-
-		failed       bool // a submission has failed: see AwaitStored
-		refused      bool // a publish without a confirm was refused: see TakeRefused
+		// The output, and the writer's progress with it.
+		next         outgoing
+		confirms     []*Channel // the channels that have confirms to send
+		unwritten    int        // bytes that the writer has taken and not written; see outgoing.uncredited
+		takes        uint64     // number of batches that take has returned
+		writing      bool       // the latest of those batches is being written
 		recheckStale bool
-		client       clientState
-		closing      bool // the reader must not wait: the connection has failed, or the client has left and none of its publishes remain
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
 		rests        bool // the writer has no goroutine. Invariant: nothing waits, and neither ending nor dead is set
+
+		// The reasons for which the reader waits, or must not wait.
+		alarm   clientAlarm
+		client  clientState
+		closing bool // the connection has failed, or the client has left and none of its publishes remain
+
+		inFlight
+		totals    totals
+		consumers map[queue.ConsumerID]*consumer
 	}
-	// restart starts the writer's goroutine again. It is nil until the connection starts.
-	restart func()
-	started time.Time
-	ready   sync.Cond // there is something to write, or mu.ending or mu.dead is set
-	room    sync.Cond // the reader should recheck whether it has to wait
-	// checkRead asks the reader to call awaitReadable before it handles more input.
-	checkRead atomic.Bool
-	// follow asks the reader to call followQueues: see relocation.go.
-	follow atomic.Bool
+	ready sync.Cond // there is something to write, or mu.ending or mu.dead is set
+	room  sync.Cond // the reader should recheck whether it has to wait
+
+	restart func()         // starts the writer's goroutine again; nil until startWriter
+	writer  sync.WaitGroup // counts that goroutine
+
+	checkRead atomic.Bool // the reader must call awaitReadable before it handles more input
+	called    atomic.Bool // see callReader
 }
 
-func (o *outbox) init() {
+// channelOutput is one channel's share of the outbox. The outbox's mutex guards it, so only the outbox's
+// methods use it, and tally.moveTo, which they call.
+type channelOutput struct {
+	counts         figures.Counters
+	confirms       confirms
+	dying          unfinishedRejections
+	tags           map[string]*consumer
+	sharedPrefetch sharedPrefetch
+	// The client hears of a consumer's end only after the answer to its own deletion of the queue.
+	deleting  entry.QueueID // the queue that the client is deleting on this channel
+	cancelled []string      // the tags of the channel's consumers that this deletion has ended
+}
+
+func (o *outbox) init(peer Peer, client *clientInfo, crowd *atomic.Int64) {
+	o.peer = peer
+	o.client = client
+	o.crowd = crowd
 	o.ready.L = &o.mu
 	o.room.L = &o.mu
 }
 
-// signal tells the writer that it has work. REQUIRES: mu held.
-func (o *outbox) signal() {
-	if o.mu.rests {
-		o.mu.rests = false
-		o.restart()
+// send queues control bytes.
+func (o *outbox) send(encode Encode) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.put(encode)
+}
+
+// sendIfOpen queues control bytes, unless the channel has failed or is closed.
+func (o *outbox) sendIfOpen(ch *Channel, encode Encode) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if ch.IsOpen() {
+		o.put(encode)
 	}
-	o.ready.Signal()
 }
 
-// mayRest reports whether the idle writer should give up its goroutine, which takes about 5 KiB. A new goroutine
-// has to grow its stack, so a writer with more than one batch per second keeps its own. REQUIRES: mu held.
-func (o *outbox) mayRest() bool {
-	const firstBatches = 8 // the answers to a client's first requests
-	return o.restart != nil && o.mu.takes <= firstBatches+uint64(time.Since(o.started)/time.Second)
+// sendAfter queues control bytes that the writer can take only after f has returned. f must not call the outbox.
+func (o *outbox) sendAfter(encode Encode, f func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.put(encode)
+	f()
 }
 
-// Send queues output for the client. Safe from any goroutine.
-func (c *Connection) Send(encode Encode) {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	c.outbox.put(encode)
-}
-
-// SendHeartbeat queues a heartbeat unless something else is about to be written. Safe from any goroutine.
-func (c *Connection) SendHeartbeat() {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	if len(c.outbox.mu.next.segments) == 0 {
-		c.outbox.put(c.peer.AppendHeartbeat)
+// sendHeartbeat queues a heartbeat unless something else is about to be written.
+func (o *outbox) sendHeartbeat() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.mu.next.segments) == 0 {
+		o.put(o.peer.AppendHeartbeat)
 	}
+}
+
+// sendInTurn implements Connection.SendInTurn.
+func (o *outbox) sendInTurn(size int, encode Encode) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.dead || o.mu.ending {
+		return
+	}
+	o.mu.next.segments = append(o.mu.next.segments, segment{inTurn: encode})
+	o.mu.next.ends += 1 + size/endBytes
+	o.checkUncredited()
+	o.signal()
+}
+
+// failConnection changes the state from Running to Closing and queues the close, in one step. It returns false
+// if the state was not Running. In both cases the reader waits for nothing from now on.
+func (o *outbox) failConnection(state *atomic.Uint32, e *amqp.Error) (failed bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	failed = state.CompareAndSwap(Running, Closing)
+	if failed {
+		o.put(func(dst []byte) []byte { return o.peer.AppendClose(dst, e) })
+	}
+	o.mu.closing = true
+	o.room.Broadcast()
+	return failed
+}
+
+// failChannel marks an open channel as failed and queues its close, in one step, so that sendIfOpen queues nothing
+// behind the close. It returns false if the channel was not open.
+func (o *outbox) failChannel(ch *Channel, e *amqp.Error) (failed bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	failed = ch.state.CompareAndSwap(channelOpen, channelFailed)
+	if failed {
+		o.put(func(dst []byte) []byte { return ch.sink.AppendClose(dst, e) })
+	}
+	return failed
 }
 
 // put queues control bytes, unless mu.dead or mu.ending is set. REQUIRES: mu held.
@@ -189,14 +172,6 @@ func (o *outbox) put(encode Encode) {
 	}
 	o.checkUncredited()
 	o.signal()
-}
-
-// checkUncredited asks the reader to check for back-pressure once half of maxControlBytes is
-// pending. REQUIRES: mu held.
-func (o *outbox) checkUncredited() {
-	if o.mu.next.uncredited() > maxControlBytes/2 {
-		o.checkRead.Store(true)
-	}
 }
 
 // putDelivery queues a delivery. REQUIRES: mu held.
@@ -222,6 +197,36 @@ func (o *outbox) putDelivery(d delivery) {
 	o.signal()
 }
 
+// checkUncredited asks the reader to check for back-pressure once half of maxControlBytes is
+// pending. REQUIRES: mu held.
+func (o *outbox) checkUncredited() {
+	if o.mu.next.uncredited() > maxControlBytes/2 {
+		o.checkRead.Store(true)
+	}
+}
+
+// startWriter runs the writer's loop on a goroutine: now, and again whenever a resting writer gets work.
+func (o *outbox) startWriter(run func()) {
+	o.restart = func() { o.writer.Go(run) }
+	o.restart()
+}
+
+// signal tells the writer that it has work. REQUIRES: mu held.
+func (o *outbox) signal() {
+	if o.mu.rests {
+		o.mu.rests = false
+		o.restart()
+	}
+	o.ready.Signal()
+}
+
+// mayRest reports whether the idle writer should give up its goroutine, which takes about 5 KiB. A new goroutine
+// has to grow its stack, so a writer with more than one batch per second keeps its own. REQUIRES: mu held.
+func (o *outbox) mayRest() bool {
+	const firstBatches = 8 // the answers to a client's first requests
+	return o.restart != nil && o.mu.takes <= firstBatches+uint64(time.Since(o.client.started)/time.Second)
+}
+
 // take waits for something to write and returns it. It returns false when the writer's goroutine must end.
 // last is the previous batch: it has been written, and its memory is reused.
 //
@@ -231,7 +236,7 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	last.reset()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	last.tally.flushLocked()
+	last.tally.moveTo(&o.mu.totals)
 	o.mu.unwritten, o.mu.writing = 0, false
 	o.room.Broadcast()
 	for len(o.mu.next.segments) == 0 && len(o.mu.confirms) == 0 && !o.mu.dead && !o.mu.recheckStale {
@@ -250,9 +255,9 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 		return outgoing{}, false
 	}
 	for _, ch := range o.mu.confirms {
-		ch.confirms.listed = false
+		ch.out.confirms.listed = false
 		before := len(o.mu.next.control)
-		o.mu.next.control = ch.confirms.tags.Append(o.mu.next.control, ch.sink)
+		o.mu.next.control = ch.out.confirms.tags.Append(o.mu.next.control, ch.sink)
 		if n := len(o.mu.next.control) - before; n > 0 {
 			o.mu.next.segments = append(o.mu.next.segments, segment{control: n})
 		}
@@ -267,11 +272,12 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	return taken, true
 }
 
-// wake makes the goroutines that wait for room check their conditions again.
-func (o *outbox) wake() {
+// recheckStale asks the writer to recheck the deliveries that it holds back.
+func (o *outbox) recheckStale() {
 	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.room.Broadcast()
+	o.mu.recheckStale = true
+	o.signal()
+	o.mu.Unlock()
 }
 
 // writtenTime is the timeout of awaitWritten. It is needed because a client may send a close and
@@ -304,12 +310,24 @@ func (o *outbox) awaitQueued() bool {
 	return !o.mu.dead
 }
 
-// recheckStale asks the writer to recheck the deliveries that it holds back.
-func (o *outbox) recheckStale() {
+// awaitDrained waits until the writer has written everything that is in the outbox now. It returns
+// false if that takes longer than drainTime.
+func (o *outbox) awaitDrained() bool {
+	until := time.Now().Add(drainTime)
+	defer time.AfterFunc(drainTime, o.wake).Stop()
 	o.mu.Lock()
-	o.mu.recheckStale = true
-	o.signal()
-	o.mu.Unlock()
+	defer o.mu.Unlock()
+	last := o.mu.takes // the last batch to wait for
+	if len(o.mu.next.segments) > 0 {
+		last++
+	}
+	for o.mu.takes < last || o.mu.takes == last && o.mu.writing {
+		if o.mu.dead || !time.Now().Before(until) {
+			return false
+		}
+		o.room.Wait()
+	}
+	return true
 }
 
 // end lets the writer drain the outbox and then exit. Anything queued later is dropped.
@@ -321,6 +339,13 @@ func (o *outbox) end() {
 	o.mu.Unlock()
 }
 
+// drain is like end, but waits until the writer has exited. It then kills the outbox.
+func (o *outbox) drain() {
+	o.end()
+	o.writer.Wait()
+	o.kill()
+}
+
 // kill makes the writer exit at once, and makes the reader stop waiting.
 func (o *outbox) kill() {
 	o.mu.Lock()
@@ -329,4 +354,136 @@ func (o *outbox) kill() {
 	o.ready.Broadcast()
 	o.room.Broadcast()
 	o.mu.Unlock()
+}
+
+// wake makes the goroutines that wait for room check their conditions again.
+func (o *outbox) wake() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.room.Broadcast()
+}
+
+// mustPause reports whether the reader must call awaitReadable before it handles more input.
+func (o *outbox) mustPause() bool { return o.checkRead.Load() }
+
+// awaitReadable waits while reading is paused. Reading pauses while an alarm blocks the client, or
+// while the client doesn't read its confirms and returned messages. awaitReadable returns true if
+// the client has disconnected meanwhile. The caller must then call o.released, and call
+// awaitReadable again.
+func (o *outbox) awaitReadable() (left bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for !o.mustNotWait() && o.mustNotRead() && !o.called.Load() {
+		o.room.Wait()
+	}
+	left = o.mu.client == clientLeft
+	o.checkRead.Store(left)
+	return left
+}
+
+// mustNotRead reports whether reading must pause: see awaitReadable. REQUIRES: mu held.
+func (o *outbox) mustNotRead() bool {
+	return o.mu.alarm.stopsReader() || o.mu.next.uncredited()+o.mu.unwritten > maxControlBytes
+}
+
+// mustNotWait reports whether the connection is dead, is being closed by this broker, or has to
+// release its client's resources. In these cases, requests that were already read are submitted without
+// waiting for room, because a group may lack a majority for a long time. REQUIRES: mu held.
+func (o *outbox) mustNotWait() bool {
+	return o.mu.dead || o.mu.closing || o.mu.client == clientLeft
+}
+
+// isClosing reports whether the connection must not wait for anything.
+func (o *outbox) isClosing() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mustNotWait()
+}
+
+// unread returns the size in bytes of the confirms, returned messages and replies that the client has
+// not yet received.
+func (o *outbox) unread() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.next.uncredited() + o.mu.unwritten
+}
+
+// callReader ends the reader's wait in awaitReadable, now or the next time, until the reader calls takeCall.
+func (o *outbox) callReader() {
+	o.called.Store(true)
+	o.wake()
+}
+
+// takeCall reports whether callReader was called since the last takeCall.
+func (o *outbox) takeCall() bool { return o.called.Swap(false) }
+
+// block makes the reader pause as soon as the client publishes. An empty reason unblocks the client.
+func (o *outbox) block(reason string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.alarm.reason = reason
+	o.updateBlocked()
+	o.room.Broadcast()
+}
+
+// setPublishing records that the client has published. From now on the client can be blocked.
+func (o *outbox) setPublishing() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.alarm.publishing = true
+	o.updateBlocked()
+}
+
+// readDuringAlarms implements Connection.ReadDuringAlarms.
+func (o *outbox) readDuringAlarms(goesOn bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.alarm.readsOn = goesOn
+	o.updateBlocked()
+}
+
+// updateBlocked stops the reader if the client is blocked. It tells the client if the client has become
+// blocked or unblocked. REQUIRES: mu held.
+func (o *outbox) updateBlocked() {
+	alarm := &o.mu.alarm
+	blocked := alarm.state() == Blocked
+	if blocked {
+		o.checkRead.Store(true)
+	}
+	if blocked != alarm.told {
+		alarm.told = blocked
+		o.put(func(dst []byte) []byte { return o.peer.AppendBlocked(dst, alarm.reason) })
+	}
+}
+
+func (o *outbox) blockState() BlockState {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.alarm.state()
+}
+
+// clientHasLeft tells the reader to release the client's resources.
+func (o *outbox) clientHasLeft() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.client == clientThere {
+		o.mu.client = clientLeft
+		o.checkRead.Store(true)
+		o.room.Broadcast()
+	}
+}
+
+func (o *outbox) hasLeft() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.client != clientThere
+}
+
+// released records that the reader has released the client's resources, as requested
+// by clientHasLeft. mayWait says whether the reader may block again.
+func (o *outbox) released(mayWait bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.client = clientReleased
+	o.mu.closing = o.mu.closing || !mayWait
 }

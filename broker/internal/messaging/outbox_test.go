@@ -14,7 +14,7 @@ import (
 
 func newOutbox() *outbox { return &newClient(newTestService(nil, nil), nil).outbox }
 
-func (o *outbox) send(s string) {
+func (o *outbox) sendText(s string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.put(text(s))
@@ -40,13 +40,13 @@ func shown(t *testing.T, b outgoing) string {
 
 func TestOutboxKeepsTheOrder(t *testing.T) {
 	o := newOutbox()
-	o.send("consume-ok")
+	o.sendText("consume-ok")
 	o.mu.Lock()
 	o.putDelivery(delivery{message: 1})
 	o.putDelivery(delivery{message: 2})
 	o.mu.Unlock()
-	o.send("cancel-ok")
-	o.send("qos-ok")
+	o.sendText("cancel-ok")
+	o.sendText("qos-ok")
 	b, ok := o.take(outgoing{})
 	if got := shown(t, b); !ok || got != "consume-ok d1 d2 cancel-ok qos-ok" {
 		t.Errorf("take returned %q, %v; want all five in the order they were queued", got, ok)
@@ -59,7 +59,7 @@ func TestOutboxPutsConfirmsBehindReturns(t *testing.T) {
 	o.mu.Lock()
 	o.putConfirms(ch, 1, 3, false)
 	o.mu.Unlock()
-	o.send("return")
+	o.sendText("return")
 	o.mu.Lock()
 	o.putConfirms(ch, 4, 4, false)
 	o.mu.Unlock()
@@ -67,7 +67,7 @@ func TestOutboxPutsConfirmsBehindReturns(t *testing.T) {
 	if got := shown(t, b); got != "return ack" {
 		t.Errorf("the batch is %q, want return, then ack", got)
 	}
-	o.send("qos-ok")
+	o.sendText("qos-ok")
 	if b, _ = o.take(b); shown(t, b) != "qos-ok" {
 		t.Errorf("the next batch is %q, want only qos-ok", shown(t, b))
 	}
@@ -85,9 +85,9 @@ func TestOutboxSendsHeartbeatsOnlyWhenIdle(t *testing.T) {
 
 func TestOutboxDrainsBeforeEnding(t *testing.T) {
 	o := newOutbox()
-	o.send("close-ok")
+	o.sendText("close-ok")
 	o.end()
-	o.send("qos-ok")
+	o.sendText("qos-ok")
 	b, ok := o.take(outgoing{})
 	if got := shown(t, b); !ok || got != "close-ok" {
 		t.Errorf("take returned %q, %v; want close-ok, true", got, ok)
@@ -101,8 +101,8 @@ func TestOutboxKillWakesEveryone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(newTestService(nil, nil), nil)
 		o := &c.outbox
-		c.block("low on memory")
-		c.setPublishing()
+		c.outbox.block("low on memory")
+		c.outbox.setPublishing()
 		o.reserve(&o.mu.submissions, gateway.MaxInFlightBytes)
 		var waiting sync.WaitGroup
 		waiting.Go(func() { o.take(outgoing{}) })
@@ -145,7 +145,7 @@ func TestReaderWaitsForAClientThatDoesNotRead(t *testing.T) {
 		o := newOutbox()
 		returned := strings.Repeat("x", 64<<10)
 		for range maxControlBytes/len(returned) + 1 {
-			o.send(returned)
+			o.sendText(returned)
 		}
 		expectReaderWaitsForWriter(t, o)
 	})
@@ -199,7 +199,7 @@ func TestInFlightIsBoundedInBytesAndCount(t *testing.T) {
 func TestIdleOutboxFreesItsBuffers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox()
-		o.send(strings.Repeat("x", 1<<20))
+		o.sendText(strings.Repeat("x", 1<<20))
 		o.mu.Lock()
 		for range 1000 {
 			o.putDelivery(delivery{})
@@ -240,6 +240,6 @@ func TestAWriterRestsOnlyWhileItHasLittleToWrite(t *testing.T) {
 		send(1, true)
 		c.outbox.end()
 		c.outbox.recheckStale()
-		c.writing.Wait()
+		c.outbox.writer.Wait()
 	})
 }

@@ -8,10 +8,7 @@ func (ch *Channel) SetPrefetch(n uint32) { ch.prefetch.Store(n) }
 // on. The number 0 means no limit.
 func (ch *Channel) SetSharedPrefetch(n uint32) {
 	ch.globalPrefetch.Store(n)
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	ch.sharedPrefetch.set(int(n), ch.unacked.len(), o)
-	o.mu.Unlock()
+	ch.conn.outbox.setSharedPrefetch(ch, int(n))
 	for _, b := range ch.groups {
 		b.group.Limit(ch.id, n)
 	}
@@ -22,7 +19,7 @@ func (ch *Channel) SetSharedPrefetch(n uint32) {
 //
 // Each group enforces the limit separately. If a channel consumes from several groups, the total of
 // their deliveries may exceed the limit. The excess deliveries are parked in this struct until acks
-// make room. The outbox's mutex guards the struct, which is unused while there is no limit.
+// make room. The struct is unused while there is no limit. Only the outbox calls its methods, under the outbox's mutex.
 type sharedPrefetch struct {
 	limit  int
 	sent   int // number of unsettled deliveries in the outbox or at the client
@@ -30,7 +27,7 @@ type sharedPrefetch struct {
 }
 
 // set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
-// deliveries, and is used only if there was no limit before. REQUIRES: outbox's mu held.
+// deliveries, and is used only if there was no limit before.
 func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
 	if s.limit == 0 {
 		s.sent = unacked
@@ -39,7 +36,7 @@ func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
 	s.sendParked(o)
 }
 
-// offer sends a delivery or parks it. REQUIRES: outbox's mu held.
+// offer sends a delivery or parks it.
 func (s *sharedPrefetch) offer(d delivery, o *outbox) {
 	if s.sent >= s.limit {
 		s.parked = append(s.parked, d)
@@ -49,7 +46,7 @@ func (s *sharedPrefetch) offer(d delivery, o *outbox) {
 	o.putDelivery(d)
 }
 
-// settled makes room for n more deliveries. REQUIRES: outbox's mu held.
+// settled makes room for n more deliveries.
 func (s *sharedPrefetch) settled(n int, o *outbox) {
 	s.sent = max(s.sent-n, 0)
 	s.sendParked(o)
@@ -68,7 +65,7 @@ func (s *sharedPrefetch) sendParked(o *outbox) {
 }
 
 // sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
-// limit, because the deliveries must precede the consumer's end. REQUIRES: outbox's mu held.
+// limit, because the deliveries must precede the consumer's end.
 func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
 	for _, d := range s.remove(to) {
 		s.sent++
@@ -76,7 +73,7 @@ func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
 	}
 }
 
-// remove removes and returns a consumer's parked deliveries. REQUIRES: outbox's mu held.
+// remove removes and returns a consumer's parked deliveries.
 func (s *sharedPrefetch) remove(to *consumer) (removed []delivery) {
 	kept := s.parked[:0]
 	for _, d := range s.parked {
@@ -99,8 +96,5 @@ func (ch *Channel) freePrefetch() {
 	if n == 0 || ch.globalPrefetch.Load() == 0 {
 		return
 	}
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	ch.sharedPrefetch.settled(n, o)
-	o.mu.Unlock()
+	ch.conn.outbox.freePrefetch(ch, n)
 }

@@ -16,11 +16,11 @@ func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 		c := newClient(newTestService(nil, g), io.Discard)
 		ch := &Channel{conn: c}
 		ch.incoming.options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
-		ch.incoming.route = &route{relocating: isHeld, targets: []target{{buffer: c.groupBuffer(1), queues: []entry.QueueID{1}}}}
+		ch.incoming.route = &route{relocating: isHeld, targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
 		if err := ch.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}
-		c.flush()
+		c.submitter.flush()
 		if isHeld != (len(g.taken) == 0) || isHeld && c.outbox.awaitStored() {
 			t.Errorf("held: %v; %d submissions, want none and a failure only if the queue is held", isHeld, len(g.taken))
 		}

@@ -3,38 +3,24 @@ package messaging
 import (
 	"fmt"
 	"math/big"
-	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // checkProperties checks the same properties of a publish as RabbitMQ does: user_id and
 // expiration.
-func (c *Connection) checkProperties(properties amqp.RawProperties) error {
+func (ch *Channel) checkProperties(properties amqp.RawProperties) error {
 	if properties.Flags()&(amqp.FlagExpiration|amqp.FlagUserID) == 0 {
 		return nil
 	}
-	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.impersonator() {
+	c := ch.conn
+	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.access.isImpersonator() {
 		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user).OfKind(amqp.KindWrongUserID)
 	}
 	if expiration, ok := properties.Expiration(); ok {
 		return checkExpiration(string(expiration))
 	}
 	return nil
-}
-
-// impersonator reports whether the user may set user_id to another user's name.
-func (c *Connection) impersonator() (yes bool) {
-	if c.identity != nil {
-		return slices.Contains(c.identity.Tags(), "impersonator")
-	}
-	c.service.metadata.View(func(s *topology.State) {
-		if u := s.Actor(c.user); u != nil {
-			yes = slices.Contains(u.Tags, "impersonator")
-		}
-	})
-	return yes
 }
 
 // maxExpiration is ten years in milliseconds, the most that RabbitMQ 3.10 accepts.

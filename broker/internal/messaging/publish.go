@@ -60,9 +60,7 @@ func (ch *Channel) dropContent() {
 func (ch *Channel) holdContent() {
 	in := &ch.incoming
 	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
-		ch.conn.holding.partial.Add(int64(now - in.held))
-		ch.conn.holding.touch()
-		ch.conn.Hold(now - in.held)
+		ch.conn.holding.addPartial(now - in.held)
 		in.held = now
 	}
 }
@@ -71,12 +69,11 @@ func (ch *Channel) holdContent() {
 func (ch *Channel) releaseHeld() {
 	in := &ch.incoming
 	if in.held > 0 {
-		ch.conn.holding.partial.Add(int64(-in.held))
-		ch.conn.Hold(-in.held)
+		ch.conn.holding.removePartial(in.held)
 		in.held = 0
 	}
 	if in.large > 0 {
-		ch.conn.freeContents(in.large, in.reserved)
+		ch.conn.holding.freeContents(in.large, in.reserved)
 		in.large = 0
 	}
 }
@@ -93,10 +90,8 @@ func (ch *Channel) Expects() (next Part, got, size uint64) {
 func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
 	c.WillPublish()
-	if c.freesKeys {
-		c.flush() // A buffer submits acks after publishes, where they would free a key too late.
-	}
-	r, err := c.routes.find(c, exchange, key)
+	c.submitter.flushFreedKeys()
+	r, err := c.router.find(exchange, key)
 	if err != nil {
 		return err
 	}
@@ -105,17 +100,9 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	return nil
 }
 
-// WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
-func (c *Connection) WillPublish() {
-	if !c.publishes {
-		c.publishes = true
-		c.setPublishing()
-	}
-}
-
 // IsRouted reports whether a publish would reach a queue by its key alone, or returns the error of BeginPublish.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
-	r, err := ch.conn.routes.find(ch.conn, exchange, key)
+	r, err := ch.conn.router.find(exchange, key)
 	return err == nil && len(r.targets) > 0, err
 }
 
@@ -145,7 +132,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 	if properties, err = ch.withReplyQueue(properties); err != nil {
 		return err
 	}
-	if err := c.checkProperties(properties); err != nil {
+	if err := ch.checkProperties(properties); err != nil {
 		return err
 	}
 	options, err := c.service.quorums.Load().ParseHeaders(properties)
@@ -154,7 +141,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 	}
 	in.keepOptions(options)
 	if options.Sequence > 0 {
-		properties = c.withoutLinkProducer(properties, options.Producer)
+		properties = c.publisher.withoutLinkProducer(properties, options.Producer)
 	}
 	var more, bcc []string
 	if options.Rewrites {
@@ -166,7 +153,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		properties, more = ch.takeBridgeHeader(properties), nil
 	}
 	if in.route.varies || len(more) > 0 {
-		if in.route, err = c.routes.ofMessage(c, in.route, more, properties, &in.options); err != nil {
+		if in.route, err = c.router.ofMessage(in.route, more, properties, &in.options); err != nil {
 			return err
 		}
 		in.routed = in.route.size()
@@ -175,11 +162,9 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		properties = ch.takeDelay(properties)
 	}
 	if sections != nil {
-		if properties = entry.AppendWithSections(c.withSections[:0], properties, sections); cap(properties) <= largeContent {
-			c.withSections = properties
-		}
+		properties = c.publisher.withSections(properties, sections)
 	}
-	properties = c.withBCC(properties, bcc)
+	properties = c.service.withBCC(properties, bcc)
 	in.size, in.got = size, 0
 	if size == 0 {
 		return ch.enqueue(properties, nil)
@@ -205,7 +190,7 @@ func (ch *Channel) AddBody(piece []byte) error {
 	in.got = got
 	ch.conn.holding.touch()
 	if in.large > 0 {
-		ch.conn.holding.arrived.Add(uint64(len(piece)))
+		ch.conn.holding.countArrived(len(piece))
 	}
 	if in.assembled != nil {
 		in.grow(len(piece))
@@ -230,7 +215,7 @@ func (ch *Channel) AddBody(piece []byte) error {
 func (ch *Channel) assemble() {
 	in := &ch.incoming
 	if in.size >= largeContent {
-		in.reserved = ch.conn.awaitContents(int(in.size))
+		in.reserved = ch.conn.holding.awaitContents(int(in.size), &ch.conn.turn, &ch.conn.outbox)
 		in.large = int(in.size)
 	}
 	switch {
@@ -238,8 +223,10 @@ func (ch *Channel) assemble() {
 		// The message will be counted and dropped, so its body is not needed.
 	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx:
 		in.target = &in.route.targets[0]
-		in.assembled = append(ch.conn.appendProducer(raftgroup.TakeOps(), &in.options, in.route, in.target), in.route.deduplicated...)
-		in.assembled = in.options.AppendPublish(in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
+		in.assembled = ch.conn.publisher.appendProducer(raftgroup.TakeOps(), &in.options, in.route, in.target)
+		in.assembled = append(in.assembled, in.route.deduplicated...)
+		in.assembled = in.options.AppendPublish(
+			in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
 	default:
 		in.assembled = make([]byte, 0, min(in.size, flushBytes))
 	}
@@ -261,7 +248,7 @@ func (in *incoming) grow(n int) {
 // channel's transaction has grown too large.
 func (ch *Channel) enqueue(properties, body []byte) error {
 	in, c := &ch.incoming, ch.conn
-	r, mandatory, options, size := c.followRoute(in.route), in.mandatory, in.options, in.size
+	r, mandatory, options, size := c.router.follow(in.route), in.mandatory, in.options, in.size
 	ch.endContent()
 	c.tally.published(ch, r, size)
 	tag := ch.nextTag()
@@ -285,11 +272,11 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	for i := range r.targets {
 		t := &r.targets[i]
 		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0, len(properties)+len(body)+publishOverhead)
-		t.buffer.enqueue(&options, r, t, properties, body)
+		t.buffer.enqueue(&c.publisher, &options, r, t, properties, body)
 		if tag != 0 {
 			t.buffer.confirmTo(ch, tag, mandatory, shared)
 		}
-		if t.isEarly(tag, r, &options) {
+		if t.isEarly(tag, r, &options, c.link) {
 			t.buffer.early++
 		}
 		if len(t.buffer.ops) >= flushBytes {
@@ -299,11 +286,16 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	return nil
 }
 
+// refuseLate refuses a publish of a closing connection, which can't wait for a relocation. The queue's next
+// group may have taken the queue's records already, and would then not recognize the retry. A sealed queue
+// refuses such a publish too, but a weak ack quorum would have confirmed it by then.
+func (ch *Channel) refuseLate(tag uint64) { ch.conn.outbox.failPublish(ch, tag) }
+
 // enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
 // submitted at once, but is appended to the group's other ops.
 func (ch *Channel) enqueueAssembled() {
 	in, c := &ch.incoming, ch.conn
-	if r := c.followRoute(in.route); r != in.route {
+	if r := c.router.follow(in.route); r != in.route {
 		in.route, in.target = r, nil
 		body := in.assembled[len(in.assembled)-int(in.size):]
 		_ = ch.enqueue(in.properties, body) // It can't fail outside a transaction.
@@ -311,7 +303,7 @@ func (ch *Channel) enqueueAssembled() {
 	}
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
 	tag, mandatory := ch.nextTag(), in.mandatory
-	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options)
+	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.link)
 	c.tally.published(ch, in.route, in.size)
 	ch.endContent()
 	if len(ops) < ownSubmissionBytes {
@@ -343,7 +335,7 @@ func (ch *Channel) enqueueAssembled() {
 	if tag != 0 {
 		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag, mandatory: mandatory}}
 	}
-	b.submit(s, &c.slot, &c.tally)
+	b.submitAsReader(s)
 }
 
 // nextTag assigns the confirm tag of the publish that has just arrived. It returns 0 if the channel
@@ -352,7 +344,7 @@ func (ch *Channel) nextTag() uint64 {
 	if ch.mode.Load() != modeConfirm {
 		return 0
 	}
-	return ch.confirms.published.Add(1)
+	return ch.published.Add(1)
 }
 
 // endContent makes the channel ready for the next request.
@@ -377,17 +369,9 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
-		nack := c.service.isCutOff()
-		c.outbox.mu.Lock()
-		if nack {
-			ch.confirms.failed.Store(true)
-		} else {
-			c.counts.Confirm++
-		}
-		c.outbox.putConfirms(ch, tag, tag, nack)
-		c.outbox.mu.Unlock()
+		c.outbox.confirmUnroutable(ch, tag, c.service.isCutOff())
 	} else {
-		c.unrouted = true
+		c.publisher.noteUnrouted()
 	}
 }
 

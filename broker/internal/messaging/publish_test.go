@@ -10,9 +10,8 @@ import (
 
 func TestADelayedPublishSharesItsSubmissionWithFewOtherBytes(t *testing.T) {
 	g := &recordingGroup{}
-	c := &Connection{service: newTestService(nil, g)}
-	c.outbox.init()
-	b := c.groupBuffer(1)
+	c := newClient(newTestService(nil, g), nil)
+	b := c.submitter.buffer(1)
 	r := &route{targets: []target{{buffer: b, queues: []entry.QueueID{1}}}}
 	for i := range 63 {
 		o, body := queueargs.PublishOptions{}, make([]byte, 1000)
@@ -20,9 +19,9 @@ func TestADelayedPublishSharesItsSubmissionWithFewOtherBytes(t *testing.T) {
 			o.Delay.For, body = time.Hour, nil
 		}
 		b.prepare(false, 0, o.Delay.For > 0, len(body)+publishOverhead)
-		b.enqueue(&o, r, &r.targets[0], []byte{0, 0}, body)
+		b.enqueue(&c.publisher, &o, r, &r.targets[0], []byte{0, 0}, body)
 	}
-	c.flush()
+	c.submitter.flush()
 	for i, s := range g.taken {
 		if delayed := i%2 == 1; s.Delays != delayed || delayed && len(s.Ops) > 4<<10 || len(g.taken) != 6 {
 			t.Errorf("submission %d of %d has %d bytes (delays: %v), want 6, and every second one small and delayed", i, len(g.taken), len(s.Ops), s.Delays)

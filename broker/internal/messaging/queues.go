@@ -55,20 +55,20 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	if m.Name == "" {
 		m.Name = generatedName("amq.gen-")
 	}
-	wanted := c.wantedQueue(&m)
+	wanted := ch.wantedQueue(&m)
 	// A conflicting queue may belong to a broker or a connection that is gone.
 	var remote, orphan *topology.Queue
-	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Name),
+	err := c.access.firstRefusal(always(reserved), c.access.may(topology.Configure, topology.QueueKind, m.Name),
 		func(s *topology.State) *amqp.Error {
 			existing := s.Queue(c.vhost, m.Name)
 			vhost, _ := s.Vhost(c.vhost)
 			wanted.TakeDefaultType(vhost.QueueType(c.service.config.DefaultQueueType), existing)
 			if existing == nil {
-				return c.checkNewQueue(s, &wanted)
+				return ch.checkNewQueue(s, &wanted)
 			}
 			refusal := topology.CheckQueueEquivalent(existing, &wanted)
 			switch {
-			case refusal == nil || c.checkNewQueue(s, &wanted) != nil:
+			case refusal == nil || ch.checkNewQueue(s, &wanted) != nil:
 				return refusal
 			case c.service.isElsewhere(existing):
 				remote = existing
@@ -86,7 +86,7 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		return topology.CheckQueueEquivalent(orphan, &wanted)
 	}
 	if m.Exclusive {
-		c.exclusive.Store(true)
+		c.exclusive.willDeclare()
 	}
 	ch.run(ctx, func(ctx context.Context) error {
 		if orphan != nil { // That queue's deletion has begun, but may still be waiting for a majority.
@@ -107,7 +107,8 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 }
 
 // wantedQueue returns the record that a declare asks for.
-func (c *Connection) wantedQueue(m *QueueSpec) topology.Queue {
+func (ch *Channel) wantedQueue(m *QueueSpec) topology.Queue {
+	c := ch.conn
 	wanted := topology.Queue{
 		Vhost: c.vhost, Name: m.Name, Durable: m.Durable && !m.Exclusive, Exclusive: m.Exclusive,
 		AutoDelete: m.AutoDelete, Arguments: m.Arguments, Type: topology.QueueType(m.Arguments),
@@ -135,12 +136,12 @@ func (ch *Channel) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 		if err != nil {
 			return err
 		}
-		ch.conn.warnOfTextTimeout(q.Name, q.Arguments)
+		ch.warnOfTextTimeout(q.Name, q.Arguments)
 		if !created {
 			if refusal := topology.CheckQueueEquivalent(q, &wanted); refusal != nil {
 				return refusal
 			}
-			if refusal := ch.conn.checkIgnored("queue", q.Name, q.Arguments, wanted.Arguments); refusal != nil {
+			if refusal := ch.checkIgnored("queue", q.Name, q.Arguments, wanted.Arguments); refusal != nil {
 				return refusal
 			}
 		}
@@ -154,7 +155,8 @@ func (ch *Channel) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 }
 
 // checkNewQueue makes the checks that apply only if the queue doesn't exist yet.
-func (c *Connection) checkNewQueue(s *topology.State, wanted *topology.Queue) *amqp.Error {
+func (ch *Channel) checkNewQueue(s *topology.State, wanted *topology.Queue) *amqp.Error {
+	c := ch.conn
 	if refusal := topology.CheckNewQueue(wanted); refusal != nil {
 		return refusal
 	}
@@ -163,14 +165,14 @@ func (c *Connection) checkNewQueue(s *topology.State, wanted *topology.Queue) *a
 			return refusal
 		}
 	}
-	return c.mayDeadLetter(wanted)(s)
+	return c.access.mayDeadLetter(wanted)(s)
 }
 
 // findQueue answers a passive declaration.
 func (ch *Channel) findQueue(ctx context.Context, m QueueSpec, answer func(QueueInfo)) error {
 	c := ch.conn
 	var q *topology.Queue
-	err := c.firstRefusal(func(s *topology.State) *amqp.Error {
+	err := c.access.firstRefusal(func(s *topology.State) *amqp.Error {
 		if q = s.Queue(c.vhost, m.Name); q == nil {
 			return topology.NoSuchQueue(c.vhost, m.Name)
 		}
@@ -218,28 +220,10 @@ func (ch *Channel) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
 	switch {
 	case ch.conn.link:
 		return gateway.Strict
-	case m.Passive || ch.mayConsumeFrom(q.ID):
+	case m.Passive || ch.conn.outbox.mayConsumeFrom(ch, q.ID):
 		return gateway.Leased
 	}
 	return gateway.Forecast
-}
-
-// maxSearchedConsumers bounds the work of a redeclaration under the outbox's mutex.
-const maxSearchedConsumers = 64
-
-// mayConsumeFrom reports whether the channel has a consumer on the queue, or too many to search.
-func (ch *Channel) mayConsumeFrom(q entry.QueueID) bool {
-	ch.conn.outbox.mu.Lock()
-	defer ch.conn.outbox.mu.Unlock()
-	if len(ch.tags) > maxSearchedConsumers {
-		return true
-	}
-	for _, s := range ch.tags {
-		if s.queue.ID == q {
-			return true
-		}
-	}
-	return false
 }
 
 // count32 clamps n to the range of AMQP's counts.
@@ -253,7 +237,7 @@ func (ch *Channel) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmp
 	}
 	c := ch.conn
 	var q *topology.Queue
-	err = c.firstRefusal(c.may(topology.Configure, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
+	err = c.access.firstRefusal(c.access.may(topology.Configure, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
 		if q = s.Queue(c.vhost, name); q == nil || isReplyQueue(name) {
 			q = nil
 			return nil
@@ -268,7 +252,8 @@ func (ch *Channel) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmp
 		return nil
 	}
 	ch.run(ctx, func(ctx context.Context) error {
-		defer ch.holdCancels(q.ID)()
+		c.outbox.holdCancels(ch, q.ID)
+		defer c.outbox.releaseCancels(ch)
 		n, err := c.service.metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
 		if err == nil {
 			answer(count32(n))
@@ -318,7 +303,7 @@ func (ch *Channel) queueFor(name string, action topology.Action) (*topology.Queu
 	}
 	c := ch.conn
 	var q *topology.Queue
-	err = c.firstRefusal(c.may(action, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
+	err = c.access.firstRefusal(c.access.may(action, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
 		if q = s.Queue(c.vhost, name); q == nil || isReplyQueue(name) {
 			return topology.NoSuchQueue(c.vhost, name)
 		}

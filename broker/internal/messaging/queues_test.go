@@ -46,7 +46,7 @@ func TestARedeclarationWaitsForPublishesIfItsChannelConsumesFromTheQueue(t *test
 	state := fakes.WithQueue(t, "q")
 	q := state.Queue("/", "q")
 	for consumed, want := range map[*topology.Queue]gateway.Reading{q: gateway.Leased, {ID: q.ID + 1}: gateway.Forecast} {
-		ch := &Channel{conn: newClient(newTestService(state, nil), nil), tags: map[string]*consumer{"tag": {queue: consumed}}}
+		ch := &Channel{conn: newClient(newTestService(state, nil), nil), out: channelOutput{tags: map[string]*consumer{"tag": {queue: consumed}}}}
 		if got := ch.readingFor(q, QueueSpec{}); got != want {
 			t.Errorf("with a consumer on queue %d, the reading of queue %d is %d, want %d", consumed.ID, q.ID, got, want)
 		}
@@ -54,9 +54,9 @@ func TestARedeclarationWaitsForPublishesIfItsChannelConsumesFromTheQueue(t *test
 }
 
 func TestARedeclarationDoesNotSearchManyConsumers(t *testing.T) {
-	ch := &Channel{conn: newClient(newTestService(fakes.WithQueue(t, "q"), nil), nil), tags: map[string]*consumer{}}
+	ch := &Channel{conn: newClient(newTestService(fakes.WithQueue(t, "q"), nil), nil), out: channelOutput{tags: map[string]*consumer{}}}
 	for i := range maxSearchedConsumers + 1 {
-		ch.tags[strconv.Itoa(i)] = &consumer{queue: &topology.Queue{ID: 2}}
+		ch.out.tags[strconv.Itoa(i)] = &consumer{queue: &topology.Queue{ID: 2}}
 	}
 	if got := ch.readingFor(&topology.Queue{ID: 1}, QueueSpec{}); got != gateway.Leased {
 		t.Errorf("the reading is %d, want %d", got, gateway.Leased)

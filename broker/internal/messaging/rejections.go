@@ -33,9 +33,8 @@ func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 // handOver hands the pending rejections to their groups.
 func (r *rejections) handOver() {
 	for _, p := range r.pending {
-		c := p.from.buffer.conn
 		if p.waits {
-			c.wait(&c.slot, c.outbox.awaitDeadLetters)
+			p.from.buffer.submitter.awaitDeadLetters()
 		}
 		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages)
 		p.messages = nil
@@ -58,28 +57,4 @@ func (u *unfinishedRejections) finishOne() (waiting []func()) {
 		waiting, u.waiting = u.waiting, nil
 	}
 	return waiting
-}
-
-// afterRejections calls done once the channel's rejections are dead-lettered. The answer to Close waits
-// for that, because a client may remove the dead letters' binding as soon as it has the answer.
-func (ch *Channel) afterRejections(done func()) {
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	waits := ch.dying.count > 0
-	if waits {
-		ch.dying.waiting = append(ch.dying.waiting, done)
-	}
-	o.mu.Unlock()
-	if !waits {
-		done()
-	}
-}
-
-// awaitDeadLetters waits until the messages that the connection has handed over are dead-lettered.
-func (o *outbox) awaitDeadLetters() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for o.mu.deadLetters.Count > 0 && !o.mustNotWait() {
-		o.room.Wait()
-	}
 }

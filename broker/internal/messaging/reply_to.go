@@ -53,8 +53,8 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 	wanted := topology.Queue{
 		Vhost: c.vhost, Name: generatedName(replyQueuePrefix), Exclusive: true, AutoDelete: true, Owner: c.id, Type: topology.QueueType(nil),
 	}
-	b := c.groupBuffer(metadata.MemoryGroup())
-	c.exclusive.Store(true) // If the queue outlives the channel, it is deleted with the connection.
+	b := c.submitter.buffer(metadata.MemoryGroup())
+	c.exclusive.willDeclare() // If the queue outlives the channel, it is deleted with the connection.
 	s := &consumer{id: c.service.newConsumerID(), tag: m.Tag, channel: ch, noAck: true, arguments: keptArguments(m.Arguments)}
 	ch.run(ctx, func(ctx context.Context) error {
 		q, _, err := metadata.DeclareQueue(ctx, wanted)
@@ -75,13 +75,7 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 // consumer.
 func (ch *Channel) ReplyQueue() string {
 	s := ch.replies
-	if s == nil {
-		return ""
-	}
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if ch.tags[s.tag] != s {
+	if s == nil || ch.conn.outbox.consumerByTag(ch, s.tag) != s {
 		return ""
 	}
 	return s.queue.Name

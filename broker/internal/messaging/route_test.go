@@ -19,7 +19,7 @@ func BenchmarkRouteCache(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i += step {
-				if _, err := c.routes.find(c, nil, keys[i%2]); err != nil {
+				if _, err := c.router.find(nil, keys[i%2]); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -32,10 +32,10 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 	s.held.limit = 1000 * routeBytes
 	var all []*Connection
 	for range 20 {
-		c := &Connection{service: s, vhost: "/", user: "guest"}
+		c := newClient(s, nil)
 		all = append(all, c)
 		for key := range 500 {
-			if _, err := c.routes.find(c, nil, fmt.Append(nil, key)); err != nil {
+			if _, err := c.router.find(nil, fmt.Append(nil, key)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -44,7 +44,7 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 		t.Errorf("%d bytes of routes are cached, more than the limit allows", n)
 	}
 	for _, c := range all {
-		c.routes.forget(c)
+		c.router.forget()
 	}
 	if n := s.routes.Load(); n != 0 {
 		t.Errorf("%d bytes are counted after all routes were dropped, want 0", n)
@@ -71,7 +71,7 @@ func BenchmarkRouteAfterChange(b *testing.B) {
 	c := newPublisher(s)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := c.routes.find(c, []byte("amq.topic"), []byte("a")); err != nil {
+		if _, err := c.router.find([]byte("amq.topic"), []byte("a")); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -86,22 +86,22 @@ func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 	defer s.connections.mu.Unlock()
 	exchange, key := []byte("amq.topic"), []byte("a")
 	find := func() {
-		if r, err := c.routes.find(c, exchange, key); err != nil || r.counts == nil {
+		if r, err := c.router.find(exchange, key); err != nil || r.counts == nil {
 			t.Fatalf("find returned %v, %v; want a route with counts", r, err)
 		}
 	}
 	find()
 	refill := func() {
-		c.routes.last.basis = topology.Basis{} // An empty basis never holds.
+		c.router.last.basis = topology.Basis{} // An empty basis never holds.
 		find()
 	}
-	counts := c.routes.last.counts
+	counts := c.router.last.counts
 	all := testing.AllocsPerRun(100, refill)
-	route := testing.AllocsPerRun(100, func() { _, _ = c.routes.make(c, exchange, topology.Message{Key: key}) })
+	route := testing.AllocsPerRun(100, func() { _, _ = c.router.make(exchange, topology.Message{Key: key}) })
 	if remembered := all - route; remembered > 3 { // Caching allocates the basis, its readings and the key.
 		t.Errorf("making a route takes %v allocations and caching it takes %v; want at most 3 for caching", route, remembered)
 	}
-	if c.routes.last.counts != counts {
+	if c.router.last.counts != counts {
 		t.Error("the exchange got new counters, want the same ones")
 	}
 }

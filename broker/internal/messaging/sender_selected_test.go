@@ -19,7 +19,7 @@ func TestBCCKeysAreStoredOnlyWhenAllBrokersHideThem(t *testing.T) {
 	for level, want := range map[uint64]bool{1: false, 2: true} {
 		s := newTestService(nil, nil)
 		s.metadata = &backendAtLevel{level: level}
-		stored := newPublisher(s).withBCC([]byte{0, 0}, []string{"secret"})
+		stored := s.withBCC([]byte{0, 0}, []string{"secret"})
 		if got := bytes.Contains(stored, []byte("secret")); got != want {
 			t.Errorf("format level %d: keys stored = %t, want %t", level, got, want)
 		}

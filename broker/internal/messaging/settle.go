@@ -48,5 +48,5 @@ func (ch *Channel) Settle(tag uint64, multiple bool, to Outcome) error {
 func (ch *Channel) RequeueAll() {
 	ch.unacked.takeUpTo(0, func(_ uint64, d unackedDelivery) { d.channelQueue.settle(d.message, Nacked) })
 	ch.freePrefetch()
-	ch.conn.flush()
+	ch.conn.submitter.flush()
 }

@@ -53,7 +53,7 @@ func (w *writer) holdBack(d *delivery) {
 // skipReassigned skips a delivery whose message was given to another consumer.
 func (w *writer) skipReassigned(d *delivery) {
 	to := d.to
-	w.conn.log.Debug("a delivery from before a pause was reassigned", "queue", to.queue.Name, "message", uint64(d.message))
+	w.client.log.Debug("a delivery from before a pause was reassigned", "queue", to.queue.Name, "message", uint64(d.message))
 	if to.get {
 		w.answerGetEmpty(to)
 		return
@@ -124,7 +124,7 @@ func (w *writer) removeStale() {
 	clear(w.encoded)
 	w.encoded = w.encoded[:0]
 	if len(w.stale) > 0 {
-		w.conn.outbox.recheckStale() // The leader may have answered already.
+		w.outbox.recheckStale() // The leader may have answered already.
 	}
 }
 

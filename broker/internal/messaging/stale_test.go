@@ -18,6 +18,7 @@ import (
 // simulate a pause of the process.
 type writerUnderTest struct {
 	*writer
+	conn    *Connection
 	t       *testing.T
 	now     time.Time
 	socket  bytes.Buffer
@@ -47,9 +48,10 @@ func newWriterUnderTest(t *testing.T) *writerUnderTest {
 	ch := &Channel{conn: c, sink: textPeer{}, number: 1, id: 1}
 	ch.state.Store(channelOpen)
 	q := &topology.Queue{ID: 7, Name: "q"}
-	from := &channelQueue{buffer: &groupBuffer{conn: c, id: 1, group: owningGroup{u: u}}, channel: ch, queue: q}
+	from := &channelQueue{buffer: &groupBuffer{submitter: &c.submitter, id: 1, group: owningGroup{u: u}}, channel: ch, queue: q}
 	u.a = &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: from}
 	u.got = &consumer{channel: ch, queue: q, channelQueue: from, get: true}
+	u.conn = c
 	u.writer = newWriter(t.Context(), c)
 	return u
 }
@@ -101,7 +103,7 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)
 	u.cancel(u.a)
-	u.conn.outbox.send("qos-ok")
+	u.conn.outbox.sendText("qos-ok")
 	u.pause()
 	u.owner = gateway.Unknown
 	u.expect("qos-ok")
@@ -159,7 +161,7 @@ func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 	u.owner = gateway.Unknown
 	u.expect("")
 	for range n {
-		u.conn.outbox.send("qos-ok")
+		u.conn.outbox.sendText("qos-ok")
 		u.expect("qos-ok")
 	}
 	if u.asked > 10 {

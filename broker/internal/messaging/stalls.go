@@ -3,6 +3,8 @@ package messaging
 import (
 	"sync"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/slots"
 )
 
 const (
@@ -17,6 +19,11 @@ const (
 // the end of an alarm, or for memory. The socket isn't read during a stall, so a disconnect would
 // otherwise go unnoticed. The timer runs only during a stall. Safe from any goroutine.
 type stalls struct {
+	service *Service
+	life    *lifecycle
+	outbox  *outbox
+	holding *holding
+
 	mu struct {
 		sync.Mutex
 		waits  int // number of waits in progress; for example, the reader or a Commit may be waiting
@@ -32,23 +39,33 @@ func (s *stalls) now() bool {
 	return s.mu.waits > 0
 }
 
-// begin starts calling c.checkHangup every watchInterval. The calls stop when stalls.end has been
-// called as often as stalls.begin. s must belong to c.
-func (s *stalls) begin(c *Connection) {
+// wait calls f and marks the connection as stalled until f returns. f blocks on something inside
+// this broker. Meanwhile, the calling goroutine gives up its slot (its turn to use a CPU).
+func (s *stalls) wait(slot *slots.Slot, f func()) {
+	s.begin()
+	slot.ReleaseDuring(f)
+	s.holding.touch()
+	s.end()
+}
+
+// begin starts calling checkHangup every watchInterval. The calls stop when stalls.end has been
+// called as often as stalls.begin.
+func (s *stalls) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.waits++; s.mu.waits > 1 {
+	s.mu.waits++
+	if s.mu.waits > 1 {
 		return
 	}
 	s.mu.checks = 0
 	if s.mu.timer == nil {
-		s.mu.timer = time.AfterFunc(watchInterval, func() { s.check(c) })
+		s.mu.timer = time.AfterFunc(watchInterval, s.check)
 	} else {
 		s.mu.timer.Reset(watchInterval)
 	}
 }
 
-func (s *stalls) check(c *Connection) {
+func (s *stalls) check() {
 	s.mu.Lock()
 	waits, n := s.mu.waits, s.mu.checks
 	s.mu.checks++
@@ -56,7 +73,7 @@ func (s *stalls) check(c *Connection) {
 	if waits == 0 {
 		return
 	}
-	c.checkHangup(n)
+	s.checkHangup(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.waits > 0 {
@@ -64,10 +81,24 @@ func (s *stalls) check(c *Connection) {
 	}
 }
 
+// checkHangup checks whether the client has hung up. The argument n counts the calls during one stall, starting at 0.
+func (s *stalls) checkHangup(n int) {
+	hungUp := s.life.noticeHangup()
+	if hungUp {
+		return
+	}
+	if n%checksPerHeartbeat == 0 {
+		// If the client closed its socket with unsent data, this write provokes a TCP reset.
+		s.outbox.sendHeartbeat()
+	}
+	s.service.closeQuietHolders()
+}
+
 func (s *stalls) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.waits--; s.mu.waits == 0 {
+	s.mu.waits--
+	if s.mu.waits == 0 {
 		s.mu.timer.Stop()
 	}
 }

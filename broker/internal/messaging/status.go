@@ -2,9 +2,7 @@ package messaging
 
 import (
 	"fmt"
-	"maps"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,20 +18,20 @@ func (s *Service) ListConnections() []apitypes.Connection {
 	connections := s.connections.list()
 	list := make([]apitypes.Connection, len(connections))
 	for i, c := range connections {
-		list[i] = c.describe()
+		list[i] = describeConnection(c)
 	}
 	return list
 }
 
-func (c *Connection) describe() apitypes.Connection {
+func describeConnection(c *Connection) apitypes.Connection {
 	d := apitypes.Connection{
 		Name: c.name, Vhost: c.vhost, User: c.user, State: string(c.BlockState()), Node: c.service.config.Name, Type: "network",
 		ConnectedAt: c.started.UnixMilli(), Timeout: int64(c.heartbeat.Seconds()), ClientProperties: c.properties,
 	}
-	if c.state.Load() != Running {
+	if c.State() != Running {
 		d.State = "closing"
 	}
-	for _, ch := range c.allChannels() {
+	for _, ch := range c.channels.all() {
 		if ch.state.Load() != channelClosed {
 			d.Channels++
 		}
@@ -67,25 +65,11 @@ func (s *Service) ConnectionNames() map[string]string {
 func (s *Service) ListChannels() []apitypes.Channel {
 	var list []apitypes.Channel
 	for _, c := range s.connections.list() {
-		for _, ch := range c.channelList() {
+		for _, ch := range c.channels.open() {
 			list = append(list, ch.describe())
 		}
 	}
 	return list
-}
-
-// channelList returns the connection's open channels. Safe from any goroutine.
-func (c *Connection) channelList() []*Channel {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	return slices.DeleteFunc(slices.Collect(maps.Keys(c.channels)), func(ch *Channel) bool { return ch.released })
-}
-
-// allChannels returns the channels that are not forgotten. Safe from any goroutine.
-func (c *Connection) allChannels() []*Channel {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	return slices.Collect(maps.Keys(c.channels))
 }
 
 // details returns the names of the channel and of its connection.
@@ -108,14 +92,10 @@ func (ch *Channel) describe() apitypes.Channel {
 		Confirm:    mode == modeConfirm, Transactional: mode == modeTx,
 		Prefetch: ch.prefetch.Load(), GlobalPrefetch: ch.globalPrefetch.Load(), Unacked: uint64(ch.unacked.len()),
 	}
-	c.outbox.mu.Lock()
-	d.Consumers = len(ch.tags)
-	confirmed := ch.confirms.total
-	d.Counters = ch.counts
-	d.Counters.Confirm = ch.confirms.stored
-	c.outbox.mu.Unlock()
+	var answered uint64
+	d.Counters, d.Consumers, answered = c.outbox.figuresOf(ch)
 	// Read the count of publishes last, so that it is never smaller than the count of confirms.
-	d.Unconfirmed = ch.confirms.published.Load() - confirmed
+	d.Unconfirmed = ch.published.Load() - answered
 	return d
 }
 
@@ -128,7 +108,7 @@ func (s *Service) ConsumersOf(q entry.QueueID) []apitypes.Consumer {
 // HoldersOf returns the channels that have unacked messages of a queue. O(all their unacked messages).
 func (s *Service) HoldersOf(q entry.QueueID) (list []apitypes.Holder) {
 	for _, c := range s.connections.list() {
-		for _, ch := range c.channelList() {
+		for _, ch := range c.channels.open() {
 			if n, since := ch.unacked.of(q); n > 0 {
 				list = append(list, apitypes.Holder{Channel: ch.details(), Messages: n, Age: max(time.Since(time.Unix(0, since)), 0).Milliseconds()})
 			}
@@ -144,13 +124,7 @@ func (s *Service) ListConsumers() []apitypes.Consumer {
 
 func (s *Service) listConsumers(wanted func(*consumer) bool) (list []apitypes.Consumer) {
 	for _, c := range s.connections.list() {
-		c.outbox.mu.Lock()
-		for _, s := range c.consumers {
-			if wanted(s) {
-				list = append(list, s.describe())
-			}
-		}
-		c.outbox.mu.Unlock()
+		list = c.outbox.describeConsumers(list, wanted)
 	}
 	return list
 }
@@ -175,13 +149,12 @@ func (s *Service) Count(t *figures.Totals) {
 	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
 	t.BytesIn, t.BytesOut = ended.received, ended.sent
 	for _, c := range open {
-		c.outbox.mu.Lock()
-		t.Counters.Add(&c.counts)
-		t.Published.Add(&c.published)
+		sum := c.outbox.totals()
+		t.Counters.Add(&sum.counts)
+		t.Published.Add(&sum.published)
 		received, sent := c.peer.Traffic()
 		t.BytesIn, t.BytesOut = t.BytesIn+received, t.BytesOut+sent
-		t.Channels += c.openChannels
-		t.Consumers += len(c.consumers)
-		c.outbox.mu.Unlock()
+		t.Channels += c.channels.countOpen()
+		t.Consumers += c.outbox.countConsumers()
 	}
 }

@@ -120,31 +120,23 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 		return err
 	}
 	r.pump = s.newPump(*r.start)
-	s.withOutbox(func() { s.replacePump(func(ctx context.Context) { r.pump.run(ctx, 0) }) })
+	s.channel.conn.outbox.replacePump(s, func(ctx context.Context) { r.pump.run(ctx, 0) })
 	s.beginPulling()
 	return nil
-}
-
-func (s *consumer) withOutbox(f func()) {
-	s.channel.conn.outbox.mu.Lock()
-	defer s.channel.conn.outbox.mu.Unlock()
-	f()
 }
 
 // reclaimFromStream is like Group.Reclaim.
 func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	r := s.stream
-	s.withOutbox(func() {
-		s.replacePump(func(ctx context.Context) {
-			if drain {
-				if info, _ := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, ""); info.First < info.Next {
-					r.pump.run(ctx, info.Next)
-				}
+	s.channel.conn.outbox.replacePump(s, func(ctx context.Context) {
+		if drain {
+			if info, _ := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, ""); info.First < info.Next {
+				r.pump.run(ctx, info.Next)
 			}
-			r.credit.Store(0)
-			done()
-			r.pump.run(ctx, 0)
-		})
+		}
+		r.credit.Store(0)
+		done()
+		r.pump.run(ctx, 0)
 	})
 }
 
@@ -169,63 +161,42 @@ func (s *consumer) resolve(ctx context.Context, start queueargs.StreamStart) (qu
 	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.Next}, err
 }
 
-// replacePump stops the consumer's goroutine, and then runs another. REQUIRES: the outbox's mutex is held.
-func (s *consumer) replacePump(run func(context.Context)) {
-	r, c := s.stream, s.channel.conn
-	if r.context.Err() != nil {
-		return
+// streamReader returns the consumer with the given tag, or nil unless there is one and it reads a stream.
+func (ch *Channel) streamReader(tag string) *consumer {
+	if s := ch.conn.outbox.consumerByTag(ch, tag); s != nil && s.stream != nil {
+		return s
 	}
-	r.stopPump()
-	ctx, stop := context.WithCancel(r.context)
-	earlier, stopped := r.stopped, make(chan struct{})
-	r.stop, r.stopped = stop, stopped
-	c.work.Go(func() {
-		defer close(stopped)
-		if earlier != nil {
-			<-earlier
-		}
-		run(ctx)
-	})
-}
-
-// stopPump ends the deliveries after those that are in the outbox. REQUIRES: the outbox's mutex is held.
-func (r *streamConsumer) stopPump() {
-	if r.stop != nil {
-		r.stop()
-	}
-}
-
-// withStream calls f under the outbox's mutex, if a stream's consumer has the tag.
-func (ch *Channel) withStream(tag string, f func(*consumer)) (found bool) {
-	ch.conn.outbox.mu.Lock()
-	defer ch.conn.outbox.mu.Unlock()
-	s := ch.tags[tag]
-	if found = s != nil && s.stream != nil; found {
-		f(s)
-	}
-	return found
+	return nil
 }
 
 // Credit lets a consumer of chunks get n more. It returns false if there is no such consumer. Safe from any goroutine.
 func (ch *Channel) Credit(tag string, n int) bool {
-	return ch.withStream(tag, func(s *consumer) { s.stream.grant(n) })
+	s := ch.streamReader(tag)
+	if s != nil {
+		s.stream.grant(n)
+	}
+	return s != nil
 }
 
 // ReadFrom makes a consumer of chunks continue at another place. It keeps its credit. Safe from any goroutine.
 func (ch *Channel) ReadFrom(tag string, start queueargs.StreamStart) {
-	ch.withStream(tag, func(s *consumer) {
-		s.replacePump(func(ctx context.Context) {
-			if start, err := s.resolve(ctx, start); err == nil { // Otherwise the consumer or the broker is ending.
-				s.newPump(start).run(ctx, 0)
-			}
-		})
+	s := ch.streamReader(tag)
+	if s == nil {
+		return
+	}
+	ch.conn.outbox.replacePump(s, func(ctx context.Context) {
+		if start, err := s.resolve(ctx, start); err == nil { // Otherwise the consumer or the broker is ending.
+			s.newPump(start).run(ctx, 0)
+		}
 	})
 }
 
 // StopReading gives a consumer of chunks no delivery after the output that is queued now, until ReadFrom. It
 // keeps its credit. Safe from any goroutine.
 func (ch *Channel) StopReading(tag string) {
-	ch.withStream(tag, func(s *consumer) { s.stream.stopPump() })
+	if s := ch.streamReader(tag); s != nil {
+		ch.conn.outbox.stopPump(s.stream)
+	}
 }
 
 func (r *streamConsumer) grant(n int) {

@@ -50,39 +50,23 @@ func (s *Service) endCutOffReaders() {
 		if c.link {
 			continue // A shovel would begin at its first offset again, and so skip or repeat messages.
 		}
-		for _, reader := range c.streamConsumers() {
+		for _, reader := range c.outbox.allConsumers() {
 			switch {
-			case !c.LacksMajority(reader.queue.Group):
-			case reader.stream.chunks, c.exclusive.Load():
+			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
+			case reader.stream.chunks, c.exclusive.mayExist():
 				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
 				// their connection, so its client gets only a cancel.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)
-				c.consumerCancelled(reader.id)
+				c.supervisor.consumerCancelled(reader.id)
 			default: // Other clients would take a cancel for a deletion. After this error, they reconnect.
-				c.forceClosed(s.noMajority(reader.queue))
+				c.life.forceClosed(s.noMajority(reader.queue))
 			}
 		}
 	}
 }
 
-func (c *Connection) streamConsumers() (all []*consumer) {
-	c.outbox.mu.Lock()
-	defer c.outbox.mu.Unlock()
-	for _, s := range c.consumers {
-		if s.stream != nil {
-			all = append(all, s)
-		}
-	}
-	return all
-}
-
 func (s *Service) noMajority(q *topology.Queue) *amqp.Error {
 	return amqp.ConnectionForced("%s can't reach a majority of the copies of stream '%s' in vhost '%s': try another broker", s.config.Name, q.Name, q.Vhost)
-}
-
-// LacksMajority reports whether this broker can't reach a majority of a group's voters.
-func (c *Connection) LacksMajority(g entry.GroupID) bool {
-	return c.service.config.Cluster.LacksMajority(g)
 }
 
 // awaitMajority reports whether this broker reaches a group's majority. It waits only shortly after a loss,

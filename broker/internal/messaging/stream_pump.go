@@ -223,19 +223,8 @@ func (p *pump) selects(at *cursor, stored []byte) bool {
 
 // queueBatch puts the batch into the outbox, unless the pump is stopped.
 func (p *pump) queueBatch(ctx context.Context, at *cursor) bool {
-	o, r := &p.channel.conn.outbox, p.stream
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	if p.channel.link != nil { // The next goroutine continues after this batch.
-		ctx = r.context
+		ctx = p.stream.context
 	}
-	if ctx.Err() != nil {
-		return false
-	}
-	r.batch, r.unwritten = at.batch, len(at.batch)
-	r.credit.Add(-int64(len(at.batch)))
-	for i := range at.deliveries {
-		o.putDelivery(at.deliveries[i])
-	}
-	return true
+	return p.channel.conn.outbox.deliverFromStream(ctx, p.stream, at)
 }

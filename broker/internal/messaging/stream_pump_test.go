@@ -37,8 +37,8 @@ func startPumpOf(t *testing.T, entries ...chunks.Entry) (*Connection, *streamCon
 	for _, e := range entries {
 		b.Add(e, nil, 1)
 	}
-	c := &Connection{service: new(Service), streamReads: make(chan struct{}, maxStreamReads)}
-	c.outbox.init()
+	c := newClient(new(Service), nil)
+	c.streamReads = make(chan struct{}, maxStreamReads)
 	t.Cleanup(c.outbox.kill)
 	r := &streamConsumer{written: make(chan struct{}, 1)}
 	r.context, r.end = context.WithCancel(t.Context())

@@ -39,8 +39,8 @@ func (s *madeStream) Read(context.Context, []byte) ([]byte, error) {
 
 // readMade lets a pump deliver so many messages to a writer that takes no time. It returns the work, in bytes.
 func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) int {
-	c := &Connection{service: service, streamReads: make(chan struct{}, maxStreamReads)}
-	c.outbox.init()
+	c := newClient(service, nil)
+	c.streamReads = make(chan struct{}, maxStreamReads)
 	r := &streamConsumer{written: make(chan struct{}, 1), context: t.Context()}
 	r.credit.Store(int64(messages))
 	next, until := s.next, s.next+messages

@@ -24,7 +24,7 @@ func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Qu
 		return nil, err
 	case !q.IsStream():
 		return nil, topology.NoSuchQueue(q.Vhost, q.Name)
-	case ch.conn.groupBuffer(q.Group) == nil:
+	case ch.conn.submitter.buffer(q.Group) == nil:
 		return nil, notHere(q)
 	}
 	return q, nil
@@ -50,7 +50,7 @@ type StreamProducer struct {
 // DeclareProducer prepares a producer for a stream that FindStream has returned. A named one replaces all
 // earlier producers of its name. The request fails if the stream has no leader.
 func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *StreamProducer) {
-	s, group := ch.conn.service, ch.conn.groupBuffer(q.Group).group
+	s, group := ch.conn.service, ch.conn.submitter.buffer(q.Group).group
 	ch.run(ctx, func(ctx context.Context) error {
 		if !s.awaitMajority(ctx, q.Group) {
 			return s.noMajority(q)
@@ -79,7 +79,7 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 		size, messages = size+len(entries[i].Entry), messages+uint64(entries[i].Entry.Records())
 	}
 	c.tally.appended(ch, messages, uint64(size))
-	b := c.groupBuffer(q.Group)
+	b := c.submitter.buffer(q.Group)
 	quorums := c.service.quorums.Load()
 	if p.claim == 0 {
 		b.prepare(true, quorums.OfQueue(q), false, size+publishOverhead)
@@ -98,7 +98,7 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 // StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer.
 // REQUIRES: the name has at most queue.MaxStreamName bytes.
 func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64, turn KnownTurn) {
-	b := ch.conn.groupBuffer(q.Group)
+	b := ch.conn.submitter.buffer(q.Group)
 	// The epoch may come from a leader that has learned of the level before this broker.
 	if turn.Epoch > 0 || ch.conn.service.FormatLevel() >= topology.StreamEpochLevel {
 		b.addOp(func(ops []byte) []byte { return queue.AppendStoreInTurn(ops, q.ID, name, offset, turn) })
@@ -123,7 +123,7 @@ func (b *groupBuffer) addOp(encode Encode) {
 // AskStream describes a stream that FindStream has returned, and what it knows about a name. The answer
 // reflects the connection's earlier requests.
 func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string, answer func(queue.StreamInfo)) {
-	s, group := ch.conn.service, ch.conn.groupBuffer(q.Group).group
+	s, group := ch.conn.service, ch.conn.submitter.buffer(q.Group).group
 	ch.run(ctx, func(ctx context.Context) error {
 		if !s.awaitMajority(ctx, q.Group) {
 			return s.noMajority(q)

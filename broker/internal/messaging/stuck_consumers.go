@@ -77,15 +77,15 @@ func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
 		if c.link {
 			continue // A link holds messages while its destination refuses them, and reports that itself.
 		}
-		for _, ch := range c.channelList() {
+		for _, ch := range c.channels.open() {
 			for _, h := range ch.unacked.stuck(now) {
 				// A consumer timeout says how long the work may take, so half of that time is no reason to worry.
-				if len(cases) == incidents.MaxCases || h.pause < h.from.timeout(c.currentRecord(h.from.queue))/2 {
+				if len(cases) == incidents.MaxCases || h.pause < h.from.timeout(c.service.currentRecord(h.from.queue))/2 {
 					continue
 				}
 				details := ch.details()
 				one := apitypes.Case{Vhost: c.vhost, Queue: h.from.queue.Name, Channel: &details, Messages: h.messages, Age: h.pause.Milliseconds()}
-				if consumer := ch.consumerOf(h.from.subscription); consumer != nil {
+				if consumer := c.outbox.consumerOf(ch, h.from.subscription); consumer != nil {
 					one.ConsumerTag = consumer.tag
 				}
 				cases = append(cases, one)

@@ -97,8 +97,8 @@ func TestAStuckConsumerIsNamedUnlessItMayHoldMessages(t *testing.T) {
 		conn.name = "mailer"
 		ch := &Channel{conn: conn, number: 1}
 		from := &channelQueue{channel: ch, queue: &topology.Queue{Name: "q"}}
-		ch.tags = map[string]*consumer{"worker": {tag: "worker", channelQueue: from}}
-		conn.channels = map[*Channel]struct{}{ch: {}}
+		ch.out.tags = map[string]*consumer{"worker": {tag: "worker", channelQueue: from}}
+		conn.channels.add(ch)
 		s.config.ConsumerTimeout, conn.link = c.timeout, c.link
 		s.connections.add(conn)
 		ch.unacked.add(from, 1, 1)

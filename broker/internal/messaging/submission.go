@@ -26,12 +26,18 @@ type submission struct {
 // submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops), s.complete
-	b.conn.service.held.addHuge(s.size)
+	b.submitter.service.held.addHuge(s.size)
 	// A dead connection still submits the acks and publishes that it has read.
-	if out := &b.conn.outbox; !out.tryReserve(&b.window, s.size, counted) {
-		b.conn.wait(slot, func() { out.reserveFor(&b.window, s.size) })
+	out := b.submitter.outbox
+	if !out.tryReserve(&b.window, s.size, counted) {
+		b.submitter.turn.stalls.wait(slot, func() { out.reserveFor(&b.window, s.size) })
 	}
 	b.group.Submit(&s.Submission)
+}
+
+// submitAsReader is submit on the reader's goroutine.
+func (b *groupBuffer) submitAsReader(s *submission) {
+	b.submit(s, &b.submitter.turn.slot, b.submitter.tally)
 }
 
 // submit submits the part of a transaction that belongs to one group. It runs on a goroutine that
@@ -54,12 +60,23 @@ func (p *txPart) submit(needsQueue bool, result func(error)) {
 	}
 }
 
+// verdict is what the outcome of a submission means for its connection.
+type verdict struct {
+	nacksAll    bool // the submission as a whole has an error
+	failed      bool // a publish is not stored, and no queue's limit is the reason: see Channel.HasFailedPublish
+	untold      bool // a queue has refused a publish that gets no nack
+	provisional bool // see isProvisional
+}
+
+// cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
+func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
+
 // complete confirms the publishes of a submission, and nacks those that the group
 // refused. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
-	c, err := s.buffer.conn, o.Err
+	from, err := s.buffer.submitter, o.Err
 	if len(o.Ops) > 0 {
-		o.Ops = c.outbox.refuseOrphans(s.confirms, o.Ops)
+		o.Ops = from.outbox.refuseOrphans(s.confirms, o.Ops)
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused
@@ -67,37 +84,14 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	if err == nil && s.needsQueue && slices.ContainsFunc(o.Ops, func(r queue.OpResult) bool { return r.Code == queue.NoQueue }) {
 		err = errRefused
 	}
-	untold := err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops)
-	failed := o.Err != nil || slices.ContainsFunc(o.Ops, cameLate)
-	out, acked := &c.outbox, uint64(0)
-	out.mu.Lock()
-	for _, r := range s.confirms {
-		nack := o.Err != nil || r.refused
-		if failed {
-			r.to.confirms.failed.Store(true)
-		}
-		if r.shared != nil {
-			r.shared.left--
-			r.shared.refused = r.shared.refused || nack
-			if r.shared.left > 0 {
-				continue
-			}
-			nack = r.shared.refused
-		}
-		out.putConfirms(r.to, r.first, r.last, nack)
-		if !nack {
-			acked += r.last - r.first + 1
-		}
-	}
-	c.counts.Confirm += acked
-	out.mu.failed = out.mu.failed || failed
-	out.mu.refused = out.mu.refused || untold
-	s.buffer.provisional = s.buffer.provisional || isProvisional(&o)
-	s.buffer.window.release(s.size)
-	out.release(&out.mu.submissions, s.size)
-	out.mu.Unlock()
+	from.outbox.complete(s, verdict{
+		nacksAll:    o.Err != nil,
+		failed:      o.Err != nil || slices.ContainsFunc(o.Ops, cameLate),
+		untold:      err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops),
+		provisional: isProvisional(&o),
+	})
 	s.buffer.window.shared.wakeNext()
-	c.service.held.removeHuge(s.size)
+	from.service.held.removeHuge(s.size)
 	if s.result != nil {
 		s.result(err)
 	}
@@ -115,18 +109,7 @@ func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entr
 	for _, r := range messages {
 		size += int(r.Len()) * deadLetterBytes
 	}
-	c := b.conn
-	c.wait(&c.slot, func() { c.outbox.reserve(&c.outbox.mu.deadLetters, size) })
-	c.outbox.mu.Lock()
-	ch.dying.count++
-	c.outbox.mu.Unlock()
-	b.group.DeadLetter(ch.id, q, messages, func() {
-		c.outbox.mu.Lock()
-		c.outbox.release(&c.outbox.mu.deadLetters, size)
-		waiting := ch.dying.finishOne()
-		c.outbox.mu.Unlock()
-		for _, done := range waiting {
-			done()
-		}
-	})
+	out := b.submitter.outbox
+	b.submitter.turn.wait(func() { out.beginDeadLetters(ch, size) })
+	b.group.DeadLetter(ch.id, q, messages, func() { out.endDeadLetters(ch, size) })
 }

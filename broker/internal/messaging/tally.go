@@ -7,20 +7,26 @@ import (
 )
 
 // Each goroutine counts the messages that it handles in a private tally. The goroutine adds the tally
-// to the shared counters (flushLocked) when it already holds the outbox's mutex for other work. The
+// to the shared counters (moveTo) when it already holds the outbox's mutex for other work. The
 // reader does so when it submits, and the writer when it takes the next batch. So counting needs no
 // lock or atomic operation per message.
 // The shared counters are:
 //
-//	Channel.counts          the counts of one channel
-//	Connection.counts       the counts of all channels of a connection
-//	Connection.published    the publishes on those channels
+//	channelOutput.counts    the counts of one channel
+//	totals.counts           the counts of all channels of a connection
+//	totals.published        the publishes on those channels
 //	connections.mu.ended    the counts of the connections that have ended
 //	Service.exchanges       the counts of each exchange
 //	Service.counts.types    the counts of some exchange types
 //
 // The outbox's mutex guards the first three. The last two have atomic counters, which all
 // connections share. These atomic counters are updated once per batch.
+
+// totals holds the shared counters of one connection. The outbox's mutex guards it.
+type totals struct {
+	counts    figures.Counters
+	published figures.Published
+}
 
 // maxTallied bounds the entries of a tally. A full tally is added to the shared counters early.
 const maxTallied = 16
@@ -40,6 +46,8 @@ type tallied struct {
 	exchangeType countedType
 	ofType       figures.ExchangeTraffic
 }
+
+func (t *tally) isEmpty() bool { return len(t.entries) == 0 }
 
 // of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the
 // outbox's mutex is not held.
@@ -78,28 +86,27 @@ func (t *tally) entry(ch *Channel, exchange *exchangeCounts) *tallied {
 			return last
 		}
 		if n >= maxTallied {
-			t.flush(ch.conn)
+			ch.conn.outbox.count(t)
 		}
 	}
 	t.entries = append(t.entries, tallied{channel: ch, exchange: exchange})
 	return &t.entries[len(t.entries)-1]
 }
 
-// flushLocked adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's
-// mutex is held.
-func (t *tally) flushLocked() {
+// moveTo adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's mutex is held.
+func (t *tally) moveTo(sum *totals) {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
-		t.entries[0].channel.conn.published.Add(&t.sizes)
+		sum.published.Add(&t.sizes)
 		t.sizes = figures.Published{}
 	}
 	for i := range t.entries {
 		e := &t.entries[i]
-		e.channel.conn.published.Routed += e.queued
+		sum.published.Routed += e.queued
 		if e.channel.mode.Load() == modeConfirm {
-			e.channel.conn.published.Confirmable += e.Publish
+			sum.published.Confirmable += e.Publish
 		}
-		e.channel.counts.Add(&e.Counters)
-		e.channel.conn.counts.Add(&e.Counters)
+		e.channel.out.counts.Add(&e.Counters)
+		sum.counts.Add(&e.Counters)
 		if e.exchange != nil {
 			e.exchange.in.Add(e.Publish)
 			e.exchange.out.Add(e.queued)
@@ -110,15 +117,6 @@ func (t *tally) flushLocked() {
 	}
 	clear(t.entries)
 	t.entries = t.entries[:0]
-}
-
-// flush is like flushLocked, but locks the outbox's mutex itself.
-func (t *tally) flush(c *Connection) {
-	if len(t.entries) > 0 {
-		c.outbox.mu.Lock()
-		t.flushLocked()
-		c.outbox.mu.Unlock()
-	}
 }
 
 // sizeClass returns the index in figures.Published.Sizes for a body of the given size in bytes.

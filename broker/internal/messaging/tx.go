@@ -91,7 +91,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 		before := len(p.ops)
 		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
 		p.delays = p.delays || o.Delay.For > 0
-		p.ops = append(ch.conn.appendProducer(p.ops, o, r, t), r.deduplicated...)
+		p.ops = append(ch.conn.publisher.appendProducer(p.ops, o, r, t), r.deduplicated...)
 		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
 		added += len(p.ops) - before + len(t.queues)*referenceBytes
 	}
@@ -129,10 +129,10 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	}
 	tx := ch.tx
 	ch.tx = new(transaction)
-	ch.conn.flush()
-	tx.followQueues(ch.conn)
+	ch.conn.submitter.flush()
+	tx.followRelocations(ch.conn)
 	tx.appendSettled()
-	ch.conn.relocations.committing.Add(1)
+	ch.conn.submitter.beginCommit()
 	ch.freePrefetch()
 	within := func(ctx context.Context) (context.Context, context.CancelFunc) {
 		return context.WithTimeout(ctx, time.Duration(max(tx.entries(), 1))*gateway.CallTimeout)
@@ -164,7 +164,7 @@ func (tx *transaction) appendSettled() {
 	}
 	for _, s := range channelQueues {
 		p := tx.part(s.buffer)
-		p.quorum = s.buffer.conn.service.quorums.Load().Stronger(p.quorum, replicate.QuorumMajority)
+		p.quorum = s.channel.conn.service.quorums.Load().Stronger(p.quorum, replicate.QuorumMajority)
 		p.ops, p.settlements = s.appendOps(p.ops, p.settlements)
 	}
 }
@@ -186,7 +186,7 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) error {
 		for i := range tx.parts {
 			tx.parts[i].submit(tx.needsQueue, func(err error) { results <- err })
 		}
-		c.relocations.committing.Add(-1)
+		c.submitter.endCommit()
 	})
 	var failure error
 	for range entries {
@@ -212,7 +212,7 @@ func (ch *Channel) Rollback() error {
 	for _, s := range settled {
 		ch.unacked.restore(s.tag, s.delivery)
 		from := s.delivery.channelQueue
-		ch.conn.timeouts.Watch(from.timeout(from.queue)) // The checks may have ended meanwhile.
+		ch.conn.supervisor.watch(from.timeout(from.queue)) // The checks may have ended meanwhile.
 	}
 	return nil
 }

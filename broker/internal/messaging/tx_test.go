@@ -23,9 +23,8 @@ func (g *recordingGroup) Submit(s *gateway.Submission) { g.taken = append(g.take
 // it. It has no timeout, because after a timeout the acked messages would be delivered again.
 func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	g := &recordingGroup{}
-	c := &Connection{service: newTestService(nil, g)}
-	c.outbox.init()
-	b := c.groupBuffer(1)
+	c := newClient(newTestService(nil, g), nil)
+	b := c.submitter.buffer(1)
 	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
 	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
 		p.buffer = b
@@ -41,9 +40,9 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	s := newTestService(nil, nil)
 	s.held.limit = 1 << 40
-	c := &Connection{service: s}
+	c := newClient(s, nil)
 	ch, tx := &Channel{conn: c}, &transaction{}
-	r := &route{targets: []target{{buffer: &groupBuffer{conn: c}, queues: make([]entry.QueueID, 3000)}}}
+	r := &route{targets: []target{{buffer: &groupBuffer{submitter: &c.submitter}, queues: make([]entry.QueueID, 3000)}}}
 	for n := range 60_000 {
 		if err := tx.publish(ch, r, false, &queueargs.PublishOptions{}, []byte{0, 0}, nil); err != nil {
 			if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || n < 1000 {
@@ -59,10 +58,9 @@ func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Hour} {
 		g := &recordingGroup{}
-		c := &Connection{service: newTestService(nil, g)}
+		c := newClient(newTestService(nil, g), nil)
 		c.service.held.limit = 1 << 30
-		c.outbox.init()
-		tx, r := &transaction{}, &route{targets: []target{{buffer: c.groupBuffer(1), queues: []entry.QueueID{1}}}}
+		tx, r := &transaction{}, &route{targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
 		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
 			if err := tx.publish(&Channel{conn: c}, r, false, &o, []byte{0, 0}, nil); err != nil {
 				t.Fatal(err)

@@ -22,14 +22,14 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 		with := func(consumers int) *Connection {
 			ch := &Channel{conn: newClient(s, nil)}
 			for i := range consumers {
-				ch.conn.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch})
+				ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch})
 			}
 			return ch.conn
 		}
 		with(c.total - c.own)
-		with(1).removeConsumer(0)
-		with(0).removeConsumer(0)
-		if refusal := with(c.own).checkCrowded(); (refusal != nil) != c.refused {
+		with(1).outbox.forgetReplaced(&consumer{})
+		with(0).outbox.forgetReplaced(&consumer{})
+		if refusal := with(c.own).quota.checkCrowded(); (refusal != nil) != c.refused {
 			t.Errorf("%+v: the refusal is %v", c, refusal)
 		}
 	}

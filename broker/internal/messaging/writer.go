@@ -29,7 +29,13 @@ var writeBuffers = sync.Pool{New: func() any {
 // outbox, and writes all output. It also reads the message bodies, from disk if necessary, so that
 // the groups' goroutines never have to read them.
 type writer struct {
-	conn    *Connection
+	service *Service
+	client  *clientInfo
+	peer    Peer
+	life    *lifecycle
+	outbox  *outbox
+	stalls  *stalls
+
 	bodies  Bodies
 	slot    slots.Slot
 	buffer  []byte    // output that is not written yet
@@ -59,7 +65,8 @@ type encoded struct {
 // newWriter creates a connection's writer. When ctx ends, the writer stops waiting for other
 // brokers.
 func newWriter(ctx context.Context, c *Connection) *writer {
-	w := &writer{conn: c, slot: slots.Slot{Of: c.service.slots}}
+	w := &writer{service: c.service, client: &c.clientInfo, peer: c.peer, life: &c.life, outbox: &c.outbox, stalls: &c.stalls}
+	w.slot.Of = c.service.slots
 	w.bodies = c.service.config.Bodies(ctx, &w.slot)
 	return w
 }
@@ -69,7 +76,7 @@ func (w *writer) run() {
 	var out outgoing
 	for {
 		var ok bool
-		if out, ok = w.conn.outbox.take(out); !ok {
+		if out, ok = w.outbox.take(out); !ok {
 			return
 		}
 		w.slot.Begin()
@@ -77,9 +84,9 @@ func (w *writer) run() {
 		w.slot.End()
 		if err != nil {
 			// The client is gone, but the requests that it sent before still count.
-			w.conn.GiveUp(fmt.Errorf("write: %w", err))
+			w.life.giveUp(fmt.Errorf("write: %w", err))
 			for ok { // Drop the remaining output, so that the reader doesn't wait for it.
-				out, ok = w.conn.outbox.take(out)
+				out, ok = w.outbox.take(out)
 			}
 			return
 		}
@@ -93,7 +100,7 @@ func (w *writer) write(out *outgoing) error {
 	if len(out.deliveries) > 0 || len(w.stale) > 0 {
 		w.now = time.Now().UnixNano()
 	}
-	w.epoch = w.conn.service.config.Pause.Epoch()
+	w.epoch = w.service.config.Pause.Epoch()
 	var err error
 	if out.recheckStale {
 		err = w.writeStale()
@@ -155,7 +162,7 @@ func (w *writer) writeSegments(out *outgoing) error {
 func (w *writer) encode(d *delivery) error {
 	to := d.to
 	channel := to.channel
-	if !channel.IsOpen() || w.conn.state.Load() != Running {
+	if !channel.IsOpen() || !w.life.isRunning() {
 		return nil
 	}
 	if d.isEnd {
@@ -173,10 +180,10 @@ func (w *writer) encode(d *delivery) error {
 		if err := w.flush(); err != nil { // Flush first: reserveBody may block for a long time.
 			return err
 		}
-		if err := w.reserveBody(int(d.ref.Size), w.conn.heartbeat/2); err != nil {
+		if err := w.reserveBody(int(d.ref.Size), w.client.heartbeat/2); err != nil {
 			return err
 		}
-		if !channel.IsOpen() || w.conn.state.Load() != Running {
+		if !channel.IsOpen() || !w.life.isRunning() {
 			return nil
 		}
 	}
@@ -253,15 +260,15 @@ func (w *writer) content(d *delivery) (entry.Content, error) {
 func (w *writer) unreadable(d *delivery, err error) error {
 	if !errors.Is(err, log.ErrNotFound) && d.to.channelQueue.buffer.id < entry.Volatile {
 		q := d.to.queue
-		w.conn.log.Error("a message can't be read", "queue", q.Name, "vhost", q.Vhost, "message", uint64(d.message), "err", err)
-		w.conn.Fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
+		w.client.log.Error("a message can't be read", "queue", q.Name, "vhost", q.Vhost, "message", uint64(d.message), "err", err)
+		w.life.fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
 		return nil
 	}
 	if d.to.get {
 		w.answerGetEmpty(d.to)
 		return nil
 	}
-	w.conn.log.Debug("message was deleted before it was sent", "queue", d.to.queue.Name, "message", d.message)
+	w.client.log.Debug("message was deleted before it was sent", "queue", d.to.queue.Name, "message", d.message)
 	w.skip(d.to)
 	return nil
 }
@@ -277,9 +284,7 @@ func (w *writer) skip(to *consumer) {
 	to.granted = max(to.granted-1, 0)
 	w.addCredit(to)
 	if channel := to.channel; !to.noAck && channel.globalPrefetch.Load() > 0 {
-		w.conn.outbox.mu.Lock()
-		channel.sharedPrefetch.settled(1, &w.conn.outbox)
-		w.conn.outbox.mu.Unlock()
+		w.outbox.freePrefetch(channel, 1)
 	}
 }
 
@@ -295,7 +300,7 @@ func (w *writer) flushFull() error {
 // The body that Bodies.Content returned most recently may be freed during the write: see
 // writer_large.go.
 func (w *writer) flush() error {
-	if epoch := w.conn.service.config.Pause.Epoch(); epoch != w.epoch {
+	if epoch := w.service.config.Pause.Epoch(); epoch != w.epoch {
 		w.epoch = epoch
 		w.removeStale()
 	}
@@ -326,14 +331,14 @@ func (w *writer) written(e *encoded) {
 	counts := w.tally.of(to.channel)
 	if d.redelivered {
 		counts.Redeliver++
-		w.conn.service.noteRedelivery(d)
+		w.service.noteRedelivery(d)
 	}
 	switch {
 	case to.get:
 		if to.written != nil {
 			to.written()
 		}
-		to.channel.conn.timeouts.Watch(to.timeout())
+		to.channel.conn.supervisor.watch(to.timeout())
 		return
 	case to.noAck:
 		to.unsettled = entry.AppendID(to.unsettled, d.message)

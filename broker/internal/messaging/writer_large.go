@@ -68,8 +68,8 @@ func (w *writer) appendLargeBody(d *delivery, body []byte) error {
 
 // reloadBody reloads a body that was freed during a write.
 func (w *writer) reloadBody(d *delivery) error {
-	beat := w.conn.heartbeat / 2
-	if w.conn.wholeBodies {
+	beat := w.client.heartbeat / 2
+	if w.client.wholeBodies {
 		beat = 0
 	}
 	if err := w.reserveBody(int(d.ref.Size), beat); err != nil {
@@ -84,7 +84,7 @@ func (w *writer) reloadBody(d *delivery) error {
 // other goroutine writes to the socket, so reserveBody must send the heartbeats while it waits: one
 // for each beat, unless that is 0.
 func (w *writer) reserveBody(size int, beat time.Duration) error {
-	c, memory := w.conn, &w.conn.service.held.bodies
+	memory := &w.service.held.bodies
 	count := func() {
 		if more := size - w.large.reserved; more > 0 {
 			w.large.reserved = size
@@ -98,14 +98,14 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 	memory.awaited.Add(1)
 	defer memory.awaited.Add(-1)
 	memory.watch()
-	place := &waiter{out: &c.outbox}
+	place := &waiter{out: w.outbox}
 	for {
 		counted := false
-		c.wait(&w.slot, func() { counted = c.outbox.awaitRoom(place, &memory.sharedWindow, beat, count) })
+		w.stalls.wait(&w.slot, func() { counted = w.outbox.awaitRoom(place, &memory.sharedWindow, beat, count) })
 		if counted {
 			return nil
 		}
-		w.buffer = c.peer.AppendHeartbeat(w.buffer)
+		w.buffer = w.peer.AppendHeartbeat(w.buffer)
 		if err := w.flush(); err != nil {
 			memory.leave(place)
 			return err
@@ -118,7 +118,7 @@ func (w *writer) freeBody() {
 	if w.large.reserved == 0 {
 		return
 	}
-	memory := &w.conn.service.held.bodies
+	memory := &w.service.held.bodies
 	w.bodies.Release()
 	memory.bytes.Add(-int64(w.large.reserved))
 	w.large.reserved, w.large.bytes = 0, nil
@@ -128,11 +128,11 @@ func (w *writer) freeBody() {
 // writeBuffer writes the buffer to the socket. The writer's large body may be freed meanwhile.
 func (w *writer) writeBuffer() error {
 	if w.large.reserved > 0 {
-		memory := &w.conn.service.held.bodies
+		memory := &w.service.held.bodies
 		memory.beginWrite(w)
 		defer memory.endWrite(w)
 	}
-	return w.conn.peer.Write(w.buffer, &w.slot)
+	return w.peer.Write(w.buffer, &w.slot)
 }
 
 func (m *bodyMemory) beginWrite(w *writer) {

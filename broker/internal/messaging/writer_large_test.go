@@ -56,7 +56,7 @@ func writeLargeMessage(t *testing.T, s *Service, message *oneBody, connect socke
 	ch := &Channel{conn: c, sink: pieces{size: pieceSize}, number: 1, id: 1}
 	ch.state.Store(channelOpen)
 	q := &topology.Queue{Name: "q"}
-	to := &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: &channelQueue{buffer: &groupBuffer{conn: c, id: 1}, channel: ch, queue: q}}
+	to := &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: &channelQueue{buffer: &groupBuffer{submitter: &c.submitter, id: 1}, channel: ch, queue: q}}
 	w := newWriter(t.Context(), c)
 	w.bodies, w.tally = message, new(tally)
 	done = make(chan error, 1)
@@ -211,8 +211,8 @@ func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 			writers[i] = newWriter(t.Context(), c)
 			go func() {
 				waits[i] = true
-				_ = writers[i].reserveBody(100_000, writers[i].conn.heartbeat/2)
-				_ = writers[i].reserveBody(200_000, writers[i].conn.heartbeat/2) // A writer that already holds a body doesn't wait.
+				_ = writers[i].reserveBody(100_000, writers[i].client.heartbeat/2)
+				_ = writers[i].reserveBody(200_000, writers[i].client.heartbeat/2) // A writer that already holds a body doesn't wait.
 				waits[i] = false
 			}()
 			synctest.Wait()

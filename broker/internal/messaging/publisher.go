@@ -12,6 +12,43 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// publisher is what a connection keeps from one publish to the next, whatever their channels. It names a publish's
+// producer, and rewrites properties in memory that it reuses. The reader owns it.
+type publisher struct {
+	service *Service
+	client  *clientInfo
+	outbox  *outbox
+
+	publishes bool   // the client has published
+	unrouted  bool   // a publish without a confirm had no route: see Connection.TakeRefused
+	settled   uint64 // see Connection.SetSettled
+
+	// One publish may pass through all three buffers, so they can't share their memory.
+	linkProperties    []byte // see withoutLinkProducer
+	delayProperties   []byte // see withNegatedDelay
+	sectionProperties []byte // see withSections
+}
+
+// willPublish implements Connection.WillPublish. Only its first call takes a lock.
+func (p *publisher) willPublish() {
+	if !p.publishes {
+		p.publishes = true
+		p.outbox.setPublishing()
+	}
+}
+
+func (p *publisher) setSettled(sequence uint64) { p.settled = sequence }
+
+func (p *publisher) noteUnrouted() { p.unrouted = true }
+
+// takeRefused implements Connection.TakeRefused.
+func (p *publisher) takeRefused() bool {
+	blind := p.unrouted && p.service.isCutOff()
+	p.unrouted = false
+	refused := p.outbox.takeRefused()
+	return refused || blind
+}
+
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
@@ -32,52 +69,31 @@ import (
 //
 // The same holds for an MQTT client. But its publishes are tracked, so each queue recognizes a retry
 // under any name.
-func (c *Connection) appendProducer(ops []byte, o *queueargs.PublishOptions, r *route, t *target) []byte {
+func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *route, t *target) []byte {
 	if o.Sequence == 0 {
 		return ops
 	}
-	user := c.user
-	if c.service.metadata.FormatLevel() < 1 {
+	user := p.client.user
+	if p.service.metadata.FormatLevel() < 1 {
 		user = "" // At format level 0, a producer's identity does not include the user.
 	}
-	if isLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && c.localLink {
+	if isLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.localLink {
 		user = queue.MoveUser
 	}
-	if c.isTracked(o) {
-		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), c.settled)
+	if p.isTracked(o) {
+		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.settled)
 	}
-	if r.movable > 1 && (t.arrival != 0 || c.isTracked(o) || isLinkProducer(o.Producer)) {
+	if r.movable > 1 && (t.arrival != 0 || p.isTracked(o) || isLinkProducer(o.Producer)) {
 		var name [queueargs.MaxProducer]byte
-		return queue.AppendProducerSequence(ops, c.vhost, user, appendArrivalName(name[:0], o.Producer, t.arrival), o.Sequence)
+		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.arrival), o.Sequence)
 	}
-	return o.AppendProducerSequence(ops, c.vhost, user)
+	return o.AppendProducerSequence(ops, p.client.vhost, user)
 }
 
 // isTracked reports whether the queues record a publish themselves: see queue.AppendTracked.
-func (c *Connection) isTracked(o *queueargs.PublishOptions) bool {
-	return o.Sequence > 0 && c.clientID != ""
+func (p *publisher) isTracked(o *queueargs.PublishOptions) bool {
+	return o.Sequence > 0 && p.client.clientID != ""
 }
-
-// refuseLate refuses a publish of a closing connection, which can't wait for a relocation. The queue's next
-// group may have taken the queue's records already, and would then not recognize the retry. A sealed queue
-// refuses such a publish too, but a weak ack quorum would have confirmed it by then.
-func (ch *Channel) refuseLate(tag uint64) {
-	o := &ch.conn.outbox
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.mu.failed = true
-	if tag != 0 {
-		ch.confirms.failed.Store(true)
-		o.putConfirms(ch, tag, tag, true)
-	}
-}
-
-// cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
-func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
-
-// SetSettled says that an MQTT client will never repeat a publish with a sequence number up to the given one,
-// unless that publish is stored. This keeps the queues' records small.
-func (c *Connection) SetSettled(sequence uint64) { c.settled = sequence }
 
 // appendArrivalName appends a producer's name with an arrival (see topology.Queue.Arrival) as its
 // suffix. A zero byte before the suffix keeps the result distinct from the names that clients choose.
@@ -97,10 +113,25 @@ func isLinkProducer(name []byte) bool { return bytes.HasPrefix(name, []byte(entr
 // the MQTT server set those headers. A consumer that publishes such a message again with all its headers would otherwise
 // lose the message as a duplicate, although that consumer never chose to use producers. The result
 // is valid until the next call. REQUIRES: the publish has a producer.
-func (c *Connection) withoutLinkProducer(properties amqp.RawProperties, producer []byte) amqp.RawProperties {
-	if !isLinkProducer(producer) && c.clientID == "" {
+func (p *publisher) withoutLinkProducer(properties amqp.RawProperties, producer []byte) amqp.RawProperties {
+	if !isLinkProducer(producer) && p.client.clientID == "" {
 		return properties
 	}
-	c.linkProperties = queueargs.AppendWithoutProducer(c.linkProperties[:0], properties)
-	return c.linkProperties
+	p.linkProperties = queueargs.AppendWithoutProducer(p.linkProperties[:0], properties)
+	return p.linkProperties
+}
+
+// withNegatedDelay returns the properties with the negated value of x-delay. The result is valid until the next call.
+func (p *publisher) withNegatedDelay(properties amqp.RawProperties, header int64) amqp.RawProperties {
+	p.delayProperties = queueargs.AppendNegatedDelay(p.delayProperties[:0], properties, header)
+	return p.delayProperties
+}
+
+// withSections returns the properties with entry.Content.Sections. The result is valid until the next call.
+func (p *publisher) withSections(properties amqp.RawProperties, sections []byte) amqp.RawProperties {
+	properties = entry.AppendWithSections(p.sectionProperties[:0], properties, sections)
+	if cap(properties) <= largeContent {
+		p.sectionProperties = properties
+	}
+	return properties
 }

@@ -1,0 +1,77 @@
+package messaging
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Client describes a client that has logged in.
+type Client struct {
+	Name        string       // see ConnectionName
+	Log         *slog.Logger // names the connection in each line
+	User, Vhost string
+	Identity    *login.Identity // has the name User; nil for one of the topology's users
+	// Properties are shown in the HTTP API. The keys connection_name and product name the client, and the
+	// keys in package entry mark links.
+	Properties   amqp.Table
+	Heartbeat    time.Duration // the client expects output this often; 0 for never
+	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
+	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
+	// names of such a client, so they are not stored with its messages, and its queues track them:
+	// see queue.AppendTracked.
+	ClientID string
+	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
+	WholeBodies bool
+	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
+	// that limits can't lock out the operator.
+	InProcess bool
+	// Essential exempts a connection of the broker itself from the broker's limit on connections too. A will
+	// is due even at that limit.
+	Essential bool
+}
+
+// ConnectionName returns a connection's name in RabbitMQ's format.
+func ConnectionName(local, remote net.Addr) string { return fmt.Sprintf("%s -> %s", remote, local) }
+
+// clientInfo holds the facts about a connection's client. It never changes, so any goroutine may read it.
+// Most fields are copies from Client.
+type clientInfo struct {
+	log          *slog.Logger
+	name         string // "127.0.0.1:54084 -> 127.0.0.1:5672"
+	id           string // unique in the cluster; identifies the owner of exclusive queues
+	user, vhost  string
+	clientID     string
+	properties   amqp.Table
+	started      time.Time
+	heartbeat    time.Duration
+	hearsCancels bool
+	wholeBodies  bool
+	inProcess    bool
+	essential    bool
+	link         bool // the client is a link: see entry.LinkProperty
+	localLink    bool // the client is a link that runs on this broker
+	bridge       bool // the client is a migration of this broker: see bridged.go
+}
+
+func newClientInfo(client *Client, peer Peer) clientInfo {
+	info := clientInfo{
+		log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
+		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
+		wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
+	}
+	if info.inProcess {
+		info.id = topology.BrokerOwnerPrefix + info.id
+	}
+	_, remote := peer.Addresses()
+	info.link = info.properties[entry.LinkProperty] == true
+	info.localLink = info.inProcess && remote.Network() == entry.LinkNetwork
+	info.bridge = info.localLink && info.properties[entry.BridgeProperty] == true
+	return info
+}

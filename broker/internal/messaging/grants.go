@@ -1,0 +1,120 @@
+package messaging
+
+import (
+	"context"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// grants holds what a remote backend has allowed a connection. Owned by the reader.
+type grants struct {
+	// given says for each granted right whether the answer is fresh. All answers age together, when
+	// grants.until has passed. An old answer still holds while the backend is unavailable.
+	given  map[login.Question]bool
+	until  time.Time // zero while nothing is fresh
+	wanted login.Question
+	// These fields are shared with the goroutines of recheck.
+	asking  atomic.Int64
+	revoked atomic.Bool
+}
+
+// errMustAsk is returned by a check that needs a remote backend's answer to grants.wanted. The check runs
+// under the topology's lock, so it can't wait.
+var errMustAsk = new(amqp.Error)
+
+// check is the check for a user with own rights. A backend may revoke the vhost and leave the
+// rights on its resources, so each check needs both.
+func (g *grants) check(id *login.Identity, vhost string, q login.Question) *amqp.Error {
+	if enter := (login.Question{Vhost: vhost}); id.Waits(enter) && !g.given[enter] {
+		g.wanted = enter
+		return errMustAsk
+	}
+	q.Vhost = vhost
+	if !id.Waits(q) {
+		refusal, _ := id.May(context.Background(), q)
+		return refusal
+	}
+	if g.given[q] {
+		return nil
+	}
+	g.wanted = q
+	return errMustAsk
+}
+
+// ask waits for the backend's answer to g.wanted. The caller records the answer with allow or deny.
+func (g *grants) ask(id *login.Identity) *amqp.Error {
+	if _, hadIt := g.given[g.wanted]; hadIt {
+		return g.recheck(id, g.wanted)
+	}
+	refusal, _ := id.May(context.Background(), g.wanted)
+	return refusal
+}
+
+func (g *grants) allow(id *login.Identity) {
+	g.given[g.wanted] = true
+	if g.until.IsZero() {
+		g.until = time.Now().Add(id.CacheTime())
+	}
+}
+
+func (g *grants) deny() { delete(g.given, g.wanted) }
+
+// forget drops all answers.
+func (g *grants) forget() { clear(g.given) }
+
+// recheckTime is how long a client waits for the backend to confirm a right that it already had.
+const recheckTime = 200 * time.Millisecond
+
+// recheck asks for a right again. The client keeps the right unless the backend refuses it. A slow backend
+// must not stall the client, so a late refusal takes effect through grants.revoked.
+func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
+	if g.asking.Load() >= maxPermits { // The backend hangs, so another goroutine would only wait too.
+		return nil
+	}
+	patience := recheckTime
+	if g.asking.Add(1) > 1 { // The backend has been too slow already.
+		patience = 0
+	}
+	waiting, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	answer := make(chan *amqp.Error)
+	go func() { // It ends with the backend's request, and so with the broker.
+		refusal, answered := id.May(context.Background(), q)
+		g.asking.Add(-1)
+		if !answered {
+			refusal = nil
+		}
+		select {
+		case answer <- refusal:
+		case <-waiting.Done():
+			g.revoked.CompareAndSwap(false, refusal != nil)
+		}
+	}()
+	select {
+	case refusal := <-answer:
+		return refusal
+	case <-waiting.Done():
+		return nil
+	}
+}
+
+// age drops answers if they are too many or revoked. It reports whether it has also marked all answers as old.
+func (g *grants) age() (aged bool) {
+	revoked := g.revoked.Load() && g.revoked.Swap(false)
+	if revoked || len(g.given) >= maxPermits {
+		// A full cache keeps the vhost, because an outage would otherwise stop every operation.
+		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return revoked || q.Kind != "" })
+	}
+	aged = revoked || !g.until.IsZero() && time.Now().After(g.until)
+	if aged {
+		g.until = time.Time{}
+		for q := range g.given {
+			g.given[q] = false
+		}
+	}
+	return aged
+}

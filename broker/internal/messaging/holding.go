@@ -1,0 +1,122 @@
+package messaging
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// holding is one connection's share of heldMemory. Its methods are safe from any goroutine, unless they say otherwise.
+type holding struct {
+	service *Service
+
+	bytes        atomic.Int64
+	partial      atomic.Int64  // the part of holding.bytes that is in partly received contents
+	lastProgress atomic.Int64  // the time from processStart to the last call of touch
+	contents     atomic.Int64  // announced sizes of the large contents being received
+	reserved     atomic.Int64  // the part of holding.contents that has a reservation
+	arrived      atomic.Uint64 // bytes of large contents received so far
+
+	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
+}
+
+// add implements Connection.Hold.
+func (h *holding) add(n int) {
+	h.bytes.Add(int64(n))
+	held := &h.service.held
+	all := held.bytes.Add(int64(n))
+	if all > held.limit && n > 0 {
+		h.service.closeHolders()
+	}
+}
+
+// addPartial is like add, for a content of which a part has just arrived.
+func (h *holding) addPartial(n int) {
+	h.partial.Add(int64(n))
+	h.touch()
+	h.add(n)
+}
+
+// removePartial undoes addPartial.
+func (h *holding) removePartial(n int) {
+	h.partial.Add(int64(-n))
+	h.add(-n)
+}
+
+// countArrived counts n received bytes of a large content.
+func (h *holding) countArrived(n int) { h.arrived.Add(uint64(n)) }
+
+// processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
+var processStart = time.Now()
+
+// touch restarts the measurement of how long the client has been quiet (see quietTime). It is called
+// when part of a content arrives, and after the reader has waited for something inside this broker.
+func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
+
+// awaitContents waits for room for a large content, and counts the content. A connection that is
+// already receiving a large content doesn't wait, because the parts of the two contents may be
+// interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
+func (h *holding) awaitContents(size int, turn *readerTurn, out *outbox) (reserved bool) {
+	contents := &h.service.held.contents
+	count := func() {
+		h.contents.Add(int64(size))
+		contents.bytes.Add(int64(size))
+	}
+	reserved = contents.hasRoom()
+	if reserved || h.contents.Load() > 0 {
+		count()
+	} else {
+		turn.wait(func() { out.awaitRoom(&waiter{out: out}, contents, 0, count) })
+		reserved = true
+	}
+	if reserved {
+		h.reserved.Add(int64(size))
+	}
+	return reserved
+}
+
+// freeContents undoes awaitContents when a large content is complete or dropped. reserved must be
+// the result of awaitContents.
+func (h *holding) freeContents(size int, reserved bool) {
+	contents := &h.service.held.contents
+	if reserved {
+		h.reserved.Add(int64(-size))
+	}
+	h.contents.Add(int64(-size))
+	contents.bytes.Add(int64(-size))
+	contents.wakeNext()
+}
+
+// held returns all held bytes, and the part of them that has no reservation.
+func (h *holding) held() (all, unreserved int64) {
+	all = h.bytes.Load()
+	return all, all - h.reserved.Load()
+}
+
+// isQuiet reports whether nothing has arrived for quietTime in the middle of a content. now counts from processStart.
+func (h *holding) isQuiet(now time.Duration) bool {
+	return h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime
+}
+
+// trickledFor returns for how long almost nothing of a large content has arrived. A stall is not the client's
+// fault, so it restarts that time. REQUIRES: heldMemory.closing is held.
+func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
+	contents := h.contents.Load()
+	least := max(leastProgress, uint64(contents)/progressParts)
+	return h.receives.stalledFor(h.arrived.Load(), least, now, contents > 0 && !stalled)
+}
+
+// progress records when a counter last grew significantly.
+type progress struct {
+	count uint64
+	since time.Time
+}
+
+// stalledFor returns the time since the counter (the argument count) last grew significantly; the
+// argument least is the smallest significant growth. If the flag counts is false, the measurement
+// restarts.
+func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
+	if !counts || count >= p.count+least || p.since.IsZero() {
+		p.count, p.since = count, now
+	}
+	return now.Sub(p.since)
+}

@@ -1,0 +1,125 @@
+package messaging
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// State is the state of a connection.
+type State = uint32
+
+// The states of a connection. In the states Closing and Abandoned, only late publishes are accepted: see
+// Channel.TakesLatePublishes.
+const (
+	Running   State = iota
+	Closing         // the broker has told the client that it closes the connection
+	Abandoned       // the client has closed its socket before all its input was read
+	Ended           // nothing more is read or queued for the client
+)
+
+// clientState is the known state of a client whose socket isn't being read.
+type clientState uint8
+
+const (
+	clientThere    clientState = iota
+	clientLeft                 // the client has closed its socket
+	clientReleased             // the client has left, and its resources are released
+)
+
+// lifecycle holds a connection's state, and has all ways to leave the state Running. Its own fields are atomic, so its
+// methods are safe from any goroutine. They free nothing: the reader does that once it sees the state (closing.go).
+type lifecycle struct {
+	peer   Peer
+	outbox *outbox
+	log    *slog.Logger
+
+	state          atomic.Uint32
+	forced         atomic.Bool            // the broker closed the connection, and the client is not at fault
+	cause          atomic.Pointer[string] // why the connection ends
+	cancelRequests context.CancelFunc     // set once, by start
+}
+
+// start returns the context for the client's requests, which ends when the client leaves.
+func (l *lifecycle) start(ctx context.Context) context.Context {
+	ctx, l.cancelRequests = context.WithCancel(ctx)
+	return ctx
+}
+
+func (l *lifecycle) now() State { return l.state.Load() }
+
+func (l *lifecycle) isRunning() bool { return l.state.Load() == Running }
+
+// takesLatePublishes reports whether the client may have published without knowing that the connection ends.
+func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now() == Abandoned }
+
+// fail implements Connection.Fail.
+func (l *lifecycle) fail(e *amqp.Error) {
+	failed := l.outbox.failConnection(&l.state, e)
+	if failed {
+		l.log.Info("connection closed", "code", e.Code, "text", e.Text)
+		l.peer.Interrupt()
+	}
+}
+
+// forceClosed closes a connection whose client is not at fault. Publishes without confirms are
+// still accepted until the client notices the close.
+func (l *lifecycle) forceClosed(e *amqp.Error) {
+	l.forced.Store(true)
+	l.fail(e)
+}
+
+// noticeHangup reports whether the client has closed its socket. If so, it ends all waits on the client's behalf.
+func (l *lifecycle) noticeHangup() bool {
+	if !l.peer.HasHungUp() {
+		return false
+	}
+	l.outbox.clientHasLeft()
+	l.cancelRequests()
+	return true
+}
+
+// giveUp implements Connection.GiveUp.
+func (l *lifecycle) giveUp(err error) {
+	l.setCause(err)
+	l.outbox.clientHasLeft()
+	l.cancelRequests()
+	l.outbox.end()
+	l.peer.HangUp()
+}
+
+// abort implements Connection.Abort.
+func (l *lifecycle) abort(err error) {
+	l.setCause(err)
+	l.end()
+	l.outbox.kill()
+	l.peer.Close()
+}
+
+// abandon changes the state from Running to Abandoned, and ends the output. In any other state it does nothing.
+func (l *lifecycle) abandon() {
+	if l.state.CompareAndSwap(Running, Abandoned) {
+		l.log.Info("client has left before all its frames were read", "err", l.causeOr(io.EOF))
+		l.outbox.end()
+	}
+}
+
+func (l *lifecycle) end() { l.state.Store(Ended) }
+
+// setCause records why the connection ends. Only the first cause is kept.
+func (l *lifecycle) setCause(err error) {
+	text := err.Error()
+	l.cause.CompareAndSwap(nil, &text)
+}
+
+// causeOr returns the recorded cause, or err if there is none.
+func (l *lifecycle) causeOr(err error) error {
+	if cause := l.cause.Load(); cause != nil {
+		return errors.New(*cause)
+	}
+	return err
+}

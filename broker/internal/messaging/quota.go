@@ -1,0 +1,104 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// quota counts one connection and its channels toward the limits of its vhost, its user and the broker. Only the
+// reader may add or remove the connection. The other methods are safe from any goroutine.
+type quota struct {
+	service  *Service
+	client   *clientInfo
+	channels *channelSet
+	outbox   *outbox
+
+	removed bool // the connection no longer counts
+}
+
+// addConnection counts a new connection for its vhost and user, or returns an error if a limit is reached.
+func (q *quota) addConnection() *amqp.Error {
+	return q.changeUse(1, 0, func(l limited) *amqp.Error {
+		if limit, ok := l.ofVhost.Of(topology.MaxConnections); ok && q.service.use(l.vhost).Connections >= limit {
+			return topology.VhostLimitReached(q.client.vhost, q.client.user, limit)
+		}
+		if limit, ok := l.ofUser.Of(topology.MaxConnections); ok && q.service.use(l.user).Connections >= limit {
+			return topology.UserLimitReached(q.client.user, limit)
+		}
+		return nil
+	})
+}
+
+// undoAddConnection is for a connection that connections.add has refused.
+func (q *quota) undoAddConnection() { q.changeUse(-1, 0, noLimit) }
+
+// removeConnection stops counting a listed connection toward the limits of the broker, the vhost and the
+// user. Later calls do nothing.
+func (q *quota) removeConnection() {
+	if !q.removed {
+		q.removed = true
+		q.service.connections.freePlace()
+		q.undoAddConnection()
+	}
+}
+
+// addChannel counts a new channel, or returns an error if a limit is reached.
+func (q *quota) addChannel() *amqp.Error {
+	if refusal := q.checkCrowded(); refusal != nil {
+		return refusal
+	}
+	return q.changeUse(0, 1, func(l limited) *amqp.Error {
+		if limit, ok := l.ofUser.Of(topology.MaxChannels); ok && q.service.use(l.user).Channels >= limit {
+			return topology.ChannelLimitReached(q.client.user, limit)
+		}
+		return nil
+	})
+}
+
+// removeChannel undoes addChannel.
+func (q *quota) removeChannel() { q.changeUse(0, -1, noLimit) }
+
+// An alarm doesn't stop consumers, because they end it. But channels and consumers take memory too. So
+// during a memory alarm, a broker with crowdedTotal of them lets no connection grow beyond crowdedShare.
+const crowdedTotal, crowdedShare = 1 << 16, 8
+
+// checkCrowded returns an error if the connection may add neither a channel nor a consumer.
+func (q *quota) checkCrowded() *amqp.Error {
+	crowded := q.service.memoryAlarm.Load() && q.service.crowd.Load() >= crowdedTotal
+	if crowded && q.channels.countOpen()+q.outbox.countConsumers() >= crowdedShare {
+		return amqp.ResourceError("low on memory: the broker has %d or more channels and consumers", crowdedTotal)
+	}
+	return nil
+}
+
+// limited holds a connection's vhost and user, and their limits.
+type limited struct {
+	vhost, user     topology.LimitOf
+	ofVhost, ofUser topology.Limits
+}
+
+func (q *quota) limited() (l limited) {
+	l.vhost, l.user = topology.LimitOf{Name: q.client.vhost}, topology.LimitOf{User: true, Name: q.client.user}
+	q.service.metadata.View(func(s *topology.State) { l.ofVhost, l.ofUser = s.LimitsOf(l.vhost), s.LimitsOf(l.user) })
+	return l
+}
+
+// changeUse adjusts the counts of the connection's vhost and user, unless the callback returns an
+// error.
+func (q *quota) changeUse(connections, channels int, check func(limited) *amqp.Error) *amqp.Error {
+	if q.client.inProcess {
+		return nil
+	}
+	l, s := q.limited(), q.service
+	s.usage.mu.Lock()
+	defer s.usage.mu.Unlock()
+	if refusal := check(l); refusal != nil {
+		return refusal
+	}
+	s.usage.add(l.vhost, connections, channels)
+	s.usage.add(l.user, connections, channels)
+	s.reportUsage(l)
+	return nil
+}
+
+func noLimit(limited) *amqp.Error { return nil }

@@ -1,0 +1,167 @@
+package messaging
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// submitter hands a connection's publishes and settlements to their groups. It collects them in one groupBuffer for
+// each group, until the next flush. A wait of the reader that may be long begins with a flush: otherwise confirms and
+// relocations would wait with it. The reader owns the submitter, unless a method says otherwise.
+type submitter struct {
+	service   *Service
+	outbox    *outbox
+	turn      *readerTurn
+	tally     *tally
+	cancelled func(queue.ConsumerID) // see gateway.Receiver
+
+	// The buffers have a lock because waiting requests look them up too.
+	buffers struct {
+		sync.Mutex
+		byID map[entry.GroupID]*groupBuffer
+	}
+	dirty     []*groupBuffer // the buffers that have ops to submit
+	freesKeys bool           // the dirty buffers settle messages of a queue that deduplicates
+	promises  bool           // awaitStored is flushing, so no submission may linger or be early
+
+	// adopted is a value of the counter Metadata.Relocations. The connection has submitted all
+	// publishes that it routed while the counter was below this value.
+	adopted    atomic.Uint64
+	committing atomic.Int64 // the transactions that are being submitted
+}
+
+// buffer returns the buffer for a group, or nil if this broker can't reach the group. Safe from any goroutine.
+func (s *submitter) buffer(id entry.GroupID) *groupBuffer {
+	s.buffers.Lock()
+	defer s.buffers.Unlock()
+	if b := s.buffers.byID[id]; b != nil {
+		return b
+	}
+	group := s.service.config.Group(id)
+	if group == nil {
+		return nil
+	}
+	b := &groupBuffer{submitter: s, id: id, group: group, window: groupWindow{shared: s.service.windows.of(id)}}
+	b.receiver.Deliver, b.receiver.Cancelled = s.outbox.deliver, s.cancelled
+	if s.buffers.byID == nil {
+		s.buffers.byID = make(map[entry.GroupID]*groupBuffer)
+	}
+	s.buffers.byID[id] = b
+	return b
+}
+
+// flushLater lists a buffer for the next flush. REQUIRES: the buffer is not listed yet.
+func (s *submitter) flushLater(b *groupBuffer) { s.dirty = append(s.dirty, b) }
+
+// flush submits the buffered ops to their groups. It waits while too much is in flight.
+func (s *submitter) flush() {
+	for _, b := range s.dirty {
+		b.dirty = false
+		b.flush()
+	}
+	clear(s.dirty)
+	s.dirty = s.dirty[:0]
+	s.freesKeys = false
+}
+
+// flushAndCount implements Connection.Flush.
+func (s *submitter) flushAndCount() {
+	s.flush()
+	s.outbox.count(s.tally)
+}
+
+// hasWork reports whether flushAndCount has something to do.
+func (s *submitter) hasWork() bool { return len(s.dirty) > 0 || !s.tally.isEmpty() }
+
+// noteFreedKeys records that a buffered settlement frees a key of a queue that deduplicates.
+func (s *submitter) noteFreedKeys() { s.freesKeys = true }
+
+// flushFreedKeys must precede each publish. A buffer submits acks after publishes, where they would free a key too late.
+func (s *submitter) flushFreedKeys() {
+	if s.freesKeys {
+		s.flush()
+	}
+}
+
+// waitFor flushes, and calls f, which blocks.
+func (s *submitter) waitFor(f func()) {
+	s.flush()
+	s.turn.waitIdle(f)
+}
+
+// awaitDeadLetters waits until the rejected messages so far are dead-lettered. It runs within a flush.
+func (s *submitter) awaitDeadLetters() { s.turn.wait(s.outbox.awaitDeadLetters) }
+
+// awaitConfirms implements Connection.AwaitConfirms.
+func (s *submitter) awaitConfirms() (done bool) {
+	s.flushAndCount()
+	s.waitFor(func() { done = s.outbox.awaitCompleted() })
+	return done
+}
+
+// awaitStored implements Connection.AwaitStored: see stored.go.
+func (s *submitter) awaitStored() (all bool) {
+	s.promises = true
+	s.flushAndCount()
+	s.promises = false
+	if !s.awaitConfirms() {
+		return false
+	}
+	for _, b := range s.takeProvisional() {
+		barrier := gateway.Submission{Ops: raftgroup.TakeOps(), WantsConfirm: true}
+		b.submitAsReader(&submission{Submission: barrier})
+	}
+	s.waitFor(func() { all = s.outbox.awaitStored() })
+	return all
+}
+
+// takeProvisional returns the buffers that had provisional submissions since the last call, ordered by group.
+func (s *submitter) takeProvisional() []*groupBuffer {
+	s.buffers.Lock()
+	defer s.buffers.Unlock()
+	buffers := s.outbox.takeProvisional(s.buffers.byID)
+	slices.SortFunc(buffers, func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) })
+	return buffers
+}
+
+// adoptRelocations submits the publishes that were routed before the latest relocation.
+func (s *submitter) adoptRelocations() {
+	if count := s.service.metadata.Relocations(); count != s.adopted.Load() {
+		s.flush()
+		s.adopted.Store(count)
+	}
+}
+
+// awaitRelocation holds back a publish to a queue that is being relocated. It waits until
+// Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
+// false if the caller must stop waiting: see outbox.mustNotWait.
+func (s *submitter) awaitRelocation(since uint64) bool {
+	waits := true
+	s.waitFor(func() {
+		for begun := time.Now(); waits && s.service.metadata.Relocations() == since && time.Since(begun) < relocationRecheck; {
+			time.Sleep(relocationPoll)
+			waits = !s.outbox.isClosing()
+		}
+	})
+	return waits
+}
+
+// beginCommit makes relocations wait until endCommit, because another goroutine submits a transaction.
+func (s *submitter) beginCommit() { s.committing.Add(1) }
+
+// endCommit is safe from any goroutine.
+func (s *submitter) endCommit() { s.committing.Add(-1) }
+
+// isSettled reports whether the connection has submitted all publishes that it routed while
+// Metadata.Relocations was below the given value. Safe from any goroutine.
+func (s *submitter) isSettled(count uint64) bool {
+	return (s.turn.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
+}

@@ -1,0 +1,118 @@
+package messaging
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// supervisor handles what happens to a connection's consumers without a request from the client: a queue is
+// deleted or relocated, or a delivery is overdue. Other goroutines notice these events. But a channel belongs to the
+// reader, so they call attendSoon, and the reader then calls attend. All other methods are safe from any goroutine.
+type supervisor struct {
+	service  *Service
+	client   *clientInfo
+	peer     Peer
+	life     *lifecycle
+	outbox   *outbox
+	channels *channelSet
+
+	timeouts overdue.Timer[*channelQueue] // has a lock of its own
+}
+
+// attendSoon asks the reader to call attend, whether the reader pauses or waits for input.
+func (v *supervisor) attendSoon() {
+	v.outbox.callReader()
+	v.peer.Interrupt()
+}
+
+// attend ends the consumers that have timed out, and reattaches those whose queues were relocated. Unless
+// attendSoon was called first, it does nothing and returns false. Only the reader may call it.
+func (v *supervisor) attend() bool {
+	called := v.outbox.takeCall()
+	if !called || !v.life.isRunning() {
+		return false
+	}
+	v.endOverdue()
+	v.followRelocatedQueues()
+	return true
+}
+
+func (v *supervisor) endOverdue() {
+	for from, timeout := range v.timeouts.Take() {
+		from.channel.endIfOverdue(from, timeout)
+	}
+}
+
+func (v *supervisor) followRelocatedQueues() {
+	for _, s := range v.outbox.allConsumers() {
+		if v.hasToFollow(s) {
+			s.followQueue()
+		} else if v.service.isGone(s.queue) {
+			// The queue was deleted before the consumer could follow it, so no group tells the consumer.
+			v.consumerCancelled(s.id)
+		}
+	}
+}
+
+// hasToFollow reports whether a consumer's queue was relocated.
+func (v *supervisor) hasToFollow(s *consumer) bool {
+	q, at := v.outbox.placeOf(s)
+	return v.service.currentRecord(q).Group != at
+}
+
+// consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it.
+func (v *supervisor) consumerCancelled(id queue.ConsumerID) {
+	s := v.outbox.consumerByID(id)
+	switch {
+	case s == nil:
+	case v.hasToFollow(s):
+		v.attendSoon() // The queue was not deleted: it was relocated.
+	default:
+		v.outbox.endWithoutQueue(s)
+	}
+}
+
+// watch starts the checks for deliveries with the given timeout, unless it is 0.
+func (v *supervisor) watch(timeout time.Duration) { v.timeouts.Watch(timeout) }
+
+// checkSoon starts the checks after a change that may have given any delivery a new timeout.
+func (v *supervisor) checkSoon() { v.timeouts.CheckSoon() }
+
+// stop ends the checks. REQUIRES: the connection has ended.
+func (v *supervisor) stop() { v.timeouts.Stop() }
+
+// The remaining methods implement overdue.Connection.
+
+func (*supervisor) Now() time.Time { return time.Now() }
+
+func (*supervisor) AfterFunc(d time.Duration, f func()) func() bool {
+	return time.AfterFunc(d, f).Stop
+}
+
+func (v *supervisor) Running() bool { return v.life.isRunning() }
+
+func (v *supervisor) Timeout(from *channelQueue) time.Duration {
+	return from.timeout(v.service.currentRecord(from.queue))
+}
+
+func (v *supervisor) Enforces() bool {
+	return v.service.metadata.FormatLevel() >= topology.FeatureLevel
+}
+
+func (v *supervisor) OnOverdue() { v.attendSoon() }
+
+func (v *supervisor) Ages() map[*channelQueue]time.Duration {
+	ages := make(map[*channelQueue]time.Duration)
+	for _, ch := range v.channels.all() {
+		for _, from := range v.outbox.ackedQueues(ch) {
+			ages[from] = 0
+		}
+	}
+	for _, ch := range v.channels.open() {
+		ch.unacked.age(v.client.started, ages)
+	}
+	return ages
+}
