@@ -3,13 +3,10 @@ package operations
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -20,7 +17,7 @@ func (s *Source) Backup(ctx context.Context, selected topology.Selection, w io.W
 	}
 	ctx, stop := s.untilStopped(ctx)
 	defer stop()
-	return backupError(s.Backups.Backup(ctx, selected, w))
+	return s.Backups.Backup(ctx, selected, w)
 }
 
 // Restore implements httpserver.Source.
@@ -30,8 +27,7 @@ func (s *Source) Restore(ctx context.Context, from io.Reader, o backups.Options)
 	}
 	ctx, stop := s.untilStopped(ctx)
 	defer stop()
-	done, err := s.Backups.Restore(ctx, from, o)
-	return done, backupError(err)
+	return s.Backups.Restore(ctx, from, o)
 }
 
 var errStopping = errors.New("the broker stops")
@@ -44,21 +40,4 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 		stop()
 		cancel(nil)
 	}
-}
-
-// backupError wraps err in apitypes.ErrInvalid if err reports a damaged backup, and in
-// apitypes.ErrRefused if a conflict has stopped a restore.
-func backupError(err error) error {
-	damaged := backupfile.IsFault(err)
-	_, conflict := errors.AsType[backups.Conflict](err)
-	if errors.Is(err, backups.ErrStopped) { // Keep only the text: the cause's own status would not describe the restore.
-		err = errors.New(strings.TrimPrefix(err.Error(), backups.ErrStopped.Error()+": "))
-	}
-	if damaged {
-		return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
-	}
-	if conflict {
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
-	}
-	return err
 }

@@ -36,13 +36,13 @@ const cleanTime = time.Minute
 // Restore recreates a backup's objects and messages in this cluster. The cluster may have any number
 // of brokers. Existing objects that match the backup are kept.
 //
-// Before Restore changes anything, it may return apitypes.ErrNotFound, apitypes.ErrRefused or an error
-// from package backupfile. If an error occurs after the changes have begun, Restore deletes the queues
-// that it created, and wraps the error in ErrStopped.
+// Restore returns apitypes.ErrInvalid if the input is damaged or not a backup. Before it changes anything, it
+// may also return apitypes.ErrNotFound or apitypes.ErrRefused. If an error occurs after the changes have
+// begun, Restore deletes the queues that it created: see the function stopped.
 func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done apitypes.Restored, err error) {
 	r, err := backupfile.NewReader(from)
 	if err != nil {
-		return done, err
+		return done, unreadable(err)
 	}
 	wanted, err := choose(r.Topology, o.Selected)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
 	job.publisher = republish.New(republish.Config{Gateways: s.Gateways, Window: maxSubmissions, NoTimeout: true, Drains: true, Quorums: &quorums})
 	if err := job.run(ctx, r); err != nil {
-		return job.done, fmt.Errorf("%w: %w%s", ErrStopped, err, job.undo(ctx))
+		return job.done, stopped(err, job.undo(ctx))
 	}
 	return job.done, nil
 }

@@ -23,7 +23,6 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -34,12 +33,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
-
-// ErrStopped is returned when a restore fails after it has begun to make changes.
-var ErrStopped = errors.New("backups: stopped")
-
-// Conflict is a cause of ErrStopped that waiting does not remove: the cluster's queues don't take the messages.
-type Conflict struct{ error }
 
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
