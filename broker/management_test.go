@@ -94,7 +94,7 @@ func TestBackupFailsWhenSourceBrokerStops(t *testing.T) {
 		bt.PublishConfirmed(t, ch, "q", make([]byte, 200_000))
 	}
 	asked := c.Brokers[c.Others(leader)[0]]
-	source := httpserver.Source(asked.Source())
+	source := asked.Source().Backups
 	out := &stopping{interrupt: func() { c.Stop(leader) }}
 	err := source.Backup(t.Context(), topology.Selection{}, out)
 	if err == nil || !strings.Contains(err.Error(), "read from "+leader) {

@@ -43,8 +43,11 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	if err := access.Write(b.config.Data); err != nil {
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
+	jobs := func() httpserver.Jobs { // source.Open sets these fields.
+		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, Life: b.life}
+	}
 	server := httpserver.New(httpserver.Config{
-		Source: source, Authenticator: source, Control: source, Migrations: source, Metrics: registry, Version: BuildVersion,
+		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType,
 	})

@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -47,7 +49,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	defer out.close()
 	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
 	started := time.Now()
-	err := s.config.Source.Backup(r.Context(), selected, out)
+	err := s.makeBackup(r.Context(), selected, out)
 	switch {
 	case err != nil && out.written == 0:
 		writeFailure(w, err)
@@ -70,7 +72,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	defer both.close()
 	_ = both.control.EnableFullDuplex() // This call can fail only with the response writers that tests use.
 	started, by := time.Now(), viewerOf(r).name
-	restored, err := s.config.Source.Restore(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
+	restored, err := s.restoreBackup(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
 	if err == nil {
 		s.config.Logger.Info("a backup was restored", "by", by, "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
@@ -82,6 +84,37 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	_ = both.control.Flush()
 	if both.extend(both.control.SetReadDeadline, time.Now().Add(drainTime)) == nil {
 		_, _ = io.Copy(io.Discard, r.Body)
+	}
+}
+
+func (s *Server) makeBackup(ctx context.Context, selected topology.Selection, w io.Writer) error {
+	jobs, err := s.servingJobs()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := untilStopped(ctx, jobs.Life)
+	defer cancel()
+	return jobs.Backups.Backup(ctx, selected, w)
+}
+
+func (s *Server) restoreBackup(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error) {
+	jobs, err := s.servingJobs()
+	if err != nil {
+		return apitypes.Restored{}, err
+	}
+	ctx, cancel := untilStopped(ctx, jobs.Life)
+	defer cancel()
+	return jobs.Backups.Restore(ctx, from, o)
+}
+
+// untilStopped returns a context that also ends when the broker stops. The Server is closed only after the
+// groups have stopped, so the request's own context would end too late.
+func untilStopped(ctx context.Context, life Life) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(life.Context(), func() { cancel(errServerStops) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
 	}
 }
 

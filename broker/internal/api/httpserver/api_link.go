@@ -1,9 +1,13 @@
 package httpserver
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -38,6 +42,15 @@ func linkID(l *apitypes.Link) topology.LinkID {
 
 func linkName(l *apitypes.Link) string { return l.Name }
 
+// listLinks returns one of the engine's lists. A starting broker has no links yet.
+func (s *Server) listLinks(list func(Links) []apitypes.Link) []apitypes.Link {
+	jobs, err := s.openJobs()
+	if err != nil {
+		return nil
+	}
+	return list(jobs.Links)
+}
+
 // gatherLinks returns the links of the cluster that the viewer may see, sorted. If args is not empty,
 // its first element selects a vhost. For a bad vhost, gatherLinks writes the error response and
 // returns false.
@@ -53,9 +66,9 @@ func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []stri
 	}
 	var list []apitypes.Link
 	if ownOnly(r) {
-		list = filter(s.config.Source.RunningLinks(), visible)
+		list = filter(s.listLinks(Links.Statuses), visible)
 	} else {
-		list = filter(s.config.Source.PlannedLinks(), visible)
+		list = filter(s.listLinks(Links.Planned), visible)
 		s.addStatuses(w, r, list)
 	}
 	base.Sort(list, func(a, b apitypes.Link) int { return a.Compare(&b) })
@@ -75,7 +88,7 @@ func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []a
 			reports[broker][linkID(&statuses[i])] = &statuses[i]
 		}
 	}
-	add(s.self(), s.config.Source.RunningLinks())
+	add(s.self(), s.listLinks(Links.Statuses))
 	for _, a := range s.ask(w, r, inquiry{path: "links", to: asked}) {
 		var statuses []apitypes.Link
 		if a.decode(&statuses) {
@@ -113,7 +126,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, m
 		return
 	}
 	v := viewerOf(r)
-	found := filter(s.config.Source.PlannedLinks(), func(l *apitypes.Link) bool { return l.Vhost == vhost && matches(l) })
+	found := filter(s.listLinks(Links.Planned), func(l *apitypes.Link) bool { return l.Vhost == vhost && matches(l) })
 	switch {
 	case !v.has(policymaking) && (len(found) == 0 || found[0].Owner != topology.OwnerLabel(v.owner())):
 		refuse(w, refusals[policymaking])
@@ -121,9 +134,29 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, m
 		notFound(w)
 	default:
 		s.change(w, r, "link restarted over http", found[0].String(), func(r *http.Request) (bool, error) {
-			return false, s.config.Source.RestartLink(r.Context(), linkID(&found[0]), v.owner(), v.has(administrating))
+			return false, s.restartOne(r.Context(), linkID(&found[0]), v.owner(), v.has(administrating))
 		})
 	}
+}
+
+// restartOne restarts a link on any broker. Its error wraps the one of package apitypes that gives the status.
+func (s *Server) restartOne(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
+	jobs, err := s.servingJobs()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := jobs.Life.CallContext(ctx)
+	defer cancel()
+	err = jobs.Links.Restart(ctx, id, user, isAdministrator)
+	switch {
+	case errors.Is(err, links.ErrNotFound):
+		return apitypes.ErrNotFound
+	case errors.Is(err, links.ErrNoOwner):
+		return fmt.Errorf("%w: %w", apitypes.ErrForbidden, err)
+	case errors.Is(err, links.ErrOldBrokers):
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	}
+	return err
 }
 
 // checkLinks is a health check that fails while any link is down. No other check looks at links,

@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -21,19 +23,7 @@ const (
 	oldBrokerTime = 50 * time.Second
 )
 
-// Migrations serves the migration from another broker. migration.Service documents the methods.
-type Migrations interface {
-	LookAtOldBroker(ctx context.Context, user string, source apitypes.MigrationSource) (apitypes.MigrationReport, error)
-	StartMigration(ctx context.Context, user string, source apitypes.MigrationSource) error
-	Migration(ctx context.Context) (apitypes.Migration, error)
-	ChangeMigration(ctx context.Context, user, request string, force bool) error
-	CancelMigration(ctx context.Context, user string) (gone bool, err error)
-}
-
 func (s *Server) migrationRoutes() []route {
-	if s.config.Migrations == nil {
-		return nil
-	}
 	routes := []route{
 		{"migration", administrating, managed(s.migration, s.startMigration, s.cancelMigration)},
 		{"migration/look", administrating, onPost(s.lookAtOldBroker)},
@@ -46,7 +36,12 @@ func (s *Server) migrationRoutes() []route {
 
 // migration answers with the status. It prefers the status of the broker that runs the migration.
 func (s *Server) migration(w http.ResponseWriter, r *http.Request, _ []string) {
-	status, err := s.config.Migrations.Migration(r.Context())
+	jobs, err := s.openJobs()
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	status, err := jobs.Migrations.Status(r.Context())
 	if err != nil {
 		writeFailure(w, err)
 		return
@@ -69,34 +64,50 @@ func (s *Server) lookAtOldBroker(w http.ResponseWriter, r *http.Request, _ []str
 	if !decodeUpTo(w, r, maxMigrationSource, &source) {
 		return
 	}
+	jobs, err := s.servingJobs()
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), oldBrokerTime)
 	defer cancel()
-	report, err := s.config.Migrations.LookAtOldBroker(ctx, viewerOf(r).owner(), source)
+	s.topology.AwaitLinkLevel(ctx) // A new broker would otherwise report what only its first moments lack.
+	report, err := jobs.Migrations.Look(ctx, viewerOf(r).owner(), source)
 	writeResult(w, err, report)
 }
 
 func (s *Server) startMigration(w http.ResponseWriter, r *http.Request, _ []string) {
 	var source apitypes.MigrationSource
 	if decodeUpTo(w, r, maxMigrationSource, &source) {
-		s.steerMigration(w, r, "start", func(ctx context.Context, user string) error {
-			return s.config.Migrations.StartMigration(ctx, user, source)
+		s.steerMigration(w, r, "start", func(ctx context.Context, m Migrations, user string) error {
+			if s.topology.AwaitLinkLevel(ctx) < topology.LinkLevel {
+				return fmt.Errorf("%w: %w", apitypes.ErrRefused, links.ErrOldBrokers)
+			}
+			return m.Start(ctx, user, source)
 		})
 	}
 }
 
 func (s *Server) changeMigration(request string) handler {
 	return func(w http.ResponseWriter, r *http.Request, _ []string) {
-		s.steerMigration(w, r, request, func(ctx context.Context, user string) error {
-			return s.config.Migrations.ChangeMigration(ctx, user, request, isSet(r, "force"))
+		s.steerMigration(w, r, request, func(ctx context.Context, m Migrations, user string) error {
+			return m.Request(ctx, user, request, isSet(r, "force"))
 		})
 	}
 }
 
 // steerMigration carries out a request, and answers with the new status.
-func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request string, do func(ctx context.Context, user string) error) {
+func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request string,
+	do func(ctx context.Context, m Migrations, user string) error,
+) {
+	jobs, err := s.servingJobs()
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), oldBrokerTime)
 	defer cancel()
-	if err := do(ctx, viewerOf(r).owner()); err != nil {
+	if err := do(ctx, jobs.Migrations, viewerOf(r).owner()); err != nil {
 		writeFailure(w, err)
 		return
 	}
@@ -105,7 +116,12 @@ func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request 
 }
 
 func (s *Server) cancelMigration(w http.ResponseWriter, r *http.Request, _ []string) {
-	gone, err := s.config.Migrations.CancelMigration(r.Context(), viewerOf(r).owner())
+	jobs, err := s.servingJobs()
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	gone, err := jobs.Migrations.Cancel(r.Context(), viewerOf(r).owner())
 	if err != nil {
 		writeFailure(w, err)
 		return

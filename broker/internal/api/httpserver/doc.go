@@ -6,7 +6,7 @@
 // of the broker's running components: package operations queries those, behind the interface [Source],
 // and returns queues, clients and brokers as the structs of package apitypes. The handlers for users,
 // permissions, vhosts, policies, parameters and limits need only the [Topology], so they read and change
-// it themselves.
+// it themselves. Those for links, migrations and backups call the broker's [Jobs] directly.
 //
 // Package sampling owns the rates, the histories and the reasons for attention. Package websession owns the
 // cookies that browsers send instead of a password, and package remote finds a client's address.
@@ -17,6 +17,7 @@
 //	server.go   listens, stops, and dispatches requests to health checks, metrics or the API
 //	router.go   the table of API paths: one line for each resource and method
 //	auth.go     HTTP basic authentication for all paths except health checks and metrics
+//	jobs.go     the one check that the jobs exist, and take work
 //	topology.go reads and changes the topology
 //	api_*.go    one file for each family of resources
 //	api_move_messages.go  the web page's "move messages" action, and retrying dead letters

@@ -64,11 +64,11 @@ type fakeLinks struct {
 	restarted        []string // "LINK by USER" for each restart
 }
 
-func (f *fakeLinks) PlannedLinks() []apitypes.Link  { return slices.Clone(f.planned) }
-func (f *fakeLinks) RunningLinks() []apitypes.Link  { return slices.Clone(f.running) }
+func (f *fakeLinks) Planned() []apitypes.Link       { return slices.Clone(f.planned) }
+func (f *fakeLinks) Statuses() []apitypes.Link      { return slices.Clone(f.running) }
 func (f *fakeLinks) ReportedLinks() []apitypes.Link { return slices.Clone(f.running) }
 
-func (f *fakeLinks) RestartLink(_ context.Context, id topology.LinkID, user string, _ bool) error {
+func (f *fakeLinks) Restart(_ context.Context, id topology.LinkID, user string, _ bool) error {
 	f.restarted = append(f.restarted, id.Name+" by "+user)
 	return nil
 }

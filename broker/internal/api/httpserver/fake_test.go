@@ -18,6 +18,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -30,6 +31,7 @@ import (
 type fakeSource struct {
 	sync.Mutex
 	healthy, ready error
+	notServing     error
 	node           apitypes.Node
 	totals         figures.Totals
 	log            apitypes.Log
@@ -44,6 +46,7 @@ type fakeSource struct {
 	fakeLinks
 	fakeBackups
 	fakeOthers
+	life           *lifecycle.State
 	queueList      []apitypes.Queue
 	consumers      []apitypes.Consumer
 	holders        []apitypes.Holder // the channels with unacked messages of queue "a/b c"
@@ -58,6 +61,7 @@ type fakeSource struct {
 
 func (f *fakeSource) Healthy() error                  { return f.healthy }
 func (f *fakeSource) Ready() error                    { return f.ready }
+func (f *fakeSource) Serving() error                  { return f.notServing }
 func (f *fakeSource) Node() apitypes.Node             { return f.node }
 func (f *fakeSource) Log() apitypes.Log               { return f.log }
 func (f *fakeSource) Groups() []apitypes.ClusterGroup { return slices.Clone(f.groups) }
@@ -232,6 +236,7 @@ func newFake() *fakeSource {
 		channelList: []apitypes.Channel{{Name: peer + " (1)", Number: 1, Node: "b1", Connection: apitypes.ConnectionDetails{Name: peer}, Vhost: "/", User: "guest", State: "running", Confirm: true}},
 		closed:      map[string]string{},
 	}
+	f.life = lifecycle.New(context.Background())
 	f.state = topology.New()
 	f.must(topology.AppendPutVhost(nil, topology.Vhost{Name: "other"}))
 	f.must(topology.AppendKeepSessionKey(nil, "key"))
@@ -241,7 +246,7 @@ func newFake() *fakeSource {
 
 func newServer(f *fakeSource) *Server {
 	return New(Config{
-		Source: f, Authenticator: guestOnly{f}, Metrics: metrics.NewRegistry(), Version: "1.2.3",
+		Source: f, Authenticator: guestOnly{f}, Jobs: f.jobs, Metrics: metrics.NewRegistry(), Version: "1.2.3",
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }

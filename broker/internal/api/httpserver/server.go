@@ -24,8 +24,8 @@ type Config struct {
 	Source        Source        // required
 	Authenticator Authenticator // required
 	Control       Control       // required
-	// Migrations may be nil. The API then has no routes for migrations.
-	Migrations Migrations
+	// Jobs is required. It is called only after Authenticator.Opened has returned nil.
+	Jobs func() Jobs
 	// Metrics is required. The caller creates it, because other components start counting before the
 	// Server exists.
 	Metrics *metrics.Registry

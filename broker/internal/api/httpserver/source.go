@@ -2,12 +2,10 @@ package httpserver
 
 import (
 	"context"
-	"io"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
@@ -47,6 +45,9 @@ type Source interface {
 	// Ready returns nil while the broker can serve clients. Otherwise it returns an error that says
 	// what the broker is waiting for.
 	Ready() error
+	// Serving returns nil from the end of the broker's start until it stops or fails, and otherwise the reason.
+	// Unlike Ready, it still returns nil while the broker has no majority, or an operator has stopped its clients.
+	Serving() error
 
 	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
 	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
@@ -104,22 +105,6 @@ type Source interface {
 	// overwritten; other existing objects are kept even if they differ from the file. The user named in
 	// "by" gets full permissions in new vhosts.
 	Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error)
-
-	// Backup writes a backup to w. After an error the backup is incomplete. ErrNotFound and
-	// ErrRefused are returned before anything is written.
-	Backup(ctx context.Context, selected topology.Selection, w io.Writer) error
-	// Restore reads a backup and recreates its contents. It returns ErrInvalid if the input is
-	// damaged or not a backup. After ErrNotFound and ErrRefused nothing has changed; other errors may
-	// leave a partial restore.
-	Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error)
-
-	// PlannedLinks returns all links of the cluster with their brokers, as the topology knows them.
-	PlannedLinks() []apitypes.Link
-	// RunningLinks returns the statuses of the links that are assigned to this broker.
-	RunningLinks() []apitypes.Link
-	// RestartLink restarts a link on any broker. If the link has no owner, an administrator who
-	// restarts it becomes its owner, and other users get ErrForbidden.
-	RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
 }
 
 // Messages is the part of a Source that handles individual messages. It works on queues that this

@@ -104,7 +104,7 @@ func (s *Source) Consumers() []apitypes.Consumer {
 
 // takesClients returns why the broker takes no new client, or nil.
 func (s *Source) takesClients() error {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return err
 	}
 	if s.Clients() == apitypes.ClientsStopped {

@@ -149,7 +149,7 @@ const transferPause, transferPatience = 50 * time.Millisecond, 2 * time.Second
 // Transfer implements httpserver.Source. It works on every broker, because it sends the request to the
 // leader through the gateway.
 func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return err
 	}
 	w := s.Gateways.Get(entry.GroupID(group))
@@ -183,7 +183,7 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 // Replace implements httpserver.Source. It waits until the new broker has joined each of its groups,
 // except for groups that the local broker doesn't know. Replace does not wait for the data to be copied.
 func (s *Source) Replace(ctx context.Context, name string) error {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return err
 	}
 	if name == s.Name || !slices.Contains(s.Layout.Names(), name) {

@@ -3,8 +3,8 @@
 // package httpserver, whose interfaces Source implements.
 //
 // Code belongs here if it needs more than the topology: each group's loop and leader, the connections,
-// the jobs or the other brokers. Package httpserver handles users, vhosts, policies and the like
-// itself, and gets only access to the topology from here (topology.go).
+// or the other brokers. Package httpserver handles users, vhosts, policies and the like itself, and gets
+// only access to the topology from here (topology.go). It also calls links, migrations and backups itself.
 //
 // The broker serves HTTP while it is still starting. At that time a Source knows only its
 // configuration. Later it queries the components, and omits the data of any component that does not

@@ -51,7 +51,7 @@ func (s *Source) Place(ctx context.Context, group uint32, brokers []string) erro
 
 // RelocateQueue implements httpserver.Source.
 func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group uint32) error {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return err
 	}
 	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
@@ -83,7 +83,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 
 // OpenCluster implements httpserver.Source.
 func (s *Source) OpenCluster(ctx context.Context, o apitypes.Opening) error {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return err
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
@@ -103,7 +103,7 @@ func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
 }
 
 func (s *Source) changeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return err
 	}
 	ctx, cancel := s.Life.CallContext(ctx)

@@ -27,7 +27,7 @@ func reading(vhost, queue string) login.Question {
 
 // readable returns the queue if the user may read the queue's messages.
 func (s *Source) readable(ctx context.Context, user *login.Identity, vhost, name string) (q *topology.Queue, err error) {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return nil, err
 	}
 	if err := checkRight(ctx, user, reading(vhost, name)); err != nil {

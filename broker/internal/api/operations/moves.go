@@ -70,7 +70,7 @@ func (s *Source) Moves(ctx context.Context, user *login.Identity, fresh bool) (m
 
 // StopMove implements httpserver.Messages.
 func (s *Source) StopMove(ctx context.Context, vhost, name, user string) (apitypes.Move, error) {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return apitypes.Move{}, err
 	}
 	return links.StopMove(ctx, s.Metadata, vhost, name, cmp.Or(user, topology.Operator))

@@ -70,12 +70,13 @@ type Components struct {
 	Membership *cluster.Cluster
 	Member     *membership.Member
 	Counters   *queuegroup.Counters
-	Backups    *backups.Store
 	// Definitions imports definitions.
 	Definitions *definitions.Store
 	Messages    *backlog.Store
-	Links       *links.Engine
-	Migrations  *migration.Service
+	// The handlers call these jobs themselves: see httpserver.Jobs.
+	Links      *links.Engine
+	Migrations *migration.Service
+	Backups    *backups.Store
 }
 
 // Source implements httpserver.Source and httpserver.Authenticator. The broker serves HTTP while it is still
@@ -124,8 +125,8 @@ func (s *Source) Authenticate(ctx context.Context, given login.Credentials) (*lo
 		return nil, err
 	}
 	id, err := s.Logins.Authenticate(ctx, given)
-	if err != nil && s.notServing() != nil { // This broker's copy of the users may be outdated.
-		return nil, fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.notServing(), err))
+	if err != nil && s.Serving() != nil { // This broker's copy of the users may be outdated.
+		return nil, fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.Serving(), err))
 	}
 	return id, err
 }
@@ -135,8 +136,8 @@ func (s *Source) Checker() *login.Checker { return s.Logins }
 
 var errStarting = errors.New("the broker is starting or stopping")
 
-// notServing returns why the broker does not serve clients, or nil if it does.
-func (s *Source) notServing() error {
+// Serving returns nil while the broker serves clients, and otherwise the reason why it does not.
+func (s *Source) Serving() error {
 	if s.Life.Ready() {
 		return nil
 	}

@@ -60,7 +60,7 @@ func (s *Source) Add(ctx context.Context, ops []byte) ([]topology.OpResult, erro
 func (s *Source) propose(ctx context.Context, submit func(context.Context, []byte) ([]topology.OpResult, error), ops []byte) (
 	[]topology.OpResult, error,
 ) {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
@@ -80,7 +80,7 @@ var errNoMajority = errors.New("no majority of the brokers has stored the change
 
 // Import implements httpserver.Source.
 func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error) {
-	if err := s.notServing(); err != nil {
+	if err := s.Serving(); err != nil {
 		return apitypes.Imported{}, err
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
