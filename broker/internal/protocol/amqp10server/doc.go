@@ -6,7 +6,7 @@
 //	the reader's loop, and close       connection.go
 //	begin, end, a session's windows    session.go
 //	attach, detach, a link's errors    link.go, address.go
-//	a client's messages, and outcomes  incoming.go
+//	a client's messages, and outcomes  incoming.go, outcomes.go
 //	a client's consumer, and settling  outgoing.go, filters.go
 //	the management node                management.go, requests.go
 //	frames with a message              output.go

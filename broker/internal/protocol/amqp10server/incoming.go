@@ -3,9 +3,8 @@ package amqp10server
 import (
 	"context"
 	"math"
-	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
@@ -22,22 +21,14 @@ type incoming struct {
 	parts     []byte
 	returned  bool // the message that is being published has reached no queue
 
-	// confirms holds the messages that are published, from the one whose confirm has the tag base+1 on.
-	confirms struct {
-		sync.Mutex
-		waiting []sent
-		base    uint64
-	}
+	unconfirmed transport.Unconfirmed[sent]
 }
 
 // sent is a message of the client.
 type sent struct {
-	id       uint32
-	answered bool // the client needs no outcome, or has got it
+	id      uint32
+	settled bool // the client wants no outcome
 }
-
-// follows reports whether one disposition may cover both messages. Some clients can't read a range that wraps around.
-func (s sent) follows(earlier sent) bool { return !s.answered && s.id == earlier.id+1 && s.id != 0 }
 
 // attachTarget attaches a link on which the client sends. It returns the target for the answer.
 func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte, error) {
@@ -133,7 +124,7 @@ func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
 		}
 		l.delivery, l.count, l.credit = sent{id: f.Fields[1].Or(0)}, l.count+1, l.credit-1
 	}
-	l.delivery.answered = l.delivery.answered || f.Fields[4].IsTrue()
+	l.delivery.settled = l.delivery.settled || f.Fields[4].IsTrue()
 	size, most := len(l.parts)+len(f.Payload), l.conn.server.MaxMessage
 	switch l.continues = f.Fields[5].IsTrue(); {
 	case f.Fields[9].IsTrue(): // The client has aborted the message.
@@ -141,7 +132,7 @@ func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
 		return nil
 	case size > most:
 		return faultf(ofLink, "link:message-size-exceeded", "message size (%d bytes) > maximum message size (%d bytes)", size, most)
-	case l.settled && !l.continues && !l.delivery.answered:
+	case l.settled && !l.continues && !l.delivery.settled:
 		return faultf(ofLink, "not-allowed", "the link's snd-settle-mode is settled, but a message is not")
 	case !l.continues && l.parts == nil:
 		return l.publish(ctx, f.Payload)
@@ -180,7 +171,7 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	if bad != nil {
 		return l.reject(bad)
 	}
-	if err := l.BeginPublish(to.exchange, to.key, l.sendsToQueue() || !l.delivery.answered); l.target == nil && hasCode(err, amqp.CodeNotFound) {
+	if err := l.BeginPublish(to.exchange, to.key, l.sendsToQueue() || !l.delivery.settled); l.target == nil && hasCode(err, amqp.CodeNotFound) {
 		return l.reject(l.conn.explain(err))
 	} else if hasCode(err, amqp.CodeNotFound) {
 		return faultf(ofLink, "resource-deleted", "%s", l.conn.explain(err).description)
@@ -189,9 +180,7 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	}
 	l.returned = false
 	if !l.settled {
-		l.confirms.Lock()
-		l.confirms.waiting = append(l.confirms.waiting, l.delivery)
-		l.confirms.Unlock()
+		l.unconfirmed.Add(l.delivery)
 	}
 	m := l.conn.decoder.Publish(&sections)
 	if len(m.Sections) > maxFrame { // The connection must not keep such a buffer.
@@ -233,83 +222,4 @@ func (l *link) addressOf(m *amqp10.Message) (to address, bad *fault) {
 		}
 	}
 	return to, bad
-}
-
-// reject refuses the current message. If the client expects no outcome, only the link's end can tell it.
-func (l *link) reject(f *fault) error {
-	if l.delivery.answered {
-		return f
-	}
-	id := l.delivery.id
-	l.Send(func(dst []byte) []byte { return l.appendOutcome(dst, id, id, amqp10.Rejected, f) })
-	return nil
-}
-
-func (l *link) appendOutcome(dst []byte, first, last uint32, outcome uint64, why *fault) []byte {
-	if l.conn.closed.Load() {
-		return dst
-	}
-	var room [4]byte
-	state := amqp10.NewComposite(room[:0], outcome)
-	if why != nil {
-		state = state.Encoded(why.encoded())
-	}
-	return l.session.frame(dst, amqp10.Disposition).Bool(true).Uint(first).Uint(last).Bool(true).Encoded(state.End()).EndFrame()
-}
-
-// awaitsOutcomes reports whether a message of the link has no confirm yet.
-func (l *link) awaitsOutcomes() bool {
-	l.confirms.Lock()
-	defer l.confirms.Unlock()
-	return len(l.confirms.waiting) > 0
-}
-
-// answer appends the outcome of the publish with a tag, and with multiple that of all earlier ones that have
-// none. One disposition covers consecutive delivery ids.
-func (l *link) answer(dst []byte, tag uint64, multiple bool, outcome uint64, why *fault) []byte {
-	c := &l.confirms
-	c.Lock()
-	defer c.Unlock()
-	if tag <= c.base {
-		return dst
-	}
-	covered := c.waiting[:tag-c.base]
-	if !multiple {
-		covered = covered[len(covered)-1:]
-	}
-	for i := 0; i < len(covered); i++ {
-		if first := covered[i]; !first.answered {
-			for covered[i].answered = true; i+1 < len(covered) && covered[i+1].follows(covered[i]); i++ {
-				covered[i+1].answered = true
-			}
-			dst = l.appendOutcome(dst, first.id, covered[i].id, outcome, why)
-		}
-	}
-	for len(c.waiting) > 0 && c.waiting[0].answered {
-		c.waiting, c.base = c.waiting[1:], c.base+1
-	}
-	return dst
-}
-
-func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
-	return s.answer(dst, tag, multiple, amqp10.Accepted, nil)
-}
-
-func (s sink) AppendNack(dst []byte, tag uint64) []byte {
-	why := faultf(ofLink, "resource-limit-exceeded", "a queue is full, is deleted, or has had no leader in time: send the message again")
-	return s.answer(dst, tag, false, amqp10.Rejected, why)
-}
-
-// AppendReturn releases the message that the reader is publishing. If the link's own queue is gone, the link's end
-// takes the place of that outcome, so that the client's send fails.
-func (s sink) AppendReturn(dst []byte, _ entry.Content) []byte {
-	s.returned = true
-	s.confirms.Lock()
-	tag := s.confirms.base + uint64(len(s.confirms.waiting))
-	s.confirms.Unlock()
-	released := s.answer(dst, tag, false, amqp10.Released, nil)
-	if !s.sendsToQueue() {
-		return released
-	}
-	return dst
 }

@@ -135,7 +135,7 @@ func (s *session) release(ctx context.Context, links ...*link) {
 	for _, l := range open {
 		l.dropParts()
 		l.Await()
-		if l.awaitsOutcomes() {
+		if l.unconfirmed.Len() > 0 {
 			s.conn.AwaitConfirms()
 		}
 		l.Close(func(dst []byte) []byte { return dst })
@@ -190,7 +190,7 @@ func dynamicTerminus(descriptor uint64, queue, capability string) []byte {
 	return b.Symbols(capability).End()
 }
 
-// sink implements messaging.Sink. The files incoming.go and outgoing.go have its other methods.
+// sink implements messaging.Sink. The files outcomes.go and outgoing.go have its other methods.
 type sink struct {
 	transport.Unused
 	*link

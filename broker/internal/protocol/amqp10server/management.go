@@ -50,7 +50,7 @@ func (l *link) manage(ctx context.Context, m *amqp10.Message) error {
 		l.conn.Log.Info("management request refused", "status", status, "err", f)
 		value = amqp10.AppendString(nil, f.description)
 	}
-	if !l.delivery.answered {
+	if !l.delivery.settled {
 		l.Send(func(dst []byte) []byte {
 			return l.appendOutcome(dst, l.delivery.id, l.delivery.id, amqp10.Accepted, nil)
 		})

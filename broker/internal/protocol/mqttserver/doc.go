@@ -4,7 +4,7 @@
 //
 //	CONNECT                                  login.go, claim.go, session.go
 //	the reader's loop                        connection.go
-//	PUBLISH from a client, and its answer    publish.go
+//	PUBLISH from a client, and its answer    publish.go, answers.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
 //	PUBLISH to a client, and its answer      sender.go, pump.go, outgoing.go, packet_id.go, flights.go, flights_saved.go
 //	a connection that was replaced           fence.go

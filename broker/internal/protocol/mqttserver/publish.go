@@ -3,7 +3,6 @@ package mqttserver
 import (
 	"bytes"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -65,7 +64,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		}
 	} else if sequence == 0 {
 		repeated := a
-		return c.inOrder(func() error { c.answers.repeat(c, repeated); return nil })
+		return c.inOrder(func() error { c.answerRepeated(repeated); return nil })
 	}
 	a.sequence = sequence
 	properties, err := c.server.propertiesFor(m, c.inbound.producer, sequence)
@@ -166,10 +165,7 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 // noteStored marks the messages that are known to be stored, because their queues may have forgotten them by
 // the time of a repeated PUBLISH. It returns the sequence number before the first message that is in doubt.
 func (c *connection) noteStored() (settled uint64) {
-	c.answers.mu.Lock()
-	stored := c.answers.mu.stored
-	c.answers.mu.stored = nil
-	c.answers.mu.Unlock()
+	stored := c.answers.takeStored()
 	slices.Sort(stored)
 	settled = c.inbound.last
 	for id, sequence := range c.inbound.sequences {
@@ -232,7 +228,7 @@ func (c *connection) route(topic []byte, properties amqp.RawProperties, payload 
 			_ = c.confirmed.EnableConfirms() // A new channel has no transaction.
 		}
 		ch = c.confirmed.Channel
-		c.answers.add(a)
+		c.answers.due.Add(a)
 	}
 	return publishOn(ch, c.server.exchange, c.keyOf(topic), properties, payload)
 }
@@ -249,89 +245,4 @@ func publishOn(ch *messaging.Channel, exchange, key []byte, properties amqp.RawP
 		err = ch.AddBody(payload)
 	}
 	return err
-}
-
-// answer is a PUBACK or a PUBREC.
-type answer struct {
-	sequence uint64 // see inbound.sequences
-	id       uint16
-	kind     mqtt.Kind
-	reason   mqtt.Reason
-	isStored bool
-	isKnown  bool // the confirm or the nack has come
-}
-
-// answers puts the confirms into the order of their messages, as MQTT demands. It is safe for concurrent use.
-type answers struct {
-	mu struct {
-		sync.Mutex
-		due    []answer
-		given  uint64   // the tag of the confirm before due[0]
-		stored []uint64 // the sequence numbers that were answered since the last call of noteStored
-		broken bool
-	}
-}
-
-func (s *answers) add(a answer) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.due = append(s.mu.due, a)
-}
-
-// repeat answers a repeated message, unless the first one still awaits its answer.
-func (s *answers) repeat(c *connection, a answer) {
-	s.mu.Lock()
-	waits := slices.ContainsFunc(s.mu.due, func(first answer) bool { return first.id == a.id })
-	s.mu.Unlock()
-	if !waits {
-		c.sendAck(a.kind, a.id, a.reason)
-	}
-}
-
-var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
-
-// mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end,
-// so that the client sends the message again. The older versions have no refusal, and a message of QoS 2 must
-// keep its id. No client repeats a message after a refusal, and Paho's report it as a success. So only a full
-// queue justifies one, and a failure of the cluster doesn't.
-func (c *connection) mayRefuse(ch *channel, a answer) bool {
-	return c.version == mqtt.V5 && a.kind == mqtt.KindPubAck && !ch.HasFailedPublish()
-}
-
-// appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up.
-func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isStored bool) []byte {
-	s, from := &c.answers, len(dst)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.broken || tag <= s.mu.given || c.State() != messaging.Running {
-		return dst
-	}
-	confirmed := s.mu.due[:tag-s.mu.given]
-	if !multiple {
-		confirmed = confirmed[len(confirmed)-1:]
-	}
-	for i := range confirmed {
-		if a := &confirmed[i]; !a.isKnown {
-			a.isKnown, a.isStored = true, isStored
-		}
-	}
-	for ; len(s.mu.due) > 0 && s.mu.due[0].isKnown; s.mu.due, s.mu.given = s.mu.due[1:], s.mu.given+1 {
-		a := s.mu.due[0]
-		if !a.isStored {
-			a.reason = errNotStored.Reason
-			s.mu.broken = !c.mayRefuse(ch, a)
-			if s.mu.broken {
-				go c.fail(errNotStored)
-				break
-			}
-		}
-		dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
-		if a.sequence > 0 && len(s.mu.stored) < maxOldInbound {
-			s.mu.stored = append(s.mu.stored, a.sequence)
-		}
-	}
-	if len(s.mu.due) == 0 {
-		s.mu.due = nil
-	}
-	return c.wrap(dst, from)
 }

@@ -1,0 +1,81 @@
+package mqttserver
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// answer is a PUBACK or a PUBREC.
+type answer struct {
+	sequence uint64 // see inbound.sequences
+	id       uint16
+	kind     mqtt.Kind
+	reason   mqtt.Reason
+}
+
+// answers holds each answer until its message has a confirm, and all earlier messages have their answers.
+// MQTT demands that order. It is safe for concurrent use.
+type answers struct {
+	due transport.Unconfirmed[answer]
+
+	// The lock of due guards these fields.
+	stored []uint64 // the sequence numbers that were answered since the last call of takeStored
+	broken bool     // a message is not stored and can't be refused, so the connection is about to end
+}
+
+var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
+
+// appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up.
+func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isStored bool) []byte {
+	if c.State() != messaging.Running {
+		return dst
+	}
+	s := &c.answers
+	from := len(dst)
+	s.due.TakeInOrder(tag, multiple, isStored, func(a answer, isStored bool) (answered bool) {
+		switch {
+		case s.broken:
+			return false
+		case isStored:
+		case c.mayRefuse(ch, a):
+			a.reason = errNotStored.Reason
+		default:
+			// The answer must stay due. Otherwise answerRepeated could acknowledge the message before the connection ends.
+			s.broken = true
+			go c.fail(errNotStored)
+			return false
+		}
+		dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+		if a.sequence > 0 && len(s.stored) < maxOldInbound {
+			s.stored = append(s.stored, a.sequence)
+		}
+		return true
+	})
+	return c.wrap(dst, from)
+}
+
+// mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end,
+// so that the client sends the message again. The older versions have no refusal, and a message of QoS 2 must
+// keep its id. No client repeats a message after a refusal, and Paho's report it as a success. So only a full
+// queue justifies one, and a failure of the cluster doesn't.
+func (c *connection) mayRefuse(ch *channel, a answer) bool {
+	return c.version == mqtt.V5 && a.kind == mqtt.KindPubAck && !ch.HasFailedPublish()
+}
+
+// answerRepeated answers a repeated message of QoS 2, unless the first one still awaits its answer.
+func (c *connection) answerRepeated(a answer) {
+	waits := c.answers.due.Contains(func(first answer) bool { return first.id == a.id })
+	if !waits {
+		c.sendAck(a.kind, a.id, a.reason)
+	}
+}
+
+// takeStored returns the sequence numbers that were answered since its last call.
+func (s *answers) takeStored() (sequences []uint64) {
+	s.due.WithLock(func() {
+		sequences = s.stored
+		s.stored = nil
+	})
+	return sequences
+}
