@@ -58,6 +58,7 @@ func (c *connection) awaitCloseOk() {
 // discard handles a frame after connection.close was sent, or after the client has left. It returns
 // true if the frame ends the connection, and an error if the client ignores the close for too long.
 func (c *connection) discard(f amqp.Frame) (last bool, err error) {
+	c.releaseClosing() // The close may have come while the reader paused with this frame.
 	if c.socket.IsEvicted() {
 		return false, transport.ErrEvicted
 	}

@@ -40,3 +40,26 @@ func TestForcedCloseDisconnectsPublisherThatNeverReads(t *testing.T) {
 		}
 	})
 }
+
+// The close wakes a reader that holds a frame, and has not released the client's resources yet.
+func TestForcedCloseKeepsTheLatePublishesOfABlockedPublisher(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &fakes.ConfirmingGroup{}
+		s := newTestServer(fakes.WithQueue(t, "q"), g)
+		c := fakes.PipeClient(t, s, 0)
+		s.Service.Block("low on disk")
+		message := line()
+		lastByte := len(message) - 1
+		c.Send(t, message[:lastByte]) // The reader pauses at the content header, and has no further whole frame.
+		synctest.Wait()
+		s.Service.CloseAll("shutdown")
+		synctest.Wait()
+		if _, err := c.Write(append(message[lastByte:], line()...)); err != nil {
+			t.Errorf("the write after the close failed with %v, want the socket open for %v", err, transport.NoticeTime)
+		}
+		<-c.Served
+		if n := g.Count("a line"); n != 2 {
+			t.Errorf("%d lines arrived, want both that the client sent", n)
+		}
+	})
+}
