@@ -24,11 +24,10 @@ type connection struct {
 	session session // constant after the handshake
 	reader  *amqp.Reader
 
-	// channels holds the channels by number. After releaseAll it holds those that take late publishes.
+	// channels holds the channels by number. After the release it holds those that take late publishes.
 	channels  map[uint16]*channel
-	last      *channel  // the channel of the last frame
-	released  time.Time // when the closing connection released the client's resources
-	lateBytes int       // see transport.MaxLateBytes
+	last      *channel // the channel of the last frame
+	ending    transport.Ending
 	heartbeat transport.Heartbeat
 
 	closed     uint16 // the number of channels for which channel.closed is set
@@ -49,6 +48,7 @@ func (c *connection) serve(ctx context.Context, name string) {
 	}
 	ctx = c.Start(ctx)
 	c.heartbeat.Start(c.Connection, &c.socket)
+	c.startEnding()
 	c.Turn().Begin()
 	c.reader.SetSlot(c.Turn())
 	err := c.read(ctx)
@@ -67,17 +67,18 @@ func (c *connection) read(ctx context.Context) error {
 		if c.Unflushed() && !c.reader.Buffered() {
 			c.Flush()
 		}
-		c.releaseClosing()
+		c.ending.Release()
 		frame, err := c.reader.Next()
-		c.releaseClosing()
-		if err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.interrupted() {
+		c.ending.Release()
+		if err != nil && c.isInterrupt(err) {
+			c.ending.Interrupted()
 			continue
 		}
 		if err != nil {
 			return c.unreadable(err)
 		}
 		if c.MustPause() {
-			c.Pause(func() bool { return c.precedesLeave(frame) }, c.leave)
+			c.ending.Pause(nextOf(frame), len(frame.Payload))
 		}
 		switch {
 		case c.State() != messaging.Running:
@@ -95,19 +96,26 @@ func (c *connection) read(ctx context.Context) error {
 	}
 }
 
-// interrupted handles a read that has passed its deadline. It returns false if the deadline was the
-// one for close-ok, and true if peer.Interrupt has set it.
-func (c *connection) interrupted() bool {
-	switch state := c.State(); {
-	case state == messaging.Abandoned || time.Since(c.released) < transport.CloseTimeout:
-		c.awaitCloseOk()
-	case state == messaging.Running:
-		c.socket.Conn.SetReadDeadline(time.Time{})
-		c.Attend()
-	default:
-		return c.released.IsZero() // The connection has just failed, and the reader's next round releases it.
+// isInterrupt reports whether a read has failed only to wake the reader. The same error also ends the wait for close-ok.
+func (c *connection) isInterrupt(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) && !c.ending.IsClosedFor(transport.CloseTimeout)
+}
+
+// nextOf says what a frame is to a client that has left.
+func nextOf(f amqp.Frame) transport.Next {
+	switch f.Type {
+	case amqp.FrameHeartbeat:
+		return transport.Settlement
+	case amqp.FrameHeader, amqp.FrameBody:
+		return transport.Message
 	}
-	return true
+	switch id, _, _ := amqp.CutMethod(f.Payload); id {
+	case amqp.IDBasicPublish:
+		return transport.Message
+	case amqp.IDBasicAck, amqp.IDBasicNack, amqp.IDBasicReject:
+		return transport.Settlement
+	}
+	return transport.Request
 }
 
 // unreadable handles the end of the stream and a malformed frame.
@@ -117,7 +125,7 @@ func (c *connection) unreadable(err error) error {
 		return err
 	}
 	if c.State() == messaging.Running {
-		c.releaseAll()
+		c.Release()
 		c.Fail(protocol)
 	}
 	// The bytes after a malformed frame can't be split into frames. Discard them, including the
@@ -144,7 +152,7 @@ func (c *connection) connectionMethod(f amqp.Frame) (done bool, err error) {
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
 		c.log.Debug("client closes the connection", "code", m.ReplyCode, "text", m.ReplyText)
-		c.releaseAll()
+		c.Release()
 		c.closeAsked = true
 		return true, nil
 	case *amqp.ConnectionUpdateSecret:

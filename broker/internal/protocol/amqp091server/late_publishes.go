@@ -2,23 +2,34 @@ package amqp091server
 
 import (
 	"errors"
+	"maps"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // errUnanswered ends a connection whose client keeps sending after connection.close.
 var errUnanswered = errors.New("client keeps sending after connection.close")
 
+// keepLateChannels forgets the channels that the release has closed for good.
+func (c *connection) keepLateChannels() {
+	maps.DeleteFunc(c.channels, func(_ uint16, ch *channel) bool { return !ch.TakesLatePublishes() })
+	c.last = nil
+}
+
 // takeLate handles a frame if it is part of a publish on a channel that takes late publishes. An error
-// can't be reported to the client, so any error just causes the channel to be dropped.
-func (c *connection) takeLate(f amqp.Frame, bounded bool) {
+// can't be reported to the client, so it just drops the channel. So does a frame beyond transport.MaxLateBytes.
+func (c *connection) takeLate(f amqp.Frame) {
 	ch := c.channels[f.Channel]
 	if ch == nil {
 		return
 	}
-	if c.lateBytes += len(f.Payload); bounded && c.lateBytes > transport.MaxLateBytes || ch.lateFrame(f) != nil {
+	fits := c.ending.CountLate(len(f.Payload))
+	if !fits {
+		c.forget(ch)
+		return
+	}
+	if err := ch.lateFrame(f); err != nil {
 		c.forget(ch)
 	}
 }

@@ -35,12 +35,11 @@ type Conn struct {
 	Plain     *messaging.Channel // takes the messages that get no answer; the protocol opens it after Begin
 	Farewell  []byte             // the last words, which Leave writes
 
-	server    *Server
-	name      string
-	web       *websocket.Reader // nil without WebSocket
-	held      int               // the bytes of Input's buffer that count as held memory
-	lateBytes int               // see MaxLateBytes
-	released  time.Time         // when the closing connection released the client's resources
+	server *Server
+	name   string
+	web    *websocket.Reader // nil without WebSocket
+	held   int               // the bytes of Input's buffer that count as held memory
+	ending Ending
 }
 
 // Open takes a socket, and runs the handshakes of TLS and, unless web is nil, of WebSocket. It returns the
@@ -105,6 +104,7 @@ func (c *Conn) Refuse(err error) {
 func (c *Conn) Begin(ctx context.Context) context.Context {
 	ctx = c.Start(ctx)
 	c.Heartbeat.Start(c.Connection, &c.Socket)
+	c.ending.Start(c.server, c.Connection, &c.Socket, c.Log, NoticeTime)
 	c.Turn().Begin()
 	c.Input.SetSlot(c.Turn())
 	return ctx
@@ -135,65 +135,25 @@ func (c *Conn) Leave() {
 	c.server.Linger(c.Socket.Conn)
 }
 
-// Next says what the reader is about to handle.
-type Next uint8
-
-const (
-	// Request needs a client that still waits for the answer.
-	Request Next = iota
-	// Message is a publish, or a piece of one.
-	Message
-	// Settlement counts even if its client has left: an ack, for example. So does a wait for more input.
-	Settlement
-)
-
 // Admit waits while the client must not be served, and releases its resources once the connection closes. It
 // returns false if the reader must stop. Otherwise the state may still not be Running: the reader then goes
-// on for the messages on Plain, because their sender would never learn of a loss.
+// on for the late publishes on Plain (see Ending).
 func (c *Conn) Admit(next Next, size int) bool {
 	if next == Message {
 		c.WillPublish()
 	}
 	if c.MustPause() {
-		c.Pause(func() bool {
-			if next == Message { // A few may stand between the acks of a client that has left.
-				c.lateBytes += size
-				return c.BlockState() == messaging.NoAlarm && c.lateBytes <= MaxLateBytes
-			}
-			return next == Settlement
-		}, func() {
-			c.server.Abandon(&c.Socket, c.Connection, c.Log)
-			c.release()
-		})
+		c.ending.Pause(next, size)
 	}
-	state := c.State()
-	if state == messaging.Running {
+	if c.State() == messaging.Running {
 		return true
 	}
-	c.release()
-	if state == messaging.Closing {
-		if c.lateBytes += size; c.lateBytes > MaxLateBytes || time.Since(c.released) >= NoticeTime {
-			return false
-		}
+	c.ending.Release()
+	fits := c.ending.CountLate(size)
+	if !fits || c.ending.IsClosedFor(NoticeTime) {
+		return false
 	}
 	return c.Plain.TakesLatePublishes() && !c.Socket.IsEvicted()
-}
-
-func (c *Conn) release() {
-	if c.released.IsZero() {
-		c.Release()
-		c.released = time.Now()
-		c.setDeadline()
-	}
-}
-
-// setDeadline takes back an interrupt. A client that the broker has closed gets only a little time.
-func (c *Conn) setDeadline() {
-	var deadline time.Time
-	if c.State() == messaging.Closing && !c.released.IsZero() {
-		deadline = c.released.Add(NoticeTime)
-	}
-	c.Socket.Conn.SetReadDeadline(deadline)
 }
 
 // largeInput is the size from which an incomplete frame counts as held memory.
@@ -217,9 +177,6 @@ func (c *Conn) Await() error {
 	if err := c.Fill(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
-	c.setDeadline()
-	if c.State() == messaging.Running {
-		c.Attend()
-	}
+	c.ending.Interrupted()
 	return nil
 }

@@ -15,15 +15,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
-const (
-	// NoticeTime is how long a client may keep sending after the broker's close. Then the broker closes
-	// the socket, so that a client notices the close even if it never reads.
-	NoticeTime = time.Second
-	// MaxLateBytes bounds the bytes accepted during NoticeTime, because groups apply no back-pressure
-	// to a closing connection.
-	MaxLateBytes = 256 << 10
-)
-
 // ErrEvicted ends a connection whose late publishes are dropped.
 var ErrEvicted = errors.New("client has left, and a new one needs its place")
 
