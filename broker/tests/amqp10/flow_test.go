@@ -255,6 +255,31 @@ func TestPresettledMessagesGetNoOutcome(t *testing.T) {
 	s.sync()
 }
 
+func TestAnyFrameMaySettleOrAbortItsMessage(t *testing.T) {
+	b, old, _ := start(t)
+	s := dialRaw(t, b).begin(0, wide)
+	always, _ := s.sender("/queues/q", settled)
+	sometimes, _ := s.sender("/queues/q", 2)
+	inThreeFrames := func(link uint32, body string, first, second, last int) {
+		encoded := data(body)
+		s.transfer(link, first|more, encoded[:2])
+		s.transfer(link, second|more, encoded[2:4])
+		s.transfer(link, last, encoded[4:])
+	}
+	inThreeFrames(always, "first", presettled, 0, 0)
+	inThreeFrames(always, "last", 0, 0, presettled)
+	inThreeFrames(sometimes, "second", 0, presettled, 0)
+	inThreeFrames(sometimes, "aborted", presettled, 0, aborted|more)
+	id := s.next
+	inThreeFrames(sometimes, "unsettled", 0, 0, 0)
+	s.expectOutcomes(id, 1, wire.Accepted)
+	inThreeFrames(always, "refused", 0, 0, 0)
+	s.expectError(wire.Detach, "not-allowed")
+	s.write(wire.EndFrame(append(s.frame(wire.Transfer).Uint(sometimes).End(), data("without an id")...), 0))
+	s.expectError(wire.Detach, "invalid-field")
+	old.ExpectQueue("q", "first last second unsettled")
+}
+
 func TestBadMessagesEndAtMostTheirLink(t *testing.T) {
 	b, old, _ := start(t, func(c *broker.Config) { c.MaxMessageSize = 1000 })
 	s := dialRaw(t, b).begin(0, wide)

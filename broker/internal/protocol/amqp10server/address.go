@@ -37,7 +37,8 @@ func appendWithSlashes(dst, escaped []byte) []byte {
 		if !found {
 			return dst
 		}
-		dst, escaped = append(dst, '/'), after
+		dst = append(dst, '/')
+		escaped = after
 	}
 }
 
@@ -60,20 +61,23 @@ func (c *connection) resolve(a *address) bool {
 
 // addressIn returns the address of a source or a target.
 func (l *link) addressIn(terminus *amqp10.Fields) (address, *fault) {
-	if !isTextOrNull(terminus[0]) {
+	if !isTextOrNull(terminus[terminusAddress]) {
 		return address{}, faultf(ofLink, "invalid-field", "an address must be a string")
 	}
-	text := terminus[0].Bytes
+	text := terminus[terminusAddress].Bytes
 	a, _, bad := parseAddress(text, nil)
-	if bad == nil && l.conn.resolve(&a) {
+	if bad != nil {
+		return a, bad
+	}
+	if keptFormer := l.conn.resolve(&a); keptFormer {
 		l.conn.Log.Warn("RabbitMQ would read an address as another name: use /queues/QUEUE or /exchanges/EXCHANGE/KEY",
 			"link", l.name, "address", string(text), "name", string(a.former))
 	}
-	if bad == nil && !a.isQueue && hasOldEscape(text, a.key) {
+	if !a.isQueue && hasOldEscape(text, a.key) {
 		l.conn.Log.Warn("an old address decodes only %2F in its key, as in RabbitMQ: use /exchanges/EXCHANGE/KEY for other escapes",
 			"link", l.name, "address", string(text), "key", string(a.key))
 	}
-	return a, bad
+	return a, nil
 }
 
 // hasOldEscape reports whether the key of an address of version 1 has an escape that release 0.4.0 decoded.
@@ -98,36 +102,43 @@ func parseAddress(text, buffer []byte) (a address, used []byte, err *fault) {
 	}
 	kind, rest, _ := bytes.Cut(bytes.TrimPrefix(text, []byte("/")), []byte("/"))
 	first, second, two := bytes.Cut(rest, []byte("/"))
-	valid := len(first) > 0
+	valid := false
 	switch name := string(kind); {
-	case !bytes.HasPrefix(text, []byte("/")):
+	case !bytes.HasPrefix(text, []byte("/")): // QUEUE
 		used = append(used, text...)
 		former := slices.Clip(used)
-		a, valid = address{key: old(text), former: former, isQueue: true, declares: true}, len(text) > 0
-	case name == "queues":
-		a, valid = address{key: plain(first), isQueue: true}, valid && !two
-	case name == "exchanges":
+		a = address{key: old(text), former: former, isQueue: true, declares: true}
+		valid = len(text) > 0
+	case name == "queues": // /queues/QUEUE
+		a = address{key: plain(first), isQueue: true}
+		valid = len(first) > 0 && !two
+	case name == "exchanges": // /exchanges/EXCHANGE/KEY
 		a = address{exchange: plain(first), key: plain(second)}
-		valid = valid && bytes.IndexByte(second, '/') < 0
+		valid = len(first) > 0 && bytes.IndexByte(second, '/') < 0
 		if string(a.exchange) == "amq.default" {
-			return a, used, faultf(ofLink, "invalid-field", "bad address %.200q: the default exchange has no address, use /queues/QUEUE", text)
+			return a, used, faultf(ofLink, "invalid-field",
+				"bad address %.200q: the default exchange has no address, use /queues/QUEUE", text)
 		}
-	case name == "queue":
-		a, valid = address{key: old(rest), former: plain(rest), isQueue: valid, declares: valid, bySubject: !valid}, true
-	case name == "amq":
-		a, valid = address{key: old(second), former: plain(second), isQueue: true}, string(first) == "queue" && len(second) > 0
-	case name == "exchange":
-		a, valid = address{exchange: old(first), former: plain(first), key: old(second), bySubject: len(second) == 0}, len(rest) > 0
-	case name == "topic":
+	case name == "queue": // /queue/QUEUE; without a name, each message's subject names its queue
+		named := len(first) > 0
+		a = address{key: old(rest), former: plain(rest), isQueue: named, declares: named, bySubject: !named}
+		valid = true
+	case name == "amq": // /amq/queue/QUEUE
+		a = address{key: old(second), former: plain(second), isQueue: true}
+		valid = string(first) == "queue" && len(second) > 0
+	case name == "exchange": // /exchange/EXCHANGE/KEY
+		a = address{exchange: old(first), former: plain(first), key: old(second), bySubject: len(second) == 0}
+		valid = len(rest) > 0
+	case name == "topic": // /topic/KEY
 		a = address{exchange: old([]byte("amq.topic")), key: old(rest)}
-	default:
-		valid = false
+		valid = len(first) > 0
 	}
 	if bytes.Equal(a.former, *a.name()) {
 		a.former = nil
 	}
 	if !valid || max(len(a.exchange), len(a.key)) > math.MaxUint8 {
-		err = faultf(ofLink, "invalid-field", "bad address %.200q: want /queues/QUEUE, /exchanges/EXCHANGE or /exchanges/EXCHANGE/KEY, each part percent-encoded and of at most 255 bytes", text)
+		err = faultf(ofLink, "invalid-field", "bad address %.200q: want /queues/QUEUE, /exchanges/EXCHANGE or /exchanges/EXCHANGE/KEY, "+
+			"each part percent-encoded and of at most 255 bytes", text)
 	}
 	return a, used, err
 }

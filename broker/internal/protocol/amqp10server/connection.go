@@ -2,7 +2,6 @@ package amqp10server
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync/atomic"
 
@@ -39,9 +38,6 @@ type connection struct {
 	heldOutput int                   // the bytes that wait for windows and credit, in all sessions; owned by the writer
 }
 
-// errClosed ends the reader's loop after the client's close.
-var errClosed = errors.New("closed")
-
 func (c *connection) serve(ctx context.Context, socket net.Conn, input *buffers.Reader) {
 	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
 	c.Input.TakeOver(input)
@@ -55,7 +51,8 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, input *buffers.
 	ctx = c.Begin(ctx)
 	c.ReadDuringAlarms(true)
 	plain := &link{conn: c}
-	if err = plain.openChannel(); err == nil {
+	err = plain.openChannel()
+	if err == nil {
 		c.Plain = plain.Channel
 		err = c.read(ctx)
 	} else {
@@ -79,17 +76,21 @@ func (c *connection) read(ctx context.Context) error {
 		}
 		size, err := c.frame.Cut(c.Input.Unread(), maxFrame)
 		c.Input.Discard(size)
-		switch {
-		case err != nil:
+		if err != nil {
 			c.close(faultf(ofConnection, "connection:framing-error", "%v", err))
 			return nil
-		case !c.Admit(c.next(size), size):
+		}
+		admitted := c.Admit(c.next(size), size)
+		if !admitted {
 			return nil
-		case size == 0:
+		}
+		if size == 0 { // The frame is incomplete.
 			if err := c.Await(); err != nil {
 				return err
 			}
-		case c.handle(ctx) == errClosed:
+			continue
+		}
+		if last := c.handle(ctx); last {
 			return nil
 		}
 	}
@@ -113,21 +114,25 @@ func (c *connection) session() *session {
 	return c.sessions[c.frame.Channel]
 }
 
-// handle handles the current frame, and reports its error. It returns errClosed or nil.
-func (c *connection) handle(ctx context.Context) error {
-	f, s, running := &c.frame, c.session(), c.State() == messaging.Running
+// handle handles the current frame, and reports its error. It returns true after the client's close.
+func (c *connection) handle(ctx context.Context) (last bool) {
+	f := &c.frame
+	s := c.session()
+	running := c.State() == messaging.Running
 	switch {
 	case f.Descriptor == amqp10.Close:
 		c.AwaitConfirms() // The client gets the outcomes of its last messages.
 		if running {
 			c.Farewell = appendClose(nil, nil)
 		}
-		return errClosed
-	case f.Descriptor == 0, !running && (f.Descriptor != amqp10.Transfer || s == nil):
+		return true
+	case f.Descriptor == 0: // a heartbeat
+	case !running && (f.Descriptor != amqp10.Transfer || s == nil): // Only late publishes count now.
 	case f.Type != amqp10.FrameAMQP:
 		c.close(faultf(ofConnection, "connection:framing-error", "a frame has the type %d", f.Type))
 	case f.Channel >= maxSessions:
-		c.close(faultf(ofConnection, "connection:framing-error", "channel number (%d) exceeds maximum channel number (%d)", f.Channel, maxSessions-1))
+		c.close(faultf(ofConnection, "connection:framing-error",
+			"channel number (%d) exceeds maximum channel number (%d)", f.Channel, maxSessions-1))
 	case s == nil && f.Descriptor == amqp10.Begin:
 		c.begin()
 	case s == nil || f.Descriptor == amqp10.Begin:
@@ -137,7 +142,7 @@ func (c *connection) handle(ctx context.Context) error {
 			s.report(ctx, l, c.explain(err))
 		}
 	}
-	return nil
+	return false
 }
 
 // close ends the connection because of an error.
@@ -207,8 +212,12 @@ type peer struct {
 }
 
 func (p peer) Describe(d *apitypes.Connection) {
-	d.Protocol, d.AuthMechanism, d.ContainerID = "AMQP 1-0", p.c.mechanism, p.c.container
-	d.FrameMax, d.ChannelMax, d.Timeout = uint32(p.c.frameSize), maxSessions-1, int64(p.c.server.IdleTimeout.Seconds())
+	d.Protocol = "AMQP 1-0"
+	d.AuthMechanism = p.c.mechanism
+	d.ContainerID = p.c.container
+	d.FrameMax = uint32(p.c.frameSize)
+	d.ChannelMax = maxSessions - 1
+	d.Timeout = int64(p.c.server.IdleTimeout.Seconds())
 	p.DescribeTLS(d)
 }
 

@@ -6,10 +6,11 @@
 //	the reader's loop, and close       connection.go
 //	begin, end, a session's windows    session.go
 //	attach, detach, a link's errors    link.go, address.go
-//	a client's messages, and outcomes  incoming.go, outcomes.go
-//	a client's consumer, and settling  outgoing.go, filters.go
+//	a client's messages, and outcomes  incoming.go, publish.go, outcomes.go
+//	a client's consumer, and settling  outgoing.go, unsettled.go, filters.go
 //	the management node                management.go, requests.go
 //	frames with a message              output.go
+//	the positions of fields            fields.go
 //
 // Each link has a channel of package messaging. The broker answers with the channel numbers and the handles that
 // the client has chosen.

@@ -71,7 +71,9 @@ func faultOf(e *amqp.Error) *fault {
 	case amqp.CodeNotImplemented:
 		condition = "not-implemented"
 	case amqp.CodeConnectionForced:
-		ends, condition, reason = ofConnection, "connection:forced", "Connection forced: "+reason // Clients look for these words.
+		ends = ofConnection
+		condition = "connection:forced"
+		reason = "Connection forced: " + reason // Clients look for these words.
 	}
 	return faultf(ends, condition, "%s", reason)
 }

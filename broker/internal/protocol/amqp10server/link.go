@@ -49,26 +49,32 @@ type link struct {
 
 // attach handles the client's attach. It answers even if it fails, because only an attached link can be refused.
 func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
-	name := strings.ToValidUTF8(string(f[0].Bytes), "?")
+	name := strings.ToValidUTF8(string(f[attachName].Bytes), "?")
+	mode := f[attachSndSettleMode].Or(modeMixed)
 	l := &link{
-		conn: s.conn, session: s, name: strings.Clone(name[:min(len(name), maxName)]), handle: f[1].Or(maxLinks), consumes: f[2].IsTrue(),
-		settled: f[3].Or(modeMixed) == modeSettled,
+		conn:     s.conn,
+		session:  s,
+		name:     strings.Clone(name[:min(len(name), maxName)]),
+		handle:   f[attachHandle].Or(maxLinks),
+		consumes: f[attachIsReceiver].IsTrue(),
+		settled:  mode == modeSettled,
 	}
 	switch {
 	case l.handle >= maxLinks:
-		return nil, faultf(ofConnection, "connection:framing-error", "link handle value (%d) exceeds maximum link handle value (%d)", l.handle, maxLinks-1)
+		return nil, faultf(ofConnection, "connection:framing-error",
+			"link handle value (%d) exceeds maximum link handle value (%d)", l.handle, maxLinks-1)
 	case s.links[l.handle] != nil:
 		return nil, faultf(ofSession, "session:handle-in-use", "handle %d is already associated with a link", l.handle)
 	}
 	s.links[l.handle] = l
 	// The client's fields alias the input, which stays unchanged while the reader waits for a request.
-	source, target, mode := f[5].Encoded(), f[6].Encoded(), uint8(f[3].Or(modeMixed))
+	source, target := f[attachSource].Encoded(), f[attachTarget].Encoded()
 	err := l.openChannel()
 	switch {
 	case err != nil:
 	case l.consumes:
-		mode = modeUnsettled
 		source, err = l.attachSource(ctx, f)
+		mode = modeUnsettled
 		if l.settled {
 			mode = modeSettled
 		}
@@ -78,33 +84,45 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	if err != nil { // Some clients see a refusal only if both ends are missing.
 		source, target = nil, nil
 	}
-	b := s.frame(nil, amqp10.Attach).Text(name).Uint(l.handle).Bool(!l.consumes).Ubyte(mode).Ubyte(0).Encoded(source).Encoded(target).Null(2)
-	if l.consumes {
-		b = b.Uint(0).Null(1)
-	} else {
-		b = b.Null(1).Ulong(uint64(s.conn.server.MaxMessage))
-	}
-	if l.manages {
-		paired, start := amqp10.BeginCompound(nil)
-		b = b.Null(2).Encoded(amqp10.EndMap(amqp10.AppendBool(amqp10.AppendSymbol(paired, "paired"), true), start, 1))
-	}
-	s.conn.sendFrame(b.EndFrame())
+	s.conn.sendFrame(l.encodeAttach(name, uint8(mode), source, target))
 	if err == nil && !l.consumes {
 		s.sendFlow(l)
 	}
 	return l, err
 }
 
+// encodeAttach returns the broker's attach. The name is the client's whole one, and the mode is the sender's.
+func (l *link) encodeAttach(name string, mode uint8, source, target []byte) []byte {
+	b := l.session.frame(nil, amqp10.Attach).Text(name).Uint(l.handle).Bool(!l.consumes)
+	b = b.Ubyte(mode).Ubyte(0) // snd-settle-mode, rcv-settle-mode
+	b = b.Encoded(source).Encoded(target).Null(2)
+	if l.consumes {
+		b = b.Uint(0).Null(1) // initial-delivery-count
+	} else {
+		b = b.Null(1).Ulong(uint64(l.conn.server.MaxMessage))
+	}
+	if l.manages {
+		properties, start := amqp10.BeginCompound(nil)
+		properties = amqp10.AppendSymbol(properties, "paired")
+		properties = amqp10.AppendBool(properties, true)
+		b = b.Null(2).Encoded(amqp10.EndMap(properties, start, 1))
+	}
+	return b.EndFrame()
+}
+
 func (l *link) openChannel() (err error) {
 	c := l.conn
-	for c.number++; c.number == 0 || c.numbers[c.number]; { // The limits on sessions and links leave numbers free.
+	c.number++
+	for c.number == 0 || c.numbers[c.number] { // The limits on sessions and links leave numbers free.
 		c.number++
 	}
-	if l.Channel, err = c.OpenChannel(c.number, sink{link: l}); err == nil {
-		l.number = c.number
-		base.Put(&c.numbers, l.number, true)
+	l.Channel, err = c.OpenChannel(c.number, sink{link: l})
+	if err != nil {
+		return err
 	}
-	return err
+	l.number = c.number
+	base.Put(&c.numbers, l.number, true)
+	return nil
 }
 
 // finish takes the result of a request's method, waits for the request, and returns its error.
@@ -119,7 +137,8 @@ func (l *link) detach(ctx context.Context, f *fault, closed bool) {
 	s.release(ctx, l)
 	l.conn.inTurn(0, func(dst []byte) []byte {
 		s.out.dropBacklog(l)
-		return s.out.resume(s.frame(dst, amqp10.Detach).Uint(l.handle).Bool(closed).Encoded(f.encoded()).EndFrame())
+		dst = s.frame(dst, amqp10.Detach).Uint(l.handle).Bool(closed).Encoded(f.encoded()).EndFrame()
+		return s.out.resume(dst)
 	})
 }
 
@@ -133,7 +152,7 @@ func (s *session) release(ctx context.Context, links ...*link) {
 		l.detached = true
 	}
 	for _, l := range open {
-		l.dropParts()
+		l.dropMessage()
 		l.Await()
 		if l.unconfirmed.Len() > 0 {
 			s.conn.AwaitConfirms()
@@ -173,7 +192,8 @@ func (l *link) declareMissing(ctx context.Context, name string, terminus *amqp10
 		return nil
 	}
 	if hasCode(err, amqp.CodeNotFound) {
-		spec.Passive, spec.Durable = false, terminus[1].Or(0) > 0
+		spec.Passive = false
+		spec.Durable = terminus[terminusDurable].Or(0) > 0
 		err = l.finish(l.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {}))
 	}
 	return err
@@ -183,7 +203,9 @@ func (l *link) declareMissing(ctx context.Context, name string, terminus *amqp10
 func dynamicTerminus(descriptor uint64, queue, capability string) []byte {
 	policy, start := amqp10.BeginCompound(nil)
 	policy = amqp10.NewComposite(amqp10.AppendSymbol(policy, "lifetime-policy"), amqp10.DeleteOnClose).End()
-	b := amqp10.NewComposite(nil, descriptor).Text(queueAddress(queue)).Uint(0).Symbol("link-detach").Uint(0).Bool(true).Encoded(amqp10.EndMap(policy, start, 1))
+	b := amqp10.NewComposite(nil, descriptor).Text(queueAddress(queue))
+	b = b.Uint(0).Symbol("link-detach").Uint(0)               // durable, expiry-policy, timeout
+	b = b.Bool(true).Encoded(amqp10.EndMap(policy, start, 1)) // dynamic, dynamic-node-properties
 	if descriptor == amqp10.Source {
 		b = b.Symbol("move").Null(3)
 	}

@@ -35,7 +35,9 @@ func (l *link) manage(ctx context.Context, m *amqp10.Message) error {
 	}
 	properties := m.Properties.Elements()
 	_, id := properties.NextEncoded()
-	_, path, method := properties.Next(), properties.Next(), properties.Next()
+	properties.Next() // user-id
+	path := properties.Next()
+	method := properties.Next()
 	section, body, _, _ := amqp10.CutSection(m.Body)
 	if section != amqp10.SectionValue {
 		body = amqp10.Value{}
@@ -44,7 +46,8 @@ func (l *link) manage(ctx context.Context, m *amqp10.Message) error {
 	status, value, err := r.serve(ctx, string(path.Bytes))
 	if err != nil {
 		f := l.conn.explain(err)
-		if status = r.statusOf(f); status == 0 {
+		status = r.statusOf(f)
+		if status == 0 {
 			return f
 		}
 		l.conn.Log.Info("management request refused", "status", status, "err", f)

@@ -1,10 +1,9 @@
 package amqp10server
 
 import (
+	"bytes"
 	"context"
 	"slices"
-	"sort"
-	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -25,91 +24,35 @@ type outgoing struct {
 	gaps  convert.Gaps // of that body
 }
 
-// unsettled maps a session's delivery ids to the deliveries of its links' channels. The writer adds, and the reader removes.
-// A map would cost a twentieth of the broker's time, so it is a list that is searched.
-type unsettled struct {
-	sync.Mutex
-	list    []delivered // Invariant: the ids ascend, counted from the first one.
-	settled int         // the entries without a link; they are at most half of the list
-	taken   []delivered // owned by the reader
-}
-
-type delivered struct {
-	id   uint32
-	link *link
-	tag  uint64
-}
-
-// add notes the latest delivery. It forgets deliveries whose ids have come round again.
-func (u *unsettled) add(d delivered) {
-	u.Lock()
-	defer u.Unlock()
-	for len(u.list) > 0 && d.id-u.list[0].id <= u.list[len(u.list)-1].id-u.list[0].id {
-		u.list[0].link = nil
-		u.compact()
-	}
-	u.list = append(u.list, d)
-}
-
-// take removes the deliveries first…last. The result is valid until the next call.
-func (u *unsettled) take(first, last uint32) []delivered {
-	u.Lock()
-	defer u.Unlock()
-	u.taken = u.taken[:0]
-	i := 0
-	if len(u.list) > 0 && u.list[0].id-first > last-first {
-		oldest := u.list[0].id
-		i = sort.Search(len(u.list), func(i int) bool { return u.list[i].id-oldest >= first-oldest })
-	}
-	for ; i < len(u.list) && u.list[i].id-first <= last-first; i++ {
-		if d := &u.list[i]; d.link != nil {
-			u.taken, u.settled = append(u.taken, *d), u.settled+1
-			d.link = nil
-		}
-	}
-	if 2*u.settled > len(u.list) {
-		u.compact()
-	}
-	return u.taken
-}
-
-// compact drops the entries that are settled. REQUIRES: the lock is held.
-func (u *unsettled) compact() {
-	u.list, u.settled = slices.DeleteFunc(u.list, func(d delivered) bool { return d.link == nil }), 0
-}
-
-func (u *unsettled) dropDetached() {
-	u.Lock()
-	defer u.Unlock()
-	u.list, u.settled = slices.DeleteFunc(u.list, func(d delivered) bool { return d.link == nil || d.link.detached }), 0
-}
-
 // attachSource attaches a link on which the client receives. It returns the source for the answer.
 func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer []byte, err error) {
 	var source amqp10.Fields
-	attach[5].Composite(&source)
+	attach[attachSource].Composite(&source)
 	spec := messaging.ConsumerSpec{NoAck: l.settled, Puller: sink{link: l}, Arguments: amqp.Table{}}
 	if len(l.name) <= 255 {
 		spec.Tag = l.name
 	}
-	if priority, ok := amqp.Integer(convert.ToField(attach[13].Lookup("rabbitmq:priority"))); ok {
+	if priority, ok := amqp.Integer(convert.ToField(attach[attachProperties].Lookup("rabbitmq:priority"))); ok {
 		spec.Arguments["x-priority"] = priority
 	}
-	switch dynamic := source[4].IsTrue(); {
-	case attach[4].Or(0) == modeSecond:
+	switch dynamic := source[terminusDynamic].IsTrue(); {
+	case attach[attachRcvSettleMode].Or(0) == modeSecond:
 		err = faultf(ofLink, "not-implemented", "rcv-settle-mode second is not supported")
-	case !dynamic && string(source[0].Bytes) == managementNode:
-		l.manages, l.settled = true, true
-		return attach[5].Encoded(), nil
-	case dynamic && source[10].Has(volatileQueue):
-		l.ignoreFilters(source[7])
+	case !dynamic && string(source[terminusAddress].Bytes) == managementNode:
+		l.manages = true
+		l.settled = true
+		return attach[attachSource].Encoded(), nil
+	case dynamic && source[sourceCapabilities].Has(volatileQueue):
+		l.ignoreFilters(source[sourceFilter])
 		spec.Queue = "amq.rabbitmq.reply-to"
 	case dynamic:
-		l.ignoreFilters(source[7])
+		l.ignoreFilters(source[sourceFilter])
 		err = l.declareOwn(ctx)
-		spec.Queue, answer = l.own, dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
+		spec.Queue = l.own
+		answer = dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
 	default:
-		if spec.Queue, err = l.findSource(ctx, &source); err == nil {
+		spec.Queue, err = l.findSource(ctx, &source)
+		if err == nil {
 			answer, err = l.describeSource(&source, &spec)
 		}
 	}
@@ -136,16 +79,18 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 		return string(a.key), l.declareMissing(ctx, string(a.key), source)
 	case a.isQueue:
 		return string(a.key), nil
-	case len(a.exchange) == 0 || string(source[0].Bytes[:min(len(source[0].Bytes), 11)]) == "/exchanges/":
-		return "", faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[0].Bytes)
+	case len(a.exchange) == 0 || bytes.HasPrefix(source[terminusAddress].Bytes, []byte("/exchanges/")):
+		return "", faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[terminusAddress].Bytes)
 	}
-	if err = l.conn.MayBind(string(a.exchange), string(a.key)); err == nil {
-		err = l.declareOwn(ctx)
+	b := topology.Binding{Vhost: l.conn.vhost, Source: string(a.exchange), RoutingKey: string(a.key)}
+	if err := l.conn.MayBind(b.Source, b.RoutingKey); err != nil {
+		return "", err
 	}
-	if err == nil {
-		err = l.finish(l.Bind(ctx, topology.Binding{Vhost: l.conn.vhost, Source: string(a.exchange), Destination: l.own, RoutingKey: string(a.key)}, func() {}))
+	if err := l.declareOwn(ctx); err != nil {
+		return "", err
 	}
-	return l.own, err
+	b.Destination = l.own
+	return l.own, l.finish(l.Bind(ctx, b, func() {}))
 }
 
 // describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.
@@ -154,43 +99,54 @@ func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpe
 	mode := "move"
 	switch _, notStream := l.FindStream(spec.Queue, topology.Read); {
 	case notStream == nil:
-		mode, applied = "copy", l.applyFilters(source[7], spec)
+		mode = "copy"
+		applied = l.applyFilters(source[sourceFilter], spec)
 		spec.NoAck = true // An outcome changes nothing in a stream, and unsettled deliveries would have no bound.
 	case l.browses(source) && l.conn.HasQueue(spec.Queue):
-		return nil, faultf(ofLink, "not-implemented", "only a stream has the distribution mode copy: this link would remove the queue's messages")
+		return nil, faultf(ofLink, "not-implemented",
+			"only a stream has the distribution mode copy: this link would remove the queue's messages")
 	default:
-		l.ignoreFilters(source[7])
+		l.ignoreFilters(source[sourceFilter])
 	}
 	released := amqp10.NewComposite(nil, amqp10.Released).End()
-	return amqp10.NewComposite(nil, amqp10.Source).Text(string(source[0].Bytes)).Uint(source[1].Or(0)).Null(4).Symbol(mode).Encoded(applied).
-		Encoded(released).Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), nil
+	b := amqp10.NewComposite(nil, amqp10.Source).Text(string(source[terminusAddress].Bytes)).Uint(source[terminusDurable].Or(0)).Null(4)
+	b = b.Symbol(mode).Encoded(applied).Encoded(released) // distribution-mode, filter, default-outcome
+	return b.Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), nil
 }
 
 // browses reports whether a link asks to leave a queue's messages to other consumers. A client of JMS asks for
 // copies when it subscribes to a topic too, but consumes them.
 func (l *link) browses(source *amqp10.Fields) bool {
-	return string(source[6].Bytes) == "copy" && l.own == "" && !source[10].Has("topic")
+	return string(source[sourceDistributionMode].Bytes) == "copy" && l.own == "" && !source[sourceCapabilities].Has("topic")
 }
 
 // dispose handles the client's disposition.
 func (s *session) dispose(f *amqp10.Fields) error {
-	var state amqp10.Fields
-	first, settled, descriptor := f[1].Or(0), f[3].IsTrue(), f[4].Composite(&state)
-	last, outcome := f[2].Or(first), messaging.Released
-	switch {
-	case !f[0].IsTrue(): // The client settles what it has sent.
+	if !f[dispositionIsReceiver].IsTrue() { // The client settles what it has sent.
 		return nil
+	}
+	first := f[dispositionFirst].Or(0)
+	last := f[dispositionLast].Or(first)
+	settled := f[dispositionSettled].IsTrue()
+	state := f[dispositionState]
+	var details amqp10.Fields
+	descriptor := state.Composite(&details)
+	outcome := messaging.Released
+	switch {
 	case int32(last-first) < 0:
 		return faultf(ofSession, "invalid-field", "a disposition's last (%d) precedes its first (%d)", last, first)
 	case descriptor == amqp10.Accepted:
 		outcome = messaging.Acked
-	case descriptor == amqp10.Rejected, descriptor == amqp10.Modified && state[1].IsTrue():
+	case descriptor == amqp10.Rejected:
 		outcome = messaging.Rejected
-	case descriptor == amqp10.Modified && state[0].IsTrue():
+	case descriptor == amqp10.Modified && details[modifiedUndeliverableHere].IsTrue():
+		outcome = messaging.Rejected
+	case descriptor == amqp10.Modified && details[modifiedDeliveryFailed].IsTrue():
 		outcome = messaging.Requeued
-	case !isKnownState(f[4]):
+	case descriptor == amqp10.Modified, descriptor == amqp10.Released:
+	case !isKnownState(state):
 		return faultf(ofSession, "not-implemented", "a disposition has an unknown state: transactions are not supported over AMQP 1.0")
-	case descriptor != amqp10.Released && descriptor != amqp10.Modified && !settled: // This is no outcome yet.
+	case !settled: // This is no outcome yet.
 		return nil
 	}
 	for _, d := range s.unsettled.take(first, last) {
@@ -206,7 +162,7 @@ func (s *session) dispose(f *amqp10.Fields) error {
 	if !s.conn.AwaitStored() {
 		return faultf(ofSession, "internal-error", "the broker can't promise that it has stored an outcome")
 	}
-	s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(f[4].Encoded()).EndFrame())
+	s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(state.Encoded()).EndFrame())
 	return nil
 }
 
@@ -222,8 +178,11 @@ func (l *link) releaseUnsettled() {
 
 func (s sink) HasRoom() bool {
 	o := &s.session.out
-	o.stopped = o.stopped || !o.hasRoom()
-	return o.hasRoom()
+	if o.hasRoom() {
+		return true
+	}
+	o.stopped = true
+	return false
 }
 
 func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]byte, bool) {
@@ -241,20 +200,23 @@ func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]by
 }
 
 func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
-	o, start := &s.session.out, len(dst)
+	o := &s.session.out
+	start := len(dst)
 	t := o.beginDelivery(s.link)
 	if s.acks {
 		s.session.unsettled.add(delivered{t.id, s.link, d.Tag})
 	}
 	m := convert.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Sections: d.Sections, Body: d.Body}
-	if t.more = d.LargeBody != nil; t.more {
+	t.more = d.LargeBody != nil
+	if t.more {
 		m.Body = d.LargeBody
 	}
 	dst = o.appendHead(dst, t)
 	payload := len(dst)
 	dst, gaps := convert.AppendDelivery(dst, &m, d.Redelivered)
 	if t.more {
-		s.large, s.gaps = transfer{link: s.link, id: t.id}, gaps.Clone()
+		s.large = transfer{link: s.link, id: t.id}
+		s.gaps = gaps.Clone()
 	} else {
 		dst = gaps.AppendBody(dst, d.Body)
 	}
@@ -262,8 +224,9 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 }
 
 func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
-	o, t, size := &s.session.out, s.large, s.conn.frameSize-transferOverhead
-	n := min(len(rest), size)
+	o := &s.session.out
+	n := min(len(rest), s.conn.frameSize-transferOverhead)
+	t := s.large
 	t.more = n < len(rest)
 	head := o.appendHead(dst, t)
 	frame := s.gaps.AppendBody(head, rest[:n])

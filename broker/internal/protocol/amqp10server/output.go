@@ -30,7 +30,11 @@ type waiting struct {
 	bytes []byte
 }
 
-func (o *output) hasRoom() bool { return len(o.backlog) == 0 && int32(o.limit-o.next) > 0 }
+// isWindowOpen reports whether the client takes another transfer.
+func (o *output) isWindowOpen() bool { return int32(o.limit-o.next) > 0 }
+
+// hasRoom reports whether a new transfer may go now. It must not overtake the backlog.
+func (o *output) hasRoom() bool { return len(o.backlog) == 0 && o.isWindowOpen() }
 
 // beginFlow appends the fields of a flow that concern the session.
 func (o *output) beginFlow(dst []byte) amqp10.Builder {
@@ -44,10 +48,13 @@ func (o *output) appendCredit(dst []byte, l *link, count, credit uint32, drained
 
 // setLimit takes the client's new window, and appends what has waited for it.
 func (o *output) setLimit(dst []byte, limit uint32) []byte {
-	for o.limit = limit; len(o.backlog) > 0 && int32(o.limit-o.next) > 0; o.next++ {
+	o.limit = limit
+	for len(o.backlog) > 0 && o.isWindowOpen() {
 		dst = append(dst, o.backlog[0].bytes...)
 		o.session.conn.holdOutput(-len(o.backlog[0].bytes))
-		o.backlog[0], o.backlog = waiting{}, o.backlog[1:]
+		o.backlog[0] = waiting{}
+		o.backlog = o.backlog[1:]
+		o.next++
 	}
 	return o.resume(dst)
 }
@@ -79,7 +86,8 @@ func (o *output) dropBacklog(of *link) {
 		}
 		return dropped
 	}
-	o.backlog, o.responses = slices.DeleteFunc(o.backlog, drop), slices.DeleteFunc(o.responses, drop)
+	o.backlog = slices.DeleteFunc(o.backlog, drop)
+	o.responses = slices.DeleteFunc(o.responses, drop)
 }
 
 // transfer describes the frames that carry a message, or a part of one.
@@ -112,14 +120,8 @@ func (o *output) appendHead(dst []byte, t transfer) []byte {
 // endTransfer ends the frame that appendHead has begun at dst[start:], and whose payload begins at dst[payload:].
 // It splits a frame that is too large, and moves what exceeds the client's window to the backlog.
 func (o *output) endTransfer(dst []byte, start, payload int, t transfer) []byte {
-	if size := o.session.conn.frameSize; len(dst)-start > size {
-		rest := slices.Clone(dst[payload:])
-		for dst = dst[:start]; len(rest) > 0; t.first = false {
-			n, part := min(len(rest), size-transferOverhead), t
-			part.more = t.more || n < len(rest)
-			dst, rest = o.appendTransfer(dst, part, rest[:n]), rest[n:]
-		}
-		return dst
+	if len(dst)-start > o.session.conn.frameSize {
+		return o.appendSplit(dst[:start], t, slices.Clone(dst[payload:]))
 	}
 	dst = amqp10.EndFrame(dst, start)
 	if o.hasRoom() {
@@ -129,6 +131,19 @@ func (o *output) endTransfer(dst []byte, start, payload int, t transfer) []byte 
 	o.backlog = append(o.backlog, waiting{t.link, slices.Clone(dst[start:])})
 	o.session.conn.holdOutput(len(dst) - start)
 	return dst[:start]
+}
+
+// appendSplit appends a payload in frames of the client's size. The payload must not lie in dst's memory.
+func (o *output) appendSplit(dst []byte, t transfer, payload []byte) []byte {
+	for len(payload) > 0 {
+		n := min(len(payload), o.session.conn.frameSize-transferOverhead)
+		part := t
+		part.more = t.more || n < len(payload)
+		dst = o.appendTransfer(dst, part, payload[:n])
+		payload = payload[n:]
+		t.first = false
+	}
+	return dst
 }
 
 // appendTransfer appends the frames for a payload.

@@ -40,22 +40,16 @@ func (r *request) serve(ctx context.Context, target string) (status int, value [
 		return 0, nil, badRequest("a request's body may have at most %d bytes", maxRequest)
 	}
 	path, query, _ := strings.Cut(target, "?")
-	parts := strings.SplitN(strings.TrimPrefix(path, "/"), "/", 3)
-	route, escaped := r.method+" /"+parts[0], ""
-	if len(parts) > 1 && parts[0] != "auth" {
-		escaped, parts[1] = parts[1], "*"
-	}
-	if len(parts) > 1 {
-		route += "/" + strings.Join(parts[1:], "/")
-	}
-	if r.binds = parts[0] == "bindings"; r.binds {
+	collection, route, escaped := routeOf(r.method, path)
+	if collection == "bindings" {
+		r.binds = true
 		return r.serveBindings(ctx, route, escaped+query)
 	}
 	if route == "PUT /auth/tokens" {
 		return http.StatusNoContent, nil, r.renew()
 	}
 	name := r.name(unescape(escaped))
-	r.reserved = strings.HasPrefix(name, "amq.") && (r.method == http.MethodPut || parts[0] == "exchanges")
+	r.reserved = strings.HasPrefix(name, "amq.") && (r.method == http.MethodPut || collection == "exchanges")
 	if r.bad != nil {
 		return 0, nil, r.bad
 	}
@@ -65,20 +59,36 @@ func (r *request) serve(ctx context.Context, target string) (status int, value [
 		return r.declareQueue(ctx, messaging.QueueSpec{Name: name, Passive: true})
 	case "PUT /queues/*":
 		return r.declareQueue(ctx, messaging.QueueSpec{
-			Name: name, Durable: r.flag("durable", true), Exclusive: r.flag("exclusive", false), AutoDelete: r.flag("auto_delete", false), Arguments: r.arguments(),
+			Name:       name,
+			Durable:    r.flag("durable", true),
+			Exclusive:  r.flag("exclusive", false),
+			AutoDelete: r.flag("auto_delete", false),
+			Arguments:  r.arguments(),
 		})
 	case "DELETE /queues/*":
-		status, err = http.StatusOK, r.finish(r.DeleteQueue(ctx, name, false, false, count))
+		err = r.finish(r.DeleteQueue(ctx, name, false, false, count))
+		return http.StatusOK, value, err
 	case "DELETE /queues/*/messages":
-		status, err = http.StatusOK, r.finish(r.PurgeQueue(ctx, name, count))
+		err = r.finish(r.PurgeQueue(ctx, name, count))
+		return http.StatusOK, value, err
 	case "PUT /exchanges/*":
-		status, err = http.StatusNoContent, r.declareExchange(ctx, name)
+		return http.StatusNoContent, nil, r.declareExchange(ctx, name)
 	case "DELETE /exchanges/*":
-		status, err = http.StatusNoContent, r.finish(r.DeleteExchange(ctx, name, false, func() {}))
-	default:
-		err = badRequest("there is no request %.200q", route)
+		return http.StatusNoContent, nil, r.finish(r.DeleteExchange(ctx, name, false, func() {}))
 	}
-	return status, value, err
+	return 0, nil, badRequest("there is no request %.200q", route)
+}
+
+// routeOf splits a path. For DELETE /queues/a%20b/messages, the collection is "queues", the route is
+// "DELETE /queues/*/messages", and the escaped name is "a%20b".
+func routeOf(method, path string) (collection, route, escaped string) {
+	parts := strings.SplitN(strings.TrimPrefix(path, "/"), "/", 3)
+	collection = parts[0]
+	if len(parts) > 1 && collection != "auth" {
+		escaped = parts[1]
+		parts[1] = "*"
+	}
+	return collection, method + " /" + strings.Join(parts, "/"), escaped
 }
 
 func badRequest(format string, args ...any) error {
@@ -96,7 +106,8 @@ func unescape(escaped string) string { return string(convert.AppendUnescaped(nil
 
 // name checks the name of a queue or an exchange.
 func (r *request) name(s string) string {
-	r.require(s != "" && len(s) <= math.MaxUint8 && !strings.ContainsAny(s, "\r\n"), "bad name %.100q: want 1 to 255 bytes without a line break", s)
+	valid := s != "" && len(s) <= math.MaxUint8 && !strings.ContainsAny(s, "\r\n")
+	r.require(valid, "bad name %.100q: want 1 to 255 bytes without a line break", s)
 	return s
 }
 
@@ -112,7 +123,10 @@ func (r *request) text(key string) string { return string(r.field(key, amqp10.St
 
 func (r *request) flag(key string, otherwise bool) bool {
 	v := r.field(key, amqp10.Bool)
-	return v.IsTrue() || v.Kind == amqp10.Null && otherwise
+	if v.Kind == amqp10.Null {
+		return otherwise
+	}
+	return v.IsTrue()
 }
 
 func (r *request) arguments() amqp.Table {
@@ -133,14 +147,17 @@ func (r *request) renew() error {
 }
 
 func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (status int, value []byte, err error) {
-	var info messaging.QueueInfo
-	if err = r.bad; err == nil {
-		err = r.finish(r.DeclareQueue(ctx, spec, func(answer messaging.QueueInfo) { info = answer }))
+	if r.bad != nil {
+		return 0, nil, r.bad
 	}
+	var info messaging.QueueInfo
+	err = r.finish(r.DeclareQueue(ctx, spec, func(answer messaging.QueueInfo) { info = answer }))
 	if err != nil {
 		return 0, nil, err
 	}
-	q, leader, brokers := info.Queue, r.conn.server.Broker, []string{r.conn.server.Broker}
+	q := info.Queue
+	leader := r.conn.server.Broker
+	brokers := []string{leader}
 	if q == nil {
 		q = &topology.Queue{Type: volatileQueue, Exclusive: true, AutoDelete: true}
 	} else {
@@ -151,10 +168,16 @@ func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (s
 		replicas = append(binary.BigEndian.AppendUint32(replicas, uint32(len(name))), name...)
 	}
 	o := object{
-		"name": text(info.Name), "vhost": text(r.conn.vhost), "type": text(q.Type), "arguments": convert.AppendTable(nil, q.Arguments),
-		"durable": amqp10.AppendBool(nil, q.Durable), "exclusive": amqp10.AppendBool(nil, q.Exclusive), "auto_delete": amqp10.AppendBool(nil, q.AutoDelete),
-		"message_count": amqp10.AppendUlong(nil, uint64(info.Messages)), "consumer_count": amqp10.AppendUint(nil, info.Consumers),
-		"replicas": amqp10.EndArray(replicas, start, len(brokers)),
+		"name":           text(info.Name),
+		"vhost":          text(r.conn.vhost),
+		"type":           text(q.Type),
+		"arguments":      convert.AppendTable(nil, q.Arguments),
+		"durable":        amqp10.AppendBool(nil, q.Durable),
+		"exclusive":      amqp10.AppendBool(nil, q.Exclusive),
+		"auto_delete":    amqp10.AppendBool(nil, q.AutoDelete),
+		"message_count":  amqp10.AppendUlong(nil, uint64(info.Messages)),
+		"consumer_count": amqp10.AppendUint(nil, info.Consumers),
+		"replicas":       amqp10.EndArray(replicas, start, len(brokers)),
 	}
 	if leader != "" {
 		o["leader"] = text(leader)
@@ -167,8 +190,12 @@ func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (s
 
 func (r *request) declareExchange(ctx context.Context, name string) error {
 	spec := messaging.ExchangeSpec{
-		Name: name, Type: cmp.Or(r.text("type"), "direct"), Durable: r.flag("durable", true), AutoDelete: r.flag("auto_delete", false), Internal: r.flag("internal", false),
-		Arguments: r.arguments(),
+		Name:       name,
+		Type:       cmp.Or(r.text("type"), "direct"),
+		Durable:    r.flag("durable", true),
+		AutoDelete: r.flag("auto_delete", false),
+		Internal:   r.flag("internal", false),
+		Arguments:  r.arguments(),
 	}
 	r.require(topology.IsKnownKind(spec.Type), "unknown exchange type %.100q", spec.Type)
 	if r.bad != nil {
@@ -187,11 +214,20 @@ func (r *request) serveBindings(ctx context.Context, route, selector string) (st
 	}
 	named, err := url.ParseQuery(selector)
 	r.require(err == nil, "bad binding %.200q", selector)
-	b := topology.Binding{Source: named.Get("src"), Destination: named.Get("dstq") + named.Get("dste"), ToExchange: named.Has("dste"), RoutingKey: named.Get("key")}
+	b := topology.Binding{
+		Source:      named.Get("src"),
+		Destination: named.Get("dstq") + named.Get("dste"),
+		ToExchange:  named.Has("dste"),
+		RoutingKey:  named.Get("key"),
+	}
 	if route == "POST /bindings" {
 		exchange := r.text("destination_exchange")
 		b = topology.Binding{
-			Source: r.text("source"), Destination: r.text("destination_queue") + exchange, ToExchange: exchange != "", RoutingKey: r.text("binding_key"), Arguments: r.arguments(),
+			Source:      r.text("source"),
+			Destination: r.text("destination_queue") + exchange,
+			ToExchange:  exchange != "",
+			RoutingKey:  r.text("binding_key"),
+			Arguments:   r.arguments(),
 		}
 	}
 	b.Source, b.Destination = r.name(b.Source), r.name(b.Destination)
@@ -226,10 +262,14 @@ func describeBinding(b topology.Binding) []byte {
 		kind = "exchange"
 	}
 	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
-	location := fmt.Sprintf("/bindings/src=%s;dst%c=%s;key=%s;args=%s", escape(b.Source), kind[0], escape(b.Destination), escape(b.RoutingKey), digest(b.Arguments))
+	location := fmt.Sprintf("/bindings/src=%s;dst%c=%s;key=%s;args=%s",
+		escape(b.Source), kind[0], escape(b.Destination), escape(b.RoutingKey), digest(b.Arguments))
 	return object{
-		"source": text(b.Source), "destination_" + kind: text(b.Destination), "binding_key": text(b.RoutingKey),
-		"arguments": convert.AppendTable(nil, b.Arguments), "location": text(location),
+		"source":              text(b.Source),
+		"destination_" + kind: text(b.Destination),
+		"binding_key":         text(b.RoutingKey),
+		"arguments":           convert.AppendTable(nil, b.Arguments),
+		"location":            text(location),
 	}.encoded()
 }
 

@@ -28,8 +28,15 @@ type session struct {
 // begin handles the client's begin.
 func (c *connection) begin() {
 	f := &c.frame.Fields
-	s := &session{conn: c, channel: c.frame.Channel, links: make(map[uint32]*link), nextIncoming: f[1].Or(0)}
-	s.incomingLimit, s.out = s.nextIncoming+window, output{session: s, limit: min(f[2].Or(0), math.MaxInt32), incoming: s.nextIncoming, window: window}
+	s := &session{conn: c, channel: c.frame.Channel, links: make(map[uint32]*link)}
+	s.nextIncoming = f[beginNextOutgoingID].Or(0)
+	s.incomingLimit = s.nextIncoming + window
+	s.out = output{
+		session:  s,
+		limit:    min(f[beginIncomingWindow].Or(0), math.MaxInt32),
+		incoming: s.nextIncoming,
+		window:   window,
+	}
 	c.sessions[s.channel] = s
 	c.sendFrame(s.frame(nil, amqp10.Begin).Ushort(s.channel).Uint(0).Uint(window).Uint(math.MaxInt32).Uint(maxLinks - 1).EndFrame())
 }
@@ -54,10 +61,10 @@ func (s *session) handle(ctx context.Context, f *amqp10.Frame) (*link, error) {
 	case f.Descriptor == amqp10.Attach:
 		return s.attach(ctx, &f.Fields)
 	case f.Descriptor == amqp10.Detach:
-		l, err := s.link(f.Fields[0])
+		l, err := s.link(f.Fields[detachHandle])
 		if err == nil {
 			l.releaseUnsettled()
-			l.detach(ctx, nil, f.Fields[1].IsTrue())
+			l.detach(ctx, nil, f.Fields[detachClosed].IsTrue())
 			delete(s.links, l.handle)
 		}
 		return nil, err
@@ -107,7 +114,7 @@ func (s *session) end(ctx context.Context, f *fault) {
 // dropParts forgets the messages that have partly arrived.
 func (s *session) dropParts() {
 	for _, l := range s.links {
-		l.dropParts()
+		l.dropMessage()
 	}
 }
 
@@ -116,13 +123,17 @@ func (s *session) mustShut() bool { return s.publishes && s.conn.alarmed.Load() 
 
 // sendFlow announces a new window, and new credit for a link on which the client sends. The link may be nil.
 func (s *session) sendFlow(l *link) {
-	incoming, room := s.nextIncoming, uint32(0)
-	if s.shut = s.mustShut(); !s.shut {
-		room, s.incomingLimit = window, incoming+window
+	incoming := s.nextIncoming
+	var room uint32
+	s.shut = s.mustShut()
+	if !s.shut {
+		room = window
+		s.incomingLimit = incoming + window
 	}
 	var count uint32
 	if l != nil {
-		count, l.credit = l.count, window
+		count = l.count
+		l.credit = window
 	}
 	s.conn.inTurn(0, func(dst []byte) []byte {
 		s.out.incoming, s.out.window = incoming, room
@@ -136,24 +147,26 @@ func (s *session) sendFlow(l *link) {
 
 // flow handles the client's flow.
 func (s *session) flow(f *amqp10.Fields) (*link, error) {
-	limit, echo := f[0].Or(0)+min(f[1].Or(0), math.MaxInt32), f[9].IsTrue()
+	limit := f[flowNextIncomingID].Or(0) + min(f[flowIncomingWindow].Or(0), math.MaxInt32)
+	echo := f[flowEcho].IsTrue()
 	s.conn.inTurn(0, func(dst []byte) []byte { return s.out.setLimit(dst, limit) })
-	if f[4].Kind == amqp10.Null {
+	if f[flowHandle].Kind == amqp10.Null {
 		if echo {
 			s.sendFlow(nil)
 		}
 		return nil, nil
 	}
-	l, err := s.link(f[4])
-	creditLimit, drain := f[5].Or(0)+min(f[6].Or(0), math.MaxInt32/2), f[8].IsTrue()
+	l, err := s.link(f[flowHandle])
+	creditLimit := f[flowDeliveryCount].Or(0) + min(f[flowLinkCredit].Or(0), math.MaxInt32/2)
+	drain := f[flowDrain].IsTrue()
 	switch {
 	case err != nil || l.detached:
 	case l.consumes && l.manages:
 		l.creditResponses(creditLimit, drain, echo)
 	case l.consumes:
 		l.SetCredit(creditLimit, drain, echo)
-	case echo || f[5].Or(l.count) != l.count: // A sender may give up its credit by advancing its count.
-		l.count = f[5].Or(l.count)
+	case echo || f[flowDeliveryCount].Or(l.count) != l.count: // A sender may give up its credit by advancing its count.
+		l.count = f[flowDeliveryCount].Or(l.count)
 		s.sendFlow(l)
 	}
 	return l, err

@@ -15,9 +15,9 @@ func isKnownState(state amqp10.Value) bool {
 // checkTransfer refuses a transfer that needs transactions or link recovery.
 func checkTransfer(f *amqp10.Fields) *fault {
 	switch {
-	case !isKnownState(f[7]):
+	case !isKnownState(f[transferState]):
 		return faultf(ofLink, "not-implemented", "a transfer has an unknown state: transactions are not supported over AMQP 1.0")
-	case f[8].IsTrue():
+	case f[transferResume].IsTrue():
 		return faultf(ofLink, "not-implemented", "a transfer resumes a delivery, but link recovery is not supported")
 	}
 	return nil
