@@ -89,6 +89,13 @@ func (b *Broker) Source() *operations.Source {
 	return s
 }
 
+// UnopenedSource returns a source for the HTTP API that behaves as if the broker still applied its log.
+func (b *Broker) UnopenedSource() *operations.Source {
+	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
+	s.Life = lifecycle.New(context.Background())
+	return s
+}
+
 // StartingSource returns a source for the HTTP API that behaves as if the broker did not serve
 // clients yet.
 func (b *Broker) StartingSource() *operations.Source {

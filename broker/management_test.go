@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -201,6 +204,21 @@ func TestStartingBrokerListsItsQueues(t *testing.T) {
 	q, consumers, err := starting.Queue("/", "mine")
 	if err != nil || !q.Exclusive || len(consumers) > 0 || len(starting.Queues()) != 1 {
 		t.Errorf("got the queue %+v, %v; want one exclusive queue without consumers", q, err)
+	}
+}
+
+// Prometheus needs no login, so it can scrape a broker that has no groups yet.
+func TestABrokerThatAppliesItsLogHasMetrics(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t)
+	registry := metrics.NewRegistry()
+	registry.Attach(b.UnopenedSource(), "1.2.3")
+	w := httptest.NewRecorder()
+	registry.Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for _, line := range []string{"\nmirrormq_log_disk_bytes ", "\nmirrormq_stream_disk_bytes 0\n", "\nmirrormq_queues 0\n"} {
+		if !strings.Contains(w.Body.String(), line) {
+			t.Errorf("the metrics lack %q, want all metrics", line)
+		}
 	}
 }
 

@@ -81,7 +81,7 @@ type Components struct {
 
 // Source implements httpserver.Source and httpserver.Authenticator. The broker serves HTTP while it is still
 // starting. So methods must not use Components before Open is called, and must not use s.messaging
-// and s.server before Serve is called.
+// and s.servers before Serve is called.
 type Source struct {
 	Config
 	Components
@@ -177,10 +177,11 @@ func (s *Source) Node() apitypes.Node {
 
 func (s *Source) Log() apitypes.Log {
 	stats := s.Store.Stats()
-	log := apitypes.Log{
-		DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions,
-		StreamDamage: s.Counters.StreamDamage.Load(),
+	log := apitypes.Log{DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions}
+	if !s.isOpen.Load() {
+		return log
 	}
+	log.StreamDamage = s.Counters.StreamDamage.Load()
 	for _, g := range s.QueueGroups.All() {
 		if files := g.Streams(); files != nil {
 			log.StreamBytes += files.Bytes()
