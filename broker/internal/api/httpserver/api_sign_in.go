@@ -70,7 +70,8 @@ func (s *Server) finishSignIn(w http.ResponseWriter, r *http.Request, checker *l
 	token, err := checker.Redeem(r.Context(), signIn, query.Get("code"))
 	var id *login.Identity
 	if err == nil {
-		id, err = s.config.Authenticator.Authenticate(r.Context(), login.Credentials{Password: token, IsToken: true, Remote: remote.Addr(r)})
+		given := login.Credentials{Password: token, IsToken: true, Remote: remote.Addr(r)}
+		id, err = s.config.Authenticator.Authenticate(r.Context(), given)
 	}
 	switch {
 	case errors.Is(err, login.ErrUnavailable), errors.Is(err, apitypes.ErrNotReady):

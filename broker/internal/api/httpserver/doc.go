@@ -2,9 +2,9 @@
 // API. The API has the same paths and JSON field names as RabbitMQ's management plugin, so tools
 // written for RabbitMQ work here unchanged.
 //
-// The package owns paths, logins, the rights that user tags give, JSON and status codes. It knows none
-// of the broker's running components: package operations queries those, behind the interface [Source],
-// and returns queues, clients and brokers as the structs of package apitypes. The handlers for users,
+// The package owns paths, logins, the rights that user tags give, JSON and status codes. Package
+// operations queries the broker's groups and clients, behind the interface [Source], and returns
+// queues, clients and brokers as the structs of package apitypes. The handlers for users,
 // permissions, vhosts, policies, parameters and limits need only the [Topology], so they read and change
 // it themselves. Those for links, migrations and backups call the broker's [Jobs] directly.
 //
