@@ -5,12 +5,42 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 var errConnectionLost = errors.New("the connection was lost")
+
+// These errors are causes that callers test for with errors.Is. The error that they get has its own text.
+var (
+	// ErrVhostRefused means that a broker has accepted the login, but not the vhost.
+	ErrVhostRefused = errors.New("the broker refused the vhost")
+	// ErrExclusiveUse means that a broker has refused a consumer, because it or another one is exclusive.
+	ErrExclusiveUse = errors.New("the queue is in exclusive use")
+	// errWrongUserID means that an AMQP 1.0 broker has refused a message that names another user.
+	errWrongUserID = errors.New("the broker refused a user id")
+)
+
+// causedError gives an error a cause without changing its text.
+type causedError struct {
+	error
+	cause error
+}
+
+// Unwrap returns the cause.
+func (e causedError) Unwrap() error { return e.cause }
+
+// errorOfRefusal returns a broker's reason as an error.
+func errorOfRefusal(reason string) error {
+	err := errors.New(reason)
+	switch {
+	case textExclusiveUse.isIn(reason):
+		return causedError{err, ErrExclusiveUse}
+	case textWrongUserID.isIn(reason):
+		return causedError{err, errWrongUserID}
+	}
+	return err
+}
 
 // Explain turns the error of a call on this end into a text for the link's status. It returns nil
 // for nil.
@@ -31,10 +61,10 @@ func explain(err error) error {
 	case errors.As(err, &refusal):
 		switch {
 		case refusal.Server:
-			return errors.New(refusal.Reason)
-		case strings.Contains(refusal.Reason, "i/o timeout"):
+			return errorOfRefusal(refusal.Reason)
+		case textTimeout.isIn(refusal.Reason):
 			return errors.New("the connection was lost: the broker's heartbeats have stopped")
-		case strings.Contains(refusal.Reason, amqp091.ErrSyntax.Reason):
+		case textUndecodable.isIn(refusal.Reason):
 			return errors.New("the broker sent a frame that the link can't decode")
 		}
 		return errConnectionLost
@@ -57,11 +87,14 @@ func (e *End) explainHandshake(err error) error {
 	case errors.Is(err, amqp091.ErrCredentials):
 		return errors.New("the broker refused the login: check the user and the password")
 	case errors.Is(err, amqp091.ErrVhost):
-		return fmt.Errorf("the broker refused access to vhost '%s'", e.Vhost)
-	case errors.As(err, &refusal) && refusal.Server:
+		return causedError{fmt.Errorf("the broker refused access to vhost '%s'", e.Vhost), ErrVhostRefused}
+	case errors.As(err, &refusal) && refusal.Server && textVhost(e.Vhost).isIn(refusal.Reason):
+		return causedError{fmt.Errorf("the broker refused the login: %s", refusal.Reason), ErrVhostRefused}
+	case refusal != nil && refusal.Server:
 		return fmt.Errorf("the broker refused the login: %s", refusal.Reason)
-	case refusal != nil && strings.Contains(refusal.Reason, "tls: "):
-		return fmt.Errorf("TLS handshake: %s", refusal.Reason) // In TLS 1.3, a client learns only after its handshake that its certificate was refused.
+	case refusal != nil && textTLS.isIn(refusal.Reason):
+		// In TLS 1.3, a client learns only after its handshake that its certificate was refused.
+		return fmt.Errorf("TLS handshake: %s", refusal.Reason)
 	}
 	return errors.New("the server closed the connection, or does not speak AMQP 0-9-1: check the port, and amqp:// or amqps://")
 }

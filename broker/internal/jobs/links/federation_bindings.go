@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strings"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -100,7 +99,7 @@ func (b *binder) fill(suffix string) error {
 	if err == nil && !there {
 		err = b.link.declareInternalExchange(b.end, name, b.kind)
 		var refusal *amqp091.Error
-		if errors.As(err, &refusal) && (refusal.Code == amqp091.CommandInvalid || strings.Contains(refusal.Reason, "exchange type")) {
+		if errors.As(err, &refusal) && (refusal.Code == amqp091.CommandInvalid || textUnknownExchange.isIn(refusal.Reason)) {
 			return errUnknownKind
 		}
 	}

@@ -136,7 +136,7 @@ func (l *federationLink) declareUpstreamQueue(a *Attempt, e *End, name string) e
 		arguments["x-message-ttl"] = l.messageTTL
 	}
 	_, err := e.Channel.QueueDeclare(name, true, false, false, false, arguments)
-	if refusal := e.reopenAfter(err, amqp091.PreconditionFailed); refusal != nil && strings.Contains(refusal.Reason, "inequivalent arg") {
+	if refusal := e.reopenAfter(err, amqp091.PreconditionFailed); refusal != nil && textOtherArguments.isIn(refusal.Reason) {
 		a.Config.Logger.Warn("the upstream queue of a federation link keeps its old arguments; set the new ones with a policy at the upstream",
 			"vhost", l.id.Vhost, "exchange", l.id.Name, "upstream", l.id.Upstream, "queue", name, "reason", refusal.Reason)
 		return nil
@@ -161,7 +161,7 @@ func (l *federationLink) checkNamesake(e *End, queue string) error {
 			err = l.declareInternalExchange(e, name, topology.UpstreamExchangeKind)
 		}
 		refusal := e.reopenAfter(err, amqp091.PreconditionFailed)
-		if refusal != nil && strings.Contains(refusal.Reason, "arg '"+topology.DownstreamIDArgument) {
+		if refusal != nil && textOtherDownstreamID.isIn(refusal.Reason) {
 			return fmt.Errorf("%w, %q. %s", errNamesake, l.here.Cluster, renameAdvice)
 		}
 		if refusal == nil && err != nil {

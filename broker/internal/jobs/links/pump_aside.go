@@ -3,7 +3,6 @@ package links
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -170,7 +169,7 @@ func (t *transfer) reopen(refusal *amqp091.Error, cause error) error {
 		m.unfit, t.lastRefusal = "the destination refuses a message: "+refusal.Reason, time.Time{}
 	default:
 		r := m.exchangeRoute()
-		if strings.Contains(refusal.Reason, "access to topic") {
+		if textTopicForbidden.isIn(refusal.Reason) {
 			r = m.keyRoute()
 		}
 		t.refused, t.lastRefusal = t.refused[1:], time.Time{}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -75,7 +74,7 @@ func (p *publisher) refusal() *amqp091.Error {
 }
 
 func (p *publisher) reopen() (adapted bool, err error) {
-	if !p.movesUserID && strings.Contains(p.reason.Reason, "user_id property") {
+	if !p.movesUserID && textWrongUserID.isIn(p.reason.Reason) {
 		p.movesUserID, adapted = true, true
 	}
 	return adapted, p.open(p.end, cap(p.returns))

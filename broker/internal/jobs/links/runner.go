@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"regexp"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -22,10 +21,6 @@ const (
 	// rateInterval is the period over which a link's rate is measured.
 	rateInterval = 2 * time.Second
 )
-
-// localPort matches the port that a network error shows for this side of a connection. That port
-// changes with each attempt, although the error stays the same.
-var localPort = regexp.MustCompile(`:\d+->`)
 
 // runner runs one link on this broker, under one assignment and with one Spec. It has a goroutine
 // while the broker holds its lease.
@@ -150,7 +145,7 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			err = panicError(value)
-			if r.logged != err.Error() {
+			if r.logged != withoutLocalPort(err) {
 				r.logger.Error("a link panicked", "stack", string(debug.Stack()))
 			}
 		}
@@ -172,7 +167,7 @@ func (r *runner) fail(err error) {
 		r.logged = ""
 	}
 	r.passedAtFailure = was.Passed
-	if text := localPort.ReplaceAllString(err.Error(), "->"); text != r.logged {
+	if text := withoutLocalPort(err); text != r.logged {
 		r.logged = text
 		r.announced.Store(false)
 		r.logger.Warn("a link has failed", "err", err, "reconnect_delay", r.ReconnectDelay)

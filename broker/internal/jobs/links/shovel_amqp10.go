@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -93,7 +92,7 @@ func explain10(err error) error {
 	var lost *amqp10.ConnError
 	switch {
 	case errors.As(err, &refusal) && refusal != nil:
-		return fmt.Errorf("%s: %s", refusal.Condition, refusal.Description)
+		return errorOfRefusal(fmt.Sprintf("%s: %s", refusal.Condition, refusal.Description))
 	case errors.As(err, &lost):
 		return errConnectionLost
 	}
@@ -380,7 +379,7 @@ func (s *sender) mayRefuse(m *message) bool {
 }
 
 func (s *sender) disconnect() {
-	if err := s.failure(); err != nil && strings.Contains(err.Error(), "user_id property") {
+	if errors.Is(s.failure(), errWrongUserID) {
 		*s.movesUserID = true
 	}
 	s.end10.disconnect()

@@ -3,7 +3,6 @@ package bridge
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"sync"
 	"time"
 
@@ -15,10 +14,6 @@ import (
 
 // errMissing is returned when a broker has no queue of the given name.
 var errMissing = errors.New("the queue does not exist")
-
-// unavailable matches RabbitMQ's reasons for a queue that exists but is down. They have the same reply
-// code as a missing queue.
-var unavailable = regexp.MustCompile(`^NOT_FOUND - (home node |failed to perform )|(has crashed and failed to restart|stopped by supervisor|due to timeout)$`)
 
 // errLate is returned when a queue has not answered yet. The next count of that queue looks at the answer.
 var errLate = errors.New("the queue has not answered yet")
@@ -81,7 +76,7 @@ func (c *counter) count(name string) (Side, error) {
 			q, err = ch.QueueDeclarePassive(name, true, false, false, false, nil)
 		}
 		var refusal *amqp091.Error
-		if errors.As(err, &refusal) && refusal.Code == amqp091.NotFound && !unavailable.MatchString(refusal.Reason) {
+		if errors.As(err, &refusal) && meansMissingQueue(refusal) {
 			this.err = errMissing
 		} else if err != nil {
 			this.err = c.end.Explain(err)

@@ -1,12 +1,12 @@
 package oldbroker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -139,7 +139,7 @@ func (c *Client) selects(vhost string) bool {
 // dial connects to a vhost at the first node that answers. It begins with the node that answered last,
 // because a silent node would cost a timeout for each vhost.
 func (c *Client) dial(ctx context.Context, vhost string) (*links.End, error) {
-	var failures []string
+	var failures error
 	first := int(c.dialed.Load())
 	for i := range c.remotes {
 		next := (first + i) % len(c.remotes)
@@ -152,7 +152,11 @@ func (c *Client) dial(ctx context.Context, vhost string) (*links.End, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		failures = append(failures, fmt.Sprintf("%s: %v", remote, err))
+		if failures == nil {
+			failures = fmt.Errorf("%s: %w", remote, err)
+		} else {
+			failures = fmt.Errorf("%w; %s: %w", failures, remote, err)
+		}
 	}
-	return nil, errors.New(strings.Join(failures, "; "))
+	return nil, cmp.Or(failures, errors.New("the old broker has no AMQP URI"))
 }

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -111,7 +111,7 @@ func (c *Client) tryAMQP(ctx context.Context, s *survey) {
 		switch g, err := c.greet(ctx, vhost); {
 		case err == nil:
 			s.greeting = g
-		case strings.Contains(err.Error(), "vhost '"+vhost+"'"): // Both the old broker's refusal and ours quote the vhost.
+		case errors.Is(err, links.ErrVhostRefused):
 			s.refusedVhosts = append(s.refusedVhosts, vhost)
 		default:
 			s.amqpFailure = err
