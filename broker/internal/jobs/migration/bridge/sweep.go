@@ -11,9 +11,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// idlePolls is how many sweeps may skip the old broker's count of a queue that nobody uses here.
-const idlePolls = 5
-
 // visit counts a queue on both sides, and starts or stops its worker.
 func (s *session) visit(connected context.Context, q *queue) {
 	q.setMode(s.bridges.mode())
@@ -33,10 +30,12 @@ func (s *session) visit(connected context.Context, q *queue) {
 	if time.Since(q.recentTime) < s.config.Turn {
 		now.recent = q.recent
 	}
-	if known, late := s.count(q, w, &now); late {
+	switch s.count(q, w, &now) {
+	case countLate:
 		return
-	} else if known {
+	case countKnown:
 		wanted = now.wanted()
+	case countUnknown: // No direction is wanted, so a running worker halts.
 	}
 	blocked := ""
 	if s.publisher != nil {
@@ -66,61 +65,6 @@ func (s *session) visit(connected context.Context, q *queue) {
 func (s *session) twinHasEnded(q *queue) (ended bool) {
 	s.config.Attempt.Config.Metadata.View(func(t *topology.State) { ended = t.HasEnded(s.config.Vhost, q.name) })
 	return ended
-}
-
-// count fills in a queue's counts on both sides, and reports whether they are known, or may still come.
-func (s *session) count(q *queue, w *worker, now *situation) (known, late bool) {
-	start, before := time.Now(), q.status()
-	var runs uint64
-	if w != nil {
-		runs = w.runs.Load()
-	}
-	if !q.counting.due() {
-		if now.expiring && !before.Missing {
-			_, _ = s.here.count(q.name) // The queue must not expire here while it is down at the old broker.
-		}
-		return false, false
-	}
-	var err error
-	now.here, err = s.here.count(q.name)
-	unused := err == nil && w == nil && now.here == Side{} && before.Here == Side{} && !now.expiring && !q.mode.drains()
-	if unused && start.Sub(before.Checked) < idlePolls*s.config.Poll {
-		return false, false
-	}
-	missing := false
-	if err == nil {
-		now.old, err = s.old.count(q.name)
-		missing = errors.Is(err, errMissing)
-	}
-	if errors.Is(err, errLate) {
-		return false, true
-	}
-	if w != nil && (runs%2 == 1 || w.runs.Load() != runs) {
-		source := &now.old
-		if w.direction == toOld {
-			source = &now.here
-		}
-		source.Consumers = max(source.Consumers-1, 0)
-	}
-	if err == nil {
-		q.counting = retry{}
-		now.old.Consumers -= q.deadConsumers(now.old, s.config)
-	} else {
-		q.counting.failed(s.config)
-		if missing && (now.here != Side{} || q.mode.drains()) {
-			q.counting.pause = min(q.counting.pause, s.config.Turn/4) // A client may declare the queue at any time.
-		}
-	}
-	q.locked(func() {
-		status := &q.mu.status
-		status.Checked, status.Missing, q.mu.countProblem = start, missing, ""
-		if err == nil || missing {
-			status.Old, status.Here = now.old, now.here
-		} else {
-			status.Checked, q.mu.countProblem = time.Time{}, err.Error()
-		}
-	})
-	return err == nil, false
 }
 
 // look collects the workers that have ended, and makes running workers give way to waiting ones.
