@@ -41,4 +41,5 @@
 // link has one goroutine (runner.go), which makes one [Attempt] after another to run the link, and
 // keeps the link's status.
 // Shovels and federation links connect their ends with [Attempt.Dial], and pass messages with a [Pump].
+// The pump has a pure machine that decides (pump_transfer.go), and a driver that does the I/O (pump_driver.go).
 package links

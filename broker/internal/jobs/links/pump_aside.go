@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // A message that the destination can't take must neither be lost nor stop the other messages. So a pump
@@ -34,8 +32,8 @@ type aside struct {
 	// unrouted holds the messages of each route that leads to no queue, oldest first. The pump retries only
 	// the oldest, and the others wait behind it. So the messages of one route stay in order.
 	unrouted map[route][]*message
-	due      []*message       // the oldest message of each route, unless its retry has begun
-	retry    <-chan time.Time // nil if due is empty
+	due      []*message // the oldest message of each route, unless its retry has begun
+	retryAt  time.Time  // when those retries begin; zero until the next tick
 }
 
 func (t *transfer) setAside(m *message, reason string) {
@@ -45,27 +43,27 @@ func (t *transfer) setAside(m *message, reason string) {
 	}
 	if t.aside.reason == "" && reason != "" {
 		t.aside.reason = "messages stay unacked at the source: " + reason + m.risk()
-		t.attempt.waiting(t.aside.reason)
+		t.showWaiting(t.aside.reason)
 	}
 }
 
 // advice returns a remedy to append to a reason. Only shovels and federation links, which are cautious, give one.
-func (p *Pump) advice(remedy string) string {
-	if !p.cautious {
+func (t *transfer) advice(remedy string) string {
+	if !t.rules.cautious {
 		return ""
 	}
 	return "; " + remedy
 }
 
 // divert sets a message aside if it must not be published now, and reports whether it did.
-func (t *transfer) divert(m *message) bool {
+func (t *transfer) divert(m *message, to messageCheck) bool {
 	if m.unfit == "" && !m.dropped {
-		m.unfit = t.to.unfit(m)
+		m.unfit = to.unfit(m)
 	}
 	if m.unfit != "" {
 		t.setAside(m, m.unfit+t.advice("if it is too large, raise the destination's limit, and restart the link"))
 		t.releaseRoutes(m)
-		t.from.release(m) // Only the next attempt tries this message again.
+		t.release(m) // Only the next attempt tries this message again.
 		return true
 	}
 	if len(t.aside.unrouted) == 0 || m.dropped {
@@ -86,17 +84,13 @@ func (t *transfer) awaitRoute(m *message, r route, reason string) {
 	if !r.anyKey {
 		t.releaseRoute(m, m.exchangeRoute()) // The other keys may work.
 	}
-	m.confirm, m.returned = nil, false
+	m.forgetAnswer()
 	a := &t.aside
 	if waiting := a.unrouted[r]; len(waiting) == 0 || waiting[0] != m {
 		a.unrouted[r] = append(waiting, m)
 	}
-	if a.unrouted[r][0] != m {
-		return
-	}
-	a.due = append(a.due, m)
-	if a.retry == nil {
-		a.retry = time.After(maxPause + time.Duration(len(a.unrouted))*retryPerRoute)
+	if a.unrouted[r][0] == m {
+		a.due = append(a.due, m)
 	}
 }
 
@@ -104,7 +98,7 @@ func (t *transfer) awaitRoute(m *message, r route, reason string) {
 func (t *transfer) setReturnedAside(reason string) {
 	var returned []*message
 	t.refused = slices.DeleteFunc(t.refused, func(m *message) bool {
-		if m.confirm != nil {
+		if m.wasPublished() {
 			t.endDenial(m)
 		}
 		unrouted := m.returned && m.out.Exchange != ""
@@ -118,14 +112,18 @@ func (t *transfer) setReturnedAside(reason string) {
 	}
 }
 
-// awaitsRoutes reports whether the pump goes on retrying routes, although it has cancelled its consumer.
-func (t *transfer) awaitsRoutes() bool {
-	return t.cancelling && len(t.aside.unrouted) > 0 && (t.Until == nil || t.resume != nil)
-}
-
-func (t *transfer) retryRoutes() {
-	t.refused = append(t.refused, t.aside.due...)
-	t.aside.due, t.aside.retry = nil, nil
+// retryRoutes starts the timer of the messages in aside.due, and lets them be published once it has run out.
+func (t *transfer) retryRoutes(now time.Time) {
+	a := &t.aside
+	switch {
+	case len(a.due) == 0:
+	case a.retryAt.IsZero():
+		a.retryAt = now.Add(maxPause + time.Duration(len(a.unrouted))*retryPerRoute)
+	case !now.Before(a.retryAt):
+		t.refused = append(t.refused, a.due...)
+		a.due = nil
+		a.retryAt = time.Time{}
+	}
 }
 
 // releaseRoutes unblocks the messages that are waiting behind m.
@@ -145,42 +143,35 @@ func (t *transfer) releaseRoute(m *message, r route) {
 // settleAside records that the destination has stored a message that was set aside.
 func (t *transfer) settleAside(m *message) {
 	t.releaseRoutes(m)
-	if t.aside.count--; t.aside.count == 0 {
+	t.aside.count--
+	if t.aside.count == 0 {
 		t.aside.reason = ""
-		t.attempt.waiting("")
+		t.showWaiting("")
 	}
 }
 
-// reopen continues after the destination has closed the channel because of one message. The destination
-// does not say which message, so the pump publishes one at a time until the refusal repeats.
-func (t *transfer) reopen(refusal *amqp091.Error, cause error) error {
-	_, _ = t.sortFlight() // The results are not needed: a returned message is republished, and then returned again.
-	m := t.alone
-	isKnown := len(t.refused) > 0 && t.refused[0] == m
-	if isKnown {
-		m.confirm = nil // The destination has not stored this message, so the next publish is no repeat.
+// blame returns the message that has made the destination close its channel, or nil if that is unknown.
+// REQUIRES: sortFlight has run.
+func (t *transfer) blame() *message {
+	m := t.flight.last
+	if t.flight.company == withOthers || len(t.refused) == 0 || t.refused[0] != m {
+		return nil
 	}
-	adapted, err := t.to.reopen()
-	switch {
-	case adapted || err != nil:
-	case !isKnown:
-		t.window, t.lastRefusal = 1, time.Now()
-	case refusal.Code == amqp091.PreconditionFailed:
-		m.unfit, t.lastRefusal = "the destination refuses a message: "+refusal.Reason, time.Time{}
-	default:
-		r := m.exchangeRoute()
-		if textTopicForbidden.isIn(refusal.Reason) {
-			r = m.keyRoute()
-		}
-		t.refused, t.lastRefusal = t.refused[1:], time.Time{}
-		t.awaitRoute(m, r, "")
-		t.deny(m, cause)
-	}
-	return atDestination(err)
+	m.confirm = nil // The destination has not stored this message, so the next publish is no repeat.
+	return m
 }
 
-// deny marks the link as down, until the destination accepts the message's route.
-func (t *transfer) deny(m *message, cause error) {
+// giveUp makes launch set the blamed message aside, for the rest of the attempt.
+func (t *transfer) giveUp(m *message, reason string) {
+	m.unfit = reason
+	t.window.endSingleFile()
+}
+
+// deny sets the blamed message aside, and shows the link as down until the destination accepts the route.
+func (t *transfer) deny(m *message, r route, cause error) {
+	t.refused = t.refused[1:]
+	t.window.endSingleFile()
+	t.awaitRoute(m, r, "")
 	t.aside.denial = fmt.Errorf("%w%s", cause, m.risk())
 	if !m.denied {
 		m.denied = true

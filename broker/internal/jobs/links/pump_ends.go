@@ -22,6 +22,15 @@ type message struct {
 	denied   bool   // the destination lacks the message's exchange, or forbids the publish
 }
 
+// wasPublished reports whether the message has a publish that the destination has answered or may answer.
+func (m *message) wasPublished() bool { return m.confirm != nil }
+
+// forgetAnswer makes the message count as not published.
+func (m *message) forgetAnswer() {
+	m.confirm = nil
+	m.returned = false
+}
+
 // releaseAt stops counting the message against the socket's bound. It is idempotent.
 func (m *message) releaseAt(s *socket) {
 	s.release(m.size)
@@ -86,6 +95,7 @@ type source interface {
 
 // destination is the end that a pump publishes to.
 type destination interface {
+	messageCheck
 	// publish sends the messages that are not dropped, and sets their confirmations.
 	publish([]*message) error
 	hasReturns() bool
@@ -93,12 +103,6 @@ type destination interface {
 	takeReturns([]*message) (reason string, err error)
 	failed() <-chan struct{}
 	failure() error
-	// unfit returns why the destination would close its connection because of a message, or "".
-	unfit(*message) string
-	// mayRefuse reports whether a message could cause a refusal that no earlier message has ruled out. If
-	// so, the message travels alone. A refusal would lose the confirms of the earlier messages, and the
-	// pump would then pass those a second time.
-	mayRefuse(*message) bool
 	// refusal returns the broker's reason if the failure concerns only one message or its route, or nil.
 	refusal() *amqp091.Error
 	// reopen recovers from a refusal. It reports whether the method publish now avoids the refusal.

@@ -34,80 +34,97 @@ func atDestination(err error) error {
 }
 
 // survive returns nil if the transfer can go on after an error. It may wait for the destination.
-func (t *transfer) survive(ctx context.Context, err error) error {
+func (d *driver) survive(ctx context.Context, err error) error {
 	if ctx.Err() != nil || !errors.Is(err, errDestination) {
 		return err
 	}
-	if refusal := t.to.refusal(); refusal != nil && (refusal.Code == amqp091.PreconditionFailed || t.redial != nil) {
-		err = t.reopen(refusal, err)
+	canRedial := d.pump.redial != nil
+	if refusal := d.to.refusal(); refusal != nil && (refusal.Code == amqp091.PreconditionFailed || canRedial) {
+		err = d.reopen(refusal, err)
 	}
-	if err == nil || t.redial == nil {
+	if err == nil || !canRedial {
 		return err
 	}
-	return t.reconnect(ctx, err)
+	return d.reconnect(ctx, err)
+}
+
+// reopen continues after the destination has closed the channel because of one message. The destination
+// does not say which message, so the pump publishes one at a time until the refusal repeats.
+func (d *driver) reopen(refusal *amqp091.Error, cause error) error {
+	_, _ = d.awaitFlight() // The results are not needed: a returned message is republished, and then returned again.
+	t := d.transfer
+	culprit := t.blame()
+	adapted, err := d.to.reopen()
+	switch {
+	case adapted || err != nil:
+	case culprit == nil:
+		t.window.beginSingleFile(time.Now())
+	case refusal.Code == amqp091.PreconditionFailed:
+		t.giveUp(culprit, "the destination refuses a message: "+refusal.Reason)
+	case textTopicForbidden.isIn(refusal.Reason):
+		t.deny(culprit, culprit.keyRoute(), cause)
+	default:
+		t.deny(culprit, culprit.exchangeRoute(), cause)
+	}
+	d.applyEffects()
+	return atDestination(err)
 }
 
 // reconnect replaces the destination. It fails only if ctx ends or the source fails.
-func (t *transfer) reconnect(ctx context.Context, cause error) error {
-	t.lastAnswers()
-	t.to.disconnect()
-	if err := t.sendAcks(); err != nil {
+func (d *driver) reconnect(ctx context.Context, cause error) error {
+	d.awaitLastAnswers()
+	d.to.disconnect()
+	if err := d.sendAcks(); err != nil {
 		return err
 	}
 	for cause != nil && ctx.Err() == nil {
-		t.attempt.down(cause)
-		if err := t.sleep(ctx, time.After(t.reconnectDelay)); err != nil {
+		d.attempt.down(cause)
+		if err := d.sleep(ctx, time.After(d.pump.reconnectDelay)); err != nil {
 			return err
 		}
-		to, err := t.redial(ctx)
+		to, err := d.pump.redial(ctx)
 		cause = atDestination(err)
 		if err == nil {
-			t.to, t.alone, t.window = to, nil, 1
+			d.to = to
+			d.transfer.changeDestination()
 		}
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if t.from.exactlyOnce() && !hasCapability(t.To.Connection.Properties, entry.LinkProducerCapability) {
+	if d.from.exactlyOnce() && !hasCapability(d.pump.To.Connection.Properties, entry.LinkProducerCapability) {
 		return errors.New("the destination has changed to a broker that can't recognize repeated messages")
 	}
-	t.showState()
+	d.transfer.showState()
+	d.applyEffects()
 	return nil
 }
 
-// sleep waits for a timer, or for good if the timer is nil. It fails if ctx ends or the source fails.
-func (t *transfer) sleep(ctx context.Context, timer <-chan time.Time) error {
-	select {
-	case <-timer:
-	case <-t.from.failed():
-	case <-ctx.Done():
-	}
-	return cmp.Or(ctx.Err(), atSource(t.from.failure()))
+// awaitLastAnswers waits briefly for the last confirms of a destination, so that the pump does not pass
+// those messages again.
+func (d *driver) awaitLastAnswers() {
+	defer time.AfterFunc(closeTimeout, d.to.abort).Stop()
+	_, _ = d.awaitFlight() // The caller already has its error.
 }
 
-// showState sets the link's state. REQUIRES: both ends are connected.
-func (t *transfer) showState() {
-	if t.aside.denied > 0 {
-		t.attempt.down(t.aside.denial)
-		return
-	} else if t.stalled {
-		t.attempt.down(fmt.Errorf("%s: %s", stallNotice, t.aside.reason))
-		return
+// sleep waits for a timer, or for good if the timer is nil. It fails if ctx ends or the source fails.
+func (d *driver) sleep(ctx context.Context, timer <-chan time.Time) error {
+	select {
+	case <-timer:
+	case <-d.from.failed():
+	case <-ctx.Done():
 	}
-	t.attempt.Running(t.from.exactlyOnce() && !t.inexact)
-	if t.aside.reason != "" {
-		t.attempt.waiting(t.aside.reason)
-	}
+	return cmp.Or(ctx.Err(), atSource(d.from.failure()))
 }
 
 // noteFit lowers the next attempt's prefetch if this one's messages did not fit into memory. A pump
 // stops reading then, and a source closes such a connection after a while. With the same prefetch, each
 // attempt would end in this way for as long as the destination takes nothing.
-func (t *transfer) noteFit() {
-	if fitting := t.attempt.fitting; fitting != nil {
+func (d *driver) noteFit() {
+	if fitting := d.attempt.fitting; fitting != nil {
 		*fitting = 0
-		if t.from.isFull() {
-			*fitting = max((t.unacked+len(t.incoming))/2, 1)
+		if d.from.isFull() {
+			*fitting = max((d.transfer.intake.unacked+len(d.incoming))/2, 1)
 		}
 	}
 }

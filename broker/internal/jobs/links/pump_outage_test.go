@@ -16,7 +16,7 @@ func TestThePrefetchShrinksOnlyAfterAnAttemptThatStoppedReading(t *testing.T) {
 		full       bool
 		held, want int
 	}{{true, 32, 16}, {true, 1, 1}, {false, 1, 1000}} {
-		(&transfer{attempt: a, from: sizedSource{full: c.full}, unacked: c.held}).noteFit()
+		(&driver{attempt: a, from: sizedSource{full: c.full}, transfer: &transfer{intake: intake{unacked: c.held}}}).noteFit()
 		if got := a.fit(1000); got != c.want {
 			t.Errorf("after %+v the prefetch is %d, want %d", c, got, c.want)
 		}

@@ -2,388 +2,299 @@ package links
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"time"
-
-	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
+
+// The type transfer decides what a pump does with its messages. It reads no clock, and does no I/O.
+// pump_driver.go tells it what has happened, and carries out what it decides.
+//
+//	source ──▶ launch ──▶ flight ──(confirm)──▶ acks ──▶ source
+//	            ▲  │        │
+//	            │  │        │ (nack, return, lost connection)
+//	            │  ▼        ▼
+//	           refused ◀────┘
+//	            ▲  │
+//	    (retry) │  ▼ (no route, or never acceptable)
+//	           aside
+//
+// Only the method settle prepares an ack, and only confirm and sortFlight call it, for messages that the
+// destination has stored. An ack from any other place could lose a message.
 
 const (
 	// maxWindow limits how many messages may await their confirms. maxBatch limits the messages per write.
 	maxWindow = 2048
 	maxBatch  = 256
-	// After a refusal the pump pauses. The pause doubles from minPause to maxPause while refusals repeat.
-	minPause = 10 * time.Millisecond
-	maxPause = 2 * time.Second
-	// For singleFileTime after a refusal, the pump has only one message in flight. Otherwise a later
-	// message could overtake a refused one whenever a full queue gains a little room.
-	singleFileTime = 5 * time.Second
-	// cancelDelay is how long a source may take to deliver the messages that an ack has made room for.
-	cancelDelay = 500 * time.Millisecond
 )
 
-// transfer is the state of one run of a pump. One goroutine owns it. A message passes through
-// t.incoming, t.flight and t.acks. A message that must wait goes to t.refused, and then to t.flight.
+// transfer is the state of one run of a pump.
 type transfer struct {
-	*Pump
-	attempt *Attempt
-	from    source
-	to      destination
-
-	incoming   <-chan *message // nil once the consumer has ended
-	credit     int             // the consumer's prefetch count
-	kept       int             // messages of earlier consumers that stay unacked
-	cancelling bool
-	onTrial    bool       // see pump_trial.go
-	stalled    bool       // see showStall
-	tried      *message   // the message that fills the trial's consumer, or nil
-	flight     []*message // in the order of publishing
-	refused    []*message // Invariant: older than all of t.incoming and newer than all of t.flight, unless they were set aside.
-	alone      *message   // the last published message, if no other was in flight
-	probing    bool       // the last published message must stay alone: see destination.mayRefuse
-	aside      aside
-	acks       []ack // not yet sent
-	settled    int   // the number of messages that t.acks covers
-
-	// These fields serve the method prepareCancel.
-	unacked  int // messages that were read from t.incoming, and whose acks are not sent
-	lastAck  time.Time
-	cancelAt <-chan time.Time // not nil while the acks are withheld
-
-	// window limits the length of t.flight. It starts at 1, and grows with each confirm. The slow start
-	// helps if one message makes the destination close the channel: the next attempts then don't pass
-	// the preceding messages again and again.
-	window      int
-	lastRefusal time.Time
-	pause       time.Duration // 0 unless the last answer was a refusal
+	rules  transferRules
+	intake intake // whether the source delivers, and may get acks: pump_intake.go
+	trial  trial  // whether the source delivers only one message at a time: pump_trial.go
+	window window // how many messages may be in flight: pump_window.go
+	flight flight
+	// refused holds the messages to publish before any new one.
+	// Invariant: they are newer than all in flight, unless they were set aside.
+	refused []*message
+	aside   aside // the messages that wait while later ones pass: pump_aside.go
+	acks    acks
+	effects effects
 }
 
-// transfer passes messages from one end to the other, and closes the source.
-func (p *Pump) transfer(ctx context.Context, a *Attempt, from source, to destination) error {
-	t := &transfer{Pump: p, attempt: a, from: from, to: to, window: 1}
-	t.aside.unrouted, p.Acked = map[route][]*message{}, 0
-	var err error
-	for err == nil && (p.Limit == 0 || p.Acked < p.Limit) && !base.IsClosed(p.Until) {
-		err = t.consume(ctx)
-		if err == nil && p.resume != nil && t.aside.count > 0 {
-			err = p.resume()
-		}
-	}
-	if err != nil {
-		t.abandon()
-	}
-	for _, waiting := range t.aside.unrouted {
-		for _, m := range waiting {
-			from.release(m)
-		}
-	}
-	closeErr := from.close(err == nil)
-	return cmp.Or(err, atSource(closeErr))
+// transferRules holds the settings of a transfer. They never change.
+type transferRules struct {
+	prefetch, limit       int  // see Pump
+	cautious, oneExchange bool // see Pump
+	// cancelsInOrder says that the source sends its last delivery before it answers a cancel.
+	cancelsInOrder bool
+	// outwaitsRoutes says that the transfer retries missing routes even after it has cancelled its consumer.
+	outwaitsRoutes bool
 }
 
-// consume runs one consumer, until the consumer has ended and all its messages are acked or set aside.
-func (t *transfer) consume(ctx context.Context) (err error) {
-	t.credit, t.kept, t.cancelling = t.attempt.fit(t.prefetch()), t.aside.count, false
-	if t.Limit > 0 {
-		t.credit = min(t.credit, t.Limit-t.Acked-t.kept)
-	}
-	if t.credit == 0 { // Only the messages that were set aside are missing from the limit.
-		return t.sleep(ctx, nil)
-	}
-	t.onTrial, t.tried, t.stalled = t.cautious && !t.proven && t.credit > 1, nil, false
-	if t.incoming, err = t.from.consume(t.credit, t.onTrial); err != nil {
-		return atSource(err)
-	}
-	t.lastAck, t.cancelAt = time.Now(), nil // A new consumer causes deliveries, as an ack does.
-	t.showState()
-	if t.onConsume != nil {
-		t.onConsume()
-	}
-	for t.incoming != nil || len(t.flight)+len(t.refused) > 0 || t.awaitsRoutes() {
-		if err = t.step(ctx); err == nil {
-			err = t.collectConfirms(ctx)
-		}
-		if err != nil {
-			err = t.survive(ctx, err)
-		}
-		if err != nil {
-			return err
-		}
-		if err := t.sendAcks(); err != nil {
-			return err
-		}
-		t.showStall()
-	}
-	if !t.cancelling {
-		return atSource(cmp.Or(t.from.failure(), t.from.cancelled()))
-	}
-	return nil
+// flight holds the messages that await the destination's answer.
+type flight struct {
+	messages []*message // in the order of publishing
+	last     *message   // the message that was published last; it stays after its answer
+	company  company    // of that message
 }
 
-// step publishes one batch, or waits until something else happens.
-func (t *transfer) step(ctx context.Context) error {
-	if err := cmp.Or(ctx.Err(), atSource(t.from.failure()), atDestination(t.to.failure())); err != nil {
-		return err
-	}
-	room := min(t.window-len(t.flight), maxBatch)
-	if len(t.flight) > 0 && (t.probing || len(t.refused) > 0 && t.to.mayRefuse(t.refused[0])) {
-		room = 0
-	}
-	if n := min(room, len(t.refused)); n > 0 {
-		batch := t.refused[:n:n]
-		t.refused = t.refused[n:]
-		defer clear(batch)
-		return t.publish(batch)
-	}
-	incoming, until := t.incoming, t.Until
-	if room <= 0 {
-		incoming = nil
-	}
-	if t.cancelAt != nil && t.unacked >= t.kept+t.credit {
-		t.cancel()
-	}
-	if t.cancelling || t.cancelAt != nil {
-		until = nil
-	}
-	var answered <-chan struct{}
-	if len(t.flight) > 0 {
-		answered = t.flight[0].confirm.Done()
-	}
-	select {
-	case m, ok := <-incoming:
-		if !ok {
-			t.incoming = nil
-			return nil
-		}
-		batch := make([]*message, min(room, 1+len(incoming)))
-		batch[0] = m
-		for i := 1; i < len(batch); i++ {
-			batch[i] = <-incoming
-		}
-		t.unacked += len(batch)
-		if t.onTrial {
-			t.tried = m
-		}
-		return t.publish(batch)
-	case <-until:
-		t.prepareCancel()
-	case <-t.cancelAt:
-		t.cancel()
-	case <-t.aside.retry:
-		t.retryRoutes()
-	case <-answered:
-	case <-t.from.failed():
-	case <-t.to.failed():
-	case <-ctx.Done():
-	}
-	return nil
+// company says whether a message has shared the flight. If the destination closes its channel, only a
+// message without company is known to be the cause.
+type company uint8
+
+const (
+	withOthers company = iota
+	alone              // no other message was in flight, but others may follow
+	probing            // no other message may follow until the answer comes: see destination.mayRefuse
+)
+
+// acks holds the acks for the source.
+type acks struct {
+	prepared []ack
+	covered  int // the number of messages that the prepared acks cover
+	sent     int // the number of messages that were acked so far
 }
 
-// prepareCancel ends the consumer once no delivery is on its way. A quorum queue of RabbitMQ answers a
-// cancel before the deliveries that recent acks have caused, and then counts those as failed. So the pump
-// withholds its acks, and cancels when its prefetch is full, or cancelDelay after its last ack.
-func (t *transfer) prepareCancel() {
-	delay := cancelDelay - time.Since(t.lastAck)
-	// A MirrorMQ sends its last delivery before it answers a cancel. From is nil for AMQP 1.0.
-	if delay <= 0 || t.From == nil || hasCapability(t.From.Connection.Properties, entry.IdentityCapability) {
-		t.cancel()
-	} else {
-		t.cancelAt = time.After(delay)
+// effects lists what the driver must do after a call of the transfer.
+type effects struct {
+	released []*message // these no longer count against the source's memory bound
+	passed   int        // the number of messages that the destination has stored
+	cancel   bool       // the consumer must be cancelled
+	notices  []notice   // changes of the link's status, oldest first
+}
+
+// notice is a change of the link's status.
+type notice struct {
+	kind   noticeKind
+	reason string // for noticeWaiting; "" means that the link forwards again
+	err    error  // for noticeDown
+}
+
+type noticeKind uint8
+
+const (
+	noticeRunning noticeKind = iota
+	noticeWaiting
+	noticeDown
+)
+
+// messageCheck holds the methods of a destination that judge a message without I/O.
+type messageCheck interface {
+	// unfit returns why the destination would close its connection because of a message, or "".
+	unfit(*message) string
+	// mayRefuse reports whether a message could cause a refusal that no earlier message has ruled out. If
+	// so, the message travels alone. A refusal would lose the confirms of the earlier messages, and the
+	// pump would then pass those a second time.
+	mayRefuse(*message) bool
+}
+
+// newTransfer returns a transfer without a consumer. For proven, see trial.proven.
+func newTransfer(rules transferRules, proven bool) *transfer {
+	return &transfer{
+		rules:  rules,
+		trial:  trial{proven: proven},
+		window: window{size: 1},
+		aside:  aside{unrouted: map[route][]*message{}},
 	}
 }
 
-func (t *transfer) cancel() {
-	if !t.cancelling && t.incoming != nil {
-		t.cancelling = true
-		t.from.cancel()
-	}
+// hasReachedLimit reports whether the transfer has acked all messages that it should pass.
+func (t *transfer) hasReachedLimit() bool { return t.rules.limit > 0 && t.acks.sent >= t.rules.limit }
+
+// isBusy reports whether the consumer may still deliver, or one of its messages still needs work.
+func (t *transfer) isBusy() bool {
+	awaitsRoutes := t.intake.state == cancelled && t.rules.outwaitsRoutes && len(t.aside.unrouted) > 0
+	return t.intake.isOpen() || len(t.flight.messages) > 0 || len(t.refused) > 0 || awaitsRoutes
 }
 
-func (t *transfer) publish(batch []*message) error {
-	batch = slices.DeleteFunc(batch, t.divert)
-	n := slices.IndexFunc(batch, t.to.mayRefuse)
-	if t.probing = n == 0 && len(t.flight) == 0; t.probing {
-		n = 1
+// room returns how many messages the next batch may have.
+func (t *transfer) room(to messageCheck) int {
+	if len(t.flight.messages) > 0 {
+		nextMustProbe := len(t.refused) > 0 && to.mayRefuse(t.refused[0])
+		if t.flight.company == probing || nextMustProbe {
+			return 0
+		}
 	}
-	if n >= 0 {
-		batch, t.refused = batch[:n], slices.Concat(batch[n:], t.refused)
+	return max(min(t.window.size-len(t.flight.messages), maxBatch), 0)
+}
+
+// takeRefused removes up to n of the oldest refused messages, for the method launch.
+func (t *transfer) takeRefused(n int) []*message {
+	n = min(n, len(t.refused))
+	batch := t.refused[:n:n]
+	t.refused = t.refused[n:]
+	return batch
+}
+
+// receive counts new messages of the consumer, for the method launch.
+func (t *transfer) receive(batch []*message) {
+	t.intake.unacked += len(batch)
+	t.trial.receive(batch[0])
+}
+
+// launch puts the first messages of a batch into the flight, and returns them for publishing. It sets the
+// others aside, or keeps them in t.refused.
+func (t *transfer) launch(batch []*message, to messageCheck) []*message {
+	batch = slices.DeleteFunc(batch, func(m *message) bool { return t.divert(m, to) })
+	doubtful := slices.IndexFunc(batch, to.mayRefuse)
+	isProbe := doubtful == 0 && len(t.flight.messages) == 0
+	if doubtful >= 0 {
+		end := doubtful
+		if isProbe {
+			end = 1
+		}
+		t.refused = slices.Concat(batch[end:], t.refused)
+		batch = batch[:end]
 	}
 	if len(batch) == 0 {
 		return nil
 	}
-	for _, m := range batch {
-		if m.confirm != nil && !m.returned && !m.dropped && t.Repeat != nil {
-			t.Repeat(&m.out)
-		}
-		m.confirm, m.returned = nil, false
-		if m.dropped {
-			m.confirm = confirmed
-		}
+	t.flight.messages = append(t.flight.messages, batch...)
+	t.flight.last = batch[len(batch)-1]
+	switch {
+	case isProbe:
+		t.flight.company = probing
+	case len(t.flight.messages) == 1:
+		t.flight.company = alone
+	default:
+		t.flight.company = withOthers
 	}
-	t.flight, t.alone = append(t.flight, batch...), nil
-	if len(t.flight) == 1 {
-		t.alone = batch[0]
-	}
-	if err := t.from.check(); err != nil {
-		return atSource(err)
-	}
-	if t.Check != nil {
-		if err := t.Check(); err != nil {
-			return err
-		}
-	}
-	if err := t.to.publish(batch); err != nil {
-		return atDestination(cmp.Or(t.to.failure(), err))
-	}
-	return nil
+	return batch
 }
 
-// collectConfirms settles the oldest messages in flight, as far as they are confirmed.
-func (t *transfer) collectConfirms(ctx context.Context) error {
-	n := 0
-	for ; n < len(t.flight) && base.IsClosed(t.flight[n].confirm.Done()); n++ {
-		if !t.flight[n].confirm.Acked() {
-			return t.backOff(ctx)
-		}
-	}
-	// Look for returns only after the confirms, since a return arrives before its confirm.
-	if t.to.hasReturns() {
-		return t.backOff(ctx)
-	}
-	if n == 0 {
-		return nil
-	}
-	for _, m := range t.flight[:n] {
+// confirm settles the n oldest messages in flight. REQUIRES: the destination has stored them, and n > 0.
+func (t *transfer) confirm(n int, now time.Time) {
+	for _, m := range t.flight.messages[:n] {
 		t.settle(m, true)
 	}
-	clear(t.flight[:n])
-	t.flight = t.flight[n:]
-	if t.pause > 0 {
-		t.pause = 0
-		t.attempt.waiting(t.aside.reason)
+	clear(t.flight.messages[:n])
+	t.flight.messages = t.flight.messages[n:]
+	if t.window.isPausing() {
+		t.showWaiting(t.aside.reason)
 	}
-	if t.window > 1 || time.Since(t.lastRefusal) > singleFileTime {
-		t.window = min(t.window+n, t.prefetch(), maxWindow)
-	}
-	return nil
+	t.window.grow(n, min(t.rules.prefetch, maxWindow), now)
 }
 
-// settle prepares the ack of a message. isOldest says that no older message is in flight or refused.
-func (t *transfer) settle(m *message, isOldest bool) {
-	isOldest = isOldest && t.aside.count == 0
-	if m.isAside {
-		t.settleAside(m)
-	}
-	if last := len(t.acks) - 1; isOldest && last >= 0 && t.acks[last].multiple {
-		t.acks[last].tag = m.tag
-	} else {
-		t.acks = append(t.acks, ack{m.tag, isOldest})
-	}
-	m.settled = true
-	t.settled++
-	t.from.release(m)
-	if !m.dropped {
-		t.proven = true
-		t.attempt.Passed(1)
-	}
-}
-
-// sendAcks sends the prepared acks. Each ack lets the source deliver one more message. If that would
-// exceed the limit, the acks wait until the consumer is cancelled; a new consumer takes the rest.
-func (t *transfer) sendAcks() error {
-	if err := t.endTrial(); err != nil {
-		return err
-	}
-	if t.settled == 0 || t.cancelAt != nil && t.incoming != nil {
-		return nil
-	}
-	if t.Limit > 0 && t.incoming != nil && t.Acked+t.kept+t.settled+t.credit > t.Limit {
-		t.prepareCancel()
-		return nil
-	}
-	if err := t.from.ack(t.acks); err != nil {
-		return atSource(err)
-	}
-	t.Acked += t.settled
-	t.unacked, t.lastAck = t.unacked-t.settled, time.Now()
-	t.acks, t.settled = t.acks[:0], 0
-	return nil
-}
-
-// sortFlight waits for the answers to all messages in flight. It settles the stored messages, and puts
-// the others in front of those that were refused earlier.
-func (t *transfer) sortFlight() (reason string, err error) {
-	for _, m := range t.flight {
-		if m.confirm != nil {
-			select {
-			case <-m.confirm.Done():
-			case <-t.to.failed():
-			}
-		}
-	}
+// sortFlight empties the flight. It settles the messages that the destination has confirmed and not
+// returned, and puts the others in front of those that were refused earlier. The argument isConfirmed has
+// one entry for each message in flight.
+func (t *transfer) sortFlight(isConfirmed []bool) {
 	var refused []*message
-	stored := make([]bool, len(t.flight))
-	for i, m := range t.flight {
-		stored[i] = m.confirm != nil && m.confirm.Acked()
-	}
-	reason, err = t.to.takeReturns(t.flight)
-	for i, m := range t.flight {
-		if stored[i] && !m.returned {
+	for i, m := range t.flight.messages {
+		if isConfirmed[i] && !m.returned {
 			t.settle(m, false)
 		} else {
 			refused = append(refused, m)
 		}
 	}
-	t.flight, t.refused = nil, append(refused, t.refused...)
-	return reason, err
+	t.flight.messages = nil
+	t.refused = append(refused, t.refused...)
 }
 
-// backOff handles a nack or a return. It sets aside the messages that an exchange has returned, and pauses
-// before the other refused messages are published again.
-func (t *transfer) backOff(ctx context.Context) error {
-	reason, err := t.sortFlight()
-	if err != nil && t.Redeclare != nil {
-		reason, err = "the destination's queue was deleted", t.Redeclare()
+// settle prepares the ack of a message. isOldest says that no older message is in flight or refused.
+// Only then may the ack cover all older messages, and only if none of those is set aside.
+func (t *transfer) settle(m *message, isOldest bool) {
+	t.acks.add(m.tag, isOldest && t.aside.count == 0)
+	m.settled = true
+	if m.isAside {
+		t.settleAside(m)
 	}
-	if err = cmp.Or(t.to.failure(), err); err != nil {
-		return atDestination(err)
+	t.release(m)
+	if !m.dropped {
+		t.trial.proven = true
+		t.effects.passed++
 	}
-	if err := t.sendAcks(); err != nil {
-		return err
+}
+
+func (a *acks) add(tag uint64, multiple bool) {
+	a.covered++
+	if last := len(a.prepared) - 1; multiple && last >= 0 && a.prepared[last].multiple {
+		a.prepared[last].tag = tag
+		return
 	}
+	a.prepared = append(a.prepared, ack{tag, multiple})
+}
+
+// backOff follows sortFlight after a nack or a return. It sets aside the messages that an exchange has
+// returned, for the given reason. It returns the pause before the other refused messages are published again.
+func (t *transfer) backOff(reason string, now time.Time) time.Duration {
 	t.setReturnedAside(reason)
-	if !slices.ContainsFunc(t.refused, func(m *message) bool { return m.confirm != nil }) {
-		return nil
+	if !slices.ContainsFunc(t.refused, (*message).wasPublished) {
+		return 0
 	}
 	full := "the destination refuses messages: its queue is full or unavailable" +
 		t.advice("the link passes nothing until that queue takes messages: consume from it, or raise its limit")
-	t.attempt.waiting(cmp.Or(reason, full) + t.refused[0].risk())
-	t.window, t.lastRefusal, t.pause = 1, time.Now(), min(max(2*t.pause, minPause), maxPause)
-	select {
-	case <-time.After(t.pause):
-	case <-t.from.failed():
-	case <-t.to.failed():
-	case <-ctx.Done():
+	t.showWaiting(cmp.Or(reason, full) + t.refused[0].risk())
+	return t.window.backOff(now)
+}
+
+// changeDestination starts slowly on a new connection. REQUIRES: the flight is empty.
+func (t *transfer) changeDestination() {
+	t.flight = flight{}
+	t.window.size = 1
+}
+
+// wakeAt returns when the method tick next has work, or the zero time.
+func (t *transfer) wakeAt() time.Time {
+	at := t.aside.retryAt
+	if t.intake.state == withholding && (at.IsZero() || t.intake.cancelAt.Before(at)) {
+		return t.intake.cancelAt
 	}
-	return nil
+	return at
 }
 
-// lastAnswers waits briefly for the last confirms of a destination, so that the pump does not pass those
-// messages again.
-func (t *transfer) lastAnswers() {
-	defer time.AfterFunc(closeTimeout, t.to.abort).Stop()
-	_, _ = t.sortFlight() // The caller already has its error.
+// tick does the work that is due. The driver calls it before each step.
+func (t *transfer) tick(now time.Time) {
+	t.cancelIfQuiet(now)
+	t.retryRoutes(now)
 }
 
-// abandon ends a transfer that was stopped, or whose source has failed.
-func (t *transfer) abandon() {
-	t.noteFit()
-	t.lastAnswers()
-	t.incoming = nil
-	_ = t.sendAcks() // The source requeues whatever stays unacked.
-	for _, m := range t.refused {
-		t.from.release(m)
+// releaseWaiting gives up the messages that have not passed. They stay unacked, so the source requeues them.
+func (t *transfer) releaseWaiting() {
+	t.effects.released = append(t.effects.released, t.refused...)
+	for _, waiting := range t.aside.unrouted {
+		t.effects.released = append(t.effects.released, waiting...)
+	}
+}
+
+func (t *transfer) release(m *message) { t.effects.released = append(t.effects.released, m) }
+
+func (t *transfer) notify(n notice) { t.effects.notices = append(t.effects.notices, n) }
+
+func (t *transfer) showWaiting(reason string) { t.notify(notice{kind: noticeWaiting, reason: reason}) }
+
+// showState shows whether the link is down or running. REQUIRES: both ends are connected.
+func (t *transfer) showState() {
+	switch {
+	case t.aside.denied > 0:
+		t.notify(notice{kind: noticeDown, err: t.aside.denial})
+	case t.trial.isStalled:
+		t.notify(notice{kind: noticeDown, err: stallError(t.aside.reason)})
+	default:
+		t.notify(notice{kind: noticeRunning})
+		if t.aside.reason != "" {
+			t.showWaiting(t.aside.reason)
+		}
 	}
 }

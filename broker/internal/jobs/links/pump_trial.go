@@ -1,6 +1,7 @@
 package links
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -14,38 +15,108 @@ import (
 // can't keep its messages through its own restart, or through the source's consumer timeout. So at such a
 // source a pump begins with a trial: it takes one message, and more only once the destination has stored one.
 
+type trialState uint8
+
+const (
+	noTrial      trialState = iota // the consumer has its full prefetch
+	trialAwaits                    // the consumer has room for one message
+	trialHolding                   // trial.message fills the consumer
+)
+
+// trial is the state of a consumer's trial.
+type trial struct {
+	state     trialState
+	message   *message // nil unless the state is trialHolding
+	proven    bool     // the destination has stored a message, so later consumers need no trial
+	isStalled bool     // the link's status shows stallError
+}
+
+// reset prepares for a new consumer.
+func (tr *trial) reset(onTrial bool) {
+	*tr = trial{proven: tr.proven}
+	if onTrial {
+		tr.state = trialAwaits
+	}
+}
+
+func (tr *trial) receive(m *message) {
+	if tr.state != noTrial {
+		tr.state = trialHolding
+		tr.message = m
+	}
+}
+
+// leave lets go of the trial's message.
+func (tr *trial) leave(next trialState) {
+	tr.state = next
+	tr.message = nil
+}
+
+// widening says how many more messages the source may deliver.
+type widening uint8
+
+const (
+	widenNot widening = iota
+	widenByOne
+	widenFully
+)
+
 // endTrial lets the source deliver more, unless the destination may still refuse everything. It runs before
 // acks are sent. So the trial's consumer is full, and no delivery is on its way to it.
 //
 // A message that is set aside must not stop the others, but the pump can only pass it by holding more. If the
 // source has never counted that message, the full prefetch costs the later messages one delivery at most. If it
 // has, the pump takes only a second message. Otherwise the restarts would use up the limit of them all.
-func (t *transfer) endTrial() error {
-	m := t.tried
-	if m != nil && m.settled {
-		t.tried = nil // Its ack makes room for the next delivery.
+func (t *transfer) endTrial(sourceIsFull bool, now time.Time) widening {
+	if t.trial.state != trialHolding {
+		return widenNot
 	}
-	if m == nil || t.cancelling || t.cancelAt != nil || t.incoming == nil || t.from.isFull() {
-		return nil
+	widen := widenNot
+	if t.intake.state == consuming && !sourceIsFull {
+		widen = t.judgeTrial(t.trial.message)
 	}
-	if !t.proven && (!m.isAside || t.deniesAll() || m.returns > 0 && t.aside.count > 1) {
-		return nil
+	switch {
+	case widen == widenFully:
+		t.trial.leave(noTrial)
+	case widen == widenByOne, t.trial.message.settled: // An ack also makes room for one delivery.
+		t.trial.leave(trialAwaits)
 	}
-	t.onTrial, t.tried, t.lastAck = !t.proven && m.returns > 0, nil, time.Now() // Deliveries follow, as after an ack.
-	return atSource(t.from.widen(t.onTrial))
+	if widen != widenNot {
+		t.intake.invitedAt = now
+	}
+	return widen
 }
 
-// stallNotice precedes the reason of a link whose trial can't end.
-const stallNotice = "the link takes no more messages, because it holds two that can't pass, and more could use up their " +
-	"delivery limit. Remove the cause, or delete the link and take the two out of the source's queue. The cause"
+func (t *transfer) judgeTrial(m *message) widening {
+	switch {
+	case t.trial.proven:
+		return widenFully
+	case !m.isAside, t.deniesAll(), t.holdsTwoCounted(m):
+		return widenNot
+	case m.returns > 0:
+		return widenByOne
+	}
+	return widenFully
+}
+
+// holdsTwoCounted reports whether the source has counted the trial's message m, and it is the second one aside.
+func (t *transfer) holdsTwoCounted(m *message) bool {
+	return m.isAside && m.returns > 0 && t.aside.count > 1
+}
+
+// stallError is the status of a link whose trial can't end.
+func stallError(cause string) error {
+	return errors.New("the link takes no more messages, because it holds two that can't pass, and more could use up their " +
+		"delivery limit. Remove the cause, or delete the link and take the two out of the source's queue. The cause: " + cause)
+}
 
 // showStall marks the link as down while two counted messages keep the trial from ending. A full destination
 // is left to backOff, because it needs no operator. REQUIRES: both ends are connected, and endTrial has run.
 func (t *transfer) showStall() {
-	m := t.tried
-	stalled := m != nil && !t.proven && m.isAside && m.returns > 0 && t.aside.count > 1 && t.pause == 0
-	if stalled != t.stalled {
-		t.stalled = stalled
+	tr := &t.trial
+	isStalled := tr.state == trialHolding && !tr.proven && t.holdsTwoCounted(tr.message) && !t.window.isPausing()
+	if isStalled != tr.isStalled {
+		tr.isStalled = isStalled
 		t.showState()
 	}
 }
@@ -54,7 +125,7 @@ func (t *transfer) showStall() {
 func (t *transfer) deniesAll() bool {
 	for r := range t.aside.unrouted {
 		if r.anyKey {
-			return t.oneExchange
+			return t.rules.oneExchange
 		}
 	}
 	return false
