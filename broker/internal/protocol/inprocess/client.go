@@ -1,5 +1,7 @@
-// Package inprocess lets the HTTP API act as a client of package messaging, by plain calls that block. So
-// its requests get the same permissions, limits and error texts as those of any other client.
+// Package inprocess lets a part of the broker act as a client of package messaging, by plain calls that block.
+//
+// Run connects for a user of the HTTP API, whose requests so get the same permissions, limits and error texts as
+// those of any other client. Open, in own.go, connects for the broker's own work, such as publishing a will.
 package inprocess
 
 import (
@@ -40,36 +42,58 @@ type Client struct {
 	channel  *messaging.Channel
 	requests context.Context // its cause says why no more requests are possible
 	gone     func() error    // the Err of the caller's context, which ends the requests only a moment later
+	unwatch  func() bool     // stops watching the caller's context
 	out      *output
-	login    Login
+	// maxProperties bounds the properties in Publish: see Login.
+	maxProperties int
 }
 
 // Run connects, calls the callback, and disconnects. It returns when the client's settlements are
 // applied, or soon after ctx has ended.
 func Run(ctx context.Context, service *messaging.Service, as Login, do func(*Client) error) error {
-	open, stop := context.WithCancelCause(context.WithoutCancel(ctx))
-	c := &Client{login: as, gone: ctx.Err, out: &output{remote: as.Address, stop: stop, answers: make(chan byte, 1)}}
-	name := messaging.ConnectionName(c.out.Addresses())
+	// Tools take any other protocol for the client of a plugin: for example, the report before a migration says
+	// that such clients are left out.
+	out := &output{remote: as.Address, protocol: "AMQP 0-9-1", mechanism: "PLAIN"}
+	name := messaging.ConnectionName(out.Addresses())
 	log := as.Log.With("connection", name)
 	service.CountOpened()
-	var refusal *amqp.Error
-	c.conn, refusal = service.Connect(messaging.Client{
+	c, err := connect(ctx, service, out, messaging.Client{
 		Name: name, Log: log, User: as.User, Identity: as.Identity, Vhost: as.Vhost, InProcess: true,
 		Properties: amqp.Table{"connection_name": "HTTP API", "product": "MirrorMQ"},
-	}, c.out)
-	if refusal != nil {
-		log.Info("connection refused", "err", refusal)
+	})
+	if err != nil {
+		log.Info("connection refused", "err", err)
 		service.CountClosed()
-		return refusal
+		return err
 	}
-	c.requests = c.conn.Start(open)
-	defer context.AfterFunc(ctx, func() { c.conn.GiveUp(ctx.Err()) })()
+	c.maxProperties = as.MaxProperties
+	defer c.unwatch()
 	defer c.end(ctx, service) // The HTTP server survives a panic, so the messages must be requeued even then.
-	var err error
-	if c.channel, err = c.conn.OpenChannel(1, sink{c.out, c}); err != nil {
+	if err := c.openChannel(); err != nil {
 		return err
 	}
 	return do(c)
+}
+
+// connect starts a connection, which gives up when ctx ends. The caller must end it, and then call unwatch.
+func connect(ctx context.Context, service *messaging.Service, out *output, who messaging.Client) (*Client, error) {
+	open, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	out.stop = stop
+	out.answers = make(chan byte, 1)
+	out.interrupts = make(chan struct{}, 1)
+	conn, refusal := service.Connect(who, out)
+	if refusal != nil {
+		return nil, refusal
+	}
+	c := &Client{conn: conn, gone: ctx.Err, out: out}
+	c.requests = conn.Start(open)
+	c.unwatch = context.AfterFunc(ctx, func() { conn.GiveUp(ctx.Err()) })
+	return c, nil
+}
+
+func (c *Client) openChannel() (err error) {
+	c.channel, err = c.conn.OpenChannel(1, sink{c.out, c})
+	return err
 }
 
 // end ends the connection. A group without a leader delays that, so end waits only until ctx ends.
@@ -179,7 +203,7 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 		return false, err
 	}
 	properties := p.Append(nil)
-	if n, most := len(properties), c.login.MaxProperties; n > most {
+	if n, most := len(properties), c.maxProperties; n > most {
 		return false, fmt.Errorf("%w: the properties take %d bytes, but a frame holds only %d", apitypes.ErrInvalid, n, most)
 	}
 	c.out.returned = false
@@ -193,16 +217,21 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 		if c.conn.State() != messaging.Running {
 			return nil // The connection's end cancels c.requests.
 		}
-		if err := c.channel.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
-			return err
-		}
-		return c.channel.AddBody(body)
+		return c.addContent(properties, body)
 	})
 	if err == nil && answer != yes {
 		err = ErrNotConfirmed
 		c.fail(err)
 	}
 	return answer == yes && !c.out.returned, err
+}
+
+// addContent completes the publish that has begun.
+func (c *Client) addContent(properties amqp.RawProperties, body []byte) error {
+	if err := c.channel.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
+		return err
+	}
+	return c.channel.AddBody(body)
 }
 
 // Get takes a message from a queue. It returns nil if the queue is empty.

@@ -21,22 +21,35 @@ const (
 
 // output implements messaging.Peer, and most of messaging.Sink.
 type output struct {
-	remote   net.Addr
-	stop     context.CancelCauseFunc // ends the client's requests
-	answers  chan byte               // has room for the one answer that can be outstanding
-	returned bool                    // the last publish has reached no queue
-	got      *messaging.Delivery
+	remote              net.Addr
+	protocol, mechanism string                  // for the list of connections
+	recipient           Recipient               // takes all deliveries, unless it is nil
+	interrupts          chan struct{}           // see Client.Attend
+	stop                context.CancelCauseFunc // ends the client's requests
+	answers             chan byte               // has room for the one answer that can be outstanding
+	returned            bool                    // the last publish has reached no queue
+	got                 *messaging.Delivery
 }
 
 // inProcess is the broker's address of a connection.
 var inProcess = &net.UnixAddr{Net: "pipe", Name: "pipe"}
 
 func (o *output) Write(b []byte, _ *slots.Slot) error {
-	o.answers <- b[0]
+	if o.recipient != nil {
+		o.recipient.Flush()
+	} else {
+		o.answers <- b[0]
+	}
 	return nil
 }
 
-func (*output) Interrupt()      {}
+func (o *output) Interrupt() {
+	select {
+	case o.interrupts <- struct{}{}:
+	default:
+	}
+}
+
 func (*output) HasHungUp() bool { return false }
 func (*output) HangUp()         {}
 func (o *output) Close()        { o.stop(net.ErrClosed) }
@@ -44,14 +57,14 @@ func (o *output) Close()        { o.stop(net.ErrClosed) }
 func (o *output) Addresses() (local, remote net.Addr) { return inProcess, o.remote }
 func (*output) Traffic() (received, sent uint64)      { return 0, 0 }
 
-// Describe gives the values of an AMQP client. Tools take any other protocol for the client of a plugin:
-// for example, the report before a migration says that such clients are left out.
-func (*output) Describe(d *apitypes.Connection) { d.Protocol, d.AuthMechanism = "AMQP 0-9-1", "PLAIN" }
+func (o *output) Describe(d *apitypes.Connection) {
+	d.Protocol = o.protocol
+	d.AuthMechanism = o.mechanism
+}
 
 func (*output) AppendHeartbeat(dst []byte) []byte             { return dst }
 func (*output) AppendBlocked(dst []byte, _ string) []byte     { return dst }
 func (*output) AppendEnded(dst []byte, _ string) []byte       { return dst }
-func (*output) AppendCancelled(dst []byte, _ string) []byte   { return dst }
 func (*output) AppendAck(dst []byte, _ uint64, _ bool) []byte { return append(dst, yes) }
 func (*output) AppendNack(dst []byte, _ uint64) []byte        { return append(dst, no) }
 func (*output) AppendEmpty(dst []byte) []byte                 { return append(dst, no) }
@@ -61,19 +74,34 @@ func (o *output) AppendClose(dst []byte, e *amqp.Error) []byte {
 	return dst
 }
 
+func (o *output) AppendCancelled(dst []byte, _ string) []byte {
+	o.stop(errCancelled)
+	return dst
+}
+
 func (o *output) AppendReturn(dst []byte, _ entry.Content) []byte {
 	o.returned = true
 	return dst
 }
 
 func (o *output) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
-	d.Exchange, d.RoutingKey, d.Properties = slices.Clone(d.Exchange), slices.Clone(d.RoutingKey), slices.Clone(d.Properties)
-	d.Body, o.got = append(make([]byte, 0, d.Size), d.Body...), &d
+	if o.recipient != nil {
+		o.recipient.Take(&d)
+		return append(dst, yes) // Without output, Write would not follow.
+	}
+	d.Exchange = slices.Clone(d.Exchange)
+	d.RoutingKey = slices.Clone(d.RoutingKey)
+	d.Properties = slices.Clone(d.Properties)
+	d.Body = append(make([]byte, 0, d.Size), d.Body...)
+	o.got = &d
 	return o.appendIfWhole(dst)
 }
 
 func (o *output) AppendPiece(dst, rest []byte) ([]byte, int) {
 	n := min(len(rest), messaging.MaxPiece)
+	if o.recipient != nil { // It has seen the whole body.
+		return dst, n
+	}
 	o.got.Body = append(o.got.Body, rest[:n]...)
 	return o.appendIfWhole(dst), n
 }

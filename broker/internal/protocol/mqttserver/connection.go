@@ -46,7 +46,7 @@ type connection struct {
 	inbound       inbound
 	batch         batch
 
-	matched   []*subscription // see hub.pass
+	matched   []*subscription // see hub.Take
 	isOffered bool
 	answers   answers
 	sender    sender

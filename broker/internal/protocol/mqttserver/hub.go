@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -21,17 +24,17 @@ var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean se
 // hub passes messages to the clean sessions of one vhost on this broker. It consumes one exclusive queue, and
 // lives while it has members. If it loses the queue, it disconnects them, so that none misses messages silently.
 type hub struct {
-	agent
 	server  *Server
 	vhost   string
 	queue   string
 	ready   chan struct{}
+	unused  chan struct{}        // the last member closes it
 	err     error                // why the hub has not started; set before ready is closed
 	members map[*connection]bool // guarded by the server's mutex
-	// The agent's writer owns these fields, and connection.matched and connection.isOffered.
+	// The writer of the hub's connection owns these fields, and connection.matched and connection.isOffered.
 	touched []*connection // the members that subscribe to the current message
-	offered []*connection // the members that were offered a message since the last flush
-	passed  int           // the bytes since the last flush
+	offered []*connection // the members that were offered a message since the last Flush
+	passed  int           // the bytes since the last Flush
 	mu      struct {
 		sync.RWMutex
 		index    index
@@ -81,7 +84,7 @@ func (c *connection) leaveHub(ctx context.Context) {
 	s.mu.Unlock()
 	c.WaitFor(func() {
 		if isLast {
-			h.stop()
+			close(h.unused)
 			return
 		}
 		var unused []*hubBinding
@@ -97,51 +100,61 @@ func (c *connection) leaveHub(ctx context.Context) {
 
 // startHub starts a vhost's hub. REQUIRES: the server's mutex is held.
 func (s *Server) startHub(vhost string) *hub {
-	h := &hub{server: s, vhost: vhost, queue: "mqtt-hub-" + rand.Text(), ready: make(chan struct{}), members: map[*connection]bool{}}
-	h.mu.bindings, h.mu.bound = map[string]*hubBinding{}, map[*subscription]*hubBinding{}
-	h.init(h)
+	h := &hub{
+		server: s, vhost: vhost, queue: "mqtt-hub-" + rand.Text(),
+		ready: make(chan struct{}), unused: make(chan struct{}), members: map[*connection]bool{},
+	}
+	h.mu.bindings = map[string]*hubBinding{}
+	h.mu.bound = map[*subscription]*hubBinding{}
 	s.mu.hubs[vhost] = h
 	s.steward.tasks.Go(h.run)
 	return h
 }
 
+// run consumes the hub's queue until the last member has left, or the queue is lost.
 func (h *hub) run() {
-	s := h.server
-	h.err = h.open(s, h.vhost, "MQTT clean sessions", h.consume)
-	close(h.ready)
-	if h.err == nil {
-		h.attend()
+	work := inprocess.Work{Vhost: h.vhost, Protocol: "MQTT", Purpose: "MQTT clean sessions", Recipient: h}
+	client, err := inprocess.Open(context.Background(), h.server.Transport.Service, work)
+	if err == nil {
+		defer client.Close()
+		err = h.consume(client)
 	}
+	h.err = err
+	close(h.ready)
+	if err != nil {
+		h.retire() // Each member reports the cause itself.
+		return
+	}
+	client.Attend(h.unused)
+	for _, c := range h.retire() {
+		c.fail(errHubLost)
+	}
+}
+
+func (h *hub) consume(client *inprocess.Client) error {
+	if err := client.DeclareQueue(messaging.QueueSpec{Name: h.queue, Exclusive: true}); err != nil {
+		return err
+	}
+	return client.Consume(h.queue)
+}
+
+// retire makes later subscribers start another hub. It returns the members that remain.
+func (h *hub) retire() []*connection {
+	s := h.server
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.mu.hubs[h.vhost] == h {
 		delete(s.mu.hubs, h.vhost)
 	}
-	var members []*connection
-	for c := range h.members {
-		members = append(members, c)
-	}
-	s.mu.Unlock()
-	for _, c := range members {
-		if h.err == nil { // Otherwise each member reports the cause itself.
-			c.fail(errHubLost)
-		}
-	}
-	h.close()
+	return slices.Collect(maps.Keys(h.members))
 }
 
-func (h *hub) consume(ctx context.Context) error {
-	err := h.finish(h.channel.DeclareQueue(ctx, messaging.QueueSpec{Name: h.queue, Exclusive: true}, func(messaging.QueueInfo) {}))
-	if err != nil {
-		return err
-	}
-	return h.finish(h.channel.Consume(ctx, messaging.ConsumerSpec{Queue: h.queue, NoAck: true}, func(string) {}))
-}
-
-// pass offers a delivery to each member that subscribes to it, once.
-func (h *hub) pass(d *messaging.Delivery) {
+// Take offers a delivery to each member that subscribes to it, once.
+func (h *hub) Take(d *messaging.Delivery) {
 	h.mu.RLock()
 	h.mu.index.visit(d, func(s *subscription) {
-		if s.conn.matched = append(s.conn.matched, s); len(s.conn.matched) == 1 {
+		s.conn.matched = append(s.conn.matched, s)
+		if len(s.conn.matched) == 1 {
 			h.touched = append(h.touched, s.conn)
 		}
 	})
@@ -155,25 +168,28 @@ func (h *hub) pass(d *messaging.Delivery) {
 			c.sender.offer(o)
 		}
 		if !c.isOffered {
-			c.isOffered, h.offered = true, append(h.offered, c)
+			c.isOffered = true
+			h.offered = append(h.offered, c)
 		}
 		c.matched = c.matched[:0]
 	}
 	clear(h.touched)
 	h.touched = h.touched[:0]
-	if h.passed += outgoingSize + len(m.payload); h.passed >= maxUnwritten {
-		h.flush()
+	h.passed += outgoingSize + len(m.payload)
+	if h.passed >= maxUnwritten {
+		h.Flush()
 	}
 }
 
-// flush lets the members send what they were offered. One write for many messages makes a fan-out fast.
-func (h *hub) flush() {
+// Flush lets the members send what they were offered. One write for many messages makes a fan-out fast.
+func (h *hub) Flush() {
 	for _, c := range h.offered {
 		c.isOffered = false
 		c.sender.written(0)
 	}
 	clear(h.offered)
-	h.offered, h.passed = h.offered[:0], 0
+	h.offered = h.offered[:0]
+	h.passed = 0
 }
 
 // add returns once all brokers route the subscription's messages to the hub.
@@ -255,7 +271,8 @@ func (h *hub) isUnused(b *hubBinding, thenDelete bool) bool {
 
 func (h *hub) change(ctx context.Context, appendOp func([]byte, *topology.Binding) ([]byte, error), b *hubBinding) error {
 	s := h.server
-	ops, _ := appendOp(nil, &topology.Binding{Vhost: h.vhost, Source: s.Exchange, Destination: h.queue, RoutingKey: b.key}) // Only arguments can fail.
+	binding := &topology.Binding{Vhost: h.vhost, Source: s.Exchange, Destination: h.queue, RoutingKey: b.key}
+	ops, _ := appendOp(nil, binding) // Only arguments can fail.
 	ctx, cancel := s.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
 	results, err := s.Store.Change(ctx, ops)

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 const (
@@ -52,18 +51,6 @@ func (s *Server) checkRoom(more int64) error {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "the MQTT sessions have reached their limit of %d bytes", s.MaxStored)
 	}
 	return nil
-}
-
-// encodeWill checks a will as if it were published now. The broker publishes it later without the user.
-func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
-	m := new(c.messageFrom(p))
-	if _, err := c.check(m); err != nil {
-		return nil, err
-	}
-	if _, err := c.server.propertiesFor(m, 0, 0); err != nil {
-		return nil, err
-	}
-	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
 }
 
 // resume continues a session, and starts the consumers of its queues. Queues without a session come from

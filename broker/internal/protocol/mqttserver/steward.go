@@ -12,10 +12,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 const (
@@ -255,44 +253,4 @@ func (s *Server) tidy(ctx context.Context, vhost string, old *devices.Session, i
 	}
 	_, err = s.change(ctx, vhost, &change)
 	return err
-}
-
-// publishWill returns when a session's will is stored. It does nothing for an empty one. It leaves the will to
-// the next holder if the session has one.
-func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Session) error {
-	r := varint.NewReader(held.Will)
-	exchange := r.Bytes()
-	m := parseMessage(r.Rest())
-	if m == nil {
-		return nil
-	}
-	m.born = time.Now().UnixMilli()
-	if m.retain {
-		retained := m.retained()
-		if _, fits := s.growthBy(vhost, retained, 0); !fits {
-			s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit", "vhost", vhost, "topic", string(m.topic))
-		} else if err := s.record(ctx, s.retainAs(nil, vhost, held.Client, held.ID, retained)); err != nil {
-			return err
-		}
-	}
-	if !s.holds(vhost, held.Client, held.ID) {
-		return nil
-	}
-	var a agent
-	a.init(nil)
-	defer a.close()
-	return a.open(s, vhost, "MQTT will", func(context.Context) error {
-		defer context.AfterFunc(ctx, func() { a.conn.GiveUp(ctx.Err()) })()
-		// A will of QoS 2 has a producer, so that a second attempt adds no copy.
-		if err := publishOn(a.channel, exchange, appendKey(nil, m.topic), m.encodeProperties(m.uid, min(m.uid, 1)), m.payload); err != nil {
-			s.dropped[figures.MQTTWillRefused].Add(1)
-			s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
-		} else if !a.conn.AwaitStored() {
-			return errNotStored
-		} else if a.conn.TakeRefused() {
-			s.dropped[figures.MQTTWillRefused].Add(1)
-			s.Transport.Log.Warn("a queue has refused a will", "vhost", vhost, "topic", string(m.topic))
-		}
-		return nil
-	})
 }

@@ -1,0 +1,75 @@
+package mqttserver
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// encodeWill checks a will as if it were published now. The broker publishes it later without the user.
+func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
+	m := new(c.messageFrom(p))
+	if _, err := c.check(m); err != nil {
+		return nil, err
+	}
+	if _, err := c.server.propertiesFor(m, 0, 0); err != nil {
+		return nil, err
+	}
+	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
+}
+
+// publishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
+// will, so that it is published again. If the session has another holder by now, the will is left to that holder.
+func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Session) error {
+	r := varint.NewReader(held.Will)
+	exchange := r.Bytes()
+	m := parseMessage(r.Rest())
+	if m == nil {
+		return nil
+	}
+	m.born = time.Now().UnixMilli()
+	if m.retain {
+		if err := s.retainWill(ctx, vhost, held, m); err != nil {
+			return err
+		}
+	}
+	if !s.holds(vhost, held.Client, held.ID) {
+		return nil
+	}
+	return s.routeWill(ctx, vhost, exchange, m)
+}
+
+func (s *Server) retainWill(ctx context.Context, vhost string, held *devices.Session, m *message) error {
+	retained := m.retained()
+	if _, fits := s.growthBy(vhost, retained, 0); !fits {
+		s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",
+			"vhost", vhost, "topic", string(m.topic))
+		return nil
+	}
+	return s.record(ctx, s.retainAs(nil, vhost, held.Client, held.ID, retained))
+}
+
+func (s *Server) routeWill(ctx context.Context, vhost string, exchange []byte, m *message) error {
+	client, err := inprocess.Open(ctx, s.Transport.Service, inprocess.Work{Vhost: vhost, Protocol: "MQTT", Purpose: "MQTT will"})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	// Only a will of QoS 2 has a uid. It is then a producer's one message, so that a second attempt adds no copy.
+	producer, sequence := m.uid, min(m.uid, 1)
+	err = client.Store(exchange, appendKey(nil, m.topic), m.encodeProperties(producer, sequence), m.payload)
+	switch {
+	case errors.Is(err, inprocess.ErrRefused):
+		s.dropped[figures.MQTTWillRefused].Add(1)
+		s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
+	case err != nil:
+		return errNotStored
+	}
+	return nil
+}
