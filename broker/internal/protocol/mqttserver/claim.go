@@ -22,22 +22,19 @@ type predecessor struct {
 	own, shared     []*topology.Queue // the queues that exist
 }
 
-// claim replaces the session's holder, and does what the end of the former connection has made due.
-func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart bool) (now *devices.Session, present bool, err error) {
-	for began := time.Now(); ; {
-		var old predecessor
-		c.WaitFor(func() { old, err = c.awaitPredecessor(ctx, began) })
-		if err == nil && old.Broker != "" && c.hasGivenUp() {
-			err = errGivenUp
+// claim makes the connection the holder of its session, and reports whether the former session goes on. It returns
+// the session as it was right after the change of its holder. It tries again while other holders get ahead of it.
+func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart bool) (held *devices.Session, present bool, err error) {
+	began := time.Now()
+	for {
+		old, err := c.admitClaim(ctx, began)
+		if err != nil {
+			return nil, false, err
 		}
-		if err == nil {
-			err = c.mayTake(&old)
-		}
-		if err == nil {
-			c.WaitFor(func() { now, present, err = c.succeed(ctx, &old, mine, cleanStart) })
-		}
-		if err != nil || now != nil {
-			return now, present, err
+		t := c.planTakeover(old, mine, cleanStart)
+		c.WaitFor(func() { err = t.run(ctx) })
+		if err != errOvertaken {
+			return t.held, t.continuesSession(), err
 		}
 		if c.State() != messaging.Running { // A deleted vhost refuses every change.
 			return nil, false, errTakenOver
@@ -45,18 +42,39 @@ func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart
 	}
 }
 
+// admitClaim returns the predecessor, if the connection may replace it. It changes nothing.
+func (c *connection) admitClaim(ctx context.Context, began time.Time) (old predecessor, err error) {
+	c.WaitFor(func() { old, err = c.awaitPredecessor(ctx, began) })
+	if err != nil {
+		return old, err
+	}
+	if old.Broker != "" && c.hasGivenUp() {
+		return old, errGivenUp
+	}
+	return old, c.mayTake(&old)
+}
+
 // awaitPredecessor gives the session's holder some time to leave.
 func (c *connection) awaitPredecessor(ctx context.Context, began time.Time) (old predecessor, err error) {
-	for err == nil {
+	for {
 		c.server.Store.View(func(t *topology.State) { old, err = findPredecessor(t, c.vhost, c.client) })
-		waited := time.Since(began)
-		mustWait := old.Broker != "" && waited < leaveTime || old.Tidying && waited < tidyTime
-		if err != nil || !mustWait {
-			break
+		if err != nil || time.Since(began) >= old.timeToLeave() {
+			return old, err
 		}
-		err = base.Sleep(ctx, pollTime)
+		if err := base.Sleep(ctx, pollTime); err != nil {
+			return old, err
+		}
 	}
-	return old, err
+}
+
+func (p *predecessor) timeToLeave() time.Duration {
+	switch {
+	case p.Tidying:
+		return tidyTime
+	case p.Broker != "":
+		return leaveTime
+	}
+	return 0
 }
 
 func findPredecessor(t *topology.State, vhost, client string) (predecessor, error) {
@@ -85,60 +103,4 @@ func (c *connection) mayTake(old *predecessor) error {
 		}
 	}
 	return nil
-}
-
-// succeed is one attempt of claim. It returns no session if the holder has changed meanwhile.
-func (c *connection) succeed(ctx context.Context, old *predecessor, mine devices.Session, cleanStart bool) (now *devices.Session, present bool, err error) {
-	s := c.server
-	if c.holder == 0 {
-		c.holder = base.RandomID()
-		s.setHolder(c.holder, nil)
-	}
-	mine.Holder = devices.Holder{ID: c.holder, Broker: s.Broker, Expiry: c.expiry}
-	at := time.Now().UnixMilli()
-	ends := cleanStart || old.ID != 0 && endOf(&old.Session, at) <= at
-	willIsDue := len(old.Will) > 0 && (ends || willTimeOf(&old.Session, at) <= at)
-	change := devices.Change{IfHolder: old.ID, Parts: devices.HolderPart, Session: mine}
-	if !willIsDue {
-		change.Parts |= devices.WillPart
-	}
-	c.queues = old.names
-	if ends {
-		change.Parts |= devices.SubscriptionsPart | devices.FlightsPart
-		c.queues = old.newNames
-	}
-	if ends && (len(old.own) > 0 || old.Expiry > 0) {
-		change.Expiry = 0 // See endPredecessor.
-	}
-	now, err = s.change(ctx, c.vhost, &change)
-	if now != nil && willIsDue {
-		if err = s.publishWill(ctx, c.vhost, now); err == nil {
-			_, err = s.change(ctx, c.vhost, &devices.Change{IfHolder: c.holder, Parts: devices.WillPart, Session: mine})
-		}
-	}
-	if now != nil && err == nil && ends {
-		err = c.endPredecessor(ctx, old, now, mine)
-	}
-	if err != nil && ends {
-		c.expiry = 0 // The steward deletes the queues that remain.
-	}
-	return now, !ends && old.ID != 0, err
-}
-
-// endPredecessor deletes the queues of the session that a claim has ended, and then gives the new session its
-// expiry. Until then the session has none, so a further CONNECT ends it too, and declares other queues. It
-// would otherwise adopt these queues, and a late deletion would take its messages.
-func (c *connection) endPredecessor(ctx context.Context, old *predecessor, now *devices.Session, mine devices.Session) error {
-	s := c.server
-	var own []*topology.Queue
-	s.Store.View(func(t *topology.State) {
-		if held := t.Devices(c.vhost).Session(c.client); held != nil && held.ID == c.holder {
-			own = t.QueuesNamed(c.vhost, old.names)
-		}
-	})
-	err := s.discard(ctx, c.vhost, own, old.SharedQueues())
-	if err == nil && now.Expiry != mine.Expiry {
-		_, err = s.change(ctx, c.vhost, &devices.Change{IfHolder: c.holder, Parts: devices.HolderPart, Session: mine})
-	}
-	return err
 }

@@ -176,7 +176,7 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 		return mqtt.Errorf(mqtt.ProtocolError, "DISCONNECT can't set a session expiry after a CONNECT without one")
 	}
 	c.expiry = min(expiry, c.server.MaxExpiry)
-	if s := c.server.session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
+	if s := c.server.Sessions.Session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
 		c.batch.parts |= devices.WillPart
 	}
 	return errDisconnect
@@ -196,7 +196,7 @@ func (c *connection) commit(ctx context.Context) error {
 	}
 	if len(b.ops) > 0 || b.catchesUp {
 		var err error
-		c.WaitFor(func() { err = c.server.record(ctx, b.ops) })
+		c.WaitFor(func() { err = c.server.Sessions.Record(ctx, b.ops) })
 		if err != nil {
 			return err
 		}

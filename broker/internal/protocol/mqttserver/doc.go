@@ -1,17 +1,19 @@
 // Package mqttserver serves the clients of MQTT 3.1, 3.1.1 and 5, over TCP and over WebSocket. It owns the
 // meaning of their packets (docs/messaging/mqtt.md). Package transport has the sockets, package messaging moves the
-// messages, and package devices holds the sessions and the retained messages on all brokers.
+// messages and deletes the queues, and package mqttsessions changes the sessions, which all brokers hold. The job
+// mqttsteward looks after the sessions that have no connection.
 //
-//	CONNECT                                  login.go, claim.go, session.go
+//	CONNECT                                  login.go, session.go, claim.go, takeover.go
 //	the reader's loop                        connection.go
 //	PUBLISH from a client, and its answer    publish.go, answers.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
-//	PUBLISH to a client, and its answer      sender.go, pump.go, outgoing.go, packet_id.go, flights.go, flights_saved.go
+//	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
+//	the client's answer to that              flights.go, flights_saved.go
 //	a connection that was replaced           fence.go
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go
-//	wills, expiry, a lost broker             steward.go
-//	the end of a session's queues            discard.go
+//	a will                                   will.go
+//	a lost majority, a memory alarm          watch.go
 //
 // # Queues
 //

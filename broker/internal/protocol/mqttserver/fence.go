@@ -25,12 +25,6 @@ func (s *Server) retainAs(dst []byte, vhost, client string, holder uint64, r *de
 	return topology.AppendRetain(s.appendFence(dst, vhost, client, holder), vhost, r)
 }
 
-// holds reports whether a session has the given holder, as far as this broker knows.
-func (s *Server) holds(vhost, client string, holder uint64) bool {
-	now := s.session(vhost, client)
-	return now != nil && now.ID == holder
-}
-
 // changeBinding adds or removes a binding, unless the connection has lost its session by then.
 func (c *connection) changeBinding(ctx context.Context, ch *channel, b topology.Binding, add bool) error {
 	fence := c.server.appendFence(nil, c.vhost, c.client, c.holder)

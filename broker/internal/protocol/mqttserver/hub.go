@@ -94,7 +94,7 @@ func (c *connection) leaveHub(ctx context.Context) {
 		if c.fatal.Load() == errHubLost {
 			return
 		}
-		s.steward.tasks.Go(func() { h.unbind(ctx, unused...) }) // The will must not wait for this.
+		s.tasks.Go(func() { h.unbind(ctx, unused...) }) // The will must not wait for this.
 	})
 }
 
@@ -107,7 +107,7 @@ func (s *Server) startHub(vhost string) *hub {
 	h.mu.bindings = map[string]*hubBinding{}
 	h.mu.bound = map[*subscription]*hubBinding{}
 	s.mu.hubs[vhost] = h
-	s.steward.tasks.Go(h.run)
+	s.tasks.Go(h.run)
 	return h
 }
 

@@ -1,15 +1,14 @@
 package mqttserver
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"sync"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -22,10 +21,7 @@ type Store interface {
 	FormatLevel() uint64
 	Record(ctx context.Context, ops []byte) error
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error)
 	WatchDevices(func(formerHolders []uint64, unknown bool))
-	LeadingTerm() uint64
-	Serving() []string
 }
 
 // Config configures a Server.
@@ -44,25 +40,30 @@ type Config struct {
 	Pause *pause.Detector
 }
 
-// Server serves a broker's MQTT clients. A broker without a listener needs one too, because of Run.
+// Server serves a broker's MQTT clients. A broker without a listener needs one too, for its steward.
 type Server struct {
 	Config
-	exchange []byte
-	steward  steward
-	dropped  [figures.MQTTDrops]atomic.Uint64
+	// Sessions is this broker's access to the sessions. The steward must use the same one.
+	Sessions *mqttsessions.Registry
+
+	exchange  []byte
+	dropped   [figures.MQTTDrops]atomic.Uint64
+	connected chan struct{}  // gets a value when a client has connected; see Run
+	tasks     sync.WaitGroup // counts the goroutines of the hubs
 
 	mu struct {
 		sync.Mutex
-		holders map[uint64]*connection // this broker's holders; nil for the steward's, and while a claim is under way
+		holders map[uint64]*connection // the connections that have claimed a session, by their holders' ids
 		hubs    map[string]*hub        // by vhost
 	}
 }
 
 // New returns a server. The caller must call Run.
 func New(config Config) *Server {
-	s := &Server{Config: config, exchange: []byte(config.Exchange)}
-	s.mu.holders, s.mu.hubs = map[uint64]*connection{}, map[string]*hub{}
-	s.steward.wake = make(chan struct{}, 1)
+	s := &Server{Config: config, exchange: []byte(config.Exchange), connected: make(chan struct{}, 1)}
+	s.Sessions = mqttsessions.New(mqttsessions.Config{Store: s.Store, Queues: s.Transport.Service, CallContext: s.CallContext})
+	s.mu.holders = map[uint64]*connection{}
+	s.mu.hubs = map[string]*hub{}
 	s.Store.WatchDevices(s.devicesChanged)
 	return s
 }
@@ -82,68 +83,38 @@ func (l listener) ServeConn(ctx context.Context, socket net.Conn) {
 
 // Figures returns the server's figures.
 func (s *Server) Figures() (f figures.MQTT) {
-	s.Store.View(func(t *topology.State) {
-		u := t.DevicesUsage()
-		f = figures.MQTT{Sessions: u.Sessions, SessionBytes: u.SessionBytes, Retained: u.Retained, RetainedBytes: u.RetainedBytes, MaxBytes: s.MaxStored}
-	})
+	u := s.Sessions.Usage()
+	f = figures.MQTT{
+		Sessions: u.Sessions, SessionBytes: u.SessionBytes, Retained: u.Retained, RetainedBytes: u.RetainedBytes, MaxBytes: s.MaxStored,
+	}
 	for reason := range f.Dropped {
 		f.Dropped[reason] = s.dropped[reason].Load()
 	}
 	return f
 }
 
-func (s *Server) session(vhost, client string) (found *devices.Session) {
-	s.Store.View(func(t *topology.State) { found = t.Devices(vhost).Session(client) })
-	return found
-}
-
-func (s *Server) usage() (u devices.Usage) {
-	s.Store.View(func(t *topology.State) { u = t.DevicesUsage() })
-	return u
-}
-
-// record commits ops, even if the client that caused them has left.
-func (s *Server) record(ctx context.Context, ops []byte) error {
-	ctx, cancel := s.CallContext(context.WithoutCancel(ctx))
-	defer cancel()
-	if err := s.Store.Record(ctx, ops); err != nil {
-		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a change: %v", cmp.Or(context.Cause(ctx), err))
-	}
-	return nil
-}
-
-// change commits a change, and returns the session if the change's holder has it afterwards.
-func (s *Server) change(ctx context.Context, vhost string, c *devices.Change) (*devices.Session, error) {
-	if err := s.record(ctx, topology.AppendChangeSession(nil, vhost, c)); err != nil {
-		return nil, err
-	}
-	if now := s.session(vhost, c.Client); now != nil && now.ID == c.ID {
-		return now, nil
-	}
-	return nil, nil
-}
-
-func (s *Server) setHolder(id uint64, c *connection) {
+// addHolder lists a connection that has claimed its session.
+func (s *Server) addHolder(c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.holders[id] = c
+	s.mu.holders[c.holder] = c
+	select {
+	case s.connected <- struct{}{}:
+	default:
+	}
 }
 
-// forgetHolder ends the use of an id. After an error, a session may still have that holder, and so is left
-// to the steward.
+// forgetHolder ends the use of an id. After an error, the session is left to the steward.
 func (s *Server) forgetHolder(id uint64, err error) {
 	s.mu.Lock()
 	delete(s.mu.holders, id)
 	s.mu.Unlock()
-	if err != nil {
-		s.steward.orphans.Store(true)
-		s.steward.signal()
-	}
+	s.Sessions.EndHolder(id, err)
 }
 
 var errTakenOver = mqtt.Errorf(mqtt.TakenOver, "another connection has this client id, or the cluster had lost this broker")
 
-// devicesChanged closes the connections that have lost their sessions.
+// devicesChanged closes the connections that have lost their sessions, and tells the steward.
 func (s *Server) devicesChanged(formerHolders []uint64, unknown bool) {
 	var suspects []*connection
 	s.mu.Lock()
@@ -161,8 +132,5 @@ func (s *Server) devicesChanged(formerHolders []uint64, unknown bool) {
 			c.fail(errTakenOver)
 		}
 	}
-	if len(formerHolders) > 0 || unknown {
-		s.steward.changed.Store(true)
-	}
-	s.steward.signal()
+	s.Sessions.NoteChange(len(formerHolders) > 0 || unknown)
 }

@@ -30,7 +30,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		}
 		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)
 	}
-	if c.server.session(c.vhost, c.client) == nil {
+	if c.server.Sessions.Session(c.vhost, c.client) == nil {
 		if err := c.server.checkRoom(mine.Size()); err != nil {
 			return false, err
 		}
@@ -39,7 +39,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 	if err != nil {
 		return false, err
 	}
-	c.server.setHolder(c.holder, c)
+	c.server.addHolder(c)
 	if !c.holdsSession() {
 		return false, errTakenOver
 	}
@@ -47,7 +47,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 }
 
 func (s *Server) checkRoom(more int64) error {
-	if s.usage().SessionBytes+more > s.MaxStored {
+	if s.Sessions.Usage().SessionBytes+more > s.MaxStored {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "the MQTT sessions have reached their limit of %d bytes", s.MaxStored)
 	}
 	return nil
@@ -108,19 +108,9 @@ func (c *connection) subscriptionsOf(queues []*topology.Queue) (list []*subscrip
 	return list
 }
 
-// queuesOf returns those of a session's queues that exist.
-func (s *Server) queuesOf(vhost, client string) (found []*topology.Queue) {
-	s.Store.View(func(t *topology.State) {
-		if names, ok := t.SessionQueues(vhost, client); ok {
-			found = t.QueuesNamed(vhost, names)
-		}
-	})
-	return found
-}
-
 // holdsSession reports whether the connection is still its session's holder. Safe from any goroutine.
 func (c *connection) holdsSession() bool {
-	return c.server.holds(c.vhost, c.client, c.holder)
+	return c.server.Sessions.Holds(c.vhost, c.client, c.holder)
 }
 
 // changeOf returns the change that saves some parts of the session. WillPart deletes the will.
@@ -145,21 +135,23 @@ func (c *connection) leaveSession(ctx context.Context) {
 		return
 	}
 	change := c.changeOf(0)
-	s := c.server.session(c.vhost, c.client)
+	s := c.server.Sessions.Session(c.vhost, c.client)
 	if s == nil || s.ID != c.holder {
 		c.server.forgetHolder(c.holder, c.claimError())
 		c.leaveShares(ctx)
 		return
 	}
 	if c.lasting || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
-		change.Parts, change.Holder = devices.HolderPart, devices.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
+		change.Parts = devices.HolderPart
+		change.Holder = devices.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 	}
 	// PUBCOMP saves nothing, so the next connection would keep those flights as orphans. After a failure,
 	// the flights may be ahead of the changes that belong to them.
 	if c.lasting && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
-		change.Parts, change.Flights = change.Parts|devices.FlightsPart, c.appendFlights(nil)
+		change.Parts |= devices.FlightsPart
+		change.Flights = c.appendFlights(nil)
 	}
-	_, err := c.server.change(ctx, c.vhost, change)
+	err := c.server.Sessions.Change(ctx, c.vhost, change)
 	c.server.forgetHolder(c.holder, err)
 }
 
@@ -167,8 +159,8 @@ func (c *connection) leaveSession(ctx context.Context) {
 // shared queues, because this connection still consumed them. That happens only below topology.SharedQueueLevel.
 func (c *connection) leaveShares(ctx context.Context) {
 	shares := sharedQueues(slices.Collect(maps.Values(c.subscriptions)))
-	if len(shares) > 0 && c.server.record(ctx, nil) == nil { // This broker must know all members.
-		_ = c.server.discard(ctx, c.vhost, nil, shares) // A queue that stays expires.
+	if len(shares) > 0 && c.server.Sessions.Record(ctx, nil) == nil { // This broker must know all members.
+		_ = c.server.Sessions.DeleteQueues(ctx, c.vhost, nil, shares) // A queue that stays expires.
 	}
 }
 

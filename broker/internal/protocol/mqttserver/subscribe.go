@@ -52,7 +52,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 	}
 	c.divideSharedIDs()
 	if err = c.commit(ctx); err == nil {
-		c.WaitFor(func() { err = c.server.discard(ctx, c.vhost, nil, sharedQueues(ended)) })
+		c.WaitFor(func() { err = c.server.Sessions.DeleteQueues(ctx, c.vhost, nil, sharedQueues(ended)) })
 	}
 	if err == nil {
 		c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindUnsubAck, id, results) })

@@ -70,6 +70,16 @@ func (s *subscription) queue() string {
 	return devices.SharedQueue(s.Filter)
 }
 
+// sharedQueues returns the names of the queues of those subscriptions that are shared.
+func sharedQueues(list []*subscription) (names []string) {
+	for _, s := range list {
+		if s.isShared {
+			names = append(names, s.queue())
+		}
+	}
+	return names
+}
+
 // refuses reports whether MQTT keeps a message from a subscription whose pattern matches its key.
 func (s *subscription) refuses(m *message) bool {
 	isSystem := len(m.topic) > 0 && m.topic[0] == '$'

@@ -24,9 +24,9 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
 }
 
-// publishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
+// PublishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
 // will, so that it is published again. If the session has another holder by now, the will is left to that holder.
-func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Session) error {
+func (s *Server) PublishWill(ctx context.Context, vhost string, held *devices.Session) error {
 	r := varint.NewReader(held.Will)
 	exchange := r.Bytes()
 	m := parseMessage(r.Rest())
@@ -39,7 +39,7 @@ func (s *Server) publishWill(ctx context.Context, vhost string, held *devices.Se
 			return err
 		}
 	}
-	if !s.holds(vhost, held.Client, held.ID) {
+	if !s.Sessions.Holds(vhost, held.Client, held.ID) {
 		return nil
 	}
 	return s.routeWill(ctx, vhost, exchange, m)
@@ -52,7 +52,7 @@ func (s *Server) retainWill(ctx context.Context, vhost string, held *devices.Ses
 			"vhost", vhost, "topic", string(m.topic))
 		return nil
 	}
-	return s.record(ctx, s.retainAs(nil, vhost, held.Client, held.ID, retained))
+	return s.Sessions.Record(ctx, s.retainAs(nil, vhost, held.Client, held.ID, retained))
 }
 
 func (s *Server) routeWill(ctx context.Context, vhost string, exchange []byte, m *message) error {

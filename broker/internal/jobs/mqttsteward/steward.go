@@ -1,0 +1,202 @@
+// Package mqttsteward does the work that is due for MQTT sessions without a connection. Every broker runs a
+// steward, also without an MQTT listener.
+//
+//	the steward of          does
+//	the topology's leader   publishes wills, ends expired sessions, disconnects the sessions of lost brokers,
+//	                        and deletes expired retained messages
+//	any broker              disconnects the sessions that name it without having a holder there, as after a restart
+//
+// This file finds the sessions that are due, and tidy.go has the steps for one of them. Safety doesn't depend on
+// there being one leader: each step names the session's holder, as a connection's changes do.
+package mqttsteward
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// sweepTime is the longest time between two looks at the sessions and the retained messages.
+	sweepTime = time.Minute
+	// tickTime is the longest time until the steward notices a change of the leader or of the reachable brokers.
+	tickTime = time.Second
+	// minRest is the shortest pause between two looks.
+	minRest = 5 * time.Millisecond
+	// maxTasks bounds the sessions on which the steward works at a time.
+	maxTasks = 256
+
+	never int64 = math.MaxInt64
+)
+
+// Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
+type Store interface {
+	mqttsessions.Store
+	LeadingTerm() uint64
+	Serving() []string
+}
+
+// Config configures a steward.
+type Config struct {
+	Broker   string // this broker's name
+	Store    Store
+	Sessions *mqttsessions.Registry
+	// PublishWill is the method of mqttserver.Server, which owns the format of a will.
+	PublishWill func(ctx context.Context, vhost string, held *devices.Session) error
+	// CutOff returns an error while this broker has no majority.
+	CutOff func() error
+	Logger *slog.Logger
+}
+
+type steward struct {
+	Config
+	tasks   sync.WaitGroup
+	slots   chan struct{} // has an element for each task
+	working sync.Map      // has the holders of the sessions that have a task
+
+	// Run's goroutine owns these fields.
+	due     int64                // when to look again, in Unix milliseconds
+	swept   time.Time            // when expired retained messages were last looked for
+	serving []string             // the reachable brokers; nil unless this broker leads
+	absent  map[string]time.Time // since when each holder's broker has been unreachable
+}
+
+// Run runs a broker's steward. It returns when ctx has ended, and all tasks with it.
+func Run(ctx context.Context, config Config) {
+	s := &steward{Config: config, slots: make(chan struct{}, maxTasks)}
+	defer s.tasks.Wait()
+	for {
+		began := time.Now()
+		tick := s.work(ctx, began)
+		rest := minRest + min(10*time.Since(began), time.Second) // A look takes O(sessions), and must not fill a CPU.
+		if base.Sleep(ctx, rest) != nil {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.Sessions.Changed():
+		case <-tick:
+		}
+	}
+}
+
+// work starts the tasks that are due. It returns the timer for the next call.
+func (s *steward) work(ctx context.Context, now time.Time) <-chan time.Time {
+	if s.Sessions.Usage() == (devices.Usage{}) {
+		return nil // A broker without devices needs no timer.
+	}
+	if s.CutOff() != nil { // Each task would fail.
+		return time.After(tickTime)
+	}
+	serving := s.servingIfLeader()
+	news := s.Sessions.TakeNews()
+	hasNews := news.HolderFailed || news.HolderReplaced && serving != nil
+	if hasNews || now.UnixMilli() >= s.due || !slices.Equal(serving, s.serving) {
+		s.serving = serving
+		s.lookAtSessions(ctx, now)
+		s.sweepRetained(ctx, now)
+	}
+	return time.After(min(time.Until(time.UnixMilli(s.due)), tickTime))
+}
+
+func (s *steward) servingIfLeader() []string {
+	if s.Store.LeadingTerm() == 0 {
+		return nil
+	}
+	return append(s.Store.Serving(), s.Broker)
+}
+
+// lookAtSessions starts a task for each session that is due, and notes when the next one will be.
+func (s *steward) lookAtSessions(ctx context.Context, now time.Time) {
+	sessions := map[string][]*devices.Session{}
+	s.Store.View(func(t *topology.State) {
+		for vhost, d := range t.AllDevices() {
+			sessions[vhost] = slices.Collect(d.Sessions())
+		}
+	})
+	s.due = now.Add(sweepTime).UnixMilli()
+	absent := map[string]time.Time{}
+	for vhost, list := range sessions {
+		for _, session := range list {
+			if due := s.dueOf(session, now, absent); due <= now.UnixMilli() {
+				s.startTask(ctx, vhost, session)
+			} else {
+				s.due = min(s.due, due)
+			}
+		}
+	}
+	s.absent = absent
+}
+
+// dueOf returns when this broker has to work on a session, in Unix milliseconds. It notes the brokers that are absent.
+func (s *steward) dueOf(session *devices.Session, now time.Time, absent map[string]time.Time) int64 {
+	switch {
+	case session.Broker == s.Broker && s.Sessions.IsRunning(session.ID):
+		return never
+	case session.Broker == s.Broker:
+		return now.UnixMilli()
+	case s.serving == nil: // The other cases are the leader's.
+		return never
+	case session.Broker == "" && len(session.Will) > 0:
+		return mqttsessions.WillTimeOf(session, now.UnixMilli())
+	case session.Broker == "":
+		return mqttsessions.EndOf(session, now.UnixMilli())
+	case slices.Contains(s.serving, session.Broker):
+		return never
+	}
+	since := cmp.Or(s.absent[session.Broker], now)
+	absent[session.Broker] = since
+	return since.Add(mqttsessions.LostTime).UnixMilli()
+}
+
+// startTask tidies a session in the background, unless a task does so already. It waits while maxTasks run.
+func (s *steward) startTask(ctx context.Context, vhost string, session *devices.Session) {
+	_, hasTask := s.working.LoadOrStore(session.ID, nil)
+	if hasTask {
+		return
+	}
+	select {
+	case s.slots <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	s.tasks.Go(func() {
+		holder := s.Sessions.NewHolder()
+		err := tidy(ctx, &s.Config, vhost, session, holder)
+		if err != nil && base.Sleep(ctx, time.Second) == nil { // The pause spaces the attempts out.
+			s.Logger.Warn("can't finish an MQTT session yet", "vhost", vhost, "client", session.Client, "err", err)
+		}
+		s.working.Delete(session.ID)
+		<-s.slots
+		s.Sessions.EndHolder(holder, err) // After an error, this causes the next look, and so it must come last.
+	})
+}
+
+// sweepRetained lets the leader delete the expired retained messages, at most once in sweepTime.
+func (s *steward) sweepRetained(ctx context.Context, now time.Time) {
+	if s.serving == nil || now.Sub(s.swept) < sweepTime {
+		return
+	}
+	s.swept = now
+	var ops []byte
+	s.Store.View(func(t *topology.State) {
+		for vhost, d := range t.AllDevices() {
+			if len(d.Expired(now.UnixMilli())) > 0 {
+				ops = topology.AppendExpireRetained(ops, vhost, now.UnixMilli())
+			}
+		}
+	})
+	if len(ops) > 0 {
+		s.tasks.Go(func() { _ = s.Store.Record(ctx, ops) }) // The next sweep tries again.
+	}
+}

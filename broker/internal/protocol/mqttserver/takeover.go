@@ -1,0 +1,163 @@
+package mqttserver
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// takeoverStep is one step of a CONNECT that replaces a session's holder. Most need only the first.
+//
+// After an error the connection ends, and leaveSession gives the session up. After a crash, the steward does that.
+// Then the steward, or the next CONNECT, finds the rest due:
+//
+//	a crash after     leaves                                so that
+//	replaceHolder     the old will, if that was due         the old will is still published
+//	                  the ended session's queues            the own ones are deleted, because the session has no
+//	                                                        expiry; shared ones wait for their x-expires
+//	publishOldWill    a will that is published already      the will comes twice, unless it has QoS 2
+//	storeNewWill      the new will                          it is published, although the client got no CONNACK
+//	deleteOldQueues   an empty session without an expiry    it ends
+//
+// If a further CONNECT replaces the holder between two steps, the remaining ones change nothing that it uses.
+type takeoverStep uint8
+
+const (
+	replaceHolder   takeoverStep = iota // if the holder is still the predecessor's; this closes its connection
+	publishOldWill                      // before CONNACK, so that it precedes the client's new messages
+	storeNewWill                        // not earlier, because a session holds only one will
+	deleteOldQueues                     // the own queues, and the shared ones that no other session has
+	grantExpiry                         // see takeover.withholdsExpiry
+)
+
+// errOvertaken says that the holder has changed since the takeover was planned.
+var errOvertaken = errors.New("the session has another holder")
+
+// takeover is one attempt of claim.
+type takeover struct {
+	conn *connection
+	old  predecessor
+	mine devices.Session // the holder and the will that the CONNECT asks for
+
+	endsOld   bool // the client asks for a clean start, or the old session has expired
+	willIsDue bool // the old will is due; otherwise the client is back in time, and the new will just replaces it
+	// withholdsExpiry keeps the session without an expiry until the old queues are gone. A further CONNECT then ends
+	// it too, and declares other queues. It would otherwise adopt the old ones, and our late deletion would take its
+	// messages.
+	withholdsExpiry bool
+
+	held *devices.Session // the session after replaceHolder
+}
+
+// planTakeover decides all that follows from the predecessor. It gives the connection its holder's id, and the
+// names of its queues.
+func (c *connection) planTakeover(old predecessor, mine devices.Session, cleanStart bool) *takeover {
+	if c.holder == 0 {
+		c.holder = c.server.Sessions.NewHolder()
+	}
+	mine.Holder = devices.Holder{ID: c.holder, Broker: c.server.Broker, Expiry: c.expiry}
+
+	now := time.Now().UnixMilli()
+	hasExpired := old.ID != 0 && mqttsessions.EndOf(&old.Session, now) <= now
+	delayIsOver := mqttsessions.WillTimeOf(&old.Session, now) <= now
+	mayHaveQueues := len(old.own) > 0 || old.Expiry > 0 // A lasting session can declare one until it is replaced.
+
+	t := &takeover{conn: c, old: old, mine: mine}
+	t.endsOld = cleanStart || hasExpired
+	t.willIsDue = len(old.Will) > 0 && (t.endsOld || delayIsOver)
+	t.withholdsExpiry = t.endsOld && mayHaveQueues && mine.Expiry > 0
+	c.queues = old.names
+	if t.endsOld {
+		c.queues = old.newNames
+	}
+	return t
+}
+
+func (t *takeover) continuesSession() bool { return t.old.ID != 0 && !t.endsOld }
+
+// steps returns the steps in their order.
+func (t *takeover) steps() []takeoverStep {
+	steps := []takeoverStep{replaceHolder}
+	if t.willIsDue {
+		steps = append(steps, publishOldWill, storeNewWill)
+	}
+	if t.endsOld {
+		steps = append(steps, deleteOldQueues)
+	}
+	if t.withholdsExpiry {
+		steps = append(steps, grantExpiry)
+	}
+	return steps
+}
+
+// run takes the steps until one fails. It returns errOvertaken if the caller must plan anew.
+func (t *takeover) run(ctx context.Context) error {
+	for _, next := range t.steps() {
+		err := t.do(ctx, next)
+		if err == nil {
+			continue
+		}
+		if t.endsOld && err != errOvertaken {
+			t.conn.expiry = 0 // leaveSession saves this, so that the steward deletes the queues that remain.
+		}
+		return err
+	}
+	return nil
+}
+
+func (t *takeover) do(ctx context.Context, s takeoverStep) error {
+	switch s {
+	case replaceHolder:
+		return t.replaceHolder(ctx)
+	case publishOldWill:
+		return t.conn.server.PublishWill(ctx, t.conn.vhost, t.held)
+	case storeNewWill:
+		return t.saveMine(ctx, devices.WillPart)
+	case deleteOldQueues:
+		return t.deleteOldQueues(ctx)
+	case grantExpiry:
+		return t.saveMine(ctx, devices.HolderPart)
+	}
+	return nil
+}
+
+func (t *takeover) replaceHolder(ctx context.Context) (err error) {
+	change := devices.Change{IfHolder: t.old.ID, Parts: devices.HolderPart, Session: t.mine}
+	if !t.willIsDue {
+		change.Parts |= devices.WillPart
+	}
+	if t.endsOld {
+		change.Parts |= devices.SubscriptionsPart | devices.FlightsPart // This empties them.
+	}
+	if t.withholdsExpiry {
+		change.Expiry = 0
+	}
+	t.held, err = t.conn.server.Sessions.Take(ctx, t.conn.vhost, &change)
+	if err == nil && t.held == nil {
+		return errOvertaken
+	}
+	return err
+}
+
+// saveMine sets a part of the session as the CONNECT asks, unless the session has another holder by then.
+func (t *takeover) saveMine(ctx context.Context, part devices.Parts) error {
+	change := devices.Change{IfHolder: t.mine.ID, Parts: part, Session: t.mine}
+	return t.conn.server.Sessions.Change(ctx, t.conn.vhost, &change)
+}
+
+// deleteOldQueues looks the own queues up again, because the former connection may have declared one since the plan.
+// One view must also show that this connection still holds the session. The queues could otherwise be a successor's.
+func (t *takeover) deleteOldQueues(ctx context.Context) error {
+	c := t.conn
+	var own []*topology.Queue
+	c.server.Store.View(func(state *topology.State) {
+		if now := state.Devices(c.vhost).Session(c.client); now != nil && now.ID == c.holder {
+			own = state.QueuesNamed(c.vhost, t.old.names)
+		}
+	})
+	return c.server.Sessions.DeleteQueues(ctx, c.vhost, own, t.old.SharedQueues())
+}

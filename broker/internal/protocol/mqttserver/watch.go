@@ -1,0 +1,80 @@
+package mqttserver
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// watchTime is the time between two looks at the broker's state, while it has clients.
+const watchTime = time.Second
+
+// Run disconnects the clients that this broker can't serve any more. It returns when ctx has ended, and all
+// hubs with it. A broker without clients has no timer for this.
+func (s *Server) Run(ctx context.Context) {
+	defer s.tasks.Wait()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.connected:
+			s.watchClients(ctx)
+		}
+	}
+}
+
+// watchClients returns when the last client has left, or ctx has ended.
+func (s *Server) watchClients(ctx context.Context) {
+	var cutOffSince time.Time // zero while this broker has a majority
+	for s.hasClients() && base.Sleep(ctx, watchTime) == nil {
+		now := time.Now()
+		err := s.CutOff()
+		if err == nil {
+			cutOffSince = time.Time{}
+			s.freeMemory(now)
+			continue
+		}
+		cutOffSince = cmp.Or(cutOffSince, now)
+		if now.Sub(cutOffSince) >= mqttsessions.LostTime {
+			s.disconnectAll(err)
+		}
+	}
+}
+
+// disconnectAll disconnects the clients, which the other brokers count as disconnected by now. A client that only
+// subscribes would otherwise stay, and get nothing.
+func (s *Server) disconnectAll(why error) {
+	for _, c := range s.clients() {
+		c.fail(mqtt.Errorf(mqtt.Unavailable, "%v", why))
+	}
+}
+
+// freeMemory disconnects the stuck clients during a memory alarm. Their waiting messages could keep it on.
+func (s *Server) freeMemory(now time.Time) {
+	if !s.Transport.Service.IsLowOnMemory() {
+		return
+	}
+	for _, c := range s.clients() {
+		if c.sender.isStuck(now) {
+			c.fail(errStuck)
+		}
+	}
+}
+
+func (s *Server) hasClients() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.mu.holders) > 0
+}
+
+func (s *Server) clients() []*connection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.mu.holders))
+}

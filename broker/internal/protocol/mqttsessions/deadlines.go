@@ -1,0 +1,34 @@
+package mqttsessions
+
+import (
+	"math"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+)
+
+// LostTime is how long a broker may be unreachable before its clients count as disconnected.
+const LostTime = 10 * time.Second
+
+// All other times of this file are in Unix milliseconds. A connection that still lasts counts as ending now.
+
+// EndOf returns when a session ends.
+func EndOf(s *devices.Session, now int64) int64 {
+	if s.Expiry == math.MaxUint32 {
+		return math.MaxInt64
+	}
+	return leftAt(s, now) + 1000*int64(s.Expiry)
+}
+
+// WillTimeOf returns when a session's will is due. That is never after the session's end.
+func WillTimeOf(s *devices.Session, now int64) int64 {
+	return leftAt(s, now) + 1000*int64(min(s.WillDelay, s.Expiry))
+}
+
+// leftAt returns when a session's last connection ended.
+func leftAt(s *devices.Session, now int64) int64 {
+	if s.Left == 0 {
+		return now
+	}
+	return min(s.Left, now) // Another broker's clock may be ahead.
+}

@@ -1,0 +1,97 @@
+// Package mqttsessions reads and changes the MQTT sessions that all brokers hold. It has all that a client's
+// connection (package mqttserver) and the cluster's steward (package mqttsteward) both do to a session.
+//
+//	reading and changing a session          registry.go
+//	the holders that this broker runs       holders.go
+//	when a will is due, and a session ends  deadlines.go
+//	the end of a session's queues           queues.go
+//
+// Each change names the holder that the session must have, and package devices refuses it otherwise. So a
+// connection and the steward need no lock between them: the one that has replaced the holder last wins.
+package mqttsessions
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
+type Store interface {
+	View(func(*topology.State))
+	Record(ctx context.Context, ops []byte) error
+}
+
+// Config configures a Registry.
+type Config struct {
+	Store  Store
+	Queues Queues
+	// CallContext bounds a wait for other brokers.
+	CallContext func(context.Context) (context.Context, context.CancelFunc)
+}
+
+// Registry is one broker's access to the sessions. It is safe for concurrent use.
+type Registry struct {
+	config  Config
+	changed chan struct{} // see Changed
+	mu      struct {
+		sync.Mutex
+		running map[uint64]bool // see NewHolder
+		news    News
+	}
+}
+
+// New returns a registry. A broker must have only one, or its steward would disconnect the holders of the other.
+func New(config Config) *Registry {
+	r := &Registry{config: config, changed: make(chan struct{}, 1)}
+	r.mu.running = map[uint64]bool{}
+	return r
+}
+
+// Session returns a client's session as far as this broker knows it, or nil.
+func (r *Registry) Session(vhost, client string) (found *devices.Session) {
+	r.config.Store.View(func(t *topology.State) { found = t.Devices(vhost).Session(client) })
+	return found
+}
+
+// Holds reports whether a session has the given holder, as far as this broker knows.
+func (r *Registry) Holds(vhost, client string, holder uint64) bool {
+	now := r.Session(vhost, client)
+	return now != nil && now.ID == holder
+}
+
+// Usage counts the sessions and the retained messages of all vhosts.
+func (r *Registry) Usage() (u devices.Usage) {
+	r.config.Store.View(func(t *topology.State) { u = t.DevicesUsage() })
+	return u
+}
+
+// Record commits ops, even if ctx ends because their client has left. After an error they may still be applied.
+func (r *Registry) Record(ctx context.Context, ops []byte) error {
+	ctx, cancel := r.config.CallContext(context.WithoutCancel(ctx))
+	defer cancel()
+	if err := r.config.Store.Record(ctx, ops); err != nil {
+		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a change: %v", cmp.Or(context.Cause(ctx), err))
+	}
+	return nil
+}
+
+// Change commits a change, which has no effect unless the session has the holder c.IfHolder.
+func (r *Registry) Change(ctx context.Context, vhost string, c *devices.Change) error {
+	return r.Record(ctx, topology.AppendChangeSession(nil, vhost, c))
+}
+
+// Take is like Change, for a change that sets a new holder. It returns the session, or nil if another holder has it.
+func (r *Registry) Take(ctx context.Context, vhost string, c *devices.Change) (*devices.Session, error) {
+	if err := r.Change(ctx, vhost, c); err != nil {
+		return nil, err
+	}
+	if now := r.Session(vhost, c.Client); now != nil && now.ID == c.ID {
+		return now, nil
+	}
+	return nil, nil
+}
