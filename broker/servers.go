@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/mqttsteward"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
@@ -122,7 +123,17 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		},
 	})
 	b.server = all.Transport
+	b.startSteward(all.MQTT)
 	b.operations.Serve(b.messaging, all)
+}
+
+// startSteward starts the job that looks after the MQTT sessions without a connection.
+func (b *Broker) startSteward(server *mqttserver.Server) {
+	config := mqttsteward.Config{
+		Broker: b.config.Name, Store: b.metadata, CutOff: b.life.CutOff, Logger: b.logger,
+		Sessions: server.Sessions, PublishWill: server.PublishWill,
+	}
+	b.life.Spawn(func() { mqttsteward.Run(b.life.Context(), config) })
 }
 
 // serverSettings returns the settings that the servers of all protocols share.

@@ -65,6 +65,7 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 		},
 	})
 	b.life.Spawn(func() { server.Run(b.life.Context()) })
+	b.startSteward(server)
 	b.life.SetReady()
 	context.AfterFunc(b.life.Context(), func() {
 		b.messaging.CloseAll(stopReason) // A publisher that waits for a relocation does not read its socket.
