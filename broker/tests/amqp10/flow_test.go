@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strings"
@@ -328,4 +329,27 @@ func TestCreditFollowsARelocatedQueue(t *testing.T) {
 			s.expectRange(5, 9)
 		})
 	}
+}
+
+// Nobody reports a fault on a closing connection. If the link went on, the broker would join the other frames
+// of the message that is too large, and store them.
+func TestALateMessageThatIsTooLargeIsNotStoredInPart(t *testing.T) {
+	b, _, _ := start(t, func(c *broker.Config) { c.MaxMessageSize = 1000 })
+	s := dialRaw(t, b).begin(0, wide)
+	l, _ := s.sender("/queues/q", settled)
+	bt.Request(t, b, bt.Guest, "DELETE", "connections/username/guest", "", 204)
+	s.expectError(wire.Close, "connection:forced")
+
+	// On a slow machine the broker may have closed the socket already, so errors don't count.
+	_, _ = s.socket.Write(slices.Concat(
+		s.transferFrame(l, presettled|more, data("head")),
+		s.transferFrame(l, more, data(strings.Repeat("x", 1000))),
+		s.transferFrame(l, 0, data("tail")),
+		s.frame(wire.Close).EndFrame(),
+	))
+	_, _ = io.Copy(io.Discard, s.socket)
+
+	later := bt.NewClient(t, b)
+	later.ExpectConfirms("", "q", "later", true)
+	later.ExpectQueue("q", "later")
 }

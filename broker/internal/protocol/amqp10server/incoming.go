@@ -29,12 +29,15 @@ type incoming struct {
 //	not the last    continueMessage   withinMessage
 //	the last        endMessage        betweenMessages
 //
-// In the state betweenMessages, beginMessage comes before that step. A step's fault ends the link.
+// In the state betweenMessages, beginMessage comes before that step. A step's fault leads to failed.
 type arrival uint8
 
 const (
 	betweenMessages arrival = iota // the next frame begins a message
 	withinMessage                  // the next frame belongs to the current message
+	// failed drops all frames. Usually the fault's report detaches the link too. But a closing connection reports
+	// nothing, and would otherwise store the rest of a refused message as a message.
+	failed
 )
 
 // sent is a message of the client.
@@ -59,6 +62,10 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 		err = faultf(ofSession, "illegal-state", "the link with the handle %d only sends to the client", l.handle)
 	case l.takesMessages():
 		err = l.receive(ctx, f)
+		if err != nil {
+			l.dropMessage()
+			l.arrival = failed
+		}
 	}
 	switch {
 	case err == nil && l.needsCredit():
@@ -79,7 +86,7 @@ func (c *connection) countDuringAlarm(size int) {
 
 // takesMessages reports whether the link handles transfers. Otherwise it is ending, and drops them.
 func (l *link) takesMessages() bool {
-	if l.detached {
+	if l.detached || l.arrival == failed {
 		return false
 	}
 	return l.IsOpen() || (l.TakesLatePublishes() && !l.manages)
