@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -130,12 +131,7 @@ func (o *Outlook) checkAddresses() error {
 	}
 	var errs []error
 	var tried []string
-	for _, l := range []struct{ flag, address string }{
-		{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"backbone", o.Backbone},
-		{"stomp", c.STOMP}, {"stomps", c.STOMPS}, {"web-stomp", c.WebSTOMP}, {"web-stomps", c.WebSTOMPS},
-		{"mqtt", c.MQTT}, {"mqtts", c.MQTTS}, {"web-mqtt", c.WebMQTT}, {"web-mqtts", c.WebMQTTS},
-		{"stream", c.Stream}, {"streams", c.Streams},
-	} {
+	for _, l := range o.neededAddresses() {
 		if l.address == "" || l.address == "-" {
 			continue
 		}
@@ -152,6 +148,24 @@ func (o *Outlook) checkAddresses() error {
 		tried = append(tried, l.address)
 	}
 	return errors.Join(errs...)
+}
+
+// flagAddress is an address with the flag that sets it.
+type flagAddress struct{ flag, address string }
+
+// neededAddresses returns the addresses that the broker must bind to start. It can do without that of the
+// metrics. Of two equal addresses, the later one gets the error.
+func (o *Outlook) neededAddresses() (all []flagAddress) {
+	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
+		if l.Protocol != protocolconf.ProtocolMetrics {
+			all = append(all, flagAddress{l.Flag, *l.AddressIn(&o.Config)})
+		}
+	}
+	all = append(all, flagAddress{"backbone", o.Backbone})
+	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsBesideAMQP) {
+		all = append(all, flagAddress{l.Flag, *l.AddressIn(&o.Config)})
+	}
+	return all
 }
 
 // checkCertificates reads all certificate files, and checks that the cluster's links are secure.

@@ -291,13 +291,12 @@ func (c Config) link(source *certificates.Source) backbone.Config {
 
 // listeners returns the part of c that says where clients connect.
 func (c Config) listeners() listeners.Config {
-	all := map[listeners.Kind]string{
-		listeners.AMQP: c.AMQP, listeners.AMQPS: c.AMQPS, listeners.HTTP: c.HTTP, listeners.HTTPS: c.HTTPS, listeners.Prometheus: c.Prometheus,
-		listeners.STOMP: c.STOMP, listeners.STOMPS: c.STOMPS, listeners.WebSTOMP: c.WebSTOMP, listeners.WebSTOMPS: c.WebSTOMPS,
-		listeners.MQTT: c.MQTT, listeners.MQTTS: c.MQTTS, listeners.WebMQTT: c.WebMQTT, listeners.WebMQTTS: c.WebMQTTS,
-		listeners.Stream: c.Stream, listeners.Streams: c.Streams,
+	all := map[listeners.Kind]string{}
+	for _, l := range protocolconf.Listeners {
+		if at := *l.AddressIn(&c); at != "" && at != "-" {
+			all[listeners.Kind(l.Flag)] = at
+		}
 	}
-	maps.DeleteFunc(all, func(_ listeners.Kind, at string) bool { return at == "" || at == "-" })
 	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.
 	return listeners.Config{
 		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Protocols: protocols,

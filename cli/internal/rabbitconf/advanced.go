@@ -62,17 +62,11 @@ func (p *parser) cannotRead(s Setting, text, why string) {
 const skipped = "(skipped)"
 
 // termKeys maps APPLICATION.KEY to the key of rabbitmq.conf, for the keys that differ by more than their prefix.
-var termKeys = map[string]string{
+var termKeys = withListenerKeys(map[string]string{
 	"rabbit.tcp_listeners": "listeners.tcp", "rabbit.ssl_listeners": "listeners.ssl",
 	"rabbit.cluster_nodes":           "cluster_formation.classic_config.nodes",
 	"rabbitmq_management.tcp_config": "management.tcp", "rabbitmq_management.ssl_config": "management.ssl",
 	"rabbitmq_prometheus.tcp_config": "prometheus.tcp", "rabbitmq_prometheus.ssl_config": "prometheus.ssl",
-	"rabbitmq_stomp.tcp_listeners": "stomp.listeners.tcp", "rabbitmq_stomp.ssl_listeners": "stomp.listeners.ssl",
-	"rabbitmq_web_stomp.tcp_config": "web_stomp.tcp", "rabbitmq_web_stomp.ssl_config": "web_stomp.ssl",
-	"rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp", "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
-	"rabbitmq_stream.tcp_listeners": "stream.listeners.tcp", "rabbitmq_stream.ssl_listeners": "stream.listeners.ssl",
-	"rabbitmq_web_mqtt.tcp_config": "web_mqtt.tcp", "rabbitmq_web_mqtt.ssl_config": "web_mqtt.ssl",
-	"rabbitmq_web_stomp.cowboy_ws_opts": "web_stomp.ws_opts", "rabbitmq_web_mqtt.cowboy_ws_opts": "web_mqtt.ws_opts",
 	"kernel.inet_dist_use_interface": distributionHost, "kernel.inet_dist_listen_min": distributionPort,
 	"ssl.versions": "ssl_options.versions", "ssl.protocol_version": "ssl_options.versions",
 	"rabbitmq_auth_backend_ldap.vhost_access_query":    "auth_ldap.queries.vhost_access",
@@ -80,6 +74,22 @@ var termKeys = map[string]string{
 	"rabbitmq_auth_backend_ldap.topic_access_query":    "auth_ldap.queries.topic_access",
 	"rabbitmq_auth_backend_ldap.tag_queries":           "auth_ldap.queries.tags",
 	"rabbitmq_auth_backend_oauth2.extra_scopes_source": "auth_oauth2.additional_scopes_key",
+})
+
+// withListenerKeys adds the keys for the sockets of all protocolPlugins.
+func withListenerKeys(keys map[string]string) map[string]string {
+	for _, p := range protocolPlugins {
+		application := "rabbitmq_" + p.name
+		if p.isWeb() {
+			keys[application+".tcp_config"] = p.name + ".tcp"
+			keys[application+".ssl_config"] = p.name + ".ssl"
+			keys[application+".cowboy_ws_opts"] = p.name + ".ws_opts"
+		} else {
+			keys[application+".tcp_listeners"] = p.name + ".listeners.tcp"
+			keys[application+".ssl_listeners"] = p.name + ".listeners.ssl"
+		}
+	}
+	return keys
 }
 
 // pairKeys maps a key whose term has two parts to the suffixes that those parts have in rabbitmq.conf.

@@ -14,12 +14,19 @@ import (
 
 // builtIn lists the plugins that cause no warning, because the broker does their work. The names
 // lack the prefix rabbitmq_.
-var builtIn = []string{
+var builtIn = withProtocolPlugins([]string{
 	"management", "management_agent", "web_dispatch", "prometheus", "shovel", "shovel_management", "federation", "federation_management",
 	"consistent_hash_exchange", "random_exchange", "recent_history_exchange", "delayed_message_exchange", "message_deduplication",
 	"exchange_federation", "queue_federation", "federation_common",
 	"auth_mechanism_ssl", "auth_backend_oauth2", "auth_backend_ldap", "auth_backend_http", "auth_backend_cache",
-	"stomp", "web_stomp", "mqtt", "web_mqtt", "stream", "stream_management",
+	"stream_management",
+})
+
+func withProtocolPlugins(names []string) []string {
+	for _, p := range protocolPlugins {
+		names = append(names, p.name)
+	}
+	return names
 }
 
 // BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.

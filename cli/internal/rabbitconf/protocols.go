@@ -21,25 +21,54 @@ const ProtocolsFlag = "protocols"
 // Earlier releases ignored these plugins, and a configuration that started then must still start. So a
 // setting that can't be applied safely doesn't stop the broker. It keeps the listener closed, with a warning.
 type protocolPlugin struct {
-	name          string // without rabbitmq_; also the first part of the plugin's keys
-	plain, secure string // the flags of its listeners
-	port          string // the default of the plain listener
-	over          string // for a WebSocket plugin: the plugin whose protocol it carries, and which it enables
+	name             string // without rabbitmq_; also the first part of the plugin's keys
+	plain, secure    string // the flags of its listeners
+	port, securePort string // their defaults
+	over             string // for a WebSocket plugin: the plugin whose protocol it carries, and which it enables
 }
 
-var protocolPlugins = []protocolPlugin{
-	{name: "stomp", plain: "stomp", secure: "stomps", port: "61613"},
-	{name: "web_stomp", plain: "web-stomp", secure: "web-stomps", port: "15674", over: "stomp"},
-	{name: "mqtt", plain: "mqtt", secure: "mqtts", port: "1883"},
-	{name: "web_mqtt", plain: "web-mqtt", secure: "web-mqtts", port: "15675", over: "mqtt"},
-	{name: "stream", plain: "stream", secure: "streams", port: "5552"},
+var protocolPlugins = pluginsBesideAMQP()
+
+// pluginsBesideAMQP groups the rows of protocolconf.Listeners by their plugins.
+func pluginsBesideAMQP() (plugins []protocolPlugin) {
+	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsBesideAMQP) {
+		i := slices.IndexFunc(plugins, func(p protocolPlugin) bool { return p.name == l.Plugin })
+		if i < 0 {
+			i = len(plugins)
+			plugins = append(plugins, protocolPlugin{name: l.Plugin})
+		}
+		p := &plugins[i]
+		if l.TLS {
+			p.secure, p.securePort = l.Flag, strconv.Itoa(l.Port)
+		} else {
+			p.plain, p.port = l.Flag, strconv.Itoa(l.Port)
+		}
+		if l.WebSocket {
+			p.over = strings.TrimPrefix(l.Plugin, "web_")
+		}
+	}
+	return plugins
+}
+
+func (p protocolPlugin) isWeb() bool { return p.over != "" }
+
+// listenerRules returns the rules for the sockets of all protocolPlugins.
+func listenerRules() (all []rule) {
+	for _, p := range protocolPlugins {
+		if p.isWeb() {
+			all = append(all, webRules(p.name, p.plain, p.port, p.secure, p.securePort)...)
+		} else {
+			all = append(all, socketRules(p.name, p.plain, p.secure)...)
+		}
+	}
+	return all
 }
 
 // protocolRules translates the keys of protocolPlugins, except those that protocolconf knows.
-var protocolRules = slices.Concat(socketRules("stomp", "stomp", "stomps"), webRules("web_stomp", "web-stomp", "15674", "web-stomps", "15673"), []rule{
+var protocolRules = slices.Concat(listenerRules(), []rule{
 	{key: "stomp.login_timeout", why: "a client has 10 seconds to log in"},
 	{key: "stomp.max_frame_size", why: "max-message-size limits a frame with content-length, and others may have 4 MiB", notable: true},
-}, socketRules("mqtt", "mqtt", "mqtts"), webRules("web_mqtt", "web-mqtt", "15675", "web-mqtts", "15676"), []rule{
+
 	{key: "mqtt.login_timeout", why: "a client has 10 seconds to log in"},
 	{key: "mqtt.subscription_ttl", do: subscriptionTTL, yields: sessionExpiry},
 	{key: "mqtt.max_packet_size_unauthenticated", do: warnUnless("65536", "CONNECT may have 64 KiB")},
@@ -53,7 +82,7 @@ var protocolRules = slices.Concat(socketRules("stomp", "stomp", "stomps"), webRu
 	{key: "mqtt.ssl_cert_login_san_type", why: "it applies only with mqtt.ssl_cert_client_id_from"},
 	{key: "mqtt.ssl_cert_login_san_index", why: "it applies only with mqtt.ssl_cert_client_id_from"},
 	{key: "mqtt.message_interceptors.*", why: "the broker doesn't add the client id to messages, so a client can forge that header", risky: unless("false")},
-}, socketRules("stream", "stream", "streams"), []rule{
+
 	{key: "stream.initial_credits", why: tuned},
 	{key: "stream.credits_required_for_unblocking", why: tuned},
 	{key: "stream.ssl_cert_login", why: "a client logs in with its certificate if auth_mechanisms has EXTERNAL"},

@@ -3,6 +3,8 @@ package rabbitconf
 import (
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 // amqpTLS is the key prefix of AMQP's TLS options.
@@ -10,12 +12,20 @@ const amqpTLS = "ssl_options."
 
 // tlsPrefixes lists the key prefix of each listener's TLS options. A broker has one certificate for
 // all listeners. That certificate comes from the first prefix whose options are in use.
-var tlsPrefixes = []tlsPrefix{
-	{amqpTLS, []string{"amqps", "stomps", "mqtts", "streams"}},
-	{"management.ssl.", []string{"https"}},
-	{"management.listener.ssl_opts.", []string{"https"}},
-	{"web_stomp.ssl.", []string{"web-stomps"}},
-	{"web_mqtt.ssl.", []string{"web-mqtts"}},
+var tlsPrefixes = listTLSPrefixes()
+
+func listTLSPrefixes() []tlsPrefix {
+	prefixes := []tlsPrefix{
+		{amqpTLS, protocolconf.FlagsWhere(protocolconf.Listener.AsksForCertificates)},
+		{"management.ssl.", []string{"https"}},
+		{"management.listener.ssl_opts.", []string{"https"}},
+	}
+	for _, p := range protocolPlugins {
+		if p.isWeb() {
+			prefixes = append(prefixes, tlsPrefix{p.name + ".ssl.", []string{p.secure}})
+		}
+	}
+	return prefixes
 }
 
 type tlsPrefix struct {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 var listenerCommands = []command{
@@ -40,7 +41,7 @@ func listenersOf(o *apitypes.Overview) []listener {
 		if strings.Contains(at, ":") {
 			at = "[" + at + "]"
 		}
-		listeners = append(listeners, listener{at, l.Node, l.Port, l.Protocol, apitypes.FindListenerProtocol(l.Protocol).Purpose})
+		listeners = append(listeners, listener{at, l.Node, l.Port, l.Protocol, protocolconf.FindListener(l.Protocol).Purpose})
 	}
 	return listeners
 }
@@ -98,7 +99,7 @@ func checkProtocolListener(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	wanted := apitypes.FindListenerProtocol(args[0]).Name
+	wanted := protocolconf.FindListener(args[0]).Name
 	var protocols []string
 	for _, l := range listeners {
 		protocols = append(protocols, l.Protocol)

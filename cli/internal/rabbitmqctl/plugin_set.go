@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 var builtInPlugins = rabbitconf.BuiltInPlugins()
@@ -15,7 +15,7 @@ var builtInPlugins = rabbitconf.BuiltInPlugins()
 // opensPort reports whether a plugin opens a port. The other built-in plugins work whether or not they
 // are enabled.
 func opensPort(plugin string) bool {
-	return slices.ContainsFunc(apitypes.ListenerProtocols, func(p apitypes.ListenerProtocol) bool { return p.Plugin == plugin })
+	return slices.ContainsFunc(protocolconf.Listeners, func(l protocolconf.Listener) bool { return l.PluginName() == plugin })
 }
 
 // dependenciesOf returns the built-in plugins that a plugin enables implicitly.
@@ -94,7 +94,7 @@ func (p *pluginSet) ask(ctx context.Context, x *ctl) error {
 	p.online = true
 	var open []string
 	for _, l := range listeners {
-		open = append(open, apitypes.FindListenerProtocol(l.Protocol).Plugin)
+		open = append(open, protocolconf.FindListener(l.Protocol).PluginName())
 	}
 	open = withDependencies(open) // A protocol's plugin also works if it listens only for WebSocket.
 	p.working = slices.DeleteFunc(slices.Clone(p.working), func(name string) bool { return opensPort(name) && !slices.Contains(open, name) })

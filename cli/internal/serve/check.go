@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -102,15 +103,17 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	if o.Awaited {
 		backbone += " doesn't point to this machine yet: the broker waits until it does"
 	}
-	for _, l := range [][2]string{{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"prometheus", c.Prometheus}, {"backbone", backbone}} {
-		if l[1] != "" && l[1] != "-" {
-			add(l[0], "%s", l[1])
+	addAddress := func(flag, address string) {
+		if address != "" && address != "-" {
+			add(flag, "%s", address)
 		}
 	}
+	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
+		addAddress(l.Flag, *l.AddressIn(&c))
+	}
+	addAddress("backbone", backbone)
 	for _, l := range protocolListeners {
-		if address := *l.address(&c); address != "" {
-			add(l.flag, "%s", address)
-		}
+		addAddress(l.Flag, *l.AddressIn(&c))
 	}
 	add("connections", "up to %s", ui.Thousands(o.MaxConnections))
 	if o.Copies == 0 {

@@ -143,7 +143,7 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 		var listeners []string
 		for k, p := range clusterProtocols {
 			b.protocols = append(b.protocols, ports[len(portFlags)+k][i])
-			listeners = append(listeners, "--"+p.flag, b.protocols[k])
+			listeners = append(listeners, "--"+p.Flag, b.protocols[k])
 		}
 		b.args = append([]string{
 			"serve", "--name", b.name, "--data", b.data,

@@ -46,7 +46,7 @@ func serveFlags() []cli.Flag {
 		text("amqps", "", "listen for AMQP clients with TLS at `ADDRESS`; - for none"),
 		text("tls-cert", "", "certificate for --amqps, --https and all other listeners with TLS: PEM file at `PATH`; reloaded automatically when renewed"),
 		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
-		text("tls-client-ca", "", "clients of --amqps, --stomps, --mqtts and --streams must show a certificate that this CA signed: PEM file at `PATH`"),
+		text("tls-client-ca", "", "clients of "+certificateFlags()+" must show a certificate that this CA signed: PEM file at `PATH`"),
 		&cli.BoolFlag{Name: "tls-client-optional", EnvVars: envName("tls-client-optional"), Usage: "with --tls-client-ca, also let clients without a certificate log in with a password"},
 		text("logins", "", "`SETTINGS` for certificates, OAuth 2, LDAP or an HTTP service: a YAML mapping with the keys of rabbitmq.conf; put it into --config"),
 		text("proxy-from", "", "AMQP connections from the addresses and networks in `LIST` must begin with a header of the PROXY protocol"),

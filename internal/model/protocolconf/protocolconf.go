@@ -1,5 +1,6 @@
-// Package protocolconf parses the settings of the protocols beside AMQP 0-9-1. They have the keys and the
-// defaults of rabbitmq.conf. The addresses of the listeners are not among them.
+// Package protocolconf has the table of a broker's listeners (listeners.go), and parses the settings of the
+// protocols beside AMQP 0-9-1. The settings have the keys and the defaults of rabbitmq.conf. A new setting
+// needs its field, a row in Config.setters, and in Parse a default, unless that is zero.
 package protocolconf
 
 import (
@@ -22,6 +23,13 @@ type Config struct {
 	WebSTOMP, WebMQTT Web
 	// Anonymous is the login of an AMQP 1.0 client that chooses the mechanism ANONYMOUS. An empty user refuses it.
 	Anonymous Login
+
+	proxied map[string]bool // the key proxy_protocol, by Listener.Plugin
+}
+
+// IsProxied reports whether the connections from the broker's proxies to a listener begin with a PROXY header.
+func (c Config) IsProxied(l Listener) bool {
+	return l.Proxy == ProxyAlways || l.Proxy == ProxyByKey && c.proxied[l.Plugin]
 }
 
 // Login is a user with its password.
@@ -37,7 +45,6 @@ type STOMP struct {
 	CertificateLogin bool
 	ImplicitConnect  bool // a client may leave out CONNECT
 	HideServer       bool // CONNECTED does not name the broker's version
-	Proxied          bool // the connections from the broker's proxies begin with a PROXY header
 }
 
 // MQTT holds the settings of MQTT.
@@ -52,7 +59,6 @@ type MQTT struct {
 	MaxAliases       uint32
 	MaxPacket        uint32 // in bytes; 0 for the broker's limit on messages
 	CertificateLogin bool   // as in STOMP
-	Proxied          bool
 }
 
 // Stream holds the settings of the stream protocol.
@@ -69,13 +75,12 @@ type Web struct {
 	Path      string
 	Binary    bool // all messages are binary, even those that are text
 	HTTPLogin bool // the header Authorization stands in for a missing login
-	Proxied   bool // as in STOMP
 }
 
 // setters returns a function for each key, which parses a value into c.
 func (c *Config) setters() map[string]func(string) error {
 	s, w, m := &c.STOMP, &c.WebSTOMP, &c.MQTT
-	return map[string]func(string) error{
+	setters := map[string]func(string) error{
 		"stomp.default_user":           name(&s.User),
 		"stomp.default_pass":           func(v string) error { s.Password = v; return nil },
 		"stomp.default_vhost":          name(&s.Vhost),
@@ -84,11 +89,9 @@ func (c *Config) setters() map[string]func(string) error {
 		"stomp.ssl_cert_login":         either(&s.CertificateLogin, "true", "false"),
 		"stomp.implicit_connect":       either(&s.ImplicitConnect, "true", "false"),
 		"stomp.hide_server_info":       either(&s.HideServer, "true", "false"),
-		"stomp.proxy_protocol":         either(&s.Proxied, "true", "false"),
 		"web_stomp.ws_path":            path(&w.Path),
 		"web_stomp.ws_frame":           either(&w.Binary, "binary", "text"),
 		"web_stomp.use_http_auth":      either(&w.HTTPLogin, "true", "false"),
-		"web_stomp.proxy_protocol":     either(&w.Proxied, "true", "false"),
 
 		// Parse sets the keys in alphabetical order, so mqtt.default_user and mqtt.default_pass override these two for MQTT.
 		"anonymous_login_user": func(v string) error { m.User = v; return name(&c.Anonymous.User)(v) },
@@ -104,9 +107,7 @@ func (c *Config) setters() map[string]func(string) error {
 		"mqtt.topic_alias_maximum":                 number(&m.MaxAliases, 0, math.MaxUint16),
 		"mqtt.max_packet_size_authenticated":       number(&m.MaxPacket, 1, math.MaxUint32),
 		"mqtt.ssl_cert_login":                      either(&m.CertificateLogin, "true", "false"),
-		"mqtt.proxy_protocol":                      either(&m.Proxied, "true", "false"),
 		"web_mqtt.ws_path":                         path(&c.WebMQTT.Path),
-		"web_mqtt.proxy_protocol":                  either(&c.WebMQTT.Proxied, "true", "false"),
 
 		"stream.advertised_host":     host(&c.Stream.Host),
 		"stream.advertised_tls_host": host(&c.Stream.TLSHost),
@@ -115,6 +116,15 @@ func (c *Config) setters() map[string]func(string) error {
 		"stream.frame_max":           number(&c.Stream.FrameMax, 0, math.MaxInt32),
 		"stream.heartbeat":           number(&c.Stream.Heartbeat, 0, math.MaxUint16),
 	}
+	for _, l := range Listeners {
+		if l.Proxy == ProxyByKey {
+			setters[l.Plugin+".proxy_protocol"] = func(v string) error {
+				c.proxied[l.Plugin] = v == "true"
+				return either(new(bool), "true", "false")(v)
+			}
+		}
+	}
+	return setters
 }
 
 // IsKey reports whether Parse knows a key.
@@ -129,6 +139,7 @@ func Parse(values map[string]string) (Config, error) {
 		WebMQTT:   Web{Path: "/ws"},
 		Stream:    Stream{FrameMax: 1 << 20, Heartbeat: 60},
 		Anonymous: Login{"guest", "guest"},
+		proxied:   map[string]bool{},
 	}
 	var errs []error
 	setters := c.setters()

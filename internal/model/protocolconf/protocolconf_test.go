@@ -12,8 +12,8 @@ func TestParseSetsEachFieldOfSTOMP(t *testing.T) {
 		"stomp.hide_server_info": "true", "stomp.proxy_protocol": "true",
 		"web_stomp.ws_path": "/", "web_stomp.ws_frame": "binary", "web_stomp.use_http_auth": "true", "web_stomp.proxy_protocol": "true",
 	})
-	want := STOMP{User: "u", Vhost: "v", TopicExchange: "x", CertificateLogin: true, ImplicitConnect: true, HideServer: true, Proxied: true}
-	if web := (Web{Path: "/", Binary: true, HTTPLogin: true, Proxied: true}); err != nil || c.STOMP != want || c.WebSTOMP != web {
+	want := STOMP{User: "u", Vhost: "v", TopicExchange: "x", CertificateLogin: true, ImplicitConnect: true, HideServer: true}
+	if web := (Web{Path: "/", Binary: true, HTTPLogin: true}); err != nil || c.STOMP != want || c.WebSTOMP != web {
 		t.Errorf("got %+v and the error %v, want %+v and %+v", c, err, want, web)
 	}
 }

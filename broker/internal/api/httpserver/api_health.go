@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -119,7 +120,7 @@ func (s *Server) checkPort(args []string) object {
 func (s *Server) checkProtocol(args []string) object {
 	protocols := views(s.config.Source.Node().Listeners, func(l *apitypes.Listener) string { return l.Protocol })
 	for wanted := range strings.SplitSeq(args[0], ",") {
-		if name := apitypes.FindListenerProtocol(wanted).Name; slices.Contains(protocols, name) {
+		if name := protocolconf.FindListener(wanted).Name; slices.Contains(protocols, name) {
 			return object{"protocol": name}
 		}
 	}

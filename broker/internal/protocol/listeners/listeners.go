@@ -23,52 +23,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
-// Kind identifies a listener. Its value is the name of the listener's flag.
+// Kind identifies a row of protocolconf.Listeners by its Flag.
 type Kind string
 
-// The kinds of listeners.
+// The kinds that code asks for by name.
 const (
 	AMQP       Kind = "amqp"
 	AMQPS      Kind = "amqps"
 	HTTP       Kind = "http"
 	HTTPS      Kind = "https"
 	Prometheus Kind = "prometheus"
-	STOMP      Kind = "stomp"
-	STOMPS     Kind = "stomps"
-	WebSTOMP   Kind = "web-stomp"
-	WebSTOMPS  Kind = "web-stomps"
-	MQTT       Kind = "mqtt"
-	MQTTS      Kind = "mqtts"
-	WebMQTT    Kind = "web-mqtt"
-	WebMQTTS   Kind = "web-mqtts"
 	Stream     Kind = "stream"
 	Streams    Kind = "streams"
 )
 
-// traits describes a kind of listener.
-type traits struct {
-	protocol   string // RabbitMQ's name
-	messages   bool   // the clients publish and consume
-	tls        bool
-	clientCert bool // the clients may be asked for certificates
-}
-
-var kinds = map[Kind]traits{
-	AMQP:       {protocol: "amqp", messages: true},
-	AMQPS:      {protocol: "amqp/ssl", messages: true, tls: true, clientCert: true},
-	STOMP:      {protocol: "stomp", messages: true},
-	STOMPS:     {protocol: "stomp/ssl", messages: true, tls: true, clientCert: true},
-	WebSTOMP:   {protocol: "http/web-stomp", messages: true},
-	WebSTOMPS:  {protocol: "https/web-stomp", messages: true, tls: true},
-	MQTT:       {protocol: "mqtt", messages: true},
-	MQTTS:      {protocol: "mqtt/ssl", messages: true, tls: true, clientCert: true},
-	WebMQTT:    {protocol: "http/web-mqtt", messages: true},
-	WebMQTTS:   {protocol: "https/web-mqtt", messages: true, tls: true},
-	Stream:     {protocol: "stream", messages: true},
-	Streams:    {protocol: "stream/ssl", messages: true, tls: true, clientCert: true},
-	HTTP:       {protocol: "http"},
-	HTTPS:      {protocol: "https", tls: true},
-	Prometheus: {protocol: "http/prometheus"},
+// row returns the kind's row. It panics if there is none.
+func (k Kind) row() protocolconf.Listener {
+	return protocolconf.ListenersWhere(func(l protocolconf.Listener) bool { return l.Flag == string(k) })[0]
 }
 
 // Config holds the addresses of the listeners.
@@ -86,37 +57,25 @@ type Config struct {
 	Logger              *slog.Logger
 }
 
-// isProxied reports whether ProxyFrom applies to a listener.
-func (c Config) isProxied(kind Kind) bool {
-	switch kind {
-	case STOMP, STOMPS:
-		return c.Protocols.STOMP.Proxied
-	case WebSTOMP, WebSTOMPS:
-		return c.Protocols.WebSTOMP.Proxied
-	case MQTT, MQTTS:
-		return c.Protocols.MQTT.Proxied
-	case WebMQTT, WebMQTTS:
-		return c.Protocols.WebMQTT.Proxied
-	}
-	return kind == AMQP || kind == AMQPS
-}
-
 // Check returns the problems of c, given the files for TLS.
 func (c Config) Check(files certificates.Files) error {
 	_, err := ParseProxies(c.ProxyFrom)
-	errs, secure, asking := []error{err}, false, false
+	errs := []error{err}
 	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	var secure, asking bool // some listener has TLS; some listener asks for certificates
 	for kind, at := range base.InKeyOrder(c.Addresses) {
+		row := kind.row()
 		if err := address.CheckListening(at); err != nil {
 			refuse("%s address %q: %w", kind, at, err)
 		}
-		if kinds[kind].tls && (files.Cert == "" || files.Key == "") {
+		if row.TLS && (files.Cert == "" || files.Key == "") {
 			refuse("%s needs a certificate and a key", kind)
 		}
-		if kind != AMQP && kind != AMQPS && c.isProxied(kind) && len(c.ProxyFrom) == 0 {
+		if row.Proxy == protocolconf.ProxyByKey && c.Protocols.IsProxied(row) && len(c.ProxyFrom) == 0 {
 			refuse("%s: proxy_protocol needs the proxies' addresses in proxy-from", kind)
 		}
-		secure, asking = secure || kinds[kind].tls, asking || kinds[kind].clientCert
+		secure = secure || row.TLS
+		asking = asking || row.AsksForCertificates()
 	}
 	for flag, at := range base.InKeyOrder(map[string]string{"advertise-amqp": c.AdvertiseAMQP, "advertise-amqps": c.AdvertiseAMQPS}) {
 		if err := address.CheckAdvertised(at); err != nil {
@@ -125,7 +84,9 @@ func (c Config) Check(files certificates.Files) error {
 	}
 	switch {
 	case !asking && files.CA != "":
-		refuse("a client CA is given, but no amqps address, and none for stomps, mqtts or streams")
+		flags := protocolconf.FlagsWhere(protocolconf.Listener.AsksForCertificates)
+		last := len(flags) - 1
+		refuse("a client CA is given, but no %s address, and none for %s or %s", flags[0], strings.Join(flags[1:last], ", "), flags[last])
 	case c.OptionalCertificate && files.CA == "":
 		refuse("tls client optional: no client CA is given")
 	case !secure && (files.Cert != "" || files.Key != ""):
@@ -168,17 +129,18 @@ func (s *Set) bind(kind Kind, at string) error {
 	if err != nil {
 		return err
 	}
-	if kinds[kind].messages {
+	row := kind.row()
+	if row.CarriesMessages() {
 		socket := newSuspendable(l)
 		s.clients.Put(kind, socket)
 		l = socket
 	}
-	if s.config.isProxied(kind) {
+	if s.config.Protocols.IsProxied(row) {
 		l = &proxyListener{l, s.proxies}
 	}
 	switch {
-	case !kinds[kind].tls:
-	case !kinds[kind].clientCert:
+	case !row.TLS:
+	case !row.AsksForCertificates():
 		l = tls.NewListener(l, s.certificates.Listener(tls.NoClientCert))
 	case s.config.OptionalCertificate:
 		l = tls.NewListener(l, s.certificates.Listener(tls.VerifyClientCertIfGiven))
@@ -228,14 +190,17 @@ func (s *Set) Ports() map[string]int {
 	return ports
 }
 
-// Attr returns the listeners' addresses for the log. Those of AMQP and HTTP are always there, with "-" for none.
+// Attr returns the listeners' addresses for the log, except that of the metrics. Those of AMQP and HTTP are
+// always there, with "-" for none.
 func (s *Set) Attr() slog.Attr {
 	var all []slog.Attr
-	for i, kind := range []Kind{AMQP, AMQPS, HTTP, HTTPS, STOMP, STOMPS, WebSTOMP, WebSTOMPS, MQTT, MQTTS, WebMQTT, WebMQTTS, Stream, Streams} {
-		if at := s.Addr(kind); at != nil {
-			all = append(all, slog.String(string(kind), at.String()))
-		} else if i < 4 {
-			all = append(all, slog.String(string(kind), "-"))
+	for _, row := range protocolconf.Listeners {
+		switch at := s.Addr(Kind(row.Flag)); {
+		case row.Protocol == protocolconf.ProtocolMetrics:
+		case at != nil:
+			all = append(all, slog.String(row.Flag, at.String()))
+		case row.IsCore():
+			all = append(all, slog.String(row.Flag, "-"))
 		}
 	}
 	return slog.GroupAttrs("", all...)
@@ -245,7 +210,7 @@ func (s *Set) Attr() slog.Attr {
 func (s *Set) Describe(broker string) (all []apitypes.Listener) {
 	for kind, l := range s.bound.All() {
 		if socket := s.clients.Get(kind); socket == nil || !socket.isSuspended() {
-			all = append(all, apitypes.NewListener(broker, kinds[kind].protocol, l.Addr()))
+			all = append(all, apitypes.NewListener(broker, kind.row().Name, l.Addr()))
 		}
 	}
 	return all

@@ -70,14 +70,20 @@ type starter struct {
 	protocols protocolconf.Config
 }
 
-// serve accepts a protocol's clients on those of the given listeners that are open.
-func (s starter) serve(p transport.Protocol, kinds ...listeners.Kind) {
-	for _, l := range s.Listeners.Of(kinds...) {
-		s.Life.Spawn(func() {
-			if err := s.transport.Serve(l, p); err != nil {
-				s.Logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
-			}
-		})
+// serve accepts clients on each open listener of a protocol. serverFor returns the server for one listener.
+func (s starter) serve(protocol protocolconf.Protocol, serverFor func(protocolconf.Listener) transport.Protocol) {
+	for _, row := range protocolconf.Listeners {
+		if row.Protocol != protocol {
+			continue
+		}
+		for _, l := range s.Listeners.Of(listeners.Kind(row.Flag)) {
+			server := serverFor(row)
+			s.Life.Spawn(func() {
+				if err := s.transport.Serve(l, server); err != nil {
+					s.Logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
+				}
+			})
+		}
 	}
 }
 
@@ -92,7 +98,7 @@ func (s starter) startAMQP() *amqp091server.Server {
 	config.Settings = s.Shared
 	config.AMQP10 = amqp10.Serve
 	server := amqp091server.New(s.transport, config)
-	s.serve(server, listeners.AMQP, listeners.AMQPS)
+	s.serve(protocolconf.ProtocolAMQP, func(protocolconf.Listener) transport.Protocol { return server })
 	return server
 }
 
@@ -104,8 +110,12 @@ func (s starter) startSTOMP() {
 		// Some clients choose their dialect by the first name.
 		Product: "RabbitMQ/" + amqp091server.CompatibleVersion + " MirrorMQ/" + s.Shared.Version,
 	}
-	s.serve(server, listeners.STOMP, listeners.STOMPS)
-	s.serve(server.Over(s.protocols.WebSTOMP), listeners.WebSTOMP, listeners.WebSTOMPS)
+	s.serve(protocolconf.ProtocolSTOMP, func(l protocolconf.Listener) transport.Protocol {
+		if l.WebSocket {
+			return server.Over(s.protocols.WebSTOMP)
+		}
+		return server
+	})
 }
 
 func (s starter) startMQTT() *mqttserver.Server {
@@ -117,8 +127,12 @@ func (s starter) startMQTT() *mqttserver.Server {
 	config.CutOff = s.Life.CutOff
 	server := mqttserver.New(config)
 	s.Life.Spawn(func() { server.Run(s.Life.Context()) })
-	s.serve(server.Over(nil), listeners.MQTT, listeners.MQTTS)
-	s.serve(server.Over(&s.protocols.WebMQTT), listeners.WebMQTT, listeners.WebMQTTS)
+	s.serve(protocolconf.ProtocolMQTT, func(l protocolconf.Listener) transport.Protocol {
+		if l.WebSocket {
+			return server.Over(&s.protocols.WebMQTT)
+		}
+		return server.Over(nil)
+	})
 	return server
 }
 
@@ -128,7 +142,5 @@ func (s starter) startStream() {
 	server.Transport = s.transport
 	server.Stream = s.protocols.Stream
 	server.CompatibleVersion = amqp091server.CompatibleVersion
-	for _, kind := range []listeners.Kind{listeners.Stream, listeners.Streams} {
-		s.serve(server.For(string(kind)), kind)
-	}
+	s.serve(protocolconf.ProtocolStream, func(l protocolconf.Listener) transport.Protocol { return server.For(l.Flag) })
 }
