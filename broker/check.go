@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
@@ -72,7 +72,7 @@ func (o *Outlook) checkData() error {
 	c := o.Config
 	there, err := usableDirectory(c.Data)
 	if err != nil {
-		return fmt.Errorf("data directory: %w", err)
+		return setting.Errorf("data", "data directory: %w", err)
 	}
 	if free, err := machine.FreeDisk(there); err == nil {
 		o.FreeDisk = free
@@ -84,7 +84,7 @@ func (o *Outlook) checkData() error {
 	o.Config.Cluster = c.Cluster
 	found, err := log.Describe(c.logDirectory())
 	if err != nil {
-		return fmt.Errorf("data directory: %w", err)
+		return setting.Errorf("data", "data directory: %w", err)
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if c.mustJoin() {
@@ -92,7 +92,7 @@ func (o *Outlook) checkData() error {
 	}
 	layout, _, err := cluster.ReadLayout(c.Data, c.layout(), found.Incarnation, found.Group, logger)
 	if err != nil {
-		return fmt.Errorf("data directory: %w", err)
+		return setting.Errorf("data", "data directory: %w", err)
 	}
 	o.Copies, o.Groups = layout.Copies(), max(layout.Groups(), c.Groups)
 	return c.validateCopies(o.Copies)
@@ -143,7 +143,7 @@ func (o *Outlook) checkAddresses() error {
 		case l.flag == "backbone" && backbone.Awaits(l.address, err):
 			o.Awaited = true
 		default:
-			errs = append(errs, fmt.Errorf("%s: %w", l.flag, err))
+			errs = append(errs, setting.Errorf(l.flag, "%s: %w", l.flag, err))
 		}
 		tried = append(tried, l.address)
 	}
@@ -185,5 +185,5 @@ func (o *Outlook) checkCertificates() error {
 		c.Cluster = map[string]string{c.Name: c.Backbone}
 	}
 	link := c.link(sources.cluster)
-	return errors.Join(err, link.ValidateLinks())
+	return errors.Join(err, setting.AboutFlag("backbone", link.ValidateLinks()))
 }

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"fmt"
 	"log/slog"
 	"maps"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
@@ -250,7 +250,7 @@ func (c Config) withOpened() (Config, error) {
 	}
 	at, secret, err := cluster.ReadOpened(c.Data)
 	if err != nil {
-		return c, fmt.Errorf("data directory: %w", err)
+		return c, setting.Errorf("data", "data directory: %w", err)
 	}
 	if at != "" {
 		c.Join = []string{at}
@@ -265,10 +265,10 @@ func (c Config) withOpened() (Config, error) {
 func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 	peers, err := cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, logger)
 	if err != nil || len(c.Join) == 0 || c.NATS != "" {
-		return peers, err
+		return peers, setting.AboutFlag("data", err)
 	}
 	if len(peers) == 0 {
-		return nil, address.CheckJoin(c.Backbone, c.Join)
+		return nil, setting.AboutFlag("backbone", address.CheckJoin(c.Backbone, c.Join))
 	}
 	if cluster.IsFounder(c.Data, c.Name) && address.MayLeadTo(peers[c.Name], c.Backbone) {
 		return peers, nil
@@ -305,7 +305,8 @@ func (c Config) listeners() listeners.Config {
 }
 
 func (c Config) socketLimits() (sockets.Shares, error) {
-	return sockets.ShareFiles(max(len(c.Cluster)-1, 0), c.MemoryLimit, c.MaxConnections)
+	shares, err := sockets.ShareFiles(max(len(c.Cluster)-1, 0), c.MemoryLimit, c.MaxConnections)
+	return shares, setting.AboutFlag("max-connections", err)
 }
 
 func (c Config) logDirectory() string { return filepath.Join(c.Data, "log") }

@@ -3,20 +3,20 @@ package broker
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // validateDefaults checks the default queue type and the cluster's name.
 func (c Config) validateDefaults() error {
 	if !slices.Contains([]string{"", "classic", "quorum", "stream"}, c.DefaultQueueType) {
-		return fmt.Errorf("default queue type %q: want classic, quorum or stream", c.DefaultQueueType)
+		return setting.Errorf("default-queue-type", "default queue type %q: want classic, quorum or stream", c.DefaultQueueType)
 	}
 	if problem := topology.CheckName(c.ClusterName); c.ClusterName != "" && problem != "" {
-		return fmt.Errorf("cluster name: %s", problem)
+		return setting.Errorf("cluster-name", "cluster name: %s", problem)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -47,9 +48,9 @@ func (c Config) validateSeed() error {
 	u, permission := c.firstUser()
 	switch {
 	case c.Seed.GuestPassword != "" && (c.AdminUser != "" || c.Seed.NoGuest):
-		return errors.New("guest password: there is no guest, because an admin user or no-guest is given")
+		return setting.Errorf("guest-password", "guest password: there is no guest, because an admin user or no-guest is given")
 	case u.Name == topology.Guest && !u.HasTag(topology.Administrator):
-		return errors.New("default tags: guest needs the tag administrator; choose another name for the first user")
+		return setting.Errorf("default-tags", "default tags: guest needs the tag administrator; choose another name for the first user")
 	}
 	problem := cmp.Or(topology.CheckUser(&u), topology.CheckVhost(&topology.Vhost{Name: permission.Vhost}), topology.CheckPermission(&permission))
 	if problem != "" {
@@ -106,7 +107,7 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 	var file definitions.StartupConfig
 	if c.LoadDefinitions != "" {
 		if file, err = c.readDefinitions(); err != nil {
-			return err
+			return setting.AboutFlag("load-definitions", err)
 		}
 		definesGuest = slices.ContainsFunc(file.File.Users, func(u definitions.Defined[definitions.User]) bool { return u.Is.Name == topology.Guest })
 	}
@@ -135,6 +136,10 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 		if c.LoadDefinitions == "" {
 			return file.Then(ctx)
 		}
-		return b.newDefinitions().Load(ctx, b.life, file)
+		err := b.newDefinitions().Load(ctx, b.life, file)
+		if errors.Is(err, ErrDefinitions) {
+			return setting.AboutFlag("load-definitions", err)
+		}
+		return err
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -101,7 +102,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 // has caught up.
 func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	if err := member.Connect(ctx); err != nil {
-		return err
+		return setting.AboutFlag("backbone", err)
 	}
 	b.life.Spawn(b.cluster.Run)
 	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.cluster.SetAlarm) })

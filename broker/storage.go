@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
@@ -21,7 +22,7 @@ import (
 // openLog opens the broker's log. It creates the data directory if it is absent.
 func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
 	if err := os.MkdirAll(c.Data, 0o700); err != nil {
-		return nil, fmt.Errorf("data directory: %w", err)
+		return nil, setting.Errorf("data", "data directory: %w", err)
 	}
 	return log.Open(c.logDirectory(), log.Options{
 		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger, Observe: registry.ObserveFsync,
@@ -34,7 +35,7 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 	if b.config.mustJoin() {
 		b.life.SetNotReady("the cluster has not admitted this broker yet")
 		if err := link.Join(ctx, b.config.Join, store.Incarnation()); err != nil {
-			return nil, err
+			return nil, setting.AboutFlag("join", err)
 		}
 		b.config.Cluster = link.Config().Peers
 	}
@@ -44,7 +45,7 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 	}
 	layout, err := cluster.OpenLayout(b.config.Data, b.config.layout(), store.Incarnation(), lastGroup, b.logger)
 	if err != nil {
-		return nil, err
+		return nil, setting.AboutFlag("data", err)
 	}
 	return layout, b.config.validateCopies(layout.Copies())
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"strconv"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
@@ -35,108 +35,121 @@ func (c Config) complete() (Config, error) {
 // validate is Validate for a configuration with its defaults filled in.
 func (c Config) validate() error {
 	var errs []error
-	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	refuse := func(flag, format string, args ...any) { errs = append(errs, setting.Errorf(flag, format, args...)) }
 	if !membership.ValidName(c.Name) {
-		refuse("name %q: use letters, digits, '-', '_', '.' and '@', at most 64 characters", c.Name)
+		refuse("name", "name %q: use letters, digits, '-', '_', '.' and '@', at most 64 characters", c.Name)
 	}
 	if c.Data == "" {
-		refuse("data directory: none given")
+		refuse("data", "data directory: none given")
 	}
 	errs = append(errs, c.listeners().Check(c.clientFiles()))
 	c.validateClusterTLS(refuse)
 	if _, known := fsyncPolicies[c.Fsync]; !known {
-		refuse("fsync %q: want always, interval or never", c.Fsync)
+		refuse("fsync", "fsync %q: want always, interval or never", c.Fsync)
 	}
-	errs = append(errs, login.CheckFirstUser(c.AdminUser, c.AdminPassword), c.validateSeed(), c.validateDefaults())
-	_, protocolsError := protocolconf.Parse(c.Protocols)
-	errs = append(errs, protocolsError, login.Check(c.Logins, c.TLSClientCA != ""))
-	if c.LoadDefinitions != "" {
-		_, err := c.readDefinitions()
-		errs = append(errs, err)
-	}
+	errs = append(errs, c.validateContents())
 	if c.FsyncInterval < time.Millisecond || c.FsyncInterval > time.Minute {
-		refuse("fsync interval %v: must be from 1ms to 1m", c.FsyncInterval)
+		refuse("fsync-interval", "fsync interval %v: must be from 1ms to 1m", c.FsyncInterval)
 	}
 	if c.CommitDelay < 0 || c.CommitDelay > time.Second {
-		refuse("commit delay %v: must be from 0 to 1s", c.CommitDelay)
+		refuse("commit-delay", "commit delay %v: must be from 0 to 1s", c.CommitDelay)
 	}
 	if err := validAckQuorum(c.AckQuorum); err != nil {
 		errs = append(errs, err)
 	} else if n, _ := strconv.Atoi(c.AckQuorum); n > max(len(c.Cluster), 1) && len(c.Join) == 0 {
-		refuse("ack quorum %d: must not exceed the number of brokers in the cluster, which is %d", n, max(len(c.Cluster), 1))
+		refuse("ack-quorum", "ack quorum %d: must not exceed the number of brokers in the cluster, which is %d", n, max(len(c.Cluster), 1))
 	}
 	if _, in := c.Cluster[c.Name]; len(c.Cluster) > 0 && !in {
-		refuse("cluster: the list of brokers does not include this broker, %q", c.Name)
+		refuse("cluster", "cluster: the list of brokers does not include this broker, %q", c.Name)
 	}
 	if !c.clustered() && (c.Backbone != "" || c.NATS != "") {
-		refuse("a backbone address or NATS URL is given, but no cluster")
+		refuse("backbone", "a backbone address or NATS URL is given, but no cluster")
 	}
 	c.validateJoin(refuse)
 	if c.Groups < 0 || c.Groups > cluster.MaxGroups {
-		refuse("groups %d: must be from 1 to %d", c.Groups, cluster.MaxGroups)
+		refuse("groups", "groups %d: must be from 1 to %d", c.Groups, cluster.MaxGroups)
 	}
 	switch brokers := len(c.Cluster); {
 	case len(c.Join) > 0: // The cluster determines the number of copies.
 	case brokers == 0 && c.Copies > 1:
-		refuse("copies %d: a standalone broker has only one copy", c.Copies)
+		refuse("copies", "copies %d: a standalone broker has only one copy", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
-		refuse("copies %d: must be from 1 to the number of brokers in the cluster, which is %d", c.Copies, brokers)
+		refuse("copies", "copies %d: must be from 1 to the number of brokers in the cluster, which is %d", c.Copies, brokers)
 	}
 	if c.DefaultDeliveryLimit < 0 || c.DefaultDeliveryLimit > queueargs.MaxDefaultDeliveryLimit {
-		refuse("default delivery limit %d: must be from 1 to %d, or 0 for none", c.DefaultDeliveryLimit, queueargs.MaxDefaultDeliveryLimit)
+		refuse("default-delivery-limit", "default delivery limit %d: must be from 1 to %d, or 0 for none",
+			c.DefaultDeliveryLimit, queueargs.MaxDefaultDeliveryLimit)
 	}
 	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
-		refuse("max message size %d: must be from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
+		refuse("max-message-size", "max message size %d: must be from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
 	}
 	if c.MemoryLimit < 0 || c.DiskFreeLimit < 0 {
-		refuse("memory and disk limits: must not be negative")
+		refuse("memory-high-watermark", "memory and disk limits: must not be negative")
 	}
 	c.validateClients(refuse)
 	return errors.Join(errs...)
 }
 
+// validateContents checks the users, the defaults, the settings of the protocols and the logins, and the definitions.
+func (c Config) validateContents() error {
+	_, protocolsError := protocolconf.Parse(c.Protocols)
+	var definitionsError error
+	if c.LoadDefinitions != "" {
+		_, definitionsError = c.readDefinitions()
+	}
+	return errors.Join(
+		setting.AboutFlag("admin-user", login.CheckFirstUser(c.AdminUser, c.AdminPassword)),
+		c.validateSeed(),
+		c.validateDefaults(),
+		setting.AboutFlag("protocols", protocolsError),
+		setting.AboutFlag("logins", login.Check(c.Logins, c.TLSClientCA != "")),
+		setting.AboutFlag("load-definitions", definitionsError),
+	)
+}
+
 // validateClients checks the settings of clients' connections.
-func (c Config) validateClients(refuse func(format string, args ...any)) {
+func (c Config) validateClients(refuse func(flag, format string, args ...any)) {
 	if c.ConsumerTimeout < 0 {
-		refuse("consumer timeout %v: must not be negative", c.ConsumerTimeout)
+		refuse("consumer-timeout", "consumer timeout %v: must not be negative", c.ConsumerTimeout)
 	}
 	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
-		refuse("heartbeat %v: must be from 0 to 65535s", c.Heartbeat)
+		refuse("heartbeat", "heartbeat %v: must be from 0 to 65535s", c.Heartbeat)
 	}
 	if c.FrameMax < amqp091server.MinFrameMax || c.FrameMax > 1<<30 {
-		refuse("frame max %d: must be from %d to %d", c.FrameMax, amqp091server.MinFrameMax, 1<<30)
+		refuse("frame-max", "frame max %d: must be from %d to %d", c.FrameMax, amqp091server.MinFrameMax, 1<<30)
 	}
 	if c.MaxConnections < 0 {
-		refuse("max connections %d: must be at least 1", c.MaxConnections)
+		refuse("max-connections", "max connections %d: must be at least 1", c.MaxConnections)
 	}
 	if c.ChannelMax < 1 || c.ChannelMax > 65535 {
-		refuse("channel max %d: must be from 1 to 65535", c.ChannelMax)
+		refuse("channel-max", "channel max %d: must be from 1 to 65535", c.ChannelMax)
 	}
 }
 
-func (c Config) validateJoin(refuse func(format string, args ...any)) {
+func (c Config) validateJoin(refuse func(flag, format string, args ...any)) {
 	if len(c.Join) == 0 {
 		return
 	}
 	if len(c.Cluster) > 0 {
-		refuse("cluster and join: give only one of them; use cluster to create a new cluster, or join to enter a running one")
+		refuse("cluster", "cluster and join: give only one of them; "+
+			"use cluster to create a new cluster, or join to enter a running one")
 	}
 	for _, at := range append([]string{c.Backbone}, c.Join...) {
 		if _, _, err := net.SplitHostPort(at); err != nil {
-			refuse("join: address %q: write HOST:PORT, the backbone address of a broker in the cluster", at)
+			refuse("join", "join: address %q: write HOST:PORT, the backbone address of a broker in the cluster", at)
 		}
 	}
 }
 
-func (c Config) validateClusterTLS(refuse func(format string, args ...any)) {
+func (c Config) validateClusterTLS(refuse func(flag, format string, args ...any)) {
 	switch {
 	case !c.clusterTLS():
 	case !c.clustered():
-		refuse("cluster tls: certificate files are given, but no cluster")
+		refuse("cluster", "cluster tls: certificate files are given, but no cluster")
 	case c.NATS == "" && (c.ClusterTLSCert == "" || c.ClusterTLSKey == "" || c.ClusterTLSCA == ""):
-		refuse("cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
+		refuse("cluster", "cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
 	case (c.ClusterTLSCert == "") != (c.ClusterTLSKey == ""):
-		refuse("cluster tls: give both a certificate and its key, or neither")
+		refuse("cluster", "cluster tls: give both a certificate and its key, or neither")
 	}
 }
 
@@ -148,7 +161,7 @@ func validAckQuorum(quorum string) error {
 		return nil
 	}
 	if n, err := strconv.Atoi(quorum); err != nil || n < 1 {
-		return fmt.Errorf("ack quorum %q: want leader, majority, all, or a positive number", quorum)
+		return setting.Errorf("ack-quorum", "ack quorum %q: want leader, majority, all, or a positive number", quorum)
 	}
 	return nil
 }
@@ -156,7 +169,7 @@ func validAckQuorum(quorum string) error {
 // validateCopies checks that the cluster has enough copies for the ack quorum.
 func (c Config) validateCopies(copies int) error {
 	if n, _ := strconv.Atoi(c.AckQuorum); n > copies {
-		return fmt.Errorf("ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, copies)
+		return setting.Errorf("ack-quorum", "ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, copies)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"math"
 	"net"
 	"slices"
@@ -207,11 +208,12 @@ func (t *translator) addProtocolSettings() map[string]string {
 	values := map[string]string{}
 	for _, s := range t.protocols {
 		_, err := protocolconf.Parse(map[string]string{s.Key: s.Value})
+		wrong, isWrong := errors.AsType[*protocolconf.ValueError](err) // The key is known, so only the value can be wrong.
 		switch given := t.given[ProtocolsFlag]; {
-		case err != nil && s.Key == "mqtt.prefetch": // RabbitMQ accepts any number, and the default is safe.
-			t.warn(s, strings.TrimPrefix(err.Error(), "protocols: "+s.Key+" ")+"; the default applies")
-		case err != nil:
-			t.leaveRisky(s, true, strings.TrimPrefix(err.Error(), "protocols: "+s.Key+" "))
+		case isWrong && s.Key == "mqtt.prefetch": // RabbitMQ accepts any number, and the default is safe.
+			t.warn(s, wrong.Reason()+"; the default applies")
+		case isWrong:
+			t.leaveRisky(s, true, wrong.Reason())
 		case given != "" && !strings.Contains(given, s.Key):
 			t.warn(s, "--"+ProtocolsFlag+" replaces all such settings: repeat this one there")
 		default:

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
@@ -31,7 +32,7 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 		case listenError == nil:
 			err = errors.Join(err, l.Close())
 		case !o.InUse || !errors.Is(listenError, syscall.EADDRINUSE):
-			err = errors.Join(err, fmt.Errorf("pprof: %w", listenError))
+			err = errors.Join(err, setting.Errorf("pprof", "pprof: %w", listenError))
 		}
 	}
 	if err != nil {

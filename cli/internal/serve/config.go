@@ -98,7 +98,7 @@ func (f configFile) parse(text []byte) (*yaml.Node, error) {
 			return root, nil
 		case err != nil:
 			return nil, exit.Errorf(exit.Usage, "lines are of the form flag: value; values with special characters are written 'in single quotes'",
-				"%s:%d: %s", f.path, firstBadLine(text), parserLine.ReplaceAllString(err.Error(), ""))
+				"%s:%d: %s", f.path, firstBadLine(text), yamlProblem(err))
 		}
 		content := document.Content[0]
 		switch {
@@ -112,10 +112,6 @@ func (f configFile) parse(text []byte) (*yaml.Node, error) {
 		}
 	}
 }
-
-// parserLine matches the prefix of a YAML error. The line number in that prefix is unreliable: it
-// may be missing, or too low by one.
-var parserLine = regexp.MustCompile(`^yaml: (line \d+: )?`)
 
 // firstBadLine returns the number of the first line that makes text invalid YAML, counting from 1.
 func firstBadLine(text []byte) int {

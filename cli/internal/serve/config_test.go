@@ -116,6 +116,16 @@ func TestConfigFilesAreCheckedWithLineNumbers(t *testing.T) {
 		{"frame-max: 1\n", "mirrormq.yaml:1: --frame-max"},
 		{"heartbeat: 70000s\nchannel-max: 70000\n", "mirrormq.yaml:2: channel max 70000"},
 		{"heartbeat: 70000s\nchannel-max: 70000\n", "mirrormq.yaml:1: heartbeat 19h26m40s"},
+		{"fsync: interval\nfsync-interval: 1h\n", "mirrormq.yaml:2: fsync interval 1h"},
+		{"\nfsync: sometimes\n", "mirrormq.yaml:2: --fsync"},
+		{"\nmemory-high-watermark: x\n", "mirrormq.yaml:2: --memory-high-watermark"},
+		{"\nadmin-user: a\n", "mirrormq.yaml:2: admin user"},
+		{"\nproxy-from: x\n", "mirrormq.yaml:2: proxy from"},
+		{"\ndefault-queue-type: x\n", "mirrormq.yaml:2: default queue type"},
+		{"\nload-definitions: /missing.json\n", "mirrormq.yaml:2: "},
+		{"\nlogins: {auth_backends.1: x}\n", "mirrormq.yaml:2: logins: auth_backends.1"},
+		{"\nprotocols: {mqtt.prefetch: 0, stream.heartbeat: x}\n", "mirrormq.yaml:2: protocols: stream.heartbeat"},
+		{"\nstomps: 127.0.0.1:0\n", "mirrormq.yaml:2: stomps needs a certificate"},
 		{"amqp: x\n", "mirrormq.yaml:1: amqp address"},
 		{"advertise-amqps: 'a b'\n", "mirrormq.yaml:1: advertise-amqps"},
 	} {
@@ -131,6 +141,14 @@ func TestConfigFilesAreCheckedWithLineNumbers(t *testing.T) {
 	}
 	if _, err := configOf(t, "--config", filepath.Join(t.TempDir(), "missing")); exit.Classify(err).Code != exit.NotFound {
 		t.Errorf("a missing file: got %v, want a not-found error", err)
+	}
+}
+
+// The text of this error begins with the name of another flag, fsync.
+func TestAnErrorNamesNoLineOfAnotherFlag(t *testing.T) {
+	_, err := configOf(t, "--config", writeConfig(t, "fsync: interval\n"), "--fsync-interval", "1h")
+	if want := "fsync interval 1h0m0s: must be from 1ms to 1m"; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
@@ -145,7 +146,7 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 		return broker.Config{}, file, err
 	}
 	if err := config.Validate(); err != nil {
-		return broker.Config{}, file, file.origins.locate(exit.Usagef("%w", err))
+		return broker.Config{}, file, file.origins.locate(&exit.Error{Code: exit.Usage, Err: err})
 	}
 	return config, file, nil
 }
@@ -179,7 +180,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.Logger, err = newLogger(c)
 	refuse(err)
 	config.MemoryLimit, err = parseWatermark(c.String("memory-high-watermark"), machine.Memory())
-	refuse(err)
+	refuse(setting.AboutFlag("memory-high-watermark", err))
 	var frameMax int64
 	for _, size := range []struct {
 		flag     string
@@ -194,9 +195,10 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		n, err := bytesize.Parse(c.String(size.flag))
 		switch {
 		case err != nil:
-			refuse(exit.Usagef("--%s: %w", size.flag, err))
+			refuse(badFlag(size.flag, "--%s: %w", size.flag, err))
 		case n < size.min || n > size.max:
-			refuse(exit.Usagef("--%s %s: from %s to %s", size.flag, c.String(size.flag), bytesize.Format(size.min), bytesize.Format(size.max)))
+			refuse(badFlag(size.flag, "--%s %s: from %s to %s",
+				size.flag, c.String(size.flag), bytesize.Format(size.min), bytesize.Format(size.max)))
 		}
 		*size.to = n
 	}
@@ -233,13 +235,13 @@ var mappingFlags = map[string]string{rabbitconf.LoginsFlag: "auth_backends.1: ld
 func parseMapping(flag, text string) (map[string]string, error) {
 	var nodes map[string]yaml.Node
 	if yaml.Unmarshal([]byte(text), &nodes) != nil {
-		return nil, exit.Usagef("--%s: want one line KEY: VALUE for each key, such as %s", flag, mappingFlags[flag])
+		return nil, badFlag(flag, "--%s: want one line KEY: VALUE for each key, such as %s", flag, mappingFlags[flag])
 	}
 	settings := make(map[string]string)
 	for key, node := range nodes {
 		settings[key] = node.Value
 		if node.Kind != yaml.ScalarNode {
-			return nil, exit.Usagef("--%s: %s needs a single value: write the whole key on one line, and a query 'in quotes'", flag, key)
+			return nil, badFlag(flag, "--%s: %s needs a single value: write the whole key on one line, and a query 'in quotes'", flag, key)
 		}
 	}
 	return settings, nil
@@ -254,10 +256,10 @@ func parseCluster(list string) (map[string]string, error) {
 	for _, item := range strings.Split(list, ",") {
 		name, address, ok := strings.Cut(strings.TrimSpace(item), "=")
 		if _, _, err := net.SplitHostPort(address); !ok || name == "" || err != nil {
-			return nil, exit.Usagef("--cluster: %q is not NAME=HOST:PORT", item)
+			return nil, badFlag("cluster", "--cluster: %q is not NAME=HOST:PORT", item)
 		}
 		if _, twice := brokers[name]; twice {
-			return nil, exit.Usagef("--cluster: %q is listed twice", name)
+			return nil, badFlag("cluster", "--cluster: %q is listed twice", name)
 		}
 		brokers[name] = address
 	}
@@ -267,18 +269,18 @@ func parseCluster(list string) (map[string]string, error) {
 // checkServe rejects unknown keywords, and zero values that the broker would treat as unset. The
 // broker checks the rest itself.
 func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
-	errs = append(errs, cmdline.OneOf("fsync", config.Fsync, "always", "interval", "never"))
+	errs = append(errs, oneOf("fsync", config.Fsync, "always", "interval", "never"))
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
-		errs = append(errs, cmdline.OneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
+		errs = append(errs, oneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
 	}
 	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout"} {
 		if c.IsSet(flag) && c.Duration(flag) <= 0 {
-			errs = append(errs, exit.Usagef("--%s %v: must be above 0", flag, c.Duration(flag)))
+			errs = append(errs, badFlag(flag, "--%s %v: must be above 0", flag, c.Duration(flag)))
 		}
 	}
 	for _, flag := range []string{"groups", "copies", "channel-max", "max-connections"} {
 		if c.IsSet(flag) && c.Int(flag) < 1 {
-			errs = append(errs, exit.Usagef("--%s %d: at least 1", flag, c.Int(flag)))
+			errs = append(errs, badFlag(flag, "--%s %d: at least 1", flag, c.Int(flag)))
 		}
 	}
 	for _, flag := range []string{"data", "amqp", "http"} {
@@ -287,10 +289,15 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 			if flag != "data" {
 				hint = "to disable this listener, write --" + flag + " -"
 			}
-			errs = append(errs, exit.Errorf(exit.Usage, hint, "--%s is empty", flag))
+			errs = append(errs, setting.AboutFlag(flag, exit.Errorf(exit.Usage, hint, "--%s is empty", flag)))
 		}
 	}
 	return errs
+}
+
+// oneOf checks that a flag has one of the allowed keywords.
+func oneOf(flag, value string, allowed ...string) error {
+	return setting.AboutFlag(flag, cmdline.OneOf(flag, value, allowed...))
 }
 
 // minWatermark is the smallest accepted memory limit. Every broker needs more than this.
@@ -321,13 +328,13 @@ func parseWatermark(s string, total int64) (int64, error) {
 
 func newLogger(c *cli.Context) (*slog.Logger, error) {
 	level := &slog.LevelVar{}
-	if err := cmdline.OneOf("log-level", cmdline.Keyword(c, "log-level"), "debug", "info", "warn", "error"); err != nil {
+	if err := oneOf("log-level", cmdline.Keyword(c, "log-level"), "debug", "info", "warn", "error"); err != nil {
 		return nil, err
 	}
 	if err := level.UnmarshalText([]byte(cmdline.Keyword(c, "log-level"))); err != nil {
 		return nil, err
 	}
-	if err := cmdline.OneOf("log-format", cmdline.Keyword(c, "log-format"), "text", "json"); err != nil {
+	if err := oneOf("log-format", cmdline.Keyword(c, "log-format"), "text", "json"); err != nil {
 		return nil, err
 	}
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: redact.Attr}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // origins records the source of each flag that was not set on the command line: FILE:LINE of the
@@ -33,46 +34,48 @@ func variablesOf(c *cli.Context) origins {
 
 func (o origins) add(flag, value, from string) {
 	o.flags[flag] = from
-	if filepath.IsAbs(value) && flag != "data" && flag != "default-vhost" { // Errors about --data are found by the flag's name, and a vhost only looks like a path.
+	if filepath.IsAbs(value) && flag != "data" && flag != "default-vhost" { // A directory or a vhost is no file.
 		o.files[value] = from
 	}
 }
 
-// locate prefixes each line of an error with the origin of the flag that the line is about. Such a
-// line either begins with the flag's name ("--frame-max 1: …", "frame max 1: …"), or contains the
-// path that the flag was set to.
+// locate prefixes each problem in an error with the origin of its setting. A problem has no prefix unless
+// package setting has marked it. The exit code and the hint stay.
 func (o origins) locate(err error) error {
-	if err == nil || len(o.flags) == 0 {
+	all := err
+	if coded, is := err.(*exit.Error); is { // Not errors.As: it would find the first of several problems.
+		all = coded.Err
+	}
+	problems := setting.Problems(all)
+	located := false
+	for i, problem := range problems {
+		if from := o.of(problem); from != "" {
+			problems[i] = fmt.Errorf("%s: %w", from, problem)
+			located = true
+		}
+	}
+	if !located {
 		return err
 	}
 	said := exit.Classify(err)
-	lines := strings.Split(said.Error(), "\n")
-	for i, line := range lines {
-		if from := o.of(line); from != "" {
-			lines[i] = from + ": " + line
-		}
-	}
-	return &exit.Error{Code: said.Code, Err: errors.New(strings.Join(lines, "\n")), Hint: said.Hint}
+	return &exit.Error{Code: said.Code, Err: errors.Join(problems...), Hint: said.Hint}
 }
 
-// of returns the origin of the flag that an error text is about, or "" if unknown.
-func (o origins) of(text string) (from string) {
-	words := strings.ReplaceAll(strings.TrimPrefix(text, "--"), " ", "-") + "-"
-	longest := ""
-	for name, origin := range o.flags {
-		if rest, begins := strings.CutPrefix(words, name); begins && strings.ContainsAny(rest[:1], "-:") && len(name) > len(longest) {
-			longest, from = name, origin
-		}
+// of returns the origin of the setting that a problem is about, or "" if unknown.
+func (o origins) of(problem error) string {
+	about, marked := errors.AsType[*setting.Error](problem)
+	switch {
+	case !marked:
+		return ""
+	case about.File != "":
+		return o.files[about.File]
 	}
-	if from != "" {
-		return from
-	}
-	for path, origin := range o.files {
-		if strings.Contains(text, path) && len(path) > len(longest) {
-			longest, from = path, origin
-		}
-	}
-	return from
+	return o.flags[about.Flag]
+}
+
+// badFlag is like exit.Usagef, for a problem with one flag.
+func badFlag(flag, format string, args ...any) error {
+	return setting.AboutFlag(flag, exit.Usagef(format, args...))
 }
 
 // misspeltVariables maps each misspelt MIRRORMQ_ variable to the name that was probably intended.

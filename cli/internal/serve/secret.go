@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // howToMakeASecret is the hint for a secret that is too short.
@@ -28,14 +29,18 @@ func clusterSecret(c *cli.Context) (string, error) {
 	case path == "":
 		return secret, nil
 	case secret != "":
-		return "", exit.Usagef("--cluster-secret and --cluster-secret-file: give one of them")
+		return "", badFlag("cluster-secret", "--cluster-secret and --cluster-secret-file: give one of them")
 	}
 	secret, err := passwordFile("--cluster-secret-file", path)
 	if err == nil && len(secret) < broker.MinClusterSecret {
-		return "", exit.Errorf(exit.Usage, howToMakeASecret, "--cluster-secret-file %s: the secret has %d characters, and needs %d: an eavesdropper could guess a shorter one",
+		err = exit.Errorf(exit.Usage, howToMakeASecret,
+			"--cluster-secret-file %s: the secret has %d characters, and needs %d: an eavesdropper could guess a shorter one",
 			path, len(secret), broker.MinClusterSecret)
 	}
-	return secret, err
+	if err != nil {
+		return "", setting.AboutFlag("cluster-secret-file", err)
+	}
+	return secret, nil
 }
 
 // passwordFile reads a password from the file at path. flag names the command-line flag that gave
@@ -96,9 +101,9 @@ func firstAdmin(c *cli.Context) (name, password string, err error) {
 	case path == "":
 		return name, password, nil
 	case password != "":
-		return "", "", exit.Usagef("--admin-password and --admin-password-file: give one of them")
+		return "", "", badFlag("admin-password", "--admin-password and --admin-password-file: give one of them")
 	}
 	password, err = passwordFile("--admin-password-file", path)
 	files.WarnOfBlanks(c, "--admin-password-file "+path, password)
-	return name, password, err
+	return name, password, setting.AboutFlag("admin-password-file", err)
 }

@@ -144,24 +144,30 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 
 // startError adds an exit code and a hint to an error from starting the broker.
 func startError(err error) error {
+	code, hint := startAdvice(err)
+	return &exit.Error{Code: code, Err: err, Hint: hint}
+}
+
+func startAdvice(err error) (code int, hint string) {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
-		return exit.Errorf(exit.Usage, "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join", "%w", err)
+		return exit.Usage, "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join"
 	case errors.Is(err, broker.ErrLost):
-		return exit.Errorf(exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory", "%w", err)
+		return exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory"
 	case errors.Is(err, broker.ErrDefinitions):
-		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%w", err)
+		return exit.Usage, "nothing in the file was applied"
 	case errors.Is(err, log.ErrLocked):
-		return exit.Errorf(exit.Failure, "another broker uses this --data directory; stop that broker, or choose another directory", "%w", err)
+		return exit.Failure, "another broker uses this --data directory; stop that broker, or choose another directory"
 	case errors.Is(err, log.ErrDamaged):
-		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "%w", err)
+		return exit.Damaged, "see mirrormq log verify; " + damagedHint
 	case errors.Is(err, syscall.EADDRINUSE):
-		return exit.Errorf(exit.Failure, listenerOf(err)+" listens there; stop it, or choose another --amqp, --http or --backbone, or whichever listener the error names", "%w", err)
+		return exit.Failure, listenerOf(err) + " listens there; stop it, or choose another --amqp, --http or --backbone, " +
+			"or whichever listener the error names"
 	case errors.Is(err, os.ErrPermission):
-		return exit.Errorf(exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
+		return exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024"
 	}
 	// Set the exit code here, because exit.Classify would report a listener's error as a lost connection.
-	return exit.Errorf(exit.Failure, diskHint(err), "%w", err)
+	return exit.Failure, diskHint(err)
 }
 
 // diskHint returns the hint for a full or failing disk, or "" for other errors.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
@@ -50,7 +51,7 @@ func read(f Files) (contents, error) {
 		}
 		b, err := savedtext.ReadFile(file.path, maxFile)
 		if err != nil {
-			return contents{}, err
+			return contents{}, setting.AboutFile(file.path, err)
 		}
 		*file.to = string(b)
 	}
@@ -62,7 +63,7 @@ func (c Config) parse(text contents) (*pair, error) {
 	if c.Files.CA != "" {
 		var err error
 		if p.roots, err = parseCertificates(c.Files.CA, text.ca); err != nil {
-			return nil, err
+			return nil, setting.AboutFile(c.Files.CA, err)
 		}
 		p.authorities = x509.NewCertPool()
 		for _, root := range p.roots {
@@ -74,21 +75,21 @@ func (c Config) parse(text contents) (*pair, error) {
 	}
 	chain, err := parseCertificates(c.Files.Cert, text.cert)
 	if err != nil {
-		return nil, err
+		return nil, setting.AboutFile(c.Files.Cert, err)
 	}
 	key, err := parseKey(c.Files.Key, text.key)
 	if err != nil {
-		return nil, err
+		return nil, setting.AboutFile(c.Files.Key, err)
 	}
 	if p.chain = inOrder(chain, key); p.chain == nil {
-		return nil, fmt.Errorf("%s is not the key of the certificate in %s", c.Files.Key, c.Files.Cert)
+		return nil, setting.AboutFile(c.Files.Key, fmt.Errorf("%s is not the key of the certificate in %s", c.Files.Key, c.Files.Cert))
 	}
 	p.certificate = &tls.Certificate{PrivateKey: key, Leaf: p.chain[0]}
 	for _, certificate := range p.chain {
 		p.certificate.Certificate = append(p.certificate.Certificate, certificate.Raw)
 	}
 	if len(c.Peers) > 0 {
-		return p, c.checkOwn(p)
+		return p, setting.AboutFile(c.Files.Cert, c.checkOwn(p))
 	}
 	return p, nil
 }

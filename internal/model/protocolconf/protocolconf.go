@@ -130,6 +130,17 @@ func (c *Config) setters() map[string]func(string) error {
 // IsKey reports whether Parse knows a key.
 func IsKey(key string) bool { return new(Config).setters()[key] != nil }
 
+// ValueError is returned by Parse for a wrong value. No password is ever wrong.
+type ValueError struct {
+	Key, Value string
+	Err        error // says which values are right
+}
+
+func (e *ValueError) Error() string { return "protocols: " + e.Key + " " + e.Reason() }
+
+// Reason describes the problem without the key.
+func (e *ValueError) Reason() string { return fmt.Sprintf("%q: %v", e.Value, e.Err) }
+
 // Parse returns the defaults, changed by the given values. The error names each wrong key, and shows no password.
 func Parse(values map[string]string) (Config, error) {
 	c := Config{
@@ -147,7 +158,7 @@ func Parse(values map[string]string) (Config, error) {
 		if set := setters[key]; set == nil {
 			errs = append(errs, fmt.Errorf("protocols: there is no setting %q", key))
 		} else if err := set(value); err != nil {
-			errs = append(errs, fmt.Errorf("protocols: %s %q: %w", key, value, err))
+			errs = append(errs, &ValueError{Key: key, Value: value, Err: err})
 		}
 	}
 	if c.Anonymous.User == "none" || c.Anonymous.Password == "none" {

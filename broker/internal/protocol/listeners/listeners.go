@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
@@ -60,37 +60,38 @@ type Config struct {
 // Check returns the problems of c, given the files for TLS.
 func (c Config) Check(files certificates.Files) error {
 	_, err := ParseProxies(c.ProxyFrom)
-	errs := []error{err}
-	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	errs := []error{setting.AboutFlag("proxy-from", err)}
+	refuse := func(flag, format string, args ...any) { errs = append(errs, setting.Errorf(flag, format, args...)) }
 	var secure, asking bool // some listener has TLS; some listener asks for certificates
 	for kind, at := range base.InKeyOrder(c.Addresses) {
 		row := kind.row()
 		if err := address.CheckListening(at); err != nil {
-			refuse("%s address %q: %w", kind, at, err)
+			refuse(string(kind), "%s address %q: %w", kind, at, err)
 		}
 		if row.TLS && (files.Cert == "" || files.Key == "") {
-			refuse("%s needs a certificate and a key", kind)
+			refuse(string(kind), "%s needs a certificate and a key", kind)
 		}
 		if row.Proxy == protocolconf.ProxyByKey && c.Protocols.IsProxied(row) && len(c.ProxyFrom) == 0 {
-			refuse("%s: proxy_protocol needs the proxies' addresses in proxy-from", kind)
+			refuse(string(kind), "%s: proxy_protocol needs the proxies' addresses in proxy-from", kind)
 		}
 		secure = secure || row.TLS
 		asking = asking || row.AsksForCertificates()
 	}
 	for flag, at := range base.InKeyOrder(map[string]string{"advertise-amqp": c.AdvertiseAMQP, "advertise-amqps": c.AdvertiseAMQPS}) {
 		if err := address.CheckAdvertised(at); err != nil {
-			refuse("%s %q: %w", flag, at, err)
+			refuse(flag, "%s %q: %w", flag, at, err)
 		}
 	}
 	switch {
 	case !asking && files.CA != "":
 		flags := protocolconf.FlagsWhere(protocolconf.Listener.AsksForCertificates)
 		last := len(flags) - 1
-		refuse("a client CA is given, but no %s address, and none for %s or %s", flags[0], strings.Join(flags[1:last], ", "), flags[last])
+		refuse("tls-client-ca", "a client CA is given, but no %s address, and none for %s or %s",
+			flags[0], strings.Join(flags[1:last], ", "), flags[last])
 	case c.OptionalCertificate && files.CA == "":
-		refuse("tls client optional: no client CA is given")
+		refuse("tls-client-optional", "tls client optional: no client CA is given")
 	case !secure && (files.Cert != "" || files.Key != ""):
-		refuse("a certificate or key is given, but no amqps or https address, and no other listener with TLS")
+		refuse("tls-cert", "a certificate or key is given, but no amqps or https address, and no other listener with TLS")
 	}
 	return errors.Join(errs...)
 }
@@ -118,7 +119,7 @@ func Open(c Config, source *certificates.Source) (*Set, error) {
 			c.Logger.Warn("can't serve metrics under RabbitMQ's names: set another address, or - to turn them off", "prometheus", at, "err", err)
 		} else if err != nil {
 			s.Close()
-			return nil, fmt.Errorf("%s: %w", kind, err)
+			return nil, setting.Errorf(string(kind), "%s: %w", kind, err)
 		}
 	}
 	return s, nil
@@ -243,7 +244,7 @@ func (s *Set) Resume() error {
 	for kind, l := range s.clients.All() {
 		if s.refusing {
 			if err := s.bind(kind, l.Addr().String()); err != nil {
-				return fmt.Errorf("%s: %w", kind, err)
+				return setting.Errorf(string(kind), "%s: %w", kind, err)
 			}
 		}
 	}
