@@ -12,9 +12,11 @@ var mayUseUnsafe = map[string]string{
 
 // mayReflect lists the packages that may use package reflect for more than DeepEqual, and why.
 var mayReflect = map[string]string{
-	"tables":     "converts the tables of any codec",
-	"httpserver": "converts between AMQP tables and JSON",
-	"protobuf":   "creates messages of the caller's type",
+	"tables":       "converts the tables of any codec",
+	"httpserver":   "converts between AMQP tables and JSON",
+	"protobuf":     "creates messages of the caller's type",
+	"protocolconf": "finds the exported field of broker.Config that holds an address",
+	"setting":      "tells errors.Join from fmt.Errorf with several causes",
 }
 
 // The packages unsafe and reflect can reach a library's private fields, which any new version of the
