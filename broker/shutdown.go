@@ -28,7 +28,7 @@ func (b *Broker) Stop(ctx context.Context) error {
 // not created yet are nil.
 func (b *Broker) stop(ctx context.Context) error {
 	served := b.life.Ready()
-	b.life.SetNotReady("the broker stops")
+	b.life.SetStopping()
 	b.stopLinks(ctx)
 	switch {
 	case !b.running:

@@ -245,7 +245,7 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 func (s *Service) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	if alarm := s.config.AwaitAlarm(ctx); alarm != "" {
 		raftgroup.GiveOps(ops)
-		return nil, amqp.PreconditionFailed("%s: a new binding can't get the recent history now", alarm)
+		return nil, amqp.PreconditionFailed("%s: a new binding can't get the recent history now", alarm).OfKind(amqp.KindAlarm)
 	}
 	return s.metadata.Add(ctx, ops)
 }

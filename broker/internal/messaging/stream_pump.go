@@ -94,7 +94,8 @@ func (p *pump) fail(err error) {
 		skip = fmt.Sprintf("; to skip the damage, read from offset %d", d.NextOffset())
 	}
 	c.log.Error("a stream can't be read", "queue", q.Name, "vhost", q.Vhost, "offset", p.offset, "err", err)
-	c.Fail(amqp.InternalError("stream '%s' in vhost '%s' is damaged at or after offset %d%s", q.Name, q.Vhost, p.offset, skip))
+	damaged := amqp.InternalError("stream '%s' in vhost '%s' is damaged at or after offset %d%s", q.Name, q.Vhost, p.offset, skip)
+	c.Fail(damaged.OfKind(amqp.KindStreamDamaged))
 }
 
 // endRead waits until the cursor's batch is written, and gives the place in streamReads back. A batch that

@@ -138,5 +138,6 @@ func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string
 
 // notForStreams returns RabbitMQ's error for a request that a stream can't serve.
 func notForStreams(request string, q *topology.Queue) *amqp.Error {
-	return amqp.NotImplemented("%s not supported by stream queues queue '%s' in vhost '%s'", request, q.Name, q.Vhost)
+	return amqp.NotImplemented("%s not supported by stream queues queue '%s' in vhost '%s'", request, q.Name, q.Vhost).
+		OfKind(amqp.KindIsStream)
 }

@@ -81,7 +81,7 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 	}
 	bt.Must(t, waiting.CheckProgress(t.Context()))
 	expect("guest", "/api/cluster", 200, "")
-	expect("nobody", "/api/cluster", 503, fmt.Sprintf(`{"error":"not_ready","reason":%q}`, missing))
+	expect("nobody", "/api/cluster", 503, fmt.Sprintf(`{"error":"not_ready","reason":%q,"kind":"no_majority"}`, missing))
 	c.Start("b2")
 	r := <-started
 	bt.Must(t, r.err)

@@ -64,7 +64,7 @@ func WithoutOnceIgnored(arguments amqp.Table) amqp.Table {
 }
 
 func invalidArgument(name, what, term string) *amqp.Error {
-	return amqp.PreconditionFailed("invalid arg '%s' for %s: %s", name, what, term)
+	return amqp.PreconditionFailed("invalid arg '%s' for %s: %s", name, what, term).OfKind(amqp.KindInvalidArgument)
 }
 
 // checkForeignArguments refuses arguments that only other queue types support. RabbitMQ checks them in
@@ -79,7 +79,8 @@ func checkForeignArguments(arguments amqp.Table, what, queueType string) *amqp.E
 	if foreign == nil {
 		return nil
 	}
-	return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", slices.Min(foreign), what, queueType)
+	return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", slices.Min(foreign), what, queueType).
+		OfKind(amqp.KindWrongQueueType)
 }
 
 // checkProperties refuses properties that a quorum queue or a stream can't have.
@@ -236,7 +237,8 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 		foreign = "x-priority" // So the link of a federated queue can't read a stream either.
 	}
 	if _, found := arguments[foreign]; found {
-		return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", foreign, what, QueueType(q.Arguments))
+		return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", foreign, what, QueueType(q.Arguments)).
+			OfKind(amqp.KindWrongQueueType)
 	}
 	return nil
 }

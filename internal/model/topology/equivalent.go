@@ -77,7 +77,8 @@ func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 }
 
 func inequivalent(name, what, received, current string) *amqp.Error {
-	return amqp.PreconditionFailed("inequivalent arg '%s' for %s: received %s but current is %s", name, what, received, current)
+	return amqp.PreconditionFailed("inequivalent arg '%s' for %s: received %s but current is %s", name, what, received, current).
+		OfKind(amqp.KindInequivalent)
 }
 
 func quoted(s string) string { return "'" + s + "'" }

@@ -26,7 +26,7 @@ func NoSuchQueue(vhost, name string) *amqp.Error {
 
 // NoSuchExchange returns error 404 (docs/contributing/behaviours.md, behaviour 1).
 func NoSuchExchange(vhost, name string) *amqp.Error {
-	return amqp.NotFound("no %s", describe(ExchangeKind, vhost, name))
+	return amqp.NotFound("no %s", describe(ExchangeKind, vhost, name)).OfKind(amqp.KindNoExchange)
 }
 
 // NoPreviousQueue returns error 404 for an empty queue name on a channel that has not declared a
@@ -34,21 +34,25 @@ func NoSuchExchange(vhost, name string) *amqp.Error {
 func NoPreviousQueue() *amqp.Error { return amqp.NotFound("no previously declared queue") }
 
 // NoSuchVhost returns error 530 for connection.open (docs/contributing/behaviours.md, behaviour 19).
-func NoSuchVhost(name string) *amqp.Error { return amqp.NotAllowed("vhost %s not found", name) }
+func NoSuchVhost(name string) *amqp.Error {
+	return amqp.NotAllowed("vhost %s not found", name).OfKind(amqp.KindNoVhost)
+}
 
 // VhostRefused returns error 530 for a user without permissions in the vhost.
 func VhostRefused(vhost, user string) *amqp.Error {
-	return amqp.NotAllowed("access to vhost '%s' refused for user '%s'", vhost, user)
+	return amqp.NotAllowed("access to vhost '%s' refused for user '%s'", vhost, user).OfKind(amqp.KindNoPermission)
 }
 
 // AccessRefused returns error 403 (docs/contributing/behaviours.md, behaviour 7).
 func AccessRefused(action Action, kind ResourceKind, name, vhost, user string) *amqp.Error {
-	return amqp.AccessRefused("%s access to %s refused for user '%s'", action, describe(kind, vhost, name), user)
+	return amqp.AccessRefused("%s access to %s refused for user '%s'", action, describe(kind, vhost, name), user).
+		OfKind(amqp.KindNoPermission)
 }
 
 // TopicRefused returns error 403 for a routing key of a topic exchange.
 func TopicRefused(key, exchange, vhost, user string) *amqp.Error {
-	return amqp.AccessRefused("access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'", key, exchange, vhost, user)
+	return amqp.AccessRefused("access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'", key, exchange, vhost, user).
+		OfKind(amqp.KindNoPermission)
 }
 
 // QueueLocked returns error 405 for another connection's exclusive queue, and for an exclusive
@@ -66,7 +70,7 @@ func QueueInExclusiveUse(vhost, name string) *amqp.Error {
 
 // QueueInUse returns error 406 for a delete with the if-unused flag, if the queue has consumers.
 func QueueInUse(vhost, name string) *amqp.Error {
-	return amqp.PreconditionFailed("%s in use", describe(QueueKind, vhost, name))
+	return amqp.PreconditionFailed("%s in use", describe(QueueKind, vhost, name)).OfKind(amqp.KindInUse)
 }
 
 // VhostLimitReached returns error 530 for exceeding a vhost's connection limit.
@@ -89,12 +93,12 @@ func ChannelLimitReached(user string, limit int) *amqp.Error {
 
 // QueueNotEmpty returns error 406 for a delete with the if-empty flag, if the queue has messages.
 func QueueNotEmpty(vhost, name string) *amqp.Error {
-	return amqp.PreconditionFailed("%s not empty", describe(QueueKind, vhost, name))
+	return amqp.PreconditionFailed("%s not empty", describe(QueueKind, vhost, name)).OfKind(amqp.KindNotEmpty)
 }
 
 // ExchangeInUse returns error 406 for a delete with the if-unused flag, if the exchange has bindings.
 func ExchangeInUse(vhost, name string) *amqp.Error {
-	return amqp.PreconditionFailed("%s in use", describe(ExchangeKind, vhost, name))
+	return amqp.PreconditionFailed("%s in use", describe(ExchangeKind, vhost, name)).OfKind(amqp.KindInUse)
 }
 
 // DefaultExchangeRefused returns error 403 for binding, declaring or deleting the default exchange
@@ -111,7 +115,7 @@ func SystemExchangeRefused(vhost, name string) *amqp.Error {
 
 // UnknownExchangeKind returns error 406, as RabbitMQ 4 does. Federation links recognize its text.
 func UnknownExchangeKind(kind string) *amqp.Error {
-	return amqp.PreconditionFailed("unknown exchange type '%s'", kind)
+	return amqp.PreconditionFailed("unknown exchange type '%s'", kind).OfKind(amqp.KindUnknownExchangeType)
 }
 
 // StripName removes CR and LF from the name of a queue or an exchange

@@ -106,19 +106,20 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string
 
 // writeFailure maps an error from the Source to an HTTP response.
 func writeFailure(w http.ResponseWriter, err error) {
+	kind := apitypes.KindOf(err)
 	switch {
 	case err == apitypes.ErrNotFound: // The error is not wrapped, so it has no details to report.
 		notFound(w)
 	case errors.Is(err, apitypes.ErrNotFound):
-		writeError(w, http.StatusNotFound, "Object Not Found", apitypes.Reason(err))
+		writeErrorOfKind(w, http.StatusNotFound, "Object Not Found", apitypes.Reason(err), kind)
 	case errors.Is(err, apitypes.ErrForbidden):
-		refuse(w, apitypes.Reason(err))
+		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", apitypes.Reason(err), kind)
 	case errors.Is(err, apitypes.ErrInvalid):
-		badRequest(w, apitypes.Reason(err))
+		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", apitypes.Reason(err), kind)
 	case errors.Is(err, apitypes.ErrRefused):
-		writeError(w, http.StatusConflict, "refused", apitypes.Reason(err))
+		writeErrorOfKind(w, http.StatusConflict, "refused", apitypes.Reason(err), kind)
 	default:
-		writeError(w, http.StatusServiceUnavailable, "not_done", err.Error())
+		writeErrorOfKind(w, http.StatusServiceUnavailable, "not_done", err.Error(), kind)
 	}
 }
 

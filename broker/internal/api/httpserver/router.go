@@ -7,6 +7,9 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // handler answers one request for an API path. args holds the path's variable segments, unescaped
@@ -320,9 +323,14 @@ func writeJSON(w http.ResponseWriter, v any) {
 	_, _ = w.Write(body) // An error means that the client is gone.
 }
 
-// writeError answers with RabbitMQ's error object.
-func writeError(w http.ResponseWriter, status int, kind, reason string) {
-	writeRaw(w, status, marshal(map[string]string{"error": kind, "reason": reason}))
+// writeError answers with RabbitMQ's error object. The word is RabbitMQ's name for the status.
+func writeError(w http.ResponseWriter, status int, word, reason string) {
+	writeErrorOfKind(w, status, word, reason, "")
+}
+
+// writeErrorOfKind is like writeError, and adds the kind unless it is "".
+func writeErrorOfKind(w http.ResponseWriter, status int, word, reason string, kind amqp.Kind) {
+	writeRaw(w, status, marshal(apitypes.ErrorAnswer{Error: word, Reason: reason, Kind: kind}))
 }
 
 func notFound(w http.ResponseWriter) {

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // Config configures a Server.
@@ -195,6 +196,7 @@ func probe(check func() error) http.HandlerFunc {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-cache")
 		if err := check(); err != nil {
+			w.Header().Set(apitypes.KindHeader, string(apitypes.KindOf(err)))
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = w.Write([]byte(err.Error() + "\n"))
 			return

@@ -108,7 +108,7 @@ func TestPermissionsAreManagedAsInRabbitMQ(t *testing.T) {
 		{"PUT", "permissions/%2f/alice", `{"configure":".*","write":".*"}`, 400, `"reason":"[{key_missing,read}]"`},
 		{"PUT", "permissions/%2f/alice", `{"configure":null,"write":".*","read":""}`, 400, `[{key_missing,configure}]`},
 		{"PUT", "permissions/%2f/alice", `{"configure":5,"write":".*","read":".*"}`, 400, "bad_request"},
-		{"PUT", "permissions/nope/alice", all, 400, `{"error":"bad_request","reason":"vhost_or_user_not_found"}`},
+		{"PUT", "permissions/nope/alice", all, 400, `{"error":"bad_request","reason":"vhost_or_user_not_found","kind":"no_user_or_vhost"}`},
 		{"PUT", "permissions/%2f/nope", all, 400, "vhost_or_user_not_found"},
 		{"GET", "vhosts/%2f/permissions", "", 200, `[{"user":"alice","vhost":"/"`},
 		{"GET", "vhosts/other/permissions", "", 200, `[]`},

@@ -134,7 +134,7 @@ func (s *Source) Authenticate(ctx context.Context, given login.Credentials) (*lo
 // Checker implements httpserver.Authenticator.
 func (s *Source) Checker() *login.Checker { return s.Logins }
 
-var errStarting = errors.New("the broker is starting or stopping")
+var errStarting = apitypes.WithKind(apitypes.KindStarting, errors.New("the broker is starting or stopping"))
 
 // Serving returns nil while the broker serves clients, and otherwise the reason why it does not.
 func (s *Source) Serving() error {

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -54,7 +55,7 @@ type Moved struct {
 // Move moves the next part of the selected messages.
 func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if alarm := s.Alarm(); alarm != "" {
-		return done, fmt.Errorf("publishers have to wait: %s", alarm)
+		return done, apitypes.WithKind(amqp.KindAlarm, fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	j, err := s.newJob(ctx, move)
 	if err != nil {
@@ -115,7 +116,8 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
 		return nil, errExclusive
 	case j.from.IsStream():
-		return nil, fmt.Errorf("%w: queue '%s' is a stream, which keeps its messages: copy them with a shovel", apitypes.ErrRefused, move.From)
+		err := fmt.Errorf("%w: queue '%s' is a stream, which keeps its messages: copy them with a shovel", apitypes.ErrRefused, move.From)
+		return nil, apitypes.WithKind(amqp.KindIsStream, err)
 	}
 	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
 		return nil, ErrNotHere

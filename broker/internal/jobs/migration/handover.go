@@ -118,7 +118,7 @@ func (o *obstacleWatch) find(ctx context.Context, s *session, v *survey) string 
 func (s *session) checkHandover(ctx context.Context) error {
 	h, err := s.planHandover(ctx)
 	if obstacle := h.obstacle(); obstacle != "" {
-		return errors.New(obstacle)
+		return apitypes.WithKind(apitypes.KindLinkObstacle, errors.New(obstacle))
 	} else if err == nil && len(h.Links) == 0 {
 		return errOwnLinks
 	}

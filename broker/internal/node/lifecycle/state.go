@@ -15,7 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // State is the state of one broker. It is safe for concurrent use.
@@ -26,7 +28,7 @@ type State struct {
 	spawnMu    sync.RWMutex // prevents Spawn from adding a goroutine after Cancel
 
 	ready          atomic.Bool
-	notReadyReason atomic.Pointer[string]
+	notReadyReason atomic.Pointer[error]
 	cluster        atomic.Pointer[cluster.Cluster]
 
 	// healthy ends when the broker fails. Its cause is the first fatal error.
@@ -80,9 +82,15 @@ func (s *State) Ready() bool { return s.ready.Load() && s.healthy.Err() == nil }
 // SetReady records that the broker serves clients. A failed broker never becomes ready.
 func (s *State) SetReady() { s.ready.Store(true) }
 
-// SetNotReady records the reason why clients have to wait.
-func (s *State) SetNotReady(reason string) {
-	s.notReadyReason.Store(&reason)
+// SetNotReady records the reason why the clients of a starting broker have to wait.
+func (s *State) SetNotReady(reason string) { s.setNotReady(apitypes.KindStarting, reason) }
+
+// SetStopping records that the broker serves no more clients, because it stops.
+func (s *State) SetStopping() { s.setNotReady(amqp.KindShutdown, "the broker stops") }
+
+func (s *State) setNotReady(kind amqp.Kind, reason string) {
+	err := apitypes.WithKind(kind, errors.New(reason))
+	s.notReadyReason.Store(&err)
 	s.ready.Store(false)
 }
 
@@ -91,14 +99,14 @@ func (s *State) Readiness() error {
 	if err := s.CutOff(); err != nil || s.Ready() {
 		return err
 	}
-	return errors.New(*s.notReadyReason.Load())
+	return *s.notReadyReason.Load()
 }
 
 // Fail records a fatal error. Only the first call has an effect.
 func (s *State) Fail(err error) {
 	s.failOnce.Do(func() {
-		s.SetNotReady("the broker has failed")
-		s.fail(err)
+		s.setNotReady(apitypes.KindBrokerFailed, "the broker has failed")
+		s.fail(apitypes.WithKind(apitypes.KindBrokerFailed, err))
 		s.failed <- err
 	})
 }
@@ -140,7 +148,8 @@ func (s *State) CutOff() error {
 			away = append(away, p.Name)
 		}
 	}
-	return fmt.Errorf("%s has no majority of the brokers: it can't reach %s", c.Layout.Self(), strings.Join(away, ", "))
+	err := fmt.Errorf("%s has no majority of the brokers: it can't reach %s", c.Layout.Self(), strings.Join(away, ", "))
+	return apitypes.WithKind(apitypes.KindNoMajority, err)
 }
 
 // CallContext returns a context that limits how long a client's method may wait for other brokers.

@@ -55,7 +55,8 @@ type StreamStart struct {
 // StreamReading reads the arguments of a stream's consumer. An age counts back from the given time.
 func StreamReading(q *topology.Queue, arguments amqp.Table, now time.Time) (start StreamStart, filter chunks.Filter, refusal *amqp.Error) {
 	invalid := func(name, want string) *amqp.Error {
-		return amqp.PreconditionFailed("invalid arg '%s' for queue '%s' in vhost '%s': expected %s", name, q.Name, q.Vhost, want)
+		return amqp.PreconditionFailed("invalid arg '%s' for queue '%s' in vhost '%s': expected %s", name, q.Name, q.Vhost, want).
+			OfKind(amqp.KindInvalidArgument)
 	}
 	var ok bool
 	if start, ok = streamStart(arguments["x-stream-offset"], now); !ok {
