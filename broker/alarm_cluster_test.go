@@ -1,12 +1,14 @@
 package broker_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // A full disk on one broker blocks publishers on all brokers, because any publish would be
@@ -36,10 +38,13 @@ func TestAlarmBlocksPublishersOnAllBrokers(t *testing.T) {
 	}
 	told := publisher("b2")
 	expect := func(active bool, reason string) { t.Helper(); expectOf(told, active, reason) }
-	shown := func() string { return c.Member("b3", "b1").Alarm }
+	shown := func() apitypes.Alarm { return c.Member("b3", "b1").Alarm }
 	c.Brokers["b1"].Alarmed("low on disk")
 	expect(true, "low on disk")
 	c.Eventually("the alarm in b3's status", func() bool { return shown() == "low on disk" })
+	if kinds := c.Member("b3", "b1").AlarmKinds; !slices.Equal(kinds, []apitypes.AlarmKind{"disk"}) {
+		t.Errorf("b3 shows the kinds %q for b1's alarm, want disk", kinds)
+	}
 	c.Brokers["b1"].Alarmed("")
 	expect(false, "")
 	c.Eventually("the alarm to clear in b3's status", func() bool { return shown() == "" })

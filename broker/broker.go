@@ -142,8 +142,8 @@ func (b *Broker) Condition() string {
 	if state := b.operations.Clients(); state != apitypes.ClientsServed {
 		return "the AMQP ports are closed: an operator has " + string(state) + " the clients"
 	}
-	if reason := b.alarms.Reason(); reason != "" {
-		return "publishers are blocked: " + reason
+	if alarm := b.alarms.Alarm(); alarm != apitypes.NoAlarm {
+		return "publishers are blocked: " + string(alarm)
 	}
 	return "clients are served"
 }

@@ -3,8 +3,8 @@ package broker
 import (
 	"context"
 	"errors"
-	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
@@ -43,12 +43,12 @@ func (b events) OnPeerDown(name string) {
 	}
 }
 
-// OnAlarm blocks publishers for the given reason. A memory alarm also delays new declarations.
-func (b events) OnAlarm(reason string) {
-	memory := strings.Contains(reason, "memory")
+// OnAlarm blocks or unblocks publishers. A memory alarm also delays new declarations.
+func (b events) OnAlarm(alarm apitypes.Alarm) {
+	memory := alarm.Has(apitypes.MemoryAlarm)
 	b.metadata.SetMemoryAlarm(memory)
 	b.messaging.SetMemoryAlarm(memory)
-	b.messaging.Block(reason)
+	b.messaging.Block(string(alarm))
 }
 
 // Use returns this broker's usage counts for each vhost and user that has limits.

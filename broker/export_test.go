@@ -24,6 +24,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
@@ -50,7 +51,7 @@ func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return
 
 func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}) }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
-func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(reason) }
+func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(apitypes.Alarm(reason)) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
 func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
 func (b *Broker) WhyFailed() error                  { return b.life.Failure() }

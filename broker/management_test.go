@@ -116,12 +116,21 @@ func TestBackupFailsWhenSourceBrokerStops(t *testing.T) {
 		t.Errorf("backup after the broker's restart: %v", err)
 	}
 
-	c.Brokers[leader].Alarmed("low on disk")
-	c.Eventually("the other broker to learn of the alarm", func() bool { return asked.AnyAlarm() != "" })
-	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err == nil || !strings.Contains(err.Error(), leader+" is low on disk") {
+	// The broker that is first among the peers has a memory alarm, which must not hide the other's disk alarm.
+	peers := c.Others(c.Others(leader)[0])
+	c.Brokers[peers[0]].Alarmed("low on memory")
+	c.Eventually("the asked broker to learn of the memory alarm", func() bool { return asked.AnyAlarm() != "" })
+	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err != nil {
+		t.Errorf("backup during a memory alarm: %v", err)
+	}
+	c.Brokers[peers[1]].Alarmed("low on disk")
+	c.Eventually("the asked broker to learn of the disk alarm", func() bool { return c.Member(c.Others(leader)[0], peers[1]).Alarm != "" })
+	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err == nil || !strings.Contains(err.Error(), peers[1]+" is low on disk") {
 		t.Errorf("a backup during a disk alarm returned %v, want an error that names the alarm", err)
 	}
-	c.Brokers[leader].Alarmed("")
+	for _, name := range peers {
+		c.Brokers[name].Alarmed("")
+	}
 }
 
 // An import is atomic, even if the leader changes.

@@ -77,7 +77,7 @@ func (b *Broker) components() operations.Components {
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
-			Clock: b.config.Clock, MaxDevices: b.metadata.MaxDevices(),
+			Clock: b.config.Clock, MaxDevices: b.metadata.MaxDevices(), DiskAlarm: b.diskAlarm,
 		}),
 		Messages: b.newMessages(),
 	}
@@ -94,19 +94,6 @@ func (b *Broker) newDefinitions() *definitions.Store {
 	return definitions.New(definitions.Config{
 		Metadata: b.metadata, Copies: b.layout.PresentCopies, DefaultQueueType: b.config.DefaultQueueType, Logger: b.logger,
 	})
-}
-
-// anyAlarm describes an active alarm of any broker in the cluster, or returns "" if there is none.
-func (b *Broker) anyAlarm() string {
-	if reason := b.alarms.Reason(); reason != "" {
-		return b.config.Name + " is " + reason
-	}
-	for _, p := range b.cluster.Peers() {
-		if p.Alarm != "" {
-			return p.Name + " is " + p.Alarm
-		}
-	}
-	return ""
 }
 
 // startServers accepts the clients of all protocols.

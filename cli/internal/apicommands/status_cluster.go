@@ -96,7 +96,7 @@ func BrokerState(b *apitypes.Broker) string {
 	case !b.Running:
 		return "DOWN"
 	case b.Alarm != "":
-		return "up, ALARM: " + b.Alarm + ", publishers are blocked everywhere"
+		return "up, ALARM: " + string(b.Alarm) + ", publishers are blocked everywhere"
 	case b.Detour != "":
 		return "up, but the way to it is CUT: " + b.Detour + " passes messages on"
 	}

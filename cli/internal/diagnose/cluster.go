@@ -67,11 +67,13 @@ func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
 // queue is known to have a leader.
 func inView(v *apitypes.Cluster, publishes bool, queueRuns func() bool) *Cause {
 	var down, alarms []string
+	lowOnDisk := false
 	for i := range v.Brokers {
 		if b := &v.Brokers[i]; !b.Running {
 			down = append(down, b.Name)
 		} else if b.Alarm != "" {
-			alarms = append(alarms, b.Name+" is "+b.Alarm)
+			alarms = append(alarms, b.Alarm.At(b.Name))
+			lowOnDisk = lowOnDisk || b.Alarm.Has(apitypes.DiskAlarm)
 		}
 	}
 	if len(v.Brokers) > 1 && 2*len(down) >= len(v.Brokers) {
@@ -85,7 +87,7 @@ func inView(v *apitypes.Cluster, publishes bool, queueRuns func() bool) *Cause {
 	}
 	cause := &Cause{Text: "an alarm blocks publishers: " + strings.Join(alarms, ", ")}
 	cause.Hint = "consume or purge queues, or raise --memory-high-watermark of mirrormq serve"
-	if strings.Contains(cause.Text, "disk") {
+	if lowOnDisk {
 		cause.Hint = "free disk space, consume or purge queues, or shorten the retention of streams; mirrormq status shows the limit"
 	}
 	return cause

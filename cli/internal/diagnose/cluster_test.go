@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -28,13 +29,30 @@ func TestOnlyACauseThatFitsTheCommandIsNamed(t *testing.T) {
 		for _, name := range []string{"b1", "b2", "b3", "b4", "b5"} {
 			v.Brokers = append(v.Brokers, apitypes.Broker{Name: name, Running: !slices.Contains(c.down, name)})
 		}
-		v.Brokers[0].Alarm = c.alarm
+		v.Brokers[0].Alarm = apitypes.Alarm(c.alarm)
 		got := ""
 		if cause := inView(v, c.publishes, func() bool { return c.queueRuns }); cause != nil {
 			got = cause.Text
 		}
 		if got != c.want {
 			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestTheAdviceFollowsTheAlarmAndNotTheBrokersName(t *testing.T) {
+	for _, c := range []struct {
+		broker string
+		alarm  apitypes.Alarm
+		want   string
+	}{
+		{"disk1", apitypes.LowOnMemory, "raise --memory-high-watermark"},
+		{"memory1", apitypes.LowOnDisk, "free disk space"},
+		{"b1", apitypes.LowOnMemoryAndDisk, "free disk space"},
+	} {
+		v := &apitypes.Cluster{Brokers: []apitypes.Broker{{Name: c.broker, Running: true, Alarm: c.alarm}}}
+		if hint := inView(v, true, nil).Hint; !strings.Contains(hint, c.want) {
+			t.Errorf("%s: the hint is %q, want one with %q", c.alarm.At(c.broker), hint, c.want)
 		}
 	}
 }

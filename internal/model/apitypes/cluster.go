@@ -63,7 +63,9 @@ type Broker struct {
 	// to this broker is cut.
 	Detour string `json:"detour,omitempty"`
 	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk".
-	Alarm string `json:"alarm,omitempty"`
+	Alarm Alarm `json:"alarm,omitempty"`
+	// AlarmKinds is Alarm.Kinds, for programs that read the JSON. Releases before 0.5.0 omit the field.
+	AlarmKinds []AlarmKind `json:"alarm_kinds,omitempty"`
 }
 
 // ClusterGroup is a group with its members.

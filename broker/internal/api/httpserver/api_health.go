@@ -25,7 +25,7 @@ func (s *Server) healthRoutes() []route {
 	}
 	ready := func([]string) object {
 		if err := s.config.Source.Ready(); err != nil {
-			return failed(err.Error())
+			return failed(err.Error(), "kind", apitypes.KindOf(err))
 		}
 		return nil
 	}
@@ -86,16 +86,14 @@ func writeCheck(w http.ResponseWriter, answer object) {
 func (s *Server) checkAlarms(brokers []apitypes.Broker) object {
 	alarms := []object{}
 	for _, b := range brokers {
-		for resource := range strings.SplitSeq(strings.TrimPrefix(b.Alarm, "low on "), " & ") {
-			if resource != "" {
-				alarms = append(alarms, object{"node": b.Name, "resource": resource})
-			}
+		for _, kind := range b.Alarm.Kinds() {
+			alarms = append(alarms, object{"node": b.Name, "resource": kind})
 		}
 	}
 	if len(alarms) == 0 {
 		return nil
 	}
-	return failed("There are alarms in effect in the cluster", "alarms", alarms)
+	return failed("There are alarms in effect in the cluster", "alarms", alarms, "kind", amqp.KindAlarm)
 }
 
 func (s *Server) checkLocalAlarms([]string) object {

@@ -51,10 +51,12 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 		return
 	}
 	reason := "the broker took too long: the request may still have taken effect"
+	var kind amqp.Kind
 	if alarm := s.alarm(); alarm != "" {
 		reason += "; publishers have to wait: " + alarm
+		kind = amqp.KindAlarm
 	}
-	writeError(w, http.StatusServiceUnavailable, "not_done", reason)
+	writeErrorOfKind(w, http.StatusServiceUnavailable, "not_done", reason, kind)
 }
 
 // answerRefusal writes the response for an error that would close an AMQP client's channel or connection.
@@ -66,13 +68,13 @@ func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
 	}
 	switch code {
 	case amqp.CodeNotFound:
-		writeError(w, http.StatusNotFound, "Object Not Found", reason)
+		writeErrorOfKind(w, http.StatusNotFound, "Object Not Found", reason, refusal.Kind)
 	case amqp.CodeAccessRefused, amqp.CodeNotAllowed:
-		refuse(w, reason)
+		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", reason, refusal.Kind)
 	case amqp.CodeInternalError, amqp.CodeResourceError, amqp.CodeConnectionForced: // The request itself is valid.
-		writeError(w, http.StatusServiceUnavailable, "not_done", reason)
+		writeErrorOfKind(w, http.StatusServiceUnavailable, "not_done", reason, refusal.Kind)
 	default:
-		badRequest(w, reason)
+		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", reason, refusal.Kind)
 	}
 }
 
@@ -80,7 +82,7 @@ func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
 func (s *Server) alarm() string {
 	for _, b := range s.config.Source.Cluster().Brokers {
 		if b.Alarm != "" {
-			return b.Name + " is " + b.Alarm
+			return b.Alarm.At(b.Name)
 		}
 	}
 	return ""

@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"errors"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -58,6 +59,16 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check(checks+"certificate-expiration/1/months", 503, `"expired":[{"expires_on":"`)
 	f.groups[0].Leader = ""
 	check(checks+"quorum-queues-without-elected-leaders/all-vhosts", 503, `"name":"group 1"`)
-	f.ready = errors.New("the broker stops")
-	check(checks+"is-in-service", 503, "the broker stops")
+	f.ready = apitypes.WithKind(apitypes.KindStarting, errors.New("the broker starts"))
+	check(checks+"is-in-service", 503, `"kind":"starting","reason":"the broker starts"`)
+}
+
+func TestTheChecksOfReadinessNameTheKind(t *testing.T) {
+	f := newFake()
+	f.ready = apitypes.WithKind(apitypes.KindNoMajority, errors.New("b1 is cut off"))
+	w := httptest.NewRecorder()
+	newServer(f).Handler().ServeHTTP(w, httptest.NewRequest("GET", "/readyz", nil))
+	if kind := w.Header().Get("X-Error-Kind"); w.Code != 503 || kind != "no_majority" || w.Body.String() != "b1 is cut off\n" {
+		t.Errorf("/readyz answered %d %q with the kind %q, want 503, the reason and no_majority", w.Code, w.Body, kind)
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"os"
 	"runtime"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -15,7 +14,7 @@ var nodeBasics = apitypes.NodeBasics{RatesMode: "basic", Plugins: []string{}, Co
 func newPeerView(b *apitypes.Broker) apitypes.Peer {
 	v := apitypes.Peer{
 		Name: b.Name, Type: "disc", Running: b.Running, PID: "0", NodeBasics: nodeBasics,
-		MemoryAlarm: strings.Contains(b.Alarm, "memory"), DiskAlarm: strings.Contains(b.Alarm, "disk"),
+		MemoryAlarm: b.Alarm.Has(apitypes.MemoryAlarm), DiskAlarm: b.Alarm.Has(apitypes.DiskAlarm),
 	}
 	if b.Running {
 		v.Uptime = time.Since(b.Since).Milliseconds()

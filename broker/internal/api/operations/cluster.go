@@ -87,6 +87,7 @@ func lag(index, target uint64) uint64 { return target - min(index, target) }
 func (s *Source) Cluster() apitypes.Cluster {
 	v := apitypes.Cluster{Name: s.Name, ClusterName: s.Name, AckQuorum: s.AckQuorum}
 	self := apitypes.Broker{Name: s.Name, Address: s.addressOf(s.Name), Running: s.Healthy() == nil, Since: s.Started, Alarm: s.Alarms.Resources().Alarm}
+	self.AlarmKinds = self.Alarm.Kinds()
 	v.Brokers = append(v.Brokers, self)
 	if !s.isOpen.Load() {
 		return v
@@ -107,6 +108,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 		number, state, leaves := memberOf(members, p.Name)
 		v.Brokers = append(v.Brokers, apitypes.Broker{
 			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Running: p.Up, Since: p.Since, DataLost: p.Wiped, DeadLink: p.DeadLink, Detour: p.Detour, Alarm: p.Alarm,
+			AlarmKinds: p.Alarm.Kinds(),
 		})
 	}
 	var promotions []elect.Promotion

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // replyQueues is the name prefix of the internal queues for direct reply-to. Clients don't declare
@@ -256,8 +257,8 @@ func (s *Store) writeAndRead(ctx context.Context, out *backupfile.Writer, piece 
 	if err := cmp.Or(out.Messages(piece), context.Cause(ctx)); err != nil {
 		return nil, err
 	}
-	if alarm := s.Alarm(); strings.Contains(alarm, "disk") {
-		return nil, fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm)
+	if alarm := s.DiskAlarm(); alarm != "" {
+		return nil, apitypes.WithKind(amqp.KindAlarm, fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm))
 	}
 	return nextOf(b)
 }

@@ -49,6 +49,8 @@ type Config struct {
 	Bodies     *bodies.Source
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
 	Alarm func() string
+	// DiskAlarm is like Alarm, but ignores memory alarms.
+	DiskAlarm func() string
 	// Clock is the wall clock, by which a backup is dated and restored messages are due.
 	Clock func() time.Time
 	// CallContext bounds how long a change may wait for other brokers.

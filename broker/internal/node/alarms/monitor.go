@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -106,8 +107,7 @@ type Resources struct {
 	MemoryUsed, MemoryLimit int64
 	DiskFree, DiskFreeLimit int64
 	MemoryAlarm, DiskAlarm  bool
-	// Alarm says why publishers are blocked, or is "".
-	Alarm string
+	Alarm                   apitypes.Alarm
 }
 
 // collectEvery is the number of checks per garbage collection during a memory alarm. The
@@ -147,14 +147,14 @@ func (c *memoryCheck) check(limit int64, measure func() int64, collect func()) (
 	return used, c.lasted > 0
 }
 
-// Watch checks memory and disk until ctx ends. Whenever the result of Reason changes, Watch passes
+// Watch checks memory and disk until ctx ends. Whenever the result of Alarm changes, Watch passes
 // the new value to the callback.
-func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
+func (m *Monitor) Watch(ctx context.Context, changed func(apitypes.Alarm)) {
 	tick := pulse.New(alarmInterval)
 	defer tick.Stop()
 	update := func() {
 		if m.check() {
-			changed(m.Reason())
+			changed(m.Alarm())
 			m.logChange(ctx)
 		}
 	}
@@ -203,12 +203,13 @@ func (m *Monitor) check() (changed bool) {
 }
 
 func (m *Monitor) logChange(ctx context.Context) {
-	reason, used := m.Reason(), m.usedMemory.Load()
-	if reason == "" {
+	alarm := m.Alarm()
+	if alarm == apitypes.NoAlarm {
 		m.Logger.Info("alarm cleared: publishers are unblocked")
 		return
 	}
-	details := []any{"reason", reason, "memory", used, "disk free", m.freeDisk.Load()}
+	used := m.usedMemory.Load()
+	details := []any{"reason", string(alarm), "memory", used, "disk free", m.freeDisk.Load()}
 	if m.memory.Load() {
 		ctx, cancel := context.WithTimeout(ctx, holdersTimeout)
 		defer cancel()
@@ -221,21 +222,21 @@ func (m *Monitor) logChange(ctx context.Context) {
 func (m *Monitor) Resources() Resources {
 	return Resources{
 		MemoryUsed: m.usedMemory.Load(), MemoryLimit: m.memoryLimit.Load(), MemoryAlarm: m.memory.Load(),
-		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.diskFreeLimit.Load(), DiskAlarm: m.disk.Load(), Alarm: m.Reason(),
+		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.diskFreeLimit.Load(), DiskAlarm: m.disk.Load(), Alarm: m.Alarm(),
 	}
 }
 
-// Reason returns RabbitMQ's text for connection.blocked, or "" if there is no alarm.
-func (m *Monitor) Reason() string {
+// Alarm returns the state of this broker's alarms.
+func (m *Monitor) Alarm() apitypes.Alarm {
 	switch memory, disk := m.memory.Load(), m.disk.Load(); {
 	case memory && disk:
-		return "low on memory & disk"
+		return apitypes.LowOnMemoryAndDisk
 	case memory:
-		return "low on memory"
+		return apitypes.LowOnMemory
 	case disk:
-		return "low on disk"
+		return apitypes.LowOnDisk
 	}
-	return ""
+	return apitypes.NoAlarm
 }
 
 // memoryInUse returns the bytes that the runtime has mapped, minus the heap memory that is free or

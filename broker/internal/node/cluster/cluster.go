@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -141,9 +142,9 @@ type Broker interface {
 	Ready() bool
 	// Fail is called with an error that is fatal to the broker.
 	Fail(error)
-	// OnAlarm is called with the reason for blocking publishers, or with "" to unblock them. It is
+	// OnAlarm is called with the alarm that blocks publishers, or with NoAlarm to unblock them. It is
 	// called only while the broker serves clients.
-	OnAlarm(reason string)
+	OnAlarm(apitypes.Alarm)
 	// Use returns the local connection and channel counts of vhosts and users that have limits.
 	Use() map[topology.LimitOf]topology.Use
 	// OnPeerUp is called when another broker becomes trusted, and again whenever that broker may have

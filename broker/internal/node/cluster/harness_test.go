@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -76,7 +77,7 @@ func (b *testBroker) meet(names ...string) {
 }
 
 func (b *testBroker) Fail(err error)                         { b.failure = err }
-func (b *testBroker) OnAlarm(reason string)                  { b.alarm = reason }
+func (b *testBroker) OnAlarm(alarm apitypes.Alarm)           { b.alarm = string(alarm) }
 func (b *testBroker) Ready() bool                            { return !b.notReady }
 func (*testBroker) Answer([]byte) []byte                     { return nil }
 func (*testBroker) SmallestQuorum(entry.GroupID) (int, bool) { return 0, false }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -212,7 +213,7 @@ type PeerInfo struct {
 	Up, Wiped bool
 	// Since is when the broker last came up or went down; zero if it never connected.
 	Since time.Time
-	Alarm string
+	Alarm apitypes.Alarm
 	// DeadLink names a link that stays closed although the broker is alive, or is "". A broker with a
 	// dead link counts as unreachable.
 	DeadLink string

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -29,38 +30,39 @@ type statuses struct {
 	mu struct {
 		sync.Mutex
 		addresses map[string][]string                // URLs, by broker
-		alarms    map[string]string                  // reasons, by broker; "" for none
+		alarms    map[string]apitypes.Alarm          // by broker
 		uses      map[string]map[uint64]topology.Use // by broker, then by hash of the vhost or user
 		announced time.Time                          // time of this broker's last periodic announcement
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
 	soon atomic.Bool // an announcement is scheduled
-	// The mutex "blocking" is held during calls of OnAlarm. The field "blocked" holds the reason that
+	// The mutex "blocking" is held during calls of OnAlarm. The field "blocked" holds the alarm that
 	// was passed in the last call.
 	blocking sync.Mutex
-	blocked  string
+	blocked  apitypes.Alarm
 }
 
 func newStatuses(self string, addresses []string) *statuses {
 	s := &statuses{}
-	s.mu.addresses, s.mu.alarms = map[string][]string{self: addresses}, make(map[string]string)
+	s.mu.addresses = map[string][]string{self: addresses}
+	s.mu.alarms = make(map[string]apitypes.Alarm)
 	s.mu.uses = make(map[string]map[uint64]topology.Use)
 	return s
 }
 
-func (s *statuses) get(name string) (addresses []string, alarm string) {
+func (s *statuses) get(name string) (addresses []string, alarm apitypes.Alarm) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.addresses[name], s.mu.alarms[name]
 }
 
-func (s *statuses) alarm(name string) string {
+func (s *statuses) alarm(name string) apitypes.Alarm {
 	_, alarm := s.get(name)
 	return alarm
 }
 
 // setAlarm sets a broker's alarm and returns the previous one.
-func (s *statuses) setAlarm(name, alarm string) (before string) {
+func (s *statuses) setAlarm(name string, alarm apitypes.Alarm) (before apitypes.Alarm) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before = s.mu.alarms[name]
@@ -95,7 +97,7 @@ func (c *Cluster) announceStatus(to string) {
 	announcing.Lock()
 	defer announcing.Unlock()
 	addresses, alarm := c.statuses.get(c.Layout.self)
-	c.SendTo(to, gateway.ToGateway, gateway.NewStatus(addresses, alarm, time.Now().UnixMilli(), c.usesHere()))
+	c.SendTo(to, gateway.ToGateway, gateway.NewStatus(addresses, string(alarm), time.Now().UnixMilli(), c.usesHere()))
 }
 
 func (c *Cluster) announceStatusToAll() {
@@ -106,20 +108,21 @@ func (c *Cluster) announceStatusToAll() {
 
 // receiveStatus handles another broker's status announcement.
 func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
-	addresses, alarm, sent, uses := m.Status()
+	addresses, announced, sent, uses := m.Status()
+	alarm := apitypes.Alarm(announced)
 	c.compareClocks(from, sent)
 	c.statuses.setUses(from, uses)
 	c.statuses.setAddresses(from, addresses)
 	if c.statuses.setAlarm(from, alarm) == alarm {
 		return
 	}
-	c.Logger.Warn("another broker's alarm has changed", "broker", from, "reason", alarm, "publishers are blocked", alarm != "")
+	c.Logger.Warn("another broker's alarm has changed", "broker", from, "reason", string(alarm), "publishers are blocked", alarm != "")
 	c.ApplyAlarms()
 }
 
-// SetAlarm sets this broker's resource alarm and announces it to all brokers. "" clears the alarm.
-func (c *Cluster) SetAlarm(reason string) {
-	c.statuses.setAlarm(c.Layout.self, reason)
+// SetAlarm sets this broker's resource alarm and announces it to all brokers.
+func (c *Cluster) SetAlarm(alarm apitypes.Alarm) {
+	c.statuses.setAlarm(c.Layout.self, alarm)
 	c.announceStatusToAll()
 	c.ApplyAlarms()
 }
@@ -132,14 +135,14 @@ func (c *Cluster) ApplyAlarms() {
 	}
 	c.statuses.blocking.Lock()
 	defer c.statuses.blocking.Unlock()
-	reason := c.statuses.alarm(c.Layout.self)
+	alarm := c.statuses.alarm(c.Layout.self)
 	for _, name := range c.others() {
-		if reason == "" {
-			reason = c.statuses.alarm(name)
+		if alarm == apitypes.NoAlarm {
+			alarm = c.statuses.alarm(name)
 		}
 	}
-	if reason != c.statuses.blocked {
-		c.statuses.blocked = reason
-		c.Broker.OnAlarm(reason)
+	if alarm != c.statuses.blocked {
+		c.statuses.blocked = alarm
+		c.Broker.OnAlarm(alarm)
 	}
 }
