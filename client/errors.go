@@ -48,7 +48,7 @@ var (
 )
 
 // BrokerError is a broker's error reply, with its AMQP code and text, such as 404 NOT_FOUND. Use
-// errors.As to find a *BrokerError in this package's errors.
+// errors.As to find a *BrokerError in this package's errors, and [KindOf] to learn its cause.
 type BrokerError = amqp091.Error
 
 // UnroutableError is returned for a message that was routed to no queue.
@@ -121,10 +121,17 @@ func isRefusal(err error) bool {
 	return errors.As(err, &reply) && reply.Server && reply.Code != amqp091.ConnectionForced && reply.Code != amqp091.InternalError
 }
 
+// replyOf returns the error that a broker has sent, or nil.
+func replyOf(err error) *BrokerError {
+	if reply, is := errors.AsType[*BrokerError](err); is && reply.Server {
+		return reply
+	}
+	return nil
+}
+
 // replyCode returns the AMQP reply code of a broker's error, or 0.
 func replyCode(err error) int {
-	var reply *BrokerError
-	if errors.As(err, &reply) && reply.Server {
+	if reply := replyOf(err); reply != nil {
 		return reply.Code
 	}
 	return 0
@@ -135,6 +142,8 @@ func replyCode(err error) int {
 type ConnectError struct {
 	Broker, User, Vhost string
 	Err                 error
+	// Kind is why the broker has refused the connection, or "". See [KindOf].
+	Kind Kind
 }
 
 func (e *ConnectError) Error() string {

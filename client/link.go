@@ -111,7 +111,7 @@ func (l *link) run(ctx context.Context, s *session) {
 		l.set(nil)
 		l.counts.reconnects.Add(1)
 		l.logger.Warn("connection lost", "role", l.role, "broker", s.from.address, "reason", s.err)
-		l.notify(Status{l.role, Connecting, s.from.address, s.err})
+		l.notify(newStatus(l.role, Connecting, s.from.address, s.err))
 		if time.Since(begun) > stableAfter {
 			shortLived = 0
 			pauses.reset()
@@ -152,7 +152,7 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 		}
 		pause := pauses.pause()
 		l.logger.Warn("no broker accepts the connection", "role", l.role, "pause", pause, "reason", err)
-		l.notify(Status{l.role, Connecting, lost, err})
+		l.notify(newStatus(l.role, Connecting, lost, err))
 		if err := sleep(ctx, pause); err != nil {
 			return nil, err
 		}
@@ -188,7 +188,7 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 		} else {
 			l.logger.Info("the broker takes messages again", "role", l.role, "broker", to.address)
 		}
-		l.notify(Status{l.role, state, to.address, reason})
+		l.notify(newStatus(l.role, state, to.address, reason))
 	})
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 		return nil, fmt.Errorf("client: prepare the connection to %s: %w", to.address, err)
 	}
 	l.logger.Info("connected", "role", l.role, "broker", to.address)
-	l.notify(Status{l.role, Connected, to.address, nil})
+	l.notify(newStatus(l.role, Connected, to.address, nil))
 	return s, nil
 }
 

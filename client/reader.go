@@ -6,7 +6,6 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -160,13 +159,6 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 		return !r.config.UntilEnd || d.Headers["x-stream-end"] != true
 	})
 	return cmp.Or(err, replaced)
-}
-
-// isDamage reports whether a broker has closed a connection because it can't read the stream. Each new
-// subscription would end at the same place, and take the connection's other consumers with it.
-func isDamage(err error, stream string) bool {
-	reply, is := errors.AsType[*BrokerError](err)
-	return is && strings.Contains(reply.Reason, "stream '"+stream+"' in vhost") && strings.Contains(reply.Reason, "is damaged")
 }
 
 // wants reports whether a message passes the filters. MirrorMQ, which sends marks, has applied them already.

@@ -40,7 +40,7 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 		if c.Tokens != nil {
 			to.user = "(token)"
 		}
-		return nil, &ConnectError{to.address, to.user, to.vhost, err}
+		return nil, &ConnectError{Broker: to.address, User: to.user, Vhost: to.vhost, Err: err, Kind: KindOf(err)}
 	}
 	s := &session{conn: conn, pipe: pipe, from: to, done: make(chan struct{})}
 	s.mu.free = make(chan struct{})

@@ -52,6 +52,19 @@ type Status struct {
 	Broker string
 	// Reason is why the connection was lost, could not be made, or is blocked.
 	Reason error
+	// Kind is KindAlarm in the state Blocked, and otherwise the kind of Reason. See [KindOf].
+	Kind Kind
+	// MemoryAlarm and DiskAlarm say what the broker is low on, in the state Blocked.
+	MemoryAlarm, DiskAlarm bool
+}
+
+func newStatus(role Role, state State, broker string, reason error) Status {
+	s := Status{Role: role, State: state, Broker: broker, Reason: reason, Kind: KindOf(reason)}
+	if state == Blocked {
+		s.Kind = KindAlarm
+		s.MemoryAlarm, s.DiskAlarm = alarmsOf(reason)
+	}
+	return s
 }
 
 // watchBuffer is how many unread changes a watcher's channel holds.
