@@ -23,8 +23,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 )
 
-// This file holds all code that relies on internals of nats-server 2.15. The tests run the real
-// server, and fail if another version changes these log texts or behaviors.
+// This file and foreign_texts.go hold all code that relies on internals of nats-server 2.15. The tests
+// run the real server, and fail if another version changes these log texts or behaviors.
 //
 //  1. serverLogger reads log texts, because no callback or event reports a closed or refused route.
 //     Without those texts, a killed leader would be noticed only at the next hello (the periodic
@@ -67,7 +67,7 @@ func (l *serverLogger) Warnf(format string, args ...any) {
 
 func (l *serverLogger) Errorf(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if strings.Contains(text, "authentication error") || strings.Contains(text, "TLS") {
+	if loginFailed.isIn(text) {
 		l.refused(text)
 	}
 	l.watch(text)
@@ -76,7 +76,7 @@ func (l *serverLogger) Errorf(format string, args ...any) {
 // refused logs a failed login, incoming or outgoing. Brokers retry several times a second, so the
 // same reason is logged only every ten seconds.
 func (l *serverLogger) refused(text string) {
-	reason := text[strings.LastIndex(text, " - ")+1:] // Strip the address and connection id.
+	reason := withoutConnection(text)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if reason == l.mu.reason && time.Since(l.mu.warned) < 10*time.Second {
@@ -87,7 +87,7 @@ func (l *serverLogger) refused(text string) {
 }
 
 func (l *serverLogger) watch(text string) {
-	if strings.Contains(text, "Router connection closed") {
+	if routeClosed.isIn(text) {
 		l.routeLost()
 	}
 	l.logger.Debug(text)
@@ -356,7 +356,7 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 // and errors after ctx has ended, unchanged.
 func markPermanent(ctx context.Context, err error) error {
 	var network net.Error
-	if remote := strings.Contains(err.Error(), "remote error: tls"); !remote && (ctx.Err() != nil || errors.As(err, &network) || errors.Is(err, io.EOF)) {
+	if !refusedByTLS.isIn(err.Error()) && (ctx.Err() != nil || errors.As(err, &network) || errors.Is(err, io.EOF)) {
 		return err
 	}
 	return refusal{err}
@@ -400,7 +400,7 @@ func (r *route) line() ([]byte, error) {
 			if _, err := r.Write(pong); err != nil {
 				return nil, err
 			}
-		case string(verb) == "-ERR" && bytes.Contains(rest, []byte("Authorization")):
+		case string(verb) == "-ERR" && wrongSecret.isIn(string(rest)):
 			return nil, refusal{errors.New("the cluster has a different secret")}
 		case string(verb) == "-ERR":
 			return nil, errors.New(string(bytes.Trim(rest, "'")))
