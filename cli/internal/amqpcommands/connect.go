@@ -158,9 +158,9 @@ func dialError(broker string, uri amqp091.URI, err error) error {
 	case reply.Code == amqp091.AccessRefused:
 		return exit.Errorf(exit.Refused, "check user and password in --url or MIRRORMQ_URL; guest may log in over loopback only",
 			"%s refused the login of user %q", broker, uri.Username)
-	case reply.Code == amqp091.NotAllowed && strings.Contains(reply.Reason, "limit ("):
-		return exit.Errorf(exit.Refused, "close a connection, or ask an administrator to raise the limit", "%s refused another connection: %s", broker, reply.Reason)
-	case reply.Code == amqp091.NotAllowed && strings.Contains(reply.Reason, "refused for user"):
+	case reply.Code == amqp091.NotAllowed && client.KindOf(err) == client.KindLimitReached:
+		return exit.Errorf(exit.Refused, exit.LimitHint, "%s refused another connection: %s", broker, reply.Reason)
+	case reply.Code == amqp091.NotAllowed && client.KindOf(err) == client.KindNoPermission:
 		return exit.Errorf(exit.Refused, exit.PermitHint(uri.Username, uri.Vhost), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)
 	case reply.Code == amqp091.NotAllowed, errors.Is(err, amqp091.ErrVhost):
 		return exit.Errorf(exit.Refused, "name the vhost with --vhost, or as the path of --url; see mirrormq vhost list, or create it: mirrormq vhost add "+ui.ShellWord(uri.Vhost), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)

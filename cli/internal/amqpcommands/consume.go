@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -200,7 +199,7 @@ func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came 
 		return k.read(ctx, came)
 	}
 	for d, err := range k.client.Deliveries(ctx, k.queue, config) {
-		if err != nil && strings.Contains(err.Error(), "rabbit_stream_queue") {
+		if err != nil && exit.ReplyOf(err).QueueType == "stream" {
 			return exit.Errorf(exit.Usage, "say where to begin, such as with --offset first", "%q is a stream", k.queue)
 		} else if err != nil {
 			return err

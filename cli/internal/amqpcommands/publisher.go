@@ -119,7 +119,7 @@ func (p *publisher) declare(ctx context.Context, c *client.Client) error {
 	}
 	err := c.Declare(ctx, client.Queue{Name: p.key})
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return exit.Errorf(exit.Timeout, "see mirrormq status", "queue %q was not declared within %v", p.key, p.timeout)
+		return exit.Guessf(exit.Timeout, "see mirrormq status", "queue %q was not declared within %v", p.key, p.timeout)
 	}
 	return err
 }
@@ -170,7 +170,7 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 		case errors.As(err, &returned):
 			p.returned(returned)
 		case errors.Is(err, client.ErrTimeout):
-			return exit.Errorf(exit.Timeout, "the broker is overloaded, blocked by an alarm, or has lost its majority: see mirrormq status",
+			return exit.Guessf(exit.Timeout, "the broker is overloaded, blocked by an alarm, or has lost its majority: see mirrormq status",
 				"no confirm for %v", p.timeout)
 		case errors.Is(err, client.ErrNacked):
 			p.nacked.Add(1)
@@ -211,11 +211,11 @@ func (p *publisher) unroutableHint() string {
 // returned messages, a failure to send, nacked messages.
 func (p *publisher) outcome(settling, sending error) error {
 	tell := func(err error) error {
-		f := exit.Classify(err)
+		f := *exit.Classify(err)
 		if p.confirm && p.sent.Load() > 0 {
-			return &exit.Error{Code: f.Code, Err: fmt.Errorf("%w; %s of %s confirmed", f.Err, ui.Thousands(p.acked()), ui.Plural(p.sent.Load(), "message")), Hint: f.Hint}
+			f.Err = fmt.Errorf("%w; %s of %s confirmed", f.Err, ui.Thousands(p.acked()), ui.Plural(p.sent.Load(), "message"))
 		}
-		return f
+		return &f
 	}
 	if settling != nil {
 		return tell(settling)
@@ -229,8 +229,8 @@ func (p *publisher) outcome(settling, sending error) error {
 		return tell(sending)
 	}
 	if n := p.nacked.Load(); n > 0 && p.confirm {
-		return exit.Errorf(exit.Undelivered, "the queue is full (reject-publish) or its group has no majority: see mirrormq status",
-			"%s of %s nacked", ui.Thousands(n), ui.Plural(p.sent.Load(), "message"))
+		return exit.Guessf(exit.Undelivered, "the queue is full (reject-publish) or its group has no majority: see mirrormq status",
+			"%s of %s %w", ui.Thousands(n), ui.Plural(p.sent.Load(), "message"), exit.ErrNacked)
 	}
 	return nil
 }

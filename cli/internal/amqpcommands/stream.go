@@ -2,7 +2,6 @@ package amqpcommands
 
 import (
 	"context"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -64,13 +63,16 @@ func parsePosition(text string, now time.Time) (client.Position, error) {
 		"or an age such as 2h (units: Y, M, D, h, m, s)", text)
 }
 
-// notAStream matches a queue's refusal of a reader's arguments.
-var notAStream = regexp.MustCompile(`of queue type rabbit_(classic|quorum)_queue`)
+// isNoStream reports whether a queue has refused a reader's arguments because it is not a stream.
+func isNoStream(err error) bool {
+	queueType := exit.ReplyOf(err).QueueType
+	return queueType == "classic" || queueType == "quorum"
+}
 
 // read prints the messages of a stream.
 func (k *consumer) read(ctx context.Context, came func()) error {
 	for r, err := range k.client.Read(ctx, k.queue, *k.stream) {
-		if err != nil && notAStream.MatchString(err.Error()) {
+		if err != nil && isNoStream(err) {
 			return exit.Errorf(exit.Usage, "read a queue without --offset", "%q is not a stream", k.queue)
 		} else if err != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
@@ -13,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
@@ -90,15 +90,16 @@ func declareQueue(c *cli.Context, name string) error {
 
 // withPolicyHint points to "policy set" if an existing queue lacks a wanted argument that a policy can set.
 func withPolicyHint(err error, queue string, wanted amqp091.Table) error {
-	f := exit.Classify(err)
-	for name := range wanted {
-		if a := catalogue.Named(name); a != nil && a.PolicyKey != "" && strings.Contains(f.Error(), "inequivalent arg '"+name+"'") {
-			pattern := ui.ShellWord("^" + regexp.QuoteMeta(queue) + "$")
-			f.Hint = "a declaration can't change a queue; give these flags to: mirrormq policy set NAME " + pattern
-			return f
-		}
+	reply := exit.ReplyOf(err)
+	_, isWanted := wanted[reply.Argument]
+	argument := catalogue.Named(reply.Argument)
+	if reply.Kind != client.KindInequivalent || !isWanted || argument == nil || argument.PolicyKey == "" {
+		return err
 	}
-	return err
+	f := exit.Classify(err)
+	pattern := ui.ShellWord("^" + regexp.QuoteMeta(queue) + "$")
+	f.Hint = "a declaration can't change a queue; give these flags to: mirrormq policy set NAME " + pattern
+	return f
 }
 
 func declareExchange(c *cli.Context, name string) error {
@@ -295,9 +296,10 @@ func missing(c *cli.Context, err error, result any) (bool, error) {
 // sense for purge and delete.
 func withListHint(err error) error {
 	f := exit.Classify(err)
-	if f.Code == exit.NotFound && !strings.Contains(f.Hint, ui.BlankWarning) {
+	reply := exit.ReplyOf(err)
+	if f.Code == exit.NotFound && ui.BlanksAround(reply.Name) == "" {
 		f.Hint = "see mirrormq queue list"
-		if strings.Contains(f.Error(), "no exchange") {
+		if reply.Kind == client.KindNoExchange {
 			f.Hint = "see mirrormq exchange list"
 		}
 	}

@@ -22,7 +22,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // DefaultTimeout is the default of --timeout. Slow commands override it.
@@ -129,6 +130,7 @@ func (a *Client) isSilent(ctx context.Context) bool {
 type ProbeError struct {
 	Status int
 	Reason string // the response's text
+	Kind   amqp.Kind
 }
 
 func (e *ProbeError) Error() string { return fmt.Sprintf("%d %s", e.Status, http.StatusText(e.Status)) }
@@ -145,8 +147,10 @@ func (a *Client) Probe(ctx context.Context, path string) error {
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		reason, _ := io.ReadAll(io.LimitReader(answer.Body, 1024)) // The status is enough if the text is cut off.
-		return &ProbeError{answer.StatusCode, strings.TrimSpace(string(reason))}
+		body, _ := io.ReadAll(io.LimitReader(answer.Body, 1024)) // The status is enough if the text is cut off.
+		reason := strings.TrimSpace(string(body))
+		kind := cmp.Or(amqp.Kind(answer.Header.Get(apitypes.KindHeader)), kindOfReason(answer.StatusCode, reason))
+		return &ProbeError{Status: answer.StatusCode, Reason: reason, Kind: kind}
 	}
 	return nil
 }
@@ -360,46 +364,4 @@ func Decode(text []byte, v any) error {
 		return errors.New("unexpected JSON " + mistyped.Value)
 	}
 	return nil
-}
-
-// StatusError returns the error for a response with an unexpected status.
-func (a *Client) StatusError(path string, answer *http.Response, text []byte) error {
-	kind, reason := ReasonOf(text, answer.Status)
-	switch answer.StatusCode {
-	case http.StatusBadRequest:
-		return exit.Errorf(exit.Usage, "", "%s", reason)
-	case http.StatusConflict:
-		return exit.Errorf(exit.Refused, "", "%s", reason)
-	case http.StatusServiceUnavailable:
-		return exit.Errorf(exit.Timeout, "", "%s", reason)
-	case http.StatusUnauthorized, http.StatusForbidden:
-		if strings.Contains(strings.ToLower(reason), "access") && kind == "not_authorised" && strings.Contains(reason, "refused") {
-			return exit.Errorf(exit.Refused, "an administrator can grant the permission: mirrormq user permit "+ui.ShellWord(a.User)+" --vhost VHOST",
-				"%s does not let user %q do that: %s", a.Host(), a.User, reason)
-		}
-		if kind == "not_authorised" { // The user is logged in, but lacks the permission.
-			return exit.Errorf(exit.Refused, "an administrator can change a user's rights: mirrormq user tags "+ui.ShellWord(a.User)+" TAG",
-				"%s does not let user %q do that: %s", a.Host(), a.User, reason)
-		}
-		return exit.Errorf(exit.Refused, "check user and password in "+a.source+"; guest may log in over loopback only",
-			"%s refused the login of user %q", a.Host(), a.User)
-	case http.StatusNotFound:
-		if kind != "" && reason != "Not Found" { // A bare "Not Found" explains nothing.
-			return exit.Errorf(exit.NotFound, "", "%s", reason)
-		}
-		return exit.Errorf(exit.NotFound, "", "%s has no %s", a.Host(), path)
-	}
-	return fmt.Errorf("%s answered %s", a.Host(), answer.Status)
-}
-
-// ReasonOf returns the kind and the reason from an error object of the API.
-func ReasonOf(text []byte, status string) (kind, reason string) {
-	var answer struct {
-		Error  string `json:"error"`
-		Reason string `json:"reason"`
-	}
-	if json.Unmarshal(text, &answer) == nil && answer.Reason != "" {
-		return answer.Error, answer.Reason
-	}
-	return "", "the broker answered " + status
 }

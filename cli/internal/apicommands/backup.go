@@ -159,8 +159,7 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backupfile.Summary, er
 // uploaded backup is damaged.
 func refusedBackup(a *api.Client, answer *http.Response, text []byte) error {
 	if answer.StatusCode == http.StatusBadRequest {
-		_, reason := api.ReasonOf(text, answer.Status)
-		return exit.Errorf(exit.Damaged, "", "%s", reason)
+		return exit.Errorf(exit.Damaged, "", "%s", api.ReadError(answer, text).Reason)
 	}
 	return a.StatusError("backup: does its release support backups?", answer, text)
 }

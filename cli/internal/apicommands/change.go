@@ -132,7 +132,7 @@ func (o *clusterChange) await(c *cli.Context) (*apitypes.Cluster, error) {
 		case c.Context.Err() != nil:
 		case time.Since(answered) > unreachableTime:
 			f := exit.Classify(err)
-			return nil, exit.Errorf(f.Code, "see mirrormq status at another broker", "%s, and the brokers continue, but their progress is unknown: %w", o.what, f.Err)
+			return nil, exit.Guessf(f.Code, "see mirrormq status at another broker", "%s, and the brokers continue, but their progress is unknown: %w", o.what, f.Err)
 		}
 		select {
 		case <-ticker.C:

@@ -79,7 +79,7 @@ func leaderNow(ctx context.Context, c *cli.Context, a *api.Client, queue string)
 	case err != nil:
 		return nil, err
 	case q.Node == "" || q.State != "running":
-		return nil, exit.Errorf(exit.Timeout, "see mirrormq status", "queue %q: %w", queue, errLeaderUnknown)
+		return nil, exit.Guessf(exit.Timeout, "see mirrormq status", "queue %q: %w", queue, errLeaderUnknown)
 	}
 	answer := &leaderResult{Name: queue, Vhost: c.String("vhost"), Node: q.Node}
 	if !c.Bool("pid") {

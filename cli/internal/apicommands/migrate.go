@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -166,7 +165,7 @@ func changeMigration(c *cli.Context, m *apitypes.Migration) error {
 		}
 		if err := api.Call(c, method, path, nil, &apitypes.Migration{}); err != nil {
 			f := exit.Classify(err)
-			if flag == "finish" && strings.Contains(err.Error(), apitypes.LinkObstacle) {
+			if flag == "finish" && apitypes.KindOf(err) == apitypes.KindLinkObstacle {
 				f.Hint = "follow " + linkSteps + "; --finish --force leaves that link and its messages behind"
 			} else if flag == "finish" && f.Code == exit.Refused && f.Hint == "" && m.Step != apitypes.StepMake {
 				f.Hint = "--drain requests the drain, and --finish --force leaves behind what remains"

@@ -54,7 +54,7 @@ func (m migrationView) made() string {
 
 // orStopped completes the words "left out", because that list also has the links that arrive stopped.
 func (m migrationView) orStopped() string {
-	if slices.ContainsFunc(m.LeftOut, func(text string) bool { return strings.Contains(text, apitypes.ArrivesStopped) }) {
+	if m.hasStoppedLinks() {
 		return " or stopped"
 	}
 	return ""
@@ -113,7 +113,7 @@ func (m migrationView) next() string {
 		return "switch the old broker off, unless it still holds something that was not migrated"
 	case len(m.OldBroker.NodesDown) > 0:
 		return "start " + strings.Join(m.OldBroker.NodesDown, ", ") + "; the finish needs every node of the old broker"
-	case m.Step == apitypes.StepReady && strings.HasPrefix(m.Waiting, apitypes.LinkObstacle):
+	case m.Step == apitypes.StepReady && m.waitsForLink():
 		return "replace or move that link, and only then finish: see " + linkSteps
 	case m.Step == apitypes.StepReady:
 		return command + " --finish (with the same --to or --url)"

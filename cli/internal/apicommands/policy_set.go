@@ -114,8 +114,7 @@ func policySet(ctx context.Context, c *cli.Context, a *api.Client, p *policy) er
 	}
 	if err := a.Do(ctx, http.MethodPut, p.path(), p, nil); err != nil {
 		if f := exit.Classify(err); f.Code == exit.Usage {
-			reason := strings.TrimSpace(strings.TrimPrefix(f.Error(), "Validation failed"))
-			return exit.Usagef("the broker refused the %s: %s", p.kind(), reason)
+			return exit.Usagef("the broker refused the %s: %s", p.kind(), withoutValidationHeading(f))
 		}
 		return noSuchVhost(p.Vhost, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // RetryCommand returns the command "retry".
@@ -146,7 +147,7 @@ const runAgain = "run it again to move the remaining messages; none is duplicate
 // failure returns the error of a retry that ended early.
 func (r retried) failure(err error, hint string) error {
 	f := exit.Classify(err)
-	isStream := strings.Contains(f.Error(), "is a stream")
+	isStream := apitypes.KindOf(err) == amqp.KindIsStream
 	if hint == runAgain && (f.Code == exit.Usage || f.Code == exit.NotFound || isStream) { // The same line would fail again.
 		hint = f.Hint
 	}

@@ -3,7 +3,6 @@ package apicommands
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"strings"
 
@@ -157,10 +156,9 @@ Examples:
 		Action: nameAction("a user's name", func(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
 			vhost := c.String("vhost")
 			p := apitypes.Permission{User: name, Vhost: vhost, Configure: c.String("configure"), Write: c.String("write"), Read: c.String("read")}
-			var f *exit.Error
 			err := a.Do(ctx, http.MethodPut, api.PermissionPath(vhost, name), p, nil)
 			switch {
-			case errors.As(err, &f) && strings.Contains(f.Error(), "vhost_or_user_not_found"):
+			case apitypes.KindOf(err) == apitypes.KindNoUserOrVhost:
 				return exit.Errorf(exit.NotFound, cmp.Or(ui.BlanksAround(name, vhost), "see mirrormq user list, and vhost list"), "there is no user %q, or no vhost %q", name, vhost)
 			case err != nil:
 				return err

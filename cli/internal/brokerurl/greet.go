@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -173,7 +172,7 @@ func (a Address) get(ctx context.Context, path string, login bool, v any) error 
 		_ = json.Unmarshal(text, v) // A proxy may answer every path with a page.
 	case answer.StatusCode == http.StatusUnauthorized && login:
 		return errLoginRefused
-	case answer.StatusCode == http.StatusBadRequest && strings.Contains(string(text), "HTTPS"):
+	case answer.StatusCode == http.StatusBadRequest && asksForHTTPS(text):
 		return fmt.Errorf("it answers as %s", HTTP.Name(true))
 	}
 	return err

@@ -35,7 +35,7 @@ func OfCluster(c *cli.Context) *Cause {
 			return nil, false
 		case unready.Status != http.StatusServiceUnavailable: // This is RabbitMQ.
 			return nil, true
-		case strings.Contains(unready.Reason, "has no majority"):
+		case unready.Kind == apitypes.KindNoMajority:
 			return &Cause{Text: unready.Reason, Hint: majorityHint}, true
 		default:
 			cause = &Cause{Text: a.Host() + " is not ready: " + unready.Reason, Hint: "see mirrormq status, and the broker's log"}

@@ -13,8 +13,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // searchTime bounds each search for a cause.
@@ -56,7 +58,7 @@ func explain(c *cli.Context, err error) error {
 	case strings.Contains(f.Error(), cause.Text): // The broker has already said it.
 		told.Err = f.Err
 	}
-	if f.Hint != "" && f.Code != exit.Connect && !strings.Contains(f.Hint, "see mirrormq status") { // Such a hint only guesses.
+	if f.Hint != "" && f.Code != exit.Connect && !f.Guesses {
 		told.Hint += "\nhint: " + f.Hint
 	}
 	return told
@@ -64,21 +66,17 @@ func explain(c *cli.Context, err error) error {
 
 // search looks for the causes that fit a failure. It returns nil if it finds none.
 func search(c *cli.Context, brokers *brokerurl.List, f *exit.Error, err error) *Cause {
-	var reply *amqp091.Error
-	switch text := f.Error(); {
+	switch {
 	case f.Code == exit.Connect:
 		if cause := wrongScheme(c.Context, brokers); cause != nil {
 			return cause
 		}
 		return OfCluster(c)
-	case f.Code == exit.Usage && strings.Contains(text, "answered 400"): // A TLS listener answers plain HTTP so.
+	case f.Code == exit.Usage && apitypes.KindOf(err) == api.KindNoErrorObject: // A TLS listener answers plain HTTP so.
 		return wrongScheme(c.Context, brokers)
 	case f.Code == exit.NotFound && brokerurl.ProtocolOf(c.Command) == brokerurl.HTTP:
 		return missingVhost(c, brokers)
-	case f.Code == exit.Timeout,
-		f.Code == exit.Undelivered && strings.Contains(text, "nacked"),
-		errors.As(err, &reply) && reply.Code == amqp091.InternalError,
-		f.Code == exit.Failure && strings.Contains(text, "INTERNAL_ERROR"):
+	case f.Code == exit.Timeout, errors.Is(err, exit.ErrNacked), exit.ReplyOf(err).Code == amqp091.InternalError:
 		return OfCluster(c)
 	}
 	return nil

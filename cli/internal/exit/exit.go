@@ -8,13 +8,10 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"regexp"
 	"slices"
-	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
 )
 
@@ -48,25 +45,35 @@ type Error struct {
 	Code int
 	Err  error
 	Hint string
+	// Guesses is set if Hint only guesses at the cause. Such a hint is dropped once the cause is known.
+	Guesses bool
 }
 
 // ErrSilent makes a command fail with only an exit code, without printing an error.
 var ErrSilent = errors.New("")
+
+// ErrNacked is wrapped by the error of a command whose messages the broker has nacked.
+var ErrNacked = errors.New("nacked")
 
 func (f *Error) Error() string { return f.Err.Error() }
 func (f *Error) Unwrap() error { return f.Err }
 
 // Errorf returns an Error with the given exit code and hint. The hint may be empty.
 func Errorf(code int, hint, format string, args ...any) error {
-	return &Error{code, fmt.Errorf(format, args...), hint}
+	return &Error{Code: code, Err: fmt.Errorf(format, args...), Hint: hint}
+}
+
+// Guessf is like Errorf, for a hint that only guesses at the cause.
+func Guessf(code int, hint, format string, args ...any) error {
+	return &Error{Code: code, Err: fmt.Errorf(format, args...), Hint: hint, Guesses: true}
 }
 
 // Silently returns an Error that prints nothing.
-func Silently(code int) error { return &Error{code, ErrSilent, ""} }
+func Silently(code int) error { return &Error{Code: code, Err: ErrSilent} }
 
 // Usagef returns the error for a wrong command line.
 func Usagef(format string, args ...any) error {
-	return &Error{Usage, fmt.Errorf(format, args...), ""}
+	return &Error{Code: Usage, Err: fmt.Errorf(format, args...)}
 }
 
 // Join joins errors, one per line. The first error determines the exit code and the hint.
@@ -76,7 +83,7 @@ func Join(errs ...error) error {
 		return errors.Join(errs...)
 	}
 	first := Classify(errs[0])
-	return &Error{first.Code, errors.Join(errs...), first.Hint}
+	return &Error{Code: first.Code, Err: errors.Join(errs...), Hint: first.Hint, Guesses: first.Guesses}
 }
 
 // Classify finds the exit code and hint for any error.
@@ -92,89 +99,19 @@ func Classify(err error) *Error {
 	var unreachable *client.ConnectError
 	switch {
 	case errors.Is(err, client.ErrInvalid):
-		return &Error{Usage, err, ""}
+		return &Error{Code: Usage, Err: err}
 	case errors.As(err, &unreachable):
-		return &Error{Connect, err, ConnectHint}
+		return &Error{Code: Connect, Err: err, Hint: ConnectHint}
 	case errors.Is(err, context.Canceled):
-		return &Error{Interrupted, errors.New("interrupted"), ""}
+		return &Error{Code: Interrupted, Err: errors.New("interrupted")}
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Timeout, err, ""}
+		return &Error{Code: Timeout, Err: err}
 	case errors.As(err, &file): // A file error would also match net.Error below.
-		return &Error{Failure, err, ""}
+		return &Error{Code: Failure, Err: err}
 	case errors.As(err, &network), errors.Is(err, io.EOF):
-		return &Error{Connect, fmt.Errorf("the connection broke: %w", err), ""}
+		return &Error{Code: Connect, Err: fmt.Errorf("the connection broke: %w", err)}
 	}
-	return &Error{Failure, err, ""}
-}
-
-// notFoundReply matches a broker's reply about a missing queue or exchange.
-var notFoundReply = regexp.MustCompile(`(?s)no (queue|exchange) '(.*)' in vhost`)
-
-// notFoundHint returns the hint for a broker's not-found reply.
-func notFoundHint(reason string) string {
-	switch of := notFoundReply.FindStringSubmatch(reason); {
-	case of == nil:
-		return ""
-	case ui.BlanksAround(of[2]) != "":
-		return ui.BlanksAround(of[2])
-	case of[1] == "exchange":
-		return "see mirrormq exchange list, or create it with the type that you need: mirrormq exchange declare " + ui.ShellWord(of[2]) + " --type topic"
-	default:
-		return "see mirrormq queue list, or create it: mirrormq queue declare " + ui.ShellWord(of[2])
-	}
-}
-
-// deniedReply matches a broker's reply about a missing permission for a queue or an exchange.
-var deniedReply = regexp.MustCompile(`(?s)access to (?:queue|exchange) .* in vhost '(.*)' refused for user '(.*)'`)
-
-// PermitHint returns the hint for a user that lacks a permission in a vhost.
-func PermitHint(user, vhost string) string {
-	return "an administrator can grant it: mirrormq user permit " + ui.ShellWord(user) + " --vhost " + ui.ShellWord(vhost) + " (see its --help for narrower rights)"
-}
-
-// refusals gives a hint for each reason why a broker may refuse a request. The last match wins.
-var refusals = []struct{ says, hint string }{
-	{"inequivalent arg", "it exists with other properties: declare it with the same ones, or delete it first"},
-	{"got longstr", "NAME=5 is a string; write NAME:=5 for a number"},
-	{"unknown exchange type", "--type is direct, fanout, topic or headers"},
-	{"unsupported queue type", "--type is classic, quorum or stream"},
-	{"of queue type rabbit_classic_queue", "only quorum queues take this argument: add --type quorum"},
-	{"basic.get not supported by stream", "read a stream with mirrormq consume --offset first"},
-	{"queue.purge not supported by stream", "limit a stream with mirrormq policy set --max-age, or delete it"},
-}
-
-// classifyReply reads the reply code of an AMQP exception.
-func classifyReply(reply *amqp091.Error, err error) *Error {
-	f := &Error{Code: Failure, Err: err}
-	if reply.Server || reply.Code != 0 {
-		f.Err = errors.New(strings.TrimSpace(reply.Reason))
-	}
-	for _, known := range refusals {
-		if strings.Contains(reply.Reason, known.says) {
-			f.Hint = known.hint
-		}
-	}
-	switch reply.Code {
-	case amqp091.NotFound:
-		f.Code = NotFound
-		f.Hint = notFoundHint(reply.Reason)
-	case amqp091.AccessRefused, amqp091.PreconditionFailed, amqp091.NotAllowed:
-		f.Code = Refused
-		if of := deniedReply.FindStringSubmatch(reply.Reason); of != nil {
-			f.Hint = PermitHint(of[2], of[1])
-		}
-	case amqp091.ResourceLocked:
-		f.Code = Refused
-		f.Hint = "the queue is exclusive to another connection; it goes away with that connection"
-	case amqp091.ConnectionForced:
-		f.Code = Connect
-		f.Hint = "the broker is shutting down, or an operator closed this connection; try again"
-	case amqp091.ChannelError, amqp091.FrameError, amqp091.InternalError:
-		if errors.Is(err, amqp091.ErrClosed) {
-			f.Code, f.Err = Connect, errors.New("the connection is closed")
-		}
-	}
-	return f
+	return &Error{Code: Failure, Err: err}
 }
 
 // HasCode reports whether err is an Error with one of the given exit codes.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 var queueCommands = []command{
@@ -90,13 +91,12 @@ func deleteQueue(ctx context.Context, x *ctl, args []string) error {
 	if err == nil {
 		err = x.remove(ctx, path+"?"+query.Encode())
 	}
-	refused := err != nil && exit.Classify(err).Code == exit.Usage
 	switch {
 	case exit.IsNotFound(err):
 		return &ctlError{exitUsage, "Error:\nQueue not found", true}
-	case refused && strings.HasSuffix(err.Error(), "not empty"):
+	case apitypes.KindOf(err) == amqp.KindNotEmpty:
 		return &ctlError{exitUsage, "Error:\nQueue is not empty", true}
-	case refused && strings.HasSuffix(err.Error(), "in use"):
+	case apitypes.KindOf(err) == amqp.KindInUse:
 		return &ctlError{exitUsage, "Error:\nQueue is in use", true}
 	case err != nil:
 		return asInvalid(err)

@@ -116,12 +116,12 @@ func (x *ctl) checkPassword(ctx context.Context, user, password string) (bool, e
 	}
 	defer func() { _ = answer.Body.Close() }()
 	text, err := io.ReadAll(answer.Body)
-	kind, reason := api.ReasonOf(text, answer.Status)
+	refusal := api.ReadError(answer, text)
 	if answer.StatusCode == http.StatusTooManyRequests || answer.StatusCode >= http.StatusInternalServerError {
-		return false, fail(exitUnavailable, "can't check the password: %s", reason)
+		return false, fail(exitUnavailable, "can't check the password: %s", refusal.Reason)
 	}
 	// not_authorised means that the password is right, but the user lacks a tag for the API.
-	return answer.StatusCode == http.StatusOK || kind == "not_authorised", err
+	return answer.StatusCode == http.StatusOK || refusal.Error == "not_authorised", err
 }
 
 func setTags(ctx context.Context, x *ctl, args []string) error {

@@ -10,15 +10,12 @@ import (
 	"unicode/utf8"
 )
 
-// BlankWarning is the last part of the warning that BlanksAround returns.
-const BlankWarning = "begins or ends with white space, which is part of the value"
-
 // BlanksAround returns a warning about the first name that begins or ends with white space, or ""
 // if there is none. Such white space is invisible, but is part of the name.
 func BlanksAround(names ...string) string {
 	for _, name := range names {
 		if name != strings.TrimSpace(name) {
-			return strconv.Quote(name) + " " + BlankWarning
+			return strconv.Quote(name) + " begins or ends with white space, which is part of the value"
 		}
 	}
 	return ""
