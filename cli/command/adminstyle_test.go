@@ -24,38 +24,30 @@ func brokerShell(t *testing.T) func(line string) clitest.Result {
 	}
 }
 
-// answerTo returns the answer to a line that fails while only the given variables name a broker. It
-// does not run the line, which would reach the default port.
-func answerTo(t *testing.T, line string, variables ...string) string {
-	for _, name := range []string{"MIRRORMQ_URL", "MIRRORMQ_API"} {
-		defer t.Setenv(name, os.Getenv(name))
-		_ = os.Unsetenv(name)
-	}
-	for _, name := range variables {
-		t.Setenv(name, "elsewhere")
-	}
-	words, _ := splitLine("mirrormq " + line)
-	f := exit.Classify(adminstyle.Guard(newApp(nil, io.Discard, io.Discard), words, func() error { return exit.Usagef("failed") }))
-	return f.Error() + "\n" + f.Hint
-}
-
-func TestNoLineIsSuggestedThatWouldIgnoreTheNamedBroker(t *testing.T) {
-	for _, c := range []struct{ answer, help string }{
-		{answerTo(t, "purge queue name=x", "MIRRORMQ_URL"), "mirrormq purge --help"},
-		{answerTo(t, "delete queue name=x", "MIRRORMQ_API"), "mirrormq queue delete --help"},
-		{answerTo(t, "purge queue name=x -u elsewhere"), "mirrormq purge --help"},
-		{answerTo(t, "queue declare name=q --url=amqp://app:secret@elsewhere/v"), "mirrormq queue declare --help"},
-		{answerTo(t, "list queues --url app:secret@elsewhere"), "mirrormq help"},
-		{answerTo(t, "list queues --api http://app:secret@elsewhere"), "mirrormq help"},
-		{answerTo(t, "get queue=x --json"), "mirrormq get --help"},
+// The lines are not run, because they would reach other brokers.
+func TestTheAnswerToRabbitmqadminSyntaxRepeatsNothingOfTheLine(t *testing.T) {
+	for _, line := range []string{
+		"purge queue name=secret -u elsewhere",
+		"queue declare name=q --url=amqp://app:secret@elsewhere/v",
+		"list queues --url app:secret@elsewhere",
+		"list queues --api http://app:secret@elsewhere",
+		"get queue=secret --json",
+		"declare user name=u password=secret tags=monitoring",
+		"declare user name=u password_hash=secret tags=",
+		"-u app -p secret list queues name",
+		"-u app -psecret list queues",
+		"-u app --pass secret list queues",
 	} {
-		if !strings.Contains(c.answer, c.help) || strings.Contains(c.answer, "mirrormq rabbitmqadmin") || strings.Contains(c.answer, "secret") {
-			t.Errorf("want %q, no line to paste and no password, got %s", c.help, c.answer)
+		words, _ := splitLine("mirrormq " + line)
+		f := exit.Classify(adminstyle.Guard(newApp(nil, io.Discard, io.Discard), words, func() error { return exit.Usagef("failed") }))
+		answer := f.Error() + "\n" + f.Hint
+		if f.Code != exit.Usage || !strings.Contains(answer, "takes the broker from -H and -P") || strings.Contains(answer, "secret") {
+			t.Errorf("%s: want a usage error that names -H and -P, and no password, got %d %s", line, f.Code, answer)
 		}
 	}
 }
 
-func TestRabbitmqadminSyntaxIsAnsweredWithACommandThatWorks(t *testing.T) {
+func TestRabbitmqadminSyntaxPointsToTheToolThatRunsIt(t *testing.T) {
 	run := brokerShell(t)
 	api, _ := url.Parse(os.Getenv("MIRRORMQ_API"))
 	for _, c := range []struct{ typed, meant string }{ // An empty meant stands for the typed words.
@@ -83,31 +75,14 @@ func TestRabbitmqadminSyntaxIsAnsweredWithACommandThatWorks(t *testing.T) {
 		{"show overview", ""},
 	} {
 		meant := cmp.Or(c.meant, c.typed)
-		run(c.typed).Want(t, exit.Usage, "rabbitmqadmin's syntax; for ours, see")
-		if got := answerTo(t, c.typed); !strings.Contains(got, "\n   mirrormq rabbitmqadmin "+meant+"\n") {
-			t.Errorf("%s: want the line %s, got %s", c.typed, meant, got)
-		}
+		run(c.typed).Want(t, exit.Usage, "rabbitmqadmin's syntax", "mirrormq rabbitmqadmin")
 		run("rabbitmqadmin -H "+api.Hostname()+" -P "+api.Port()+" "+meant).Want(t, exit.OK)
 	}
 	run("publish --declare name=new hi").Want(t, exit.Usage, "rabbitmqadmin's syntax")
-	run("consume queue=tmp").Want(t, exit.Usage, `leave out "queue="`)
+	run("consume queue=tmp").Want(t, exit.Usage, "rabbitmqadmin's syntax")
 	for _, list := range []string{"queue list", "exchange list", "vhost list"} {
 		if r := run(list).Want(t, exit.OK); strings.Contains(r.Stdout, "=") {
 			t.Errorf("want no name with \"=\", got %s", r.Stdout)
-		}
-	}
-}
-
-func TestAnswersToRabbitmqadminSyntaxHidePasswords(t *testing.T) {
-	for typed, meant := range map[string]string{
-		"declare user name=u password=secret tags=monitoring": "declare user name=u tags=monitoring password=PASSWORD",
-		"declare user name=u password_hash=secret tags=":      "declare user name=u tags= password_hash=PASSWORD_HASH",
-		"-u app -p secret list queues name":                   "-u app -p PASSWORD list queues name",
-		"-u app -psecret list queues":                         "-u app -p PASSWORD list queues",
-		"-u app --pass secret list queues":                    "-u app -p PASSWORD list queues",
-	} {
-		if got := answerTo(t, typed); !strings.Contains(got, "mirrormq rabbitmqadmin "+meant+"\n") || strings.Contains(got, "secret") {
-			t.Errorf("%s: want the line %s and no password, got %s", typed, meant, got)
 		}
 	}
 }

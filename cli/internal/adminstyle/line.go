@@ -1,6 +1,5 @@
 // Package adminstyle recognises a command line in the style of rabbitmqadmin, such as "declare queue
-// name=orders", and points to "mirrormq rabbitmqadmin", which runs such lines. That tool knows neither
-// our flags nor our variables, so a line that depends on them points to our own command instead.
+// name=orders", and points to "mirrormq rabbitmqadmin", which runs such lines.
 //
 // "name=orders" is also a valid name, which a script may use. So a line is refused in advance only if
 // it would create or publish something, and begins with a word that rabbitmqadmin has for exactly that
@@ -28,34 +27,32 @@ func Guard(app *cli.App, args []string, run func() error) error {
 		return run()
 	}
 	if l.createsByMistake() {
-		return l.answer(app, true)
+		return wrongSyntax()
 	}
 	err := run()
 	if err == nil {
 		return nil
 	}
 	if code := exit.Classify(err).Code; code == exit.Usage || code == exit.NotFound && l.keyFirst {
-		return l.answer(app, false)
+		return wrongSyntax()
 	}
 	return err
+}
+
+// wrongSyntax returns the one answer. It repeats nothing of the line, which may hold a password. It offers no line
+// to paste either: the tool ignores our flags and variables, so such a line could act on another broker.
+func wrongSyntax() error {
+	const hint = "mirrormq help lists our own commands; mirrormq rabbitmqadmin runs this syntax, but takes the broker from -H and -P. " +
+		"If a name really has a =, write -- before it, after all flags"
+	return exit.Errorf(exit.Usage, hint, "that is rabbitmqadmin's syntax")
 }
 
 // line is a command line that names an operation of rabbitmqadmin.
 type line struct {
 	op       *operation
-	flags    []flag
-	fields   map[string]string // the values of the operation's keys
-	named    []string          // the words that have one of these keys
-	unknown  []string          // the keys of the other words with "="
-	columns  []string          // the arguments of "list" and "show"
-	keyFirst bool              // the first argument is one of the named words
-	complete bool              // the operation's first key is among the named words
-}
-
-// flag is a flag on the command line.
-type flag struct {
-	shown  []string // the words as they were typed, but without rabbitmqadmin's password
-	option string   // the key of rabbitmqadmin's option, or "" for a flag of mirrormq
+	flags    []string // the names of the flags that are not rabbitmqadmin's, without dashes
+	keys     []string // the operation's keys that the line has, as in "name=orders"
+	keyFirst bool     // the first argument has one of these keys
 }
 
 // parse returns nil if the line is not in rabbitmqadmin's style. The typed command may be nil.
@@ -63,88 +60,82 @@ func parse(typed *cli.Command, args []string) *line {
 	if slices.Contains(args, "--") {
 		return nil
 	}
-	l := &line{fields: map[string]string{}}
+	l := &line{}
 	var words []string
 	for len(args) > 0 {
 		if len(args[0]) < 2 || args[0][0] != '-' {
-			words, args = append(words, args[0]), args[1:]
+			words = append(words, args[0])
+			args = args[1:]
 			continue
 		}
-		f, length := parseFlag(typed, args)
-		l.flags, args = append(l.flags, f), args[length:]
+		args = l.readFlag(typed, args)
 	}
-	if l.op, words = findOperation(words); l.op == nil || !l.read(words) {
+	l.op, words = findOperation(words)
+	if l.op == nil || !l.read(words) {
 		return nil
 	}
 	return l
 }
 
-// parseFlag reads the flag at the start of args, and returns its number of words too. The typed command may be nil.
-func parseFlag(typed *cli.Command, args []string) (f flag, length int) {
-	name, value, joined := strings.Cut(args[0], "=")
-	takesValue := slices.Contains([]string{"--url", "--api", "--timeout", "--connect-timeout"}, name)
-	i := slices.IndexFunc(rabbitmqadmin.Options, func(o rabbitmqadmin.Option) bool {
+// readFlag reads the flag at the start of args, and returns the words after it and its value. The typed
+// command may be nil.
+func (l *line) readFlag(typed *cli.Command, args []string) (rest []string) {
+	name, _, joined := strings.Cut(args[0], "=")
+	option := slices.IndexFunc(rabbitmqadmin.Options, func(o rabbitmqadmin.Option) bool {
 		return o.Short != "" && strings.HasPrefix(name, o.Short) || len(name) > 3 && strings.HasPrefix(o.Long, name)
 	})
-	if typed != nil && cmdline.FlagOf(typed, name) != nil {
+	var takesValue bool
+	switch {
+	case typed != nil && cmdline.FlagOf(typed, name) != nil:
 		takesValue = cmdline.TakesValue(typed, name)
-	} else if i >= 0 {
-		f.option, takesValue = rabbitmqadmin.Options[i].Key, rabbitmqadmin.Options[i].Sets == ""
-		if args[0][1] != '-' && len(args[0]) > 2 { // The value follows the letter, as in -Vtest.
-			value, joined = args[0][2:], true
-		}
+		l.flags = append(l.flags, strings.TrimLeft(name, "-"))
+	case option >= 0:
+		takesValue = rabbitmqadmin.Options[option].Sets == ""
+		joined = joined || args[0][1] != '-' && len(args[0]) > 2 // The value follows the letter, as in -Vtest.
+	default:
+		takesValue = slices.Contains([]string{"--url", "--api", "--timeout", "--connect-timeout"}, name)
+		l.flags = append(l.flags, strings.TrimLeft(name, "-"))
 	}
-	length = 1
 	if takesValue && !joined && len(args) > 1 {
-		length, value = 2, args[1]
+		return args[2:]
 	}
-	if name == "-u" && strings.Contains(value, ":") { // The flag is our --url, not rabbitmqadmin's user.
-		f.option = ""
-	}
-	f.shown = args[:length]
-	if f.option == "password" {
-		f.shown = []string{"-p", "PASSWORD"}
-	}
-	return f, length
+	return args[1:]
 }
 
 // has reports whether the line has one of these flags of mirrormq.
 func (l *line) has(names ...string) bool {
-	return slices.ContainsFunc(l.flags, func(f flag) bool {
-		name, _, _ := strings.Cut(strings.TrimLeft(f.shown[0], "-"), "=")
-		return f.option == "" && slices.Contains(names, name)
-	})
+	return slices.ContainsFunc(l.flags, func(name string) bool { return slices.Contains(names, name) })
 }
 
-// read sorts the arguments into fields, and reports whether they are in rabbitmqadmin's style.
+// read finds the keys among the arguments, and reports whether the arguments are in rabbitmqadmin's style.
 func (l *line) read(words []string) bool {
 	places := strings.Fields(l.op.places)
-	if l.op.places == "" {
-		l.columns = words
+	if len(places) == 0 {
 		return true
 	}
-	var plain []string
+	plain := 0 // the words without a key
 	for i, word := range words {
-		key, value, paired := strings.Cut(word, "=")
-		switch key = l.usualKey(key); {
+		key, _, paired := strings.Cut(word, "=")
+		key = l.usualKey(key)
+		switch {
 		case paired && l.op.takes(key):
-			l.fields[key], l.named, l.keyFirst = value, append(l.named, word), l.keyFirst || i == 0
-		case paired && len(words) > len(places):
-			l.unknown = append(l.unknown, key)
+			l.keys = append(l.keys, key)
+			l.keyFirst = l.keyFirst || i == 0
+		case paired && len(words) > len(places): // Our command has no room for the word, so its key is just unknown.
 		default:
-			plain = append(plain, word)
-		}
-	}
-	_, l.complete = l.fields[places[0]]
-	for _, key := range places {
-		if _, given := l.fields[key]; !given && len(plain) > 0 {
-			l.fields[key], plain = plain[0], plain[1:]
+			plain++
 		}
 	}
 	if l.op.name() == "publish" && (!l.keyFirst || l.has("exchange", "e", "routing-key", "k")) {
 		return false // A body may look like anything.
 	}
-	return len(plain) == 0 && (len(l.named) > 0 || places[0] == "file")
+	free := 0 // the places that a word without a key may fill
+	for _, key := range places {
+		if !slices.Contains(l.keys, key) {
+			free++
+		}
+	}
+	return plain <= free && (len(l.keys) > 0 || places[0] == "file")
 }
 
 // usualKey accepts "name" and "queue" for each other, where that can't refuse a valid line, and where
@@ -159,6 +150,11 @@ func (l *line) usualKey(key string) string {
 	return key
 }
 
+// createsByMistake reports whether our command would create or publish something with a name such as "name=orders".
 func (l *line) createsByMistake() bool {
-	return l.op.creates && !l.has("passive") && l.keyFirst && (l.complete || len(l.named) > 1)
+	if !l.op.creates || l.has("passive") || !l.keyFirst {
+		return false
+	}
+	firstPlace := strings.Fields(l.op.places)[0]
+	return slices.Contains(l.keys, firstPlace) || len(l.keys) > 1
 }

@@ -49,12 +49,10 @@ var operations = []operation{
 	{"export", "file", "", false},
 	{"import", "file", "", false},
 	{"show overview", "", "", false},
+	// rabbitmqadmin lacks these two, but its users write them in the same way.
 	{"consume", "queue", "", false},
 	{"shovel add", "name", "", true},
 }
-
-// onlyOurs lists the operations that rabbitmqadmin lacks. Its users write them in the same way.
-var onlyOurs = []string{"consume", "shovel add"}
 
 // listed holds the words that may follow "list".
 var listed = []string{
@@ -80,7 +78,7 @@ func findOperation(words []string) (*operation, []string) {
 // name returns rabbitmqadmin's words for the operation.
 func (o *operation) name() string { return strings.Split(o.spellings, ",")[0] }
 
-// keys returns all of the operation's keys.
-func (o *operation) keys() []string { return strings.Fields(o.places + " " + o.others) }
-
-func (o *operation) takes(key string) bool { return slices.Contains(o.keys(), key) }
+// takes reports whether the operation has the key.
+func (o *operation) takes(key string) bool {
+	return slices.Contains(strings.Fields(o.places+" "+o.others), key)
+}
