@@ -16,7 +16,6 @@ const foreignTexts = "foreign_texts.go"
 // mayReadTexts lists the functions that read an error's text, but learn no cause from it.
 var mayReadTexts = map[string]string{
 	"internal/wire/amqp/error.go Error.Reason":  "takes off the code's name that the constructor has put on",
-	"internal/model/apitypes/errors.go Reason":  "takes off the sentinel's text, after errors.Is has found the sentinel",
 	"internal/backbone/remote.go unreachable":   "logs the same error only once a minute",
 	"cli/internal/diagnose/diagnose.go explain": "does not print the same sentence twice",
 }
@@ -125,7 +124,7 @@ func (texts errorTexts) has(e ast.Expr) bool {
 		return name == "Reason" || name == "ReplyText" || name == "Text" && slices.Contains(refusals, from)
 	case *ast.CallExpr:
 		from, name := selection(e.Fun)
-		if name == "Reason" || name == "Error" && len(e.Args) == 0 {
+		if (name == "Reason" || name == "Error") && len(e.Args) == 0 {
 			return true
 		}
 		_, isConversion := e.Fun.(*ast.ArrayType)
@@ -169,7 +168,7 @@ func TestReadingsOfTextsAreFound(t *testing.T) {
 		`_ = strings.HasSuffix(refusal.Reason, "in use")`:             true,
 		`_, _, _ = strings.Cut(e.Text, " - ")`:                        true,
 		`_ = strings.TrimPrefix(refusal.Reason(), "no ")`:             true,
-		`_ = strings.Index(apitypes.Reason(err), ":")`:                true,
+		`_ = strings.Index(err.Error(), ":")`:                         true,
 		`_ = strings.Contains(strings.ToLower(err.Error()), "x")`:     true,
 		`_ = bytes.Contains([]byte(err.Error()), x)`:                  true,
 		`_ = pattern.MatchString(err.Error())`:                        true,

@@ -110,7 +110,7 @@ func (id *Identity) Check(ctx context.Context, q Question) error {
 	case refusal == nil:
 		return nil
 	case answered:
-		return apitypes.WithKind(refusal.Kind, fmt.Errorf("%w: %s", apitypes.ErrForbidden, refusal.Text))
+		return apitypes.WithKind(refusal.Kind, apitypes.Forbidden("%s", refusal.Text))
 	default:
 		return unavailable{errors.New(refusal.Reason())}
 	}

@@ -158,7 +158,7 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.Li
 	s.change(w, r, "limit put over http", of.Name+" "+name, func(r *http.Request) (bool, error) {
 		err := s.putLimits(r.Context(), change)
 		if of.User && errors.Is(err, apitypes.ErrNotFound) {
-			err = fmt.Errorf("%w: no_such_user: %s", apitypes.ErrInvalid, of.Name) // RabbitMQ uses this status code and text.
+			err = apitypes.Invalid("no_such_user: %s", of.Name) // RabbitMQ uses this status code and text.
 		}
 		return false, err
 	})

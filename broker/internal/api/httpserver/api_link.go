@@ -3,7 +3,6 @@ package httpserver
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 
@@ -152,9 +151,9 @@ func (s *Server) restartOne(ctx context.Context, id topology.LinkID, user string
 	case errors.Is(err, links.ErrNotFound):
 		return apitypes.ErrNotFound
 	case errors.Is(err, links.ErrNoOwner):
-		return fmt.Errorf("%w: %w", apitypes.ErrForbidden, err)
+		return apitypes.Forbidden("%w", err)
 	case errors.Is(err, links.ErrOldBrokers):
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	}
 	return err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -81,7 +80,7 @@ func (s *Server) startMigration(w http.ResponseWriter, r *http.Request, _ []stri
 	if decodeUpTo(w, r, maxMigrationSource, &source) {
 		s.steerMigration(w, r, "start", func(ctx context.Context, m Migrations, user string) error {
 			if s.topology.AwaitLinkLevel(ctx) < topology.LinkLevel {
-				return fmt.Errorf("%w: %w", apitypes.ErrRefused, links.ErrOldBrokers)
+				return apitypes.Refused("%w", links.ErrOldBrokers)
 			}
 			return m.Start(ctx, user, source)
 		})

@@ -229,7 +229,7 @@ func upstreamProblem(p *topology.Parameter) string {
 // keepParameter creates or updates a plain parameter, with its owner.
 func (s *Server) keepParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
 	if problem := topology.CheckParameter(p); problem != "" {
-		return false, fmt.Errorf("%w: parameter %q: %s", apitypes.ErrInvalid, p.Name, problem)
+		return false, apitypes.Invalid("parameter %q: %s", p.Name, problem)
 	}
 	creates := withKey(read(s.topology, (*topology.State).Parameters), p) == nil
 	var level uint64 // The format level matters only if the parameter has an owner.

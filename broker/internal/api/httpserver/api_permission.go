@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"slices"
 
@@ -104,7 +103,7 @@ func keyMissing(name string) string {
 }
 
 // errNoUserOrVhost is RabbitMQ's error for a path that names a missing user or vhost.
-var errNoUserOrVhost = apitypes.WithKind(apitypes.KindNoUserOrVhost, fmt.Errorf("%w: vhost_or_user_not_found", apitypes.ErrInvalid))
+var errNoUserOrVhost = apitypes.WithKind(apitypes.KindNoUserOrVhost, apitypes.Invalid("vhost_or_user_not_found"))
 
 func (s *Server) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {
 	s.apply(w, r, "permission deleted over http", args[1], edit{ops: topology.AppendDeletePermission(nil, args[1], args[0])})

@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -136,12 +135,12 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topolo
 // preparePolicy validates a policy, and gives it the rules of the cluster's format level.
 func (s *Server) preparePolicy(p *topology.Policy) error {
 	if problem := topology.CheckPolicy(p); problem != "" {
-		return fmt.Errorf("%w: %s", apitypes.ErrInvalid, invalid(problem))
+		return apitypes.Invalid("%s", invalid(problem))
 	}
 	level := s.topology.FormatLevel()
 	p.Revise(level)
 	if err := topology.CheckPolicyLevel(level, *p); err != nil {
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	}
 	return nil
 }
@@ -153,7 +152,7 @@ func (s *Server) keepPolicy(ctx context.Context, p topology.Policy) (created boo
 	}
 	ops, err := topology.AppendPutPolicy(nil, &p)
 	if err != nil {
-		return false, fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+		return false, apitypes.Invalid("%w", err)
 	}
 	created, err = s.submit(ctx, edit{ops: ops, creates: withKey(read(s.topology, (*topology.State).Policies), p) == nil})
 	if without := p.WithoutEffect(); err == nil && without != "" {

@@ -78,7 +78,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login.I
 // refuseLogin responds to a failed login.
 func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string, err error) {
 	if errors.Is(err, apitypes.ErrNotReady) {
-		writeErrorOfKind(w, http.StatusServiceUnavailable, "not_ready", apitypes.Reason(err), apitypes.KindOf(err))
+		writeErrorOfKind(w, http.StatusServiceUnavailable, "not_ready", err.Error(), apitypes.KindOf(err))
 		return
 	}
 	if errors.Is(err, login.ErrUnavailable) {

@@ -24,7 +24,7 @@ var manyBytes = strings.Repeat("0123456789abcdef", 1<<16)
 func (*fakeBackups) Backup(_ context.Context, selected topology.Selection, w io.Writer) error {
 	switch selected.Vhost {
 	case "none":
-		return fmt.Errorf("%w: there is no vhost", apitypes.ErrNotFound)
+		return apitypes.NotFound("there is no vhost")
 	case "endless":
 		for {
 			if _, err := io.WriteString(w, manyBytes); err != nil {
@@ -41,7 +41,7 @@ func (*fakeBackups) Backup(_ context.Context, selected topology.Selection, w io.
 
 func (f *fakeBackups) Restore(_ context.Context, from io.Reader, r backups.Options) (apitypes.Restored, error) {
 	if r.Selected.Vhost == "full" {
-		return apitypes.Restored{}, fmt.Errorf("%w: it has messages", apitypes.ErrRefused)
+		return apitypes.Restored{}, apitypes.Refused("it has messages")
 	}
 	text, err := io.ReadAll(from)
 	f.restored = fmt.Sprint(len(text), r.Selected.Vhost, r.Selected.Queue, r.Append, r.By)

@@ -111,13 +111,13 @@ func writeFailure(w http.ResponseWriter, err error) {
 	case err == apitypes.ErrNotFound: // The error is not wrapped, so it has no details to report.
 		notFound(w)
 	case errors.Is(err, apitypes.ErrNotFound):
-		writeErrorOfKind(w, http.StatusNotFound, "Object Not Found", apitypes.Reason(err), kind)
+		writeErrorOfKind(w, http.StatusNotFound, "Object Not Found", err.Error(), kind)
 	case errors.Is(err, apitypes.ErrForbidden):
-		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", apitypes.Reason(err), kind)
+		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", err.Error(), kind)
 	case errors.Is(err, apitypes.ErrInvalid):
-		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", apitypes.Reason(err), kind)
+		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", err.Error(), kind)
 	case errors.Is(err, apitypes.ErrRefused):
-		writeErrorOfKind(w, http.StatusConflict, "refused", apitypes.Reason(err), kind)
+		writeErrorOfKind(w, http.StatusConflict, "refused", err.Error(), kind)
 	default:
 		writeErrorOfKind(w, http.StatusServiceUnavailable, "not_done", err.Error(), kind)
 	}

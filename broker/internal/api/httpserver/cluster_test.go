@@ -47,8 +47,8 @@ func TestTransfer(t *testing.T) {
 		answer     string
 	}{
 		{"successful transfer", `{"group": 0, "to": "b2"}`, nil, 200, `{"group":0,"leader":"b2"}`},
-		{"unknown group", `{"group": 9, "to": "b2"}`, fmt.Errorf("%w: no group 9", apitypes.ErrNotFound), 404, `"reason":"no group 9"`},
-		{"target broker is down", `{"group": 1, "to": "b3"}`, fmt.Errorf("%w: b3 is not alive", apitypes.ErrRefused), 409, `"reason":"b3 is not alive"`},
+		{"unknown group", `{"group": 9, "to": "b2"}`, apitypes.NotFound("no group 9"), 404, `"reason":"no group 9"`},
+		{"target broker is down", `{"group": 1, "to": "b3"}`, apitypes.Refused("b3 is not alive"), 409, `"reason":"b3 is not alive"`},
 		{"timeout", `{"group": 1, "to": "b3"}`, errors.New("b3 did not take over"), 503, "b3 did not take over"},
 		{"body is not JSON", `group 1`, nil, 400, "bad_request"},
 		{"no group given", `{"to": "b3"}`, nil, 400, "NUMBER"},
@@ -77,18 +77,18 @@ func TestChangesOfTheCluster(t *testing.T) {
 		asked      string
 	}{
 		{"replace", b3, nil, 200, `{"broker":"b3"}`, "replace b3"},
-		{"replace", `{"broker": "b9"}`, fmt.Errorf("%w: there is no other broker \"b9\"", apitypes.ErrNotFound), 404, `there is no other broker`, "replace b9"},
-		{"replace", b3, fmt.Errorf("%w: b3 has its data", apitypes.ErrRefused), 409, `"reason":"b3 has its data"`, "replace b3"},
+		{"replace", `{"broker": "b9"}`, apitypes.NotFound("there is no other broker \"b9\""), 404, `there is no other broker`, "replace b9"},
+		{"replace", b3, apitypes.Refused("b3 has its data"), 409, `"reason":"b3 has its data"`, "replace b3"},
 		{"replace", b3, errors.New("b3 is not a member yet"), 503, "not a member yet", "replace b3"},
 		{"replace", `{}`, nil, 400, "NAME", ""},
 		{"drain", b3, nil, 200, `{"broker":"b3"}`, "drain b3"},
 		{"undrain", b3, nil, 200, `{"broker":"b3"}`, "undrain b3"},
 		{"remove", b3, nil, 200, `{"broker":"b3"}`, "remove b3"},
-		{"remove", b3, fmt.Errorf("%w: it would lose q1", apitypes.ErrRefused), 409, `"reason":"it would lose q1"`, "remove b3"},
+		{"remove", b3, apitypes.Refused("it would lose q1"), 409, `"reason":"it would lose q1"`, "remove b3"},
 		{"remove", "b3", nil, 400, "not_json", ""},
 		{"settings", `{"copies": 3, "groups": 5}`, nil, 200, `{"copies":3,"groups":5}`, "resize 3 5"},
 		{"settings", `{"copies": 3}`, nil, 200, `{"copies":3}`, "resize 3 0"},
-		{"settings", `{"groups": 5}`, fmt.Errorf("%w: 5 queue groups", apitypes.ErrRefused), 409, `5 queue groups`, "resize 0 5"},
+		{"settings", `{"groups": 5}`, apitypes.Refused("5 queue groups"), 409, `5 queue groups`, "resize 0 5"},
 		{"settings", `{"copies": 3, "groups": 0}`, nil, 400, "each number must be at least 1", ""},
 		{"settings", `{"copies": -1}`, nil, 400, "each number must be at least 1", ""},
 		{"settings", `{"copies": "3"}`, nil, 400, "copies", ""},

@@ -3,7 +3,6 @@ package httpserver
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"testing"
 
@@ -25,7 +24,7 @@ func (idleMigration) Status(context.Context) (apitypes.Migration, error) {
 // notOpened is the Authenticator of a broker that still applies its log.
 type notOpened struct{ guestOnly }
 
-func (notOpened) Opened() error { return fmt.Errorf("%w: starting", apitypes.ErrNotReady) }
+func (notOpened) Opened() error { return apitypes.NotReady("starting") }
 
 // workForJobs lists the requests that give work to a migration or a backup.
 var workForJobs = [][2]string{

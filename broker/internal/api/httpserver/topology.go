@@ -3,7 +3,6 @@ package httpserver
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 
@@ -71,7 +70,7 @@ type edit struct {
 }
 
 // errLastAdministrator is returned for a change that would leave no administrator who could undo it.
-var errLastAdministrator = fmt.Errorf("%w: this is the last administrator with a password: add another one first", apitypes.ErrRefused)
+var errLastAdministrator = apitypes.Refused("this is the last administrator with a password: add another one first")
 
 // submit makes an edit, and returns e.creates.
 func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
@@ -94,8 +93,8 @@ func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
 	case topology.Refused:
 		err = errLastAdministrator
 	case topology.Invalid:
-		err = fmt.Errorf("%w: %q: names have up to 255 bytes, and a password hash must be a salt followed by a hash of its algorithm",
-			apitypes.ErrInvalid, r.Name)
+		err = apitypes.Invalid("%q: names have up to 255 bytes, and a password hash must be a salt followed by a hash of its algorithm",
+			r.Name)
 	}
 	return e.creates, err
 }

@@ -30,7 +30,7 @@ func (l *localTopology) AwaitLinkLevel(context.Context) uint64 { return l.Format
 
 func (l *localTopology) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	if l.full {
-		return nil, fmt.Errorf("%w: full", apitypes.ErrRefused)
+		return nil, apitypes.Refused("full")
 	}
 	return l.Change(ctx, ops)
 }

@@ -147,10 +147,10 @@ func TestVhostsAreManagedAsInRabbitMQ(t *testing.T) {
 func TestFailedChangeReturnsStatusAndReason(t *testing.T) {
 	f := newFake()
 	for err, want := range map[error]string{
-		fmt.Errorf("%w: the last one", apitypes.ErrRefused):   `409 {"error":"refused","reason":"the last one"}`,
-		fmt.Errorf("%w: too long", apitypes.ErrInvalid):       `400 {"error":"bad_request","reason":"too long"}`,
-		errors.New("no majority of the brokers"):              `503 {"error":"not_done","reason":"no majority of the brokers"}`,
-		fmt.Errorf("%w: no such thing", apitypes.ErrNotFound): `404 {"error":"Object Not Found","reason":"no such thing"}`,
+		apitypes.Refused("the last one"):         `409 {"error":"refused","reason":"the last one"}`,
+		apitypes.Invalid("too long"):             `400 {"error":"bad_request","reason":"too long"}`,
+		errors.New("no majority of the brokers"): `503 {"error":"not_done","reason":"no majority of the brokers"}`,
+		apitypes.NotFound("no such thing"):       `404 {"error":"Object Not Found","reason":"no such thing"}`,
 	} {
 		f.err = err
 		w := serve(newServer(f), withBody(request(http.MethodPut, "/api/users/u"), `{"password":"x","tags":""}`))

@@ -157,13 +157,13 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	w := s.Gateways.Get(entry.GroupID(group))
 	switch {
 	case w == nil:
-		return fmt.Errorf("%w: no group %d", apitypes.ErrNotFound, group)
+		return apitypes.NotFound("no group %d", group)
 	case !slices.Contains(s.Layout.Names(), to):
-		return fmt.Errorf("%w: no broker %q; the brokers are %q", apitypes.ErrRefused, to, s.Layout.Names())
+		return apitypes.Refused("no broker %q; the brokers are %q", to, s.Layout.Names())
 	case len(s.Layout.BrokersOf(w.Group)) == 1:
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, gateway.ErrOneCopy)
+		return apitypes.Refused("%w", gateway.ErrOneCopy)
 	case !s.Layout.HasCopy(to, w.Group):
-		return fmt.Errorf("%w: %s has no copy of group %d; the copies are on %s", apitypes.ErrRefused, to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
+		return apitypes.Refused("%s has no copy of group %d; the copies are on %s", to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
 	}
 	err := w.Transfer(ctx, to)
 	var refusal gateway.RemoteError
@@ -175,7 +175,7 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	}
 	switch {
 	case errors.As(err, &refusal):
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	case err != nil:
 		return fmt.Errorf("%s did not take over group %d in time (last known leader: %s): %w", to, group, w.Leader(), err)
 	}
@@ -189,21 +189,21 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 		return err
 	}
 	if name == s.Name || !slices.Contains(s.Layout.Names(), name) {
-		return fmt.Errorf("%w: there is no other broker %q", apitypes.ErrNotFound, name)
+		return apitypes.NotFound("there is no other broker %q", name)
 	}
 	c := s.Membership
 	id := c.Incarnation(name)
 	switch {
 	case id == 0:
-		return fmt.Errorf("%w: %s can't be reached: start it first, with an empty data directory", apitypes.ErrRefused, name)
+		return apitypes.Refused("%s can't be reached: start it first, with an empty data directory", name)
 	case !cluster.IsReplacement(id) && c.Trusted(name):
-		return fmt.Errorf("%w: %s still has its data and is an active member", apitypes.ErrRefused, name)
+		return apitypes.Refused("%s still has its data and is an active member", name)
 	case !cluster.IsReplacement(id):
-		return fmt.Errorf("%w: %s has data of its own, or has only just started", apitypes.ErrRefused, name)
+		return apitypes.Refused("%s has data of its own, or has only just started", name)
 	}
 	for g, w := range s.Gateways.All() {
 		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasCopy(name, g) {
-			return fmt.Errorf("%w: group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", apitypes.ErrRefused, g, name)
+			return apitypes.Refused("group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", g, name)
 		}
 	}
 	c.Replace(name, id)

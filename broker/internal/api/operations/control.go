@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -23,7 +22,7 @@ func (s *Source) Clients() apitypes.Clients {
 
 func (s *Source) Adjust(ctx context.Context, to apitypes.Settings) error {
 	if to.LogLevel != nil && s.SetLogLevel == nil {
-		return fmt.Errorf("%w: the program that embeds this broker owns its log", apitypes.ErrRefused)
+		return apitypes.Refused("the program that embeds this broker owns its log")
 	}
 	if to.Clients != "" {
 		if err := s.setClients(to.Clients); err != nil {
@@ -55,7 +54,7 @@ func (s *Source) setClients(state apitypes.Clients) error {
 	s.clients.Lock()
 	defer s.clients.Unlock()
 	if err := s.Listeners.Suspend(state != apitypes.ClientsServed); err != nil {
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	}
 	s.clients.state = state
 	if state == apitypes.ClientsStopped {
@@ -66,7 +65,7 @@ func (s *Source) setClients(state apitypes.Clients) error {
 
 func (s *Source) Stop() error {
 	if s.OnStopRequest == nil {
-		return fmt.Errorf("%w: only the program that embeds this broker can stop it", apitypes.ErrRefused)
+		return apitypes.Refused("only the program that embeds this broker can stop it")
 	}
 	s.OnStopRequest()
 	return nil
@@ -87,7 +86,7 @@ func (s *Source) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, 
 	}
 	var refusal *amqp.Error
 	if errors.As(err, &refusal) {
-		return fmt.Errorf("%w: %s", apitypes.ErrInvalid, refusal.Text)
+		return apitypes.Invalid("%s", refusal.Text)
 	}
 	return err
 }

@@ -57,26 +57,26 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
 	switch {
 	case q == nil:
-		return fmt.Errorf("%w: no queue %q in vhost %q", apitypes.ErrNotFound, name, vhost)
+		return apitypes.NotFound("no queue %q in vhost %q", name, vhost)
 	case q.Group >= entry.Volatile:
-		return fmt.Errorf("%w: queue %q is in the memory of one broker", apitypes.ErrRefused, name)
+		return apitypes.Refused("queue %q is in the memory of one broker", name)
 	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):
-		return fmt.Errorf("%w: %w", apitypes.ErrNotFound, cluster.ErrNoGroup)
+		return apitypes.NotFound("%w", cluster.ErrNoGroup)
 	case q.Group == to:
 		return nil
 	case q.IsStream():
-		return fmt.Errorf("%w: queue %q is a stream, which stays in its group: place group %d on other brokers instead", apitypes.ErrRefused, name, q.Group)
+		return apitypes.Refused("queue %q is a stream, which stays in its group: place group %d on other brokers instead", name, q.Group)
 	case q.Next != 0:
-		return fmt.Errorf("%w: queue %q is about to move from group %d to %d: try again in a few seconds", apitypes.ErrRefused, name, q.Group, q.Next)
+		return apitypes.Refused("queue %q is about to move from group %d to %d: try again in a few seconds", name, q.Group, q.Next)
 	case !q.Home().IsSettled():
-		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", apitypes.ErrRefused, name, q.Former, q.Group)
+		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", name, q.Former, q.Group)
 	}
 	moved, err := s.Metadata.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
 	case errors.Is(err, metadata.ErrNotNow):
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	case err == nil && len(moved) == 0:
-		return fmt.Errorf("%w: queue %q was not moved: another request is moving or deleting it", apitypes.ErrRefused, name)
+		return apitypes.Refused("queue %q was not moved: another request is moving or deleting it", name)
 	}
 	return err
 }
@@ -89,7 +89,7 @@ func (s *Source) OpenCluster(ctx context.Context, o apitypes.Opening) error {
 	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
 	if err := s.Member.Open(ctx, o, s.Listeners.Advertised(o.Backbone)); err != nil {
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	}
 	return nil
 }
@@ -115,9 +115,9 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	})
 	switch {
 	case errors.Is(refusal, cluster.ErrNoMember), errors.Is(refusal, cluster.ErrNoGroup):
-		return fmt.Errorf("%w: %w", apitypes.ErrNotFound, refusal)
+		return apitypes.NotFound("%w", refusal)
 	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("the brokers have not committed the change yet: %w", context.Cause(ctx))
 	}

@@ -3,7 +3,6 @@ package operations
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -81,7 +80,7 @@ func (s *Source) checkMove(ctx context.Context, m backlog.Move) error {
 		return err
 	}
 	if m.To == m.From {
-		return fmt.Errorf("%w: the messages are in queue '%s' already", apitypes.ErrInvalid, m.To)
+		return apitypes.Invalid("the messages are in queue '%s' already", m.To)
 	}
 	return nil
 }
@@ -92,7 +91,7 @@ func messagesError(err error) error {
 		return errors.New("another broker has become the queue's leader: try again")
 	}
 	if errors.Is(err, queuegroup.ErrInTransit) {
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	}
 	return err
 }

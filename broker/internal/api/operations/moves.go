@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
@@ -22,7 +21,7 @@ func (s *Source) checkRunsMoves() error {
 		return err
 	}
 	if s.Metadata.FormatLevel() < topology.LinkLevel {
-		return fmt.Errorf("%w: %w", apitypes.ErrNotFound, links.ErrOldBrokers)
+		return apitypes.NotFound("%w", links.ErrOldBrokers)
 	}
 	return nil
 }

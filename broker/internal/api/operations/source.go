@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"sync"
@@ -114,7 +113,7 @@ func (s *Source) Serve(service *messaging.Service, all servers.All) {
 // Opened implements httpserver.Authenticator.
 func (s *Source) Opened() error {
 	if !s.isOpen.Load() {
-		return fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.Life.Readiness(), errStarting))
+		return apitypes.NotReady("%w", cmp.Or(s.Life.Readiness(), errStarting))
 	}
 	return nil
 }
@@ -126,7 +125,7 @@ func (s *Source) Authenticate(ctx context.Context, given login.Credentials) (*lo
 	}
 	id, err := s.Logins.Authenticate(ctx, given)
 	if err != nil && s.Serving() != nil { // This broker's copy of the users may be outdated.
-		return nil, fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.Serving(), err))
+		return nil, apitypes.NotReady("%w", cmp.Or(s.Serving(), err))
 	}
 	return id, err
 }

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -29,8 +28,8 @@ const (
 	maxCookie = 3900
 )
 
-var errTooLong = fmt.Errorf(
-	"%w: the user has too many scopes or tags for a browser's cookie: use wildcards in the scopes", apitypes.ErrRefused)
+var errTooLong = apitypes.Refused(
+	"the user has too many scopes or tags for a browser's cookie: use wildcards in the scopes")
 
 func sealer(key string) cipher.AEAD {
 	secret := sha256.Sum256([]byte("outside session " + key))

@@ -17,7 +17,7 @@ import (
 
 var (
 	// ErrDelayLevel refuses requests for delayed messages below topology.DelayControlLevel.
-	ErrDelayLevel = fmt.Errorf("%w: upgrade all brokers to release 0.4.0 first", apitypes.ErrRefused)
+	ErrDelayLevel = apitypes.Refused("upgrade all brokers to release 0.4.0 first")
 	errUndecided  = errors.New("the queue's group has not answered in time: the request may still take effect")
 )
 
@@ -32,7 +32,7 @@ func CutTag(text string) (tag string, id entry.MessageID, err error) {
 	tag, number, _ := strings.Cut(text, "-")
 	n, err := strconv.ParseUint(number, 10, 63)
 	if text != "" && (err != nil || tag == "") {
-		return "", 0, fmt.Errorf("%w: %q is not the id of a delayed message", apitypes.ErrInvalid, text)
+		return "", 0, apitypes.Invalid("%q is not the id of a delayed message", text)
 	}
 	return tag, entry.MessageID(n), nil
 }
@@ -48,9 +48,9 @@ func checkTag(q *topology.Queue, tag string, byID bool) error {
 	case tag == "" || tag == tagOf(q):
 		return nil
 	case byID:
-		return fmt.Errorf("%w: the ids are from another queue, or the queue has moved: list its delayed messages again", apitypes.ErrRefused)
+		return apitypes.Refused("the ids are from another queue, or the queue has moved: list its delayed messages again")
 	}
-	return fmt.Errorf("%w: the queue has changed its group or was declared again meanwhile: start again", apitypes.ErrRefused)
+	return apitypes.Refused("the queue has changed its group or was declared again meanwhile: start again")
 }
 
 // EndDelays cancels or releases the next batch of the selected delayed messages.
@@ -77,7 +77,7 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	result, err := g.EndDelays(ctx, q.ID, cancel, idRanges(ids))
 	done.Messages = result.N
 	if err == nil && result.Code != queue.OK {
-		err = fmt.Errorf("%w: the queue is changing its group, or was deleted: try again", apitypes.ErrRefused)
+		err = apitypes.Refused("the queue is changing its group, or was deleted: try again")
 	}
 	return done, err
 }

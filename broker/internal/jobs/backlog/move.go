@@ -25,7 +25,7 @@ const (
 )
 
 var (
-	errExclusive   = fmt.Errorf("%w: an exclusive queue can be used only by its connection", apitypes.ErrRefused)
+	errExclusive   = apitypes.Refused("an exclusive queue can be used only by its connection")
 	errUnconfirmed = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
 )
 
@@ -110,13 +110,13 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 	})
 	switch {
 	case j.from == nil:
-		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", apitypes.ErrNotFound, move.From, move.Vhost)
+		return nil, apitypes.NotFound("there is no queue '%s' in vhost '%s'", move.From, move.Vhost)
 	case move.To != "" && j.to == nil:
-		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", apitypes.ErrNotFound, move.To, move.Vhost)
+		return nil, apitypes.NotFound("there is no queue '%s' in vhost '%s'", move.To, move.Vhost)
 	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
 		return nil, errExclusive
 	case j.from.IsStream():
-		err := fmt.Errorf("%w: queue '%s' is a stream, which keeps its messages: copy them with a shovel", apitypes.ErrRefused, move.From)
+		err := apitypes.Refused("queue '%s' is a stream, which keeps its messages: copy them with a shovel", move.From)
 		return nil, apitypes.WithKind(amqp.KindIsStream, err)
 	}
 	if j.group = s.Groups.Get(j.from.Group); j.group == nil {

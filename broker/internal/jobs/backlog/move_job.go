@@ -191,7 +191,7 @@ func (j *moveJob) checkRetry(l *letter) error {
 		err = j.user.Check(context.Background(), q)
 	}
 	if errors.Is(err, apitypes.ErrForbidden) {
-		return apitypes.WithKind(apitypes.KindOf(err), fmt.Errorf("%w: message %d: %s", apitypes.ErrForbidden, l.id, apitypes.Reason(err)))
+		return fmt.Errorf("message %d: %w", l.id, err)
 	}
 	return err
 }

@@ -2,7 +2,6 @@ package backlog
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -13,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-var errNoStream = fmt.Errorf("%w: only a stream has offsets and times", apitypes.ErrInvalid)
+var errNoStream = apitypes.Invalid("only a stream has offsets and times")
 
 // eachInStream is like each, for a stream. It ends at the stream's end at the time of the call.
 func (s *Store) eachInStream(ctx context.Context, q *topology.Queue, wanted Selection, fn func(*queue.Browsed, *entry.Content) bool) (part Part, err error) {

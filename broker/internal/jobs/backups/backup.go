@@ -29,9 +29,9 @@ const replyQueues = "amq.rabbitmq.reply-to."
 // A backup captures the groups again if a queue has switched groups meanwhile, or a capture is incomplete.
 const captureAttempts, capturePause = 10, 300 * time.Millisecond
 
-var errSwitched = fmt.Errorf("%w: queues keep moving to other groups: try again when they have arrived", apitypes.ErrRefused)
+var errSwitched = apitypes.Refused("queues keep moving to other groups: try again when they have arrived")
 
-var errIncomplete = fmt.Errorf("%w: the queues changed too fast while the backup began: try again", apitypes.ErrRefused)
+var errIncomplete = apitypes.Refused("the queues changed too fast while the backup began: try again")
 
 // isPassing reports whether another capture may succeed.
 func isPassing(err error) bool { return errors.Is(err, errSwitched) || errors.Is(err, errIncomplete) }
@@ -48,9 +48,9 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	defer closeAll(backlogs)
 	switch {
 	case errors.Is(err, queuegroup.ErrCapturing):
-		return fmt.Errorf("%w: another backup is under way", apitypes.ErrRefused)
+		return apitypes.Refused("another backup is under way")
 	case errors.Is(err, bodies.ErrNoCopy):
-		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask another broker: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("this broker lacks copies of some queues, and can't ask another broker: %w", err)
 	case err != nil:
 		return err
 	}
@@ -94,13 +94,13 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 		q := state.Queue(selected.Vhost, selected.Queue)
 		switch {
 		case selected.Vhost != "" && !there:
-			err = fmt.Errorf("%w: there is no vhost %q", apitypes.ErrNotFound, selected.Vhost)
+			err = apitypes.NotFound("there is no vhost %q", selected.Vhost)
 		case selected.Queue == "":
 			groups = slices.Collect(s.Layout.QueueGroups())
 		case q == nil:
-			err = fmt.Errorf("%w: there is no queue %q in vhost %q", apitypes.ErrNotFound, selected.Queue, selected.Vhost)
+			err = apitypes.NotFound("there is no queue %q in vhost %q", selected.Queue, selected.Vhost)
 		case q.Group >= entry.Volatile:
-			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", apitypes.ErrRefused, q.Name)
+			err = apitypes.Refused("queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", q.Name)
 		default:
 			groups = []entry.GroupID{q.Group}
 			if q.Former != 0 {
@@ -196,7 +196,7 @@ func (s *Store) captureInOrder(
 		groups = later
 	}
 	if len(groups) > 0 && err == nil && s.Metadata.FormatLevel() < 4 {
-		err = fmt.Errorf("%w: queues are moving between groups %v in both directions: try again later, or upgrade all brokers", apitypes.ErrRefused, groups)
+		err = apitypes.Refused("queues are moving between groups %v in both directions: try again later, or upgrade all brokers", groups)
 	}
 	for _, onlyLeaving := range []bool{true, false} {
 		if err == nil {

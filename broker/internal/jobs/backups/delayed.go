@@ -16,7 +16,7 @@ import (
 // checkDelayed refuses a backup whose delayed messages a cluster at the given level would deliver early.
 func checkDelayed(level uint64, head *backupfile.Head) error {
 	if head.Delayed > 0 && level < topology.FeatureLevel {
-		return fmt.Errorf("%w: the backup has %d delayed messages: upgrade all brokers first", apitypes.ErrRefused, head.Delayed)
+		return apitypes.Refused("the backup has %d delayed messages: upgrade all brokers first", head.Delayed)
 	}
 	return nil
 }

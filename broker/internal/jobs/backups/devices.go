@@ -2,7 +2,6 @@ package backups
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -51,10 +50,10 @@ func (s *Store) compareDevices(p *plan, saved map[string]backupfile.Devices, sel
 	switch used := now.DevicesUsage(); {
 	case more == devices.Usage{}:
 	case now.FormatLevel() < topology.DevicesLevel:
-		return fmt.Errorf("%w: the backup has MQTT sessions or retained messages: upgrade all brokers first", apitypes.ErrRefused)
+		return apitypes.Refused("the backup has MQTT sessions or retained messages: upgrade all brokers first")
 	case max(used.SessionBytes+more.SessionBytes, used.RetainedBytes+more.RetainedBytes) > s.MaxDevices:
-		return fmt.Errorf("%w: the MQTT sessions or the retained messages would exceed their limit of %d bytes: raise the memory watermark",
-			apitypes.ErrRefused, s.MaxDevices)
+		return apitypes.Refused("the MQTT sessions or the retained messages would exceed their limit of %d bytes: raise the memory watermark",
+			s.MaxDevices)
 	}
 	return nil
 }

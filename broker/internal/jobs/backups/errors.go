@@ -14,7 +14,7 @@ type Conflict struct{ error }
 // unreadable returns the error for a backup whose head can't be read.
 func unreadable(err error) error {
 	if backupfile.IsFault(err) {
-		return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+		return apitypes.Invalid("%w", err)
 	}
 	return err
 }
@@ -25,10 +25,10 @@ func unreadable(err error) error {
 func stopped(cause error, undone string) error {
 	err := fmt.Errorf("%v%s", cause, undone)
 	if backupfile.IsFault(cause) {
-		return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+		return apitypes.Invalid("%w", err)
 	}
 	if _, is := errors.AsType[Conflict](cause); is {
-		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return apitypes.Refused("%w", err)
 	}
 	return err
 }

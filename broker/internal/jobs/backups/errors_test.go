@@ -24,7 +24,7 @@ func TestAStoppedRestoreHasAStatusOfItsOwn(t *testing.T) {
 				t.Errorf("%v: the error is %v, want the status %v alone", c.cause, err, c.status)
 			}
 		}
-		if got := apitypes.Reason(err); got != c.text {
+		if got := err.Error(); got != c.text {
 			t.Errorf("%v: the reason is %q, want %q", c.cause, got, c.text)
 		}
 	}

@@ -45,7 +45,7 @@ func (p *plan) err() error {
 	if len(p.conflicts) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", apitypes.ErrRefused, p.listConflicts())
+	return apitypes.Refused("nothing was changed, since these objects exist and differ from the backup: %s", p.listConflicts())
 }
 
 func (p *plan) listConflicts() string {

@@ -70,7 +70,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	level := s.Metadata.FormatLevel()
 	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
 		topology.CheckQueueLevel(level, p.queues...)); err != nil {
-		return done, fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return done, apitypes.Refused("%w", err)
 	}
 	if err := checkDelayed(level, &r.Head); err != nil {
 		return done, err
@@ -90,10 +90,10 @@ func choose(state *topology.State, selected topology.Selection) (*topology.State
 		return state, nil
 	}
 	if _, there := state.Vhost(selected.Vhost); !there {
-		return nil, fmt.Errorf("%w: the backup has no vhost %q", apitypes.ErrNotFound, selected.Vhost)
+		return nil, apitypes.NotFound("the backup has no vhost %q", selected.Vhost)
 	}
 	if selected.Queue != "" && state.Queue(selected.Vhost, selected.Queue) == nil {
-		return nil, fmt.Errorf("%w: the backup has no queue %q in vhost %q", apitypes.ErrNotFound, selected.Queue, selected.Vhost)
+		return nil, apitypes.NotFound("the backup has no queue %q in vhost %q", selected.Queue, selected.Vhost)
 	}
 	chosen, _ := state.Extract(selected)
 	return chosen, nil

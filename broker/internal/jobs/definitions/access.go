@@ -2,7 +2,6 @@ package definitions
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -61,7 +60,7 @@ func (p *plan) planUsers(d *File) error {
 		}
 	}
 	if !manages {
-		return fmt.Errorf("%w: users: this would leave no administrator: one needs a password and the tag administrator", apitypes.ErrInvalid)
+		return apitypes.Invalid("users: this would leave no administrator: one needs a password and the tag administrator")
 	}
 	// Put the users who can manage the broker first. Otherwise the import might demote the only
 	// manager before it has added the new ones, and the demotion would be refused.

@@ -1,7 +1,6 @@
 package definitions
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -74,7 +73,7 @@ func each[T any](p *plan, section []Defined[T], fn func(T, Position) string) err
 		case p.options.SkipInvalid:
 			p.leftOut = append(p.leftOut, one.At.LeftOut("", problem))
 		default:
-			return fmt.Errorf("%w: %s: %s", apitypes.ErrInvalid, one.At, problem)
+			return apitypes.Invalid("%s: %s", one.At, problem)
 		}
 	}
 	return nil
@@ -209,7 +208,7 @@ func (p *plan) ops() ([]byte, error) {
 	}
 	if err != nil {
 		raftgroup.GiveOps(b)
-		return nil, fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+		return nil, apitypes.Invalid("%w", err)
 	}
 	return b, nil
 }
@@ -231,7 +230,7 @@ func (p *plan) checkRoom(*File) error {
 			continue
 		}
 		if !p.rules.sets(of, topology.MaxQueues) && would > most {
-			return fmt.Errorf("%w: vhost '%s' may have %d queues, and would have %d", apitypes.ErrInvalid, vhost, most, would)
+			return apitypes.Invalid("vhost '%s' may have %d queues, and would have %d", vhost, most, would)
 		}
 		p.rules.lift(of, limits)
 	}

@@ -93,7 +93,7 @@ func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	})
 	done, err := s.Import(ctx, d, o)
 	if errors.Is(err, apitypes.ErrInvalid) || errors.Is(err, apitypes.ErrRefused) {
-		return fmt.Errorf("%w: %s: %s", ErrFile, f.Path, apitypes.Reason(err))
+		return fmt.Errorf("%w: %s: %v", ErrFile, f.Path, err)
 	}
 	if err == nil && (o.Hash != "" || done.Made > 0) {
 		s.Logger.Info("definitions applied", "file", f.Path, "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed))

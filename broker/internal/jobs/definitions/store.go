@@ -74,7 +74,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 	level := s.Metadata.FormatLevel()
 	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
 		topology.CheckQueueLevel(level, p.queues...)); err != nil {
-		return done, fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+		return done, apitypes.Refused("%w", err)
 	}
 	if o.DryRun {
 		return p.result(), nil
@@ -109,7 +109,7 @@ func (s *Store) checkResults(ctx context.Context, results []topology.OpResult, o
 				return err
 			}
 		}
-		return fmt.Errorf("%w: %s: %s: it was changed during the import; everything else took effect: import the file again", apitypes.ErrRefused, r.Name, r.Code)
+		return apitypes.Refused("%s: %s: it was changed during the import; everything else took effect: import the file again", r.Name, r.Code)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package links
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -70,7 +69,7 @@ func (e *Engine) Restart(ctx context.Context, id topology.LinkID, user string, i
 	case p.Problem == noOwner:
 		return e.adopt(ctx, p.parameter(), user)
 	case p.Problem != "":
-		return fmt.Errorf("%w: %s", apitypes.ErrRefused, p.Problem)
+		return apitypes.Refused("%s", p.Problem)
 	case a.Broker == "" || a.Revoked:
 		return nil // The link is about to start anyway.
 	}
@@ -91,7 +90,7 @@ func (e *Engine) adopt(ctx context.Context, key topology.Parameter, user string)
 	case results[0].Code == topology.Missing:
 		return ErrNotFound
 	case results[0].Code == topology.NoUser:
-		return fmt.Errorf("%w: a link needs a user as its owner, and there is no user %q", apitypes.ErrRefused, user)
+		return apitypes.Refused("a link needs a user as its owner, and there is no user %q", user)
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move
 	if old := readMove(metadata, n.Vhost, n.Name); old != nil {
 		a, b := old.Next, n.Request
 		if old.stored.Owner != n.Owner || a.Queue != b.Queue || a.To != b.To || a.Match != b.Match || !slices.Equal(a.IDs, b.IDs) {
-			return apitypes.Move{}, fmt.Errorf("%w: another move has the name '%s'", apitypes.ErrRefused, n.Name)
+			return apitypes.Move{}, apitypes.Refused("another move has the name '%s'", n.Name)
 		}
 		return old.view(), nil
 	}
@@ -125,7 +125,7 @@ func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move
 	}
 	m.stored = topology.Parameter{Vhost: n.Vhost, Component: topology.MoveComponent, Name: n.Name, Owner: n.Owner, Value: m.value()}
 	if problem := topology.CheckParameter(m.stored); problem != "" {
-		return apitypes.Move{}, fmt.Errorf("%w: the move is not valid: %s", apitypes.ErrInvalid, problem)
+		return apitypes.Move{}, apitypes.Invalid("the move is not valid: %s", problem)
 	}
 	ops, err := makeRoomForMove(metadata, n.Vhost)
 	if err != nil {
@@ -149,7 +149,7 @@ func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
 	all := len(records)
 	ended := slices.DeleteFunc(records, func(m *moveRecord) bool { return !m.HasEnded() })
 	if all-len(ended) >= maxRunningMoves {
-		return nil, fmt.Errorf("%w: %d moves run in vhost '%s' already: wait for one, or stop one", apitypes.ErrRefused, all-len(ended), vhost)
+		return nil, apitypes.Refused("%d moves run in vhost '%s' already: wait for one, or stop one", all-len(ended), vhost)
 	}
 	base.SortStable(ended, func(a, b *moveRecord) int { return a.Ended.Compare(b.Ended) })
 	for _, m := range ended[:max(len(ended)-maxEndedMoves+1, 0)] {

@@ -139,7 +139,7 @@ func commit(ctx context.Context, metadata links.Metadata, ops []byte) error {
 		return fmt.Errorf("no majority of the brokers has stored the migration's state yet, and the change may take effect later: %w", err)
 	}
 	if slices.ContainsFunc(results, func(r topology.OpResult) bool { return r.Code == topology.NoUser }) {
-		return fmt.Errorf("%w: your user was deleted", apitypes.ErrForbidden)
+		return apitypes.Forbidden("your user was deleted")
 	}
 	return nil
 }

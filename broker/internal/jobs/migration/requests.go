@@ -27,10 +27,10 @@ const (
 	cancelWait, cancelPoll = 8 * time.Second, 20 * time.Millisecond
 )
 
-var errNoMigration = fmt.Errorf("%w: this cluster has no migration", apitypes.ErrNotFound)
+var errNoMigration = apitypes.NotFound("this cluster has no migration")
 
 func refused(format string, args ...any) error {
-	return fmt.Errorf("%w: %w", apitypes.ErrRefused, fmt.Errorf(format, args...))
+	return apitypes.Refused(format, args...)
 }
 
 // atOldBroker classifies an error of reading the old broker. It is no failure of this cluster, so a
@@ -39,13 +39,13 @@ func atOldBroker(err error) error {
 	if err == nil || errors.Is(err, apitypes.ErrInvalid) || errors.Is(err, apitypes.ErrRefused) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+	return apitypes.Invalid("%w", err)
 }
 
 // Look reports what a migration would do. It changes nothing.
 func (m *Service) Look(ctx context.Context, user string, source apitypes.MigrationSource) (report apitypes.MigrationReport, err error) {
 	if n := source.QuietMillis; n != 0 && (n < minQuietMillis || n > maxQuietMillis) {
-		return report, fmt.Errorf("%w: quiet_ms must be from %d to %d", apitypes.ErrInvalid, minQuietMillis, maxQuietMillis)
+		return report, apitypes.Invalid("quiet_ms must be from %d to %d", minQuietMillis, maxQuietMillis)
 	}
 	s, err := m.newSession(m.attemptOf(user), source)
 	if err != nil {
@@ -117,7 +117,7 @@ func (m *Service) Start(ctx context.Context, user string, source apitypes.Migrat
 
 func checkSize(r *record) error {
 	if len(encode(r.Source))+len(encode(r.Vhosts))+len(encode(r.OldBroker)) > maxSourceBytes {
-		return fmt.Errorf("%w: the URIs, the vhosts and the ordered queues must fit into %d KiB", apitypes.ErrInvalid, maxSourceBytes>>10)
+		return apitypes.Invalid("the URIs, the vhosts and the ordered queues must fit into %d KiB", maxSourceBytes>>10)
 	}
 	return nil
 }

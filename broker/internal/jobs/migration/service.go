@@ -94,7 +94,7 @@ func (m *Service) run(ctx context.Context, a *links.Attempt) error {
 func (m *Service) newSession(a *links.Attempt, source apitypes.MigrationSource) (*session, error) {
 	old, err := oldbroker.New(source)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+		return nil, apitypes.Invalid("%w", err)
 	}
 	return &session{
 		attempt: a, source: source, old: old, timing: timingFor(source.QuietMillis),

@@ -7,7 +7,6 @@ package inprocess
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"math"
@@ -114,11 +113,11 @@ func (c *Client) end(ctx context.Context, service *messaging.Service) {
 func check(table amqp.Table, names ...string) error {
 	for _, name := range slices.AppendSeq(names, maps.Keys(table)) {
 		if len(name) > math.MaxUint8 {
-			return fmt.Errorf("%w: amqp: shortstr %q exceeds 255 bytes", apitypes.ErrInvalid, name)
+			return apitypes.Invalid("amqp: shortstr %q exceeds 255 bytes", name)
 		}
 	}
 	if _, err := amqp.AppendTable(nil, table); err != nil {
-		return fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+		return apitypes.Invalid("%w", err)
 	}
 	return nil
 }
@@ -204,7 +203,7 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 	}
 	properties := p.Append(nil)
 	if n, most := len(properties), c.maxProperties; n > most {
-		return false, fmt.Errorf("%w: the properties take %d bytes, but a frame holds only %d", apitypes.ErrInvalid, n, most)
+		return false, apitypes.Invalid("the properties take %d bytes, but a frame holds only %d", n, most)
 	}
 	c.out.returned = false
 	answer, err := c.ask(nil, func() error {

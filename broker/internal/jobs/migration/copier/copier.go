@@ -12,7 +12,6 @@ package copier
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 
@@ -153,7 +152,7 @@ func (c *Copier) read(ctx context.Context) (*adapted, error) {
 	}
 	file, err := c.config.Parse(export.JSON)
 	if err != nil {
-		return nil, fmt.Errorf("%w: the definitions of the old broker: %w", apitypes.ErrInvalid, err)
+		return nil, apitypes.Invalid("the definitions of the old broker: %w", err)
 	}
 	old := adapt(file)
 	old.addStopped(c.config.Handover)
