@@ -25,9 +25,9 @@ type format struct {
 
 // noFormats lists constants that are named like format versions, but are not format versions.
 var noFormats = map[string]bool{
-	"broker/internal/protocol/amqp091server/handshake.go CompatibleVersion":   true,
-	"broker/internal/protocol/amqp10server/server.go CompatibleVersion": true,
-	"broker/version.go Version":                                         true,
+	"broker/internal/protocol/amqp091server/handshake.go CompatibleVersion": true,
+	"broker/internal/protocol/amqp10server/server.go CompatibleVersion":     true,
+	"broker/version.go Version": true,
 }
 
 func TestFormatConstantsMatchTheDocs(t *testing.T) {

@@ -44,7 +44,7 @@ const (
 	KindWrongUserID Kind = "wrong_user_id"
 	// KindInternalExchange means that a client has published to an internal exchange.
 	KindInternalExchange Kind = "internal_exchange"
-	// KindShutdown means that the broker stops, or that an operator drains it.
+	// KindShutdown means that the broker stops, or that an operator stops its clients.
 	KindShutdown Kind = "shutdown"
 )
 
