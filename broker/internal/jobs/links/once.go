@@ -1,7 +1,7 @@
 package links
 
 import (
-	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -29,7 +29,7 @@ const idsPerProducer = queue.ProducerWindow
 // publish's producer and sequence number from the message's entry.Identity, so every broker that
 // runs the link sends the same values. If two different messages got the same values, one would be
 // lost as a duplicate. So a message without a trusted identity gets no producer, and may arrive
-// twice.
+// twice. once_ledger.go handles a source that reuses identities.
 //
 // The pump calls consumerArguments before it consumes. For each message it calls take before any
 // rewriting, and mark just before the publish. Only one goroutine may call take and mark.
@@ -38,12 +38,12 @@ type once struct {
 	active bool
 	// scope holds the link's identity and its destination. A group detects duplicates across all its
 	// queues, so a message that goes to another destination needs another producer.
-	scope string
-	// producer is the producer name for one origin and one block of idsPerProducer message ids. It is
-	// kept for the next message.
+	scope  string
+	ledger *ledger
+	// These fields belong to the block of the last message, and are kept for the next one.
+	block    block
+	page     *ledgerPage
 	producer string
-	origin   []byte
-	block    entry.MessageID
 }
 
 // stamp is a publish's producer and sequence number. The zero value means none.
@@ -60,6 +60,7 @@ func newOnce(a *Attempt, source, destination amqp091.Table, confirms bool) *once
 	return &once{
 		active: confirms && hasCapability(source, entry.IdentityCapability) && hasCapability(destination, entry.LinkProducerCapability),
 		scope:  fmt.Sprintf("%q", []string{a.ID.Vhost, a.ID.Kind, a.ID.Name, a.ID.Upstream, to.Queue, to.Exchange, to.RoutingKey}),
+		ledger: cmp.Or(a.ledger, new(ledger)),
 	}
 }
 
@@ -81,19 +82,25 @@ func (o *once) consumerArguments(given amqp091.Table) amqp091.Table {
 
 // take removes the identity from a delivery's headers, and returns the stamp for its publish. Unless
 // the link asked the source for identities, the header comes from a publisher and is ignored.
-func (o *once) take(headers amqp091.Table) stamp {
-	identity, _ := headers[entry.IdentityKey].([]byte)
-	delete(headers, entry.IdentityKey)
+func (o *once) take(d *amqp091.Delivery) stamp {
+	identity, _ := d.Headers[entry.IdentityKey].([]byte)
+	delete(d.Headers, entry.IdentityKey)
 	origin, id, ok := entry.CutIdentity(identity)
 	if !o.active || !ok {
 		return stamp{}
 	}
-	if block := id / idsPerProducer; block != o.block || !bytes.Equal(origin, o.origin) {
-		o.origin, o.block = append(o.origin[:0], origin...), block
-		sum := sha256.Sum256(append([]byte(o.scope), origin...))
-		o.producer = fmt.Sprintf("%s%x/%x", entry.LinkProducerPrefix, sum[:16], uint64(block))
+	number, nth := id/idsPerProducer, id%idsPerProducer
+	isOtherBlock := o.page == nil || number != o.block.number || string(origin) != o.block.origin
+	if isOtherBlock {
+		o.block = block{string(origin), number}
+		o.page = o.ledger.page(o.block)
 	}
-	return stamp{o.producer, int64(id%idsPerProducer) + 1}
+	isReused := o.page.record(nth, d)
+	if isOtherBlock || isReused {
+		sum := sha256.Sum256([]byte(o.scope + o.block.origin + o.page.salt))
+		o.producer = fmt.Sprintf("%s%x/%x", entry.LinkProducerPrefix, sum[:16], uint64(number))
+	}
+	return stamp{o.producer, int64(nth) + 1}
 }
 
 // mover marks messages as moved, so that a deduplicating queue takes them although it knows their keys.

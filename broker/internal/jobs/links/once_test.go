@@ -35,7 +35,7 @@ func TestExactlyOnceNeedsBothEndsAndConfirms(t *testing.T) {
 			entry.IdentityKey: entry.Identity{Queue: 1, Message: 1}.Append(nil),
 			producerHeader:    "a client's", sequenceHeader: int64(9), ackQuorumHeader: int32(5), "kept": true,
 		}
-		headers = o.mark(headers, o.take(headers))
+		headers = o.mark(headers, o.take(&amqp091.Delivery{Headers: headers}))
 		want := amqp091.Table{"kept": true}
 		if c.want {
 			want[producerHeader], want[sequenceHeader] = o.producer, int64(2)
@@ -54,8 +54,8 @@ func TestDifferentIdentitiesGetDifferentStamps(t *testing.T) {
 	}
 	first, seen := newOnce(new(Attempt), server, server, true), map[stamp]bool{}
 	for _, id := range identities {
-		s := first.take(amqp091.Table{entry.IdentityKey: id.Append(nil)})
-		again := newOnce(new(Attempt), server, server, true).take(amqp091.Table{entry.IdentityKey: id.Append(nil)})
+		s := first.take(&amqp091.Delivery{Headers: amqp091.Table{entry.IdentityKey: id.Append(nil)}})
+		again := newOnce(new(Attempt), server, server, true).take(&amqp091.Delivery{Headers: amqp091.Table{entry.IdentityKey: id.Append(nil)}})
 		if seen[s] || s != again || s.sequence < 1 || s.sequence > idsPerProducer {
 			t.Errorf("identity %+v got the stamp %v in one attempt and %v in another; want equal stamps that no other identity has, with a sequence inside the producer's window", id, s, again)
 		}

@@ -111,7 +111,7 @@ func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err err
 
 // admit turns a delivery into the message to publish.
 func (p *Pump) admit(d *amqp091.Delivery, once *once) *message {
-	stamp := p.mover.mark(once.take(d.Headers))
+	stamp := p.mover.mark(once.take(d))
 	m := &message{tag: d.DeliveryTag, out: outgoingOf(d)}
 	m.dropped = p.Rewrite != nil && !p.Rewrite(d, &m.out)
 	m.out.Headers = once.mark(m.out.Headers, stamp)
