@@ -1,11 +1,14 @@
 package links
 
 import (
+	"bytes"
 	"io"
+	"sync"
 	"sync/atomic"
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -33,4 +36,51 @@ func TestACleanUpKeepsAnUpstreamQueueThatHasAConsumer(t *testing.T) {
 	}
 	bt.Must(t, up.Close())
 	wait.For(t, "the unused queue to be deleted", func() bool { return len(up.helpers("queues"))+len(up.helpers("exchanges")) == 0 })
+}
+
+// pausedSender calls pause before it passes on a request to delete a queue.
+type pausedSender struct {
+	io.Reader
+	pause func()
+}
+
+func (s pausedSender) Read(b []byte) (int, error) {
+	const queueDelete = "\x00\x32\x00\x28" // the class 50 and the method 40
+	n, err := s.Reader.Read(b)
+	if bytes.Contains(b[:n], []byte(queueDelete)) {
+		s.pause()
+	}
+	return n, err
+}
+
+// The deletion of a quorum queue has no condition, so only the lock protects the new link's messages.
+func TestALinkWaitsForTheLateDeletionOfItsQueue(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	line := up.proxy()
+	var isPaused atomic.Bool
+	resumed := make(chan struct{})
+	resume := sync.OnceFunc(func() { close(resumed) })
+	defer resume()
+	line.Rewrite(func(sent io.Reader) io.Reader {
+		return pausedSender{sent, func() {
+			isPaused.Store(true)
+			<-resumed
+		}}
+	})
+	deliveries := down.read("#")
+	down.federate("news", up.uriAt(line.Address()), `,"queue-type":"quorum"`)
+	up.awaitKeys("#")
+	down.change("DELETE", "policies/VHOST/federate", "")
+	wait.For(t, "the clean-up to send its deletion", isPaused.Load)
+
+	down.putPolicy("^news$", `"federation-upstream":"source"`)
+	down.awaitLink(apitypes.LinkTerminated, "still cleaning up")
+	resume()
+	down.awaitLink(apitypes.LinkRunning, "")
+	up.awaitKeys("#")
+	up.tell("after")
+	if d := bt.Next(t, deliveries); string(d.Body) != "after" {
+		t.Errorf("the new link has brought %q, want after", d.Body)
+	}
 }

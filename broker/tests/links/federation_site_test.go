@@ -117,7 +117,8 @@ func (s *site) tell(words string) {
 func (s *site) helpers(kind string) (names []string) {
 	s.T.Helper()
 	for _, object := range bt.Get[[]struct{ Name string }](s.T, s.broker, kind+"/"+s.vhost) {
-		if strings.HasPrefix(object.Name, "federation: ") {
+		isLock := strings.HasSuffix(object.Name, " L") // It comes and goes with each try of a clean-up.
+		if strings.HasPrefix(object.Name, "federation: ") && !isLock {
 			names = append(names, object.Name)
 		}
 	}

@@ -24,6 +24,8 @@ const renameAdvice = "Choose a name such as east, and run this on a broker of th
 
 // Watcher lets a federation link wait for changes in its own cluster. metadata.Store implements it.
 type Watcher interface {
+	// CatchUp waits until this broker's topology has every change that was committed before the call.
+	CatchUp(ctx context.Context) error
 	// AwaitNext waits until the topology is newer than the given topology.State.Applied.
 	AwaitNext(ctx context.Context, applied uint64) error
 	// AwaitDemand waits until a queue's consumers start or stop waiting for messages, and returns

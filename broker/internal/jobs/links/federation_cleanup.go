@@ -60,6 +60,13 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	} else if err != nil {
 		return from.Explain(err)
 	}
+	// The lock must come before the look at the topology: see federation_lock.go.
+	if err := lockForCleanUp(from, queue); err != nil {
+		return from.Explain(err)
+	}
+	if err := a.Config.Watcher.CatchUp(ctx); err != nil {
+		return err
+	}
 	next, err := l.successorAt(ctx, a, siteOf(from))
 	switch {
 	case err != nil:
@@ -79,9 +86,8 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 // errQueueInUse makes the engine repeat a clean-up, which then looks for successors again.
 var errQueueInUse = errors.New("the queue still has a consumer, which may hold messages")
 
-// deleteUnused deletes the link's queue and its internal exchanges, unless a link uses them. This broker
-// may have been paused since it looked for successors, and the upstream knows none of our epochs. So the
-// upstream checks the conditions itself. RabbitMQ refuses them for a quorum queue.
+// deleteUnused deletes the link's queue and its internal exchanges, unless they are in use. The conditions
+// protect the consumers that don't heed the lock, such as older releases. RabbitMQ refuses them for a quorum queue.
 func (l *federationLink) deleteUnused(e *End, queue string) error {
 	found, err := e.FindQueue(queue)
 	if err != nil {

@@ -50,6 +50,9 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *Attempt, intern
 	b := &binder{link: l, attempt: a, end: from, kind: internalKind, queue: l.upstreamQueue(from.Vhost)}
 	pump := l.exchangePump(a, from, to, b.queue)
 	defer func() { pump.To.Close() }()
+	if err := awaitCleanUp(ctx, from, b.queue); err != nil {
+		return atSource(from.Explain(err))
+	}
 	if err := l.checkNamesake(from, b.queue); err != nil {
 		return atSource(from.Explain(err))
 	}

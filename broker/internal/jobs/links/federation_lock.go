@@ -1,0 +1,57 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// A clean-up decides that no link needs an upstream queue, and then deletes it. Its broker may be paused
+// in between, and the upstream knows none of our epochs. So the upstream holds a lock instead:
+//
+//	clean-up: take the lock, then read the current topology, then delete if no link needs the queue
+//	link:     exist in the topology, then wait until the lock is free, then declare the queue
+//
+// Either the clean-up sees the link, or the link sees the lock. The lock is an exclusive queue, so it ends
+// with the only connection on which the deletion could still arrive. No clock is involved.
+
+const (
+	// A link looks at the lock up to lockPolls times, before its attempt fails and shows errCleaningUp.
+	lockPolls = 40
+	lockPoll  = 50 * time.Millisecond
+)
+
+var errCleaningUp = errors.New("a removed link is still cleaning up this link's upstream queue")
+
+func cleanUpLock(queue string) string { return queue + " L" }
+
+// lockForCleanUp takes the lock of an upstream queue, until the end is closed. If the upstream's permissions
+// or limits forbid the lock, only the conditions of deleteUnused protect the queue.
+func lockForCleanUp(e *End, queue string) error {
+	_, err := e.Channel.QueueDeclare(cleanUpLock(queue), false, false, true, false, amqp091.Table{purposeArgument: "federation"})
+	if e.reopenAfter(err, amqp091.AccessRefused) != nil || e.reopenAfter(err, amqp091.PreconditionFailed) != nil {
+		return nil
+	}
+	return err
+}
+
+// awaitCleanUp returns nil once no clean-up holds the lock of an upstream queue.
+func awaitCleanUp(ctx context.Context, e *End, queue string) error {
+	for range lockPolls {
+		_, err := e.FindQueue(cleanUpLock(queue))
+		if e.reopenAfter(err, amqp091.AccessRefused) != nil {
+			return nil // With these permissions, a clean-up takes no lock.
+		}
+		if e.reopenAfter(err, amqp091.ResourceLocked) == nil {
+			return err
+		}
+		if err := base.Sleep(ctx, lockPoll); err != nil {
+			return err
+		}
+	}
+	return errCleaningUp
+}
