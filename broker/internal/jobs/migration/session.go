@@ -69,10 +69,24 @@ type session struct {
 func (s *session) dialOld(ctx context.Context, vhost string) (*links.End, error) {
 	end, err := s.attempt.DialVhost(ctx, s.source.URIs, vhost)
 	if err == nil {
-		address, _ := netip.ParseAddrPort(end.Connection.LocalAddr().String()) // An unknown address matches by its user.
-		s.own.add(&ownConnection{address: address, user: end.User, vhost: vhost, isClosed: end.Connection.IsClosed})
+		s.noteOwn(end)
 	}
 	return end, err
+}
+
+// dialOldFenced is like dialOld, for requests that unbind or delete. See links.Attempt.DialFenced.
+func (s *session) dialOldFenced(ctx context.Context, vhost string) (*links.End, error) {
+	end, err := s.attempt.DialFenced(ctx, s.source.URIs, vhost)
+	if err == nil {
+		s.noteOwn(end)
+	}
+	return end, err
+}
+
+// noteOwn keeps a connection of the migration from counting as a client of the old broker.
+func (s *session) noteOwn(end *links.End) {
+	address, _ := netip.ParseAddrPort(end.Connection.LocalAddr().String()) // An unknown address matches by its user.
+	s.own.add(&ownConnection{address: address, user: end.User, vhost: end.Vhost, isClosed: end.Connection.IsClosed})
 }
 
 // dialHere connects to a vhost of this cluster, without a socket. The caller must close the End.

@@ -46,6 +46,7 @@ type Config struct {
 	// Parse is httpserver.ReadDefinitionsLeniently. Only package broker may import that package.
 	Parse func([]byte) (*definitions.File, error)
 	// Dial connects to a vhost of the old broker. If Dial is nil, nothing is copied to the old broker.
+	// The connection must be fenced, or a paused broker's unbinding could undo its successor's binding.
 	Dial func(ctx context.Context, vhost string) (*links.End, error)
 	// Unbind removes a binding through the old broker's management API. It is set if Dial is.
 	Unbind func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
