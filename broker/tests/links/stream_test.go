@@ -1,11 +1,14 @@
 package links
 
 import (
+	"fmt"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -37,4 +40,93 @@ func TestMessagesMoveIntoAStreamButNotOutOfIt(t *testing.T) {
 	}
 	r.ExpectReady("log", 2)
 	bt.ExpectAnswer(t, r.broker, bt.Guest, "PUT", "moves/%2F/m", `{"queue":"log","to":"in"}`, 409, "is a stream")
+}
+
+// streamRig is a shovel from the stream "log" of one broker to the queue "out" of another, which runs it.
+type streamRig struct {
+	*shovelRig
+	source *shovelRig
+	data   string
+}
+
+// newStreamRig fills the stream and starts the shovel, with the given consumer arguments.
+func newStreamRig(t *testing.T, arguments, bodies string) *streamRig {
+	r := &streamRig{source: newShovelRig(t), data: t.TempDir()}
+	r.source.Declare("log", asStream)
+	r.publish(bodies)
+	r.start(t)
+	r.Declare("out", nil)
+	r.define(arguments)
+	return r
+}
+
+func (r *streamRig) start(t *testing.T) {
+	r.shovelRig = newShovelRig(t, func(c *broker.Config) { c.Data = r.data })
+}
+
+func (r *streamRig) define(arguments string) {
+	r.put(`"src-uri":%q,"src-queue":"log","src-consumer-args":%s,"dest-queue":"out"`, r.source.uri(), arguments)
+	r.await(apitypes.LinkRunning, "")
+}
+
+func (r *streamRig) publish(bodies string) { r.source.PublishConfirmed("log", bt.Texts(bodies)...) }
+
+func (r *streamRig) awaitPassed(n uint64) {
+	r.T.Helper()
+	wait.For(r.T, fmt.Sprint(n, " messages to pass"), func() bool { return r.await(apitypes.LinkRunning, "").Passed >= n })
+}
+
+// whileStopped stops the shovel's broker for the time of f.
+func (r *streamRig) whileStopped(t *testing.T, f func()) {
+	bt.StopBroker(t, r.broker)
+	f()
+	r.start(t)
+}
+
+func TestAShovelGoesOnInItsStreamAfterARestart(t *testing.T) {
+	t.Parallel()
+	for name, arguments := range map[string]string{"default": `{}`, "next": `{"x-stream-offset":"next"}`, "first": `{"x-stream-offset":"first"}`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newStreamRig(t, arguments, "")
+			r.publish("a b")
+			r.awaitPassed(2)
+			r.whileStopped(t, func() { r.publish("c d") })
+			r.awaitPassed(2)
+			r.ExpectQueue("out", "a b c d")
+			if moves := bt.Get[[]apitypes.Move](t, r.broker, "moves"); len(moves) > 0 {
+				t.Errorf("the list of moves has %+v, want the position to be hidden", moves)
+			}
+		})
+	}
+}
+
+func TestAShovelSkipsNothingIfItRestartsBeforeItsFirstMessage(t *testing.T) {
+	t.Parallel()
+	r := newStreamRig(t, `{}`, "")
+	r.whileStopped(t, func() { r.publish("a b") })
+	r.awaitPassed(2)
+	r.ExpectQueue("out", "a b")
+}
+
+func TestAShovelReadsAReplacedStreamFromItsStart(t *testing.T) {
+	t.Parallel()
+	r := newStreamRig(t, `{"x-stream-offset":"first"}`, "a b c")
+	r.awaitPassed(3)
+	r.whileStopped(t, func() {
+		bt.ValueOf[int](t)(r.source.QueueDelete("log", false, false, false))
+		r.source.Declare("log", asStream)
+		r.publish("d")
+	})
+	r.awaitPassed(1)
+	r.ExpectQueue("out", "a b c d")
+}
+
+func TestAShovelThatIsStoredAgainBeginsAtItsFixedStart(t *testing.T) {
+	t.Parallel()
+	r := newStreamRig(t, `{"x-stream-offset":"first"}`, "a b")
+	r.awaitPassed(2)
+	r.define(`{"x-stream-offset":"first"}`)
+	r.awaitPassed(2)
+	r.ExpectQueue("out", "a b a b")
 }

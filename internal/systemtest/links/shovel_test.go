@@ -135,3 +135,30 @@ func TestAnAMQP10EndSaysWhyItFails(t *testing.T) {
 	ours.putParameter("shovel", "s", shovel, theirs.uri(), ours.vhost)
 	ours.awaitAnswer("links/VHOST", "no queue 'absent'", true)
 }
+
+// While its exchange is missing, the shovel does not connect to the stream.
+func TestAShovelGoesOnInAStreamOfRabbitMQ(t *testing.T) {
+	t.Parallel()
+	for name, arguments := range map[string]string{"default": `{}`, "next": `{"x-stream-offset":"next"}`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			theirs, ours := onRabbitMQ(t), onMirrorMQ(t)
+			_, err := theirs.channel.QueueDeclare("log", true, false, false, false, amqp091.Table{"x-queue-type": "stream"})
+			must(t, err)
+			ours.declareQueue("out")
+			deliveries := ours.consume("out")
+			define := func(exchange, state string) {
+				ours.putParameter("shovel", "s", `{"src-uri":%q,"src-queue":"log","src-consumer-args":%s,
+					"dest-uri":%q,"dest-exchange":%q,"dest-exchange-key":"out"}`, theirs.uri(), arguments, ours.uri(), exchange)
+				ours.awaitAnswer("shovels/VHOST", `"state":"`+state+`"`, true)
+			}
+			for _, batch := range []string{"a", "b"} { // The first pause comes before any delivery.
+				define("", "running")
+				define("missing", "terminated")
+				theirs.publish("", "log", numbered(batch, 3)...)
+				define("", "running")
+				expect(t, deliveries, numbered(batch, 3)...)
+			}
+		})
+	}
+}

@@ -41,7 +41,9 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 			return
 		}
 		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {
-			r.logger.Warn("a removed link may have left a queue at its upstream; delete that queue if no link uses it", "err", err)
+			if r.isFederation() {
+				r.logger.Warn("a removed link may have left a queue at its upstream; delete that queue if no link uses it", "err", err)
+			}
 			return
 		}
 	}

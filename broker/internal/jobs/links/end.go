@@ -62,6 +62,11 @@ func (e *End) Blocked() string {
 	return reason
 }
 
+// isLikeRabbitMQ is true for MirrorMQ too.
+func (e *End) isLikeRabbitMQ() bool { return e.Connection.Properties["product"] == "RabbitMQ" }
+
+func (e *End) isMirrorMQ() bool { return e.Connection.Properties["broker"] == "MirrorMQ" }
+
 // Dial connects to one of the URIs, and tries them in random order. A URI without a host names this
 // cluster; such an end has the rights of the link's owner. A URI without a vhost names "/" for a
 // shovel, and the link's own vhost for the other kinds, as in RabbitMQ.

@@ -19,6 +19,8 @@ var (
 	ErrExclusiveUse = errors.New("the queue is in exclusive use")
 	// errWrongUserID means that an AMQP 1.0 broker has refused a message that names another user.
 	errWrongUserID = errors.New("the broker refused a user id")
+	// errNoStream means that a broker has refused a consumer's offset, as RabbitMQ does for a queue.
+	errNoStream = errors.New("the broker refused a stream's offset")
 )
 
 // causedError gives an error a cause without changing its text.
@@ -38,6 +40,8 @@ func errorOfRefusal(reason string) error {
 		return causedError{err, ErrExclusiveUse}
 	case textWrongUserID.isIn(reason):
 		return causedError{err, errWrongUserID}
+	case textNoStream.isIn(reason):
+		return causedError{err, errNoStream}
 	}
 	return err
 }

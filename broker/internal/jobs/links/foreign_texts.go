@@ -21,6 +21,7 @@ const (
 	textOtherArguments    foreignText = "inequivalent arg"
 	textOtherDownstreamID foreignText = "arg '" + topology.DownstreamIDArgument
 	textExclusiveUse      foreignText = "in exclusive use"
+	textNoStream          foreignText = "invalid arg '" + streamOffset + "'"
 
 	// amqp091-go keeps only the text of the errors that end a connection.
 	textTimeout foreignText = "i/o timeout"

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -112,6 +113,9 @@ type NewMove struct {
 // that name, StartMove returns the existing move. REQUIRES: the format level is at least
 // topology.LinkLevel, and the owner may move the messages.
 func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move, error) {
+	if strings.HasPrefix(n.Name, positionPrefix) {
+		return apitypes.Move{}, fmt.Errorf("%w: the name of a move can't begin with '%s'", apitypes.ErrInvalid, positionPrefix)
+	}
 	if old := readMove(metadata, n.Vhost, n.Name); old != nil {
 		a, b := old.Next, n.Request
 		if old.stored.Owner != n.Owner || a.Queue != b.Queue || a.To != b.To || a.Match != b.Match || !slices.Equal(a.IDs, b.IDs) {

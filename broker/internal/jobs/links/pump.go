@@ -87,6 +87,8 @@ type Pump struct {
 	cautious, oneExchange, proven bool
 
 	mover mover
+	// cursor is nil unless a shovel's source may be a stream.
+	cursor *streamCursor
 }
 
 // Outgoing is a message as the pump publishes it.

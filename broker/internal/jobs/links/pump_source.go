@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"sync"
 	"time"
 
@@ -18,9 +17,6 @@ import (
 
 // lastAckTimeout is how long a finished pump waits for the source to process its last ack.
 const lastAckTimeout = 30 * time.Second
-
-// streamOffset is the consumer argument that says where to begin in a stream, and the header with an offset.
-const streamOffset = "x-stream-offset"
 
 // consumer is a pump's source in AMQP 0-9-1.
 type consumer struct {
@@ -35,8 +31,6 @@ type consumer struct {
 	countsReturns bool   // the broker counts what the link returns against a delivery limit
 	currentTag    string // differs from tag during a trial
 	fullPrefetch  int    // the prefetch after the trial; 0 if there is no trial
-	// nextOffset is where the next basic.consume continues in a stream; 0 before the first delivery.
-	nextOffset int64
 	// deliveries passes the deliveries of each basic.consume to the goroutine that fills consumer.messages.
 	deliveries chan (<-chan amqp091.Delivery)
 }
@@ -63,10 +57,7 @@ func (c *consumer) subscribe(tag string, prefetch int, arguments amqp091.Table) 
 		return nil, c.explain(err)
 	}
 	c.currentTag = tag
-	if c.nextOffset > 0 {
-		arguments = maps.Clone(arguments)
-		arguments[streamOffset] = c.nextOffset
-	}
+	arguments = c.pump.cursor.arguments(arguments)
 	deliveries, err := c.Consume(c.pump.Queue, tag, false, c.pump.Exclusive, false, false, c.once.consumerArguments(arguments))
 	return deliveries, c.explain(err)
 }
@@ -94,9 +85,7 @@ func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err err
 		defer close(messages)
 		for len(c.deliveries) > 0 {
 			for d := range <-c.deliveries {
-				if offset, is := d.Headers[streamOffset].(int64); is && c.pump.ConsumerArguments[streamOffset] != nil {
-					c.nextOffset = offset + 1
-				}
+				c.pump.cursor.delivered(&d)
 				m := c.attempt.guardMessage(d.DeliveryTag, func() *message { return c.pump.admit(&d, c.once) })
 				if c.pump.cautious && c.countsReturns {
 					m.returns = returnsOf(&d)
@@ -190,6 +179,7 @@ func (c *consumer) release(m *message) { m.releaseAt(c.end.socket) }
 func (c *consumer) isFull() bool       { return c.end.socket.isFull() }
 
 func (c *consumer) ack(acks []ack) error {
+	c.pump.cursor.acked(acks)
 	return c.explain(c.end.socket.batch(func() error {
 		for _, a := range acks {
 			if err := c.Ack(a.tag, a.multiple); err != nil {

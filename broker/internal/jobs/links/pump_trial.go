@@ -135,7 +135,7 @@ func (t *transfer) deniesAll() bool {
 // trial. A broker that is unlike RabbitMQ may apply the next prefetch to this consumer too. In a stream,
 // the next consumer would not continue at the next message; only streams refuse x-priority.
 func (c *consumer) consumeFirst() (<-chan amqp091.Delivery, error) {
-	if c.end.Connection.Properties["product"] != "RabbitMQ" {
+	if !c.end.isLikeRabbitMQ() {
 		return nil, nil
 	}
 	arguments := amqp091.Table{"x-priority": int32(0)}
@@ -144,6 +144,7 @@ func (c *consumer) consumeFirst() (<-chan amqp091.Delivery, error) {
 	if err == nil || c.failure() == nil || c.reason == nil || c.reason.Code != amqp091.PreconditionFailed {
 		return deliveries, err
 	}
+	c.pump.cursor.recognize()
 	ch, err := c.end.openChannel()
 	if err == nil {
 		c.watchedChannel = ch

@@ -19,12 +19,14 @@ func planShovels(s *topology.State) (specs []Spec) {
 		// Parse as for an administrator. Dial checks later whether the owner may use URIs that name
 		// files, since the owner's tags may change.
 		parsed, problem := parseShovel(p.Value, true)
+		parsed.revision = s.Revision(p)
 		specs = append(specs, Spec{
 			ID:    topology.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
 			Owner: p.Owner, Settings: p.Value, ReconnectDelay: parsed.reconnectDelay, Problem: problem,
 			Describe: apitypes.Link{Source: parsed.from.describe(), Destination: parsed.to.describe()},
 			Finite:   parsed.deleteAfter != deleteNever || parsed.lifetime > 0,
 			Run:      parsed.run,
+			CleanUp:  forgetPosition,
 		})
 	}
 	return specs
@@ -45,7 +47,8 @@ type shovelRun struct {
 	// deleteNever, or deleteQueueLength while the queue's messages have not been counted yet.
 	left        int
 	began       time.Time
-	movesUserID bool // see sender.movesUserID
+	movesUserID bool     // see sender.movesUserID
+	position    position // in a stream, as the last attempt has left it
 }
 
 // run makes one attempt. The count for src-delete-after and the shovel's age are kept across a reconnect,
@@ -100,7 +103,13 @@ func (s *shovelRun) attempt(ctx context.Context, a *Attempt) error {
 		return nil
 	}
 	p.Limit, p.Rewrite = max(s.left, 0), s.rewriter(a)
-	err = p.transfer(ctx, a, from, to)
+	transfer := func() error { return p.transfer(ctx, a, from, to) }
+	if b := s.newBookmark(a, p.From); b != nil {
+		p.cursor = b.cursor
+		err = b.keepDuring(ctx, transfer)
+	} else {
+		err = transfer()
+	}
 	if s.left > 0 {
 		s.left -= p.Acked
 	}

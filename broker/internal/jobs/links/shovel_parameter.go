@@ -38,6 +38,7 @@ type shovel struct {
 	lifetime       time.Duration // after which the shovel deletes itself; 0 for never
 	consumerName   string
 	consumerArgs   amqp091.Table
+	revision       uint64 // of the parameter; see topology.State.Revision
 
 	addForwardHeaders, addTimestamp bool
 	overwrites                      []func(*amqp091.Publishing) // dest-publish-properties

@@ -1,0 +1,121 @@
+package links
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+)
+
+// streamOffset is the consumer argument that says where to begin in a stream, and the header with an offset.
+const streamOffset = "x-stream-offset"
+
+// streamCursor follows one attempt's deliveries and acks through a source that may be a stream. A stream
+// forgets its readers, so only the cursor knows where to go on. Its methods are safe from any goroutine,
+// and those that a consumer calls do nothing on nil.
+type streamCursor struct {
+	// start, if not nil, replaces the shovel's own x-stream-offset in the first consumer.
+	start any
+	// onStream is called when a refusal shows that the source is a stream.
+	onStream func()
+	moved    chan struct{} // signals that the result of the method position may have changed
+	mu       struct {
+		sync.Mutex
+		follows bool // the header x-stream-offset of a delivery counts as its offset
+		next    int64
+		unacked []streamDelivery // oldest first. Invariant: their offsets are below next, which is 0 before the first one.
+	}
+}
+
+type streamDelivery struct {
+	tag    uint64
+	offset int64
+}
+
+// recognize records that the source has refused what only a stream refuses.
+func (c *streamCursor) recognize() {
+	if c != nil {
+		c.follow()
+		c.onStream()
+	}
+}
+
+func (c *streamCursor) follow() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.follows = true
+}
+
+// arguments returns the arguments of the next basic.consume. It does not change the given table.
+func (c *streamCursor) arguments(given amqp091.Table) amqp091.Table {
+	if c == nil {
+		return given
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	start := c.start
+	if c.mu.next > 0 {
+		start = c.mu.next
+	}
+	if start == nil {
+		return given
+	}
+	arguments := amqp091.Table{}
+	maps.Copy(arguments, given)
+	arguments[streamOffset] = start
+	return arguments
+}
+
+func (c *streamCursor) delivered(d *amqp091.Delivery) {
+	offset, hasOffset := d.Headers[streamOffset].(int64)
+	if c == nil || !hasOffset {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.mu.follows {
+		return
+	}
+	if c.mu.next == 0 {
+		c.signal()
+	}
+	c.mu.next = offset + 1
+	c.mu.unacked = append(c.mu.unacked, streamDelivery{d.DeliveryTag, offset})
+}
+
+// acked records messages that the destination has stored.
+func (c *streamCursor) acked(acks []ack) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.mu.unacked) == 0 {
+		return
+	}
+	for _, a := range acks {
+		c.mu.unacked = slices.DeleteFunc(c.mu.unacked, func(d streamDelivery) bool {
+			return d.tag == a.tag || a.multiple && d.tag < a.tag
+		})
+	}
+	c.signal()
+}
+
+// position returns the offset of the oldest message that the destination may lack. So a message that is
+// set aside holds the position back. isKnown is false before the first delivery.
+func (c *streamCursor) position() (offset int64, isKnown bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.mu.unacked) > 0 {
+		return c.mu.unacked[0].offset, true
+	}
+	return c.mu.next, c.mu.next > 0
+}
+
+func (c *streamCursor) signal() {
+	select {
+	case c.moved <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,286 @@
+package links
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A shovel that reads a stream stores its position in the topology, and its next attempt goes on there,
+// on any broker. The position follows the confirms with a delay. So a failure can repeat messages, but
+// can't skip any.
+
+const (
+	// positionLevel is the format level from which positions are stored. Below it they outlast only a reconnect.
+	positionLevel = 5
+	// positionPrefix begins the names of the positions, which are hidden parameters beside the moves.
+	positionPrefix = "mirrormq-position-"
+	// positionInterval is the shortest time between two commits of one shovel.
+	positionInterval = time.Second
+	// clockMargin is how far the source's clock may be behind this broker's.
+	clockMargin = time.Minute
+	// reachTimeout is how long a stream may take to deliver a message that it has.
+	reachTimeout = 5 * time.Second
+)
+
+// position says where a shovel goes on in a stream. Its JSON is a stored format. The zero value means none.
+type position struct {
+	// Stream names the vhost, the stream and the shovel's x-stream-offset. A position holds for no other.
+	Stream string `json:"stream"`
+	// Revision is the revision of the shovel's parameter.
+	Revision uint64 `json:"revision"`
+	// Since, in Unix seconds, stands in for Offset until the first delivery. AMQP can't ask for the next offset.
+	Since  int64 `json:"since,omitempty"`
+	Offset int64 `json:"offset"`
+}
+
+func positionParameter(id topology.LinkID) topology.Parameter {
+	name := fmt.Sprintf("%s%x", positionPrefix, sha256.Sum256([]byte(id.Name)))
+	return topology.Parameter{Vhost: id.Vhost, Component: topology.MoveComponent, Name: name}
+}
+
+// storedPosition returns the JSON of a shovel's position, or "".
+func storedPosition(s *topology.State, id topology.LinkID) string {
+	return s.Move(id.Vhost, positionParameter(id).Name).Value
+}
+
+// forgetPosition is a shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
+func forgetPosition(ctx context.Context, a *Attempt) error {
+	old := positionParameter(a.ID)
+	var isLeftOver bool
+	a.Config.Metadata.View(func(s *topology.State) {
+		old.Value = storedPosition(s, a.ID)
+		isLeftOver = old.Value != "" && !slices.ContainsFunc(s.Parameters(), func(p topology.Parameter) bool {
+			return p.Vhost == a.ID.Vhost && p.Component == topology.ShovelComponent && p.Name == a.ID.Name
+		})
+	})
+	if !isLeftOver {
+		return nil
+	}
+	// The op names the old value, so a late clean-up keeps the position of a new shovel with this name.
+	_, err := a.Config.Metadata.Change(ctx, topology.AppendUpdateMove(nil, old, ""))
+	return err
+}
+
+// hasFixedStart reports whether x-stream-offset names the same message at any time. Beginning there again
+// skips nothing.
+func (s *shovel) hasFixedStart() bool {
+	start := s.consumerArgs[streamOffset]
+	_, isNumber := codec.Integer(start)
+	return isNumber || start == "first"
+}
+
+// bookmark keeps the position of one attempt.
+type bookmark struct {
+	run     *shovelRun
+	attempt *Attempt
+	from    *End
+	stream  string // see position.Stream
+	// isStream is false if the source may also be a queue. AMQP does not tell.
+	isStream bool
+	cursor   *streamCursor
+
+	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
+	mu sync.Mutex
+	// beforeFirst is the position while the cursor has none.
+	beforeFirst position
+}
+
+// newBookmark returns nil if the source is certainly no stream. The end is nil for AMQP 1.0.
+func (s *shovelRun) newBookmark(a *Attempt, from *End) *bookmark {
+	if from == nil || s.from.queue == "" {
+		return nil
+	}
+	start := s.consumerArgs[streamOffset]
+	b := &bookmark{run: s, attempt: a, from: from, isStream: start != nil}
+	if from.Local {
+		a.Config.Metadata.View(func(t *topology.State) {
+			q := t.Queue(from.Vhost, s.from.queue)
+			b.isStream = q != nil && q.IsStream()
+		})
+		if !b.isStream {
+			return nil
+		}
+	}
+	b.stream = fmt.Sprintf("%q %q %v", from.Vhost, s.from.queue, start)
+	b.cursor = &streamCursor{moved: make(chan struct{}, 1), onStream: b.markStart}
+	return b
+}
+
+// keepDuring sets the cursor's start, and stores the position while the transfer runs.
+func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error {
+	err := atSource(b.findStart(ctx))
+	if err == nil {
+		stop := b.storeWhileMoving(ctx)
+		err = transfer()
+		stop()
+	}
+	if errors.Is(err, errNoStream) { // With the position, each further attempt would fail too.
+		b.beforeFirst = position{}
+	}
+	b.store()
+	return err
+}
+
+// findStart decides where the attempt begins. A MirrorMQ's queue ignores a consumer's offset, so it does
+// no harm to treat that queue as a stream. RabbitMQ's queue refuses an offset. So another broker's source
+// gets a position only once it is known as a stream: see also streamCursor.recognize.
+func (b *bookmark) findStart(ctx context.Context) error {
+	b.beforeFirst = b.load()
+	hasPosition := b.beforeFirst != position{}
+	if !b.from.isMirrorMQ() {
+		b.isStream = b.isStream || hasPosition
+		if !b.isStream {
+			return nil
+		}
+	}
+	b.cursor.follow()
+	if b.isStream && b.beforeFirst.Offset > 0 { // In a queue, the check would take a message.
+		if err := b.checkOffset(ctx); err != nil {
+			return err
+		}
+	}
+	switch {
+	case !hasPosition:
+		b.markStart()
+	case b.beforeFirst.Since != 0:
+		b.cursor.start = time.Unix(b.beforeFirst.Since, 0)
+	default:
+		b.cursor.start = b.beforeFirst.Offset
+	}
+	return nil
+}
+
+// load returns the position that earlier attempts have left, if it still holds.
+func (b *bookmark) load() position {
+	p := b.run.position
+	if p == (position{}) {
+		var stored string
+		b.attempt.Config.Metadata.View(func(s *topology.State) { stored = storedPosition(s, b.attempt.ID) })
+		_ = json.Unmarshal([]byte(stored), &p) // The text is empty before the first store.
+	}
+	// A shovel that was stored again may be a new one of the same name, which wants all messages. A shovel
+	// that deletes itself counts its messages from its start again.
+	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
+	if p.Stream != b.stream || beginsAgain && b.run.hasFixedStart() {
+		return position{}
+	}
+	return p
+}
+
+// checkOffset handles a stream that was deleted and declared again, and so counts from 0. RabbitMQ would
+// skip its messages up to the old offset. So the message before the position must still be there, or a later one.
+func (b *bookmark) checkOffset(ctx context.Context) error {
+	ch, err := b.from.openChannel()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = b.from.closeChannel(ch.Channel, lastAckTimeout) }() // The next call on the end reports a failure.
+	if err := ch.Qos(1, 0, false); err != nil {
+		return ch.explain(err)
+	}
+	last := b.beforeFirst.Offset - 1
+	deliveries, err := ch.Consume(b.run.from.queue, "", false, false, false, false, amqp091.Table{streamOffset: last})
+	if err != nil {
+		return ch.explain(err)
+	}
+	select {
+	case d, isOpen := <-deliveries:
+		if !isOpen {
+			return ch.explain(errConnectionLost)
+		}
+		if offset, _ := d.Headers[streamOffset].(int64); offset >= last {
+			return nil
+		}
+	case <-time.After(reachTimeout):
+		if err := ch.Qos(1, 0, false); err != nil { // Only the silence of a living broker says anything.
+			return ch.explain(err)
+		}
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	b.attempt.Config.Logger.Warn("a shovel's stream lacks the last message that has passed, so the shovel begins at its first message",
+		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "offset", last)
+	b.beforeFirst.Offset = 0
+	return nil
+}
+
+// markStart stores the time at which the shovel first reads its stream. Otherwise a failure before the first
+// delivery would skip the messages that are published meanwhile. REQUIRES: the attempt has no delivery yet.
+func (b *bookmark) markStart() {
+	since := time.Now().Add(-clockMargin)
+	start, _ := b.run.consumerArgs[streamOffset].(string)
+	if age, isAge := topology.ParseAge(start); isAge {
+		since = since.Add(-age)
+	}
+	b.mu.Lock()
+	if b.beforeFirst == (position{}) && !b.run.hasFixedStart() {
+		b.beforeFirst = position{Stream: b.stream, Revision: b.run.revision, Since: max(since.Unix(), 1)}
+	}
+	b.mu.Unlock()
+	b.store()
+}
+
+// storeWhileMoving stores the cursor's positions, until the returned function is called.
+func (b *bookmark) storeWhileMoving(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			select {
+			case <-b.cursor.moved:
+			case <-ctx.Done():
+				return
+			}
+			b.store()
+			if base.Sleep(ctx, positionInterval) != nil {
+				return
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// store commits the position, unless it is stored already. After a failure the older position stays valid.
+func (b *bookmark) store() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.beforeFirst
+	if offset, isKnown := b.cursor.position(); isKnown {
+		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset}
+	}
+	b.run.position = p
+	parameter := positionParameter(b.attempt.ID)
+	if p != (position{}) {
+		text, _ := json.Marshal(p) // Strings and numbers can't fail.
+		parameter.Value = string(text)
+	}
+	var isDue bool
+	b.attempt.Config.Metadata.View(func(s *topology.State) {
+		isDue = s.FormatLevel() >= positionLevel && storedPosition(s, b.attempt.ID) != parameter.Value
+	})
+	if !isDue {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	if _, err := b.attempt.Config.Metadata.Change(ctx, topology.AppendPutParameter(nil, parameter)); err != nil {
+		b.attempt.Config.Logger.Debug("can't store a shovel's position yet", "name", b.attempt.ID.Name, "err", err)
+		b.cursor.signal() // The goroutine of storeWhileMoving tries again.
+	}
+}
