@@ -42,4 +42,5 @@
 // keeps the link's status.
 // Shovels and federation links connect their ends with [Attempt.Dial], and pass messages with a [Pump].
 // The pump has a pure machine that decides (pump_transfer.go), and a driver that does the I/O (pump_driver.go).
+// A shovel that reads a stream stores its position in the topology (shovel_position.go).
 package links
