@@ -5,11 +5,11 @@ import "time"
 // A transfer has one consumer at a time. It cancels the consumer when Pump.Until is closed, or when one
 // more delivery would exceed Pump.Limit.
 //
-//	             stop, soon after an ack                 prefetch full, or cancelDelay over
-//	consuming ───────────────────────────▶ withholding ────────────────────────────────▶ cancellingWithoutAcks
-//	    │                                                                                        │
-//	    │ stop, otherwise                  last delivery                last delivery            │
-//	    └───────────────────▶ cancelling ────────────────▶ cancelled ◀───────────────────────────┘
+//	from                    event                               to
+//	consuming               stop, soon after an ack             withholding
+//	consuming               stop, otherwise                     cancelling
+//	withholding             prefetch full, or cancelDelay over  cancellingWithoutAcks
+//	both cancelling states  the deliveries end                  cancelled
 //
 // If the deliveries end in the state consuming or withholding, the consumer is lost.
 //
