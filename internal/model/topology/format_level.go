@@ -70,6 +70,7 @@ import (
 //	    the origin in the content of a relocated message (entry.WithOrigin)
 //	    fences in submissions, and the repair epoch (fence.go)
 //	    the op queue.DeleteOwn
+//	    the positions of shovels in streams, in parameters of MoveComponent
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
