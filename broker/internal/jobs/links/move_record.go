@@ -114,7 +114,7 @@ type NewMove struct {
 // topology.LinkLevel, and the owner may move the messages.
 func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move, error) {
 	if strings.HasPrefix(n.Name, positionPrefix) {
-		return apitypes.Move{}, fmt.Errorf("%w: the name of a move can't begin with '%s'", apitypes.ErrInvalid, positionPrefix)
+		return apitypes.Move{}, apitypes.Invalid("the name of a move can't begin with '%s'", positionPrefix)
 	}
 	if old := readMove(metadata, n.Vhost, n.Name); old != nil {
 		a, b := old.Next, n.Request
