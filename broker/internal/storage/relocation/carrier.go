@@ -52,11 +52,13 @@ type carrier struct {
 	switched time.Time // when the queue switched groups
 	// The field "seen" is the topology's applied index when the carrier started. The queue had been
 	// relocated by then.
-	seen              uint64
-	arrived, expelled bool
-	delayed           delayedPass
-	awaited           bool      // the new group may still wait for delayed messages
-	stopped           time.Time // when the carrier began to stop
+	seen uint64
+	// announcesDelayed is false below topology.FeatureLevel, where no group waits for delayed messages.
+	announcesDelayed bool
+
+	phase   phase
+	delayed delayedPass
+	stopped time.Time // when the carrier began to stop
 
 	changed  chan struct{} // signals that a field of mu has changed
 	stopping chan struct{}
@@ -79,11 +81,16 @@ func newCarrier(w *Worker, q *topology.Queue, switched time.Time) *carrier {
 		changed: make(chan struct{}, 1), stopping: make(chan struct{}), ended: make(chan struct{}),
 	}
 	c.single, _ = q.Arguments["x-single-active-consumer"].(bool)
+	c.phase = carryingReady
+	if c.single {
+		c.phase = awaitingConsumers
+	}
 	w.config.View(func(s *topology.State) {
 		c.seen = s.Applied()
 		c.keyed = s.FormatLevel() >= topology.FeatureLevel && q.GroupHeader() != ""
 	})
-	c.receiver.Deliver, c.receiver.Cancelled = c.deliver, func(queue.ConsumerID) { c.change(func() { c.mu.failed = true }) }
+	c.receiver.Deliver = c.deliver
+	c.receiver.Cancelled = func(queue.ConsumerID) { c.change(func() { c.mu.failed = true }) }
 	return c
 }
 
@@ -157,10 +164,13 @@ func (c *carrier) run(ctx context.Context) {
 			continue
 		case idle && c.stopped.IsZero():
 			c.bodies.Release()
-			if finished, err := c.advance(ctx); finished {
+			finished, err := c.advance(ctx)
+			if finished {
 				return
-			} else if err != nil && ctx.Err() == nil {
-				c.config.Logger.Debug("a queue that has moved waits for its former group", "queue", c.queue.Name, "group", c.queue.Former, "err", err)
+			}
+			if err != nil && ctx.Err() == nil {
+				c.config.Logger.Debug("a queue that has moved waits for its former group",
+					"queue", c.queue.Name, "group", c.queue.Former, "err", err)
 			}
 		}
 		if c.wait(ctx, pause) && c.stopped.IsZero() {
@@ -173,7 +183,7 @@ func (c *carrier) run(ctx context.Context) {
 // waits for the former group's pending dead letters, so that the new group's dead letters don't
 // overtake them. It reports whether the carrier may continue.
 func (c *carrier) depart(ctx context.Context) bool {
-	c.config.View(func(s *topology.State) { c.awaited = s.FormatLevel() >= topology.FeatureLevel })
+	c.config.View(func(s *topology.State) { c.announcesDelayed = s.FormatLevel() >= topology.FeatureLevel })
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
@@ -186,13 +196,14 @@ func (c *carrier) depart(ctx context.Context) bool {
 	if c.level() < 2 {
 		return true
 	}
-	if c.step(ctx, c.from, queue.AppendDepart(c.takeOps(), c.queue.ID, left.Number)) != nil {
+	if c.apply(ctx, c.from, queue.AppendDepart(c.takeOps(), c.queue.ID, left.Number)) != nil {
 		return false
 	}
 	waiting, cancel := context.WithTimeout(ctx, deadLetterTime)
 	defer cancel()
 	if err := c.from.AwaitDeadLetters(waiting, c.queue.ID); errors.Is(err, context.DeadlineExceeded) {
-		c.config.Logger.Warn("relocating a queue whose dead letters are still pending: later dead letters may overtake them", "queue", c.queue.Name, "vhost", c.queue.Vhost)
+		c.config.Logger.Warn("relocating a queue whose dead letters are still pending: later dead letters may overtake them",
+			"queue", c.queue.Name, "vhost", c.queue.Vhost)
 	}
 	return true
 }
@@ -215,7 +226,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		select {
 		case err := <-attached:
 			if errors.Is(err, queue.ErrNoQueue) { // There is nothing to carry, so only record the end of the relocation.
-				if c.arrive(ctx, true) == nil {
+				if c.announceAll(ctx) == nil {
 					c.finish(ctx)
 				}
 				return false
@@ -251,62 +262,6 @@ func (c *carrier) wait(ctx context.Context, d time.Duration) (timedOut bool) {
 	case <-ctx.Done():
 	}
 	return false
-}
-
-// advance checks the queue's counts in the former group, and takes the next step of the relocation.
-// It reports whether the former group has dropped the queue.
-func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
-	left, err := c.from.Count(ctx, c.queue.ID)
-	if errors.Is(err, queue.ErrNoQueue) {
-		return true, nil
-	}
-	// With a single active consumer, the clients' consumers attach to the new group before they leave
-	// the former one: see arrival.go in package queue.
-	waits := c.single && left.Consumers > 1 && !c.expelled && !c.arrived
-	if err == nil && waits && time.Since(c.since) > expelTime {
-		err = c.from.DetachClients(ctx, c.queue.ID)
-		c.expelled = err == nil
-	}
-	if err != nil || waits || left.Ready > 0 || !c.isIdle() { // Deliveries may have arrived meanwhile.
-		return false, err
-	}
-	if c.keyed && left.Unacked > 0 {
-		return false, nil // The new group would give the keys of these messages to other consumers.
-	}
-	if !c.arrived {
-		if err := c.arrive(ctx, left.Delayed == 0); err != nil {
-			return false, err
-		}
-		c.config.Logger.Info("a queue has moved", "queue", c.queue.Name, "vhost", c.queue.Vhost, "from", c.queue.Former, "to", c.queue.Group, "unacked", left.Unacked)
-	}
-	if left.Delayed > 0 {
-		if err := c.startDelayed(ctx, left.Number); err != nil || c.delayed.next != 0 {
-			return false, err
-		}
-	}
-	if c.awaited {
-		if err := c.arrive(ctx, true); err != nil {
-			return false, err
-		}
-	}
-	if left.Unacked > 0 || left.Delayed > 0 || left.Consumers > 1 || time.Since(c.switched) < c.config.Keep || !c.config.IsFlushed(c.seen) {
-		return false, nil
-	}
-	return c.drop(ctx, left.Number)
-}
-
-// arrive tells the new group that all ready messages of the former group have arrived, and
-// optionally that all delayed messages have too.
-func (c *carrier) arrive(ctx context.Context, withDelayed bool) error {
-	ops := queue.AppendArrived(c.takeOps(), c.queue.ID)
-	if withDelayed && c.awaited {
-		ops = queue.AppendDelayedArrived(ops, c.queue.ID)
-	}
-	err := c.step(ctx, c.to, ops)
-	if err == nil {
-		c.arrived, c.awaited = true, c.awaited && !withDelayed
-	}
-	return err
 }
 
 // finish records in the topology that the former group holds no more messages of the queue.
@@ -354,7 +309,8 @@ func (c *carrier) content(ctx context.Context, id entry.MessageID, ref entry.Ref
 		case errors.Is(err, log.ErrNotFound):
 			return nil, nil
 		}
-		c.config.Logger.Warn("a message of a queue that has moved can't be read yet", "queue", c.queue.Name, "message", uint64(id), "err", err)
+		c.config.Logger.Warn("a message of a queue that has moved can't be read yet",
+			"queue", c.queue.Name, "message", uint64(id), "err", err)
 		if err := base.Sleep(ctx, time.Second); err != nil {
 			return nil, err
 		}

@@ -19,6 +19,8 @@
 //  6. The former group drops the queue once the queue is empty there and no broker can still have a
 //     publish in flight to that group.
 //
+// The file steps.go chooses among steps 3 to 6.
+//
 // If the leader is lost between steps 2 and 3, a message may be sent twice. The new group ignores
 // the duplicate. The groups refuse the steps of a carrier whose relocation has ended: see epoch.go.
 package relocation

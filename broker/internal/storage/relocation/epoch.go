@@ -36,8 +36,8 @@ func (c *carrier) takeOps() []byte {
 	return queue.AppendInEpoch(raftgroup.TakeOps(), c.queue.ID, c.queue.Epoch)
 }
 
-// step submits ops that began with takeOps, and waits until they are applied.
-func (c *carrier) step(ctx context.Context, to *gateway.Client, ops []byte) error {
+// apply submits ops that began with takeOps, and waits until they are applied.
+func (c *carrier) apply(ctx context.Context, to *gateway.Client, ops []byte) error {
 	o, err := to.SubmitAndWait(ctx, ops)
 	if err != nil {
 		return err
