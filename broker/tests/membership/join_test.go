@@ -10,13 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Two brokers join a cluster of three while clients publish and consume. The new brokers get their
 // share of the queues, and reconnect after a restart.
 func TestBrokersJoinWithActiveClients(t *testing.T) {
 	t.Parallel()
-	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
+	const groups = 5
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = groups })
 	p := bt.Confirming(t, c.Address("b1"))
 	const queues, each = 5, 400
 	for q := range queues {
@@ -34,7 +36,7 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	c.Join("b4")
 	publish()
 	c.Join("b5")
-	c.Eventually("every broker to get its share of copies and leaders", func() bool {
+	awaitRebalance(c, "every broker to get its share of copies and leaders", func() bool {
 		return !slices.ContainsFunc(c.Names, func(name string) bool {
 			copies, leads := 0, 0
 			for _, g := range c.Status(name).Groups {
@@ -50,9 +52,9 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	})
 	c.AwaitCopies(3)
 	publish()
-	c.Eventually("the preferred brokers to lead the queue groups", func() bool {
-		return !slices.ContainsFunc(c.Status("b1").Groups, func(g apitypes.ClusterGroup) bool { return g.Kind == "queues" && g.Leader != g.Preferred })
-	})
+	for g := range entry.GroupID(groups) {
+		awaitPreferredLeader(c, bt.FirstGroup+g)
+	}
 	c.Stop("b4", "b5")
 	c.Start("b4", "b5")
 	reader := bt.Confirming(t, c.Address("b5"))

@@ -38,9 +38,7 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 		publish()
 		do()
 		publish()
-		c.Eventually(what, func() bool {
-			return done(c.Member("b2", "b4")) && c.Status("b2").RebalancesLeft == 0
-		})
+		awaitRebalance(c, what, func() bool { return done(c.Member("b2", "b4")) })
 		publish()
 		p.ExpectAcks(first, uint64(sent))
 	}
