@@ -137,6 +137,13 @@ func (c *Cluster) start(ctx context.Context, names []string) (timeouts error) {
 // StartRetrying starts a broker. If the broker discovers that it has lost its data, StartRetrying
 // starts it again, as a new member.
 func (c *Cluster) StartRetrying(ctx context.Context, config broker.Config) (*broker.Broker, error) {
+	// A broker that waits long for a majority closes its ports for messages, and binds them again later.
+	// If the kernel had chosen such a port, it could give the port to another socket meanwhile.
+	for _, address := range []*string{&config.AMQP, &config.AMQPS, &config.MQTT, &config.STOMP, &config.Stream} {
+		if *address == "127.0.0.1:0" {
+			*address = FreeAddress(c.T)
+		}
+	}
 	b, err := c.Launch(ctx, config)
 	if errors.Is(err, broker.ErrNewcomer) {
 		b, err = c.Launch(ctx, config)
