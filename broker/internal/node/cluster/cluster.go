@@ -140,6 +140,8 @@ type Broker interface {
 	Answer([]byte) []byte
 	// Ready reports whether the broker serves clients.
 	Ready() bool
+	// FormatLevel returns the format level that this broker's topology has reached.
+	FormatLevel() uint64
 	// Fail is called with an error that is fatal to the broker.
 	Fail(error)
 	// OnAlarm is called with the alarm that blocks publishers, or with NoAlarm to unblock them. It is

@@ -34,6 +34,8 @@ type testBroker struct {
 	logged uint64
 	// notReady is true while the broker serves no clients.
 	notReady bool
+	// formatLevel is the level of the broker's topology.
+	formatLevel uint64
 }
 
 func startNetwork(t *testing.T, names ...string) testNetwork {
@@ -79,6 +81,7 @@ func (b *testBroker) meet(names ...string) {
 func (b *testBroker) Fail(err error)                         { b.failure = err }
 func (b *testBroker) OnAlarm(alarm apitypes.Alarm)           { b.alarm = string(alarm) }
 func (b *testBroker) Ready() bool                            { return !b.notReady }
+func (b *testBroker) FormatLevel() uint64                    { return b.formatLevel }
 func (*testBroker) Answer([]byte) []byte                     { return nil }
 func (*testBroker) SmallestQuorum(entry.GroupID) (int, bool) { return 0, false }
 func (*testBroker) Use() map[topology.LimitOf]topology.Use   { return nil }

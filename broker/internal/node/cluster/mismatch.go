@@ -33,15 +33,28 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 	}
 }
 
-// checkRelease detects a broker that runs version 0.1.0, which announces neither a format level nor
-// a phase. If this broker is starting and the cluster is still at level 0, this broker stops with an
-// error, because it would write entries that the old broker can't read.
+// checkRelease detects a broker of a release that can't work in one cluster with this release. If this
+// broker is starting, it stops with an error, so the operator learns that at the first upgraded broker.
+// A broker that serves clients only logs the error: a stray old broker must not stop a cluster.
 func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
-	if level > 0 || phase != PhaseUnknown || !c.firstMismatch(name) {
+	var release, next string
+	var isShutOut bool // The cluster writes formats that the other broker can't read, so it takes no part.
+	switch {
+	case level == 0 && phase == PhaseUnknown: // That release announces neither.
+		release, next = "0.1.0", "0.2.0"
+		isShutOut = c.Layout.Members().Version > 0
+	case level == 1:
+		release, next = "0.2.0", "0.3.0"
+		isShutOut = c.Broker.FormatLevel() > level
+	default:
 		return
 	}
-	err := fmt.Errorf("broker %s runs release 0.1.0, which can't work in one cluster with this release: upgrade all brokers to 0.2.0 first, or stop all and start them with this release", name)
-	if c.Broker.Ready() || c.Layout.Members().Version > 0 {
+	if !c.firstMismatch(name) {
+		return
+	}
+	err := fmt.Errorf("broker %s runs release %s, which can't work in one cluster with this release: "+
+		"upgrade all brokers to %s first, or stop all and start them with this release", name, release, next)
+	if c.Broker.Ready() || isShutOut {
 		c.Logger.Error("another broker runs an incompatible release", "err", err)
 	} else {
 		c.Broker.Fail(err)
