@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -16,9 +15,7 @@ func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
 	client := bt.Requester(t, address)
-	if _, err := b.Metadata().Change(t.Context(), topology.AppendDeleteVolatile(raftgroup.TakeOps(), "b1", 0)); err != nil {
-		t.Fatal(err)
-	}
+	bt.Must(t, b.Metadata().DeleteMemoryQueues(t.Context(), "b1", 0))
 	if m := bt.Receive[*amqp.BasicCancel](client, 1); m.ConsumerTag != "answers" {
 		t.Errorf("basic.cancel is %+v, want the consumer tag \"answers\"", m)
 	}

@@ -209,6 +209,8 @@ func (o unbind) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
+// deleteVolatile deletes a broker's volatile queues, except those declared during the given boot (one run
+// of the broker). No broker writes this op any more, but old logs have it. O(queues).
 type deleteVolatile struct {
 	broker string
 	boot   uint64

@@ -100,7 +100,7 @@ func (d *driver) operatorOp(r *rand.Rand) []byte {
 		AppendPutTopicPermission(nil, TopicPermission{User: "u", Vhost: "/", Exchange: "amq.topic", Write: anyOf(r, "q1", ".*")}),
 		AppendRaiseFormatLevel(nil, min(d.state.FormatLevel()+1, FormatLevel)),
 		anyOf(r, AppendDeleteUser(nil, "u"), AppendDeletePermission(nil, "u", "/"), AppendDeleteVhost(nil, "/")),
-		anyOf(r, AppendDeleteTransient(nil), AppendDeleteVolatile(nil, "b", 0)))
+		anyOf(r, AppendDeleteTransient(nil), appendDeleteVolatile(nil, "b", 0)))
 }
 
 // installSnapshot replaces the state by a copy that has applied further ops.

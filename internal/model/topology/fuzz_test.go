@@ -45,7 +45,7 @@ func sampleEnd(t testing.TB) []byte {
 	b = AppendDeleteQueue(b, "v", "q", 7)
 	b = AppendDeleteSharedQueue(b, &Queue{ID: 8, Vhost: "v", Name: "r"})
 	b = AppendDeleteExchange(b, "v", "x", true)
-	b = AppendDeleteVolatile(b, "b", 10)
+	b = appendDeleteVolatile(b, "b", 10)
 	b = AppendDeleteOwned(b, "c")
 	b = AppendDeleteTransient(b)
 	b = AppendDeleteRevision(b, Parameter{Vhost: "v", Component: "shovel", Name: "s"}, 1)

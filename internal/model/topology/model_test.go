@@ -384,7 +384,7 @@ func drawDelete(t *rapid.T) step {
 		return step{AppendDeleteExchange(nil, vhost, name, ifUnused), func(m *model) Code { return m.deleteExchange(vhost, name, ifUnused) }}
 	case 3:
 		broker, boot := someBrokers.Draw(t, "broker"), rapid.Uint64Range(0, 2).Draw(t, "boot")
-		return step{AppendDeleteVolatile(nil, broker, boot), func(m *model) Code {
+		return step{appendDeleteVolatile(nil, broker, boot), func(m *model) Code {
 			return m.deleteQueues(func(q Queue) bool { return q.Volatile() && q.Broker == broker && q.Boot != boot })
 		}}
 	case 4:

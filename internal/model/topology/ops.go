@@ -301,14 +301,6 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 	return appendTable(dst, d, b.Arguments)
 }
 
-// AppendDeleteVolatile deletes a broker's volatile queues, except those declared during the given
-// boot (one run of the broker). No real boot has the number 0, so passing 0 deletes all of them.
-// Only the in-memory queues of broker number 1 count as volatile (see Queue.Volatile), so brokers
-// now use AppendDeleteQueue instead. O(queues).
-func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
-	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
-}
-
 // AppendDeleteOwned deletes the exclusive queues of a connection that is gone.
 func AppendDeleteOwned(dst []byte, owner string) []byte {
 	return varint.AppendBytes(append(dst, byte(opDeleteOwned)), owner)

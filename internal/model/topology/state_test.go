@@ -3,6 +3,7 @@ package topology
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 func TestNewStateHasGuest(t *testing.T) {
@@ -128,6 +130,11 @@ func TestExclusiveQueuesAreDeletedWithTheirConnection(t *testing.T) {
 	}
 }
 
+// appendDeleteVolatile encodes an op that only old logs have.
+func appendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
+}
+
 func TestVolatileQueuesOfEarlierBootsAreDeleted(t *testing.T) {
 	d := newDriver(t)
 	d.queue("durable")
@@ -135,11 +142,11 @@ func TestVolatileQueuesOfEarlierBootsAreDeleted(t *testing.T) {
 		q.Group = entry.Volatile
 		d.declare(q)
 	}
-	d.do(AppendDeleteVolatile(nil, "b1", 2))
+	d.do(appendDeleteVolatile(nil, "b1", 2))
 	if len(d.fx.QueuesDeleted) != 1 || d.fx.QueuesDeleted[0].Name != "old" {
 		t.Errorf("deleted %+v, want only the queue 'old'", d.fx.QueuesDeleted)
 	}
-	d.do(AppendDeleteVolatile(nil, "b1", 0))
+	d.do(appendDeleteVolatile(nil, "b1", 0))
 	if len(d.state.queues) != 2 {
 		t.Errorf("%d queues are left, want 2", len(d.state.queues))
 	}
