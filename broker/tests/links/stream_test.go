@@ -122,6 +122,19 @@ func TestAShovelReadsAReplacedStreamFromItsStart(t *testing.T) {
 	r.ExpectQueue("out", "a b c d")
 }
 
+func TestAShovelSkipsNothingOfALongerStreamThatHasReplacedItsOwn(t *testing.T) {
+	t.Parallel()
+	r := newStreamRig(t, `{"x-stream-offset":"first"}`, "a b")
+	r.awaitPassed(2)
+	r.whileStopped(t, func() {
+		bt.ValueOf[int](t)(r.source.QueueDelete("log", false, false, false))
+		r.source.Declare("log", asStream)
+		r.publish("c d e")
+	})
+	r.awaitPassed(3)
+	r.ExpectQueue("out", "a b c d e")
+}
+
 func TestAShovelThatIsStoredAgainBeginsAtItsFixedStart(t *testing.T) {
 	t.Parallel()
 	r := newStreamRig(t, `{"x-stream-offset":"first"}`, "a b")

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"hash/crc32"
 	"maps"
 	"slices"
 	"sync"
@@ -22,15 +23,41 @@ type streamCursor struct {
 	moved    chan struct{} // signals that the result of the method position may have changed
 	mu       struct {
 		sync.Mutex
-		follows bool // the header x-stream-offset of a delivery counts as its offset
-		next    int64
-		unacked []streamDelivery // oldest first. Invariant: their offsets are below next, which is 0 before the first one.
+		follows  bool // the header x-stream-offset of a delivery counts as its offset
+		next     int64
+		previous streamMessage    // the latest message that this attempt or an earlier one has received
+		unacked  []streamDelivery // oldest first. Invariant: their offsets are below next, which is 0 before the first one.
 	}
 }
 
 type streamDelivery struct {
 	tag    uint64
 	offset int64
+	before uint32 // the checksum of the message at the offset before, or 0
+}
+
+// streamMessage recognizes a message of a stream. A checksum of 0 means that it is unknown.
+type streamMessage struct {
+	offset   int64
+	checksum uint32
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// streamChecksum is a part of a stored position, so it must stay the same. It leaves out the headers, to which
+// a broker may add.
+func streamChecksum(d *amqp091.Delivery) uint32 {
+	sum := crc32.Checksum(d.Body, castagnoli)
+	sum = crc32.Update(sum, castagnoli, []byte(d.MessageId))
+	return max(sum, 1)
+}
+
+// resume begins at a stored position.
+func (c *streamCursor) resume(p position) {
+	c.start = p.Offset
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.previous = streamMessage{offset: p.Offset - 1, checksum: p.Before}
 }
 
 // recognize records that the source has refused what only a stream refuses.
@@ -80,8 +107,13 @@ func (c *streamCursor) delivered(d *amqp091.Delivery) {
 	if c.mu.next == 0 {
 		c.signal()
 	}
+	delivery := streamDelivery{tag: d.DeliveryTag, offset: offset}
+	if c.mu.previous.offset == offset-1 {
+		delivery.before = c.mu.previous.checksum
+	}
+	c.mu.unacked = append(c.mu.unacked, delivery)
+	c.mu.previous = streamMessage{offset: offset, checksum: streamChecksum(d)}
 	c.mu.next = offset + 1
-	c.mu.unacked = append(c.mu.unacked, streamDelivery{d.DeliveryTag, offset})
 }
 
 // acked records messages that the destination has stored.
@@ -102,15 +134,15 @@ func (c *streamCursor) acked(acks []ack) {
 	c.signal()
 }
 
-// position returns the offset of the oldest message that the destination may lack. So a message that is
-// set aside holds the position back. isKnown is false before the first delivery.
-func (c *streamCursor) position() (offset int64, isKnown bool) {
+// position returns the offset of the oldest message that the destination may lack, and the checksum of the message
+// before it. So a message that is set aside holds the position back. isKnown is false before the first delivery.
+func (c *streamCursor) position() (offset int64, before uint32, isKnown bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.mu.unacked) > 0 {
-		return c.mu.unacked[0].offset, true
+		return c.mu.unacked[0].offset, c.mu.unacked[0].before, true
 	}
-	return c.mu.next, c.mu.next > 0
+	return c.mu.next, c.mu.previous.checksum, c.mu.next > 0
 }
 
 func (c *streamCursor) signal() {

@@ -19,7 +19,7 @@ func TestAStreamsPositionStaysAtTheOldestUnackedMessage(t *testing.T) {
 		want int64
 	}{{ack{3, false}, 10}, {ack{2, true}, 16}, {ack{4, false}, 17}} {
 		c.acked([]ack{step.ack})
-		if got, _ := c.position(); got != step.want {
+		if got, _, _ := c.position(); got != step.want {
 			t.Errorf("after the ack %+v the position is %d, want %d", step.ack, got, step.want)
 		}
 	}

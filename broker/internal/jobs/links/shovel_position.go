@@ -43,6 +43,8 @@ type position struct {
 	// Since, in Unix seconds, stands in for Offset until the first delivery. AMQP can't ask for the next offset.
 	Since  int64 `json:"since,omitempty"`
 	Offset int64 `json:"offset"`
+	// Before is the checksum of the message before Offset, or 0. It tells the stream from a new one of the same name.
+	Before uint32 `json:"before,omitempty"`
 }
 
 func positionParameter(id topology.LinkID) topology.Parameter {
@@ -157,7 +159,7 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	case b.beforeFirst.Since != 0:
 		b.cursor.start = time.Unix(b.beforeFirst.Since, 0)
 	default:
-		b.cursor.start = b.beforeFirst.Offset
+		b.cursor.resume(b.beforeFirst)
 	}
 	return nil
 }
@@ -179,8 +181,9 @@ func (b *bookmark) load() position {
 	return p
 }
 
-// checkOffset handles a stream that was deleted and declared again, and so counts from 0. RabbitMQ would
-// skip its messages up to the old offset. So the message before the position must still be there, or a later one.
+// checkOffset handles a stream that was deleted and declared again, and so counts from 0. The shovel would
+// skip its messages up to the old offset. So the message before the position must still be the same, unless
+// retention has removed it.
 func (b *bookmark) checkOffset(ctx context.Context) error {
 	ch, err := b.from.openChannel()
 	if err != nil {
@@ -200,7 +203,9 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 		if !isOpen {
 			return ch.explain(errConnectionLost)
 		}
-		if offset, _ := d.Headers[streamOffset].(int64); offset >= last {
+		offset, _ := d.Headers[streamOffset].(int64)
+		isSame := b.beforeFirst.Before == 0 || b.beforeFirst.Before == streamChecksum(&d)
+		if offset > last || offset == last && isSame {
 			return nil
 		}
 	case <-time.After(reachTimeout):
@@ -213,6 +218,7 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 	b.attempt.Config.Logger.Warn("a shovel's stream lacks the last message that has passed, so the shovel begins at its first message",
 		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "offset", last)
 	b.beforeFirst.Offset = 0
+	b.beforeFirst.Before = 0
 	return nil
 }
 
@@ -261,8 +267,8 @@ func (b *bookmark) store() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.beforeFirst
-	if offset, isKnown := b.cursor.position(); isKnown {
-		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset}
+	if offset, before, isKnown := b.cursor.position(); isKnown {
+		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before}
 	}
 	b.run.position = p
 	parameter := positionParameter(b.attempt.ID)
