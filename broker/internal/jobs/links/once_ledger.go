@@ -24,8 +24,8 @@ const maxLedgerPages = 256
 type ledger struct {
 	pages map[block]*ledgerPage
 	order []block // the keys of the pages, oldest first
-	// forgottenBelow holds, for each origin, a number above those of all its blocks whose pages were dropped.
-	forgottenBelow map[string]entry.MessageID
+	// forgottenBelow holds, for each series, a number above those of all its blocks whose pages were dropped.
+	forgottenBelow map[series]entry.MessageID
 }
 
 // block stands for idsPerProducer identities of one origin, which share a producer.
@@ -33,6 +33,12 @@ type block struct {
 	origin string
 	number entry.MessageID
 }
+
+// series stands for blocks that a source uses in ascending order. Each priority of a queue is a series, because
+// it counts its ids apart, from a base in the id's high bits.
+type series block
+
+func (b block) series() series { return series{origin: b.origin, number: b.number >> 32} }
 
 // ledgerPage is the record of one block.
 type ledgerPage struct {
@@ -49,10 +55,10 @@ func (l *ledger) page(b block) *ledgerPage {
 	}
 	if l.pages == nil {
 		l.pages = map[block]*ledgerPage{}
-		l.forgottenBelow = map[string]entry.MessageID{}
+		l.forgottenBelow = map[series]entry.MessageID{}
 	}
 	page := new(ledgerPage)
-	if b.number < l.forgottenBelow[b.origin] {
+	if b.number < l.forgottenBelow[b.series()] {
 		page.salt = rand.Text()
 	}
 	l.pages[b] = page
@@ -61,7 +67,7 @@ func (l *ledger) page(b block) *ledgerPage {
 		oldest := l.order[0]
 		l.order = l.order[1:]
 		delete(l.pages, oldest)
-		l.forgottenBelow[oldest.origin] = max(l.forgottenBelow[oldest.origin], oldest.number+1)
+		l.forgottenBelow[oldest.series()] = max(l.forgottenBelow[oldest.series()], oldest.number+1)
 	}
 	return page
 }

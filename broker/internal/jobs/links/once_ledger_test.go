@@ -69,3 +69,20 @@ func TestASnapshotOlderThanTheLedgerLosesNoMessage(t *testing.T) {
 		t.Errorf("the last message is %q, and the ledger has %d pages; want new, and at most %d", last, len(r.ledger.pages), maxLedgerPages)
 	}
 }
+
+// A link that has restarted lacks the salts of its predecessor, so an ordinary message must get none.
+func TestForgottenPagesOfOnePriorityDoubleNothingOfAnother(t *testing.T) {
+	const lowerPriority entry.MessageID = 1 << 54
+	q := &stampedQueue{known: map[stamp]bool{}}
+	r := &runner{planned: new(planned), config: new(Config)}
+	for number := range entry.MessageID(maxLedgerPages + 1) {
+		q.attempt(r, lowerPriority+number*idsPerProducer, "ordinary")
+	}
+	q.bodies = nil
+	q.attempt(r, 1, "urgent")
+	successor := &runner{planned: new(planned), config: new(Config)}
+	q.attempt(successor, 1, "urgent+")
+	if got := strings.Join(q.bodies, " "); got != "urgent" {
+		t.Errorf("the destination has %q, want the message once", got)
+	}
+}
