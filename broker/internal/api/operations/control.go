@@ -86,7 +86,7 @@ func (s *Source) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, 
 	}
 	var refusal *amqp.Error
 	if errors.As(err, &refusal) {
-		return apitypes.Invalid("%s", refusal.Text)
+		return apitypes.WithKind(refusal.Kind, apitypes.Invalid("%s", refusal.Text))
 	}
 	return err
 }
