@@ -143,3 +143,16 @@ func TestAShovelThatIsStoredAgainBeginsAtItsFixedStart(t *testing.T) {
 	r.awaitPassed(2)
 	r.ExpectQueue("out", "a b a b")
 }
+
+// A queue refuses an offset, and this shovel gives up after one failure.
+func TestAShovelFromAQueueGetsNoPosition(t *testing.T) {
+	t.Parallel()
+	r := &streamRig{source: newShovelRig(t), data: t.TempDir()}
+	r.start(t)
+	r.Declare("out", nil)
+	r.put(`"src-uri":%q,"src-queue":"in","dest-queue":"out","reconnect-delay":0`, r.source.uri())
+	r.await(apitypes.LinkRunning, "")
+	r.whileStopped(t, func() { r.source.PublishConfirmed("in", bt.Texts("a b")...) })
+	r.awaitPassed(2)
+	r.ExpectQueue("out", "a b")
+}

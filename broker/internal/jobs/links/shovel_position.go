@@ -135,20 +135,24 @@ func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error 
 	return err
 }
 
-// findStart decides where the attempt begins. A MirrorMQ's queue ignores a consumer's offset, so it does
-// no harm to treat that queue as a stream. RabbitMQ's queue refuses an offset. So another broker's source
-// gets a position only once it is known as a stream: see also streamCursor.recognize.
+// findStart decides where the attempt begins. A queue refuses a consumer's offset, so a source gets a position
+// only once it is known as a stream. For RabbitMQ, see also streamCursor.recognize.
 func (b *bookmark) findStart(ctx context.Context) error {
 	b.beforeFirst = b.load()
 	hasPosition := b.beforeFirst != position{}
-	if !b.from.isMirrorMQ() {
-		b.isStream = b.isStream || hasPosition
-		if !b.isStream {
-			return nil
+	b.isStream = b.isStream || hasPosition
+	if !b.isStream && b.from.isMirrorMQ() {
+		err := b.tryOffset()
+		if err != nil && !errors.Is(err, errNoStream) {
+			return err
 		}
+		b.isStream = err == nil
+	}
+	if !b.isStream {
+		return nil
 	}
 	b.cursor.follow()
-	if b.isStream && b.beforeFirst.Offset > 0 { // In a queue, the check would take a message.
+	if b.beforeFirst.Offset > 0 {
 		if err := b.checkOffset(ctx); err != nil {
 			return err
 		}
@@ -163,6 +167,30 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	}
 	return nil
 }
+
+// tryOffset returns errNoStream if the source is a queue. Every release of MirrorMQ refuses the offset before
+// it delivers anything. Another broker's queue might ignore it, and would then count a delivery.
+func (b *bookmark) tryOffset() error {
+	ch, err := b.from.openChannel()
+	if err != nil {
+		return err
+	}
+	defer b.close(ch)
+	_, err = b.peek(ch, "next")
+	return err
+}
+
+// peek starts a consumer at an offset. It gets one message at most.
+func (b *bookmark) peek(ch *watchedChannel, offset any) (<-chan amqp091.Delivery, error) {
+	if err := ch.Qos(1, 0, false); err != nil {
+		return nil, ch.explain(err)
+	}
+	deliveries, err := ch.Consume(b.run.from.queue, "", false, false, false, false, amqp091.Table{streamOffset: offset})
+	return deliveries, ch.explain(err)
+}
+
+// close ignores a failure, because the next call on the end reports it.
+func (b *bookmark) close(ch *watchedChannel) { _ = b.from.closeChannel(ch.Channel, lastAckTimeout) }
 
 // load returns the position that earlier attempts have left, if it still holds.
 func (b *bookmark) load() position {
@@ -189,14 +217,11 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = b.from.closeChannel(ch.Channel, lastAckTimeout) }() // The next call on the end reports a failure.
-	if err := ch.Qos(1, 0, false); err != nil {
-		return ch.explain(err)
-	}
+	defer b.close(ch)
 	last := b.beforeFirst.Offset - 1
-	deliveries, err := ch.Consume(b.run.from.queue, "", false, false, false, false, amqp091.Table{streamOffset: last})
+	deliveries, err := b.peek(ch, last)
 	if err != nil {
-		return ch.explain(err)
+		return err
 	}
 	select {
 	case d, isOpen := <-deliveries:
