@@ -68,7 +68,7 @@ func (d *driver) runConsumer(ctx context.Context) error {
 	t := d.transfer
 	credit, onTrial := t.planConsumer(d.attempt.fit(d.pump.prefetch()))
 	if credit == 0 {
-		return d.sleep(ctx, nil)
+		return d.sleep(ctx, nil) // Only the end of ctx, or a failure of the source, ends this wait.
 	}
 	incoming, err := d.from.consume(credit, onTrial)
 	if err != nil {
@@ -274,7 +274,7 @@ func (d *driver) awaitFlight() (reason string, err error) {
 // backOff handles a nack or a return, and pauses before the refused messages are published again.
 func (d *driver) backOff(ctx context.Context) error {
 	reason, err := d.awaitFlight()
-	if err != nil && d.pump.Redeclare != nil {
+	if err != nil && d.pump.Redeclare != nil { // The only error is a return from the default exchange.
 		reason = "the destination's queue was deleted"
 		err = d.pump.Redeclare()
 	}

@@ -6,6 +6,7 @@ import "time"
 // more delivery would exceed Pump.Limit.
 //
 //	from                    event                               to
+//	noConsumer              the source accepts a consumer       consuming
 //	consuming               stop, soon after an ack             withholding
 //	consuming               stop, otherwise                     cancelling
 //	withholding             prefetch full, or cancelDelay over  cancellingWithoutAcks
@@ -45,7 +46,8 @@ type intake struct {
 func (in *intake) isOpen() bool { return in.state != noConsumer && in.state != cancelled }
 
 // planConsumer returns the next consumer's prefetch count, which is at most the given one, and whether
-// that consumer begins with a trial. The count is 0 if only messages that are set aside are missing from the limit.
+// that consumer begins with a trial. The count is 0 if the messages that are set aside would fill the
+// rest of the limit.
 func (t *transfer) planConsumer(prefetch int) (credit int, onTrial bool) {
 	t.intake.state = noConsumer
 	t.intake.kept = t.aside.count
@@ -106,6 +108,7 @@ func (t *transfer) dueAcks(now time.Time) []ack {
 	if t.acks.covered == 0 || in.state == withholding || in.state == cancellingWithoutAcks {
 		return nil
 	}
+	// This is the most that the source can have delivered in all, once these acks are sent.
 	mayBeDelivered := t.acks.sent + t.acks.covered + in.kept + in.credit
 	if t.rules.limit > 0 && in.isOpen() && mayBeDelivered > t.rules.limit {
 		t.stop(now)

@@ -34,8 +34,9 @@ type transfer struct {
 	trial  trial  // whether the source delivers only one message at a time: pump_trial.go
 	window window // how many messages may be in flight: pump_window.go
 	flight flight
-	// refused holds the messages to publish before any new one.
-	// Invariant: they are newer than all in flight, unless they were set aside.
+	// refused holds the messages to publish before any new one: those that the destination has refused, and
+	// those that launch has held back. Invariant: they are newer than all in flight, unless they were set
+	// aside. That holds because a refusal empties the whole flight: see sortFlight.
 	refused []*message
 	aside   aside // the messages that wait while later ones pass: pump_aside.go
 	acks    acks
@@ -44,11 +45,13 @@ type transfer struct {
 
 // transferRules holds the settings of a transfer. They never change.
 type transferRules struct {
-	prefetch, limit       int  // see Pump
-	cautious, oneExchange bool // see Pump
+	prefetch, limit int  // see Pump
+	cautious        bool // consumers begin with a trial until a message has passed, and the status gives advice
+	oneExchange     bool // all messages go to the same exchange
 	// cancelsInOrder says that the source sends its last delivery before it answers a cancel.
 	cancelsInOrder bool
 	// outwaitsRoutes says that the transfer retries missing routes even after it has cancelled its consumer.
+	// It is false if Pump.Until ends the pump for good, because that end must not wait for a binding.
 	outwaitsRoutes bool
 }
 
@@ -154,7 +157,8 @@ func (t *transfer) receive(batch []*message) {
 }
 
 // launch puts the first messages of a batch into the flight, and returns them for publishing. It sets the
-// others aside, or keeps them in t.refused.
+// others aside, or keeps them in t.refused. It cuts the batch before the first doubtful message. If that
+// message is the first, and the flight is empty, it goes alone, as a probe.
 func (t *transfer) launch(batch []*message, to messageCheck) []*message {
 	batch = slices.DeleteFunc(batch, func(m *message) bool { return t.divert(m, to) })
 	doubtful := slices.IndexFunc(batch, to.mayRefuse)
@@ -191,7 +195,7 @@ func (t *transfer) confirm(n int, now time.Time) {
 	clear(t.flight.messages[:n])
 	t.flight.messages = t.flight.messages[n:]
 	if t.window.isPausing() {
-		t.showWaiting(t.aside.reason)
+		t.showWaiting(t.aside.reason) // This replaces the status of a full queue; "" clears it.
 	}
 	t.window.grow(n, min(t.rules.prefetch, maxWindow), now)
 }
@@ -221,7 +225,7 @@ func (t *transfer) settle(m *message, isOldest bool) {
 		t.settleAside(m)
 	}
 	t.release(m)
-	if !m.dropped {
+	if !m.dropped { // A message that Pump.Rewrite has dropped gets its ack, but proves nothing.
 		t.trial.proven = true
 		t.effects.passed++
 	}
