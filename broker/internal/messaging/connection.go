@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// Connection is a client's connection. It only puts its parts together and passes the protocol's calls on to them.
+// Connection is a client's connection. It puts its parts together and passes the protocol's calls on to them.
 // Each part owns its state, and points to the parts that it needs, never to the Connection.
 //
 // The protocol's goroutine that reads the client's input is called the reader. Only it may call the methods,
@@ -119,7 +119,7 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 func (c *Connection) Renew(token string) *amqp.Error {
 	renewed, refusal := c.access.renew(token)
 	if !renewed {
-		return refusal
+		return refusal // It is nil for a login without a token.
 	}
 	for _, ch := range c.channels.all() {
 		ch.Await() // A consumer may be starting.
@@ -161,10 +161,10 @@ func (c *Connection) MustPause() bool { return c.outbox.mustPause() }
 
 // Pause waits while an alarm blocks the client, or while the client doesn't read its output.
 //
-// The client may disconnect meanwhile. Pause then asks the first callback whether the next piece of
+// The client may disconnect meanwhile. Pause then asks handleFirst whether the next piece of
 // input must be handled before the client's resources are released, as an ack must. If so, Pause
-// returns, and MustPause stays true. Otherwise the state becomes Abandoned, and Pause calls the second
-// callback, which must call Release.
+// returns, and MustPause stays true. Otherwise the state becomes Abandoned, and Pause calls release,
+// which must call Release.
 func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	c.submitter.flush()
 	// Pending output counts toward the memory that the connection holds, because the output stays in
@@ -173,15 +173,15 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	c.Hold(unread)
 	defer c.Hold(-unread)
 	for again := true; again; {
-		var left bool
-		c.turn.waitIdle(func() { left = c.outbox.awaitReadable() })
-		if left && c.State() == Running && handleFirst() {
+		var hungUp bool
+		c.turn.waitIdle(func() { hungUp = c.outbox.awaitReadable() })
+		if hungUp && c.State() == Running && handleFirst() {
 			return
 		}
-		if left {
+		if hungUp {
 			c.leave(release)
 		}
-		again = c.supervisor.attend() || left
+		again = c.supervisor.attend() || hungUp // After a hangup, the late publishes must wait too.
 	}
 }
 
@@ -207,8 +207,8 @@ func (c *Connection) TakeRefused() bool { return c.publisher.takeRefused() }
 // WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
 func (c *Connection) WillPublish() { c.publisher.willPublish() }
 
-// SetSettled says that an MQTT client will never repeat a publish with a sequence number up to the given one,
-// unless that publish is stored. This keeps the queues' records small.
+// SetSettled gives a sequence number of an MQTT client's publishes. Each publish up to that number is stored
+// already, or the client will never repeat it. This keeps the queues' records small.
 func (c *Connection) SetSettled(sequence uint64) { c.publisher.setSettled(sequence) }
 
 // Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum

@@ -6,6 +6,9 @@
 // Package broker creates one Service and supplies its dependencies (backend.go). A protocol owns the
 // sockets, parses the input, and encodes the output.
 //
+// A group is a replicated log that holds queues, and an op is one change in that log. A late publish is
+// one that the reader handles after its connection has begun to close: see Channel.TakesLatePublishes.
+//
 // # How a protocol uses the package
 //
 // The protocol implements Peer for each connection, and Sink for each channel (protocol.go). After the
@@ -36,8 +39,9 @@
 //
 // # The parts of a connection
 //
-// A Connection (connection.go) only passes the protocol's calls on to its parts. Each part owns its state, and has
-// the file of its name. The reader, which is the protocol's goroutine, owns these parts:
+// A Connection (connection.go) passes the protocol's calls on to its parts, and orders the steps that need several.
+// Each part owns its state, and has the file of its name.
+// The reader, which is the protocol's goroutine, owns these parts:
 //
 //	readerTurn   the reader's turn to use a CPU, and all its waits (turn.go)
 //	access       what the user may do, and when the login expires
