@@ -76,6 +76,7 @@ func planFor(t *topology.State, vhost string, old *devices.Session, now int64) p
 }
 
 // steps returns the steps in their order. publishWill does nothing for a session without a will.
+// REQUIRES: the session is due. So if it still names a broker, its holder there is lost.
 func (p *plan) steps() []step {
 	switch {
 	case p.old.Broker != "":
@@ -117,7 +118,7 @@ func tidy(ctx context.Context, config *Config, vhost string, old *devices.Sessio
 func (t *task) do(ctx context.Context, s step) error {
 	switch s {
 	case disconnect:
-		return t.change(ctx, t.old.ID, devices.HolderPart)
+		return t.change(ctx, t.old.Holder.ID, devices.HolderPart)
 	case take:
 		return t.take(ctx)
 	case publishWill:
@@ -134,7 +135,8 @@ func (t *task) do(ctx context.Context, s step) error {
 	return nil
 }
 
-// change gives some parts of the session the values of one that waits for its client, and has no will.
+// change resets the given parts: HolderPart lets the session wait for its client, and WillPart deletes the will.
+// It has no effect unless the session's holder has the id ifHolder.
 func (t *task) change(ctx context.Context, ifHolder uint64, parts devices.Parts) error {
 	c := devices.Change{IfHolder: ifHolder, Parts: parts}
 	c.Client = t.old.Client
@@ -143,13 +145,13 @@ func (t *task) change(ctx context.Context, ifHolder uint64, parts devices.Parts)
 }
 
 func (t *task) take(ctx context.Context) (err error) {
-	c := devices.Change{IfHolder: t.old.ID, Parts: devices.HolderPart}
+	c := devices.Change{IfHolder: t.old.Holder.ID, Parts: devices.HolderPart}
 	c.Client = t.old.Client
 	c.Holder = devices.Holder{ID: t.holder, Broker: t.Broker, Tidying: true, Expiry: t.old.Expiry, Left: t.left}
 	if t.expired {
 		c.Parts |= devices.SubscriptionsPart // Without its subscriptions, the session no longer keeps a shared queue.
 	}
-	// Without an expiry, the session has ended for a CONNECT too, whatever that broker's clock says. The client would
+	// With the expiry 0, the session has ended for a CONNECT too, whatever that broker's clock says. The client would
 	// otherwise adopt queues that deleteQueues is about to delete. If the queues stay, the expiry must stay too,
 	// so that a second attempt keeps them as well.
 	if t.expired && !t.keepsQueues {

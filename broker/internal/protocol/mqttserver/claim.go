@@ -17,8 +17,8 @@ var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 // predecessor is what a CONNECT finds under its client id.
 type predecessor struct {
 	devices.Session                   // its ID is 0 if there is no session
-	names           [2]string         // of the session's own queues
-	newNames        [2]string         // of the queues of a session that replaces it
+	names           [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
+	newNames        [2]string         // for a session that replaces it; they differ only for 0.4.0's ids with CR or LF
 	own, shared     []*topology.Queue // the queues that exist
 }
 
@@ -36,7 +36,7 @@ func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart
 		if err != errOvertaken {
 			return t.held, t.continuesSession(), err
 		}
-		if c.State() != messaging.Running { // A deleted vhost refuses every change.
+		if c.State() != messaging.Running { // A deleted vhost refuses every change, so the loop would never end.
 			return nil, false, errTakenOver
 		}
 	}
@@ -48,7 +48,7 @@ func (c *connection) admitClaim(ctx context.Context, began time.Time) (old prede
 	if err != nil {
 		return old, err
 	}
-	if old.Broker != "" && c.hasGivenUp() {
+	if old.Broker != "" && c.hasGivenUp() { // A client that has hung up must not displace a connected one.
 		return old, errGivenUp
 	}
 	return old, c.mayTake(&old)

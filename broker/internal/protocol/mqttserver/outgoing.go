@@ -17,9 +17,9 @@ type outgoing struct {
 	from     source
 	flight   *flight // nil for QoS 0, and until the message is admitted
 	size     int
-	place    uint64 // see placeOf; 0 unless the message comes from a queue
+	place    uint64 // in its queue, from which its packet id follows; 0 unless it comes from a queue
 	qos      byte   // of this copy; message.qos is the publisher's
-	retain   bool   // likewise
+	retain   bool   // of this copy; message.retain is the publisher's
 	dup      bool
 	slashed  bool // the client gets the topic with slashes for dots, because only that form matches its filters
 }
@@ -70,6 +70,7 @@ func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 	if !o.hasTopic {
 		return figures.MQTTNoTopic, true
 	}
+	// outgoingSize exceeds all fixed parts of a packet, and a subscription's identifier takes at most 5 bytes.
 	upperBound := outgoingSize + len(o.topic) + len(o.properties) + len(o.payload) + 5*len(o.ids)
 	if upperBound <= int(s.conn.maxSize) { // Most messages need no exact size.
 		return 0, false

@@ -7,7 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 )
 
-// A message passes these states in sender.mu.waiting. It never overtakes another one.
+// A message passes these states in sender.mu.waiting. It never overtakes another one. A message's flight is its
+// packet id, and the state of that id until the client's last acknowledgement.
 //
 //	state      means                                              until
 //	offered    it has no packet id yet                            the client's window has room; QoS 0 needs none
@@ -53,7 +54,7 @@ func (s *sender) admitOffered() {
 // admit gives a message the flight that it needs. If the client must not get it, its entry stays in the list
 // without the message, and writeReady skips it.
 func (s *sender) admit(o *outgoing) {
-	if earlier := s.earlierFlightOf(o); earlier != nil {
+	if earlier := s.earlierFlightOf(o); earlier != nil { // A redelivery keeps its packet id.
 		s.rejoin(o, earlier)
 		return
 	}
@@ -108,7 +109,7 @@ func (s *sender) expectedOutput() int {
 func (s *sender) removeWritten(n int) {
 	clear(s.mu.waiting[:n])
 	s.mu.admitted -= n
-	s.mu.stuck = time.Time{}
+	s.mu.stuck = time.Time{} // The client takes messages, so isStuck begins to count anew.
 	switch {
 	case n < len(s.mu.waiting):
 		s.mu.waiting = s.mu.waiting[n:]

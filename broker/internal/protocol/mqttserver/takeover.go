@@ -17,17 +17,17 @@ import (
 //
 //	a crash after     leaves                                so that
 //	replaceHolder     the old will, if that was due         the old will is still published
-//	                  the ended session's queues            the own ones are deleted, because the session has no
-//	                                                        expiry; shared ones wait for their x-expires
+//	                  the ended session's queues            the own ones are deleted, because the session has the
+//	                                                        expiry 0; shared ones wait for their x-expires
 //	publishOldWill    a will that is published already      the will comes twice, unless it has QoS 2
 //	storeNewWill      the new will                          it is published, although the client got no CONNACK
-//	deleteOldQueues   an empty session without an expiry    it ends
+//	deleteOldQueues   an empty session with the expiry 0    it ends
 //
 // If a further CONNECT replaces the holder between two steps, the remaining ones change nothing that it uses.
 type takeoverStep uint8
 
 const (
-	replaceHolder   takeoverStep = iota // if the holder is still the predecessor's; this closes its connection
+	replaceHolder   takeoverStep = iota // fails if the holder has changed since the plan; closes the old connection
 	publishOldWill                      // before CONNACK, so that it precedes the client's new messages
 	storeNewWill                        // not earlier, because a session holds only one will
 	deleteOldQueues                     // the own queues, and the shared ones that no other session has
@@ -45,9 +45,9 @@ type takeover struct {
 
 	endsOld   bool // the client asks for a clean start, or the old session has expired
 	willIsDue bool // the old will is due; otherwise the client is back in time, and the new will just replaces it
-	// withholdsExpiry keeps the session without an expiry until the old queues are gone. A further CONNECT then ends
-	// it too, and declares other queues. It would otherwise adopt the old ones, and our late deletion would take its
-	// messages.
+	// withholdsExpiry gives the session the expiry 0, so that it ends with its connection, until the old queues are
+	// gone. A further CONNECT then ends it too, and declares its queues anew. It would otherwise adopt the old ones,
+	// and our late deletion would take its messages.
 	withholdsExpiry bool
 
 	held *devices.Session // the session after replaceHolder
@@ -126,7 +126,7 @@ func (t *takeover) do(ctx context.Context, s takeoverStep) error {
 }
 
 func (t *takeover) replaceHolder(ctx context.Context) (err error) {
-	change := devices.Change{IfHolder: t.old.ID, Parts: devices.HolderPart, Session: t.mine}
+	change := devices.Change{IfHolder: t.old.Holder.ID, Parts: devices.HolderPart, Session: t.mine}
 	if !t.willIsDue {
 		change.Parts |= devices.WillPart
 	}
@@ -145,7 +145,7 @@ func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 
 // saveMine sets a part of the session as the CONNECT asks, unless the session has another holder by then.
 func (t *takeover) saveMine(ctx context.Context, part devices.Parts) error {
-	change := devices.Change{IfHolder: t.mine.ID, Parts: part, Session: t.mine}
+	change := devices.Change{IfHolder: t.mine.Holder.ID, Parts: part, Session: t.mine}
 	return t.conn.server.Sessions.Change(ctx, t.conn.vhost, &change)
 }
 
@@ -155,7 +155,7 @@ func (t *takeover) deleteOldQueues(ctx context.Context) error {
 	c := t.conn
 	var own []*topology.Queue
 	c.server.Store.View(func(state *topology.State) {
-		if now := state.Devices(c.vhost).Session(c.client); now != nil && now.ID == c.holder {
+		if now := state.Devices(c.vhost).Session(c.client); now != nil && now.Holder.ID == c.holder {
 			own = state.QueuesNamed(c.vhost, t.old.names)
 		}
 	})
