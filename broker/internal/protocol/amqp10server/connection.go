@@ -199,7 +199,7 @@ func (c *connection) attend(ctx context.Context) {
 				s.report(ctx, l, f)
 			}
 		}
-		if !s.ended && s.shut != s.mustShut() {
+		if !s.ended && s.windowClosed != s.mustCloseWindow() {
 			s.sendFlow(nil)
 		}
 	}

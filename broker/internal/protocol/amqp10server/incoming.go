@@ -25,7 +25,7 @@ type incoming struct {
 // arrival is the state of the machine that joins a link's transfer frames to messages. Each frame takes one step:
 //
 //	the frame is    the step is       the next state is
-//	aborted         dropMessage       betweenMessages
+//	aborted         resetMessage      betweenMessages
 //	not the last    continueMessage   withinMessage
 //	the last        endMessage        betweenMessages
 //
@@ -52,24 +52,24 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 		return nil, faultf(ofSession, "session:window-violation", "the client has sent more transfers than the session's window allows")
 	}
 	s.nextIncoming++
-	if s.shut {
+	if s.windowClosed {
 		s.conn.countDuringAlarm(len(f.Payload))
 	}
 	l, err := s.link(f.Fields[transferHandle])
 	switch {
-	case err != nil:
+	case err != nil: // The frame names no link.
 	case l.consumes:
 		err = faultf(ofSession, "illegal-state", "the link with the handle %d only sends to the client", l.handle)
 	case l.takesMessages():
 		err = l.receive(ctx, f)
 		if err != nil {
-			l.dropMessage()
+			l.resetMessage()
 			l.arrival = failed
 		}
 	}
 	switch {
 	case err == nil && l.needsCredit():
-		s.sendFlow(l)
+		s.sendFlow(l) // This renews the session's window too.
 	case s.needsWindow(): // A frame that has failed has used the window too.
 		s.sendFlow(nil)
 	}
@@ -97,10 +97,10 @@ func (l *link) needsCredit() bool { return !l.detached && l.credit <= window/2 }
 
 // needsWindow reports whether an alarm has begun or ended, or the client has used half of the session's window.
 func (s *session) needsWindow() bool {
-	if s.shut != s.mustShut() {
+	if s.windowClosed != s.mustCloseWindow() {
 		return true
 	}
-	return !s.shut && s.incomingLimit-s.nextIncoming <= window/2
+	return !s.windowClosed && s.incomingLimit-s.nextIncoming <= window/2
 }
 
 // receive takes a transfer frame through one step of the machine that the type arrival describes.
@@ -118,7 +118,7 @@ func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
 	}
 	switch {
 	case f.Fields[transferAborted].IsTrue():
-		l.dropMessage()
+		l.resetMessage()
 		return nil
 	case f.Fields[transferMore].IsTrue():
 		return l.continueMessage(f.Payload)
@@ -139,7 +139,7 @@ func (l *link) beginMessage(first *amqp10.Fields) error {
 	}
 	l.delivery = sent{id: id.Or(0)}
 	l.count++
-	l.credit--
+	l.credit-- // It never reaches 0, because transfer renews it at half.
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (l *link) endMessage(ctx context.Context, payload []byte) error {
 	if err := l.checkSize(payload); err != nil {
 		return err
 	}
-	if l.settled && !l.delivery.settled { // Such a link has no confirms, so the client would wait for ever.
+	if l.presettled && !l.delivery.settled { // Such a link has no confirms, so the client would wait for ever.
 		return faultf(ofLink, "not-allowed", "the link's snd-settle-mode is settled, but a message is not")
 	}
 	if l.parts == nil { // Most messages have one frame, and need no copy.
@@ -167,13 +167,13 @@ func (l *link) endMessage(ctx context.Context, payload []byte) error {
 	}
 	l.keepPart(payload)
 	err := l.publish(ctx, l.parts)
-	l.dropMessage()
+	l.resetMessage()
 	return err
 }
 
-// dropMessage frees the parts of the current message. The end of the link must call it too, or their memory
+// resetMessage frees the parts of the current message. The end of the link must call it too, or their memory
 // would count as held for ever.
-func (l *link) dropMessage() {
+func (l *link) resetMessage() {
 	l.conn.Hold(-cap(l.parts))
 	l.parts = nil
 	l.arrival = betweenMessages

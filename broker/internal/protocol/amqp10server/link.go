@@ -29,16 +29,16 @@ type link struct {
 	transport.Requests
 
 	// These fields are constant once the link is attached.
-	conn     *connection
-	session  *session
-	handle   uint32
-	number   uint16 // the channel's
-	name     string
-	consumes bool   // the client receives
-	manages  bool   // the other end is the management node
-	settled  bool   // all messages are settled by their sender
-	acks     bool   // the client's outcomes reach a queue
-	own      string // the queue that is deleted with the link, or ""
+	conn       *connection
+	session    *session
+	handle     uint32
+	number     uint16 // the channel's
+	name       string
+	consumes   bool   // the client receives
+	manages    bool   // the other end is the management node
+	presettled bool   // all messages are settled by their sender
+	acks       bool   // the client's outcomes reach a queue
+	own        string // the queue that is deleted with the link, or ""
 
 	detached bool                  // the broker has sent detach, and waits for the client's
 	failure  atomic.Pointer[fault] // what another goroutine has found
@@ -52,12 +52,12 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	name := strings.ToValidUTF8(string(f[attachName].Bytes), "?")
 	mode := f[attachSndSettleMode].Or(modeMixed)
 	l := &link{
-		conn:     s.conn,
-		session:  s,
-		name:     strings.Clone(name[:min(len(name), maxName)]),
-		handle:   f[attachHandle].Or(maxLinks),
-		consumes: f[attachIsReceiver].IsTrue(),
-		settled:  mode == modeSettled,
+		conn:       s.conn,
+		session:    s,
+		name:       strings.Clone(name[:min(len(name), maxName)]),
+		handle:     f[attachHandle].Or(maxLinks),
+		consumes:   f[attachIsReceiver].IsTrue(),
+		presettled: mode == modeSettled,
 	}
 	switch {
 	case l.handle >= maxLinks:
@@ -75,7 +75,7 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	case l.consumes:
 		source, err = l.attachSource(ctx, f)
 		mode = modeUnsettled
-		if l.settled {
+		if l.presettled {
 			mode = modeSettled
 		}
 	default:
@@ -152,7 +152,7 @@ func (s *session) release(ctx context.Context, links ...*link) {
 		l.detached = true
 	}
 	for _, l := range open {
-		l.dropMessage()
+		l.resetMessage()
 		l.Await()
 		if l.unconfirmed.Len() > 0 {
 			s.conn.AwaitConfirms()

@@ -28,7 +28,7 @@ type outgoing struct {
 func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer []byte, err error) {
 	var source amqp10.Fields
 	attach[attachSource].Composite(&source)
-	spec := messaging.ConsumerSpec{NoAck: l.settled, Puller: sink{link: l}, Arguments: amqp.Table{}}
+	spec := messaging.ConsumerSpec{NoAck: l.presettled, Puller: sink{link: l}, Arguments: amqp.Table{}}
 	if len(l.name) <= 255 {
 		spec.Tag = l.name
 	}
@@ -40,7 +40,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		err = faultf(ofLink, "not-implemented", "rcv-settle-mode second is not supported")
 	case !dynamic && string(source[terminusAddress].Bytes) == managementNode:
 		l.manages = true
-		l.settled = true
+		l.presettled = true
 		return attach[attachSource].Encoded(), nil
 	case dynamic && source[sourceCapabilities].Has(volatileQueue):
 		l.ignoreFilters(source[sourceFilter])

@@ -110,7 +110,7 @@ func (o *output) appendHead(dst []byte, t transfer) []byte {
 	if t.first {
 		var tag [4]byte
 		binary.BigEndian.PutUint32(tag[:], t.id)
-		b = b.Binary(tag[:]).Uint(0).Bool(t.link.settled)
+		b = b.Binary(tag[:]).Uint(0).Bool(t.link.presettled)
 	} else {
 		b = b.Null(3)
 	}

@@ -38,7 +38,7 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 	}
 	l.session.publishes = true
 	l.conn.WillPublish() // During an alarm, the link's first credit comes with a closed window.
-	if l.settled {
+	if l.presettled {
 		return answer, nil
 	}
 	return answer, l.EnableConfirms()
@@ -101,7 +101,7 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 // finishPublish passes the message to the channel, after BeginPublish. The message is then in the list of unconfirmed
 // publishes, so an error must end the link. After a mere reject, the next message's confirm would accept this one.
 func (l *link) finishPublish(sections *amqp10.Message) error {
-	if !l.settled {
+	if !l.presettled {
 		l.unconfirmed.Add(l.delivery)
 	}
 	m := l.conn.decoder.Publish(sections)

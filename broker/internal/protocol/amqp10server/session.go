@@ -19,7 +19,7 @@ type session struct {
 	// The ids of the next transfer from the client, and of the first one beyond all windows that were announced.
 	nextIncoming, incomingLimit uint32
 	publishes                   bool // the client has attached a link on which it publishes
-	shut                        bool // the last announced window is 0, because of an alarm
+	windowClosed                bool // the last announced window is 0, because of an alarm
 
 	out       output
 	unsettled unsettled
@@ -114,19 +114,19 @@ func (s *session) end(ctx context.Context, f *fault) {
 // dropParts forgets the messages that have partly arrived.
 func (s *session) dropParts() {
 	for _, l := range s.links {
-		l.dropMessage()
+		l.resetMessage()
 	}
 }
 
-// mustShut reports whether an alarm stops the session. The client may still consume on it.
-func (s *session) mustShut() bool { return s.publishes && s.conn.alarmed.Load() }
+// mustCloseWindow reports whether an alarm stops the session. The client may still consume on it.
+func (s *session) mustCloseWindow() bool { return s.publishes && s.conn.alarmed.Load() }
 
 // sendFlow announces a new window, and new credit for a link on which the client sends. The link may be nil.
 func (s *session) sendFlow(l *link) {
 	incoming := s.nextIncoming
 	var room uint32
-	s.shut = s.mustShut()
-	if !s.shut {
+	s.windowClosed = s.mustCloseWindow()
+	if !s.windowClosed {
 		room = window
 		s.incomingLimit = incoming + window
 	}
