@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// idlePolls is how many sweeps may skip the old broker's count of a queue that nobody uses here.
+// idlePolls is how long, in units of Config.Poll, the old broker's count lasts for a queue that nobody uses here.
 const idlePolls = 5
 
 // countOutcome says what a sweep has learned about a queue.
@@ -13,8 +13,8 @@ type countOutcome uint8
 
 const (
 	countKnown   countOutcome = iota // both sides have answered
-	countUnknown                     // the count has failed, or was skipped
-	countLate                        // a side has not answered yet; the next sweep looks at its answer
+	countUnknown                     // the count has failed, or was skipped; a running worker halts
+	countLate                        // a side has not answered yet; a worker goes on, and the next sweep counts anew
 )
 
 // reading is one count of a queue on both sides.
@@ -25,18 +25,18 @@ type reading struct {
 	missing   bool  // err says that the old broker has no such queue
 }
 
-// count counts a queue here and then at the old broker, and fills in now.here and now.old. The worker w
+// count counts a queue here and then at the old broker, and fills in sit.here and sit.old. The worker w
 // may be nil.
-func (s *session) count(q *queue, w *worker, now *situation) countOutcome {
+func (s *session) count(q *queue, w *worker, sit *situation) countOutcome {
 	if !q.counting.due() {
-		s.keepFromExpiring(q, now.expiring)
+		s.keepFromExpiring(q, sit.expiring)
 		return countUnknown
 	}
 	r := reading{began: time.Now()}
 	runsBefore := w.runsSoFar()
 	r.here, r.err = s.here.count(q.name)
 	if r.err == nil {
-		if w == nil && !now.expiring && q.maySkipOldBroker(r, s.config) {
+		if w == nil && !sit.expiring && q.maySkipOldBroker(r, s.config) {
 			return countUnknown
 		}
 		r.old, r.err = s.old.count(q.name)
@@ -54,13 +54,13 @@ func (s *session) count(q *queue, w *worker, now *situation) countOutcome {
 	r.old.Consumers -= q.deadConsumers(r.old, s.config)
 	q.counting = retry{}
 	q.report(r)
-	now.here = r.here
-	now.old = r.old
+	sit.here = r.here
+	sit.old = r.old
 	return countKnown
 }
 
-// keepFromExpiring uses a queue here while its counts pause. Otherwise the queue could expire here while
-// it is down at the old broker.
+// keepFromExpiring uses a queue here while its counts pause: a count is a passive declare, which renews
+// x-expires. Otherwise the queue could expire here while it is down at the old broker.
 func (s *session) keepFromExpiring(q *queue, expiring bool) {
 	if expiring && !q.status().Missing {
 		_, _ = s.here.count(q.name) // The next full count reports a failure.
@@ -86,7 +86,7 @@ func (w *worker) runsSoFar() uint64 {
 // leaveOutWorker subtracts the bridge's own consumer, if it may have existed at any time of the reading.
 // Otherwise the bridge would take itself for a client.
 func (r *reading) leaveOutWorker(w *worker, runsBefore uint64) {
-	wasRunning := runsBefore%2 == 1
+	wasRunning := runsBefore%2 == 1 // Each start and each end raises worker.runs.
 	if !wasRunning && w.runsSoFar() == runsBefore {
 		return
 	}
