@@ -56,9 +56,9 @@ type carrier struct {
 	// announcesDelayed is false below topology.FeatureLevel, where no group waits for delayed messages.
 	announcesDelayed bool
 
-	phase   phase
-	delayed delayedPass
-	stopped time.Time // when the carrier began to stop
+	phase         phase
+	delayed       delayedPass
+	stoppingSince time.Time // when the carrier began to stop
 
 	changed  chan struct{} // signals that a field of mu has changed
 	stopping chan struct{}
@@ -101,20 +101,23 @@ func (c *carrier) stop() {
 	})
 }
 
-// shouldExit reports whether the carrier should exit now. A stopping carrier first detaches its
-// consumer and carries the messages that it holds.
+// shouldExit reports whether the carrier should exit now. Its first call after stop detaches the
+// consumer. The carrier then has stopTime to carry the messages that it holds.
 func (c *carrier) shouldExit(ctx context.Context, idle bool) bool {
-	if ctx.Err() != nil || !base.IsClosed(c.stopping) {
-		return ctx.Err() != nil
+	if ctx.Err() != nil {
+		return true
 	}
-	if c.stopped.IsZero() {
-		c.stopped = time.Now()
+	if !base.IsClosed(c.stopping) {
+		return false
+	}
+	if c.stoppingSince.IsZero() {
+		c.stoppingSince = time.Now()
 		c.from.Detach(c.consumer, func() { c.change(func() { c.mu.detached = true }) })
 		return false
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return idle && c.mu.detached || time.Since(c.stopped) > stopTime
+	return idle && c.mu.detached || time.Since(c.stoppingSince) > stopTime
 }
 
 // change runs f with mu held, and wakes c.run.
@@ -139,7 +142,7 @@ func (c *carrier) deliver(deliveries []queue.Delivery, _ uint32) {
 // ctx ends.
 func (c *carrier) run(ctx context.Context) {
 	// Closing the channel requeues the messages that the carrier holds. A later carrier carries them
-	// again: see Op.Former in package queue.
+	// again, and the new group ignores those that it has already: see Op.Former in package queue.
 	defer c.from.CloseChannel(c.channel, func() { close(c.ended) })
 	if !c.depart(ctx) || !c.attach(ctx) {
 		return
@@ -156,13 +159,13 @@ func (c *carrier) run(ctx context.Context) {
 				return
 			}
 			continue
-		case c.delayed.next != 0 && c.stopped.IsZero():
+		case c.delayed.isUnderWay() && c.stoppingSince.IsZero():
 			pause = shortPause
 			if c.carryDelayed(ctx) != nil {
 				return
 			}
 			continue
-		case idle && c.stopped.IsZero():
+		case idle && c.stoppingSince.IsZero():
 			c.bodies.Release()
 			finished, err := c.advance(ctx)
 			if finished {
@@ -173,7 +176,7 @@ func (c *carrier) run(ctx context.Context) {
 					"queue", c.queue.Name, "group", c.queue.Former, "err", err)
 			}
 		}
-		if c.wait(ctx, pause) && c.stopped.IsZero() {
+		if c.wait(ctx, pause) && c.stoppingSince.IsZero() {
 			pause = min(2*pause, longPause)
 		}
 	}
@@ -193,7 +196,8 @@ func (c *carrier) depart(ctx context.Context) bool {
 	if !c.isCurrent() {
 		return false
 	}
-	if c.level() < 2 {
+	const departLevel = 2 // the format level that has brought the op of queue.AppendDepart
+	if c.level() < departLevel {
 		return true
 	}
 	if c.apply(ctx, c.from, queue.AppendDepart(c.takeOps(), c.queue.ID, left.Number)) != nil {
@@ -209,9 +213,9 @@ func (c *carrier) depart(ctx context.Context) bool {
 }
 
 // attach attaches the carrier's consumer in place of the clients' consumers, which move to the new
-// group at their own pace. If the queue has a single active consumer, the carrier waits until the
-// clients' consumers have left. The carrier consumes in no-ack mode, so a message that it requeues
-// counts as never delivered.
+// group at their own pace. If the queue has a single active consumer, the carrier attaches beside the
+// clients' consumers, and waits for them in the phase awaitingConsumers. The carrier consumes in no-ack
+// mode, so a message that it requeues counts as never delivered.
 func (c *carrier) attach(ctx context.Context) bool {
 	spec := queue.Consumer{
 		ID: c.consumer, Channel: c.channel, Queue: c.queue.ID, NoAck: true, Exclusive: !c.single,
@@ -275,7 +279,7 @@ func (c *carrier) finish(ctx context.Context) bool {
 
 // carry submits messages to the new group.
 func (c *carrier) carry(ctx context.Context, deliveries []queue.Delivery) error {
-	left, retries, err := c.expiries(ctx, deliveries)
+	ttls, retries, err := c.expiries(ctx, deliveries)
 	if err != nil {
 		return err
 	}
@@ -286,7 +290,7 @@ func (c *carrier) carry(ctx context.Context, deliveries []queue.Delivery) error 
 			return err
 		}
 		if content != nil {
-			ops = appendMessage(ops, c.queue.ID, &deliveries[i], left[i], retries[i], content)
+			ops = appendMessage(ops, c.queue.ID, &deliveries[i], ttls[i], retries[i], content)
 		}
 		ids = entry.AppendID(ids, deliveries[i].Message)
 		if len(ops) >= submitBytes {
@@ -342,7 +346,8 @@ func (c *carrier) expiries(ctx context.Context, deliveries []queue.Delivery) ([]
 	return c.from.Expiries(ctx, c.queue.ID, ranges)
 }
 
-// submitDelivered is submit for messages that were delivered to the carrier.
+// submitDelivered is submit for messages that were delivered to the carrier. In no-ack mode, the credit
+// for a message also removes it.
 func (c *carrier) submitDelivered(ctx context.Context, ops []byte, ids []entry.Range) error {
 	n := int(entry.Count(ids))
 	return c.submit(ctx, ops, n, func() { c.from.Credit(c.consumer, n, ids) })

@@ -21,6 +21,9 @@ type delayedPass struct {
 	level uint64 // the format level
 }
 
+// isUnderWay reports whether the pass has more pages to read. It is true after each page that had messages.
+func (p *delayedPass) isUnderWay() bool { return p.next != 0 }
+
 // startDelayed begins a pass, and carries its first page. REQUIRES: the carrier is idle.
 func (c *carrier) startDelayed(ctx context.Context, number uint64) error {
 	ahead, err := c.to.Ahead(ctx, c.from.Time)

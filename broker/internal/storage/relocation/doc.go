@@ -5,8 +5,9 @@
 // and consumers use the new group. The former group's messages are then carried over in these steps:
 //
 //  1. The former group's leader records a departure in the log (queue.AppendDepart). From then on,
-//     only the new group may dead-letter or drop ready messages. Once the clients' consumers have
-//     left, the leader attaches its own consumer, which is called a carrier.
+//     only the new group may dead-letter or drop ready messages. The leader then attaches its own
+//     consumer, which is called a carrier, in place of the clients' consumers. If the queue has a single
+//     active consumer, those get some time to leave by themselves.
 //  2. The carrier enqueues each delivered message in the new group, with the same id
 //     (queue.AppendRelocated). It then settles the message in the former group.
 //  3. When the former group has no ready messages left, the carrier notifies the new group

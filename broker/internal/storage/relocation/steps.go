@@ -102,7 +102,7 @@ func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 			err = c.announceReady(ctx, f.hasDelayed, left.Unacked)
 		case readDelayed:
 			err = c.startDelayed(ctx, left.Number)
-			if c.delayed.next != 0 {
+			if c.delayed.isUnderWay() {
 				return false, err // The method run carries the other pages.
 			}
 			f.passWasEmpty = true
