@@ -10,7 +10,7 @@ import (
 // term is one {key, value} of an application in advanced.config.
 type term struct {
 	Setting             // its place, and its key in rabbitmq.conf
-	name    string      // its key in the application
+	appKey  string      // its key in the application
 	value   erlang.Term // what follows that key
 }
 
@@ -38,11 +38,11 @@ type termRule struct {
 var termRules = []termRule{
 	{isListeners, term.isEmptyList, putNone("")},
 	{isListeners, term.isList, putAddresses},
-	{isWebSocketPort, term.isEmptyList, putNone(".listener")},
+	{isWebTCPConfig, term.isEmptyList, putNone(".listener")},
 
 	{keyIs("loopback_users"), term.isEmptyList, putNone("")},
-	{keyIs("loopback_users"), term.isList, putSetWithout("guest")},
-	{keyIs("default_user_tags"), term.isList, putSetWithout("administrator")},
+	{keyIs("loopback_users"), term.isList, putSetReplacing("guest")},
+	{keyIs("default_user_tags"), term.isList, putSetReplacing("administrator")},
 	{keyIs("default_permissions"), term.hasThreeParts, putParts(".configure", ".write", ".read")},
 	{keyIs("stomp.default_user"), term.isList, putSTOMPLogin},
 
@@ -61,7 +61,7 @@ var termRules = []termRule{
 func (p *parser) addTerm(s Setting, application, key string, value erlang.Term) {
 	s.Key = confKey(application, key)
 	p.drop(s.Key)
-	t := term{Setting: s, name: key, value: value}
+	t := term{Setting: s, appKey: key, value: value}
 	for _, rule := range termRules {
 		if rule.key(t) && rule.shape(t) {
 			rule.convert(p, t)
@@ -107,7 +107,8 @@ func withListenerKeys(keys map[string]string) map[string]string {
 	return keys
 }
 
-// confKey returns the key of rabbitmq.conf for an application's key.
+// confKey returns the key of rabbitmq.conf for an application's key. For example, heartbeat of rabbit stays
+// heartbeat, and servers of rabbitmq_auth_backend_ldap becomes auth_ldap.servers.
 func confKey(application, key string) string {
 	if renamed, found := termKeys[application+"."+key]; found {
 		return renamed
@@ -121,10 +122,10 @@ func keyIs(key string) func(term) bool {
 	return func(t term) bool { return t.Key == key }
 }
 
-func isListeners(t term) bool     { return strings.Contains("."+t.Key, ".listeners.") }
-func isWebSocketPort(t term) bool { return t.name == "tcp_config" && strings.HasPrefix(t.Key, "web_") }
-func isLDAPQuery(t term) bool     { return strings.HasPrefix(t.Key, "auth_ldap.queries.") }
-func isClusterNodes(t term) bool  { return t.name == "cluster_nodes" }
+func isListeners(t term) bool    { return strings.Contains("."+t.Key, ".listeners.") }
+func isWebTCPConfig(t term) bool { return t.appKey == "tcp_config" && strings.HasPrefix(t.Key, "web_") }
+func isLDAPQuery(t term) bool    { return strings.HasPrefix(t.Key, "auth_ldap.queries.") }
+func isClusterNodes(t term) bool { return t.appKey == "cluster_nodes" }
 
 // putNone converts [], which rabbitmq.conf writes as "none". Without that setting, the default would apply.
 func putNone(suffix string) func(*parser, term) {
@@ -145,9 +146,9 @@ func putParts(suffixes ...string) func(*parser, term) {
 	}
 }
 
-// putSetWithout converts [a, b] to a = true and b = true. The list replaces the default, so the default's
+// putSetReplacing converts [a, b] to a = true and b = true. The list replaces the default, so the default's
 // member is false unless the list has it.
-func putSetWithout(defaultMember string) func(*parser, term) {
+func putSetReplacing(defaultMember string) func(*parser, term) {
 	return func(p *parser, t term) {
 		p.put(t.below("."+defaultMember, "false"))
 		for _, item := range t.value.Items {
@@ -183,5 +184,5 @@ func putSTOMPLogin(p *parser, t term) {
 // putErlangText keeps a term whole, because rabbitmq.conf has it in Erlang's syntax too.
 func putErlangText(p *parser, t term) { p.put(t.below("", t.value.String())) }
 
-// putNodes converts {nodes, disc}. The type of the nodes has no meaning here.
+// putNodes converts {[node, ...], disc}. The type of the nodes has no meaning here.
 func putNodes(p *parser, t term) { p.flatten(t.Setting, t.value.Items[0]) }
