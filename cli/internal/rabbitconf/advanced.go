@@ -73,7 +73,7 @@ func (p *parser) flatten(s Setting, value erlang.Term) {
 		s.Value = addressOf(value)
 		p.put(s)
 	case isPair && key == "encrypted":
-		s.Value = "encrypted:" + inner.Text
+		s.Value = textOf(value)
 		p.put(s)
 	case isPair && !strings.HasPrefix(s.Key, "auth_backends."): // In auth_backends, a pair holds two backends.
 		s.Key += "." + key
@@ -90,6 +90,19 @@ func (p *parser) flatten(s Setting, value erlang.Term) {
 			p.flatten(below, item)
 		}
 	}
+}
+
+// encryptedPrefix begins an encrypted value in rabbitmq.conf. The broker can't decrypt such a value.
+const encryptedPrefix = "encrypted:"
+
+func (s Setting) isEncrypted() bool { return strings.HasPrefix(s.Value, encryptedPrefix) }
+
+// textOf returns a scalar or {encrypted, text}, as rabbitmq.conf writes it.
+func textOf(t erlang.Term) string {
+	if key, inner, isPair := t.Pair(); isPair && key == "encrypted" {
+		return encryptedPrefix + inner.Text
+	}
+	return t.Text
 }
 
 // addressOf returns an IP address, which is a string or a tuple of four or eight numbers.

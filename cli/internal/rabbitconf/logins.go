@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 )
@@ -17,6 +18,7 @@ func (t *translator) addLogins() {
 	for _, s := range t.logins {
 		values[s.Key] = s.Value
 	}
+	t.leaveEncryptedAccounts(values)
 	if len(values) == 0 {
 		return
 	}
@@ -34,6 +36,19 @@ func (t *translator) addLogins() {
 	if len(values) > 0 { // A map of strings can always be encoded.
 		from := t.logins[0]
 		t.set(LoginsFlag, string(text), Setting{File: cmp.Or(from.File, "the file")}, "the keys are RabbitMQ's")
+	}
+}
+
+// leaveEncryptedAccounts removes each account for LDAP that has an encrypted part, with which no bind could succeed.
+func (t *translator) leaveEncryptedAccounts(values map[string]string) {
+	for _, s := range t.logins {
+		for _, account := range []string{"auth_ldap.other_bind.", "auth_ldap.dn_lookup_bind."} {
+			if strings.HasPrefix(s.Key, account) && s.isEncrypted() {
+				t.leaveRisky(s, t.given[LoginsFlag] == "", "the value is encrypted: write it in plain text")
+				delete(values, account+"user_dn")
+				delete(values, account+"password")
+			}
+		}
 	}
 }
 

@@ -141,7 +141,7 @@ func putScalar(suffix string) func(*parser, term) {
 func putParts(suffixes ...string) func(*parser, term) {
 	return func(p *parser, t term) {
 		for i, suffix := range suffixes {
-			p.put(t.below(suffix, t.value.Items[i].Text))
+			p.put(t.below(suffix, textOf(t.value.Items[i])))
 		}
 	}
 }
@@ -176,7 +176,7 @@ func putSTOMPLogin(p *parser, t term) {
 		case "login":
 			p.put(t.below("", inner.Text))
 		case "passcode":
-			p.put(Setting{File: t.File, Line: t.Line, Key: "stomp.default_pass", Value: inner.Text})
+			p.put(Setting{File: t.File, Line: t.Line, Key: "stomp.default_pass", Value: textOf(inner)})
 		}
 	}
 }

@@ -44,3 +44,25 @@ func TestTermsBecomeTheSettingsOfRabbitMQConf(t *testing.T) {
 		}
 	}
 }
+
+func TestANestedEncryptedPasswordIsReported(t *testing.T) {
+	const (
+		secret = `{encrypted, <<"x">>}`
+		ldap   = `{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}, {rabbitmq_auth_backend_ldap, [{servers, ["h"]}, `
+	)
+	for _, c := range []struct {
+		terms, key string
+		loss       Loss
+	}{
+		{`{rabbitmq_stomp, [{default_user, [{login, "u"}, {passcode, ` + secret + `}]}]}`, "stomp.default_pass", Notable},
+		{ldap + `{other_bind, {"u", ` + secret + `}}]}`, "auth_ldap.other_bind.password", Risky},
+		{ldap + `{dn_lookup_bind, {"u", ` + secret + `}}]}`, "auth_ldap.dn_lookup_bind.password", Risky},
+	} {
+		var p parser
+		p.parseTerms("advanced.config", "["+c.terms+"].")
+		left := Translate(p.settings).Left
+		if len(left) != 1 || left[0].Key != c.key || left[0].Loss != c.loss || !strings.Contains(left[0].Why, "encrypted") {
+			t.Errorf("%s: the messages are %+v, want only one that calls %s encrypted", c.terms, left, c.key)
+		}
+	}
+}

@@ -67,7 +67,7 @@ func (t *translator) addLogin(user, password Setting) {
 	switch {
 	case !isGuest && t.given["admin-password-file"]+t.given["admin-password"] != "":
 		t.set("admin-user", user.Value, user, "")
-	case strings.HasPrefix(password.Value, "encrypted:"):
+	case password.isEncrypted():
 		t.leaveRisky(password, t.given["admin-user"] == "", "the administrator guest keeps the password guest; the password is encrypted: "+useFile)
 	case password.Key != "" && password.Value == "":
 		t.leaveRisky(password, t.given["admin-user"] == "", "the administrator guest keeps the password guest; the password is empty")
