@@ -100,11 +100,12 @@ func (r *reading) leaveOutWorker(w *worker, runsBefore uint64) {
 // delayNextCount backs off after a failed reading. The pause stays short if the old broker lacks a queue
 // that matters, because a client may declare it there at any time.
 func (q *queue) delayNextCount(r reading, c *Config) {
-	q.counting.failed(c)
+	longest := c.MaxPause
 	matters := r.here != Side{} || q.mode.drains()
 	if r.missing && matters {
-		q.counting.pause = min(q.counting.pause, c.Turn/4)
+		longest = min(longest, c.Turn/4)
 	}
+	q.counting.failed(c.Poll, longest)
 }
 
 // report puts a reading into the queue's status. A missing queue is an answer. Any other failure clears

@@ -40,3 +40,22 @@ func TestAReadingLeavesOutTheBridgesOwnConsumer(t *testing.T) {
 		}
 	}
 }
+
+func TestAMissingQueueThatMattersIsCountedAgainSoon(t *testing.T) {
+	config := &Config{Poll: time.Second, Turn: 8 * time.Second, MaxPause: time.Hour}
+	for name, c := range map[string]struct {
+		reading reading
+		want    time.Duration
+	}{
+		"missing, with messages here": {reading{missing: true, here: Side{Ready: 1}}, 2 * time.Second},
+		"missing and unused":          {reading{missing: true}, time.Hour},
+		"another failure":             {reading{here: Side{Ready: 1}}, time.Hour},
+	} {
+		q := &queue{counting: retry{pause: time.Hour}}
+		before := time.Now()
+		q.delayNextCount(c.reading, config)
+		if at := q.counting.at; at.Before(before.Add(c.want)) || time.Until(at) > c.want {
+			t.Errorf("%s: the next count is due in %v, want %v", name, at.Sub(before), c.want)
+		}
+	}
+}

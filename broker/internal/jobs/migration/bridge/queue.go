@@ -69,8 +69,9 @@ type retry struct {
 	at    time.Time
 }
 
-func (r *retry) failed(c *Config) {
-	r.pause = min(max(2*r.pause, c.Poll), c.MaxPause)
+// failed doubles the pause within the given bounds, and begins it.
+func (r *retry) failed(shortest, longest time.Duration) {
+	r.pause = min(max(2*r.pause, shortest), longest)
 	r.at = time.Now().Add(r.pause)
 }
 

@@ -159,7 +159,7 @@ func (s *session) fail(q *queue, problem string) {
 	if q.pumping.pause == 0 && !s.old.end.Connection.IsClosed() || q.haltedAt > 0 {
 		s.config.Attempt.Config.Logger.Warn("a bridge has failed", "vhost", s.config.Vhost, "queue", q.name, "err", problem)
 	}
-	q.pumping.failed(s.config)
+	q.pumping.failed(s.config.Poll, s.config.MaxPause)
 	q.locked(func() { q.mu.pumpProblem = problem })
 }
 
