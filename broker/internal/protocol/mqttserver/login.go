@@ -100,6 +100,7 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	if p.KeepAlive > 0 {
 		c.Heartbeat.In = time.Duration(p.KeepAlive)*keepAliveShare + keepAliveMargin
 	}
+	c.Heartbeat.PausesWhileStalled = true // mqtt.js postpones its PINGREQ at each PINGRESP: see peer.AppendHeartbeat.
 	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
 	return nil
 }

@@ -22,6 +22,8 @@ type Heartbeat struct {
 	Out, In time.Duration
 	// PausesWhileBlocked says that the client sends nothing, by design, while an alarm blocks it.
 	PausesWhileBlocked bool
+	// PausesWhileStalled says that the heartbeats which the broker sends during a stall may silence the client.
+	PausesWhileStalled bool
 	// OnSilence ends the connection of a silent client. If it is nil, the socket is just closed.
 	OnSilence func()
 
@@ -101,7 +103,7 @@ const mayBeFull = 8 << 10
 func (h *Heartbeat) isAlive(c *messaging.Connection, socket *Socket, stalled bool) bool {
 	before := h.received
 	h.received = socket.Input.Received()
-	paused := h.PausesWhileBlocked && c.BlockState() == messaging.Blocked
+	paused := h.PausesWhileBlocked && c.BlockState() == messaging.Blocked || h.PausesWhileStalled && stalled
 	if !stalled && !paused {
 		return h.received != before
 	}
