@@ -31,6 +31,8 @@ const (
 	KindClientsStopped amqp.Kind = "clients_stopped"
 	// KindNoUserOrVhost means that the user or the vhost of a permission does not exist.
 	KindNoUserOrVhost amqp.Kind = "no_user_or_vhost"
+	// KindNotConfirmed means that a publish has got a nack, which does not tell its cause.
+	KindNotConfirmed amqp.Kind = "not_confirmed"
 	// KindLinkObstacle means that a link of the old broker keeps a migration from finishing.
 	KindLinkObstacle amqp.Kind = "link_obstacle"
 )
