@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -106,7 +107,7 @@ func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(con
 		defer cancel()
 		if err := f(ctx); err != nil {
 			if cause := context.Cause(ctx); cause != nil && cause != context.Canceled && errors.Is(err, ctx.Err()) {
-				err = amqp.InternalError("%v", cause)
+				err = amqp.InternalError("%v", cause).OfKind(apitypes.KindOf(cause))
 			}
 			ch.sink.Failed(err)
 		}

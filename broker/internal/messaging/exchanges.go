@@ -98,8 +98,12 @@ func (ch *Channel) declareHistory(ctx context.Context, exchange string, done fun
 // checkNewExchange makes the checks that apply only if the exchange doesn't exist yet.
 func (ch *Channel) checkNewExchange(wanted *topology.Exchange) error {
 	c := ch.conn
+	invalid := topology.CheckNewExchange(wanted)
+	if invalid != nil && invalid.Kind == "" { // Only the type, which has its own kind, or an argument can be wrong.
+		invalid = invalid.OfKind(amqp.KindInvalidArgument)
+	}
 	checks := []func(*topology.State) *amqp.Error{
-		always(topology.CheckNewExchangeName(wanted.Name)), always(topology.CheckNewExchange(wanted)),
+		always(topology.CheckNewExchangeName(wanted.Name)), always(invalid),
 	}
 	if alternate, ok := wanted.Arguments["alternate-exchange"].(string); ok {
 		checks = append(checks, c.access.may(topology.Read, topology.ExchangeKind, wanted.Name),

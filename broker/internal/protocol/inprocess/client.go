@@ -21,7 +21,8 @@ import (
 )
 
 // ErrNotConfirmed is returned when a publish gets a nack. RabbitMQ's API calls that a bad request too.
-var ErrNotConfirmed = amqp.PreconditionFailed("the message is not confirmed: a queue is full, or has had no leader in time; other queues may have the message")
+var ErrNotConfirmed = amqp.PreconditionFailed("the message is not confirmed: a queue is full, or has had no leader in time; other queues may have the message").
+	OfKind(apitypes.KindNotConfirmed)
 
 // Login says who the client is. The caller has already authenticated the user.
 type Login struct {
