@@ -135,6 +135,36 @@ func TestAShovelSkipsNothingOfALongerStreamThatHasReplacedItsOwn(t *testing.T) {
 	r.ExpectQueue("out", "a b c d e")
 }
 
+// A queue in the stream's place would make the declare of the stream fail.
+func TestAShovelWaitsForItsDeletedStream(t *testing.T) {
+	t.Parallel()
+	for name, arguments := range map[string]string{"position": `{}`, "offset": `{"x-stream-offset":"first"}`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newStreamRig(t, arguments, "")
+			r.publish("a b")
+			r.awaitPassed(2)
+			r.whileStopped(t, func() { bt.ValueOf[int](t)(r.source.QueueDelete("log", false, false, false)) })
+			r.await(apitypes.LinkTerminated, "waits until its stream is declared")
+			r.source.Declare("log", asStream)
+			r.publish("c d")
+			r.awaitPassed(2)
+			r.ExpectQueue("out", "a b c d")
+		})
+	}
+}
+
+func TestAShovelDeclaresAStreamOnlyWithItsArguments(t *testing.T) {
+	t.Parallel()
+	r := newShovelRig(t)
+	const keys = `"src-queue":"log","src-consumer-args":{"x-stream-offset":"first"},"dest-queue":"out"`
+	r.put(keys)
+	r.await(apitypes.LinkTerminated, "waits until its stream is declared")
+	r.put(keys + `,"src-queue-args":{"x-queue-type":"stream"}`)
+	r.await(apitypes.LinkRunning, "")
+	r.Declare("log", asStream)
+}
+
 func TestAShovelThatIsStoredAgainBeginsAtItsFixedStart(t *testing.T) {
 	t.Parallel()
 	r := newStreamRig(t, `{"x-stream-offset":"first"}`, "a b")

@@ -2,6 +2,8 @@ package links
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -203,7 +205,11 @@ func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
 	length, declared := 0, false
 	if s.from.exchange == nil {
 		p.Queue = s.from.queue
-		length, declared, err = s.from.ensureQueue(a, p.From)
+		if s.awaitsStream(a, p.From) {
+			length, err = requireStream(p.From, p.Queue)
+		} else {
+			length, declared, err = s.from.ensureQueue(a, p.From)
+		}
 		a.Update(func(l *apitypes.Link) { l.Source.Declared = l.Source.Declared || declared })
 	} else {
 		p.Queue, err = bindTemporaryQueue(p.From, *s.from.exchange, orEmpty(s.from.key))
@@ -215,6 +221,24 @@ func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
 		s.left = max(s.left, length)
 	}
 	return err
+}
+
+// awaitsStream reports whether the source is a stream that the shovel must not declare. Without src-queue-args
+// it would declare a queue, and the stream's owner could then no longer declare the stream.
+func (s *shovelRun) awaitsStream(a *Attempt, from *End) bool {
+	if len(s.from.queueArgs) > 0 {
+		return false
+	}
+	return s.consumerArgs[streamOffset] != nil || s.lastPosition(a).Stream == s.streamAt(from)
+}
+
+// requireStream returns the number of messages in a stream, and fails if the stream is missing.
+func requireStream(at *End, name string) (messages int, err error) {
+	q, err := at.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	if refusal, is := errors.AsType[*amqp091.Error](err); is && refusal.Code == amqp091.NotFound {
+		return 0, fmt.Errorf("%w: the shovel waits until its stream is declared", at.Explain(err))
+	}
+	return q.Messages, at.Explain(err)
 }
 
 // bindTemporaryQueue returns an exclusive queue that collects an exchange's messages.

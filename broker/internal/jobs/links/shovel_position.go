@@ -83,6 +83,22 @@ func (s *shovel) hasFixedStart() bool {
 	return isNumber || start == "first"
 }
 
+// streamAt returns the value of position.Stream for the shovel's source.
+func (s *shovel) streamAt(from *End) string {
+	return fmt.Sprintf("%q %q %v", from.Vhost, s.from.queue, s.consumerArgs[streamOffset])
+}
+
+// lastPosition returns the position that earlier attempts have left, on any broker. It may be of another stream.
+func (s *shovelRun) lastPosition(a *Attempt) position {
+	p := s.position
+	if p == (position{}) {
+		var stored string
+		a.Config.Metadata.View(func(t *topology.State) { stored = storedPosition(t, a.ID) })
+		_ = json.Unmarshal([]byte(stored), &p) // The text is empty before the first store.
+	}
+	return p
+}
+
 // bookmark keeps the position of one attempt.
 type bookmark struct {
 	run     *shovelRun
@@ -104,8 +120,7 @@ func (s *shovelRun) newBookmark(a *Attempt, from *End) *bookmark {
 	if from == nil || s.from.queue == "" {
 		return nil
 	}
-	start := s.consumerArgs[streamOffset]
-	b := &bookmark{run: s, attempt: a, from: from, isStream: start != nil}
+	b := &bookmark{run: s, attempt: a, from: from, isStream: s.consumerArgs[streamOffset] != nil}
 	if from.Local {
 		a.Config.Metadata.View(func(t *topology.State) {
 			q := t.Queue(from.Vhost, s.from.queue)
@@ -115,7 +130,7 @@ func (s *shovelRun) newBookmark(a *Attempt, from *End) *bookmark {
 			return nil
 		}
 	}
-	b.stream = fmt.Sprintf("%q %q %v", from.Vhost, s.from.queue, start)
+	b.stream = s.streamAt(from)
 	b.cursor = &streamCursor{moved: make(chan struct{}, 1), onStream: b.markStart}
 	return b
 }
@@ -194,12 +209,7 @@ func (b *bookmark) close(ch *watchedChannel) { _ = b.from.closeChannel(ch.Channe
 
 // load returns the position that earlier attempts have left, if it still holds.
 func (b *bookmark) load() position {
-	p := b.run.position
-	if p == (position{}) {
-		var stored string
-		b.attempt.Config.Metadata.View(func(s *topology.State) { stored = storedPosition(s, b.attempt.ID) })
-		_ = json.Unmarshal([]byte(stored), &p) // The text is empty before the first store.
-	}
+	p := b.run.lastPosition(b.attempt)
 	// A shovel that was stored again may be a new one of the same name, which wants all messages. A shovel
 	// that deletes itself counts its messages from its start again.
 	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
