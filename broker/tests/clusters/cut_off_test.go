@@ -89,6 +89,41 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 	bt.OpenChannelRaw(t, taken["b1 amqp"])
 }
 
+func TestAnswersWithoutAMajorityHaveItsKind(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	b := c.Brokers["b1"]
+	for _, queue := range []string{"own", "other"} {
+		bt.NewClient(t, b).Declare(queue, nil)
+	}
+	c.Transfer(bt.GroupOf(t, b, "other"), "b2")
+	c.Transfer(bt.GroupOf(t, b, "own"), "b1")
+	c.Stop("b2", "b3")
+	c.Eventually("b1 to miss the majority", func() bool {
+		_, text := bt.Try(t, b, bt.Guest, "GET", "health/checks/is-in-service", "")
+		return strings.Contains(text, `"kind":"no_majority"`)
+	})
+	var requests sync.WaitGroup // Each request waits for seconds.
+	for _, r := range []struct{ method, path, body string }{
+		{"PUT", "queues/%2f/new", `{}`},
+		{"POST", "queues/%2f/own/get", `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`},
+		{"DELETE", "queues/%2f/own/contents", ``},
+		{"POST", "exchanges/%2f/amq.default/publish", `{"properties":{},"routing_key":"own","payload":"x","payload_encoding":"string"}`},
+		{"GET", "queues/%2f/other/messages", ``},
+	} {
+		requests.Go(func() {
+			if code, text := bt.Try(t, b, bt.Guest, r.method, r.path, r.body); code != 503 || !strings.Contains(text, `"kind":"no_majority"`) {
+				t.Errorf("%s %s answered %d %s, want 503 with the kind no_majority", r.method, r.path, code, text)
+			}
+		})
+	}
+	requests.Wait()
+	c.Eventually("the former leader to refuse browsing", func() bool {
+		_, text := bt.Try(t, b, bt.Guest, "GET", "queues/%2f/own/messages", "")
+		return strings.Contains(text, `"kind":"no_majority"`)
+	})
+}
+
 // Regression: a broker that was stopped while waiting for the others warned of unfinished work in
 // every group, although the broker had never served a client.
 func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -111,6 +112,10 @@ func TestErrorAnswersCarryTheirKind(t *testing.T) {
 	bt.Request(t, b, bt.Guest, "PUT", "queues/%2f/s", `{"arguments":{"x-queue-type":"stream"}}`, 201)
 	bt.Request(t, b, bt.Guest, "PUT", "queues/%2f/q", `{}`, 201)
 	bt.Request(t, b, bt.Guest, "POST", "exchanges/%2f/amq.default/publish", `{"properties":{},"routing_key":"q","payload":"x","payload_encoding":"string"}`, 200)
+	bt.Request(t, b, bt.Guest, "PUT", "queues/%2f/full", `{"arguments":{"x-max-length":0,"x-overflow":"reject-publish"}}`, 201)
+	bt.Request(t, b, bt.Guest, "PUT", "vhosts/small", `{}`, 201)
+	bt.Request(t, b, bt.Guest, "PUT", "vhost-limits/small/max-queues", `{"value":0}`, 204)
+	const toFull = `{"properties":{},"routing_key":"full","payload":"x","payload_encoding":"string"}`
 	for _, c := range []struct {
 		user, method, path, body string
 		status                   int
@@ -121,6 +126,20 @@ func TestErrorAnswersCarryTheirKind(t *testing.T) {
 		{bt.Guest, "PUT", "permissions/none/reader", `{"configure":"","write":"","read":""}`, 400, "no_user_or_vhost"},
 		{bt.Guest, "PUT", "moves/%2f/m", `{"queue":"s","to":"q"}`, 409, "is_stream"},
 		{bt.Guest, "GET", "queues/%2f/none", ``, 404, ""},
+		{bt.Guest, "PUT", "moves/%2f/m", `{"queue":"q","to":"none"}`, 404, "no_queue"},
+		{bt.Guest, "PUT", "moves/%2f/m", `{"queue":"none","to":"q"}`, 404, "no_queue"},
+		{bt.Guest, "POST", "cluster/move", `{"vhost":"/","queue":"none","group":1}`, 404, "no_queue"},
+		{bt.Guest, "GET", "backup?vhost=none", ``, 404, "no_vhost"},
+		{bt.Guest, "POST", "definitions/small", `{"queues":[{"name":"q","durable":true}]}`, 400, "limit_reached"},
+		{bt.Guest, "POST", "definitions", `{"exchanges":[{"name":"x","vhost":"/","type":"none"}]}`, 400, "unknown_exchange_type"},
+		{bt.Guest, "POST", "definitions", `{"queues":[{"name":"q","vhost":"none","durable":true}]}`, 400, "no_vhost"},
+		{bt.Guest, "POST", "definitions/%2f", `{"exchanges":[{"name":"x","type":"direct","arguments":{"alternate-exchange":1}}]}`, 400, "invalid_argument"},
+		{bt.Guest, "PUT", "exchanges/%2f/x", `{"arguments":{"alternate-exchange":1}}`, 400, "invalid_argument"},
+		{bt.Guest, "PUT", "exchanges/%2f/x", `{"type":"none"}`, 400, "unknown_exchange_type"},
+		{bt.Guest, "POST", "exchanges/%2f/amq.default/publish", toFull, 400, "not_confirmed"},
+		{"reader:reader", "GET", "queues/small", ``, 401, "no_permission"},
+		{"reader:reader", "PUT", "queues/small/q", `{}`, 401, "no_permission"},
+		{"reader:reader", "GET", "users", ``, 401, ""},
 		{"reader:reader", "PUT", "queues/%2f/new", `{}`, 401, "no_permission"},
 		{"reader:reader", "GET", "queues/%2f/q/messages", ``, 401, "no_permission"},
 	} {
@@ -131,4 +150,18 @@ func TestErrorAnswersCarryTheirKind(t *testing.T) {
 			t.Errorf("%s %s: the answer is %s, want the kind %q", c.method, c.path, text, c.want)
 		}
 	}
+}
+
+func TestWhatAMemoryAlarmRefusesHasItsKind(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t)
+	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":1}}`, 200, 204)
+	wait.For(t, "the alarm", func() bool {
+		code, _ := bt.Try(t, b, bt.Guest, "GET", "health/checks/alarms", "")
+		return code == 503
+	})
+	const kind = `"kind":"alarm"`
+	bt.ExpectAnswer(t, b, bt.Guest, "PUT", "queues/%2f/q", `{}`, 400, kind)
+	bt.ExpectAnswer(t, b, bt.Guest, "GET", "aliveness-test/%2f", ``, 400, kind)
+	bt.ExpectAnswer(t, b, bt.Guest, "POST", "definitions/%2f", `{"queues":[{"name":"q","durable":true}]}`, 409, kind)
 }

@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"context"
-	"fmt"
 	"mime"
 	"net/http"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 const loginPath = apiPrefix + "login"
@@ -126,7 +126,7 @@ func (s *Server) testLogin(w http.ResponseWriter, r *http.Request, _ []string) {
 		return
 	}
 	if test.Vhost != "" && !s.hasVhost(test.Vhost) {
-		badRequest(w, fmt.Sprintf("there is no vhost %q", test.Vhost))
+		writeFailure(w, apitypes.WithKind(amqp.KindNoVhost, apitypes.Invalid("there is no vhost %q", test.Vhost)))
 		return
 	}
 	writeJSON(w, s.config.Authenticator.Checker().Test(r.Context(), test, remote.Addr(r)))

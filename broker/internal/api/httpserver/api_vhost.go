@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func (s *Server) vhosts(w http.ResponseWriter, r *http.Request, _ []string) {
@@ -86,7 +87,7 @@ func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string)
 	case v.unchecked != nil:
 		writeFailure(w, v.unchecked)
 	default:
-		refuse(w, "User not authorised to access virtual host")
+		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", "User not authorised to access virtual host", amqp.KindNoPermission)
 	}
 	return false
 }

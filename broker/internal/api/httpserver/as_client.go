@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
@@ -52,7 +53,10 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 	}
 	reason := "the broker took too long: the request may still have taken effect"
 	var kind amqp.Kind
-	if alarm := s.alarm(); alarm != "" {
+	if cutOff := s.cutOff(); cutOff != nil {
+		reason += "; " + cutOff.Error()
+		kind = apitypes.KindNoMajority
+	} else if alarm := s.alarm(); alarm != "" {
 		reason += "; publishers have to wait: " + alarm
 		kind = amqp.KindAlarm
 	}
@@ -76,6 +80,14 @@ func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
 	default:
 		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", reason, refusal.Kind)
 	}
+}
+
+// cutOff returns an error while this broker has no majority. It explains a failure that does not know its own cause.
+func (s *Server) cutOff() error {
+	if err := s.config.Source.Ready(); apitypes.KindOf(err) == apitypes.KindNoMajority {
+		return err
+	}
+	return nil
 }
 
 // alarm describes an active alarm of any broker, or returns "".

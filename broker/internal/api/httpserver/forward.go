@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/tidwall/gjson"
 )
 
@@ -121,7 +123,8 @@ const (
 // whether it wrote a response. It returns false if this broker must handle the request itself.
 func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
 	q, _, err := s.config.Source.Queue(args[0], args[1])
-	if !checkFound(w, err == nil) {
+	if err != nil {
+		writeFailure(w, backlog.NoQueue(args[0], args[1]))
 		return true
 	}
 	if q.Node == s.self() || ownOnly(r) {
@@ -141,7 +144,8 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	cancel()
 	watching.Wait()
 	if len(replies) == 0 || replies[0].status == 0 {
-		writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer from "+q.Node+", the queue's last known leader: try again")
+		reason := "no answer from " + q.Node + ", the queue's last known leader: try again"
+		writeErrorOfKind(w, http.StatusServiceUnavailable, "no_answer", reason, apitypes.KindOf(s.cutOff()))
 		return true
 	}
 	writeRaw(w, replies[0].status, replies[0].body)

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Drain implements httpserver.Source. It returns once the change is committed. The method Groups shows
@@ -57,7 +58,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
 	switch {
 	case q == nil:
-		return apitypes.NotFound("no queue %q in vhost %q", name, vhost)
+		return apitypes.WithKind(amqp.KindNoQueue, apitypes.NotFound("no queue %q in vhost %q", name, vhost))
 	case q.Group >= entry.Volatile:
 		return apitypes.Refused("queue %q is in the memory of one broker", name)
 	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):

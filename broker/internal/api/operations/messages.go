@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -46,7 +47,7 @@ func (s *Source) Browse(ctx context.Context, user *login.Identity, queue apitype
 		return nil, backlog.Part{}, err
 	}
 	list, part, err := s.Messages.Browse(ctx, q, selected, count, payload)
-	return list, part, messagesError(err)
+	return list, part, s.messagesError(err)
 }
 
 // EndDelays implements httpserver.Messages.
@@ -57,7 +58,7 @@ func (s *Source) EndDelays(ctx context.Context, user *login.Identity, queue apit
 	if err == nil {
 		done, err = s.Messages.EndDelays(ctx, q, cancel, r)
 	}
-	return done, messagesError(err)
+	return done, s.messagesError(err)
 }
 
 // MoveMessages implements httpserver.Messages.
@@ -66,7 +67,7 @@ func (s *Source) MoveMessages(ctx context.Context, m backlog.Move) (moved backlo
 		return moved, err
 	}
 	moved, err = s.Messages.Move(ctx, m)
-	return moved, messagesError(err)
+	return moved, s.messagesError(err)
 }
 
 // checkMove returns why a move is not allowed, or nil. Like an AMQP client, the user needs permission
@@ -86,9 +87,9 @@ func (s *Source) checkMove(ctx context.Context, m backlog.Move) error {
 }
 
 // messagesError replaces an error that is caused by a change of leader or group with a clearer error.
-func messagesError(err error) error {
+func (s *Source) messagesError(err error) error {
 	if errors.Is(err, backlog.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
-		return errors.New("another broker has become the queue's leader: try again")
+		return cmp.Or(s.Life.CutOff(), errors.New("another broker has become the queue's leader: try again"))
 	}
 	if errors.Is(err, queuegroup.ErrInTransit) {
 		return apitypes.Refused("%w", err)

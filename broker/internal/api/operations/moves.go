@@ -33,7 +33,7 @@ func (s *Source) StartMove(ctx context.Context, name, owner string, m backlog.Mo
 	}
 	queue, last, err := s.Messages.Bounds(ctx, m)
 	if err != nil {
-		return apitypes.Move{}, messagesError(err)
+		return apitypes.Move{}, s.messagesError(err)
 	}
 	if m.Until > 0 {
 		last = min(last, m.Until)

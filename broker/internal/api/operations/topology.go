@@ -69,7 +69,7 @@ func (s *Source) propose(ctx context.Context, submit func(context.Context, []byt
 	var full *amqp.Error
 	switch {
 	case errors.As(err, &full):
-		err = apitypes.Refused("%s", full.Text)
+		err = apitypes.WithKind(full.Kind, apitypes.Refused("%s", full.Text))
 	case err != nil:
 		err = fmt.Errorf("%w: %w", errNoMajority, cmp.Or(context.Cause(ctx), err))
 	}
@@ -93,7 +93,7 @@ func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (ap
 	switch {
 	case errors.Is(err, apitypes.ErrInvalid), errors.Is(err, apitypes.ErrRefused): // These errors are returned unchanged, even after a timeout.
 	case errors.As(err, &full):
-		err = apitypes.Refused("%s", full.Text)
+		err = apitypes.WithKind(full.Kind, apitypes.Refused("%s", full.Text))
 	case err != nil && ctx.Err() != nil:
 		err = fmt.Errorf("%w: %w", errNoMajority, context.Cause(ctx))
 	}

@@ -110,9 +110,9 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 	})
 	switch {
 	case j.from == nil:
-		return nil, apitypes.NotFound("there is no queue '%s' in vhost '%s'", move.From, move.Vhost)
+		return nil, NoQueue(move.Vhost, move.From)
 	case move.To != "" && j.to == nil:
-		return nil, apitypes.NotFound("there is no queue '%s' in vhost '%s'", move.To, move.Vhost)
+		return nil, NoQueue(move.Vhost, move.To)
 	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
 		return nil, errExclusive
 	case j.from.IsStream():
@@ -185,4 +185,9 @@ func idRanges(ids []entry.MessageID) (ranges []entry.Range) {
 		ranges = entry.AppendID(ranges, id)
 	}
 	return ranges
+}
+
+// NoQueue returns the error for a request about the messages of a missing queue.
+func NoQueue(vhost, name string) error {
+	return apitypes.WithKind(amqp.KindNoQueue, apitypes.NotFound("there is no queue '%s' in vhost '%s'", name, vhost))
 }

@@ -94,11 +94,11 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 		q := state.Queue(selected.Vhost, selected.Queue)
 		switch {
 		case selected.Vhost != "" && !there:
-			err = apitypes.NotFound("there is no vhost %q", selected.Vhost)
+			err = apitypes.WithKind(amqp.KindNoVhost, apitypes.NotFound("there is no vhost %q", selected.Vhost))
 		case selected.Queue == "":
 			groups = slices.Collect(s.Layout.QueueGroups())
 		case q == nil:
-			err = apitypes.NotFound("there is no queue %q in vhost %q", selected.Queue, selected.Vhost)
+			err = apitypes.WithKind(amqp.KindNoQueue, apitypes.NotFound("there is no queue %q in vhost %q", selected.Queue, selected.Vhost))
 		case q.Group >= entry.Volatile:
 			err = apitypes.Refused("queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", q.Name)
 		default:

@@ -1,7 +1,7 @@
 package definitions
 
 import (
-	"cmp"
+	"errors"
 	"maps"
 	"regexp"
 	"slices"
@@ -22,7 +22,7 @@ func (p *plan) warnOfPlaceholder(at Position) {
 }
 
 func (p *plan) planUsers(d *File) error {
-	err := each(p, d.Users, func(u User, at Position) string {
+	err := each(p, d.Users, func(u User, at Position) error {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The guest user's password may be replaced while it is still the default, or while guest is locked.
@@ -39,14 +39,14 @@ func (p *plan) planUsers(d *File) error {
 			wanted.PasswordHash = metadata.HashPassword(*u.Password)
 		}
 		if problem := topology.CheckUser(wanted); problem != "" {
-			return problem
+			return errors.New(problem)
 		}
 		p.warnOfPlaceholder(at)
 		if p.keep(existing != nil && existing.SameHash(wanted) && slices.Equal(existing.Tags, wanted.Tags)) {
-			return ""
+			return nil
 		}
 		p.users[u.Name] = wanted
-		return ""
+		return nil
 	})
 	if err != nil {
 		return err
@@ -74,18 +74,21 @@ func planGrants[T interface {
 	topology.Keyed
 }](p *plan, defined []Defined[T], existing []T, check func(*T) string) (changed []T, err error) {
 	there := topology.ByKey(existing)
-	err = each(p, defined, func(wanted T, at Position) string {
+	err = each(p, defined, func(wanted T, at Position) error {
 		if p.users[at.Name] == nil {
-			return "no_such_user"
+			return errors.New("no_such_user")
 		}
-		if problem := cmp.Or(p.inVhost(at), check(&wanted)); problem != "" {
-			return problem
+		if err := p.inVhost(at); err != nil {
+			return err
+		}
+		if problem := check(&wanted); problem != "" {
+			return errors.New(problem)
 		}
 		if !p.keep(there[wanted.Key()] == wanted) {
 			there[wanted.Key()] = wanted // The last duplicate wins.
 			changed = append(changed, wanted)
 		}
-		return ""
+		return nil
 	})
 	return changed, err
 }

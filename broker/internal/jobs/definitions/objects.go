@@ -2,10 +2,12 @@ package definitions
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -18,13 +20,21 @@ const maxKey = 255
 
 const isReserved = "this name is reserved for the broker"
 
-// checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
-// earlier check. If refusal is not nil, checkNew returns its reason.
-func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
+// errorOf returns an error with a refusal's reason and kind, but without AMQP's reply code.
+func errorOf(refusal *amqp.Error) error {
+	return apitypes.WithKind(refusal.Kind, errors.New(refusal.Reason()))
+}
+
+// checkNew returns why a queue or exchange can't be created, or nil. refusal is the result of an
+// earlier check, and comes first.
+func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) error {
 	if refusal != nil {
-		return refusal.Reason()
+		return errorOf(refusal)
 	}
-	return cmp.Or(topology.CheckName(name), topology.CheckTable(arguments))
+	if problem := cmp.Or(topology.CheckName(name), topology.CheckTable(arguments)); problem != "" {
+		return errors.New(problem)
+	}
+	return nil
 }
 
 // excuse turns a refusal into a warning, if only arguments that an earlier release ignored cause the
@@ -43,26 +53,29 @@ func (p *plan) checkExchange(x *topology.Exchange, at Position) *amqp.Error {
 	}
 	rest := *x
 	rest.Arguments = topology.WithoutOnceIgnored(x.Arguments)
-	return p.excuse(at, refusal, topology.CheckNewExchange(&rest))
+	if refusal = p.excuse(at, refusal, topology.CheckNewExchange(&rest)); refusal != nil {
+		return refusal.OfKind(cmp.Or(refusal.Kind, amqp.KindInvalidArgument)) // Only the type or an argument can be wrong.
+	}
+	return nil
 }
 
 func (p *plan) planExchanges(d *File) error {
-	return each(p, d.Exchanges, func(x topology.Exchange, at Position) string {
+	return each(p, d.Exchanges, func(x topology.Exchange, at Position) error {
 		wanted := &x
 		wanted.Name = topology.StripName(x.Name)
-		if problem := p.inVhost(at); problem != "" {
-			return problem
+		if err := p.inVhost(at); err != nil {
+			return err
 		}
 		if wanted.Name == "" || strings.HasPrefix(wanted.Name, reserved) {
 			p.skip(at, isReserved)
-			return ""
+			return nil
 		}
 		if existing := p.exchange(x.Vhost, wanted.Name); existing != nil {
 			p.skipIfDifferent(at, topology.CheckExchangeEquivalent(existing, wanted))
-			return ""
+			return nil
 		}
-		if problem := checkNew(p.checkExchange(wanted, at), wanted.Name, wanted.Arguments); problem != "" {
-			return problem
+		if err := checkNew(p.checkExchange(wanted, at), wanted.Name, wanted.Arguments); err != nil {
+			return err
 		}
 		p.made++
 		p.named.exchanges[key{x.Vhost, wanted.Name}] = wanted
@@ -70,7 +83,7 @@ func (p *plan) planExchanges(d *File) error {
 		if history := wanted.HistoryQueue(); history != nil {
 			p.queues = append(p.queues, history)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -99,30 +112,30 @@ func (p *plan) skipIfDifferent(at Position, difference *amqp.Error) {
 }
 
 func (p *plan) planQueues(d *File) error {
-	return each(p, d.Queues, func(q topology.Queue, at Position) string {
-		if problem := p.inVhost(at); problem != "" {
-			return problem
+	return each(p, d.Queues, func(q topology.Queue, at Position) error {
+		if err := p.inVhost(at); err != nil {
+			return err
 		}
 		wanted := &q
 		wanted.Name, wanted.Type = topology.StripName(q.Name), topology.QueueType(q.Arguments)
 		if strings.HasPrefix(wanted.Name, reserved) {
 			p.skip(at, isReserved)
-			return ""
+			return nil
 		}
 		existing := p.queue(q.Vhost, wanted.Name)
 		wanted.TakeDefaultType(p.vhosts[q.Vhost].QueueType(p.options.queueType), existing)
 		if existing != nil {
 			p.skipIfDifferent(at, topology.CheckQueueEquivalent(existing, wanted))
-			return ""
+			return nil
 		}
-		if problem := checkNew(p.checkQueue(wanted, at), wanted.Name, wanted.Arguments); problem != "" {
-			return problem
+		if err := checkNew(p.checkQueue(wanted, at), wanted.Name, wanted.Arguments); err != nil {
+			return err
 		}
 		p.made++
 		p.now.WithPolicies(wanted)
 		p.named.queues[key{q.Vhost, wanted.Name}] = wanted
 		p.queues = append(p.queues, wanted)
-		return ""
+		return nil
 	})
 }
 
@@ -151,9 +164,9 @@ func (p *plan) queue(vhost, queue string) *topology.Queue {
 }
 
 func (p *plan) planBindings(d *File) error {
-	return each(p, d.Bindings, func(b topology.Binding, at Position) string {
-		if problem := p.inVhost(at); problem != "" {
-			return problem
+	return each(p, d.Bindings, func(b topology.Binding, at Position) error {
+		if err := p.inVhost(at); err != nil {
+			return err
 		}
 		wanted := b
 		wanted.Source, wanted.Destination = topology.StripName(b.Source), topology.StripName(b.Destination)
@@ -161,32 +174,32 @@ func (p *plan) planBindings(d *File) error {
 		switch {
 		case wanted.Source == "":
 			p.skip(at, "every queue is bound to the default exchange")
-			return ""
+			return nil
 		case from == nil:
 			p.skip(at, "there is no exchange '"+wanted.Source+"'")
-			return ""
+			return nil
 		case b.ToExchange && (wanted.Destination == "" || p.exchange(b.Vhost, wanted.Destination) == nil):
 			p.skip(at, "there is no such exchange")
-			return ""
+			return nil
 		case !b.ToExchange && p.queue(b.Vhost, wanted.Destination) == nil:
 			p.skip(at, "there is no such queue")
-			return ""
+			return nil
 		case len(b.RoutingKey) > maxKey:
-			return fmt.Sprintf("its routing key has more than %d bytes", maxKey)
+			return fmt.Errorf("its routing key has more than %d bytes", maxKey)
 		}
 		if refusal := topology.CheckBinding(from, &wanted); refusal != nil {
-			return refusal.Reason()
+			return errorOf(refusal)
 		}
 		if refusal := topology.CheckNewBinding(&wanted); refusal != nil {
-			return refusal.Reason()
+			return errorOf(refusal)
 		}
 		if problem := topology.CheckTable(wanted.Arguments); problem != "" {
-			return problem
+			return errors.New(problem)
 		}
 		if !p.keep(p.now.HasBinding(&wanted)) {
 			p.bindings = append(p.bindings, wanted)
 		}
-		return ""
+		return nil
 	})
 }
 

@@ -3,6 +3,7 @@ package definitions
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -17,26 +18,26 @@ import (
 // that deployments repeat their imports, and a repeat must not start a link that nobody has reviewed.
 func (p *plan) planParameters(d *File) error {
 	there := topology.ByKey(p.now.Parameters())
-	return each(p, d.Parameters, func(one topology.Parameter, at Position) string {
+	return each(p, d.Parameters, func(one topology.Parameter, at Position) error {
 		if one.Vhost != "" {
-			if problem := p.inVhost(at); problem != "" {
-				return problem
+			if err := p.inVhost(at); err != nil {
+				return err
 			}
 		}
 		if problem := topology.CheckParameter(one); problem != "" {
-			return problem
+			return errors.New(problem)
 		}
 		if one.Component == topology.MoveComponent {
 			p.skip(at, "a move of messages is not a definition")
-			return ""
+			return nil
 		}
 		if one.Component == topology.MigrationComponent {
 			p.skip(at, "a migration is not a definition")
-			return ""
+			return nil
 		}
 		if problem := links.CheckNotHidden(one); problem != "" {
 			p.skip(at, problem)
-			return ""
+			return nil
 		}
 		if links.IsComponent(one.Component) && p.rules.level >= topology.LinkLevel {
 			one.Owner = cmp.Or(p.options.By, topology.Operator)
@@ -45,14 +46,14 @@ func (p *plan) planParameters(d *File) error {
 			if old.Owner == "" && one.Owner != "" {
 				p.warnings = append(p.warnings, fmt.Sprintf("%s: the %s has no owner, and stays stopped until an administrator restarts it", at, one.Component))
 			}
-			return ""
+			return nil
 		}
 		there[one.Key()] = one // If the file has the same parameter twice, the last one wins.
 		if why := whyIdle(one); why != "" {
 			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run%s", at, one.Component, why))
 		}
 		p.rules.parameters = append(p.rules.parameters, one)
-		return ""
+		return nil
 	})
 }
 

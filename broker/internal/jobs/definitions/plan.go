@@ -1,12 +1,14 @@
 package definitions
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // plan lists the changes that an import must make.
@@ -64,28 +66,27 @@ func newPlan(now *topology.State, d *File, o Options, copies int, level uint64) 
 	return p, nil
 }
 
-// each calls fn for every object of a section. It stops with an error as soon as fn returns a
-// problem, which is any text other than "". With Options.SkipInvalid, it leaves that object out instead.
-func each[T any](p *plan, section []Defined[T], fn func(T, Position) string) error {
+// each calls fn for every object of a section. It stops at fn's first error, and keeps that error's kind.
+// With Options.SkipInvalid, it leaves that object out instead.
+func each[T any](p *plan, section []Defined[T], fn func(T, Position) error) error {
 	for _, one := range section {
-		switch problem := fn(one.Is, one.At); {
-		case problem == "":
+		switch err := fn(one.Is, one.At); {
+		case err == nil:
 		case p.options.SkipInvalid:
-			p.leftOut = append(p.leftOut, one.At.LeftOut("", problem))
+			p.leftOut = append(p.leftOut, one.At.LeftOut("", err.Error()))
 		default:
-			return apitypes.Invalid("%s: %s", one.At, problem)
+			return apitypes.Invalid("%s: %w", one.At, err)
 		}
 	}
 	return nil
 }
 
-// inVhost returns a description of the problem if the object's vhost is unknown, and "" if the vhost
-// is known.
-func (p *plan) inVhost(at Position) string {
+// inVhost returns an error if the object's vhost is unknown.
+func (p *plan) inVhost(at Position) error {
 	if _, there := p.vhosts[at.Vhost]; !there {
-		return "no_such_vhost: " + at.Vhost
+		return apitypes.WithKind(amqp.KindNoVhost, errors.New("no_such_vhost: "+at.Vhost))
 	}
-	return ""
+	return nil
 }
 
 // keep counts an object as unchanged if the argument is true, and otherwise as created or changed.
@@ -112,7 +113,7 @@ func (p *plan) result() apitypes.Imported {
 }
 
 func (p *plan) planVhosts(d *File) error {
-	return each(p, d.Vhosts, func(v Vhost, at Position) string {
+	return each(p, d.Vhosts, func(v Vhost, at Position) error {
 		wanted := v.Vhost
 		existing, there := p.vhosts[v.Name]
 		if v.KeepsType {
@@ -125,36 +126,36 @@ func (p *plan) planVhosts(d *File) error {
 			wanted.Tags = existing.Tags
 		}
 		if problem := topology.CheckVhost(&wanted); problem != "" {
-			return problem
+			return errors.New(problem)
 		}
 		p.warnOfPlaceholder(at)
 		sameType := wanted.QueueType(p.options.queueType) == existing.QueueType(p.options.queueType)
 		if p.keep(there && wanted.Description == existing.Description && sameType && slices.Equal(wanted.Tags, existing.Tags)) {
-			return ""
+			return nil
 		}
 		if !there {
 			p.created = append(p.created, v.Name)
 		}
 		p.vhosts[v.Name] = wanted
 		p.newVhosts = append(p.newVhosts, wanted)
-		return ""
+		return nil
 	})
 }
 
 func (p *plan) planPolicies(d *File) error {
 	there := topology.ByKey(p.now.Policies())
-	return each(p, d.Policies, func(wanted topology.Policy, at Position) string {
-		if problem := p.inVhost(at); problem != "" {
-			return problem
+	return each(p, d.Policies, func(wanted topology.Policy, at Position) error {
+		if err := p.inVhost(at); err != nil {
+			return err
 		}
 		if problem := topology.CheckPolicy(&wanted); problem != "" {
-			return "Validation failed: " + problem + when(p.options.SkipInvalid, d.successorsOf(&wanted))
+			return errors.New("Validation failed: " + problem + when(p.options.SkipInvalid, d.successorsOf(&wanted)))
 		}
 		if problem := topology.CheckName(wanted.Name); problem != "" {
-			return problem
+			return errors.New(problem)
 		}
 		if p.keep(there[wanted.Key()].SameAs(wanted)) {
-			return ""
+			return nil
 		}
 		wanted.Revise(p.rules.level)
 		there[wanted.Key()] = wanted // If the file has the same policy twice, the last one wins.
@@ -162,7 +163,7 @@ func (p *plan) planPolicies(d *File) error {
 			p.warnings = append(p.warnings, at.String()+": "+without)
 		}
 		p.policies = append(p.policies, wanted)
-		return ""
+		return nil
 	})
 }
 
@@ -230,7 +231,8 @@ func (p *plan) checkRoom(*File) error {
 			continue
 		}
 		if !p.rules.sets(of, topology.MaxQueues) && would > most {
-			return apitypes.Invalid("vhost '%s' may have %d queues, and would have %d", vhost, most, would)
+			err := apitypes.Invalid("vhost '%s' may have %d queues, and would have %d", vhost, most, would)
+			return apitypes.WithKind(amqp.KindLimitReached, err)
 		}
 		p.rules.lift(of, limits)
 	}

@@ -77,10 +77,10 @@ func (p *plan) planRules(d *File) (err error) {
 	return err
 }
 
-func (p *plan) planLimits(l Limits, at Position) string {
+func (p *plan) planLimits(l Limits, at Position) error {
 	if !l.Of.User {
-		if problem := p.inVhost(at); problem != "" {
-			return problem
+		if err := p.inVhost(at); err != nil {
+			return err
 		}
 	}
 	there, same := p.now.LimitsOf(l.Of), true
@@ -90,5 +90,5 @@ func (p *plan) planLimits(l Limits, at Position) string {
 	}
 	p.keep(same)
 	p.rules.limits = append(p.rules.limits, l) // Include unchanged limits: see plan.checkRoom.
-	return ""
+	return nil
 }

@@ -66,7 +66,7 @@ func (m *Store) awaitRoom(ctx context.Context, more int64) error {
 	case <-over:
 		return nil
 	case <-timeout.C:
-		return amqp.PreconditionFailed("low on memory: nothing new can be declared")
+		return amqp.PreconditionFailed("low on memory: nothing new can be declared").OfKind(amqp.KindAlarm)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
