@@ -1,6 +1,7 @@
 package amqpcommands
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -237,7 +238,14 @@ func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error)
 	}
 	var told sync.WaitGroup
 	states := connected.Watch()
-	told.Go(func() { tellStates(c, role, states) })
+	var refusal error
+	told.Go(func() {
+		if refusal = tellStates(c, role, states); refusal != nil {
+			now, cancel := context.WithCancel(c.Context)
+			cancel()
+			_ = connected.Close(now) // This ends fn. The refusal is the error to report.
+		}
+	})
 	err = fn(connected)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), closeTimeout)
 	defer cancel()
@@ -249,15 +257,24 @@ func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error)
 		err = closing
 	}
 	told.Wait()
-	return err
+	return cmp.Or(refusal, err)
 }
 
 // tellStates prints when the connection is lost, restored, blocked or unblocked, until the client
-// is closed.
-func tellStates(c *cli.Context, role client.Role, states <-chan client.Status) {
+// is closed. It returns early, with an error, if a limit on channels causes the first loss, because the client
+// would reconnect in a loop. After another loss the limit may still count the lost channels, so waiting helps.
+func tellStates(c *cli.Context, role client.Role, states <-chan client.Status) error {
 	say := ui.StatusPrinter(c.App.ErrWriter)
 	last, explained := client.Connected, false
+	isFirstLoss := true
 	for s := range states {
+		if s.State == client.Connecting && s.Reason != nil {
+			_, isDial := errors.AsType[*client.ConnectError](s.Reason)
+			if isFirstLoss && !isDial && s.Kind == client.KindLimitReached {
+				return exit.Errorf(exit.Refused, exit.LimitHint, "%s refused a channel: %s", s.Broker, whyLost(s.Reason))
+			}
+			isFirstLoss = false
+		}
 		if s.Role != role || s.State == client.Closed {
 			continue
 		}
@@ -274,6 +291,7 @@ func tellStates(c *cli.Context, role client.Role, states <-chan client.Status) {
 		}
 		last = s.State
 	}
+	return nil
 }
 
 // tellCause prints why the broker has given up on a request, and reports whether it found a cause. A

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/client"
@@ -271,4 +273,22 @@ func TestBrokerRefusalsGetExitCodes(t *testing.T) {
 	clitest.Run(t, "", "get", "q", "--url", strings.TrimSuffix(c.URL, "/")+"/nowhere").Want(t, exit.Refused, `refused vhost "nowhere"`)
 	// An unreachable broker is skipped.
 	clitest.Run(t, "", "get", "missing", "--url", "amqp://127.0.0.1:1,"+c.URL).Want(t, exit.NotFound)
+}
+
+func TestAChannelLimitIsARefusal(t *testing.T) {
+	t.Parallel()
+	amqpURL, apiURL := clitest.StartBroker(t)
+	c := clitest.Shell{URL: amqpURL}
+	c.Run(t, "", "queue", "declare", "q").Want(t, exit.OK)
+	a, err := api.New(apiURL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	if err := a.DoRaw(t.Context(), http.MethodPut, "user-limits/guest/max-channels", strings.NewReader(`{"value":0}`), nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"publish q x", "publish --declare q x", "consume q"} {
+		c.Run(t, "", strings.Fields(line)...).Want(t, exit.Refused, "number of channels", "raise the limit")
+	}
 }

@@ -25,6 +25,7 @@ func TestAnAnswerHasItsOwnKindOrThatOfItsFixedWords(t *testing.T) {
 		{400, "vhost_or_user_not_found", "", apitypes.KindNoUserOrVhost},
 		{400, "invalid_regexp: read: vhost_or_user_not_found(", "", ""},
 		{400, "", "", KindNoErrorObject},
+		{401, "User not authorised to access virtual host", "", amqp.KindNoPermission},
 		{401, "Access refused.", "", amqp.KindNoPermission},
 		{401, "access to vhost '/' refused for user 'u'", "", amqp.KindNoPermission},
 		{401, "message 7: ACCESS_REFUSED - write access to exchange 'e' in vhost '/' refused for user 'u'", "", amqp.KindNoPermission},

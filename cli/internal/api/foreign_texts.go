@@ -21,6 +21,7 @@ var reasons = []struct {
 	{http.StatusBadRequest, regexp.MustCompile(`^vhost_or_user_not_found$`), apitypes.KindNoUserOrVhost},
 	{http.StatusUnauthorized, regexp.MustCompile(`connection limit \(\d+\) is reached$`), amqp.KindLimitReached},
 	{http.StatusUnauthorized, regexp.MustCompile(`^Access refused`), amqp.KindNoPermission},
+	{http.StatusUnauthorized, regexp.MustCompile(`^User not authorised to access virtual host$`), amqp.KindNoPermission},
 	{
 		http.StatusUnauthorized,
 		regexp.MustCompile(`(?s)^(message \d+: )?(\d+ )?([A-Z_]+ - )?((configure|write|read) )?access to .* refused for user '`),

@@ -148,7 +148,8 @@ const runAgain = "run it again to move the remaining messages; none is duplicate
 func (r retried) failure(err error, hint string) error {
 	f := exit.Classify(err)
 	isStream := apitypes.KindOf(err) == amqp.KindIsStream
-	if hint == runAgain && (f.Code == exit.Usage || f.Code == exit.NotFound || isStream) { // The same line would fail again.
+	lacksRights := f.Code == exit.Refused && f.Hint != ""                                                 // A refusal that may pass by itself has no hint.
+	if hint == runAgain && (f.Code == exit.Usage || f.Code == exit.NotFound || isStream || lacksRights) { // The same line would fail again.
 		hint = f.Hint
 	}
 	return exit.Errorf(f.Code, hint, "%s: %w", retried{Moved: r.Moved, Interrupted: r.Interrupted}, f.Err)

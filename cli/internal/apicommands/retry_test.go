@@ -1,9 +1,11 @@
 package apicommands
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
@@ -30,7 +32,7 @@ func TestDeadLettersAreRetried(t *testing.T) {
 	printed(`"without_queue": 1,`, clitest.Run(t, "", "retry", "dead", "--api", api, "--json"))
 	printed("one", s.Run(t, "", "consume", "orders"))
 	printed("never in orders", s.Run(t, "", "consume", "dead"))
-	clitest.Run(t, "", "retry", "none", "--api", api).Want(t, exit.NotFound)
+	clitest.Run(t, "", "retry", "none", "--api", api).Want(t, exit.NotFound, "there is no queue 'none'")
 	s.Run(t, "", "queue", "declare", "events", "--type", "stream").Want(t, exit.OK)
 	for _, r := range []clitest.Result{
 		clitest.Run(t, "", "retry", "events", "--api", api).Want(t, exit.Refused, "is a stream"),
@@ -42,4 +44,19 @@ func TestDeadLettersAreRetried(t *testing.T) {
 		}
 	}
 	clitest.Run(t, "", "retry", "--api", api).Want(t, exit.Usage)
+}
+
+func TestAMissingPermissionGetsTheHintToGrantIt(t *testing.T) {
+	t.Parallel()
+	amqpURL, apiURL := clitest.StartBroker(t)
+	clitest.Shell{URL: amqpURL}.Run(t, "", "queue", "declare", "dead").Want(t, exit.OK)
+	a, err := api.New(apiURL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	if err := a.DoRaw(t.Context(), http.MethodPut, "permissions/%2F/guest", strings.NewReader(`{"configure":"","write":"","read":""}`), nil); err != nil {
+		t.Fatal(err)
+	}
+	clitest.Run(t, "", "retry", "dead", "--api", apiURL).Want(t, exit.Refused, "mirrormq user permit guest")
 }

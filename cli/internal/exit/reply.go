@@ -80,6 +80,8 @@ func (r Reply) hint() string {
 			"mirrormq exchange declare " + ui.ShellWord(r.Name) + " --type topic"
 	case r.Kind == client.KindNoPermission && r.User != "":
 		return PermitHint(r.User, r.Vhost)
+	case r.Kind == client.KindLimitReached && r.Code == amqp091.NotAllowed:
+		return LimitHint
 	case r.Kind == client.KindInequivalent:
 		return "it exists with other properties: declare it with the same ones, or delete it first"
 	case r.Kind == client.KindInvalidArgument && r.ValueType == "longstr":
@@ -104,5 +106,5 @@ func PermitHint(user, vhost string) string {
 		" (see its --help for narrower rights)"
 }
 
-// LimitHint is the hint for a connection that a limit refuses.
+// LimitHint is the hint for a connection or a channel that a limit refuses.
 const LimitHint = "close a connection, or ask an administrator to raise the limit"
