@@ -134,6 +134,8 @@ func (c *Client) ExpectSilence(stream string) {
 	c.T.Helper()
 	c.Call(proto.OK, proto.Stats, stream)
 	c.Call(proto.OK, proto.Stats, stream)
+	// The broker sends heartbeats whenever a request has waited long, also if the client wants none.
+	c.early = slices.DeleteFunc(c.early, func(f proto.Frame) bool { return f.Key == proto.Heartbeat })
 	if len(c.early) > 0 {
 		c.T.Fatalf("got the frames %.200x, want none", c.early)
 	}
