@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // wantOnDisk simulates a power failure, and checks that the log then has the entries [first, last].
@@ -15,7 +17,7 @@ func wantOnDisk(t testing.TB, d *disk, first, last uint64) {
 	d.mu.Lock() // An open log creates files in the background.
 	d.losePower(t, dir, nil)
 	d.mu.Unlock()
-	l, err := open(dir, Options{SegmentBytes: small}, fastFiles{})
+	l, err := open(dir, Options{SegmentBytes: small}, fastFiles)
 	if err != nil {
 		t.Fatalf("after a power failure: %v", err)
 	}
@@ -128,7 +130,7 @@ func TestALostFrontRecordDropsNoSegments(t *testing.T) {
 			return nil
 		}
 		found := 0
-		if _, err := scanSegment(path, sequenceOf(t, path), func(r record) error {
+		if _, err := scanSegment(files.OS, path, sequenceOf(t, path), func(r record) error {
 			if r.kind == kindFront {
 				found++
 			}

@@ -9,10 +9,10 @@ import (
 	"io"
 	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -163,12 +163,12 @@ func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []re
 }
 
 // begin writes the header and the state to a temporary file.
-func (c *checkpoint) begin(files files, write func(io.Writer) error) (*checksumWriter, error) {
-	f, err := os.OpenFile(c.path+temporarySuffix, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, filePerms)
+func (c *checkpoint) begin(system files.System, write func(io.Writer) error) (*checksumWriter, error) {
+	f, err := files.Create(system, c.path+temporarySuffix, filePerms)
 	if err != nil {
 		return nil, err
 	}
-	out := &checksumWriter{files: files, file: f, out: bufio.NewWriterSize(&syncingWriter{files: files, file: f}, checkpointBuffer)}
+	out := &checksumWriter{files: system, file: f, out: bufio.NewWriterSize(&syncingWriter{file: f}, checkpointBuffer)}
 	if err := c.encodeState(out, write); err != nil {
 		return nil, out.abandon(err)
 	}
@@ -177,27 +177,27 @@ func (c *checkpoint) begin(files files, write func(io.Writer) error) (*checksumW
 
 // finish writes the end of the file and renames it, which makes the checkpoint take
 // effect.
-func (c *checkpoint) finish(files files, out *checksumWriter) error {
-	if err := c.rename(files, out); err != nil {
+func (c *checkpoint) finish(system files.System, out *checksumWriter) error {
+	if err := c.rename(system, out); err != nil {
 		return err
 	}
-	return files.syncDir(filepath.Dir(c.path))
+	return system.SyncDirectory(filepath.Dir(c.path))
 }
 
 // rename is like finish, but does not make the new name durable. After an error, the checkpoint has
 // no effect.
-func (c *checkpoint) rename(files files, out *checksumWriter) error {
+func (c *checkpoint) rename(system files.System, out *checksumWriter) error {
 	err := c.encodeTail(out)
 	if err == nil {
-		err = files.sync(out.file)
+		err = out.file.SyncData()
 	}
 	if err != nil {
 		return out.abandon(err)
 	}
 	if err := out.file.Close(); err != nil {
-		return errors.Join(err, files.remove(out.file.Name()))
+		return errors.Join(err, system.Remove(out.file.Name()))
 	}
-	return files.rename(out.file.Name(), c.path)
+	return system.Rename(out.file.Name(), c.path)
 }
 
 func (c *checkpoint) encodeState(out *checksumWriter, write func(io.Writer) error) error {
@@ -235,8 +235,8 @@ func (c *checkpoint) encodeTail(out *checksumWriter) error {
 
 // checksumWriter writes a checkpoint file and computes its checksum.
 type checksumWriter struct {
-	files files
-	file  *os.File
+	files files.System
+	file  files.File
 	out   *bufio.Writer
 	sum   uint32
 	n     int64
@@ -244,7 +244,7 @@ type checksumWriter struct {
 
 // abandon removes the file. It returns the given error, joined with any cleanup errors.
 func (w *checksumWriter) abandon(why error) error {
-	return errors.Join(why, w.file.Close(), w.files.remove(w.file.Name()))
+	return errors.Join(why, w.file.Close(), w.files.Remove(w.file.Name()))
 }
 
 func (w *checksumWriter) Write(b []byte) (int, error) {
@@ -255,8 +255,8 @@ func (w *checksumWriter) Write(b []byte) (int, error) {
 
 // openCheckpointFile reads and verifies a whole checkpoint file, and returns the file
 // positioned at the state's first byte. It reports damage as a *DamagedError.
-func openCheckpointFile(path string) (c checkpoint, f *os.File, err error) {
-	f, err = openFile(path, os.O_RDONLY)
+func openCheckpointFile(system files.System, path string) (c checkpoint, _ files.File, err error) {
+	f, err := files.Open(system, path)
 	if err != nil {
 		return checkpoint{}, nil, err
 	}
@@ -322,8 +322,8 @@ func openCheckpointFile(path string) (c checkpoint, f *os.File, err error) {
 
 // listCheckpoints returns the paths of all checkpoint files. Within a group, the newest comes
 // first.
-func listCheckpoints(dir string) ([]string, error) {
-	names, err := os.ReadDir(filepath.Join(dir, checkpointsName))
+func listCheckpoints(system files.System, dir string) ([]string, error) {
+	names, err := system.ReadDir(filepath.Join(dir, checkpointsName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
@@ -340,13 +340,13 @@ func listCheckpoints(dir string) ([]string, error) {
 
 // removeCheckpoints removes all checkpoints of a group except for one.
 func (l *Log) removeCheckpoints(id entry.GroupID, keep string) error {
-	paths, err := listCheckpoints(l.dir)
+	paths, err := listCheckpoints(l.files, l.dir)
 	if err != nil {
 		return fmt.Errorf("log: checkpoint: %w", err)
 	}
 	for _, path := range paths {
 		if path != keep && strings.HasPrefix(filepath.Base(path), checkpointName(id, entry.Position{})[:11]) {
-			if err := l.files.remove(path); err != nil {
+			if err := l.files.Remove(path); err != nil {
 				return fmt.Errorf("log: checkpoint: %w", err)
 			}
 		}
@@ -359,23 +359,23 @@ func (l *Log) removeCheckpoints(id entry.GroupID, keep string) error {
 // reports a missing entry. But that step would not notice the loss of a checkpoint that Forget wrote,
 // so damage to such a checkpoint is an error.
 func (r *recovery) loadCheckpoints() error {
-	names, err := os.ReadDir(filepath.Join(r.dir, checkpointsName))
+	names, err := r.files.ReadDir(filepath.Join(r.dir, checkpointsName))
 	if err != nil {
 		return err
 	}
 	for _, n := range names {
 		if strings.HasSuffix(n.Name(), temporarySuffix) {
-			if err := r.files.remove(filepath.Join(r.dir, checkpointsName, n.Name())); err != nil {
+			if err := r.files.Remove(filepath.Join(r.dir, checkpointsName, n.Name())); err != nil {
 				return err
 			}
 		}
 	}
-	paths, err := listCheckpoints(r.dir)
+	paths, err := listCheckpoints(r.files, r.dir)
 	if err != nil {
 		return err
 	}
 	for _, path := range paths {
-		c, f, err := openCheckpointFile(path)
+		c, f, err := openCheckpointFile(r.files, path)
 		if errors.Is(err, ErrDamaged) && !isTombstone(path) {
 			r.logger.Error("skipped a damaged checkpoint", "error", err)
 			continue
@@ -389,7 +389,7 @@ func (r *recovery) loadCheckpoints() error {
 	}
 	// From now on, the log may drop entries that a checkpoint covers, so the checkpoint's file name must
 	// be durable. The process that renamed the file may have died before it synced the directory.
-	return r.files.syncDir(filepath.Join(r.dir, checkpointsName))
+	return r.files.SyncDirectory(filepath.Join(r.dir, checkpointsName))
 }
 
 // OpenCheckpoint opens the state of a group's newest checkpoint, after verifying the whole file. It
@@ -399,7 +399,7 @@ func (l *Log) OpenCheckpoint(id entry.GroupID) (at entry.Position, r io.ReadClos
 	if floor == (entry.Position{}) {
 		return floor, nil, fmt.Errorf("%w: group %d", ErrNoCheckpoint, id)
 	}
-	c, f, err := openCheckpointFile(filepath.Join(l.dir, checkpointsName, checkpointName(id, floor)))
+	c, f, err := openCheckpointFile(l.files, filepath.Join(l.dir, checkpointsName, checkpointName(id, floor)))
 	if errors.Is(err, fs.ErrNotExist) && l.Floor(id) != floor {
 		return l.OpenCheckpoint(id) // A newer checkpoint has just replaced the file.
 	} else if err != nil {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 func TestACheckpointRaisesTheFloor(t *testing.T) {
@@ -43,7 +45,7 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 		t.Fatal("a checkpoint at the floor with a different term was accepted, want an error")
 	}
 	mustCheckpoint(t, l, 1, 2, 12, "again")
-	if paths, _ := listCheckpoints(dir); len(paths) != 1 {
+	if paths, _ := listCheckpoints(files.OS, dir); len(paths) != 1 {
 		t.Fatalf("the checkpoint files are %v, want one", paths)
 	}
 }

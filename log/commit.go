@@ -22,7 +22,7 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 		// records. The sync must finish before the compactor can save the previous segment's side index
 		// (the file that lists that segment's records). If Open finds a side index for the newest segment,
 		// it concludes that later segments are missing.
-		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
+		if err := w.log.files.SyncDirectory(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
 	}
@@ -68,7 +68,7 @@ func (w *writer) write() error {
 
 // openTail opens or creates the newest segment. The segment's records end at the given offset.
 func (w *writer) openTail(path string, written int64) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, filePerms)
+	f, err := w.log.files.OpenFile(path, os.O_CREATE|os.O_RDWR, filePerms)
 	if err != nil {
 		return err
 	}
@@ -85,9 +85,8 @@ func (w *writer) writeTail(from, to int) error {
 	if w.synced {
 		w.synced, w.unmarked = false, 0
 	}
-	out := w.log.files.writer(w.tail)
 	for piece := range w.batch.pieces(from, to) {
-		n, err := out.WriteAt(piece, w.written)
+		n, err := w.tail.WriteAt(piece, w.written)
 		w.unmarked += n
 		w.written += int64(n)
 		if err != nil {
@@ -105,7 +104,7 @@ func (w *writer) sealTail() error {
 	if err := w.trimTail(); err != nil {
 		return err
 	}
-	if err := w.log.files.syncAll(w.tail); err != nil {
+	if err := w.tail.Sync(); err != nil {
 		return err
 	}
 	w.synced, w.syncedRecordDue = true, false
@@ -175,7 +174,7 @@ func (w *writer) syncIfDue() (time.Duration, error) {
 }
 
 func (w *writer) sync(began time.Time) (time.Duration, error) {
-	if err := w.log.files.sync(w.tail); err != nil {
+	if err := w.tail.SyncData(); err != nil {
 		return 0, fmt.Errorf("log: sync %s: %w", w.tail.Name(), err)
 	}
 	w.lastSync = time.Now()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -272,11 +271,11 @@ func (m *compactor) read(s *segment, r record, from place) (liveRecord, error) {
 
 // sideIndexOf loads a sealed segment's side index, or builds it.
 func (m *compactor) sideIndexOf(s *segment) (*sideIndex, error) {
-	info, err := os.Stat(s.path)
+	info, err := m.log.files.Stat(s.path)
 	if err != nil {
 		return nil, err
 	}
-	side, err := loadSideIndex(m.indexDir(), s.first, info.Size())
+	side, err := loadSideIndex(m.log.files, m.indexDir(), s.first, info.Size())
 	if err != nil || side != nil {
 		return side, err
 	}

@@ -3,10 +3,11 @@ package log
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // Summary is the result of Describe.
@@ -29,13 +30,13 @@ var errStop = errors.New("stop")
 func Describe(dir string) (Summary, error) {
 	s := Summary{Group: -1}
 	var err error
-	if s.Incarnation, err = incarnationOfLog(dir); s.Incarnation == 0 {
+	if s.Incarnation, err = incarnationOfLog(files.OS, dir); s.Incarnation == 0 {
 		return s, err
 	}
 	if s.Bytes, err = sizeOf(dir); err != nil {
 		return s, err
 	}
-	paths, err := listCheckpoints(dir)
+	paths, err := listCheckpoints(files.OS, dir)
 	if err != nil {
 		return s, err
 	}
@@ -82,7 +83,7 @@ func sizeOf(dir string) (size int64, err error) {
 }
 
 func ignoreMissing(err error) error {
-	if errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err

@@ -3,7 +3,6 @@ package log
 import (
 	"bytes"
 	"errors"
-	"io"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
@@ -14,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // disk simulates a disk behind the page cache of Linux. The cache is a real directory, which every
@@ -28,6 +29,7 @@ import (
 //   - After a power failure each dirty page has the old bytes, the new bytes, or some sectors of
 //     each.
 type disk struct {
+	files.System
 	dir string
 
 	mu struct {
@@ -105,7 +107,7 @@ func (n naming) dir() string {
 // newDisk returns a disk that holds the directory's current content.
 func newDisk(t testing.TB, dir string) *disk {
 	t.Helper()
-	d := &disk{dir: dir}
+	d := &disk{System: files.OS, dir: dir}
 	d.mu.cached = map[string]*inode{}
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
@@ -257,14 +259,6 @@ func (d *disk) writeSomething(r *rand.Rand) {
 	}
 }
 
-func (d *disk) sync(file *os.File) error {
-	return d.step("sync", file.Name(), func(failed error) error { return d.write(file.Name(), failed) })
-}
-
-func (d *disk) syncAll(file *os.File) error {
-	return d.step("seal", file.Name(), func(failed error) error { return d.write(file.Name(), failed) })
-}
-
 // write flushes a file for a sync. REQUIRES: mu held.
 func (d *disk) write(path string, failed error) error {
 	f := d.mu.cached[d.relative(path)]
@@ -275,7 +269,7 @@ func (d *disk) write(path string, failed error) error {
 	return d.flush(f, failed)
 }
 
-func (d *disk) syncDir(dir string) error {
+func (d *disk) SyncDirectory(dir string) error {
 	return d.step("syncdir", dir, func(error) error {
 		d.look(dir)
 		later := d.mu.names[:0]
@@ -298,7 +292,7 @@ func (n naming) apply(named map[string]*inode) {
 	}
 }
 
-func (d *disk) rename(from, to string) error {
+func (d *disk) Rename(from, to string) error {
 	return d.step("rename", to, func(error) error {
 		source, target := d.relative(from), d.relative(to)
 		f := d.mu.cached[source]
@@ -310,7 +304,7 @@ func (d *disk) rename(from, to string) error {
 	})
 }
 
-func (d *disk) remove(path string) error {
+func (d *disk) Remove(path string) error {
 	return d.step("remove", path, func(error) error {
 		d.replace(d.relative(path))
 		d.mu.names = append(d.mu.names, naming{from: d.relative(path)})
@@ -325,58 +319,6 @@ func (d *disk) replace(path string) {
 		d.free(f, 0)
 		delete(d.mu.cached, path)
 	}
-}
-
-func (d *disk) truncate(path string, size int64) error {
-	return d.step("truncate", path, func(error) error {
-		f := d.mu.cached[d.relative(path)]
-		f.clean, f.kept = f.clean[:min(len(f.clean), int(size))], min(f.kept, int(size))
-		d.free(f, int(size+diskPage-1)/diskPage)
-		return os.Truncate(path, size)
-	})
-}
-
-func (d *disk) reserve(path string, bytes int64) error {
-	f, err := os.Create(path)
-	if err != nil {
-		return err
-	}
-	_, err = d.writer(f).Write(make([]byte, bytes))
-	return errors.Join(err, f.Close())
-}
-
-func (d *disk) writer(f *os.File) fileWriter { return &cachedWriter{f, d} }
-
-// cachedWriter writes until the disk is full.
-type cachedWriter struct {
-	file *os.File
-	disk *disk
-}
-
-func (w *cachedWriter) Write(b []byte) (int, error) {
-	at, err := w.file.Seek(0, io.SeekCurrent)
-	if err != nil {
-		return 0, err
-	}
-	n, failed := w.WriteAt(b, at)
-	_, err = w.file.Seek(at+int64(n), io.SeekStart)
-	return n, errors.Join(failed, err)
-}
-
-// WriteAt runs as a step. The step's name is "write" for segment records and "store" for other data.
-func (w *cachedWriter) WriteAt(b []byte, at int64) (n int, err error) {
-	step := "store"
-	if strings.Contains(w.file.Name(), filepath.Join(segmentsName, "0")) && !bytes.HasPrefix(zeros[:], b) {
-		step = "write"
-	}
-	err = w.disk.step(step, w.file.Name(), func(error) error {
-		fits := w.disk.fits(w.disk.mu.cached[w.disk.relative(w.file.Name())], at, len(b))
-		if n, err = w.file.WriteAt(b[:fits], at); err == nil && fits < len(b) {
-			err = &fs.PathError{Op: "write", Path: w.file.Name(), Err: syscall.ENOSPC}
-		}
-		return err
-	})
-	return n, err
 }
 
 // fits allocates space for n bytes of a file, and returns how many fit. REQUIRES: mu held.
@@ -505,13 +447,6 @@ func (f *inode) tear(b []byte, random *rand.Rand) []byte {
 	}
 	return left
 }
-
-// fastFiles is osFiles without fsync, for tests that write a lot of data.
-type fastFiles struct{ osFiles }
-
-func (fastFiles) sync(*os.File) error    { return nil }
-func (fastFiles) syncAll(*os.File) error { return nil }
-func (fastFiles) syncDir(string) error   { return nil }
 
 func openOn(t testing.TB, d *disk, o Options) *Log {
 	t.Helper()

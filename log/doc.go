@@ -143,8 +143,9 @@
 // # The role of tidwall/wal
 //
 // The library defines the format of DIR/wal, and its public API reads every record of a closed log.
-// Open uses the library to check the recovered segments, and continues at the sequence that the
-// library reports.
+// Open uses the library to check the recovered segments, and refuses a log that the library would
+// continue at another sequence. The library reads only the operating system's files, so a log on a
+// disk in memory (Options.Files) opens without this check.
 //
 // This package writes and reads the records itself (batch.go, commit.go, read.go). The library's
 // writer can't preallocate, copies each record twice and keeps the newest segment in memory. Its

@@ -46,7 +46,7 @@ func (w *writer) syncInBackground() {
 	w.syncing, w.syncDue, w.nextSync = result, nil, began.Add(backgroundSyncInterval)
 	w.log.queue.setSyncing(began)
 	go func() {
-		err := w.log.files.sync(tail)
+		err := tail.SyncData()
 		result <- backgroundSync{upto, time.Since(began), err}
 	}()
 }

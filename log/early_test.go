@@ -2,13 +2,15 @@ package log
 
 import (
 	"errors"
+	"io/fs"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // slowSyncs is a disk whose fsyncs of segments end only when the test says so. An fsync covers only
@@ -19,10 +21,19 @@ type slowSyncs struct {
 	end  chan error
 }
 
-func (s *slowSyncs) sync(f *os.File) error {
-	err := s.disk.sync(f)
-	if s.slow.Load() && filepath.Base(filepath.Dir(f.Name())) == segmentsName {
-		err = errors.Join(err, <-s.end)
+func (s *slowSyncs) OpenFile(path string, flag int, perm fs.FileMode) (files.File, error) {
+	return openWrapped(s.disk, path, flag, perm, func(f files.File) files.File { return slowFile{f, s} })
+}
+
+type slowFile struct {
+	files.File
+	syncs *slowSyncs
+}
+
+func (f slowFile) SyncData() error {
+	err := f.File.SyncData()
+	if f.syncs.slow.Load() && filepath.Base(filepath.Dir(f.Name())) == segmentsName {
+		err = errors.Join(err, <-f.syncs.end)
 	}
 	return err
 }
@@ -129,7 +140,7 @@ func TestAPowerFailureAmongEarlyAppendsIsNoDamage(t *testing.T) {
 				for seed := range uint64(20) {
 					dir := t.TempDir()
 					s.losePower(t, dir, rand.New(rand.NewPCG(seed, 0)))
-					left, err := open(dir, Options{SegmentBytes: 4 * small}, fastFiles{})
+					left, err := open(dir, Options{SegmentBytes: 4 * small}, fastFiles)
 					if err != nil {
 						t.Errorf("seed %d: %v, want the log to open", seed, err)
 						continue

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -126,7 +127,7 @@ func TestForgettingFreesTheDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if paths, _ := listCheckpoints(l.dir); len(paths) != 1 || !isTombstone(paths[0]) {
+	if paths, _ := listCheckpoints(files.OS, l.dir); len(paths) != 1 || !isTombstone(paths[0]) {
 		t.Fatalf("the checkpoint files are %v, want only the one from Forget", paths)
 	}
 }
@@ -256,7 +257,7 @@ func TestOpenIgnoresACheckpointFromBeforeForget(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SlackBytes: small})
 	removed := map[string][]byte{}
 	keep := func() {
-		paths, err := listCheckpoints(l.dir)
+		paths, err := listCheckpoints(files.OS, l.dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -302,11 +303,11 @@ func TestASecondForgetDiscardsTheNewCheckpoint(t *testing.T) {
 	f.hook(nil)
 	left := t.TempDir()
 	copyTree(t, l.dir, left)
-	if paths, _ := listCheckpoints(left); len(paths) != 2 {
+	if paths, _ := listCheckpoints(files.OS, left); len(paths) != 2 {
 		t.Fatalf("the checkpoint files are %v, want two", paths)
 	}
 	mustForget(t, l, 1)
-	if paths, _ := listCheckpoints(l.dir); len(paths) != 1 {
+	if paths, _ := listCheckpoints(files.OS, l.dir); len(paths) != 1 {
 		t.Fatalf("the checkpoint files are %v, want one", paths)
 	}
 	mustClose(t, l)
@@ -363,7 +364,7 @@ func TestForgetHandlesNearlyEmptyGroups(t *testing.T) {
 			c.make(t, l)
 			promised, _ := l.HardState(1)
 			mustForget(t, l, 1)
-			if paths, _ := listCheckpoints(l.dir); len(paths) != c.files {
+			if paths, _ := listCheckpoints(files.OS, l.dir); len(paths) != c.files {
 				t.Fatalf("the checkpoint files are %v, want %d", paths, c.files)
 			}
 			for range 3 {

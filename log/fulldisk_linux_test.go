@@ -41,7 +41,7 @@ func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 	}
 	// The disk is still full: there is no space to write the newest segment to a new file.
 	for range 2 {
-		if l, err := open(dir, Options{SegmentBytes: 64 << 10}, fastFiles{}); !errors.Is(err, syscall.ENOSPC) {
+		if l, err := open(dir, Options{SegmentBytes: 64 << 10}, fastFiles); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("open = %v, %v, want ENOSPC", l, err)
 		}
 	}

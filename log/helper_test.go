@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"go.uber.org/goleak"
 )
@@ -25,12 +26,18 @@ func TestMain(m *testing.M) {
 
 const small = 4 << 10 // the minimum segment size, so that a few entries fill a segment
 
+// open opens a log on the given file system.
+func open(dir string, o Options, system files.System) (*Log, error) {
+	o.Files = system
+	return Open(dir, o)
+}
+
 func mustOpen(t testing.TB, dir string, o Options) *Log {
 	t.Helper()
 	if o.SegmentBytes == 0 {
 		o.SegmentBytes = small
 	}
-	l, err := open(dir, o, fastFiles{})
+	l, err := open(dir, o, fastFiles)
 	if err != nil {
 		t.Fatal(err)
 	}

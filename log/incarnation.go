@@ -6,19 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 const incarnationName = "incarnation"
 
 // loadIncarnation reads the incarnation of a data directory: the random id that gives the broker its
 // identity in raft. It returns 0 if the directory has none.
-func loadIncarnation(dir string) (uint64, error) {
+func loadIncarnation(system files.System, dir string) (uint64, error) {
 	path := filepath.Join(dir, incarnationName)
-	b, err := os.ReadFile(path)
+	b, err := files.ReadFile(system, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	} else if err != nil {
@@ -34,13 +35,13 @@ func loadIncarnation(dir string) (uint64, error) {
 
 // incarnationOfLog is like loadIncarnation, but reports damage if a log exists without an
 // incarnation: the broker must not vote with an old log under a new raft id.
-func incarnationOfLog(dir string) (uint64, error) {
-	id, err := loadIncarnation(dir)
+func incarnationOfLog(system files.System, dir string) (uint64, error) {
+	id, err := loadIncarnation(system, dir)
 	if err != nil || id != 0 {
 		return id, err
 	}
 	for _, name := range []string{segmentsName, checkpointsName} {
-		names, err := os.ReadDir(filepath.Join(dir, name))
+		names, err := system.ReadDir(filepath.Join(dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
@@ -52,7 +53,7 @@ func incarnationOfLog(dir string) (uint64, error) {
 }
 
 // makeIncarnation generates a random incarnation for a new data directory and writes it.
-func makeIncarnation(files files, dir string) (uint64, error) {
+func makeIncarnation(system files.System, dir string) (uint64, error) {
 	var id uint64
 	for id == 0 {
 		var b [8]byte
@@ -61,5 +62,5 @@ func makeIncarnation(files files, dir string) (uint64, error) {
 		}
 		id = binary.LittleEndian.Uint64(b[:])
 	}
-	return id, writeAtomically(files, filepath.Join(dir, incarnationName), fmt.Appendf(nil, "%016x\n", id))
+	return id, writeAtomically(system, filepath.Join(dir, incarnationName), fmt.Appendf(nil, "%016x\n", id))
 }

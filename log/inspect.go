@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -47,7 +47,7 @@ type State struct {
 
 // Open returns the bytes that the callback of Log.Checkpoint wrote.
 func (s State) Open() (io.ReadCloser, error) {
-	c, f, err := openCheckpointFile(s.path)
+	c, f, err := openCheckpointFile(files.OS, s.path)
 	if err != nil {
 		return nil, err
 	}
@@ -58,19 +58,19 @@ func (s State) Open() (io.ReadCloser, error) {
 type stoppedLog struct {
 	dir    string
 	firsts []uint64
-	lock   *os.File
+	lock   files.File
 }
 
 func openStoppedLog(dir string) (*stoppedLog, error) {
-	if _, err := os.Stat(filepath.Join(dir, segmentsName)); err != nil {
+	if _, err := files.OS.Stat(filepath.Join(dir, segmentsName)); err != nil {
 		return nil, fmt.Errorf("log: %s holds no log: %w", dir, err)
 	}
-	lock, err := lockDirectory(dir, true)
+	lock, err := lockDirectory(files.OS, dir, true)
 	if err != nil {
 		return nil, err
 	}
 	s := &stoppedLog{dir: dir, lock: lock}
-	if s.firsts, err = listSegments(filepath.Join(dir, segmentsName)); err != nil {
+	if s.firsts, err = listSegments(files.OS, filepath.Join(dir, segmentsName)); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil
@@ -88,7 +88,7 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	first := s.firsts[k]
 	path := filepath.Join(s.dir, segmentsName, segmentName(first))
 	count := uint64(0)
-	bad, err := scanSegment(path, first, func(r record) error {
+	bad, err := scanSegment(files.OS, path, first, func(r record) error {
 		count++
 		return fn(path, r)
 	})
@@ -96,10 +96,10 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	case err != nil:
 		return 0, err
 	case bad != nil && last:
-		if err := checkTorn(path, first, bad); err != nil {
+		if err := checkTorn(files.OS, path, first, bad); err != nil {
 			return 0, err
 		}
-		info, err := os.Stat(path)
+		info, err := files.OS.Stat(path)
 		if err != nil {
 			return 0, err
 		}
@@ -161,7 +161,7 @@ func Verify(dir string) (report Report, err error) {
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	v := verifier{stoppedLog: s, catalog: newCatalog(filepath.Join(dir, segmentsName))}
-	if v.report.Incarnation, err = loadIncarnation(dir); err != nil && !v.note(err) {
+	if v.report.Incarnation, err = loadIncarnation(files.OS, dir); err != nil && !v.note(err) {
 		return v.report, err
 	}
 	if err := v.checkpoints(); err != nil {
@@ -195,12 +195,12 @@ func (v *verifier) note(err error) bool {
 }
 
 func (v *verifier) checkpoints() error {
-	paths, err := listCheckpoints(v.dir)
+	paths, err := listCheckpoints(files.OS, v.dir)
 	if err != nil {
 		return err
 	}
 	for _, path := range paths {
-		c, f, err := openCheckpointFile(path)
+		c, f, err := openCheckpointFile(files.OS, path)
 		if err != nil {
 			if !v.note(err) {
 				return err

@@ -3,11 +3,11 @@ package log
 import (
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -39,8 +39,8 @@ type Append struct {
 type Log struct {
 	dir         string
 	options     Options
-	files       files
-	lock        *os.File
+	files       files.System
+	lock        files.File
 	incarnation uint64
 
 	queue     *queue
@@ -109,10 +109,6 @@ func (f *failure) get() error {
 		return nil
 	}
 }
-
-// Open opens the log in dir, creates it if it does not exist, and locks the directory. The package
-// comment says which faults Open repairs, and which it refuses with a *DamagedError.
-func Open(dir string, o Options) (*Log, error) { return open(dir, o, osFiles{}) }
 
 // Append hands the request to the writer. The entries and their payloads must not change until a.Done
 // is called. Append blocks while the pending appends exceed Options.QueueBytes or QueueAppends.

@@ -467,7 +467,7 @@ func (p *player) failPower(random *rand.Rand) func(step, path string) error {
 // differsAfterOpen opens the log in dir. It compares the log with the given model plus some prefix
 // of the pending writes.
 func (p *player) differsAfterOpen(dir string, done *model, pending []write) string {
-	l, err := open(dir, p.o, fastFiles{})
+	l, err := open(dir, p.o, fastFiles)
 	if err != nil {
 		return err.Error()
 	}

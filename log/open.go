@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/tidwall/wal"
 )
 
@@ -19,20 +20,22 @@ const (
 	checkpointsName = "checkpoints"
 )
 
-func open(dir string, o Options, files files) (_ *Log, err error) {
+// Open opens the log in dir, creates it if it does not exist, and locks the directory. The package
+// comment says which faults Open repairs, and which it refuses with a *DamagedError.
+func Open(dir string, o Options) (_ *Log, err error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
 	for _, name := range []string{"", segmentsName, indexesName, checkpointsName} {
-		if err := os.MkdirAll(filepath.Join(dir, name), dirPerms); err != nil {
+		if err := o.Files.MkdirAll(filepath.Join(dir, name), dirPerms); err != nil {
 			return nil, fmt.Errorf("log: open: %w", err)
 		}
 	}
-	if err := avoidCopyOnWrite(filepath.Join(dir, segmentsName)); err != nil {
+	if err := o.Files.AvoidCopyOnWrite(filepath.Join(dir, segmentsName)); err != nil {
 		o.Logger.Warn("cannot turn off copy-on-write for the log", "dir", dir, "error", err)
 	}
-	lock, err := lockDirectory(dir, false)
+	lock, err := lockDirectory(o.Files, dir, false)
 	if err != nil {
 		return nil, err
 	}
@@ -41,12 +44,12 @@ func open(dir string, o Options, files files) (_ *Log, err error) {
 			_ = lock.Close() // the returned error matters more
 		}
 	}()
-	l := &Log{dir: dir, options: o, files: files, lock: lock, open: &fileCache{}}
+	l := &Log{dir: dir, options: o, files: o.Files, lock: lock, open: &fileCache{files: o.Files}}
 	l.failure.ch = make(chan struct{})
 	if err := l.initIncarnation(); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
-	r := &recovery{dir: dir, files: files, logger: o.Logger, limit: int64(o.SegmentBytes)}
+	r := &recovery{dir: dir, files: o.Files, logger: o.Logger, limit: int64(o.SegmentBytes)}
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
@@ -58,12 +61,12 @@ func open(dir string, o Options, files files) (_ *Log, err error) {
 
 // initIncarnation reads the incarnation, or creates one for a new data directory.
 func (l *Log) initIncarnation() (err error) {
-	if l.incarnation, err = incarnationOfLog(l.dir); err != nil {
+	if l.incarnation, err = incarnationOfLog(l.files, l.dir); err != nil {
 		return err
 	}
 	if l.incarnation != 0 {
 		// The process that created the file may have exited before the file's name was durable.
-		return l.files.syncDir(l.dir)
+		return l.files.SyncDirectory(l.dir)
 	}
 	l.incarnation, err = makeIncarnation(l.files, l.dir)
 	return err
@@ -76,19 +79,15 @@ func (l *Log) start(r *recovery) error {
 		return err
 	}
 	tail := r.catalog.tail()
-	sequence, err := nextSequence(r.catalog.dir)
-	if err != nil {
+	if err := checkWithLibrary(l.files, tail); err != nil {
 		return err
 	}
-	if sequence != tail.first+tail.count {
-		return &DamagedError{File: tail.path, Reason: fmt.Sprintf("tidwall/wal continues at record %d, not at %d", sequence, tail.first+tail.count)}
-	}
-	if err := l.files.syncDir(r.catalog.dir); err != nil {
+	if err := l.files.SyncDirectory(r.catalog.dir); err != nil {
 		return err
 	}
 	l.mu.catalog, l.mu.repaired = r.catalog, r.repaired
 	w := &writer{log: l, tasks: make(chan *task), done: make(chan struct{}), side: r.side}
-	w.batch = batch{limit: r.limit, segment: tail.id, first: tail.first, offset: tail.size, sequence: sequence}
+	w.batch = batch{limit: r.limit, segment: tail.id, first: tail.first, offset: tail.size, sequence: tail.first + tail.count}
 	w.synced, w.syncedRecordDue = true, r.syncedRecordDue
 	if err := w.openTail(tail.path, tail.size); err != nil {
 		return err
@@ -104,24 +103,38 @@ func (l *Log) start(r *recovery) error {
 	return nil
 }
 
-// nextSequence returns the sequence number of the next record, as tidwall/wal reports it after
-// reading the newest segment. Asking the library ensures that the log appends only to files that the
-// library accepts.
+// checkWithLibrary checks that tidwall/wal reads the newest segment, and continues at the same record as
+// the log. So the log appends only to files that the library accepts. The library opens files with
+// package os, so it can't check a log on any other file system.
 //
 // REQUIRES: the newest segment has no torn tail.
-func nextSequence(dir string) (uint64, error) {
+func checkWithLibrary(system files.System, tail *segment) error {
+	dir := filepath.Dir(tail.path)
+	info, err := system.Stat(dir)
+	if err != nil {
+		return err
+	}
+	if !os.SameFile(info, info) { // SameFile is false for any description that package os has not made.
+		return nil
+	}
 	segments, err := wal.Open(dir, &wal.Options{AllowEmpty: true})
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", dir, err)
+		return fmt.Errorf("%s: %w", dir, err)
 	}
 	last, err := segments.LastIndex()
-	return last + 1, errors.Join(err, segments.Close())
+	if err := errors.Join(err, segments.Close()); err != nil {
+		return err
+	}
+	if next := tail.first + tail.count; last+1 != next {
+		return &DamagedError{File: tail.path, Reason: fmt.Sprintf("tidwall/wal continues at record %d, not at %d", last+1, next)}
+	}
+	return nil
 }
 
 // listSegments returns the sequence numbers in the names of a directory's segment files, in
 // ascending order. It ignores files with other names.
-func listSegments(dir string) ([]uint64, error) {
-	names, err := os.ReadDir(dir)
+func listSegments(system files.System, dir string) ([]uint64, error) {
+	names, err := system.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
@@ -144,11 +157,14 @@ func checkComplete(c *catalog) error {
 	for _, g := range c.sorted() {
 		for i := g.floor.Index + 1; i <= g.last; i++ {
 			if g.places.find(i) == nil {
-				return &DamagedError{File: c.dir, Reason: fmt.Sprintf("group %d: entry %d is missing between the checkpoint at index %d and the last index, %d", g.id, i, g.floor.Index, g.last)}
+				reason := fmt.Sprintf("group %d: entry %d is missing between the checkpoint at index %d and the last index, %d",
+					g.id, i, g.floor.Index, g.last)
+				return &DamagedError{File: c.dir, Reason: reason}
 			}
 		}
 		if g.hasHard && g.hard.Commit > g.last {
-			return &DamagedError{File: c.dir, Reason: fmt.Sprintf("group %d: the log ends at index %d, before its commit index %d", g.id, g.last, g.hard.Commit)}
+			reason := fmt.Sprintf("group %d: the log ends at index %d, before its commit index %d", g.id, g.last, g.hard.Commit)
+			return &DamagedError{File: c.dir, Reason: reason}
 		}
 	}
 	return nil

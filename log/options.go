@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // Policy says when the log calls fsync.
@@ -73,6 +75,8 @@ type Options struct {
 	// Defaults 64 MiB and 4096.
 	QueueBytes   int
 	QueueAppends int
+	// Files is the file system that holds the directory. Default: the operating system's.
+	Files files.System
 	// Logger receives reports of repairs and the error that stops the log. Default: none.
 	Logger *slog.Logger
 	// Observe, if set, is called on the writer's goroutine after each group commit and each fsync. It
@@ -97,6 +101,7 @@ func (o Options) withDefaults() Options {
 	if o.QueueAppends <= 0 {
 		o.QueueAppends = defaultQueueAppends
 	}
+	o.Files = files.OrOS(o.Files)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -1,5 +1,7 @@
 package log
 
+import "github.com/mirrormq/mirrormq/internal/host/files"
+
 // Preallocation. An fsync after a write that grew the file also waits for the file system's
 // journal, which all writers on the disk share. Such an fsync takes up to twice as long. To avoid
 // that wait, the log writes records over bytes that the file already has:
@@ -32,7 +34,7 @@ func (w *writer) reuseSpare(path string) error {
 	if spare == "" {
 		return nil
 	}
-	return ignoreMissing(w.log.files.rename(spare, path)) // An operator may have removed the spare file.
+	return ignoreMissing(w.log.files.Rename(spare, path)) // An operator may have removed the spare file.
 }
 
 // preallocate writes zeros after a small batch that has made the newest segment grow. A small batch
@@ -44,11 +46,10 @@ func (w *writer) preallocate() error {
 	if !grown || max(w.batch.size, w.usualBatch) > maxPreallocateBatch || w.log.options.Fsync != Always {
 		return nil
 	}
-	out := w.log.files.writer(w.tail)
 	for end := min(w.written+preallocateBytes, w.batch.limit); w.allocated < end; {
 		at := w.allocated
 		w.allocated = min(end, at/zeroPage*zeroPage+zeroPage)
-		if _, err := out.WriteAt(zeros[:w.allocated-at], at); err != nil {
+		if _, err := w.tail.WriteAt(zeros[:w.allocated-at], at); err != nil {
 			return w.trimTail() // The disk may have no space for the zeros but still enough for records.
 		}
 	}
@@ -61,5 +62,5 @@ func (w *writer) trimTail() error {
 		return nil
 	}
 	w.allocated = w.written
-	return w.log.files.truncate(w.tail.Name(), w.written)
+	return files.Truncate(w.log.files, w.tail.Name(), w.written)
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 func spareFiles(t testing.TB, dir string) []string {
@@ -67,7 +69,7 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 		t.Errorf("%d of %d segments reuse a file, want at least half; %d were removed", reused, segments, dropped)
 	}
 	for _, path := range segmentFiles(t, dir) {
-		if bad, err := scanSegment(path, sequenceOf(t, path), func(record) error { return nil }); bad != nil || err != nil {
+		if bad, err := scanSegment(files.OS, path, sequenceOf(t, path), func(record) error { return nil }); bad != nil || err != nil {
 			t.Errorf("%s after a clean close: got the damage %v and the error %v, want only valid records", path, bad, err)
 		}
 	}
@@ -79,7 +81,7 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 
 func sequenceOf(t testing.TB, path string) uint64 {
 	t.Helper()
-	firsts, err := listSegments(filepath.Dir(path))
+	firsts, err := listSegments(files.OS, filepath.Dir(path))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +130,7 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 		t.Fatalf("the test simulated %d crashes, want at least 50", len(copies))
 	}
 	for _, c := range copies {
-		again, err := open(c.dir, Options{SegmentBytes: small, SlackBytes: 4 * small}, fastFiles{})
+		again, err := open(c.dir, Options{SegmentBytes: small, SlackBytes: 4 * small}, fastFiles)
 		if err != nil {
 			t.Fatalf("opening after %d acknowledged entries: %v", c.acked, err)
 		}
@@ -203,22 +205,24 @@ func TestReadRangeSeesEntriesAppendedDuringTheRead(t *testing.T) {
 	}
 }
 
-// dirSyncs wraps files and calls a hook before each directory sync.
+// dirSyncs wraps a file system and calls a hook before each directory sync.
 type dirSyncs struct {
-	fastFiles
+	files.System
 	before atomic.Pointer[func(dir string)]
 }
 
-func (f *dirSyncs) syncDir(dir string) error {
+func (f *dirSyncs) SyncDirectory(dir string) error {
 	if before := f.before.Load(); before != nil {
 		(*before)(dir)
 	}
-	return f.fastFiles.syncDir(dir)
+	return f.System.SyncDirectory(dir)
 }
 
 func TestASideIndexWaitsForTheDirectorySync(t *testing.T) {
-	dir, begun, files := t.TempDir(), 0, &dirSyncs{}
-	l, err := open(dir, Options{SegmentBytes: small}, files)
+	dir := t.TempDir()
+	begun := 0
+	syncs := &dirSyncs{System: fastFiles}
+	l, err := open(dir, Options{SegmentBytes: small}, syncs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +239,7 @@ func TestASideIndexWaitsForTheDirectorySync(t *testing.T) {
 			t.Errorf("the side index of %s was written before the next segment's name was durable", sealed)
 		}
 	}
-	files.before.Store(&before)
+	syncs.before.Store(&before)
 	fill(t, l, 1, 1, 1, 3*small/300, 300)
 	if begun == 0 {
 		t.Error("the log did not start a new segment")

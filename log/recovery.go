@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // recovery opens a data directory. It loads the checkpoints, then the segments. If a segment has a
@@ -15,7 +17,7 @@ import (
 // the segment. Recovery repairs a partly written tail, and refuses to open a damaged log.
 type recovery struct {
 	dir             string
-	files           files
+	files           files.System
 	logger          *slog.Logger
 	limit           int64 // segment size in bytes
 	catalog         *catalog
@@ -61,14 +63,14 @@ func (r *recovery) loadSegments() error {
 	// The previous process may have died before the newest segment's directory entry was durable.
 	// The code below may write the side index of the preceding segment, and that index must not exist
 	// before the directory entry is durable. So sync the directory now. See writeAndSync.
-	if err := r.files.syncDir(r.catalog.dir); err != nil {
+	if err := r.files.SyncDirectory(r.catalog.dir); err != nil {
 		return err
 	}
-	firsts, err := listSegments(r.catalog.dir)
+	firsts, err := listSegments(r.files, r.catalog.dir)
 	if err != nil {
 		return err
 	}
-	indexes, err := listSegments(r.indexDir())
+	indexes, err := listSegments(r.files, r.indexDir())
 	if err != nil {
 		return err
 	}
@@ -109,11 +111,11 @@ func (r *recovery) indexDir() string { return filepath.Join(r.dir, indexesName) 
 // loadSealed loads a segment that is not the newest. Such a segment was synced before the next one
 // began, so any invalid record in it is damage.
 func (r *recovery) loadSealed(s *segment) error {
-	info, err := os.Stat(s.path)
+	info, err := r.files.Stat(s.path)
 	if err != nil {
 		return err
 	}
-	side, err := loadSideIndex(r.indexDir(), s.first, info.Size())
+	side, err := loadSideIndex(r.files, r.indexDir(), s.first, info.Size())
 	if err != nil {
 		return err
 	}
@@ -131,7 +133,7 @@ func (r *recovery) loadSealed(s *segment) error {
 func (r *recovery) rebuild(s *segment) (*sideIndex, error) {
 	side := &sideIndex{}
 	side.reset(s.first)
-	bad, err := scanSegment(s.path, s.first, func(rec record) error {
+	bad, err := scanSegment(r.files, s.path, s.first, func(rec record) error {
 		side.add(rec)
 		return nil
 	})
@@ -158,13 +160,13 @@ func (r *recovery) save(side *sideIndex) {
 // REQUIRES: the preceding segment is durable.
 func (r *recovery) begin(first uint64) error {
 	s := r.catalog.addSegment(first)
-	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, filePerms)
+	f, err := r.files.OpenFile(s.path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, filePerms)
 	if err != nil {
 		return err
 	}
 	r.side.reset(first)
 	r.syncedRecordDue = false
-	return errors.Join(f.Close(), r.files.syncDir(r.catalog.dir))
+	return errors.Join(f.Close(), r.files.SyncDirectory(r.catalog.dir))
 }
 
 // removeDroppedSegments removes segments that compaction dropped but that a crash left on disk. A
@@ -192,21 +194,21 @@ func (r *recovery) removeDroppedSegments() (bool, error) {
 // unlinkSegments removes dropped segments, oldest first, and then their side indexes. A power
 // failure may undo some of the removals and not others. That is harmless, because a kindFront
 // record says where the log begins, and Open removes all earlier segments again.
-func unlinkSegments(files files, dir, indexDir string, segments []*segment) error {
+func unlinkSegments(system files.System, dir, indexDir string, segments []*segment) error {
 	for _, s := range segments {
-		if err := files.remove(s.path); err != nil {
+		if err := system.Remove(s.path); err != nil {
 			return err
 		}
 	}
-	if err := files.syncDir(dir); err != nil {
+	if err := system.SyncDirectory(dir); err != nil {
 		return err
 	}
-	return unlinkIndexes(files, indexDir, segments)
+	return unlinkIndexes(system, indexDir, segments)
 }
 
-func unlinkIndexes(files files, indexDir string, segments []*segment) error {
+func unlinkIndexes(system files.System, indexDir string, segments []*segment) error {
 	for _, s := range segments {
-		if err := files.remove(sideIndexPath(indexDir, s.first)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := system.Remove(sideIndexPath(indexDir, s.first)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -217,7 +219,7 @@ func unlinkIndexes(files files, indexDir string, segments []*segment) error {
 func (r *recovery) removeOrphans(segments, indexes []uint64) error {
 	for _, first := range indexes {
 		if _, found := slices.BinarySearch(segments, first); !found {
-			if err := r.files.remove(sideIndexPath(r.indexDir(), first)); err != nil {
+			if err := r.files.Remove(sideIndexPath(r.indexDir(), first)); err != nil {
 				return err
 			}
 		}

@@ -2,8 +2,12 @@ package log
 
 import (
 	"errors"
+	"io"
 	"io/fs"
+	"math/rand/v2"
 	"path/filepath"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // The log reserves disk space in two files beside the segments, for use when the disk is full. Each
@@ -32,15 +36,32 @@ func (l *Log) KeepReserve(free int64) {
 	case has.release && free < size/8: // If the reserve were freed sooner, the program that is filling the disk would take the space.
 		has.release = false
 		l.options.Logger.Warn("the disk is full: the log frees the space that it reserved for acks", "bytes", size)
-		err = l.files.remove(filepath.Join(l.mu.dir, releaseReserve))
+		err = l.files.Remove(filepath.Join(l.mu.dir, releaseReserve))
 	case !has.start && free >= 2*size: // Leave space for the log itself, even after a start on a full disk.
 		has.start = true
-		err = l.files.reserve(filepath.Join(l.mu.dir, startReserve), size)
+		err = reserveSpace(l.files, filepath.Join(l.mu.dir, startReserve), size)
 	case !has.release && free >= 4*size:
 		has.release = true
-		err = l.files.reserve(filepath.Join(l.mu.dir, releaseReserve), size)
+		err = reserveSpace(l.files, filepath.Join(l.mu.dir, releaseReserve), size)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		l.options.Logger.Warn("cannot create or remove the reserve for a full disk", "error", err)
 	}
+}
+
+// reserveSpace creates a file whose only purpose is to occupy disk space.
+func reserveSpace(system files.System, path string, bytes int64) error {
+	f, err := files.Create(system, path, filePerms)
+	if err != nil {
+		return err
+	}
+	err = f.Allocate(bytes)
+	if errors.Is(err, errors.ErrUnsupported) {
+		// Write random bytes: compressible data takes no space on some file systems.
+		_, err = io.CopyN(f, rand.NewChaCha8([32]byte{}), bytes)
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return errors.Join(err, system.Remove(path))
+	}
+	return nil
 }

@@ -8,7 +8,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 const scanBuffer = 256 << 10
@@ -22,8 +23,8 @@ type damage struct {
 // scanSegment verifies the checksum of each record of a segment file, and calls fn for the record.
 // It stops at the end of the file, or when fn returns an error. It also stops at the first invalid
 // record, and describes the damage. Its memory use is bounded, whatever the size of a record.
-func scanSegment(path string, first uint64, fn func(record) error) (*damage, error) {
-	f, err := openFile(path, os.O_RDONLY)
+func scanSegment(system files.System, path string, first uint64, fn func(record) error) (*damage, error) {
+	f, err := files.Open(system, path)
 	if err != nil {
 		return nil, err
 	}
@@ -146,13 +147,13 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 // If a valid synced record follows the invalid record, checkTorn therefore returns a *DamagedError.
 // Bytes in a message body can't be mistaken for a valid synced record, since a record's checksum
 // covers the record's place in the segment. The cost is O(bytes).
-func checkTorn(path string, first uint64, bad *damage) error {
+func checkTorn(system files.System, path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous
 	// sector. Such a record says only that the valid records before it were synced. So the search starts
 	// syncedBytes after the invalid record's start. It misses no other record, because no record is
 	// shorter than a synced record.
 	from := bad.offset + syncedBytes
-	f, err := openFile(path, os.O_RDONLY)
+	f, err := files.Open(system, path)
 	if err != nil {
 		return err
 	}

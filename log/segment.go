@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"io/fs"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // segment is one file in tidwall/wal's format. Log.mu guards the fields size, count and live.
@@ -19,8 +21,8 @@ type segment struct {
 	count uint64 // number of records
 	live  int64  // bytes of live entries, including length prefixes
 
-	file atomic.Pointer[os.File] // for reading; owned by fileCache
-	sums blockSums               // see ReadPart
+	file atomic.Pointer[files.File] // for reading; owned by fileCache
+	sums blockSums                  // see ReadPart
 }
 
 func segmentName(first uint64) string { return fmt.Sprintf("%020d", first) }
@@ -35,6 +37,8 @@ const maxOpenSegments = 128
 // fileCache keeps up to maxOpenSegments segments open for reading. When it is full, it closes the
 // segment that was opened first.
 type fileCache struct {
+	files files.System
+
 	mu   sync.Mutex
 	ring []*segment // open or dropped segments in the order of opening; the oldest is ring[next]
 	next int
@@ -42,7 +46,7 @@ type fileCache struct {
 }
 
 // readSome reads up to len(b) bytes of s at offset, fewer at the end of the file. If another goroutine
-// closes the file before the read, readSome reopens the file. It returns os.ErrNotExist for a
+// closes the file before the read, readSome reopens the file. It returns fs.ErrNotExist for a
 // dropped segment.
 func (c *fileCache) readSome(s *segment, b []byte, offset int64) (int, error) {
 	for {
@@ -50,8 +54,8 @@ func (c *fileCache) readSome(s *segment, b []byte, offset int64) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		n, err := f.ReadAt(b, offset)
-		if errors.Is(err, os.ErrClosed) {
+		n, err := (*f).ReadAt(b, offset)
+		if errors.Is(err, fs.ErrClosed) {
 			s.file.CompareAndSwap(f, nil)
 			continue
 		}
@@ -62,7 +66,7 @@ func (c *fileCache) readSome(s *segment, b []byte, offset int64) (int, error) {
 	}
 }
 
-func (c *fileCache) open(s *segment) (*os.File, error) {
+func (c *fileCache) open(s *segment) (*files.File, error) {
 	if f := s.file.Load(); f != nil {
 		return f, nil
 	}
@@ -74,7 +78,7 @@ func (c *fileCache) open(s *segment) (*os.File, error) {
 	if f := s.file.Load(); f != nil {
 		return f, nil
 	}
-	f, err := openFile(s.path, os.O_RDONLY)
+	f, err := files.Open(c.files, s.path)
 	if err != nil {
 		return nil, err
 	}
@@ -85,14 +89,14 @@ func (c *fileCache) open(s *segment) (*os.File, error) {
 		c.ring[c.next] = s
 		c.next = (c.next + 1) % len(c.ring)
 	}
-	s.file.Store(f)
-	return f, nil
+	s.file.Store(&f)
+	return &f, nil
 }
 
 // closeSegment closes s's file. A read in progress still succeeds.
 func closeSegment(s *segment) {
 	if f := s.file.Swap(nil); f != nil {
-		_ = f.Close() // read-only: nothing is lost
+		_ = (*f).Close() // read-only: nothing is lost
 	}
 }
 

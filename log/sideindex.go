@@ -7,9 +7,9 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -162,8 +162,8 @@ func sideIndexPath(dir string, first uint64) string {
 
 // loadSideIndex reads a segment's side index. It returns nil if the index is missing or damaged, or
 // was written for a segment with a different name or size.
-func loadSideIndex(dir string, first uint64, size int64) (*sideIndex, error) {
-	b, err := os.ReadFile(sideIndexPath(dir, first))
+func loadSideIndex(system files.System, dir string, first uint64, size int64) (*sideIndex, error) {
+	b, err := files.ReadFile(system, sideIndexPath(dir, first))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
@@ -182,6 +182,6 @@ func loadSideIndex(dir string, first uint64, size int64) (*sideIndex, error) {
 // save writes the side index's file. It needs no atomic rename, because a torn file fails its checksum
 // and is built again. The file is synced: if a power failure lost the side indexes, the next Open
 // would have to read gigabytes of segments.
-func (x *sideIndex) save(files files, dir string) error {
-	return writeSynced(files, sideIndexPath(dir, x.first), x.encode())
+func (x *sideIndex) save(system files.System, dir string) error {
+	return writeSynced(system, sideIndexPath(dir, x.first), x.encode())
 }

@@ -2,11 +2,12 @@ package log
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 const (
@@ -32,19 +33,19 @@ type spare struct {
 	size int64
 }
 
-func newSpares(files files, dir string, segmentBytes int) (*spares, error) {
-	return &spares{dir: dir, limit: int64(segmentBytes) * 2}, removeSpares(files, dir)
+func newSpares(system files.System, dir string, segmentBytes int) (*spares, error) {
+	return &spares{dir: dir, limit: int64(segmentBytes) * 2}, removeSpares(system, dir)
 }
 
 // removeSpares removes the spare files of an earlier process. Such a file may hold unconfirmed
 // records of the very segment that this process will begin next. If the file were reused for that
 // segment, those records would have valid checksums. After a crash, any of them that were not yet
 // overwritten could reappear in the log.
-func removeSpares(files files, dir string) error {
-	found, err := os.ReadDir(dir)
+func removeSpares(system files.System, dir string) error {
+	found, err := system.ReadDir(dir)
 	for _, f := range found {
 		if strings.HasPrefix(f.Name(), sparePrefix) {
-			err = errors.Join(err, files.remove(filepath.Join(dir, f.Name())))
+			err = errors.Join(err, system.Remove(filepath.Join(dir, f.Name())))
 		}
 	}
 	return err
@@ -75,7 +76,7 @@ func (s *spares) bytes() (sum int64) {
 // drop removes the files of segments, oldest first, or keeps them as spares. A spare can be reused
 // only once its rename is durable. If it were reused earlier, a power failure could restore the old
 // segment's name for a file that already holds another segment's bytes.
-func (s *spares) drop(files files, segments []*segment) error {
+func (s *spares) drop(system files.System, segments []*segment) error {
 	s.mu.Lock()
 	free := maxSpares - len(s.mu.free) // The number of free slots can't shrink, because only the compactor adds spares.
 	s.mu.Unlock()
@@ -84,15 +85,15 @@ func (s *spares) drop(files files, segments []*segment) error {
 		var err error
 		if len(kept) < free && old.size <= s.limit {
 			kept = append(kept, spare{filepath.Join(s.dir, sparePrefix+strconv.FormatUint(old.first, 10)), old.size})
-			err = files.rename(old.path, kept[len(kept)-1].path)
+			err = system.Rename(old.path, kept[len(kept)-1].path)
 		} else {
-			err = files.remove(old.path)
+			err = system.Remove(old.path)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := files.syncDir(s.dir); err != nil {
+	if err := system.SyncDirectory(s.dir); err != nil {
 		return err
 	}
 	s.mu.Lock()

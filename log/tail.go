@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // After a crash or a failed fsync, the newest segment may have records that are in the page cache
@@ -34,7 +36,7 @@ const syncedBytes = headerSize + 1
 // loadTail loads the newest segment, and cuts off a partly written record at its end. Afterwards the
 // whole segment is durable.
 func (r *recovery) loadTail(s *segment) error {
-	mark, err := closingRecord(s)
+	mark, err := closingRecord(r.files, s)
 	if err == nil && mark == nil && !r.tailRewritten {
 		err = r.rewriteTail(s)
 		r.tailRewritten = true
@@ -44,7 +46,7 @@ func (r *recovery) loadTail(s *segment) error {
 	}
 	r.side.reset(s.first)
 	r.syncedRecordDue = false
-	bad, err := scanSegment(s.path, s.first, func(rec record) error {
+	bad, err := scanSegment(r.files, s.path, s.first, func(rec record) error {
 		r.catalog.apply(rec)
 		r.side.add(rec)
 		r.syncedRecordDue = rec.kind != kindSynced
@@ -76,8 +78,8 @@ func (r *recovery) loadTail(s *segment) error {
 
 // closingRecord returns the synced record at the end of a segment's file, with its length prefix,
 // or nil if there is none. A clean Close writes this record, and everything before it is durable.
-func closingRecord(s *segment) ([]byte, error) {
-	f, err := openFile(s.path, os.O_RDONLY)
+func closingRecord(system files.System, s *segment) ([]byte, error) {
+	f, err := files.Open(system, s.path)
 	if err != nil {
 		return nil, err
 	}
@@ -102,16 +104,16 @@ func closingRecord(s *segment) ([]byte, error) {
 // bytes.
 func (r *recovery) rewriteClosingRecord(s *segment, mark []byte) error {
 	at := s.size - int64(len(mark))
-	if err := r.files.truncate(s.path, at); err != nil {
+	if err := files.Truncate(r.files, s.path, at); err != nil {
 		return err
 	}
-	f, err := openFile(s.path, os.O_RDWR)
+	f, err := r.files.OpenFile(s.path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	_, err = r.files.writer(f).WriteAt(mark, at)
+	_, err = f.WriteAt(mark, at)
 	if err == nil {
-		err = r.files.sync(f)
+		err = f.SyncData()
 	}
 	return errors.Join(err, f.Close())
 }
@@ -119,7 +121,7 @@ func (r *recovery) rewriteClosingRecord(s *segment, mark []byte) error {
 // rewriteTail writes the valid records of the newest segment to a new file, which then replaces the
 // segment. If rewriteTail fails, the segment is unchanged.
 func (r *recovery) rewriteTail(s *segment) error {
-	old, err := openFile(s.path, os.O_RDONLY)
+	old, err := files.Open(r.files, s.path)
 	if err != nil {
 		return err
 	}
@@ -133,34 +135,34 @@ func (r *recovery) rewriteTail(s *segment) error {
 		return err
 	}
 	path := filepath.Join(r.catalog.dir, rewrittenName)
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, filePerms)
+	f, err := files.Create(r.files, path, filePerms)
 	if err != nil {
 		return err
 	}
 	err = r.copyRecords(f, old, s, info.Size())
 	if err == nil {
-		err = r.files.sync(f)
+		err = f.SyncData()
 	}
 	if err = errors.Join(err, f.Close(), old.Close()); err != nil { // Windows can't replace an open file.
-		return errors.Join(fmt.Errorf("rewriting the newest segment: %w", err), r.files.remove(path))
+		return errors.Join(fmt.Errorf("rewriting the newest segment: %w", err), r.files.Remove(path))
 	}
-	if err := r.files.rename(path, s.path); err != nil {
+	if err := r.files.Rename(path, s.path); err != nil {
 		return err
 	}
-	return r.files.syncDir(r.catalog.dir)
+	return r.files.SyncDirectory(r.catalog.dir)
 }
 
 // copyRecords copies the valid records at the start of a segment. It avoids io.Copy, which may copy
 // inside the kernel: some file systems then let both files share the same blocks.
-func (r *recovery) copyRecords(to *os.File, from io.Reader, s *segment, size int64) error {
-	bad, err := scanRecords(io.TeeReader(from, r.files.writer(to)), s.first, size, func(record) error { return nil })
+func (r *recovery) copyRecords(to files.File, from io.Reader, s *segment, size int64) error {
+	bad, err := scanRecords(io.TeeReader(from, to), s.first, size, func(record) error { return nil })
 	if err != nil || bad == nil {
 		return err
 	}
-	if err := checkTorn(s.path, s.first, bad); err != nil {
+	if err := checkTorn(r.files, s.path, s.first, bad); err != nil {
 		return err
 	}
 	r.logger.Info("cut off preallocated space or a torn record after the last whole record", "file", s.path, "offset", bad.offset, "bytes", size-bad.offset, "reason", bad.reason)
 	r.repaired += size - bad.offset
-	return r.files.truncate(to.Name(), bad.offset) // The copy includes bytes after the last valid record.
+	return files.Truncate(r.files, to.Name(), bad.offset) // The copy includes bytes after the last valid record.
 }

@@ -3,10 +3,10 @@ package log
 import (
 	"encoding/binary"
 	"fmt"
-	"os"
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -21,9 +21,9 @@ const (
 // writer is the goroutine that writes segments. Only that goroutine uses the fields, unless noted.
 type writer struct {
 	log       *Log
-	tail      *os.File // the newest segment
-	written   int64    // bytes of records in that file
-	allocated int64    // size of that file: its records and preallocated bytes
+	tail      files.File // the newest segment
+	written   int64      // bytes of records in that file
+	allocated int64      // size of that file: its records and preallocated bytes
 	tasks     chan *task
 	done      chan struct{}
 

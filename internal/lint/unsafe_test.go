@@ -7,7 +7,6 @@ import (
 
 // mayUseUnsafe lists the production files that may import unsafe, and why.
 var mayUseUnsafe = map[string]string{
-	"log/syncdata_linux.go":                 "passes structs to io_submit(2), which golang.org/x/sys does not wrap",
 	"internal/host/files/syncdata_linux.go": "passes structs to io_submit(2), which golang.org/x/sys does not wrap",
 }
 

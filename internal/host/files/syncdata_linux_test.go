@@ -1,4 +1,4 @@
-package log
+package files
 
 import (
 	"errors"
@@ -59,7 +59,7 @@ func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
 
 // A sandbox may forbid some of the system calls for asynchronous I/O and allow others.
 func TestSyncDataWorksInASandbox(t *testing.T) {
-	const forbidden = "LOG_TEST_FORBIDDEN"
+	const forbidden = "FILES_TEST_FORBIDDEN"
 	if os.Getenv(forbidden) != "" {
 		var call, code int
 		if _, err := fmt.Sscan(os.Getenv(forbidden), &call, &code); err != nil {

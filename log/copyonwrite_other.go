@@ -1,5 +1,0 @@
-//go:build !linux
-
-package log
-
-func avoidCopyOnWrite(string) error { return nil }
