@@ -39,6 +39,8 @@ type System interface {
 	Touch(path string, now time.Time) error
 	// FreeSpace returns how many bytes the process may still write below dir.
 	FreeSpace(dir string) (int64, error)
+	// CanWrite returns nil if the process may create files in dir.
+	CanWrite(dir string) error
 	// AvoidCopyOnWrite asks that overwriting the bytes of new files in dir take no new space.
 	AvoidCopyOnWrite(dir string) error
 }
