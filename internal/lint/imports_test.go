@@ -55,7 +55,7 @@ var arrows = []forbidden{
 var harness = []string{"internal/systemtest", "internal/lint"}
 
 // testHelpers are packages that only tests may import.
-var testHelpers = []string{"broker/internal/brokertest", "cli/internal/clitest", "internal/testsupport"}
+var testHelpers = []string{"broker/internal/brokertest", "broker/internal/simulation", "cli/internal/clitest", "internal/testsupport"}
 
 // embedders are the packages that let SDK users run an in-process broker in their own tests. All
 // other packages under client/ reach brokers only over the network.
