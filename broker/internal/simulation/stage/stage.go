@@ -33,8 +33,10 @@ const (
 	Preparing Phase = iota
 	// Stormy has faults, and clients that misbehave.
 	Stormy
-	// Calm has neither. It lasts until every actor has called Actor.Progress. Publishers go on, and a
-	// client keeps a connection that seems healthy, so that a stuck one fails the run.
+	// Clearing begins no new faults, and clients behave. It lasts until the brokers are healthy.
+	Clearing
+	// Calm has healthy brokers. It lasts until every actor has called Actor.Progress. Publishers go on, and
+	// a client keeps a connection that seems healthy, so that a stuck one fails the run.
 	Calm
 	// Ending lasts until every actor has returned. Publishers stop. An actor with a queue of its own
 	// empties it first. The run then empties the shared queues, and the ledger judges.
@@ -121,7 +123,7 @@ func (s *Stage) Phase() Phase {
 
 // Begin starts a phase.
 func (s *Stage) Begin(p Phase) {
-	s.History.Note("the phase %s begins", [...]string{"Preparing", "Stormy", "Calm", "Ending"}[p])
+	s.History.Note("the phase %s begins", [...]string{"Preparing", "Stormy", "Clearing", "Calm", "Ending"}[p])
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.phase = p
