@@ -29,7 +29,7 @@ func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 // Ask sends a request to a cluster that this broker has not joined yet, and returns one broker's
 // answer (see Config.Answer). The addresses are the backbone addresses (host:port) of one or more
 // members; with external NATS, Ask ignores the addresses. From c, Ask uses the fields Name, Listen,
-// Cluster, Secret, TLS, NATS and Logger. It checks that this broker will be able to listen on c.Listen.
+// Cluster, Secret, TLS, NATS, Bus and Logger. It checks that this broker will be able to listen on c.Listen.
 //
 // Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
 // before it answers, Ask tries another, so a request may be processed more than once. If several
@@ -44,17 +44,17 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 	if len(request) > c.MaxPayload {
 		return nil, ErrTooLarge
 	}
-	attempt := func() ([]byte, error) { return askRoutes(ctx, c, addresses, request) }
-	if c.NATS != "" {
-		attempt = func() ([]byte, error) { return askNATS(ctx, c, request) }
-	} else if err := awaitAddress(ctx, c.Listen, c.Logger); err != nil {
-		return nil, err
-	} else if err := tryListening(c.Listen); err != nil {
-		return nil, err
+	if c.listensForRoutes() {
+		if err := awaitAddress(ctx, c.Listen, c.Logger); err != nil {
+			return nil, err
+		}
+		if err := tryListening(c.Listen); err != nil {
+			return nil, err
+		}
 	}
 	why, warned := errors.New("no broker was reached yet"), time.Time{}
 	for {
-		answer, err := attempt()
+		answer, err := c.carrier().ask(ctx, c, addresses, request)
 		if err == nil {
 			return answer, nil
 		}
@@ -88,16 +88,31 @@ func (c Config) validateAsking(addresses []string) error {
 	return c.validateLinks()
 }
 
+// askingRoute is a connection to one member, for one request.
+type askingRoute interface {
+	ask(ctx context.Context, subject string, request []byte) ([]byte, error)
+	Close() error
+}
+
+// routeOpener connects to the member at an address, and logs in. It gives up after reachTime.
+type routeOpener func(address string) (askingRoute, error)
+
+// reached is an open route with its address.
+type reached struct {
+	askingRoute
+	address string
+}
+
 // askRoutes tries the reachable brokers in turn until one answers.
-func askRoutes(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
-	routes, problems := logIn(ctx, c, addresses)
+func askRoutes(ctx context.Context, subject string, addresses []string, request []byte, open routeOpener) ([]byte, error) {
+	routes, problems := logIn(addresses, open)
 	defer func() {
 		for _, r := range routes {
 			_ = r.Close()
 		}
 	}()
 	for _, r := range routes {
-		answer, err := r.ask(ctx, askSubject(c.Cluster), request)
+		answer, err := r.ask(ctx, subject, request)
 		if err == nil {
 			return answer, nil
 		}
@@ -109,19 +124,19 @@ func askRoutes(ctx context.Context, c Config, addresses []string, request []byte
 // logIn logs in to all addresses in parallel and returns the successful connections. A refused login
 // counts as a permanent error only if no login succeeded, because some brokers may already use a new
 // secret while others still use the old one.
-func logIn(ctx context.Context, c Config, addresses []string) (in []*route, problems []error) {
+func logIn(addresses []string, open routeOpener) (in []reached, problems []error) {
 	type outcome struct {
-		r   *route
+		r   reached
 		err error
 	}
 	outcomes := make(chan outcome)
 	for _, address := range addresses {
 		go func() {
-			r, err := openRoute(ctx, c, address)
+			r, err := open(address)
 			if err != nil {
 				err = fmt.Errorf("%s: %w", address, err)
 			}
-			outcomes <- outcome{r, err}
+			outcomes <- outcome{reached{r, address}, err}
 		}()
 	}
 	for range addresses {

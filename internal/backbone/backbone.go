@@ -56,7 +56,7 @@ func Start(ctx context.Context, config Config) (*Backbone, error) {
 	if err := config.validate(); err != nil {
 		return nil, err
 	}
-	if config.NATS == "" {
+	if config.listensForRoutes() {
 		if err := awaitAddress(ctx, config.Listen, config.Logger); err != nil {
 			return nil, err
 		}
@@ -71,10 +71,8 @@ func Start(ctx context.Context, config Config) (*Backbone, error) {
 // start starts the server, the connections and the goroutines, in this order. After an
 // error nothing is left running.
 func (b *Backbone) start() error {
-	if b.config.NATS == "" {
-		if err := b.startEmbedded(b.config.Listen); err != nil {
-			return err
-		}
+	if err := b.config.carrier().start(b); err != nil {
+		return err
 	}
 	b.startAnswering()
 	for _, c := range b.conns {
@@ -118,7 +116,7 @@ func (b *Backbone) other(name string) (uint8, bool) {
 	return n, ok && n != b.self
 }
 
-// Addr returns the address on which the embedded server listens for routes. With external NATS it
+// Addr returns the address on which the embedded server listens for routes. Without that server it
 // returns "".
 func (b *Backbone) Addr() string {
 	if b.embedded() == nil {
@@ -252,6 +250,9 @@ func (b *Backbone) isLinkedDirectly(n uint8) bool {
 	}
 	return b.epochs[n].Load() != 0 && !b.detours.has(n)
 }
+
+// routeLost makes this broker find out at once which peers and links a closed route affects.
+func (b *Backbone) routeLost() { b.members.post(event{kind: eventRouteLost}) }
 
 // noteHeard records that a frame arrived from a peer.
 func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.began))) }

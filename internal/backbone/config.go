@@ -52,6 +52,8 @@ type Config struct {
 	// to use in place of the embedded server. That cluster's MaxPending must be at least 2 × Transit
 	// for each broker. Its max_payload bounds the size of frames.
 	NATS string
+	// Bus replaces the embedded server, unless NATS is set. It checks neither Secret nor TLS. Default: none.
+	Bus Bus
 
 	// Answer handles a request from a broker that has no slot yet (see Ask), and returns at most
 	// MaxPayload bytes. A nil result makes the sender retry, at another broker if possible. Answer runs

@@ -41,11 +41,7 @@ func (c *conn) takesRequests() bool { return c.class == Beats && c.b.config.Answ
 
 // connect makes the connection and subscribes. External servers may not be reachable yet.
 func (c *conn) connect() (err error) {
-	if c.b.embedded() != nil {
-		c.bus, err = newLocal(c)
-	} else {
-		c.bus, err = newRemote(c)
-	}
+	c.bus, err = c.b.config.carrier().connect(c)
 	if err != nil {
 		c.bus = nil
 		return fmt.Errorf("backbone: connect %s: %w", c.class, err)

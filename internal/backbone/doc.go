@@ -14,6 +14,9 @@
 // and a reader goroutine calls the handler, with no other goroutine in between. nats_internals.go
 // lists where this package relies on more than the server's public API, and why.
 //
+// A simulation passes in a [Bus] that stands in for the embedded servers. All code above the [carrier]
+// is the same for the three.
+//
 // # Cost of a message
 //
 // From a group's loop on one broker to the group's loop on another, a message passes through seven

@@ -1,12 +1,25 @@
 package backbone
 
 import (
+	"context"
 	"crypto/rand"
 	"net/url"
 	"slices"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
+
+// embeddedCarrier is the carrier that runs a NATS server in this process.
+type embeddedCarrier struct{}
+
+func (embeddedCarrier) start(b *Backbone) error           { return b.startEmbedded(b.config.Listen) }
+func (embeddedCarrier) connect(c *conn) (natsConn, error) { return newLocal(c) }
+
+func (embeddedCarrier) ask(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
+	return askRoutes(ctx, askSubject(c.Cluster), addresses, request, func(address string) (askingRoute, error) {
+		return openRoute(ctx, c, address)
+	})
+}
 
 // embedded is the NATS server in this process, with the NATS users for this broker's own connections.
 type embedded struct {
@@ -17,14 +30,14 @@ type embedded struct {
 	atStart *roster           // the brokers that were known when the server started
 }
 
-// embedded returns the current server, or nil with external NATS.
+// embedded returns the current server, or nil with another carrier.
 func (b *Backbone) embedded() *embedded { return b.running.Load() }
 
 // startEmbedded starts a server that dials all current peers. Brokers that join later dial this server.
 func (b *Backbone) startEmbedded(listen string) error {
 	config, r := b.config, b.roster()
 	config.Listen, config.Peers = listen, r.peers()
-	logger := newServerLogger(config.Logger, func() { b.members.post(event{kind: eventRouteLost}) })
+	logger := newServerLogger(config.Logger, b.routeLost)
 	s, options, err := startServer(config, logger)
 	if err != nil {
 		return err

@@ -289,7 +289,6 @@ const askerName = "asks-to-join-"
 // would have to break all its links to clear that registration.
 type route struct {
 	net.Conn
-	address string
 	broker  string // the name that the other end announced
 	cluster string
 	id      string
@@ -307,7 +306,7 @@ func openRoute(ctx context.Context, c Config, address string) (*route, error) {
 	if c.TLS != nil {
 		conn = tls.Client(conn, c.TLS.Link())
 	}
-	r := &route{Conn: conn, address: address, cluster: c.Cluster, id: askerName + rand.Text(), r: bufio.NewReaderSize(conn, readBytes)}
+	r := &route{Conn: conn, cluster: c.Cluster, id: askerName + rand.Text(), r: bufio.NewReaderSize(conn, readBytes)}
 	defer r.until(ctx)()
 	if err := r.logIn(ctx, c); err != nil {
 		_ = conn.Close()

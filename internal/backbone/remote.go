@@ -1,6 +1,7 @@
 package backbone
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -10,6 +11,16 @@ import (
 
 	"github.com/nats-io/nats.go"
 )
+
+// externalCarrier is the carrier for Config.NATS.
+type externalCarrier struct{}
+
+func (externalCarrier) start(*Backbone) error             { return nil }
+func (externalCarrier) connect(c *conn) (natsConn, error) { return newRemote(c) }
+
+func (externalCarrier) ask(ctx context.Context, c Config, _ []string, request []byte) ([]byte, error) {
+	return askNATS(ctx, c, request)
+}
 
 // remote is one traffic class's connection to the external NATS servers.
 type remote struct {
