@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
@@ -300,7 +301,7 @@ func (c Config) listeners() listeners.Config {
 	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.
 	return listeners.Config{
 		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Protocols: protocols,
-		ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Logger: c.Logger,
+		ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Network: network.Real{}, Logger: c.Logger,
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -15,7 +16,8 @@ import (
 // before the broker is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
 	config := links.Config{
-		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger,
+		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Network: network.Real{},
+		Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger,
 	}
 	b.migrations = migration.New(migration.Config{
 		Links: config, CatchUp: b.metadata.CatchUp, Call: b.http.Call,

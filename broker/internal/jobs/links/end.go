@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -182,7 +181,7 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 			return nil, err
 		}
 	}
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", e.address())
+	raw, err := a.Config.Network.Dial(ctx, e.address())
 	if err != nil {
 		return nil, fmt.Errorf("the broker is down or unreachable: %w", explain(err))
 	}

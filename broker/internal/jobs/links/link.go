@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -86,6 +87,8 @@ type Config struct {
 	// rights of the given user, whichever login it sends. Lists of connections show the argument
 	// client as the connection's address.
 	Connect func(client net.Addr, user string) (net.Conn, error)
+	// Network reaches the brokers that a URI names by their host.
+	Network network.Network
 	// Owner returns the identity of a link's owner.
 	Owner func(owner string) (*login.Identity, error)
 	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It

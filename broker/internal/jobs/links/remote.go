@@ -10,6 +10,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -46,7 +47,7 @@ func (r Remote) TLS(host string) (*tls.Config, error) { return r.e.tls.config(ho
 func (r Remote) Dial(ctx context.Context, vhost, name string) (*End, error) {
 	e := *r.e
 	e.vhost = vhost
-	return (&Attempt{remoteName: name}).dial(ctx, &e)
+	return (&Attempt{Config: &Config{Network: network.Real{}}, remoteName: name}).dial(ctx, &e)
 }
 
 // greetingTimeout limits the wait of OwnURIs.

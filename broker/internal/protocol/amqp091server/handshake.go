@@ -195,8 +195,8 @@ func (c *connection) refuse(e *amqp.Error) error {
 // last frames.
 func (c *connection) awaitClose() {
 	c.socket.Conn.SetReadDeadline(time.Now().Add(transport.CloseTimeout))
-	if tcp, ok := c.socket.Conn.(*net.TCPConn); ok {
-		tcp.CloseWrite()
+	if _, wrapped := c.socket.Conn.(interface{ NetConn() net.Conn }); !wrapped { // not with TLS or the PROXY protocol
+		c.socket.CloseWrite()
 	}
 	var sink [512]byte
 	for total := 0; total < handshakeFrameMax; {

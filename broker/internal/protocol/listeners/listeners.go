@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
@@ -54,6 +55,7 @@ type Config struct {
 	Protocols protocolconf.Config
 	// OptionalCertificate lets clients in without a certificate, even if there is a CA for them.
 	OptionalCertificate bool
+	Network             network.Network
 	Logger              *slog.Logger
 }
 
@@ -126,13 +128,13 @@ func Open(c Config, source *certificates.Source) (*Set, error) {
 }
 
 func (s *Set) bind(kind Kind, at string) error {
-	l, err := net.Listen("tcp", at)
+	l, err := s.config.Network.Listen(at)
 	if err != nil {
 		return err
 	}
 	row := kind.row()
 	if row.CarriesMessages() {
-		socket := newSuspendable(l)
+		socket := newSuspendable(s.config.Network, l)
 		s.clients.Put(kind, socket)
 		l = socket
 	}

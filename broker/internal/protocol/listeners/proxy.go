@@ -67,4 +67,4 @@ func (c proxied) RemoteAddr() net.Addr {
 func (c proxied) NetConn() net.Conn { return c.Raw() }
 
 // CloseWrite shuts down the writing side of the socket.
-func (c proxied) CloseWrite() error { return c.Raw().(*net.TCPConn).CloseWrite() }
+func (c proxied) CloseWrite() error { return c.Raw().(interface{ CloseWrite() error }).CloseWrite() }

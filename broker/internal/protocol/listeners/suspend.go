@@ -4,11 +4,14 @@ import (
 	"errors"
 	"net"
 	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/host/network"
 )
 
 // suspendable is a TCP listener whose port can be closed and opened again. Accept waits meanwhile,
 // so the server and its connections don't notice.
 type suspendable struct {
+	network network.Network
 	address net.Addr
 	changed *sync.Cond
 	mu      struct {
@@ -18,8 +21,8 @@ type suspendable struct {
 	}
 }
 
-func newSuspendable(socket net.Listener) *suspendable {
-	l := &suspendable{address: socket.Addr()}
+func newSuspendable(n network.Network, socket net.Listener) *suspendable {
+	l := &suspendable{network: n, address: socket.Addr()}
 	l.mu.socket, l.changed = socket, sync.NewCond(&l.mu)
 	return l
 }
@@ -80,7 +83,7 @@ func (l *suspendable) resume() (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.socket == nil && !l.mu.closed {
-		l.mu.socket, err = net.Listen("tcp", l.address.String())
+		l.mu.socket, err = l.network.Listen(l.address.String())
 		l.changed.Broadcast()
 	}
 	return err

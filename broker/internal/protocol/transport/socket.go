@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
@@ -91,10 +92,31 @@ func (s *Socket) Write(b []byte, slot *slots.Slot) error {
 	return err
 }
 
-func (s *Socket) Interrupt()      { s.Conn.SetReadDeadline(time.Now()) }
-func (s *Socket) HasHungUp() bool { return hungUp(s.Conn) }
-func (s *Socket) HangUp()         { hangUp(s.Conn) }
-func (s *Socket) Close()          { s.Conn.Close() }
+func (s *Socket) Interrupt() { s.Conn.SetReadDeadline(time.Now()) }
+func (s *Socket) Close()     { s.Conn.Close() }
+
+func (s *Socket) HasHungUp() bool {
+	if own, has := innermost(s.Conn).(network.Hangups); has {
+		return own.HasHungUp()
+	}
+	return hungUp(s.Conn)
+}
+
+func (s *Socket) HangUp() {
+	if own, has := innermost(s.Conn).(network.Hangups); has {
+		own.HangUp()
+	} else {
+		hangUp(s.Conn)
+	}
+}
 
 func (s *Socket) Addresses() (local, remote net.Addr) { return s.Conn.LocalAddr(), s.Conn.RemoteAddr() }
 func (s *Socket) Traffic() (received, sent uint64)    { return s.Input.Received(), s.sent.Load() }
+
+// innermost returns the socket below TLS and the PROXY protocol.
+func innermost(socket net.Conn) net.Conn {
+	if outer, wraps := socket.(interface{ NetConn() net.Conn }); wraps {
+		return innermost(outer.NetConn())
+	}
+	return socket
+}

@@ -9,9 +9,7 @@ import (
 
 // control calls f with the socket's file descriptor, if the socket has one.
 func control(socket net.Conn, f func(fd int)) {
-	if outer, ok := socket.(interface{ NetConn() net.Conn }); ok { // unwrap TLS and the PROXY protocol
-		control(outer.NetConn(), f)
-	} else if s, ok := socket.(syscall.Conn); ok {
+	if s, ok := innermost(socket).(syscall.Conn); ok {
 		if raw, err := s.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // Control fails if the socket is closed.
 		}

@@ -1,0 +1,35 @@
+// Package network is the way from a broker to TCP. A simulation passes in a network of its own.
+package network
+
+import (
+	"context"
+	"net"
+)
+
+// Network opens TCP sockets. Addresses have the form HOST:PORT.
+//
+// Listeners and connections return their addresses as *net.TCPAddr. A connection has the method CloseWrite
+// of net.TCPConn. If it has no file descriptor, it should implement Hangups.
+type Network interface {
+	Listen(address string) (net.Listener, error)
+	Dial(ctx context.Context, address string) (net.Conn, error)
+}
+
+// Hangups has the calls that a broker otherwise makes on a socket's file descriptor.
+type Hangups interface {
+	// HasHungUp reports whether the other end has closed or reset the connection, even if unread bytes are pending.
+	HasHungUp() bool
+	// HangUp ends both directions, and wakes blocked reads and writes. The bytes that have arrived can still be read.
+	HangUp()
+}
+
+// Real is the network of the operating system.
+type Real struct{}
+
+// Listen implements Network.
+func (Real) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+
+// Dial implements Network.
+func (Real) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
