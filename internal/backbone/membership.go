@@ -110,7 +110,7 @@ func (m *membership) run() {
 			// Don't use the ticker's timestamp: it is stale after a pause of this process.
 			now := time.Now()
 			late := now.Sub(last) - interval
-			if starved.Look(now, late) {
+			if m.b.config.Bus == nil && starved.Look(now, late) { // In virtual time, a wait for a processor delays nothing.
 				m.markBusy(now)
 			}
 			if late < lateAfter {
