@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,11 +45,21 @@ func Dial(t testing.TB, address string, version uint64) *Client {
 func (c *Client) Upgrade(path string) *Client {
 	c.T.Helper()
 	c.Socket.SetDeadline(time.Now().Add(wait.Patience))
-	_, answer, err := ws.Dialer{Protocols: []string{"mqtt"}}.Upgrade(c.Socket, &url.URL{Host: c.Socket.RemoteAddr().String(), Path: path})
-	if err != nil || answer.Protocol != "mqtt" {
-		c.T.Fatalf("got the subprotocol %q and the error %v, want mqtt", answer.Protocol, err)
+	upgraded, err := Upgrade(c.Socket, path)
+	testsupport.Must(c.T, err)
+	return New(c.T, upgraded, c.Version)
+}
+
+// Upgrade switches a socket to WebSocket. Each write to the result is one message.
+func Upgrade(socket net.Conn, path string) (net.Conn, error) {
+	_, answer, err := ws.Dialer{Protocols: []string{"mqtt"}}.Upgrade(socket, &url.URL{Host: socket.RemoteAddr().String(), Path: path})
+	if err != nil {
+		return nil, err
 	}
-	return New(c.T, &webSocket{Conn: c.Socket}, c.Version)
+	if answer.Protocol != "mqtt" {
+		return nil, fmt.Errorf("%w: got the subprotocol %q, want mqtt", ErrMalformed, answer.Protocol)
+	}
+	return &webSocket{Conn: socket}, nil
 }
 
 type webSocket struct {
@@ -110,13 +119,7 @@ func (c *Client) Read(patience time.Duration) (Packet, error) {
 func (c *Client) Expect(text string) Packet {
 	c.T.Helper()
 	p, err := c.Read(wait.Patience)
-	isWrong := func(field string) bool {
-		if name, isAbsent := strings.CutPrefix(field, "!"); isAbsent {
-			return p.All(name) != nil
-		}
-		return !slices.Contains(p, field)
-	}
-	if err != nil || slices.ContainsFunc(Parse(text), isWrong) {
+	if err != nil || !p.Matches(text) {
 		c.T.Fatalf("got %v and the error %v, want %.300s", p, err, text)
 	}
 	return p

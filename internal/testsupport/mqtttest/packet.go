@@ -66,6 +66,17 @@ func (p Packet) Get(name string) string { return append(p.All(name), "")[0] }
 // Number is like Get, for a number.
 func (p Packet) Number(name string) uint64 { return number(p.Get(name)) }
 
+// Matches reports whether the packet has the kind and the fields of a text.
+func (p Packet) Matches(text string) bool {
+	isWrong := func(field string) bool {
+		if name, isAbsent := strings.CutPrefix(field, "!"); isAbsent {
+			return p.All(name) != nil
+		}
+		return !slices.Contains(p, field)
+	}
+	return !slices.ContainsFunc(Parse(text), isWrong)
+}
+
 func number(value string) uint64 {
 	n, _ := strconv.ParseUint(value, 0, 64)
 	return n
