@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -46,9 +47,9 @@ type hub struct {
 // hubBinding is a binding of a hub's queue.
 type hubBinding struct {
 	key      string
-	users    int        // guarded by the hub's mutex
-	changing sync.Mutex // held while the topology changes, so that a bind and an unbind keep their order
-	isBound  bool       // guarded by changing
+	users    int            // guarded by the hub's mutex
+	changing longlock.Mutex // held while the topology changes, so that a bind and an unbind keep their order
+	isBound  bool           // guarded by changing
 }
 
 // joinHub starts a subscription of a clean session. It may wait for other brokers.
