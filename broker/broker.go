@@ -55,6 +55,7 @@ var ErrDefinitions = definitions.ErrFile
 type Broker struct {
 	config    Config
 	tuning    tuning
+	raft      replicate.Config // the settings that all durable groups share
 	logger    *slog.Logger
 	life      *lifecycle.State
 	session   entry.SessionID // identifies this process to the groups' leaders
@@ -94,24 +95,18 @@ type Broker struct {
 	stopError error
 }
 
-// tuning holds the settings that users can't configure. Zero values select the defaults.
+// tuning holds the parts that this package's tests replace. Zero values select the real ones.
 type tuning struct {
-	raft            replicate.Config // the settings that all durable groups share
-	checkpointBytes int64            // raftgroup.CheckpointConfig.MinBytes
-	keepRelocated   time.Duration    // relocation.Config.Keep
-	connect         cluster.Connector
-	wrapLog         func(replicate.EarlyLog) replicate.Log // changes the groups' view of the log
-	afterFunc       func(time.Duration, func())            // the gateways' timers
+	connect   cluster.Connector
+	wrapLog   func(replicate.EarlyLog) replicate.Log // changes the groups' view of the log
+	afterFunc func(time.Duration, func())            // the gateways' timers
 }
 
 // newBroker returns a broker whose components are not created yet.
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
-	if t.raft.Recent == nil {
-		t.raft.Recent = raftgroup.RecentBudget(c.MemoryLimit)
-	}
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
-		counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
+		raft: c.sharedRaft(), counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
 	}
 }
 

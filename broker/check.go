@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
@@ -70,11 +70,11 @@ func Check(c Config) (Outlook, error) {
 
 func (o *Outlook) checkData() error {
 	c := o.Config
-	there, err := usableDirectory(c.Data)
+	there, err := usableDirectory(c.files(), c.Data)
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}
-	if free, err := machine.FreeDisk(there); err == nil {
+	if free, err := c.files().FreeSpace(there); err == nil {
 		o.FreeDisk = free
 	}
 	logger := slog.New(slog.DiscardHandler) // The warnings would only repeat what Outlook reports.
@@ -90,7 +90,7 @@ func (o *Outlook) checkData() error {
 	if c.mustJoin() {
 		return nil // The broker learns the numbers of copies and groups when it joins.
 	}
-	layout, _, err := cluster.ReadLayout(c.Data, c.layout(), found.Incarnation, found.Group, logger)
+	layout, _, err := cluster.ReadLayout(c.dataDirectory(), c.layout(), found.Incarnation, found.Group, logger)
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}
@@ -100,13 +100,13 @@ func (o *Outlook) checkData() error {
 
 // usableDirectory checks that the broker can use or create a directory. It returns the longest
 // prefix of the path that exists.
-func usableDirectory(path string) (string, error) {
+func usableDirectory(system files.System, path string) (string, error) {
 	there, err := filepath.Abs(path)
 	if err != nil {
 		return "", err
 	}
 	for {
-		info, err := os.Stat(there)
+		info, err := system.Stat(there)
 		switch parent := filepath.Dir(there); {
 		case errors.Is(err, fs.ErrNotExist) && parent != there:
 			there = parent
@@ -116,7 +116,7 @@ func usableDirectory(path string) (string, error) {
 		case !info.IsDir():
 			return "", &fs.PathError{Op: "mkdir", Path: there, Err: syscall.ENOTDIR}
 		}
-		if err := machine.CanWrite(there); err != nil {
+		if err := system.CanWrite(there); err != nil {
 			return "", &fs.PathError{Op: "write", Path: there, Err: err}
 		}
 		return there, nil

@@ -179,6 +179,8 @@ type Config struct {
 	// OnStopRequest is called when an administrator asks the broker to stop, as rabbitmqctl stop does.
 	// It must not block, and should lead to a call of Stop. Default: such requests are refused.
 	OnStopRequest func()
+	// Machine exists for this module's simulation. Default: the real machine.
+	Machine Machine
 }
 
 // withDefaults returns c with its zero fields filled in.
@@ -249,7 +251,7 @@ func (c Config) withOpened() (Config, error) {
 	if c.clustered() || c.Data == "" || c.NATS != "" {
 		return c, nil
 	}
-	at, secret, err := cluster.ReadOpened(c.Data)
+	at, secret, err := cluster.ReadOpened(c.dataDirectory())
 	if err != nil {
 		return c, setting.Errorf("data", "data directory: %w", err)
 	}
@@ -264,14 +266,14 @@ func (c Config) withOpened() (Config, error) {
 // peers returns the backbone addresses of all brokers by name, including this broker's current
 // address. It returns none if the broker is alone or has not joined yet.
 func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
-	peers, err := cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, logger)
+	peers, err := cluster.Peers(c.dataDirectory(), c.Name, c.Cluster, len(c.Join) > 0, logger)
 	if err != nil || len(c.Join) == 0 || c.NATS != "" {
 		return peers, setting.AboutFlag("data", err)
 	}
 	if len(peers) == 0 {
 		return nil, setting.AboutFlag("backbone", address.CheckJoin(c.Backbone, c.Join))
 	}
-	if cluster.IsFounder(c.Data, c.Name) && address.MayLeadTo(peers[c.Name], c.Backbone) {
+	if cluster.IsFounder(c.dataDirectory(), c.Name) && address.MayLeadTo(peers[c.Name], c.Backbone) {
 		return peers, nil
 	}
 	peers[c.Name] = address.Current(c.Backbone, peers[c.Name], slices.Concat(c.Join, slices.Sorted(maps.Values(peers))))

@@ -22,7 +22,7 @@ func TestFounderKeepsHostNameOrNATAddressWithJoinFlag(t *testing.T) {
 		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: at}
 		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().NextVersion()
 		m.Cluster, m.Brokers[0].Backbone = 1, c.former
-		testsupport.Must(t, cluster.KeepSurvivor(config.Data, m))
+		testsupport.Must(t, cluster.KeepSurvivor(cluster.RealDirectory(config.Data), m))
 		if peers, err := config.peers(nil); peers["b1"] != c.want {
 			t.Errorf("listening on %s, formerly at %s: the broker's address is %s (error %v), want %s", c.listens, c.former, peers["b1"], err, c.want)
 		}

@@ -35,7 +35,7 @@ import (
 // broker: they import brokertest, which imports broker. A test that needs no internals belongs in
 // broker/tests.
 
-// shortKeep is a short value for tuning.keepRelocated, so that relocations finish quickly.
+// shortKeep is a short value for Scale.KeepRelocated, so that relocations finish quickly.
 const shortKeep = 50 * time.Millisecond
 
 var NewMessages = (*Broker).newMessages
@@ -114,7 +114,8 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 		out = os.Stderr
 	}
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	b := newBroker(t.Context(), Config{Groups: groups, Data: t.TempDir(), Logger: logger}.withDefaults(), tuning{keepRelocated: shortKeep})
+	config := Config{Groups: groups, Data: t.TempDir(), Logger: logger, Machine: Machine{Scale: Scale{KeepRelocated: shortKeep}}}
+	b := newBroker(t.Context(), config.withDefaults(), tuning{})
 	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
 	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
@@ -168,16 +169,14 @@ func (withoutServer) OnMembers(*topology.Members)  {}
 
 // Tuning holds the settings that tests can change but users can't.
 type Tuning struct {
-	Connect         cluster.Connector
-	WrapLog         func(replicate.EarlyLog) replicate.Log
-	CheckpointBytes int64  // how much the log grows between checkpoints
-	RetainBytes     uint64 // how much of the log is kept for a mirror that is offline
+	Connect cluster.Connector
+	WrapLog func(replicate.EarlyLog) replicate.Log
+	Scale
 }
 
 // Start is like the function Start, but uses these settings. Relocations finish quickly.
 func (t Tuning) Start(ctx context.Context, c Config) (*Broker, error) {
-	return startTuned(ctx, c, tuning{
-		raft:            replicate.Config{RetainUnreachable: t.RetainBytes, RetainFollower: t.RetainBytes},
-		checkpointBytes: t.CheckpointBytes, keepRelocated: shortKeep, connect: t.Connect, wrapLog: t.WrapLog,
-	})
+	c.Machine.Scale = t.Scale
+	c.Machine.Scale.KeepRelocated = shortKeep
+	return startTuned(ctx, c, tuning{connect: t.Connect, wrapLog: t.WrapLog})
 }

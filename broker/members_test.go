@@ -144,10 +144,10 @@ func TestInterruptedRecoveryMustBeRepeated(t *testing.T) {
 	data := c.Configs["b1"].Data
 	found, err := log.Describe(filepath.Join(data, "log"))
 	bt.Must(t, err)
-	layout, err := cluster.ReadSurvivor(data, "b1", found.Incarnation, found.Group)
+	layout, err := cluster.ReadSurvivor(cluster.RealDirectory(data), "b1", found.Incarnation, found.Group)
 	bt.Must(t, err)
 	members, err := layout.Survivor("")
-	if err = errors.Join(err, cluster.KeepSurvivor(data, members)); err != nil {
+	if err = errors.Join(err, cluster.KeepSurvivor(cluster.RealDirectory(data), members)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

@@ -57,7 +57,7 @@ type stores struct {
 
 // openRaft creates a durable group's raft node and checkpointer.
 func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from raftgroup.CheckpointInfo) (*replicate.Node, *raftgroup.Checkpointer, error) {
-	c := b.tuning.raft
+	c := b.raft
 	c.Group, c.Log, c.Promised = g, in.entries, in.promises.Of(g)
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
 	c.Members, c.Applied, c.Notify, c.Logger = from.Members, from.At, l.Notify, b.logger
@@ -73,7 +73,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	}
 	l.SetConsensus(raftgroup.Raft{Node: node})
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
-		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.tuning.checkpointBytes,
+		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
 	})
 	if err := b.cluster.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)
@@ -86,13 +86,13 @@ func (b *Broker) newLink(source *certificates.Source) *membership.Link {
 	c := b.config.link(source)
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
 	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 }
-	return membership.NewLink(b.config.Data, c)
+	return membership.NewLink(b.config.dataDirectory(), c)
 }
 
 func (b *Broker) clusterConfig(layout *cluster.Layout, link *membership.Link, pauses *pause.Detector, configured map[string]string) cluster.Config {
 	c := b.config
 	return cluster.Config{
-		Runtime: b.runtime(), Layout: layout, Data: c.Data, Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
+		Runtime: b.runtime(), Layout: layout, Data: c.dataDirectory(), Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
 		Link: link.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b},
 	}
@@ -186,6 +186,6 @@ func (b *Broker) newRelocator() *relocation.Worker {
 			quorums := b.metadata.AckQuorums()
 			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // At least a majority, because no publisher would resend a lost message.
 		},
-		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: b.tuning.keepRelocated, Logger: b.logger,
+		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
 	})
 }

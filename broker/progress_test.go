@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/log"
 )
@@ -17,7 +18,7 @@ func TestCheckProgressReportsStuckLoop(t *testing.T) {
 	l, err := log.Open(directory, log.Options{})
 	testsupport.Must(t, err)
 	defer l.Close()
-	b.watchdog = watchdog.New(l, directory, b.life.Spawn)
+	b.watchdog = watchdog.New(l, files.OS, directory, b.life.Spawn)
 	check := func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -31,7 +32,7 @@ func TestCheckProgressReportsStuckLoop(t *testing.T) {
 		t.Errorf("CheckProgress returned %v, want an error about the stuck loop", err)
 	}
 	works := b.watchdog
-	b.watchdog = watchdog.New(l, directory, func(func()) bool { return true }) // This watchdog's probe of the disk never finishes.
+	b.watchdog = watchdog.New(l, files.OS, directory, func(func()) bool { return true }) // This watchdog's probe of the disk never finishes.
 	if err := check(); err != nil {
 		t.Errorf("CheckProgress returned %v, want nil while the disk hangs", err)
 	}

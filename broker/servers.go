@@ -41,7 +41,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 // data directory can manage the broker.
 func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *operations.Source, registry *metrics.Registry) *httpserver.Server {
 	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
-	if err := access.Write(b.config.Data); err != nil {
+	if err := access.Write(b.config.files(), b.config.Data); err != nil {
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
@@ -63,7 +63,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 // server's port, which another program may take afterwards.
 // REQUIRES: the data directory is still locked.
 func (b *Broker) stopHTTP(ctx context.Context) error {
-	if err := localaccess.Remove(b.config.Data); err != nil {
+	if err := localaccess.Remove(b.config.files(), b.config.Data); err != nil {
 		b.logger.Warn("can't delete the access file that rabbitmqctl uses", "err", err)
 	}
 	return b.http.Close(ctx)

@@ -24,7 +24,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // simBroker is a broker and its data. It outlives each run of the broker (see simProcess).
@@ -162,10 +161,11 @@ func (p *simProcess) open() error {
 	b := newBroker(context.Background(), Config{
 		Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
-	}, tuning{checkpointBytes: s.plan.checkpoint, keepRelocated: shortKeep, afterFunc: p.later, raft: replicate.Config{
-		Recent:          replicate.NewBudget(64<<10, 32<<10), // This budget is too small to cache all entries.
-		RetainReachable: s.plan.keep, RetainUnreachable: s.plan.keep, RetainFollower: s.plan.keep,
-	}})
+		Machine: Machine{Scale: Scale{
+			CheckpointBytes: s.plan.checkpoint, RetainBytes: s.plan.keep, RetainReachableBytes: s.plan.keep, KeepRelocated: shortKeep,
+			RecentBytes: 32 << 10, // This is too small to cache all entries.
+		}},
+	}, tuning{afterFunc: p.later})
 	p.broker, b.alarms = b, alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.
 	b.layout = cluster.NewLayout(b.config.layout(), p.of.members, 0)
 	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)

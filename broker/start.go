@@ -68,10 +68,10 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if b.log, err = c.openLog(registry); err != nil {
 		return err
 	}
-	b.watchdog = watchdog.New(b.log, c.logDirectory(), b.life.Spawn)
+	b.watchdog = watchdog.New(b.log, c.files(), c.logDirectory(), b.life.Spawn)
 	b.alarms = alarms.New(alarms.Config{
-		Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log, FreeSpace: b.checkpointNow, Logger: b.logger,
-		MemoryUses: b.memoryUses,
+		Files: c.files(), Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log,
+		FreeSpace: b.checkpointNow, MemoryUses: b.memoryUses, Logger: b.logger,
 	})
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)

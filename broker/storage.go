@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
@@ -12,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
@@ -21,11 +21,12 @@ import (
 
 // openLog opens the broker's log. It creates the data directory if it is absent.
 func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
-	if err := os.MkdirAll(c.Data, 0o700); err != nil {
+	if err := c.files().MkdirAll(c.Data, 0o700); err != nil {
 		return nil, setting.Errorf("data", "data directory: %w", err)
 	}
 	return log.Open(c.logDirectory(), log.Options{
 		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger, Observe: registry.ObserveFsync,
+		Files: c.files(), SegmentBytes: c.Machine.Scale.SegmentBytes, SlackBytes: c.Machine.Scale.SlackBytes,
 	})
 }
 
@@ -43,7 +44,7 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 	if logged := store.Groups(); len(logged) > 0 {
 		lastGroup = int(logged[len(logged)-1])
 	}
-	layout, err := cluster.OpenLayout(b.config.Data, b.config.layout(), store.Incarnation(), lastGroup, b.logger)
+	layout, err := cluster.OpenLayout(b.config.dataDirectory(), b.config.layout(), store.Incarnation(), lastGroup, b.logger)
 	if err != nil {
 		return nil, setting.AboutFlag("data", err)
 	}
@@ -53,7 +54,7 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 // openGroups restores all groups from the log, and creates b.member, which manages them. It starts
 // none of them.
 func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
-	promises, err := cluster.OpenPromises(b.config.Data)
+	promises, err := cluster.OpenPromises(b.config.dataDirectory())
 	if err != nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	if err := copies.openTopology(); err != nil {
 		return err
 	}
-	b.member = b.newMember(b.metadata, copies, cluster.NewMembersKeeper(b.config.Data, layout).Keep)
+	b.member = b.newMember(b.metadata, copies, cluster.NewMembersKeeper(b.config.dataDirectory(), layout).Keep)
 	if m := b.metadata.Members(); m != nil { // After a crash, the data directory's list of members may be stale.
 		events{b}.OnMembers(m)
 	}
@@ -111,7 +112,7 @@ func (d diskCopies) Open(id entry.GroupID) error {
 	}
 	b := d.broker
 	streams, err := streamfiles.Open(streamfiles.Config{
-		Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
+		Files: b.config.files(), Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
 		OnDamage: func() { b.counters.StreamDamage.Add(1) },
 	}, state.Streams())
 	if err != nil {
@@ -138,7 +139,7 @@ func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
 	if err := d.log.Forget(id); err != nil {
 		return err
 	}
-	return os.RemoveAll(streamfiles.Directory(d.broker.config.Data, id))
+	return files.RemoveAll(d.broker.config.files(), streamfiles.Directory(d.broker.config.Data, id))
 }
 
 // VerifyStreams checks a stopped broker's stream files against the checkpoints that log.Verify has found.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -28,7 +28,8 @@ type Streams = map[entry.QueueID]*chunks.Stream
 
 // Config configures a Copy.
 type Config struct {
-	Data   string // the broker's data directory
+	Files  files.System // nil for the real one
+	Data   string       // the broker's data directory
 	Group  entry.GroupID
 	Logger *slog.Logger
 	// Fetch gets chunks from another copy, beginning exactly at the query's hint. If the index is not 0, it
@@ -73,6 +74,7 @@ func Directory(data string, g entry.GroupID) string {
 // Open takes over the files and the lists of the group's checkpoint. It removes all that the lists don't
 // have, and later repairs the files that are too short.
 func Open(config Config, streams Streams) (*Copy, error) {
+	config.Files = files.OrOS(config.Files)
 	c := &Copy{config: config, repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
@@ -226,7 +228,7 @@ func (c *Copy) wake(q entry.QueueID) {
 
 // remove only warns of a failure, because the next Open tries again.
 func (c *Copy) remove(path string) {
-	if err := os.RemoveAll(path); err != nil {
+	if err := files.RemoveAll(c.config.Files, path); err != nil {
 		c.config.Logger.Warn("can't delete a stream's old file", "err", err)
 	}
 }
@@ -252,10 +254,10 @@ func (c *Copy) reset(streams Streams) error {
 			key := segmentKey{q, g.First}
 			for path, size := range map[string]uint64{c.path(key) + segmentSuffix: g.Bytes, c.path(key) + indexSuffix: g.Chunks * recordSize} {
 				wanted[path] = true
-				if info, err := os.Stat(path); err != nil || uint64(info.Size()) < size {
+				if info, err := c.config.Files.Stat(path); err != nil || uint64(info.Size()) < size {
 					c.suspect(key)
 				} else if uint64(info.Size()) > size {
-					if err := os.Truncate(path, int64(size)); err != nil {
+					if err := files.Truncate(c.config.Files, path, int64(size)); err != nil {
 						return err
 					}
 				}
@@ -263,7 +265,7 @@ func (c *Copy) reset(streams Streams) error {
 		}
 	}
 	for directories := []string{Directory(c.config.Data, c.config.Group)}; len(directories) > 0; directories = directories[1:] {
-		found, err := os.ReadDir(directories[0])
+		found, err := c.config.Files.ReadDir(directories[0])
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -66,11 +65,11 @@ func (c *Copy) write(q entry.QueueID, run chunks.Run, withChunks bool) error {
 }
 
 func (c *Copy) writeAt(path string, b []byte, position uint64) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	f, err := c.config.Files.OpenFile(path, os.O_WRONLY, 0)
 	created := errors.Is(err, fs.ErrNotExist)
 	if created {
-		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
-			f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+		if err = c.config.Files.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+			f, err = c.config.Files.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 		}
 	}
 	if err != nil {
@@ -78,7 +77,7 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 	}
 	_, err = f.WriteAt(b, int64(position))
 	if from, to := position/writeBackBytes, (position+uint64(len(b)))/writeBackBytes; to > from {
-		startWriteBack(f, from*writeBackBytes, to*writeBackBytes)
+		f.StartWriteBack(int64(from*writeBackBytes), int64(to*writeBackBytes))
 	}
 	c.mu.Lock()
 	c.mu.unsynced[path] = false
@@ -102,9 +101,9 @@ func (c *Copy) Sync() error {
 	c.mu.unsynced = make(map[string]bool)
 	c.mu.Unlock()
 	for path, isDirectory := range unsynced {
-		sync := syncFile
+		sync := c.syncFile
 		if isDirectory {
-			sync = base.SyncDirectory
+			sync = c.config.Files.SyncDirectory
 		}
 		if err := sync(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // Retention may have removed the file.
 			return c.fail(err)
@@ -113,8 +112,8 @@ func (c *Copy) Sync() error {
 	return nil
 }
 
-func syncFile(path string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+func (c *Copy) syncFile(path string) error {
+	f, err := c.config.Files.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 	"slices"
 	"sort"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -121,7 +121,7 @@ func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chun
 		return q.Hint, nil
 	}
 	path := c.path(key) + indexSuffix
-	f, err := os.Open(path)
+	f, err := files.Open(c.config.Files, path)
 	if err != nil {
 		return at, &Damage{path, 0, err, key, g.Next}
 	}
@@ -142,7 +142,7 @@ func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chun
 }
 
 // readRecord reads and verifies a record of an index.
-func readRecord(index *os.File, slot uint64) (r [recordSize]byte, err error) {
+func readRecord(index io.ReaderAt, slot uint64) (r [recordSize]byte, err error) {
 	if _, err = index.ReadAt(r[:], int64(slot*recordSize)); err == nil && crc32.ChecksumIEEE(r[:20]) != binary.BigEndian.Uint32(r[20:]) {
 		err = errRecord
 	}
@@ -151,7 +151,7 @@ func readRecord(index *os.File, slot uint64) (r [recordSize]byte, err error) {
 
 // endOfChunk returns the first offset after a chunk. Without a good index, it returns the end of the segment.
 func (c *Copy) endOfChunk(key segmentKey, g chunks.Segment, slot uint64) uint64 {
-	f, err := os.Open(c.path(key) + indexSuffix)
+	f, err := files.Open(c.config.Files, c.path(key)+indexSuffix)
 	if err != nil {
 		return g.Next
 	}
@@ -166,7 +166,7 @@ func (c *Copy) endOfChunk(key segmentKey, g chunks.Segment, slot uint64) uint64 
 // readAt reads and verifies chunks. It fails only if the first of them is damaged.
 func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, buffer []byte) (chunks.Run, error) {
 	path := c.path(key) + segmentSuffix
-	data, err := readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, buffer)
+	data, err := c.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, buffer)
 	if err == nil {
 		first := chunks.Chunk(data)
 		if first.Next() <= q.Offset || q.Time == 0 && first.First() > max(q.Offset, g.First) {
@@ -180,8 +180,8 @@ func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunk
 }
 
 // readChunks returns the good chunks at a position of a file, at least one. The file should have so many more bytes.
-func readChunks(path string, position, more uint64, maxBytes int, buffer []byte) ([]byte, error) {
-	f, err := os.Open(path)
+func (c *Copy) readChunks(path string, position, more uint64, maxBytes int, buffer []byte) ([]byte, error) {
+	f, err := files.Open(c.config.Files, path)
 	if err != nil {
 		return nil, err
 	}

@@ -5,9 +5,9 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"os"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -28,12 +28,12 @@ type Report struct {
 //
 // A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments.
 func (r *Report) Verify(data string, group entry.GroupID, streams Streams, outdated bool) {
-	c := &Copy{config: Config{Data: data, Group: group}}
+	c := &Copy{config: Config{Files: files.OS, Data: data, Group: group}}
 	for q, s := range base.InKeyOrder(streams) {
 		removable := outdated
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			_, err := os.Stat(c.path(key) + segmentSuffix)
+			_, err := c.config.Files.Stat(c.path(key) + segmentSuffix)
 			if removable = removable && errors.Is(err, fs.ErrNotExist); removable {
 				r.Absent++
 				continue
@@ -47,7 +47,7 @@ func (r *Report) Verify(data string, group entry.GroupID, streams Streams, outda
 // verify reads a segment up to its first damaged chunk, and the index up to its first wrong record.
 func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 	path := c.path(key) + indexSuffix
-	index, err := os.Open(path)
+	index, err := files.Open(c.config.Files, path)
 	if err == nil {
 		defer index.Close()
 	} else {
@@ -57,6 +57,9 @@ func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
 		if run, err = c.readAt(key, g, q.Hint, q, run.Data); err != nil {
 			return append(damaged, err)
+		}
+		if len(damaged) > 0 { // The index is missing, or its first wrong record is known.
+			continue
 		}
 		want, start := appendRecords(nil, run), run.Slot*recordSize
 		got := make([]byte, len(want))

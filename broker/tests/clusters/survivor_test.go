@@ -160,7 +160,7 @@ func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	p.Publish("", "q", "1")
 	p.ExpectAcks(1, 1)
 	c.Stop("b1", "b2", "b3")
-	promises, err := cluster.OpenPromises(c.Configs["b1"].Data)
+	promises, err := cluster.OpenPromises(cluster.RealDirectory(c.Configs["b1"].Data))
 	if err == nil {
 		err = promises.Keep(1, entry.Position{Term: 100, Index: 1000})
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
 
@@ -29,7 +30,7 @@ func TestAProgramAtACrashedBrokersPortGetsNoSecret(t *testing.T) {
 	}))
 	defer other.Close()
 	data := t.TempDir()
-	if err := localaccess.New("b1", other.Listener.Addr()).Write(data); err != nil {
+	if err := localaccess.New("b1", other.Listener.Addr()).Write(files.OS, data); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("MIRRORMQ_API", "")

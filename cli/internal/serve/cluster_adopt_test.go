@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
 
@@ -18,7 +19,7 @@ func TestAStalePIDIsNotAdopted(t *testing.T) {
 	server.Start()
 	for access, want := range map[*localaccess.Access]bool{running: true, crashed: false} {
 		b := &localBroker{name: "b1", data: t.TempDir()}
-		if err := access.Write(b.data); err != nil {
+		if err := access.Write(files.OS, b.data); err != nil {
 			t.Fatal(err)
 		}
 		if adopted := b.successor(t.Context()) != nil; adopted != want {

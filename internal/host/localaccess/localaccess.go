@@ -15,6 +15,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // fileName is the file's name in the data directory. Only the owner may read the file.
@@ -46,28 +48,28 @@ func New(broker string, http net.Addr) *Access {
 }
 
 // Write stores the Access in a data directory, replacing any older file.
-func (a *Access) Write(data string) error {
+func (a *Access) Write(system files.System, data string) error {
 	text, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(data, fileName+".*") // CreateTemp uses mode 0600.
+	file, err := files.CreateTemp(system, data, fileName+".*") // CreateTemp uses mode 0600.
 	if err != nil {
 		return err
 	}
 	_, err = file.Write(text)
 	if err = cmp.Or(err, file.Close()); err == nil {
-		err = os.Rename(file.Name(), filepath.Join(data, fileName))
+		err = system.Rename(file.Name(), filepath.Join(data, fileName))
 	}
 	if err != nil {
-		_ = os.Remove(file.Name()) // A leftover temporary file is harmless.
+		_ = system.Remove(file.Name()) // A leftover temporary file is harmless.
 	}
 	return err
 }
 
 // Remove deletes the access file from a data directory, if the file exists.
-func Remove(data string) error {
-	if err := os.Remove(filepath.Join(data, fileName)); !errors.Is(err, os.ErrNotExist) {
+func Remove(system files.System, data string) error {
+	if err := system.Remove(filepath.Join(data, fileName)); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil

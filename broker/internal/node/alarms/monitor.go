@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/log"
@@ -38,8 +38,9 @@ const holdersTimeout = time.Second
 
 // Config holds a Monitor's limits and dependencies.
 type Config struct {
-	// Data is a directory on the watched disk.
-	Data string
+	// Data is a directory on the watched disk, in the file system Files.
+	Files files.System
+	Data  string
 	// MemoryLimit is the maximum memory use. DiskFreeLimit is the minimum free disk space. Both are
 	// in bytes.
 	MemoryLimit, DiskFreeLimit int64
@@ -189,7 +190,7 @@ func (m *Monitor) check() (changed bool) {
 	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, runtime.GC)
 	m.usedMemory.Store(used)
 	disk := m.disk.Load()
-	if free, err := machine.FreeDisk(m.Data); err == nil {
+	if free, err := m.Files.FreeSpace(m.Data); err == nil {
 		m.freeDisk.Store(free)
 		m.Log.KeepReserve(free)
 		disk = free < m.diskFreeLimit.Load()

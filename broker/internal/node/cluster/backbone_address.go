@@ -31,7 +31,7 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 
 // IsFounder reports whether the member list in a data directory includes a founder with the given
 // name. A founder is a broker that the cluster was created with.
-func IsFounder(data, name string) bool {
+func IsFounder(data Directory, name string) bool {
 	m, _ := readMembers(data) // The error can be ignored here, because the function Peers reports it.
 	return m != nil && slices.Contains(m.Founders, name)
 }

@@ -25,7 +25,7 @@ func TestConfiguredAddressWinsUnlessOutdated(t *testing.T) {
 		{"both brokers are back at their old addresses", "old", "old", "old"},
 	} {
 		b1, err := New(Config{
-			Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: t.TempDir(), Given: map[string]string{"b1": c.own, "b2": c.given},
+			Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: RealDirectory(t.TempDir()), Given: map[string]string{"b1": c.own, "b2": c.given},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
 	m := foundingMembers(config, 0).NextVersion()
 	m.Member(2).Backbone = "0.0.0.0:6222"
 	b1, err := New(Config{
-		Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: t.TempDir(),
+		Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: RealDirectory(t.TempDir()),
 		Link: backbone.Config{Peers: map[string]string{"b2": "b2.example:6222"}},
 	})
 	if err != nil {

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"math/rand/v2"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -116,7 +115,7 @@ type Config struct {
 	// Connect joins the backbone. Nil means backbone.Start.
 	Connect Connector
 	// Data is the directory for the other brokers' incarnations and for incoming checkpoints.
-	Data string
+	Data Directory
 	Log  Log
 	// Addresses are the URLs at which clients reach this broker.
 	Addresses []string
@@ -181,13 +180,13 @@ func New(config Config) (*Cluster, error) {
 	c.missed.mu.links = make(map[cutLink]heardOf)
 	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c})
 	var err error
-	if c.peers, err = newPeers(c.Layout, filepath.Join(c.Data, peersFile), c.Logger); err != nil {
+	if c.peers, err = newPeers(c.Layout, c.Data, c.Logger); err != nil {
 		return nil, err
 	}
 	for _, name := range c.Layout.Names() {
 		c.addPeer(name)
 	}
-	c.transfers, err = snapshot.New(snapshot.Config{Runtime: c.Runtime, Data: c.Data, Peers: c, Now: time.Now})
+	c.transfers, err = snapshot.New(snapshot.Config{Runtime: c.Runtime, Files: c.Data.Files, Data: c.Data.Path, Peers: c, Now: time.Now})
 	return c, err
 }
 

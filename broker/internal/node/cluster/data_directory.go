@@ -2,18 +2,14 @@ package cluster
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -34,41 +30,40 @@ const (
 // A data directory belongs to one cluster permanently. The requested numbers of copies and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
 // differences are logged and ignored.
-func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
+func OpenLayout(data Directory, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
 	// An earlier process may have exited before syncing the directory. The directory's files decide
 	// which raft ids vote, so these files must survive a power failure.
-	if err := base.SyncDirectory(data); err != nil {
+	if err := data.sync(); err != nil {
 		return nil, err
 	}
 	m, members, err := ReadLayout(data, asked, identity, logged, logger)
 	if err != nil || members == "" {
 		return m, err
 	}
-	return m, writeDurably(filepath.Join(data, membersFile), []byte(members))
+	return m, data.write(membersFile, []byte(members))
 }
 
 // ReadLayout is like OpenLayout but does not modify the directory. It also returns the content to
 // write to membersFile, or "" if no write is needed.
-func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *Layout, members string, err error) {
-	if _, err := os.Stat(filepath.Join(data, recoveryFile)); err == nil {
-		return nil, "", fmt.Errorf("%s: %w", data, errRecovering)
+func ReadLayout(data Directory, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *Layout, members string, err error) {
+	if recovering, _ := data.has(recoveryFile); recovering { // The next call reports a directory that can't be read.
+		return nil, "", fmt.Errorf("%s: %w", data.Path, errRecovering)
 	}
-	_, err = os.Stat(filepath.Join(data, replacementFile))
-	replacement := err == nil
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	replacement, err := data.has(replacementFile)
+	if err != nil {
 		return nil, "", err
 	}
 	known, err := readMembers(data)
 	if err != nil {
 		return nil, "", err
 	}
-	path, alone := filepath.Join(data, stateFile), known != nil && isAlone(known)
+	path, alone := data.pathOf(stateFile), known != nil && isAlone(known)
 	if known == nil {
 		if replacement {
 			logged = max(logged, 0) // The cluster's copies and groups are fixed, although this log is empty.
 		}
-		path = filepath.Join(data, membersFile)
-		content, err := os.ReadFile(path)
+		path = data.pathOf(membersFile)
+		content, err := data.read(membersFile)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, "", err
 		}
@@ -165,19 +160,19 @@ func othersData(names, wanted []string) error {
 // becomeReplacement makes this broker use its replacement id from the next start on. It stores the
 // member list received from the other brokers. Before format level 1, those brokers send only the
 // numbers of copies and groups, and the argument members is nil.
-func (m *Layout) becomeReplacement(data string, members *topology.Members, copies, groups int) error {
+func (m *Layout) becomeReplacement(data Directory, members *topology.Members, copies, groups int) error {
 	var err error
 	if members != nil {
 		err = writeMembers(data, members)
 	} else if copies > 0 {
 		its := foundingMembers(LayoutConfig{Self: m.self, Cluster: m.Names(), Copies: copies, Groups: groups}, m.identity)
-		err = writeDurably(filepath.Join(data, membersFile), []byte(fileContent(its, false)))
+		err = data.write(membersFile, []byte(fileContent(its, false)))
 	}
 	if err != nil {
 		return err
 	}
 	const why = "This broker began without the data of an earlier one of its name.\n"
-	return writeDurably(filepath.Join(data, replacementFile), []byte(why))
+	return data.write(replacementFile, []byte(why))
 }
 
 // fileContent returns the content of membersFile.
@@ -187,43 +182,4 @@ func fileContent(m *topology.Members, alone bool) string {
 		names = []string{"alone"}
 	}
 	return strings.Join(names, "\n") + fmt.Sprintf("\ncopies %d\ngroups %d\n", m.Copies, len(m.Groups)-1)
-}
-
-// readJSON decodes a file into v. If the file does not exist, v stays unchanged.
-func readJSON(path string, v any) error {
-	content, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(content, v)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
-}
-
-// writeJSON encodes v and writes it with writeDurably.
-func writeJSON(path string, v any) error {
-	content, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return writeDurably(path, content)
-}
-
-// writeDurably writes a small file atomically: a crash leaves all of the new content or none of it.
-func writeDurably(path string, content []byte) error {
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(file.Name())
-	_, err = file.Write(content)
-	err = errors.Join(err, file.Sync(), file.Close())
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(file.Name(), path); err != nil {
-		return err
-	}
-	return base.SyncDirectory(filepath.Dir(path))
 }

@@ -51,7 +51,7 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 					return true
 				},
 			},
-			Layout: NewLayout(LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: t.TempDir(), Log: b,
+			Layout: NewLayout(LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: RealDirectory(t.TempDir()), Log: b,
 			Connect: func(context.Context, backbone.Config) (Backbone, error) { return testBackbone{b}, nil },
 			Pause:   pause.New(time.Now), Broker: b,
 			Addresses: []string{"amqp://" + name + ".example:5672"},

@@ -13,9 +13,9 @@ import (
 // would be mistaken for a new broker.
 const peersFile = "peers.json"
 
-func readIncarnations(path string) (map[string]uint64, error) {
+func readIncarnations(data Directory) (map[string]uint64, error) {
 	incarnations := make(map[string]uint64)
-	err := readJSON(path, &incarnations)
+	err := data.readJSON(peersFile, &incarnations)
 	return incarnations, err
 }
 
@@ -28,7 +28,7 @@ func (p *peers) save() {
 	if maps.Equal(incarnations, p.saved) {
 		return
 	}
-	if err := writeJSON(p.path, incarnations); err != nil {
+	if err := p.data.writeJSON(peersFile, incarnations); err != nil {
 		p.logger.Error("can't save the incarnations of other brokers", "err", err)
 		return
 	}

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"log/slog"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -86,7 +85,7 @@ func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
 	if !b1.Trusted("b3") {
 		t.Error("b3 is not trusted after its incarnation was saved")
 	}
-	known, err := readIncarnations(filepath.Join(b1.Data, peersFile))
+	known, err := readIncarnations(b1.Data)
 	if err != nil || known["b3"] != incarnation || known["b2"] == 0 {
 		t.Errorf("the stored incarnations are %v, %v; want b2's and b3's", known, err)
 	}

@@ -58,7 +58,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 // JoinAs stores the member list received from a cluster, so that this broker starts as a member. If
 // the member with this name had a different data directory, this broker starts as that member's
 // replacement.
-func JoinAs(data, name string, members *topology.Members, identity uint64) error {
+func JoinAs(data Directory, name string, members *topology.Members, identity uint64) error {
 	m := NewLayout(LayoutConfig{Self: name}, members, identity)
 	own := members.Member(m.number)
 	switch {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -110,10 +109,10 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		{what: "standalone data started with --cluster", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
 		{what: "cluster data started without --cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
 	} {
-		data := t.TempDir()
+		data := RealDirectory(t.TempDir())
 		c.config.Self = "b1"
 		if c.file != "" {
-			if err := os.WriteFile(filepath.Join(data, membersFile), []byte(c.file), 0o600); err != nil {
+			if err := os.WriteFile(data.pathOf(membersFile), []byte(c.file), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -7,8 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -20,9 +18,8 @@ import (
 // at format level 1 and above. A broker needs that list before it can read its groups.
 const stateFile = "members.json"
 
-func readMembers(data string) (*topology.Members, error) {
-	path := filepath.Join(data, stateFile)
-	content, err := os.ReadFile(path)
+func readMembers(data Directory) (*topology.Members, error) {
+	content, err := data.read(stateFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -34,13 +31,13 @@ func readMembers(data string) (*topology.Members, error) {
 		err = errors.New("the file is empty")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", data.pathOf(stateFile), err)
 	}
 	return m, nil
 }
 
-func writeMembers(data string, m *topology.Members) error {
-	return writeDurably(filepath.Join(data, stateFile), encodeMembers(m))
+func writeMembers(data Directory, m *topology.Members) error {
+	return data.write(stateFile, encodeMembers(m))
 }
 
 // encodeMembers returns nil for a member list from before format level 1, which has no version.
@@ -88,7 +85,7 @@ func isAlone(m *topology.Members) bool {
 // If the configuration and the directory have only this broker in common, the directory belongs to
 // another cluster, and OpenLayout will refuse it. The parameter joins is true if this broker has
 // joined a cluster or is about to join one. In that case the configuration lists no other brokers.
-func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
+func Peers(data Directory, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -137,14 +134,14 @@ func Peers(data, self string, asked map[string]string, joins bool, logger *slog.
 
 // MembersKeeper stores the cluster's member list in a data directory.
 type MembersKeeper struct {
-	data string
+	data Directory
 
 	mu   sync.Mutex
 	kept uint64 // the version of the stored member list
 }
 
 // NewMembersKeeper returns a keeper for the data directory from which the given layout was read.
-func NewMembersKeeper(data string, read *Layout) *MembersKeeper {
+func NewMembersKeeper(data Directory, read *Layout) *MembersKeeper {
 	return &MembersKeeper{data: data, kept: read.Members().Version}
 }
 

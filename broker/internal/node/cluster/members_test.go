@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -97,7 +96,7 @@ func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 }
 
 func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
-	data, config := t.TempDir(), LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 2}
+	data, config := RealDirectory(t.TempDir()), LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 2}
 	logger := slog.New(slog.DiscardHandler)
 	layout, err := OpenLayout(data, config, 5, -1, logger)
 	if err != nil {
@@ -148,7 +147,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 	if _, err := Peers(data, "of-another-host", nil, true, logger); err == nil || !strings.Contains(err.Error(), "--name") {
 		t.Errorf("with another name Peers returned %v, want an error that mentions --name", err)
 	}
-	if err := os.WriteFile(filepath.Join(data, stateFile), []byte("{}"), 0o600); err != nil {
+	if err := os.WriteFile(data.pathOf(stateFile), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenLayout(data, config, 5, 0, logger); err == nil || !strings.Contains(err.Error(), stateFile) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -21,21 +20,21 @@ type opened struct {
 
 // ReadOpened returns the address and secret from openedFile. Both are empty if the broker is still
 // standalone, or if it was never standalone.
-func ReadOpened(data string) (address, secret string, err error) {
+func ReadOpened(data Directory) (address, secret string, err error) {
 	members, err := readMembers(data)
 	if err != nil || members == nil || isAlone(members) {
 		return "", "", nil // The function Peers reports the error.
 	}
 	var o opened
-	err = readJSON(filepath.Join(data, openedFile), &o)
+	err = data.readJSON(openedFile, &o)
 	return o.Backbone, o.Secret, err
 }
 
 // KeepOpened writes openedFile durably. The file takes effect only once the stored member list also
 // contains the backbone address.
-func KeepOpened(data, address, secret string) error {
+func KeepOpened(data Directory, address, secret string) error {
 	content, _ := json.Marshal(opened{address, secret}) // Can't fail for this type.
-	return writeDurably(filepath.Join(data, openedFile), append(content, '\n'))
+	return data.write(openedFile, append(content, '\n'))
 }
 
 // WithBackbone returns a standalone broker's member list, with the backbone address filled in. The

@@ -53,7 +53,7 @@ type peers struct {
 	// The saving mutex is held while the incarnations are written to their file. The saved map holds
 	// the content of that file.
 	saving sync.Mutex
-	path   string
+	data   Directory
 	saved  map[string]uint64
 
 	mu struct {
@@ -65,11 +65,11 @@ type peers struct {
 	}
 }
 
-func newPeers(layout *Layout, path string, logger *slog.Logger) (*peers, error) {
-	p := &peers{layout: layout, path: path, logger: logger}
+func newPeers(layout *Layout, data Directory, logger *slog.Logger) (*peers, error) {
+	p := &peers{layout: layout, data: data, logger: logger}
 	p.mu.byName = make(map[string]*peer)
 	var err error
-	p.mu.incarnations, err = readIncarnations(path)
+	p.mu.incarnations, err = readIncarnations(data)
 	return p, err
 }
 

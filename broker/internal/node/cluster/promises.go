@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"maps"
-	"path/filepath"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -17,7 +16,7 @@ const promisesFile = "given-up.json"
 // Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its
 // promises only in memory.
 type Promises struct {
-	path string
+	data Directory
 	mu   struct {
 		sync.Mutex
 		reached map[entry.GroupID]entry.Position
@@ -25,10 +24,10 @@ type Promises struct {
 }
 
 // OpenPromises reads the promises from a data directory.
-func OpenPromises(data string) (*Promises, error) {
-	p := &Promises{path: filepath.Join(data, promisesFile)}
+func OpenPromises(data Directory) (*Promises, error) {
+	p := &Promises{data: data}
 	p.mu.reached = make(map[entry.GroupID]entry.Position)
-	return p, readJSON(p.path, &p.mu.reached)
+	return p, data.readJSON(promisesFile, &p.mu.reached)
 }
 
 // Of returns the last log position of a dropped copy of g, or zero if none was dropped.
@@ -51,8 +50,8 @@ func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	next := make(map[entry.GroupID]entry.Position)
 	maps.Copy(next, p.mu.reached)
 	next[g] = reached
-	if p.path != "" {
-		if err := writeJSON(p.path, next); err != nil {
+	if p.data.Files != nil {
+		if err := p.data.writeJSON(promisesFile, next); err != nil {
 			return err
 		}
 	}
@@ -68,5 +67,5 @@ func (p *Promises) Void() error {
 		return nil
 	}
 	p.mu.reached = make(map[entry.GroupID]entry.Position)
-	return writeDurably(p.path, []byte("{}"))
+	return p.data.write(promisesFile, []byte("{}"))
 }

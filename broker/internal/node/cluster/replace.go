@@ -83,7 +83,7 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 	for id := range c.Layout.Groups() + 1 {
 		if _, last, _ := c.Log.Bounds(entry.GroupID(id)); last.Index > 0 {
 			c.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
-				"reported by", from, "data", c.Data)
+				"reported by", from, "data", c.Data.Path)
 			return
 		}
 	}

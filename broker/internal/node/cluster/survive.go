@@ -3,9 +3,6 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -22,7 +19,7 @@ var errAlone = errors.New("the data belong to a standalone broker: there is no c
 // ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
 // ReadSurvivor tries to infer it from the data directory. For the parameters identity and logged, see
 // OpenLayout.
-func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
+func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {
 		return nil, err
@@ -31,7 +28,7 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 		return nil, errAlone
 	}
 	if members == nil {
-		content, err := os.ReadFile(filepath.Join(data, membersFile))
+		content, err := data.read(membersFile)
 		if err != nil {
 			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
 		}
@@ -43,7 +40,7 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 	}
 	names := activeNames(members)
 	if name == "" {
-		others, err := readIncarnations(filepath.Join(data, peersFile))
+		others, err := readIncarnations(data)
 		if err != nil {
 			return nil, err
 		}
@@ -61,10 +58,11 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 		return nil, fmt.Errorf("the cluster has no broker %q: there are %s", name, strings.Join(names, ", "))
 	}
 	m := NewLayout(LayoutConfig{Self: name}, members, identity)
-	if _, err := os.Stat(filepath.Join(data, replacementFile)); err == nil {
-		m.id, m.replaced = m.replacementID(), true
-	} else if !errors.Is(err, fs.ErrNotExist) {
+	if m.replaced, err = data.has(replacementFile); err != nil {
 		return nil, err
+	}
+	if m.replaced {
+		m.id = m.replacementID()
 	}
 	return m, nil
 }
@@ -108,18 +106,18 @@ var errRecovering = errors.New("mirrormq recover was interrupted: run it again b
 
 // KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
 // can't start until EndRecovery is called.
-func KeepSurvivor(data string, m *topology.Members) error {
+func KeepSurvivor(data Directory, m *topology.Members) error {
 	const why = "The data are being changed by mirrormq recover.\n"
-	if err := writeDurably(filepath.Join(data, recoveryFile), []byte(why)); err != nil {
+	if err := data.write(recoveryFile, []byte(why)); err != nil {
 		return err
 	}
 	return writeMembers(data, m)
 }
 
 // EndRecovery allows the surviving broker to start. Call it once the log matches the new member list.
-func EndRecovery(data string) error {
-	if err := os.Remove(filepath.Join(data, recoveryFile)); err != nil {
+func EndRecovery(data Directory) error {
+	if err := data.Files.Remove(data.pathOf(recoveryFile)); err != nil {
 		return err
 	}
-	return base.SyncDirectory(data)
+	return data.sync()
 }

@@ -22,13 +22,13 @@ const MinSecret = 16
 // Link holds the settings with which this broker reaches the other brokers. The settings change when
 // this broker joins a cluster, or when it is standalone and begins to let others join (Member.Open).
 type Link struct {
-	data       string
+	data       cluster.Directory
 	config     atomic.Pointer[backbone.Config]
 	nextSecret atomic.Value // a string; "" if the secret is unchanged
 }
 
 // NewLink returns the link of the broker with the given data directory.
-func NewLink(data string, c backbone.Config) *Link {
+func NewLink(data cluster.Directory, c backbone.Config) *Link {
 	if c.Secret != "" && len(c.Secret) < MinSecret && c.NATS == "" {
 		c.Logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
 			"characters", len(c.Secret), "recommended", MinSecret)

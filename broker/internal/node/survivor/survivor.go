@@ -63,12 +63,12 @@ func Open(data, name string) (*Survivor, error) {
 	if found.Incarnation == 0 {
 		return nil, fmt.Errorf("%s: no broker has used this directory", data)
 	}
-	layout, err := cluster.ReadSurvivor(data, name, found.Incarnation, found.Group)
+	layout, err := cluster.ReadSurvivor(cluster.RealDirectory(data), name, found.Incarnation, found.Group)
 	if err != nil {
 		return nil, err
 	}
 	s := &Survivor{data: data, layout: layout, Broker: layout.Self(), Cluster: strings.Join(layout.Names(), ","), ID: layout.Members().Cluster}
-	if s.promises, err = cluster.OpenPromises(data); err != nil {
+	if s.promises, err = cluster.OpenPromises(cluster.RealDirectory(data)); err != nil {
 		return nil, err
 	}
 	if s.log, err = log.Open(filepath.Join(data, "log"), log.Options{}); err != nil {
@@ -142,7 +142,7 @@ func (s *Survivor) Begin(backbone string) error {
 	}
 	// Save the new members first, so that the old brokers can't reach this broker even if a later step
 	// fails.
-	if err := cluster.KeepSurvivor(s.data, members); err != nil {
+	if err := cluster.KeepSurvivor(cluster.RealDirectory(s.data), members); err != nil {
 		return err
 	}
 	for id := len(members.Groups) - 1; id > 0; id-- {
@@ -158,7 +158,7 @@ func (s *Survivor) Begin(backbone string) error {
 	if err := s.writeCheckpoint(entry.Topology, last, s.topology.Checkpoint); err != nil {
 		return fmt.Errorf("the topology: %w", err)
 	}
-	return errors.Join(cluster.EndRecovery(s.data), s.Close())
+	return errors.Join(cluster.EndRecovery(cluster.RealDirectory(s.data)), s.Close())
 }
 
 // takeOverGroup makes the local copy the only voter of a queue group. If there is no local copy, it

@@ -4,11 +4,11 @@ package watchdog
 import (
 	"context"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -22,6 +22,7 @@ const (
 // Watchdog checks one broker. It is not safe for concurrent use.
 type Watchdog struct {
 	log       *log.Log
+	files     files.System
 	directory string
 	spawn     func(func()) bool
 	diskProbe chan struct{} // closed when the last probe, a small write to the disk, has finished
@@ -29,8 +30,8 @@ type Watchdog struct {
 
 // New returns a watchdog for the log in the given directory. The watchdog calls the given function to
 // run its disk probes in the background.
-func New(l *log.Log, directory string, spawn func(func()) bool) *Watchdog {
-	return &Watchdog{log: l, directory: directory, spawn: spawn}
+func New(l *log.Log, system files.System, directory string, spawn func(func()) bool) *Watchdog {
+	return &Watchdog{log: l, files: system, directory: directory, spawn: spawn}
 }
 
 // Check returns an error if a loop doesn't answer before ctx ends, or if the log doesn't write its
@@ -69,7 +70,7 @@ func (w *Watchdog) findStuck(ctx context.Context, loops []*raftgroup.Loop) error
 func (w *Watchdog) diskAnswers() bool {
 	if w.diskProbe == nil || base.IsClosed(w.diskProbe) {
 		done := make(chan struct{})
-		if !w.spawn(func() { defer close(done); _ = touch(w.directory) }) {
+		if !w.spawn(func() { defer close(done); _ = w.touch() }) {
 			return true
 		}
 		w.diskProbe = done
@@ -82,11 +83,10 @@ func (w *Watchdog) diskAnswers() bool {
 	}
 }
 
-// touch sets a directory's timestamps and syncs the directory. This needs no disk space.
-func touch(dir string) error {
-	now := time.Now()
-	if err := os.Chtimes(dir, now, now); err != nil {
+// touch sets the directory's timestamps and syncs the directory. This needs no disk space.
+func (w *Watchdog) touch() error {
+	if err := w.files.Touch(w.directory, time.Now()); err != nil {
 		return err
 	}
-	return base.SyncDirectory(dir)
+	return w.files.SyncDirectory(w.directory)
 }

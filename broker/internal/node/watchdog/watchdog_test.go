@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -17,7 +18,7 @@ func TestAStuckLogIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		w := New(l, directory, func(f func()) bool { go f(); return true })
+		w := New(l, files.OS, directory, func(f func()) bool { go f(); return true })
 		release := make(chan struct{})
 		l.Append(log.Append{Group: 1, HardState: &log.HardState{Term: 1}, Done: func(error) { <-release }})
 		<-time.After(logTimeout - time.Second)

@@ -198,7 +198,7 @@ func (s *receiver) answerOffer() (needed bool, err error) {
 	answer := []byte{0}
 	if o.needed {
 		answer[0] = 1
-		if s.file, err = newStateFile(s.transfers.Data); err != nil {
+		if s.file, err = newStateFile(s.transfers.Files, s.transfers.Data); err != nil {
 			return false, err
 		}
 	}

@@ -4,7 +4,8 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
-	"os"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 var errCorrupted = errors.New("a checkpoint that came from another broker is corrupt on disk: check whether the disk is full or failing")
@@ -14,17 +15,18 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // stateFile is the temporary file for a checkpoint that comes from another broker.
 type stateFile struct {
-	file *os.File
-	size uint64
-	sum  uint32
+	system files.System
+	file   files.File
+	size   uint64
+	sum    uint32
 }
 
-func newStateFile(data string) (*stateFile, error) {
-	file, err := os.CreateTemp(data, receivedPattern)
+func newStateFile(system files.System, data string) (*stateFile, error) {
+	file, err := files.CreateTemp(system, data, receivedPattern)
 	if err != nil {
 		return nil, err
 	}
-	return &stateFile{file: file}, nil
+	return &stateFile{system: system, file: file}, nil
 }
 
 func (f *stateFile) write(b []byte) error {
@@ -44,7 +46,7 @@ func (f *stateFile) content() (io.Reader, error) {
 
 func (f *stateFile) remove() {
 	_ = f.file.Close() // The file is not needed any more.
-	_ = os.Remove(f.file.Name())
+	_ = f.system.Remove(f.file.Name())
 }
 
 type checkedReader struct {

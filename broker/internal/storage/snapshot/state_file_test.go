@@ -6,13 +6,14 @@ import (
 	"io"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // The state file is never synced. If the write of a page fails, a later read of that page may return
 // the disk's old content.
 func TestCorruptedStateFileIsRefused(t *testing.T) {
-	s, err := newStateFile(t.TempDir())
+	s, err := newStateFile(files.OS, t.TempDir())
 	testsupport.Must(t, err)
 	defer s.remove()
 	came := bytes.Repeat([]byte("state"), 4000)

@@ -3,13 +3,13 @@ package snapshot
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -51,7 +51,8 @@ type Transfers struct {
 // Config holds the dependencies of Transfers.
 type Config struct {
 	base.Runtime
-	// Data is the directory for incoming checkpoints.
+	// Data is the directory for incoming checkpoints, on the file system Files.
+	Files files.System
 	Data  string
 	Peers Peers
 	Now   func() time.Time
@@ -84,9 +85,11 @@ type Replica struct {
 
 // New creates a Transfers and removes temporary files left by a crash.
 func New(config Config) (*Transfers, error) {
-	left, err := filepath.Glob(filepath.Join(config.Data, receivedPattern))
-	for _, path := range left {
-		err = errors.Join(err, os.Remove(path))
+	entries, err := config.Files.ReadDir(config.Data)
+	for _, e := range entries {
+		if left, _ := filepath.Match(receivedPattern, e.Name()); left { // The pattern is valid.
+			err = errors.Join(err, config.Files.Remove(filepath.Join(config.Data, e.Name())))
+		}
 	}
 	u := &Transfers{Config: config, throttle: newThrottle(config.Now)}
 	u.Context, u.cancel = context.WithCancel(config.Context)

@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
+)
+
+// Directory is a broker's data directory. Its methods read and write the small files in it.
+type Directory struct {
+	Files files.System
+	Path  string
+}
+
+// RealDirectory returns a data directory on the operating system's file system.
+func RealDirectory(path string) Directory { return Directory{files.OS, path} }
+
+func (d Directory) pathOf(name string) string { return filepath.Join(d.Path, name) }
+
+// has reports whether a file exists.
+func (d Directory) has(name string) (bool, error) {
+	_, err := d.Files.Stat(d.pathOf(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (d Directory) read(name string) ([]byte, error) { return files.ReadFile(d.Files, d.pathOf(name)) }
+
+// write writes a file durably and atomically: a crash leaves all of the new content or none of it.
+func (d Directory) write(name string, content []byte) error {
+	return files.WriteAtomically(d.Files, d.pathOf(name), content)
+}
+
+// readJSON decodes a file into v. If the file does not exist, v stays unchanged.
+func (d Directory) readJSON(name string, v any) error {
+	content, err := d.read(name)
+	if err == nil {
+		err = json.Unmarshal(content, v)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: %w", d.pathOf(name), err)
+	}
+	return nil
+}
+
+// writeJSON encodes v, and writes it as write does.
+func (d Directory) writeJSON(name string, v any) error {
+	content, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return d.write(name, content)
+}
+
+func (d Directory) sync() error { return d.Files.SyncDirectory(d.Path) }

@@ -1,0 +1,54 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// Machine is what a broker runs on. It exists for this module's simulation, and may change in any release.
+// The zero value is the real machine.
+type Machine struct {
+	// Files holds the data directory. Certificates and definitions are always read from the real file system.
+	Files files.System
+	Scale Scale
+}
+
+// Scale makes a broker small, so that a short run reaches what a real broker does only after gigabytes or
+// minutes. A zero field keeps the real value. A stream's arguments set the size of its files.
+type Scale struct {
+	// SegmentBytes and SlackBytes are those of log.Options.
+	SegmentBytes int
+	SlackBytes   int64
+	// CheckpointBytes is how much a group's log grows between two checkpoints, at least.
+	CheckpointBytes int64
+	// RetainBytes is how much of its log a group retains for a mirror that lags. A mirror that lags more gets a
+	// checkpoint. RetainReachableBytes applies instead while the mirror answers its leader.
+	RetainBytes, RetainReachableBytes uint64
+	// RecentBytes is the size of a group's cache of recent entries. All caches together have twice that size.
+	RecentBytes int64
+	// KeepRelocated is how long a queue's former group keeps the queue after a relocation, at least.
+	KeepRelocated time.Duration
+}
+
+// files returns the file system that holds the data directory.
+func (c Config) files() files.System { return files.OrOS(c.Machine.Files) }
+
+func (c Config) dataDirectory() cluster.Directory {
+	return cluster.Directory{Files: c.files(), Path: c.Data}
+}
+
+// sharedRaft returns the settings that all durable groups share. Each call makes a new budget for their caches.
+func (c Config) sharedRaft() replicate.Config {
+	s := c.Machine.Scale
+	recent := raftgroup.RecentBudget(c.MemoryLimit)
+	if s.RecentBytes > 0 {
+		recent = replicate.NewBudget(2*s.RecentBytes, s.RecentBytes)
+	}
+	return replicate.Config{
+		Recent: recent, RetainReachable: s.RetainReachableBytes, RetainUnreachable: s.RetainBytes, RetainFollower: s.RetainBytes,
+	}
+}
