@@ -6,11 +6,13 @@ package longlock
 
 import "sync"
 
-// Mutex is slower than sync.Mutex, and not fair. The zero value is unlocked.
+// Mutex is slower than sync.Mutex. Goroutines get it in the order in which they ask, so a loop that
+// unlocks and locks again can't starve the others. The zero value is unlocked.
 type Mutex struct {
 	mu    sync.Mutex
 	freed sync.Cond
-	held  bool
+	// Each call of Lock draws a ticket. The mutex is free if serving == drawn.
+	drawn, serving uint64
 }
 
 // Lock waits until the mutex is free, and takes it.
@@ -20,19 +22,31 @@ func (m *Mutex) Lock() {
 	if m.freed.L == nil {
 		m.freed.L = &m.mu
 	}
-	for m.held {
+	ticket := m.drawn
+	m.drawn++
+	for m.serving != ticket {
 		m.freed.Wait()
 	}
-	m.held = true
+}
+
+// TryLock takes the mutex if it is free, and reports whether it did.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.serving != m.drawn {
+		return false
+	}
+	m.drawn++
+	return true
 }
 
 // Unlock frees the mutex. REQUIRES: it is held.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.held {
+	if m.serving == m.drawn {
 		panic("longlock: Unlock of a free mutex")
 	}
-	m.held = false
-	m.freed.Signal()
+	m.serving++
+	m.freed.Broadcast()
 }
