@@ -1,7 +1,7 @@
 // Package files is the file system as a broker sees it. A broker gets a System passed in: OS on a
 // real machine, and a disk in memory in a simulation.
 //
-// Paths, flags and errors are those of package os. Callers test errors with errors.Is, for
+// Paths, flags and errors work as in package os. Callers test errors with errors.Is, for
 // fs.ErrNotExist, fs.ErrExist, fs.ErrClosed and syscall.ENOSPC.
 package files
 
