@@ -53,8 +53,8 @@ func checkpointName(g entry.GroupID, at entry.Position) string {
 // REQUIRES: for a checkpoint that replaces the log, nothing is appended to the group
 // until Checkpoint returns.
 func (l *Log) Checkpoint(id entry.GroupID, at entry.Position, write func(io.Writer) error) error {
-	l.writer.checkpointing.Lock() // one at a time, for all groups
-	defer l.writer.checkpointing.Unlock()
+	l.checkpointing.Lock()
+	defer l.checkpointing.Unlock()
 	if err := l.usable(); err != nil {
 		return err
 	}
@@ -275,7 +275,7 @@ func openCheckpointFile(system files.System, path string) (c checkpoint, _ files
 	if info.Size() < checkpointHeaderSize+checkpointTailSize {
 		return checkpoint{}, nil, damaged(info.Size(), "checkpoint is cut off")
 	}
-	in := bufio.NewReaderSize(f, checkpointBuffer)
+	in := bufio.NewReaderSize(f, int(min(info.Size(), checkpointBuffer)))
 	header, tail := make([]byte, checkpointHeaderSize), make([]byte, checkpointTailSize)
 	if _, err := io.ReadFull(in, header); err != nil {
 		return checkpoint{}, nil, err

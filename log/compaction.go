@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 )
 
 const (
@@ -49,11 +50,17 @@ type compactor struct {
 	recentLive int64
 
 	// This mutex is held while a segment is compacted, and while a checkpoint replaces a group's log.
-	compacting sync.Mutex
+	compacting longlock.Mutex
 }
 
 func newCompactor(l *Log) *compactor {
-	return &compactor{log: l, wake: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{}), relieved: make(chan struct{}, 1)}
+	return &compactor{
+		log:      l,
+		wake:     make(chan struct{}, 1),
+		quit:     make(chan struct{}),
+		done:     make(chan struct{}),
+		relieved: make(chan struct{}, 1),
+	}
 }
 
 // trigger wakes the compactor.

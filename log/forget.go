@@ -32,8 +32,8 @@ import (
 // REQUIRES: until Forget returns, nothing is appended to the group and no checkpoint of the group is
 // written.
 func (l *Log) Forget(id entry.GroupID) error {
-	l.writer.checkpointing.Lock()
-	defer l.writer.checkpointing.Unlock()
+	l.checkpointing.Lock()
+	defer l.checkpointing.Unlock()
 	if err := l.usable(); err != nil {
 		return err
 	}

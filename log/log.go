@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -62,7 +63,9 @@ type Log struct {
 	failure  failure
 	counters counters
 
-	closing sync.Once
+	checkpointing longlock.Mutex // Checkpoint and Forget run one at a time, for all groups.
+
+	closing longlock.Mutex
 	closed  error // result of Close; valid once the first call of Close has finished
 }
 
@@ -300,12 +303,14 @@ func (l *Log) fail(err error) {
 // Close writes and syncs the pending appends, stops the log's goroutines and unlocks the directory.
 // It returns the error that stopped the log, if any. Close is idempotent.
 func (l *Log) Close() error {
-	l.closing.Do(func() {
+	l.closing.Lock()
+	defer l.closing.Unlock()
+	if !l.queue.isClosed() {
 		l.compactor.stop() // Stop the compactor first: it hands work to the writer.
 		l.queue.close()
 		l.writer.join()
 		l.open.close()
 		l.closed = errors.Join(l.failure.get(), l.lock.Close())
-	})
+	}
 	return l.closed
 }

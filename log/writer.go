@@ -3,7 +3,6 @@ package log
 import (
 	"encoding/binary"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -18,7 +17,8 @@ const (
 	nearBoundBatchBytes = 512 << 10
 )
 
-// writer is the goroutine that writes segments. Only that goroutine uses the fields, unless noted.
+// writer is the goroutine that writes segments. Only that goroutine uses the fields, except for the
+// channels tasks and done.
 type writer struct {
 	log       *Log
 	tail      files.File // the newest segment
@@ -26,8 +26,6 @@ type writer struct {
 	allocated int64      // size of that file: its records and preallocated bytes
 	tasks     chan *task
 	done      chan struct{}
-
-	checkpointing sync.Mutex // held by Log.Checkpoint; the writer's goroutine does not use it
 
 	side         sideIndex // side index of the newest segment
 	batch        batch
