@@ -138,7 +138,7 @@ func (d *disk) step(name, path string, do func(failed error) error) error {
 		return errKilled
 	}
 	d.look(filepath.Dir(path))
-	if r := d.mu.random; r != nil && r.IntN(4) == 0 {
+	if r := d.mu.random; r != nil && len(d.mu.cached) > 0 && r.IntN(4) == 0 {
 		d.writeSomething(r)
 	}
 	var failed error

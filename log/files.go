@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"syscall"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 )
@@ -37,6 +38,20 @@ func writeAtomically(system files.System, path string, b []byte) error {
 		return err
 	}
 	return system.SyncDirectory(filepath.Dir(path))
+}
+
+// syncParents makes the names of a new directory and of its parents durable. Otherwise a power failure
+// could lose the directory with all its synced files. Only an I/O error or a full disk counts as a failure:
+// a parent that the process may not open, or one on a read-only file system, was not made for the log.
+func syncParents(system files.System, dir string) error {
+	for parent := filepath.Dir(filepath.Clean(dir)); parent != dir; parent = filepath.Dir(dir) {
+		err := system.SyncDirectory(parent)
+		if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
+			return err
+		}
+		dir = parent
+	}
+	return nil
 }
 
 // syncPieceBytes is how much a syncingWriter writes between two syncs.

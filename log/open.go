@@ -68,6 +68,10 @@ func (l *Log) initIncarnation() (err error) {
 		// The process that created the file may have exited before the file's name was durable.
 		return l.files.SyncDirectory(l.dir)
 	}
+	// This comes first, so that the next Open repeats it if the process dies before the incarnation exists.
+	if err := syncParents(l.files, l.dir); err != nil {
+		return err
+	}
 	l.incarnation, err = makeIncarnation(l.files, l.dir)
 	return err
 }
