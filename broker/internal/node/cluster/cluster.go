@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -66,7 +67,7 @@ type Cluster struct {
 	// link is the current backbone configuration. The channel c.open is closed once other brokers can
 	// reach this broker.
 	link    atomic.Pointer[backbone.Config]
-	opening sync.Mutex
+	opening longlock.Mutex
 	open    chan struct{}
 	// atFormerAddress is true if this broker was started at one of its former addresses.
 	atFormerAddress bool

@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -136,7 +136,7 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 type MembersKeeper struct {
 	data Directory
 
-	mu   sync.Mutex
+	mu   longlock.Mutex
 	kept uint64 // the version of the stored member list
 }
 

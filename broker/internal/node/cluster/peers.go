@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -52,7 +53,7 @@ type peers struct {
 
 	// The saving mutex is held while the incarnations are written to their file. The saved map holds
 	// the content of that file.
-	saving sync.Mutex
+	saving longlock.Mutex
 	data   Directory
 	saved  map[string]uint64
 

@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"maps"
-	"sync"
 
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -18,7 +18,7 @@ const promisesFile = "given-up.json"
 type Promises struct {
 	data Directory
 	mu   struct {
-		sync.Mutex
+		longlock.Mutex
 		reached map[entry.GroupID]entry.Position
 	}
 }
