@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -135,7 +134,7 @@ func (o *Outlook) checkAddresses() error {
 		if l.address == "" || l.address == "-" {
 			continue
 		}
-		taken, err := net.Listen("tcp", l.address)
+		taken, err := c.network().Listen(l.address)
 		switch {
 		case err == nil:
 			defer taken.Close()

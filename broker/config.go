@@ -17,7 +17,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
-	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
@@ -287,7 +286,7 @@ func (c Config) mustJoin() bool { return len(c.Join) > 0 && len(c.Cluster) == 0 
 // link returns the part of c that says how to reach the other brokers.
 func (c Config) link(source *certificates.Source) backbone.Config {
 	return backbone.Config{
-		Name: c.Name, Peers: c.Cluster, Listen: c.Backbone, Secret: c.ClusterSecret, TLS: source, NATS: c.NATS,
+		Name: c.Name, Peers: c.Cluster, Listen: c.Backbone, Secret: c.ClusterSecret, TLS: source, NATS: c.NATS, Bus: c.Machine.Bus,
 		MaxMessage: int(c.MaxMessageSize) + 64<<20, Logger: c.Logger,
 	}
 }
@@ -303,7 +302,7 @@ func (c Config) listeners() listeners.Config {
 	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.
 	return listeners.Config{
 		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Protocols: protocols,
-		ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Network: network.Real{}, Logger: c.Logger,
+		ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Network: c.network(), Logger: c.Logger,
 	}
 }
 

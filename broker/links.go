@@ -7,7 +7,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
-	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -16,7 +15,7 @@ import (
 // before the broker is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
 	config := links.Config{
-		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Network: network.Real{},
+		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Network: b.config.network(),
 		Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger,
 	}
 	b.migrations = migration.New(migration.Config{

@@ -5,7 +5,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -14,6 +16,11 @@ import (
 type Machine struct {
 	// Files holds the data directory. Certificates and definitions are always read from the real file system.
 	Files files.System
+	// Network carries the listeners and the links. The login backends and a migration's HTTP calls always use the
+	// real network. Host names and wildcard addresses need the real resolver and interfaces.
+	Network network.Network
+	// Bus replaces the embedded NATS server.
+	Bus   backbone.Bus
 	Scale Scale
 }
 
@@ -36,6 +43,14 @@ type Scale struct {
 
 // files returns the file system that holds the data directory.
 func (c Config) files() files.System { return files.OrOS(c.Machine.Files) }
+
+// network returns the network on which the broker listens and dials.
+func (c Config) network() network.Network {
+	if c.Machine.Network == nil {
+		return network.Real{}
+	}
+	return c.Machine.Network
+}
 
 func (c Config) dataDirectory() cluster.Directory {
 	return cluster.Directory{Files: c.files(), Path: c.Data}
