@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -46,8 +47,8 @@ type Copy struct {
 	config    Config
 	context   context.Context
 	cancel    context.CancelFunc
-	repairing chan struct{} // holds an element during a repair
-	syncing   sync.Mutex    // makes a Sync wait for files that an earlier Sync has taken
+	repairing chan struct{}  // holds an element during a repair
+	syncing   longlock.Mutex // makes a Sync wait for files that an earlier Sync has taken
 
 	mu struct {
 		sync.Mutex

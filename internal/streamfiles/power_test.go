@@ -1,0 +1,57 @@
+package streamfiles
+
+import (
+	"bytes"
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+)
+
+// onDisk returns a broker without chunks, whose data directory is the root of a disk in memory.
+func onDisk(t *testing.T, disk *memdisk.Disk) *broker {
+	c, err := Open(Config{
+		Files: disk.Mount(), Data: "/", Group: 1, Logger: slog.New(slog.DiscardHandler), OnFailure: func(err error) { t.Error(err) },
+	}, Streams{})
+	testsupport.Must(t, err)
+	t.Cleanup(c.Close)
+	return &broker{Copy: c, t: t, began: 100}
+}
+
+// A checkpoint and a repair may sync at the same time. The one that comes second finds no file left to sync, but
+// must not return before the first has finished.
+func TestSyncedChunksSurviveALossOfPower(t *testing.T) {
+	for seed := range uint64(30) {
+		synctest.Test(t, func(t *testing.T) {
+			disk := memdisk.New(seed)
+			disk.SetSyncTime(func() time.Duration { return time.Millisecond })
+			b := onDisk(t, disk)
+			b.add(segmentSlots + 1)
+			want := make(map[string][]byte)
+			for _, g := range b.list.Segments {
+				for _, path := range []string{b.file(g.First, segmentSuffix), b.file(g.First, indexSuffix)} {
+					content, err := files.ReadFile(disk.Mount(), path)
+					testsupport.Must(t, err)
+					want[path] = content
+				}
+			}
+			var first sync.WaitGroup
+			defer first.Wait()
+			first.Go(func() { _ = b.Sync() }) // OnFailure gets the error.
+			synctest.Wait()
+			testsupport.Must(t, b.Sync())
+			b.add(1)
+			disk.LosePower()
+			for path, synced := range want {
+				if got, err := files.ReadFile(disk.Mount(), path); !bytes.HasPrefix(got, synced) {
+					t.Fatalf("seed %d: %s holds %x (%v), want it to begin with %x", seed, path, got, err, synced)
+				}
+			}
+		})
+	}
+}
