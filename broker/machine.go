@@ -14,7 +14,8 @@ import (
 // Machine is what a broker runs on. It exists for this module's simulation, and may change in any release.
 // The zero value is the real machine.
 type Machine struct {
-	// Files holds the data directory. Certificates and definitions are always read from the real file system.
+	// Files holds the data directory. Certificates and definitions are always read from the real file system,
+	// and Check looks for the log only there.
 	Files files.System
 	// Network carries the listeners and the links. The login backends and a migration's HTTP calls always use the
 	// real network. Host names and wildcard addresses need the real resolver and interfaces.
