@@ -19,7 +19,7 @@ const (
 	// idleStep is the longest turn. Turns grow to it while nothing is in flight.
 	idleStep = 4 * time.Millisecond
 	// hungSeconds is how long a turn may take in real time.
-	hungSeconds = 60
+	hungSeconds = 20
 )
 
 // OutsideHost is the host of the process that Run starts.

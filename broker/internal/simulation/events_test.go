@@ -1,0 +1,97 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
+)
+
+// The rare events that the run itself counts.
+const (
+	brokerRemoved   stage.Event = "a broker has left the cluster"
+	diskEndedBroker stage.Event = "a full or failing disk ends a broker"
+	fileTorn        stage.Event = "a power failure tears a file"
+	powerAtPromise  stage.Event = "the power fails right after a promise"
+	powerAtStep     stage.Event = "the power fails between two steps of a disk"
+	faultInMove     stage.Event = "a fault meets a queue's move"
+	countsBalanced  stage.Event = "a queue's totals are compared with its length"
+)
+
+// loggedEvents are the messages of the brokers' logs that count as rare events.
+var loggedEvents = []stage.Event{
+	"a queue has moved",
+	"a broker joins the cluster",
+	"a broker with a new data directory was admitted as a new member",
+	"this broker has given up its copy of a queue group, which is elsewhere now",
+	"caught up to a checkpoint",
+	"cut off preallocated space or a torn record after the last whole record",
+	"alarm: publishers are blocked",
+	"the disk is full: the log frees the space that it reserved for acks",
+	"the route to a broker is cut: another broker relays the traffic",
+	"the clocks of two brokers differ: set them by NTP",
+}
+
+// allEvents returns the events that a long run must reach.
+func allEvents() []stage.Event {
+	events := []stage.Event{brokerRemoved, diskEndedBroker, fileTorn, powerAtPromise, powerAtStep, faultInMove, countsBalanced}
+	events = slices.Concat(events, loggedEvents, stage.SocketEvents)
+	for _, troupe := range troupes {
+		events = append(events, troupe.Events...)
+	}
+	return events
+}
+
+// describeEvents returns a table of all events.
+func describeEvents(reached map[stage.Event]int) string {
+	counts := maps.Clone(reached)
+	for _, e := range allEvents() {
+		counts[e] += 0
+	}
+	var b strings.Builder
+	for _, e := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(&b, "%7d  %s\n", counts[e], e)
+	}
+	return b.String()
+}
+
+// brokerLog writes a broker's log into the history.
+type brokerLog struct {
+	r       *run
+	process *world.Process
+	name    string
+	attrs   []slog.Attr
+}
+
+func (r *run) loggerFor(h *host, p *world.Process) *slog.Logger {
+	return slog.New(brokerLog{r: r, process: p, name: h.Name})
+}
+
+func (l brokerLog) Enabled(_ context.Context, level slog.Level) bool {
+	return (level >= slog.LevelInfo || *debugLogs) && !l.process.Ended()
+}
+
+func (l brokerLog) Handle(_ context.Context, record slog.Record) error {
+	attrs := slices.AppendSeq(slices.Clone(l.attrs), record.Attrs)
+	tell := l.r.History.Tell
+	if record.Level >= slog.LevelError {
+		tell = l.r.History.Note
+	}
+	tell("%s logs %v %s %v", l.name, record.Level, record.Message, attrs)
+	if e := stage.Event(record.Message); slices.Contains(loggedEvents, e) {
+		l.r.Reach(e)
+	}
+	return nil
+}
+
+func (l brokerLog) WithAttrs(attrs []slog.Attr) slog.Handler {
+	l.attrs = slices.Concat(l.attrs, attrs)
+	return l
+}
+
+func (l brokerLog) WithGroup(string) slog.Handler { return l }

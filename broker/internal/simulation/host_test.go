@@ -1,0 +1,223 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
+	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+)
+
+const (
+	backbonePort = 6222
+	stopTimeout  = 30 * time.Second
+	// plenty is the free space of a healthy disk, and diskFreeLimit the space below which the alarm begins.
+	plenty, diskFreeLimit = 1 << 40, 64 << 20
+)
+
+// With these sizes, a megabyte of messages leads to rotations, checkpoints and compactions.
+var small = broker.Scale{
+	SegmentBytes: 128 << 10, SlackBytes: 256 << 10, CheckpointBytes: 64 << 10,
+	RetainBytes: 64 << 10, RetainReachableBytes: 512 << 10, RecentBytes: 64 << 10, KeepRelocated: 5 * time.Second,
+}
+
+// host is a broker's machine. It starts its broker again whenever that has ended, as systemd does.
+type host struct {
+	stage.Broker
+	r     *run
+	joins bool
+
+	wallClock atomic.Int64 // how far the wall clock is ahead of the process's own
+	slowness  atomic.Int64 // added to each sync
+	mayFail   atomic.Bool  // a fault of the disk excuses the broker's failure
+	leaves    atomic.Bool  // an operator has asked to remove the broker
+	removed   atomic.Bool
+
+	mu       sync.Mutex
+	disk     *memdisk.Disk
+	life     *life // nil before the first start
+	downtime time.Duration
+}
+
+// life is one run of a broker's process.
+type life struct {
+	process *world.Process
+	mount   *memdisk.Mount
+	ready   atomic.Bool
+	stop    context.CancelFunc // belongs to the process's bubble
+}
+
+func (r *run) addHost(joins bool) {
+	n := len(r.hosts) + 1
+	h := &host{Broker: stage.Broker{Name: fmt.Sprintf("b%d", n), Host: fmt.Sprintf("127.0.1.%d", n)}, r: r, joins: joins}
+	h.insertDisk()
+	r.hosts = append(r.hosts, h)
+	r.Brokers = append(r.Brokers, h.Broker)
+}
+
+// insertDisk gives the host an empty disk.
+func (h *host) insertDisk() {
+	r := h.r
+	disk := memdisk.New(uint64(r.IntN(1 << 30)))
+	disk.SetSyncTime(func() time.Duration { return r.Between(0, r.plan.syncTime) + time.Duration(h.slowness.Load()) })
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.disk = disk
+}
+
+// now returns the host's disk, and its latest life.
+func (h *host) now() (*memdisk.Disk, *life) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.disk, h.life
+}
+
+func (h *host) started() bool {
+	_, l := h.now()
+	return l != nil
+}
+
+func (h *host) serves() bool {
+	_, l := h.now()
+	return l != nil && l.ready.Load() && !l.process.Ended()
+}
+
+// switchOn starts the broker, and keeps it running until the run ends or the cluster removes it.
+func (h *host) switchOn() {
+	r := h.r
+	h.start()
+	r.background.Go(func() {
+		for r.Context().Err() == nil && !h.removed.Load() {
+			r.Rest(20*time.Millisecond, 20*time.Millisecond)
+			if _, l := h.now(); l.process.Ended() {
+				h.restart()
+			}
+		}
+	})
+}
+
+func (h *host) restart() {
+	h.mu.Lock()
+	downtime := h.downtime
+	h.downtime = 0
+	h.mu.Unlock()
+	h.r.Rest(downtime, downtime+100*time.Millisecond)
+	if h.r.Context().Err() == nil && !h.removed.Load() {
+		h.start()
+	}
+}
+
+func (h *host) start() {
+	h.r.History.Note("%s starts", h.Name)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	l := &life{mount: h.disk.Mount()}
+	l.process = h.r.World.Start(h.Host, func(p *world.Process) {
+		defer l.mount.Detach()
+		err := h.serve(p, l)
+		if !p.Ended() {
+			h.judgeExit(err)
+		}
+	})
+	h.life = l
+}
+
+// serve does what the command serve does.
+func (h *host) serve(p *world.Process, l *life) error {
+	var wanted context.Context
+	wanted, l.stop = context.WithCancel(p.Context())
+	defer l.stop()
+	b, err := broker.Start(wanted, h.config(p, l.mount))
+	if err != nil {
+		if wanted.Err() != nil {
+			return nil
+		}
+		return err
+	}
+	l.ready.Store(true)
+	select {
+	case <-wanted.Done():
+	case err = <-b.Failed():
+	}
+	l.ready.Store(false)
+	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	if stopError := b.Stop(stopping); stopError != nil && !p.Ended() {
+		h.r.History.Note("%s stops with the error: %v", h.Name, stopError)
+	}
+	return err
+}
+
+func (h *host) judgeExit(err error) {
+	h.r.History.Note("%s exits: %v", h.Name, err)
+	switch {
+	case err == nil, errors.Is(err, broker.ErrNewcomer):
+	case errors.Is(err, broker.ErrRemoved) && h.leaves.Load():
+		h.removed.Store(true)
+		h.r.Reach(brokerRemoved)
+	case h.mayFail.Load() && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO)):
+		h.r.Reach(diskEndedBroker)
+		h.stayDown(time.Second)
+	default:
+		h.r.History.Fail("", fmt.Sprintf("%s has failed without a cause: %v", h.Name, err))
+	}
+}
+
+// stayDown sets the time between the broker's next end and its start.
+func (h *host) stayDown(d time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.downtime = d
+}
+
+// kill is kill -9. Like losePower, it works from any bubble.
+func (h *host) kill() {
+	if _, l := h.now(); l != nil {
+		l.process.Kill()
+		l.mount.Detach()
+	}
+}
+
+func (h *host) losePower() {
+	if disk, l := h.now(); l != nil {
+		l.process.LosePower()
+		disk.LosePower()
+	}
+}
+
+func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
+	r := h.r
+	c := broker.Config{
+		Name: h.Name, Data: "/data", Groups: r.plan.groups, PublishTimeout: r.plan.publishTimeout,
+		AMQP: h.Address(stage.AMQP), HTTP: h.Address(stage.HTTP), Stream: h.Address(stage.Stream),
+		STOMP: h.Address(stage.STOMP), WebSTOMP: h.Address(stage.WebSTOMP),
+		MQTT: h.Address(stage.MQTT), WebMQTT: h.Address(stage.WebMQTT),
+		Heartbeat: 10 * time.Second, DiskFreeLimit: diskFreeLimit,
+		MemoryLimit: 1 << 40, // All brokers share the memory of the test's process.
+		Clock:       func() time.Time { return time.Now().Add(time.Duration(h.wallClock.Load())) },
+		Logger:      r.loggerFor(h, p),
+		Machine:     broker.Machine{Files: mount, Network: p, Bus: r.bus.For(p), Scale: small},
+	}
+	if len(r.hosts) == 1 {
+		return c
+	}
+	c.ClusterSecret = "the secret of this simulated cluster"
+	founders := map[string]string{}
+	for _, founder := range r.hosts[:r.plan.founders] {
+		founders[founder.Name] = founder.Address(backbonePort)
+		c.Join = append(c.Join, founder.Address(backbonePort))
+	}
+	if h.joins {
+		c.Backbone = h.Address(backbonePort)
+	} else {
+		c.Cluster, c.Join = founders, nil
+	}
+	return c
+}

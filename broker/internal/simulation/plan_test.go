@@ -1,0 +1,76 @@
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+)
+
+// plan is what a seed decides before its run begins.
+type plan struct {
+	founders, joiners int
+	groups            int
+	publishTimeout    time.Duration
+	syncTime          time.Duration // the longest usual one
+	gap               time.Duration // the longest time between two faults
+	troupes           []stage.Troupe
+	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
+	faults []fault
+}
+
+func drawPlan(seed uint64) plan {
+	random := rand.New(rand.NewPCG(seed, 2))
+	p := plan{
+		founders:       oneOf(random, 1, 3, 3, 3, 3, 3, 3, 5),
+		groups:         oneOf(random, 2, 3),
+		publishTimeout: oneOf(random, 2*time.Second, 30*time.Second),
+		syncTime:       oneOf(random, time.Millisecond, 8*time.Millisecond, 30*time.Millisecond),
+		gap:            oneOf(random, 2*time.Second, 4*time.Second, 8*time.Second),
+	}
+	if p.founders == 3 {
+		p.joiners = random.IntN(2)
+	}
+	for _, f := range faults {
+		if random.IntN(3) == 0 && f.needs <= p.founders {
+			p.faults = append(p.faults, f)
+		}
+	}
+	if *onlyFaults != "" {
+		p.faults = named(faults, *onlyFaults, func(f fault) string { return f.name })
+		p.faults = slices.DeleteFunc(p.faults, func(f fault) bool { return f.needs > p.founders })
+	}
+	p.troupes = troupes
+	if *onlyTroupes != "" {
+		p.troupes = named(troupes, *onlyTroupes, func(t stage.Troupe) string { return t.Name })
+	}
+	return p
+}
+
+func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
+
+// named returns the elements that a flag names. The flag's value "none" names nothing.
+func named[T any](all []T, flag string, name func(T) string) (found []T) {
+	for wanted := range strings.SplitSeq(flag, ",") {
+		i := slices.IndexFunc(all, func(element T) bool { return name(element) == wanted })
+		switch {
+		case i >= 0:
+			found = append(found, all[i])
+		case wanted != "none":
+			panic("no fault or troupe is called " + wanted)
+		}
+	}
+	return found
+}
+
+func (p plan) String() string {
+	var names []string
+	for _, f := range p.faults {
+		names = append(names, f.name)
+	}
+	return fmt.Sprintf("%d+%d brokers, %d groups, publish timeout %v, syncs up to %v, faults up to %v apart: %s",
+		p.founders, p.joiners, p.groups, p.publishTimeout, p.syncTime, p.gap, strings.Join(names, ","))
+}

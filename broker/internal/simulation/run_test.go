@@ -1,0 +1,208 @@
+package simulation
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/bus"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// patience is how long a run waits for anything, once the faults have ended.
+const patience = 90 * time.Second
+
+// errFailed ends a run whose history has a failure.
+var errFailed = errors.New("the run has failed")
+
+// run directs one seed. It lives in the clients' bubble.
+type run struct {
+	*stage.Actor
+	plan  plan
+	bus   *bus.Bus
+	hosts []*host
+
+	awaitsPromise  atomic.Bool    // see cutPowerAtPromise
+	membersChanged atomic.Bool    // a disk was lost, or a broker is being removed
+	faulting       sync.WaitGroup // the faults that are under way
+	background     sync.WaitGroup
+}
+
+func newRun(w *world.World, seed uint64, p plan) *run {
+	r := &run{plan: p, bus: bus.New(w)}
+	r.Actor = stage.New(w, seed, r.onPromise).NewActor("director")
+	r.History.Note("seed %d: %v", seed, p)
+	for i := range p.founders + p.joiners {
+		r.addHost(i >= p.founders)
+	}
+	return r
+}
+
+// play goes through the phases. It leaves the failures in the history.
+func (r *run) play() {
+	for _, phase := range []func() error{r.prepare, r.storm, r.calm, r.end} {
+		if err := phase(); err != nil {
+			r.fail(err)
+			break
+		}
+	}
+	for _, h := range r.hosts {
+		r.noteTears(h)
+	}
+	r.Close()
+	r.faulting.Wait()
+	r.background.Wait()
+	for _, h := range r.hosts {
+		h.kill()
+	}
+}
+
+func (r *run) fail(err error) {
+	if !errors.Is(err, errFailed) {
+		r.History.Fail(cmp.Or(append(r.Stuck(), "")...), err.Error())
+	}
+}
+
+func (r *run) prepare() error {
+	founders := r.hosts[:r.plan.founders]
+	for _, h := range founders {
+		h.switchOn()
+	}
+	if err := r.await("the cluster to form", r.checkHealth); err != nil {
+		return err
+	}
+	if err := r.declareQueues(); err != nil {
+		return err
+	}
+	for _, troupe := range r.plan.troupes {
+		if troupe.Prepare == nil {
+			continue
+		}
+		if err := troupe.Prepare(r.NewActor(troupe.Name)); err != nil {
+			return fmt.Errorf("preparing %s: %w", troupe.Name, err)
+		}
+	}
+	return nil
+}
+
+func (r *run) storm() error {
+	r.Begin(stage.Stormy)
+	for _, troupe := range r.plan.troupes {
+		troupe.Cast(r.NewActor(troupe.Name))
+	}
+	for _, h := range r.hosts[r.plan.founders:] {
+		r.faulting.Go(func() { r.join(h) })
+	}
+	for end := r.World.Now() + *stormLength; r.World.Now() < end; {
+		r.Rest(0, min(r.plan.gap, end-r.World.Now())+time.Millisecond)
+		if len(r.History.Failures()) > 0 {
+			return errFailed
+		}
+		if len(r.plan.faults) > 0 && r.World.Now() < end {
+			f := stage.Pick(r.Actor, r.plan.faults)
+			r.faulting.Go(func() { f.play(r, r.anyHost()) })
+		}
+	}
+	var over atomic.Bool
+	r.background.Go(func() {
+		r.faulting.Wait()
+		over.Store(true)
+	})
+	r.Begin(stage.Clearing)
+	return r.await("the faults and the operator's changes to end", func() error {
+		if !over.Load() {
+			return errors.New("one goes on")
+		}
+		return r.checkHealth()
+	})
+}
+
+func (r *run) calm() error {
+	r.Begin(stage.Calm)
+	return r.await("all clients to be served", r.checkActors)
+}
+
+func (r *run) end() error {
+	r.Begin(stage.Ending)
+	if err := r.await("all clients to finish", r.checkActors); err != nil {
+		return err
+	}
+	if err := r.sweep(); err != nil {
+		return err
+	}
+	r.Ledger.Judge()
+	return r.await("all moves to finish", r.checkMoves)
+}
+
+// await repeats a check until it passes, or the run fails.
+func (r *run) await(what string, check func() error) error {
+	for end := r.World.Now() + patience; len(r.History.Failures()) == 0; r.wait(200 * time.Millisecond) {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if r.World.Now() > end {
+			return fmt.Errorf("waited %v for %s: %w", patience, what, err)
+		}
+	}
+	return errFailed
+}
+
+func (r *run) checkActors() error {
+	if stuck := r.Stuck(); len(stuck) > 0 {
+		return fmt.Errorf("these are stuck: %v", stuck)
+	}
+	return nil
+}
+
+// members returns the hosts whose brokers should run.
+func (r *run) members() []*host {
+	return slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool { return !h.started() || h.removed.Load() })
+}
+
+func (r *run) servingHost() *host { return stage.Pick(r.Actor, r.members()) }
+
+// checkHealth demands that every member serves, reaches the others, and has no alarm.
+func (r *run) checkHealth() error {
+	for _, h := range r.members() {
+		if !h.serves() {
+			return fmt.Errorf("%s is not ready", h.Name)
+		}
+	}
+	for _, h := range r.members() {
+		status, err := r.status(h)
+		if err != nil {
+			return err
+		}
+		if status.FormatLevel != topology.FormatLevel {
+			return fmt.Errorf("%s is at format level %d", h.Name, status.FormatLevel)
+		}
+		for _, b := range status.Brokers {
+			if b.State != "removed" && (!b.Running || b.Alarm != "") {
+				return fmt.Errorf("%s sees %+v", h.Name, b)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *run) checkMoves() error {
+	status, err := r.status(r.servingHost())
+	if err == nil && status.QueuesRelocating+status.RebalancesLeft > 0 {
+		err = fmt.Errorf("%d queues and %d copies still move", status.QueuesRelocating, status.RebalancesLeft)
+	}
+	return err
+}
+
+func (r *run) noteTears(h *host) {
+	disk, _ := h.now()
+	for range disk.Counts().TornFiles {
+		r.Reach(fileTorn)
+	}
+}

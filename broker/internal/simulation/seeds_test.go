@@ -1,0 +1,89 @@
+package simulation
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+var (
+	onlySeed    = flag.Uint64("sim.seed", 0, "play only this seed")
+	firstSeed   = flag.Uint64("sim.first", 1, "the first of several seeds")
+	seeds       = flag.Uint64("sim.seeds", 2, "how many seeds to play")
+	playFor     = flag.Duration("sim.for", 0, "play seeds for this long, however many that are")
+	stormLength = flag.Duration("sim.storm", 20*time.Second, "the virtual time with faults, in each run")
+	onlyTroupes = flag.String("sim.troupes", "", "play only these kinds of clients, separated by commas")
+	onlyFaults  = flag.String("sim.faults", "", "play only these kinds of faults, separated by commas, or none")
+	debugLogs   = flag.Bool("sim.debug", false, "add the brokers' debug logs to the history")
+	keepHistory = flag.Bool("sim.keep", false, "save the history of every run, not only of a failed one")
+)
+
+// longRun is the number of seeds that must reach every rare event.
+const longRun = 150
+
+func TestWholeBrokersKeepTheirPromises(t *testing.T) {
+	// The bubbles take turns, so a second processor would only add the cost of waking it.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	first, count := *firstSeed, *seeds
+	if *onlySeed != 0 {
+		first, count = *onlySeed, 1
+	}
+	reached := map[stage.Event]int{}
+	played := uint64(0)
+	for began := time.Now(); played < count || time.Since(began) < *playFor; played++ {
+		seed := first + played
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			for e, n := range playSeed(t, seed).Reached() {
+				reached[e] += n
+			}
+		})
+	}
+	t.Logf("%d seeds from %d have reached:\n%s", played, first, describeEvents(reached))
+	if played < longRun || *onlyTroupes != "" || *onlyFaults != "" {
+		return
+	}
+	for _, e := range allEvents() {
+		if reached[e] == 0 {
+			t.Errorf("%d seeds have never reached the event %q", played, e)
+		}
+	}
+}
+
+func playSeed(t *testing.T, seed uint64) *stage.Stage {
+	p := drawPlan(seed)
+	var r *run
+	var took time.Duration
+	world.Run(t, seed, func(w *world.World) {
+		r = newRun(w, seed, p)
+		r.play()
+		took = w.Now()
+	})
+	t.Logf("%v; %v, %d faults, messages %+v", p, took.Round(time.Second), r.Faults(), r.Ledger.Totals())
+	failures := r.History.Failures()
+	if len(failures) > 0 {
+		t.Errorf("BROKEN PROMISE: seed %d: %s\n%s", seed, strings.Join(failures, "\n"), r.History.Excerpt())
+	}
+	if len(failures) > 0 || *keepHistory {
+		saveHistory(t, seed, r.History)
+	}
+	return r.Stage
+}
+
+func saveHistory(t *testing.T, seed uint64, h *stage.History) {
+	file, err := os.CreateTemp("", fmt.Sprintf("mirrormq-seed-%d-*.txt", seed))
+	testsupport.Must(t, err)
+	_, err = file.WriteString(h.String())
+	testsupport.Must(t, err)
+	testsupport.Must(t, file.Close())
+	t.Logf("the whole history is in %s", file.Name())
+}

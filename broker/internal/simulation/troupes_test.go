@@ -1,0 +1,10 @@
+package simulation
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+)
+
+// troupes lists all kinds of clients.
+var troupes = []stage.Troupe{
+	libraryTroupe,
+}
