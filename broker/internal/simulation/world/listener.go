@@ -52,9 +52,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	case c := <-l.accepted:
 		return c, nil
 	case <-l.closed:
-	case <-l.process.ctx.Done():
+		return nil, &net.OpError{Op: "accept", Net: "tcp", Addr: l.address, Err: net.ErrClosed}
 	}
-	return nil, &net.OpError{Op: "accept", Net: "tcp", Addr: l.address, Err: net.ErrClosed}
 }
 
 func (l *listener) Close() error {
