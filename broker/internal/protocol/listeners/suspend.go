@@ -32,14 +32,16 @@ func (l *suspendable) Addr() net.Addr { return l.address }
 
 // Accept implements net.Listener.
 func (l *suspendable) Accept() (net.Conn, error) {
+	var closed net.Listener
 	for {
 		socket := l.awaitSocket()
-		if socket == nil {
+		if socket == nil || socket == closed { // In the second case the network has closed the socket.
 			return nil, net.ErrClosed
 		}
 		if conn, err := socket.Accept(); !errors.Is(err, net.ErrClosed) {
 			return conn, err
 		}
+		closed = socket
 	}
 }
 
