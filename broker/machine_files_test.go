@@ -108,3 +108,19 @@ func TestADiskInMemoryRaisesAndEndsTheAlarm(t *testing.T) {
 		}
 	})
 }
+
+// A failed log commits nothing more, so a stop has nothing to wait for.
+func TestAStopEndsAtOnceIfTheLogFailsMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := memdisk.New(1)
+		b, err := broker.Start(t.Context(), onDisk(disk, "/data"))
+		bt.Must(t, err)
+		synctest.Wait()
+		disk.LosePower()
+		began := time.Now()
+		stopKilled(b)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("Stop took %v, want at most a second", took)
+		}
+	})
+}

@@ -71,6 +71,10 @@ const stopReason = "broker forced connection closure with reason 'shutdown'"
 // stopOrderly transfers leadership, closes the connections, and waits until the connections'
 // submissions are committed. served is true if the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	stop := b.life.OnFailure(abort) // A failed log commits nothing, so the waits below would last until their timeouts.
+	defer stop()
 	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
 	b.relocator.Drain(relocating)
 	cancel()
