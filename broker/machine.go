@@ -28,7 +28,7 @@ type Machine struct {
 // Scale makes a broker small, so that a short run reaches what a real broker does only after gigabytes or
 // minutes. A zero field keeps the real value. A stream's arguments set the size of its files.
 type Scale struct {
-	// SegmentBytes and SlackBytes are those of log.Options.
+	// SegmentBytes and SlackBytes set the fields of log.Options with the same names.
 	SegmentBytes int
 	SlackBytes   int64
 	// CheckpointBytes is how much a group's log grows between two checkpoints, at least.

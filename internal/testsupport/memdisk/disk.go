@@ -4,7 +4,7 @@
 // A Disk outlives processes, and each of them may run in a synctest bubble of its own. So a Disk has no channel
 // and no timer, only a mutex, which nobody holds while it sleeps.
 //
-// # What survives a loss of power
+// # A loss of power
 //
 // A sync covers what was changed before the sync began. The sync of a file covers its bytes and its length, but
 // not its name. The sync of a directory covers the names in it, but not its own name. Of everything else:
