@@ -15,9 +15,6 @@ const promisesFile = "given-up.json"
 
 // Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its
 // promises only in memory.
-//
-// Keep and Void hold the mutex while they sync. Nobody waits for it, because copies are opened and dropped
-// one at a time.
 type Promises struct {
 	data Directory
 	mu   struct {
