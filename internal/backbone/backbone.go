@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 )
 
 // Backbone connects one broker to all others. Its methods may be called by any
@@ -41,8 +42,8 @@ type Backbone struct {
 	closing   atomic.Bool // true once Leave or Close was called
 	once      sync.Once
 	callbacks struct {
-		sync.RWMutex // held for reading by NATS callbacks
-		closed       bool
+		longlock.RWMutex // held for reading by NATS callbacks
+		closed           bool
 	}
 }
 
