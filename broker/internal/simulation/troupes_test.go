@@ -3,10 +3,12 @@ package simulation
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/mqttclients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/streamclients"
 )
 
 // troupes lists all kinds of clients.
 var troupes = []stage.Troupe{
 	libraryTroupe,
 	mqttclients.Troupe,
+	streamclients.Troupe,
 }
