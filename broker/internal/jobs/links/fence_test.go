@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -106,7 +107,8 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 	r.apply(topology.AppendAssignLink(nil, rigLink, 0, "b1", false))
 	number := r.state.Assignments()[rigLink].Number
 	lagging := &laggingTopology{rig: r, missed: topology.AppendPutVhost(nil, topology.Vhost{Name: "v"})}
-	a := &Attempt{ID: rigLink, Config: &Config{Metadata: r, Watcher: lagging}, fence: topology.LinkFence(rigLink, number, "b1")}
+	config := &Config{Metadata: r, Watcher: lagging, Network: network.Real{}}
+	a := &Attempt{ID: rigLink, Config: config, fence: topology.LinkFence(rigLink, number, "b1")}
 
 	end, err := a.DialFenced(t.Context(), []string{uri}, "/")
 	if err != nil {
