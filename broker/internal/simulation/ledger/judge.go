@@ -49,7 +49,7 @@ func (m *Message) debtors() (queues []*Queue) {
 func (m *Message) debtorFrom(q *Queue) *Queue {
 	f := m.fates[q]
 	switch {
-	case q == nil, q.ended, f != nil && f.acked:
+	case q == nil, q.ended, q.MayLoseTransient && m.transient, f != nil && f.acked:
 		return nil
 	case f != nil && f.rejected:
 		return m.debtorFrom(q.Dead)

@@ -55,6 +55,8 @@ type Queue struct {
 	Unordered, MayDouble bool
 	// SingleActive says that a consumer may get nothing, because another is the active one.
 	SingleActive bool
+	// MayLoseTransient says that the queue delivers a transient message without an ack, as MQTT does with QoS 0.
+	MayLoseTransient bool
 
 	ended bool
 }

@@ -63,6 +63,11 @@ var stories = []struct {
 	{"acked", "", func(s *scene) { s.take(s.queue, s.promised(s.toQueue), false).Acked() }},
 	{"no promise", "", func(s *scene) { s.publisher.Send(s.toQueue, 1).Refused() }},
 	{"never delivered", "lost in q", func(s *scene) { s.promised(s.toQueue) }},
+	{"transient", "lost in q", func(s *scene) { s.promised(s.toQueue).Transient() }},
+	{"transient, and taken without an ack", "", func(s *scene) {
+		s.queue.MayLoseTransient = true
+		s.promised(s.toQueue).Transient()
+	}},
 	{"never acked", "lost in q", func(s *scene) { s.take(s.queue, s.promised(s.toQueue), false) }},
 	{"no dead letter", "lost in dead", func(s *scene) { s.take(s.queue, s.promised(s.toQueue), false).Rejected() }},
 	{"dead letter", "", func(s *scene) {

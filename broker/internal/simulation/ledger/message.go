@@ -23,6 +23,7 @@ type Message struct {
 
 	copies              int // how often the brokers may store it
 	promised, withdrawn bool
+	transient           bool
 	fates               map[*Queue]*fate
 }
 
@@ -50,6 +51,15 @@ func (m *Message) Route() *Route { return m.route }
 func (m *Message) Body() []byte {
 	word := []byte(m.String() + " ")
 	return bytes.Repeat(word, 1+m.size/len(word))
+}
+
+// Transient records that the message is not persistent. Call it before the message is written.
+func (m *Message) Transient() { m.record("asks for no persistence of", func() { m.transient = true }) }
+
+// IsTransient reports whether Transient was called.
+func (m *Message) IsTransient() bool {
+	defer m.publisher.l.lock()()
+	return m.transient
 }
 
 // Promised records a confirm, a commit, the outcome accepted, a PUBACK, a PUBREC or a receipt.
