@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/amqp10clients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/mqttclients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/streamclients"
@@ -11,4 +12,5 @@ var troupes = []stage.Troupe{
 	libraryTroupe,
 	mqttclients.Troupe,
 	streamclients.Troupe,
+	amqp10clients.Troupe,
 }
