@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -93,7 +94,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	} else if err == nil {
 		answer.Members, err = m.admit(ctx, r)
 	}
-	if errors.Is(err, errNotForThisBroker) {
+	if errors.Is(err, errNotForThisBroker) || ctx.Err() != nil {
 		return nil
 	}
 	if err != nil {
@@ -128,15 +129,20 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 			return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 		}
 	}
-	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
-		return cluster.Join(members, r.Name, r.Backbone, r.Identity)
+	var refusal error
+	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (next *topology.Members, _ error) {
+		next, refusal = cluster.Join(members, r.Name, r.Backbone, r.Identity)
+		return next, refusal
 	})
 	switch {
 	case errors.Is(err, cluster.ErrNameTaken):
 		// A broker that lost its data comes back as a new member, once an operator confirms the loss.
 		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
-	case err != nil:
+	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
 		return nil, err
+	case err != nil: // The change may still take effect, so the sender must not give up.
+		m.Logger.Warn("the cluster can't decide yet on a broker that wants to join", "broker", r.Name, "err", err)
+		return nil, errNotForThisBroker
 	default:
 		m.Logger.Info("a broker joins the cluster", "broker", r.Name, "at", r.Backbone)
 	}

@@ -18,14 +18,14 @@ import (
 const secret = "the secret of this cluster"
 
 // startWhole starts a whole broker on a machine in memory, and waits until it is ready. Its syncs take time.
-func (r *rig) startWhole(name string, join ...string) {
+func (r *rig) startWhole(name string, join ...string) *world.Process {
 	var ready atomic.Bool
 	disk := memdisk.New(1)
 	disk.SetSyncTime(func() time.Duration { return 3 * time.Millisecond })
-	r.Start(hostOf(name), func(p *world.Process) {
+	process := r.Start(hostOf(name), func(p *world.Process) {
 		config := mirrormq.Config{
 			Name: name, Data: "/data", AMQP: hostOf(name) + ":5672", HTTP: hostOf(name) + ":15672", MemoryLimit: 1 << 40,
-			Machine: mirrormq.Machine{Files: disk.Mount(), Network: p, Bus: r.bus.For(p)},
+			PublishTimeout: time.Second, Machine: mirrormq.Machine{Files: disk.Mount(), Network: p, Bus: r.bus.For(p)},
 		}
 		if len(join) > 0 {
 			config.Join = join
@@ -44,6 +44,7 @@ func (r *rig) startWhole(name string, join ...string) {
 		_ = b.Stop(stopping) // The broker has lost its sockets already.
 	})
 	r.await(name+" to be ready", ready.Load)
+	return process
 }
 
 // awaitHTTP repeats a request until it succeeds, and its answer has a text.
@@ -78,5 +79,18 @@ func TestWholeBrokersJoinAndRunAShovelWithoutRealSockets(t *testing.T) {
 		r.awaitHTTP("b1", "POST", "/api/exchanges/%2F/amq.default/publish",
 			`{"routing_key":"from","payload":"hello","payload_encoding":"string","properties":{}}`, "true")
 		r.awaitHTTP("b2", "POST", "/api/queues/%2F/to/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`, "hello")
+	})
+}
+
+func TestABrokerJoinsOnceTheMajorityIsBack(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		r := &rig{World: w, t: t, bus: New(w)}
+		r.startWhole("b1")
+		r.awaitHTTP("b1", "POST", "/api/cluster/open", `{"backbone":"`+addressOf("b1")+`","cluster_secret":"`+secret+`"}`, "")
+		second := r.startWhole("b2", addressOf("b1"))
+		r.awaitHTTP("b1", "POST", "/api/cluster/transfer", `{"group":0,"to":"b2"}`, "") // Only a voter can lead.
+		second.Pause()
+		time.AfterFunc(4*time.Second, second.Resume)
+		r.startWhole("b3", addressOf("b1"))
 	})
 }
