@@ -56,8 +56,8 @@ func (p *Process) Post(do func()) {
 	p.posted = append(p.posted, do)
 }
 
-// Pause stops the process with its clock, as a hypervisor does. What the process has sent, and has not
-// arrived yet, arrives only after Resume. So the pause falls between a decision and its effect.
+// Pause stops the process with its clock, as a hypervisor does. Its messages in flight arrive only
+// after Resume. So the pause falls between a decision and its effect.
 func (p *Process) Pause() { p.setPaused(true) }
 
 // Resume ends a pause. The process's clock stays behind by the length of the pause.
@@ -69,10 +69,10 @@ func (p *Process) setPaused(paused bool) {
 	p.paused = paused && !p.ended
 }
 
-// Kill ends the process at once. What it has sent still arrives, and then its sockets are reset.
+// Kill ends the process at once. Its messages in flight still arrive, and then its sockets are reset.
 func (p *Process) Kill() { p.end(false) }
 
-// LosePower ends the process with its host. What is in flight is lost. Its peers learn nothing until
+// LosePower ends the process with its host. Its messages in flight are lost. Its peers learn nothing until
 // they send to the host, and the host runs again.
 func (p *Process) LosePower() { p.end(true) }
 

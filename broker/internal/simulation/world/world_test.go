@@ -82,7 +82,7 @@ func TestAPauseStopsTheClockAndHoldsWhatWasSent(t *testing.T) {
 			began := time.Now()
 			_, _ = c.Write([]byte{1})
 			self.Pause()
-			time.Sleep(100 * time.Millisecond)
+			<-time.After(100 * time.Millisecond)
 			slept = time.Since(began)
 			_, _ = c.Write([]byte{2})
 		})
