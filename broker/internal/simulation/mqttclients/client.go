@@ -166,6 +166,9 @@ func (c *client) leave(conn *connection) bool {
 		conn.faults = c.Faults()
 		ticksPerWhim = 6
 	}
+	if !c.role.lasting { // Only a clean session that lasts until the end must get all its messages.
+		ticksPerWhim *= 5
+	}
 	switch {
 	case conn.accepted && c.hasFinished():
 		c.done = true

@@ -61,7 +61,7 @@ func newInbox(a *stage.Actor, r role, own *ledger.Route, shared *sharedSubscript
 
 func (in *inbox) beginSession() {
 	in.sessions++
-	queue := &ledger.Queue{Name: fmt.Sprintf("%s/%d", in.Name, in.sessions)}
+	queue := &ledger.Queue{Name: fmt.Sprintf("%s/%d", in.Name, in.sessions), MayLoseTransient: true}
 	in.session = session{
 		subscriptions: []*subscription{{filter: topicOf(in.own), qos: in.role.qos, route: in.own, queue: queue}},
 		held:          map[string]ledger.Delivery{},
@@ -145,7 +145,9 @@ func (in *inbox) receive(l *link, p packet) {
 		return
 	}
 	s := in.subscriptions[i]
-	d := s.consumer.Got([]byte(p.Get("payload")), isRepeated)
+	// A queue may repeat a message of QoS 0 after a failure, and MQTT forbids DUP there.
+	mayBeRepeated := qos == 0 && (in.role.lasting || s.queue == in.shared.queue)
+	d := s.consumer.Got([]byte(p.Get("payload")), isRepeated || mayBeRepeated)
 	in.Tell("has %v with QoS %d and the id %s", d.Message(), qos, id)
 	in.servedInCalm = in.Phase() >= stage.Calm
 	if isRepeated && s.queue == in.shared.queue {
@@ -153,6 +155,9 @@ func (in *inbox) receive(l *link, p packet) {
 	}
 	if first, isHeld := in.held[id]; isHeld && (qos != 2 || first.Message() != d.Message()) {
 		in.Failf("got %v with the id %s, while %v awaits its PUBREL under that id", d.Message(), id, first.Message())
+	}
+	if m := d.Message(); m != nil && m.IsTransient() != (qos == 0) {
+		in.Failf("got %v with QoS %d, but exactly the transient messages have QoS 0", m, qos)
 	}
 	switch qos {
 	case 0:

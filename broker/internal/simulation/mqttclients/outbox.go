@@ -79,16 +79,20 @@ func (o *outbox) publishDue(l *link) {
 	}
 	o.nextBurst = time.Now().Add(o.Between(0, o.role.gap))
 	for range min(1+o.IntN(longestBurst), mostFlights-len(o.flights)) {
-		f := &flight{id: o.lowestFreeID(), qos: 1, awaits: "PUBACK", faults: o.Faults()}
-		if !o.Chance(3) {
-			f.qos = 2
-			f.awaits = "PUBREC"
-		}
-		f.message = o.publisher.Send(stage.Pick(o.Actor, o.Routes), o.BodySize())
-		o.Tell("publishes %v with QoS %d and the id %s", f.message, f.qos, f.id)
-		o.flights = append(o.flights, f)
-		l.send(f.packet())
+		o.publish(l, stage.Pick(o.Actor, []int{0, 1, 1, 1, 2, 2, 2, 2, 2, 2}))
 	}
+}
+
+func (o *outbox) publish(l *link, qos int) {
+	f := &flight{id: o.lowestFreeID(), qos: qos, awaits: [...]string{"", "PUBACK", "PUBREC"}[qos], faults: o.Faults()}
+	f.message = o.publisher.Send(stage.Pick(o.Actor, o.Routes), o.BodySize())
+	o.Tell("publishes %v with QoS %d and the id %s", f.message, qos, f.id)
+	if qos == 0 {
+		f.message.Transient()
+	} else {
+		o.flights = append(o.flights, f)
+	}
+	l.send(f.packet())
 }
 
 // lowestFreeID reuses ids at once, so that a broker which remembers a finished exchange loses a message.

@@ -52,7 +52,8 @@ func cast(a *stage.Actor) {
 	routes := routesForSubscribers(a.Routes)
 	first := a.IntN(len(routes))
 	own := routes[first]
-	shared := &sharedSubscription{route: routes[(first+1)%len(routes)], queue: &ledger.Queue{Name: "mqtt-shared"}}
+	shared := &sharedSubscription{route: routes[(first+1)%len(routes)]}
+	shared.queue = &ledger.Queue{Name: "mqtt-shared", MayLoseTransient: true}
 	roles := []role{
 		{name: "mqtt-device", lasting: true, qos: 1 + a.IntN(2), gap: 200 * time.Millisecond},
 		{name: "mqtt-subscriber", lasting: true, qos: 2, gap: stage.Pick(a, []time.Duration{0, time.Second})},
