@@ -82,7 +82,7 @@ func (l *Ledger) Judge() {
 	}
 }
 
-// checkOrder leaves out messages without a promise, and repeated ones: they may be stored late.
+// checkOrder leaves out messages without a promise, and refused or repeated ones: they may be stored late.
 func (l *Ledger) checkOrder(client string, q *Queue, arrived []*Message) {
 	if q.Unordered || q.MayDouble {
 		return
@@ -93,7 +93,7 @@ func (l *Ledger) checkOrder(client string, q *Queue, arrived []*Message) {
 	}
 	last := map[path]*Message{}
 	for _, m := range arrived {
-		if !m.promised || m.copies > 1 {
+		if !m.promised || m.refused || m.copies > 1 {
 			continue
 		}
 		p := path{m.publisher, m.route}

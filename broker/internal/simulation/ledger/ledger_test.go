@@ -107,6 +107,14 @@ var stories = []struct {
 		c.Got(second.Body(), false).Acked()
 		c.Got(first.Body(), false).Acked()
 	}},
+	{"passed while it was refused", "", func(s *scene) {
+		first := s.publisher.Send(s.toQueue, 1)
+		first.Refused()
+		c := s.Consumer("c", s.queue, "b1")
+		c.Got(s.promised(s.toQueue).Body(), false).Acked()
+		first.Promised()
+		c.Got(first.Body(), false).Acked()
+	}},
 	{"stream", "", func(s *scene) { s.read(s.promised(s.toStream), s.promised(s.toStream)).Complete() }},
 	{"stream that changes", "now has", func(s *scene) {
 		s.read(s.promised(s.toStream))

@@ -23,7 +23,7 @@ type Message struct {
 
 	copies              int // how often the brokers may store it
 	promised, withdrawn bool
-	transient           bool
+	refused, transient  bool
 	fates               map[*Queue]*fate
 }
 
@@ -68,8 +68,9 @@ func (m *Message) Promised() {
 	m.publisher.l.config.OnPromise()
 }
 
-// Refused records a nack. The message may be stored or not, as if no answer had come.
-func (m *Message) Refused() { m.record("has a refusal for", func() {}) }
+// Refused records a nack. The message may be stored or not, as if no answer had come. Later messages
+// may have passed it when its retry is stored.
+func (m *Message) Refused() { m.record("has a refusal for", func() { m.refused = true }) }
 
 // SentAgain records a repeat that the brokers can't recognise, so they may store one more copy. Don't
 // call it for a repeat that they promise to drop.
