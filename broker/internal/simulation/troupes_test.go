@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/amqp091clients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/amqp10clients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/mqttclients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
@@ -10,6 +11,7 @@ import (
 // troupes lists all kinds of clients.
 var troupes = []stage.Troupe{
 	libraryTroupe,
+	amqp091clients.Troupe,
 	mqttclients.Troupe,
 	streamclients.Troupe,
 	amqp10clients.Troupe,
