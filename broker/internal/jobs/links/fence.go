@@ -57,14 +57,16 @@ func (a *Attempt) DialFenced(ctx context.Context, uris []string, vhost string) (
 	if err != nil {
 		return nil, err
 	}
-	if err := a.checkFence(ctx); err != nil {
+	if err := a.CheckFence(ctx); err != nil {
 		end.Close()
 		return nil, err
 	}
 	return end, nil
 }
 
-func (a *Attempt) checkFence(ctx context.Context) error {
+// CheckFence asks the topology's leader, and returns topology.ErrFenced if the link has another assignment now.
+// After a success, no other broker takes the link away for over 10 s: see takeoverAfter and inheritedLease.
+func (a *Attempt) CheckFence(ctx context.Context) error {
 	if err := a.Config.Watcher.CatchUp(ctx); err != nil {
 		return err
 	}

@@ -28,10 +28,12 @@ type Client struct {
 	dialed  atomic.Int32 // the index of the remote that accepted the last connection
 	given   sections     // the definitions from the config; nil if the client has the management API
 
-	apis      []apiAddress // the addresses to try; empty with AMQP alone
-	preferred atomic.Int32 // the index of the address that answered last
-	http      *http.Client
-	account   atomic.Pointer[account] // nil until the first use
+	apis      []apiAddress                // the addresses to try; empty with AMQP alone
+	preferred atomic.Int32                // the index of the address that answered last
+	http      *http.Client                // for reads
+	changes   *http.Client                // for all other requests: see fence.go
+	fence     func(context.Context) error // nil for a client that only reads
+	account   atomic.Pointer[account]     // nil until the first use
 }
 
 // New checks the config, and makes no connection. Definitions or queue names in the config stand in for the
@@ -78,6 +80,7 @@ func New(config apitypes.MigrationSource) (*Client, error) {
 func (c *Client) Close() {
 	if c.http != nil {
 		c.http.CloseIdleConnections()
+		c.changes.CloseIdleConnections() // This ends the checks of abandoned requests.
 	}
 }
 

@@ -1,6 +1,7 @@
 package oldbroker
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -43,6 +44,7 @@ func clientOf(t *testing.T, handler http.Handler, config apitypes.MigrationSourc
 	c, err := New(config)
 	testsupport.Must(t, err)
 	t.Cleanup(c.Close)
+	c.SetFence(func(context.Context) error { return nil })
 	return c
 }
 

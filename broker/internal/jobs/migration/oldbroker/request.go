@@ -57,17 +57,18 @@ func (c *Client) prepareAPI() (err error) {
 	if c.apis, err = c.findAPIs(); err != nil {
 		return err
 	}
-	c.http = &http.Client{
-		// The transport uses no proxy from the environment, so HTTP takes the same route as AMQP.
-		Transport: &http.Transport{
-			DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, DialTLSContext: c.dialTLS,
-			IdleConnTimeout: time.Minute,
-		},
-		// A redirect could lead the password to another server.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	// The transport uses no proxy from the environment, so HTTP takes the same route as AMQP.
+	transport := &http.Transport{
+		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, DialTLSContext: c.dialTLS,
+		IdleConnTimeout: time.Minute,
 	}
+	c.http = &http.Client{Transport: transport, CheckRedirect: refuseRedirect}
+	c.changes = c.fencedClient(transport)
 	return nil
 }
+
+// refuseRedirect follows no redirect, because one could lead the password to another server.
+func refuseRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // dialTLS connects with the TLS options of the API's URL. If that URL has none, it uses those of the AMQP
 // URI for the same host, or else of the first URI.
@@ -141,8 +142,12 @@ func (c *Client) requestAt(ctx context.Context, api apiAddress, method, path str
 	if body != nil {
 		request.Header.Set("Content-Type", "application/json")
 	}
+	client := c.changes
+	if method == http.MethodGet {
+		client = c.http
+	}
 	var answer []byte
-	response, err := c.http.Do(request)
+	response, err := client.Do(request)
 	if err == nil {
 		defer response.Body.Close()
 		answer, err = io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))

@@ -1,0 +1,89 @@
+package oldbroker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// countingAPI plays an old broker that has one binding and no parameter.
+type countingAPI struct {
+	*httptest.Server
+	connections, changes atomic.Int32
+}
+
+func startCountingAPI(t *testing.T) *countingAPI {
+	api := new(countingAPI)
+	api.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method != http.MethodGet:
+			api.changes.Add(1)
+		case r.URL.Path == "/api/bindings/v/e/x/q/q":
+			fmt.Fprint(w, `[{"routing_key":"","properties_key":"~a"}]`)
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	api.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			api.connections.Add(1)
+		}
+	}
+	api.Start()
+	t.Cleanup(api.Close)
+	return api
+}
+
+func TestAPausedBrokerChangesNothingAfterATakeover(t *testing.T) {
+	link := topology.Parameter{Vhost: "v", Component: topology.UpstreamComponent, Name: "far", Value: "{}"}
+	binding := &topology.Binding{Vhost: "v", Source: "x", Destination: "q"}
+	for name, change := range map[string]func(*Client) error{
+		"unbind": func(c *Client) error {
+			return c.Unbind(t.Context(), binding, func(map[string]any) bool { return true })
+		},
+		"delete a link":  func(c *Client) error { return c.DeleteParameter(t.Context(), link) },
+		"restore a link": func(c *Client) error { return c.RestoreParameter(t.Context(), link) },
+		"lock":           func(c *Client) error { return c.SetConnectionLimit(t.Context(), "user", "u", 0) },
+		"unlock":         func(c *Client) error { return c.SetConnectionLimit(t.Context(), "user", "u", NoLimit) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			api := startCountingAPI(t)
+			c, err := New(apitypes.MigrationSource{API: "http://me:" + secret + "@" + api.Listener.Addr().String()})
+			testsupport.Must(t, err)
+			defer c.Close()
+			var check func() error
+			c.SetFence(func(context.Context) error { return check() })
+			expect := func(when string, wantsError bool) {
+				t.Helper()
+				if err := change(c); (err != nil) != wantsError || api.changes.Load() != 1 {
+					t.Errorf("%s: the error is %v, after %d changes; want only the first change", when, err, api.changes.Load())
+				}
+			}
+			check = func() error { return nil }
+			expect("without a pause", false)
+
+			check = func() error { return topology.ErrFenced }
+			expect("paused before the check", true)
+
+			// The first change and the refused one have made a connection each. The reads keep theirs.
+			_, _ = c.HasParameter(t.Context(), link)
+			wait.For(t, "three connections", func() bool { return api.connections.Load() == 3 })
+			check = func() error {
+				check = func() error { return topology.ErrFenced }
+				wait.For(t, "the change's connection", func() bool { return api.connections.Load() == 4 })
+				api.CloseClientConnections()
+				return nil
+			}
+			expect("paused after the check", true)
+		})
+	}
+}
