@@ -298,7 +298,7 @@ func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 			if w.below(op.Sequence) {
 				return false, false
 			}
-			if w.has(op.Sequence) {
+			if w.hasPublish(op) {
 				return true, true
 			}
 		}

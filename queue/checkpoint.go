@@ -270,6 +270,9 @@ func (p *producerImage) append(out *blockWriter, b []byte, version byte) []byte 
 }
 
 func (w *dedupWindow) append(out *blockWriter, b []byte) []byte {
+	if len(w.checksums) > 0 {
+		b = w.appendChecksums(out, b)
+	}
 	b = binary.AppendUvarint(out.flush(b), w.highest)
 	b = binary.AppendUvarint(b, w.highest-w.first)
 	b = binary.AppendUvarint(b, uint64(len(w.words)))

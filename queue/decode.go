@@ -54,9 +54,10 @@ type Op struct {
 	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 
-	delayOffset int  // enqueues with a delay: where Delay.For is in the payload
-	tracked     bool // enqueues: an op Tracked precedes, and Death.Stream holds its stream
-	HasPriority bool // enqueues: tells priority 0 from no priority
+	checksum    uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
+	delayOffset int    // enqueues with a delay: where Delay.For is in the payload
+	tracked     bool   // enqueues: an op Tracked precedes, and Death.Stream holds its stream
+	HasPriority bool   // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
 	deduplication deduplicationCache
@@ -177,7 +178,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
-	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried, Tracked:
+	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried, Tracked, Checked:
 		op.readOrigin(r)
 		op.Kind = Kind(r.Byte())
 		op.readEnqueue(r)
@@ -209,6 +210,8 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		o.readRetried(r)
 	case Tracked:
 		o.readTracked(r)
+	case Checked:
+		o.readChecked(r)
 	case DeadLetter:
 		o.Death = Death{Stream: r.Uint64(), Sequence: readSequence(r), At: int64(r.Uint64())}
 		o.settled = r.AtMost(maxSequence)
@@ -228,6 +231,16 @@ func (o *Op) readProducer(r *varint.Reader) {
 		o.producer, o.withoutUser = key[:r.Offset()-start], o.producer
 	}
 	o.Sequence = readSequence(r)
+	o.checksum = 0
+}
+
+// readFollowingProducer reads the producer's op that must follow an op Tracked or Checked.
+func (o *Op) readFollowingProducer(r *varint.Reader) {
+	o.Kind = Kind(r.Byte())
+	if o.Kind != ProducerSequence && o.Kind != UserProducerSequence {
+		r.Fail("no producer follows")
+	}
+	o.readProducer(r)
 }
 
 // readSequence reads the sequence of a producer's publish or of a death.

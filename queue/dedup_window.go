@@ -18,6 +18,16 @@ const maxSequence = 1<<63 - 1
 type dedupWindow struct {
 	highest, first uint64 // the highest and the lowest sequence recorded; 0 while the window is empty
 	words          []uint64
+	checksums      []uint32 // of a link's publishes, from sequence 1 on; 0 for none. See checked.go
+}
+
+// size returns the bytes of the window's slices.
+func (w *dedupWindow) size() int { return 8*len(w.words) + 4*len(w.checksums) }
+
+// unshare copies the window's slices, so that it may change while a snapshot has the old ones.
+func (w *dedupWindow) unshare() {
+	w.words = slices.Clone(w.words)
+	w.checksums = slices.Clone(w.checksums)
 }
 
 // base returns the sequence of the first bit in w.words. It is a multiple of 64.

@@ -58,6 +58,7 @@
 //	expired keys are freed without a publish        deduplication_sweep.go
 //	a repeated dead letter is recognized            dead_letter.go, received.go
 //	a repeated publish follows a relocation         tracked.go: queueState.hasTracked
+//	a link's source reuses its ids                  checked.go: dedupWindow.hasPublish
 //	a queue is relocated from another group         arrival.go, delay_transfer.go
 //	a late step of a relocation is refused          handover.go
 //	a producer's retry follows a relocation         producer_epochs.go
@@ -187,6 +188,7 @@
 //	TakeOver             53 | the fields of Adopt; the arrival's number is the epoch
 //	InEpoch              54 | queue(8) | epoch(8)
 //	Vacate               55 | queue(8) | epoch(8)
+//	Checked              56 | checksum(v) | an op 10 or 19
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -208,7 +210,8 @@
 // still arrive. So a client may give itself a producer name and number its publishes. For the last
 // 8192 numbers of each producer (its window), each group remembers which ones it has enqueued:
 //
-//   - A publish whose number was enqueued before is confirmed and not enqueued again.
+//   - A publish whose number was enqueued before is confirmed and not enqueued again. A link's
+//     publish is new if it has another checksum: see checked.go.
 //   - A publish whose number is below the window is refused, because the group no longer knows
 //     whether that number was enqueued.
 //   - If all target queues of a publish are gone, its number is not remembered.
@@ -389,7 +392,8 @@
 //	refusals   = floor(v) | runs(v) | { sequence(v) | first op(v) | last - first(v) }…
 //	message    = id - previous id(v) | index - previous index(v) |
 //	             offset(v) | size(v) | deliveries(v)
-//	window     = highest(v) | highest - first(v) | words(v) | word(8)…
+//	window     = checksums (optional) | highest(v) | highest - first(v) | words(v) | word(8)…
+//	checksums  = 0(1) | count(v) | checksum(4)…, for the sequences from 1 on
 //
 // Sessions and queues are sorted by id, so that equal states have equal bytes. Producers are sorted
 // by their last publishes. The time of a log entry is stored if the entry has messages that expire by

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -75,21 +74,27 @@ func (ps *producers) find(key []byte) *producer {
 	return p
 }
 
-// remember records that a publish was enqueued. REQUIRES: the publish's sequence number is new, and
-// is not below the producer's deduplication window.
+// remember records that a publish was enqueued. REQUIRES: the publish is new, and its sequence
+// number is not below the producer's deduplication window.
 func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
-	if p == nil {
+	isFirst := p == nil
+	if isFirst {
 		p = &producer{key: string(op.producer), hasUser: op.withoutUser != nil, epoch: ps.epoch}
 		ps.add(p)
 		ps.last = p
 	}
 	if p.epoch != ps.epoch {
-		p.window.words, p.later, p.epoch = slices.Clone(p.window.words), cloneWindows(p.later), ps.epoch
+		p.window.unshare()
+		p.later = cloneWindows(p.later)
+		p.epoch = ps.epoch
 	}
 	p.add(op)
 	ps.count(p)
 	ps.touch(p, now)
+	if isFirst && op.checksum != 0 {
+		ps.limitLink()
+	}
 	for len(ps.byKey) > ps.maxCount || ps.bytes > ps.maxBytes && ps.oldest != ps.newest {
 		ps.forget(ps.oldest)
 	}
@@ -132,9 +137,9 @@ func (ps *producers) forget(p *producer) {
 
 // count updates ps.bytes after a producer has changed.
 func (ps *producers) count(p *producer) {
-	size := producerBytes + len(p.key) + 8*len(p.window.words)
+	size := producerBytes + len(p.key) + p.window.size()
 	for i := range p.later {
-		size += epochWindowBytes + 8*len(p.later[i].words)
+		size += epochWindowBytes + p.later[i].size()
 	}
 	ps.bytes += size - p.countedSize
 	p.countedSize = size
@@ -188,11 +193,11 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 // version 0.1.0 recorded producers without users. Such a producer gets no new sequence numbers, so
 // it is forgotten a day after the upgrade.
 func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
-	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence, epoch) {
+	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op, epoch) {
 		return p
 	}
 	if op.withoutUser != nil && ps.withoutUser > 0 {
-		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.wasEnqueued(op.Sequence, epoch) {
+		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.wasEnqueued(op, epoch) {
 			return p
 		}
 	}

@@ -30,7 +30,7 @@ const epochWindowBytes = 48
 func cloneWindows(windows []epochWindow) []epochWindow {
 	windows = slices.Clone(windows)
 	for i := range windows {
-		windows[i].words = slices.Clone(windows[i].words)
+		windows[i].unshare()
 	}
 	return windows
 }
@@ -67,12 +67,12 @@ func (p *producer) highest() uint64 {
 func (p *producer) below(sequence uint64) bool { return sequence+ProducerWindow <= p.highest() }
 
 // wasEnqueued reports whether the queues of the given epoch have a publish, or whether it is too old to check.
-func (p *producer) wasEnqueued(sequence, epoch uint64) bool {
-	if p.below(sequence) || epoch == 0 && p.window.has(sequence) {
+func (p *producer) wasEnqueued(op *Op, epoch uint64) bool {
+	if p.below(op.Sequence) || epoch == 0 && p.window.hasPublish(op) {
 		return true
 	}
 	for i := range p.later {
-		if w := &p.later[i]; w.epoch >= epoch && w.has(sequence) {
+		if w := &p.later[i]; w.epoch >= epoch && w.hasPublish(op) {
 			return true
 		}
 	}
@@ -85,7 +85,7 @@ func (p *producer) add(op *Op) {
 		p.targets |= queueBit(op.QueueAt(i))
 	}
 	if op.epoch == 0 {
-		p.window.add(op.Sequence)
+		p.window.addPublish(op)
 		return
 	}
 	at := slices.IndexFunc(p.later, func(w epochWindow) bool { return w.epoch == op.epoch })
@@ -93,7 +93,7 @@ func (p *producer) add(op *Op) {
 		p.later = slices.DeleteFunc(p.later, func(w epochWindow) bool { return w.highest+ProducerWindow <= op.Sequence })
 		at, p.later = len(p.later), append(p.later, epochWindow{epoch: op.epoch})
 	}
-	p.later[at].add(op.Sequence)
+	p.later[at].addPublish(op)
 }
 
 // appendWindows encodes the producer's windows for a checkpoint of version 11.
@@ -166,7 +166,7 @@ func (m *Machine) limitFormerProducers() {
 	for _, q := range m.queues {
 		if a := q.arrival; a != nil {
 			for _, p := range a.producers {
-				u := use{a.since - p.idle, producerBytes + len(p.key) + 8*len(p.window.words)}
+				u := use{a.since - p.idle, producerBytes + len(p.key) + p.window.size()}
 				uses, excess = append(uses, u), excess+u.bytes
 			}
 		}

@@ -21,7 +21,7 @@ func (ps *producers) check(fail func(string, ...any)) {
 		if n++; n > len(ps.byKey) {
 			fail("the list has more producers than the map, which has %d", len(ps.byKey))
 		}
-		size += producerBytes + len(p.key) + 8*len(p.window.words)
+		size += producerBytes + len(p.key) + 8*len(p.window.words) + 4*len(p.window.checksums)
 		prev = p
 	}
 	if ps.newest != prev || n != len(ps.byKey) || size != ps.bytes {

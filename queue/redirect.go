@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // PublishOp is an encoded enqueue that can be re-encoded for a subset of its queues.
@@ -40,9 +41,17 @@ func EachPublish(ops []byte, fn func(*PublishOp)) error {
 		before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
 		p.head, p.tail = ops[start:before], ops[behind:b.ops.Offset()]
 		if op.Sequence > 0 {
-			p.producer = 1 + len(op.producer) + uvarintSize(op.Sequence)
+			p.producer = originSize(p.head)
 		}
 		fn(&p)
 	}
 	return b.Err()
+}
+
+// originSize returns the size of the ops that name a publish's producer. REQUIRES: head begins with them.
+func originSize(head []byte) int {
+	r := varint.NewReader(head)
+	op := Op{Kind: Kind(r.Byte())}
+	op.readOrigin(&r)
+	return r.Offset()
 }

@@ -213,6 +213,10 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 // restore decodes the data that dedupWindow.append wrote.
 func (w *dedupWindow) restore(in *blockReader) {
 	w.highest = in.uvarint()
+	if w.highest == 0 {
+		w.restoreChecksums(in)
+		w.highest = in.uvarint()
+	}
 	w.first = w.highest - in.uvarint()
 	for range in.atMost(ProducerWindow/64 + 1) {
 		w.words = append(w.words, in.uint64())

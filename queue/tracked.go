@@ -16,10 +16,7 @@ func AppendTracked(dst []byte, stream, settled uint64) []byte {
 // readTracked reads the op Tracked, and the producer that follows it.
 func (o *Op) readTracked(r *varint.Reader) {
 	o.tracked, o.Death.Stream, o.settled = true, r.Uint64(), r.AtMost(maxSequence)
-	if o.Kind = Kind(r.Byte()); o.Kind != ProducerSequence && o.Kind != UserProducerSequence {
-		r.Fail("no producer follows")
-	}
-	o.readProducer(r)
+	o.readFollowingProducer(r)
 }
 
 // hasTracked reports whether the queue has received a tracked publish before.

@@ -74,16 +74,19 @@ func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 		return ops
 	}
 	user := p.client.user
-	if p.service.metadata.FormatLevel() < 1 {
+	level := p.service.metadata.FormatLevel()
+	if level < 1 {
 		user = "" // At format level 0, a producer's identity does not include the user.
 	}
-	if isLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.localLink {
+	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.localLink {
 		user = queue.MoveUser
 	}
 	if p.isTracked(o) {
 		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.settled)
+	} else if o.Checksum != 0 && level >= topology.ChecksumLevel {
+		ops = queue.AppendChecked(ops, o.Checksum)
 	}
-	if r.movable > 1 && (t.arrival != 0 || p.isTracked(o) || isLinkProducer(o.Producer)) {
+	if r.movable > 1 && (t.arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {
 		var name [queueargs.MaxProducer]byte
 		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.arrival), o.Sequence)
 	}
@@ -107,14 +110,12 @@ func appendArrivalName(dst, producer []byte, arrival uint64) []byte {
 	return strconv.AppendUint(append(append(dst, producer...), 0), arrival, 16)
 }
 
-func isLinkProducer(name []byte) bool { return bytes.HasPrefix(name, []byte(entry.LinkProducerPrefix)) }
-
 // withoutLinkProducer returns a publish's properties without the producer headers, if a link or
 // the MQTT server set those headers. A consumer that publishes such a message again with all its headers would otherwise
 // lose the message as a duplicate, although that consumer never chose to use producers. The result
 // is valid until the next call. REQUIRES: the publish has a producer.
 func (p *publisher) withoutLinkProducer(properties amqp.RawProperties, producer []byte) amqp.RawProperties {
-	if !isLinkProducer(producer) && p.client.clientID == "" {
+	if !queueargs.IsLinkProducer(producer) && p.client.clientID == "" {
 		return properties
 	}
 	p.linkProperties = queueargs.AppendWithoutProducer(p.linkProperties[:0], properties)

@@ -155,7 +155,8 @@ func (s *Service) Greeting() (g Greeting) {
 		if state.FormatLevel() < topology.LinkLevel {
 			return
 		}
-		g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability)
+		// Checksums are welcome below topology.ChecksumLevel too, because a link may stay connected while the level rises.
+		g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability, entry.LinkChecksumCapability)
 		if s.identifies(state) {
 			g.ForLinks = append(g.ForLinks, entry.IdentityCapability)
 		}

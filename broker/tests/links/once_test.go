@@ -138,6 +138,19 @@ func TestMessagesWithLostAcksArriveOnce(t *testing.T) {
 	}
 }
 
+// A quorum queue adds a header to a message that another consumer has returned. The checksum must ignore that.
+func TestAMessageWithAHigherDeliveryCountArrivesOnce(t *testing.T) {
+	t.Parallel()
+	r := newOnceRig(t, "always")
+	other := bt.NewClient(t, r.source)
+	other.Declare("in", amqp091.Table{"x-queue-type": "quorum"})
+	r.passWithoutAcks(amqp091.Publishing{Body: []byte("a"), Expiration: "3600000", Headers: amqp091.Table{"b": amqp091.Table{"c": 1, "d": "e"}}})
+	bt.Next(t, other.Subscribe("in"))
+	bt.Must(t, other.Close())
+	r.finish("new")
+	bt.NewClient(t, r.destination).ExpectQueue("out", "a new")
+}
+
 // In each case, one of two things happens: the source reuses the ids of the messages "a" and "b" for
 // the messages "c" and "d", or the link must pass "a" and "b" on a second time.
 func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {

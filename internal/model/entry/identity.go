@@ -15,6 +15,11 @@ const (
 	// producer's name starts with LinkProducerPrefix, such a server stores the producer's messages
 	// without the two producer headers.
 	LinkProducerCapability = "mirrormq_link_producers"
+	// LinkChecksumCapability is the capability of a server that takes ChecksumHeader from the links' producers.
+	LinkChecksumCapability = "mirrormq_link_checksums"
+	// ChecksumHeader holds a checksum of a link's message, from 1 to 2^32-1. The server removes the header. It
+	// stores a publish with a known sequence number if the earlier one had another checksum.
+	ChecksumHeader = "x-mirrormq-checksum"
 	// LinkReturnsCapability is the capability of a server that does not count the messages that return
 	// from a link against a delivery limit.
 	LinkReturnsCapability = "mirrormq_link_returns"

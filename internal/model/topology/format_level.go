@@ -71,6 +71,7 @@ import (
 //	    fences in submissions, and the repair epoch (fence.go)
 //	    the op queue.DeleteOwn
 //	    the positions of shovels in streams, in parameters of MoveComponent
+//	    the op queue.Checked, and its checksums in the windows of producers
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -97,6 +98,9 @@ const LatecomersLevel = 5
 
 // HoldEpochLevel is the format level from which every step of a queue's relocation names the epoch of its hold.
 const HoldEpochLevel = 5
+
+// ChecksumLevel is the format level from which a group keeps the checksums of the links' messages.
+const ChecksumLevel = 5
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -187,13 +188,13 @@ func wrapHeaders(table amqp.RawTable) []byte {
 		if !ok {
 			return unreadableHeaders(nil)
 		}
-		entry := table[:len(table)-len(rest)]
+		encoded := table[:len(table)-len(rest)]
 		interpreted := string(name) == "CC" || len(name) > 2 && string(name[:2]) == "x-"
 		table = rest
 		if libraryDecodes(field, 1) && (count < maxLibraryFields/2 || interpreted) {
-			kept = append(kept, entry...)
+			kept = append(kept, encoded...)
 		} else {
-			wrapped = append(wrapped, entry...)
+			wrapped = append(wrapped, encoded...)
 		}
 	}
 	if !libraryDecodes(amqp.RawField{Type: 'F', Bytes: kept}, 0) {
@@ -223,7 +224,9 @@ func unwrapHeaders(table amqp.RawTable) []byte {
 				skip[string(name)] = true
 			}
 		}
-		skip[producerHeader], skip[sequenceHeader], skip[ackQuorumHeader], skip["CC"] = true, true, true, true
+		for _, name := range []string{producerHeader, sequenceHeader, entry.ChecksumHeader, ackQuorumHeader, "CC"} {
+			skip[name] = true
+		}
 	}
 	return unwrapped
 }

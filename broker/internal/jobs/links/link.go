@@ -120,8 +120,6 @@ type Attempt struct {
 	kept *any
 	// fitting, if not nil, holds a limit on the prefetch, or 0. Like kept, it outlasts the attempt.
 	fitting *int
-	// ledger, if not nil, holds the identities that the link has stamped. It outlasts the attempt too.
-	ledger *ledger
 	// remoteName is set only by Remote.Dial, which connects without a link. It names the connection.
 	remoteName string
 

@@ -1,7 +1,6 @@
 package links
 
 import (
-	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -29,7 +28,7 @@ const idsPerProducer = queue.ProducerWindow
 // publish's producer and sequence number from the message's entry.Identity, so every broker that
 // runs the link sends the same values. If two different messages got the same values, one would be
 // lost as a duplicate. So a message without a trusted identity gets no producer, and may arrive
-// twice. once_ledger.go handles a source that reuses identities.
+// twice. A checksum covers a source that reuses identities without knowing it: see once_checksum.go.
 //
 // The pump calls consumerArguments before it consumes. For each message it calls take before any
 // rewriting, and mark just before the publish. Only one goroutine may call take and mark.
@@ -38,18 +37,20 @@ type once struct {
 	active bool
 	// scope holds the link's identity and its destination. A group detects duplicates across all its
 	// queues, so a message that goes to another destination needs another producer.
-	scope  string
-	ledger *ledger
-	// These fields belong to the block of the last message, and are kept for the next one.
-	block    block
-	page     *ledgerPage
+	scope string
+	// checksums is nil if the destination takes none. A broker of release 0.4.0 would store the header.
+	checksums *checksummer
+	// These fields belong to the last message, and are kept for the next one.
+	origin   string
+	block    entry.MessageID // the id divided by idsPerProducer
 	producer string
 }
 
-// stamp is a publish's producer and sequence number. The zero value means none.
+// stamp is a publish's producer, sequence number and checksum. The zero value means none.
 type stamp struct {
 	producer string
 	sequence int64
+	checksum uint32 // 0 for none
 }
 
 // newOnce returns the hooks for an attempt. source and destination are the server properties of the
@@ -57,11 +58,21 @@ type stamp struct {
 func newOnce(a *Attempt, source, destination amqp091.Table, confirms bool) *once {
 	var to apitypes.LinkEnd
 	a.Update(func(l *apitypes.Link) { to = l.Destination })
-	return &once{
+	o := &once{
 		active: confirms && hasCapability(source, entry.IdentityCapability) && hasCapability(destination, entry.LinkProducerCapability),
 		scope:  fmt.Sprintf("%q", []string{a.ID.Vhost, a.ID.Kind, a.ID.Name, a.ID.Upstream, to.Queue, to.Exchange, to.RoutingKey}),
-		ledger: cmp.Or(a.ledger, new(ledger)),
 	}
+	if o.active && hasCapability(destination, entry.LinkChecksumCapability) {
+		o.checksums = new(checksummer)
+	}
+	return o
+}
+
+// suits reports whether the stamps are right for another broker of the destination. They are not if that
+// broker takes checksums and the first one didn't, or the link would go without them after an upgrade.
+func (o *once) suits(destination amqp091.Table) bool {
+	takesChecksums := hasCapability(destination, entry.LinkChecksumCapability)
+	return hasCapability(destination, entry.LinkProducerCapability) && takesChecksums == (o.checksums != nil)
 }
 
 func hasCapability(serverProperties amqp091.Table, name string) bool {
@@ -89,18 +100,17 @@ func (o *once) take(d *amqp091.Delivery) stamp {
 	if !o.active || !ok {
 		return stamp{}
 	}
-	number, nth := id/idsPerProducer, id%idsPerProducer
-	isOtherBlock := o.page == nil || number != o.block.number || string(origin) != o.block.origin
-	if isOtherBlock {
-		o.block = block{string(origin), number}
-		o.page = o.ledger.page(o.block)
+	if block := id / idsPerProducer; block != o.block || string(origin) != o.origin {
+		o.origin = string(origin)
+		o.block = block
+		sum := sha256.Sum256([]byte(o.scope + o.origin))
+		o.producer = fmt.Sprintf("%s%x/%x", entry.LinkProducerPrefix, sum[:16], uint64(block))
 	}
-	isReused := o.page.record(nth, d)
-	if isOtherBlock || isReused {
-		sum := sha256.Sum256([]byte(o.scope + o.block.origin + o.page.salt))
-		o.producer = fmt.Sprintf("%s%x/%x", entry.LinkProducerPrefix, sum[:16], uint64(number))
+	s := stamp{producer: o.producer, sequence: int64(id%idsPerProducer) + 1}
+	if o.checksums != nil {
+		s.checksum = o.checksums.of(d)
 	}
-	return stamp{o.producer, int64(nth) + 1}
+	return s
 }
 
 // mover marks messages as moved, so that a deduplicating queue takes them although it knows their keys.
@@ -140,14 +150,18 @@ func (o *once) mark(headers amqp091.Table, s stamp) amqp091.Table {
 	default:
 		delete(headers, ackQuorumHeader)
 	}
+	delete(headers, entry.ChecksumHeader)
 	if s.sequence == 0 {
 		delete(headers, producerHeader)
 		delete(headers, sequenceHeader)
 		return headers
 	}
 	if headers == nil {
-		headers = make(amqp091.Table, 2)
+		headers = make(amqp091.Table, 3)
 	}
 	headers[producerHeader], headers[sequenceHeader] = s.producer, s.sequence
+	if s.checksum != 0 {
+		headers[entry.ChecksumHeader] = int64(s.checksum)
+	}
 	return headers
 }

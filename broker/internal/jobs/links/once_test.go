@@ -62,3 +62,22 @@ func TestDifferentIdentitiesGetDifferentStamps(t *testing.T) {
 		seen[s] = true
 	}
 }
+
+func TestOnlyADestinationThatRemovesChecksumsGetsThem(t *testing.T) {
+	source := serverWith(entry.IdentityCapability)
+	older, current := serverWith(entry.LinkProducerCapability), serverWith(entry.LinkProducerCapability, entry.LinkChecksumCapability)
+	for _, c := range []struct {
+		destination, other amqp091.Table
+		want               bool
+	}{{older, current, false}, {current, older, true}} {
+		o := newOnce(new(Attempt), source, c.destination, true)
+		headers := amqp091.Table{entry.IdentityKey: entry.Identity{Message: 1}.Append(nil), entry.ChecksumHeader: "a client's"}
+		checksum := o.mark(headers, o.take(&amqp091.Delivery{Headers: headers}))[entry.ChecksumHeader]
+		if _, isNumber := checksum.(int64); isNumber != c.want || (checksum != nil) != c.want {
+			t.Errorf("%v gets the checksum %v; want one: %v", c.destination, checksum, c.want)
+		}
+		if !o.suits(c.destination) || o.suits(c.other) || o.suits(serverWith()) {
+			t.Errorf("the stamps for %v must suit that broker alone", c.destination)
+		}
+	}
+}

@@ -315,7 +315,7 @@ func (d *driver) applyEffects() {
 	for _, n := range fx.notices {
 		switch n.kind {
 		case noticeRunning:
-			d.attempt.Running(d.from.exactlyOnce() && !d.pump.inexact)
+			d.attempt.Running(d.from.exactlyOnce() != nil && !d.pump.inexact)
 		case noticeWaiting:
 			d.attempt.waiting(n.reason)
 		case noticeDown:

@@ -86,7 +86,8 @@ type source interface {
 	// isFull reports whether the pump holds so many bytes that it has stopped reading from the source.
 	isFull() bool
 	ack([]ack) error
-	exactlyOnce() bool
+	// exactlyOnce returns nil unless the messages get stamps.
+	exactlyOnce() *once
 	failed() <-chan struct{}
 	failure() error
 	// close returns nil if the broker has processed all acks. It waits longer if the pump has finished.

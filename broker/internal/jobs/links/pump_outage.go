@@ -8,8 +8,6 @@ import (
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
-
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A source counts each message that returns unacked against its queue's delivery limit, and drops the
@@ -92,8 +90,8 @@ func (d *driver) reconnect(ctx context.Context, cause error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if d.from.exactlyOnce() && !hasCapability(d.pump.To.Connection.Properties, entry.LinkProducerCapability) {
-		return errors.New("the destination has changed to a broker that can't recognize repeated messages")
+	if o := d.from.exactlyOnce(); o != nil && !o.suits(d.pump.To.Connection.Properties) {
+		return errors.New("the destination has changed to a broker that recognizes repeated messages differently, or not at all")
 	}
 	d.transfer.showState()
 	d.applyEffects()

@@ -173,7 +173,12 @@ func (e *End) checkRead(kind topology.ResourceKind, name string) error {
 	return nil
 }
 
-func (c *consumer) exactlyOnce() bool { return c.once.active }
+func (c *consumer) exactlyOnce() *once {
+	if !c.once.active {
+		return nil
+	}
+	return c.once
+}
 
 func (c *consumer) release(m *message) { m.releaseAt(c.end.socket) }
 func (c *consumer) isFull() bool       { return c.end.socket.isFull() }

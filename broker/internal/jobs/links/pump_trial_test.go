@@ -61,7 +61,7 @@ func (q *countingQueue) ack(acks []ack) error {
 func (*countingQueue) check() error            { return nil }
 func (*countingQueue) release(*message)        {}
 func (*countingQueue) isFull() bool            { return false }
-func (*countingQueue) exactlyOnce() bool       { return false }
+func (*countingQueue) exactlyOnce() *once      { return nil }
 func (*countingQueue) failed() <-chan struct{} { return nil }
 func (*countingQueue) failure() error          { return nil }
 func (*countingQueue) close(bool) error        { return nil }

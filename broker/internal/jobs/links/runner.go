@@ -43,9 +43,8 @@ type runner struct {
 	passedAtFailure  uint64 // how many messages had passed at the last failure
 	announced        atomic.Bool
 	finished, gaveUp bool
-	kept             any    // see Attempt.kept
-	fitting          int    // see Attempt.fitting
-	ledger           ledger // see Attempt.ledger
+	kept             any // see Attempt.kept
+	fitting          int // see Attempt.fitting
 }
 
 func newRunner(p *planned, number uint64, config *Config) *runner {
@@ -124,7 +123,6 @@ func (r *runner) run(ctx context.Context) {
 func (r *runner) newAttempt(status apitypes.Link) *Attempt {
 	fence := topology.LinkFence(r.ID, r.number, r.config.Name)
 	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config.fenced(fence), fence: fence, kept: &r.kept, fitting: &r.fitting}
-	a.ledger = &r.ledger
 	a.onRunning, a.onDown = r.announce, r.fail
 	a.mu.status = status
 	a.passed.Store(status.Passed)

@@ -240,7 +240,7 @@ func (r *receiver) cancel() {
 
 func (r *receiver) cancelled() error   { return r.fail(errors.New("the broker detached the link")) }
 func (r *receiver) check() error       { return nil }
-func (r *receiver) exactlyOnce() bool  { return false }
+func (r *receiver) exactlyOnce() *once { return nil }
 func (r *receiver) release(m *message) { m.releaseAt(r.socket) }
 func (r *receiver) isFull() bool       { return r.socket.isFull() }
 

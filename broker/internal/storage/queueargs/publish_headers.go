@@ -1,6 +1,10 @@
 package queueargs
 
 import (
+	"bytes"
+	"math"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -25,6 +29,8 @@ type PublishOptions struct {
 	// for other publishes. Producer aliases the headers that were parsed.
 	Producer []byte
 	Sequence uint64
+	// Checksum is 0 unless the producer is a link that sends entry.ChecksumHeader.
+	Checksum uint32
 	// Rewrites is set if the broker must rewrite the headers, because the publish has a CC, BCC or
 	// x-death header. See MoreKeys and MarkDeaths.
 	Rewrites bool
@@ -47,7 +53,7 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 		return o, nil
 	}
 	rest, _ := properties.Headers()
-	var producer, sequence, quorum amqp.RawField // Type is 0 until the header is found.
+	var producer, sequence, checksum, quorum amqp.RawField // Type is 0 until the header is found.
 	for len(rest) > 0 {
 		name, field, after, ok := rest.Cut()
 		if !ok {
@@ -61,6 +67,8 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 			producer = firstField(producer, field)
 		case sequenceKey:
 			sequence = firstField(sequence, field)
+		case entry.ChecksumHeader:
+			checksum = firstField(checksum, field)
 		case CC, BCC, "x-death":
 			o.Rewrites = true
 		case delayKey, deliveryTimeKey:
@@ -77,6 +85,9 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 	}
 	o.MinQuorum = k.Stronger(o.MinQuorum, replicate.QuorumMajority)
 	o.Producer, o.Sequence, err = parseProducer(producer, sequence)
+	if checksum.Type != 0 && IsLinkProducer(o.Producer) {
+		o.Checksum, err = parseChecksum(checksum, o.Sequence)
+	}
 	return o, err
 }
 
@@ -108,9 +119,22 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 	return name, uint64(n), nil
 }
 
-// AppendWithoutProducer appends the properties without the two headers of an idempotent producer.
+// IsLinkProducer reports whether a producer's name is one of a link.
+func IsLinkProducer(name []byte) bool { return bytes.HasPrefix(name, []byte(entry.LinkProducerPrefix)) }
+
+// parseChecksum accepts only what queue.AppendChecked can encode.
+func parseChecksum(checksum amqp.RawField, sequence uint64) (uint32, error) {
+	n, ok := checksum.Integer()
+	if !ok || n < 1 || n > math.MaxUint32 || sequence > queue.ProducerWindow {
+		return 0, amqp.PreconditionFailed("invalid %s header: it must be a positive integer of 32 bits, and %s must be at most %d",
+			entry.ChecksumHeader, sequenceKey, queue.ProducerWindow)
+	}
+	return uint32(n), nil
+}
+
+// AppendWithoutProducer appends the properties without the headers of an idempotent producer.
 func AppendWithoutProducer(dst []byte, properties amqp.RawProperties) []byte {
-	return properties.AppendWithout(dst, producerKey, sequenceKey)
+	return properties.AppendWithout(dst, producerKey, sequenceKey, entry.ChecksumHeader)
 }
 
 // AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends

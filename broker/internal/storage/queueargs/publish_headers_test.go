@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -46,6 +47,7 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 
 func TestParseHeadersReadsTheProducer(t *testing.T) {
 	const invalidName, invalidSequence = "invalid x-producer header", "invalid x-producer-sequence header"
+	const link, invalidChecksum = entry.LinkProducerPrefix + "l", "invalid x-mirrormq-checksum header"
 	k := NewAckQuorums(3, "leader")
 	for _, r := range []struct {
 		headers amqp.Table
@@ -61,6 +63,10 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 		{amqp.Table{producerKey: "p", sequenceKey: int64(-1)}, invalidSequence},
 		{amqp.Table{producerKey: "p", sequenceKey: "1"}, invalidSequence},
 		{amqp.Table{producerKey: "p", sequenceKey: 1.0}, invalidSequence},
+		{amqp.Table{producerKey: link, sequenceKey: int64(1), entry.ChecksumHeader: int64(0)}, invalidChecksum},
+		{amqp.Table{producerKey: link, sequenceKey: int64(1), entry.ChecksumHeader: int64(1 << 32)}, invalidChecksum},
+		{amqp.Table{producerKey: link, sequenceKey: int64(8193), entry.ChecksumHeader: int64(1)}, invalidChecksum},
+		{amqp.Table{producerKey: link, sequenceKey: int64(0), entry.ChecksumHeader: int64(1)}, invalidSequence},
 	} {
 		p := amqp.Properties{Headers: r.headers}
 		_, err := k.ParseHeaders(p.Append(nil))
