@@ -100,9 +100,11 @@ func queueAddress(name string) string { return "/queues/" + url.PathEscape(name)
 
 func (s *sender) sendBurst() {
 	for _, m := range s.again {
-		m.SentAgain()
-		s.Reach(sentAgain)
-		s.transfer(s.outlets[0], m, false)
+		// A repeat that never leaves, as during an alarm, must not excuse a second copy.
+		s.transfer(s.outlets[0], m, false).onWhole = func() {
+			m.SentAgain()
+			s.Reach(sentAgain)
+		}
 	}
 	s.again = nil
 	for range 1 + s.IntN(10) {
@@ -130,10 +132,11 @@ func (s *sender) sectionsOf(o *outlet, m *ledger.Message) []any {
 	return append(sections, section(wire.SectionData, m.Body()))
 }
 
-func (s *sender) transfer(o *outlet, m *ledger.Message, isFirst bool) {
+func (s *sender) transfer(o *outlet, m *ledger.Message, isFirst bool) *attempt {
 	t := &attempt{outgoing: o.send(s.sectionsOf(o, m)...), message: m, outlet: o, isFirst: isFirst, faults: s.Faults()}
 	t.onOutcome = func() { s.conclude(t) }
 	s.inFlight = append(s.inFlight, t)
+	return t
 }
 
 // conclude tells the ledger an outcome. Only accepted is a promise.

@@ -17,8 +17,8 @@ type outgoing struct {
 	piece int    // the payload of one frame, in bytes
 	// aborts makes the client abort the message after all its bytes, so a broker could mistake it for a whole one.
 	aborts bool
-	// onOutcome, unless it is nil, is called when the outcome comes.
-	onOutcome func()
+	// These functions, unless they are nil, are called before the last frame is sent, and when the outcome comes.
+	onWhole, onOutcome func()
 
 	id           uint32
 	begun, whole bool   // its first frame is written; its last one too
@@ -92,8 +92,14 @@ func (l *link) writeTransfer() {
 		return
 	}
 	l.outbox = l.outbox[1:]
-	m.whole = !abort
-	if m.whole && !l.presettled {
+	if abort {
+		return
+	}
+	m.whole = true
+	if m.onWhole != nil {
+		m.onWhole()
+	}
+	if !l.presettled {
 		l.awaited[m.id] = m
 	}
 }
