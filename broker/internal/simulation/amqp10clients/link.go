@@ -100,6 +100,13 @@ func (l *link) grant(n uint32) {
 	l.flow(l.handle, l.count, l.credit())
 }
 
+// topUp renews the credit once half of it is used.
+func (l *link) topUp(prefetch uint32) {
+	if l.credit() <= prefetch/2 {
+		l.grant(prefetch - l.credit())
+	}
+}
+
 // drain adds credit, and waits until the broker has used it or given it up.
 func (l *link) drain(n uint32) bool {
 	l.limit += n
@@ -135,7 +142,8 @@ func (l *link) handleFlow(f *wire.Frame) {
 	case l.partial != nil:
 		l.failf("link %d got its flow in the middle of a message", l.handle)
 	case count != want || credit != 0 || f.Fields[flowDrain].IsTrue() != l.draining:
-		l.failf("link %d got a flow with the count %d and the credit %d, want %d and 0, and drain %t", l.handle, count, credit, want, l.draining)
+		l.failf("link %d got a flow with the count %d and the credit %d, want %d and 0, and drain %t",
+			l.handle, count, credit, want, l.draining)
 	}
 	l.count = count
 	l.limit = count

@@ -44,11 +44,11 @@ func (r *reader) read(s *session) {
 	}
 	prefetch := stage.Pick(r.Actor, []uint32{10, 100, 1000})
 	for !s.over && r.Working() && !r.Misbehaves(30) {
-		l.grant(prefetch - l.credit())
+		l.topUp(prefetch)
 		s.linger(time.Millisecond, 200*time.Millisecond)
-		if r.Chance(8) {
+		if r.Misbehaves(8) {
 			l.drain(0)
-		} else if r.Chance(15) {
+		} else if r.Misbehaves(15) {
 			l.stop()
 		}
 		arrived := l.take()

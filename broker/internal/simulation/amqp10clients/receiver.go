@@ -22,7 +22,8 @@ type inlet struct {
 	queue    *ledger.Queue
 	consumer *ledger.Consumer
 	prefetch uint32
-	faults   int // before its attach
+	faults   int  // before its attach
+	served   bool // in the phase Calm
 }
 
 // holding is a delivery without an outcome.
@@ -54,15 +55,16 @@ func (r *receiver) work() {
 	}
 	for !r.over && r.Working() && !r.Misbehaves(60) {
 		for _, in := range r.inlets {
-			if in.credit() <= in.prefetch/2 {
-				in.grant(in.prefetch - in.credit())
-			}
+			in.topUp(in.prefetch)
 		}
 		r.linger(time.Millisecond, 150*time.Millisecond)
 		r.collect()
 		r.settleSome()
 		r.vary(stage.Pick(r.Actor, r.inlets))
 		r.collect()
+		if !slices.ContainsFunc(r.inlets, func(in *inlet) bool { return !in.served }) && !r.over {
+			r.Progress()
+		}
 	}
 	r.awaitSettlements()
 }
@@ -78,20 +80,17 @@ func (r *receiver) attachInlet() {
 	r.inlets = append(r.inlets, in)
 }
 
-// vary sometimes drains, stops or replaces a link.
+// vary sometimes drains, stops or replaces a link. After the storm it leaves the links of busy queues alone,
+// because a drain could repair credit that a broker has lost.
 func (r *receiver) vary(in *inlet) {
 	switch {
-	case r.Chance(8):
-		if !in.drain(uint32(r.IntN(5))) {
-			return
-		}
-		if r.Faults() > in.faults {
+	case r.Phase() == stage.Calm && !in.served && r.mayGetNothing(in.queue):
+		in.served = in.drain(1)
+	case r.Misbehaves(8):
+		if in.drain(uint32(r.IntN(5))) && r.Faults() > in.faults {
 			r.Reach(drainedUnderAFault)
 		}
-		if r.mayGetNothing(in.queue) {
-			r.Progress()
-		}
-	case r.Chance(15):
+	case r.Misbehaves(15):
 		in.stop()
 	case r.Misbehaves(15):
 		r.detachInlet(in)
@@ -121,7 +120,7 @@ func (r *receiver) collect() {
 	for _, in := range r.inlets {
 		for _, m := range in.take() {
 			r.held = append(r.held, holding{m, in, in.consumer.Got(m.Data, m.isRedelivered())})
-			r.Progress()
+			in.served = r.Phase() >= stage.Calm
 		}
 	}
 	slices.SortFunc(r.held, func(a, b holding) int { return cmp.Compare(a.id, b.id) })
