@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // fault is something that happens to a machine, or that an operator does. Faults overlap, so a cluster
@@ -35,6 +36,7 @@ var faults = []fault{
 	{"add-group", 1, (*run).addGroup},
 	{"transfer", 3, (*run).transferLeadership},
 	{"drain", 3, (*run).drain},
+	{"power-in-failover", 3, (*run).cutPowerInFailover},
 }
 
 // while returns how long a fault lasts. Some outlast the leases, and the 5 s of a suspended session.
@@ -95,6 +97,29 @@ func (r *run) onPromise() {
 		return
 	}
 	r.Reach(powerAtPromise)
+	r.cutAllPower()
+}
+
+// cutPowerInFailover pauses a broker that leads only queue groups, and cuts all power before they have a new
+// leader. The metadata goes on meanwhile, so it keeps each change that should have waited for a queue.
+func (r *run) cutPowerInFailover(at *host) {
+	status, err := r.status(at)
+	if err != nil {
+		return
+	}
+	// The first group holds the metadata.
+	leaders := slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool {
+		return slices.IndexFunc(status.Groups, func(g apitypes.ClusterGroup) bool { return g.Leader == h.Name }) <= 0
+	})
+	if len(leaders) == 0 {
+		return
+	}
+	r.faulting.Go(func() { r.pause(stage.Pick(r.Actor, leaders)) })
+	r.Rest(150*time.Millisecond, 300*time.Millisecond)
+	r.cutAllPower()
+}
+
+func (r *run) cutAllPower() {
 	r.Fault("all brokers lose their power")
 	for _, h := range r.hosts {
 		h.stayDown(r.Between(0, time.Second))
