@@ -46,8 +46,8 @@ func (s *answers) add(l *link, a answer) {
 		s.open[a.id] = true
 	}
 	switch {
-	case a.kind == "PUBREC" && s.Misbehaves(3):
-		a.due = time.Now().Add(s.Between(0, 3*time.Second))
+	case a.kind == "PUBREC" && s.Misbehaves(2):
+		a.due = time.Now().Add(s.Between(0, 4*time.Second))
 	case s.Misbehaves(10):
 		a.due = time.Now().Add(s.Between(0, 500*time.Millisecond))
 	default:
@@ -58,12 +58,12 @@ func (s *answers) add(l *link, a answer) {
 }
 
 // sendDue sends all late answers soon after a fault. A queue without a leader delivers nothing, so only
-// these answers can meet one.
+// these answers can meet a failover. Each PUBREC makes the broker save the PUBCOMPs before it.
 func (s *answers) sendDue(l *link) {
 	if s.faults != s.Faults() {
 		s.faults = s.Faults()
 		for i := range s.late {
-			s.late[i].due = time.Now().Add(s.Between(0, 300*time.Millisecond))
+			s.late[i].due = time.Now().Add(s.Between(0, 150*time.Millisecond))
 		}
 	}
 	isDue := func(a answer) bool { return !time.Now().Before(a.due) }

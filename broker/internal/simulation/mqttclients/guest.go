@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// usualPatience is how long a guest waits for a packet.
+// usualPatience is how long a guest waits for a packet. A greater patience ends with the next fault.
 const usualPatience = 3 * time.Second
 
 // guest is one connection of a visit. It works packet by packet, with the texts of package mqtttest.
@@ -77,7 +77,7 @@ func (g *guest) send(texts ...string) {
 
 // next returns the next packet, or nil at the connection's end. A waiting broker sends PINGRESP without a request.
 func (g *guest) next() packet {
-	timeout := time.After(g.patience)
+	deadline := time.Now().Add(g.patience)
 	for !g.isOver() {
 		select {
 		case p := <-g.link.packets:
@@ -85,8 +85,10 @@ func (g *guest) next() packet {
 				g.Tell("gets from %s: %v", g.link.socket.Broker, p)
 				return p
 			}
-		case <-timeout:
-			g.interrupt("%s is silent", g.link.socket.Broker)
+		case <-time.After(usualPatience):
+			if !time.Now().Before(deadline) || g.Faults() != g.faults {
+				g.interrupt("%s is silent", g.link.socket.Broker)
+			}
 		}
 	}
 	return nil

@@ -59,10 +59,9 @@ func expiringMessages(v *visit) {
 	device.publish("topic=@/long retain=1 expiry=600 payload=long")
 	device.send("PUBLISH id=1 qos=1 topic=@/nobody")
 	device.expect("PUBACK id=1 reason=0x10")
-	faults := v.Faults()
 	v.wait(1500 * time.Millisecond)
 	app := v.open(way{atHome: true}).login("client=@app clean=1").subscribe("@/short:1")
-	if v.Faults() != faults {
+	if v.Faults() != v.faults {
 		v.interrupt("the broker's clock may have stood")
 	}
 	p := app.subscribe("@/long:1").receive("payload=long")

@@ -57,7 +57,7 @@ func changedSubscriptions(v *visit) {
 func expiringSession(v *visit) {
 	v.connect("client=@app session-expiry=1").subscribe("@/x:1").disconnect()
 	for deadline := time.Now().Add(stewardPatience); !v.isOver() && v.queueExists("mqtt-subscription-@appqos1"); {
-		if time.Now().After(deadline) {
+		if time.Now().After(deadline) || v.Faults() != v.faults {
 			v.interrupt("the session's queue still exists")
 		}
 		v.wait(time.Second)

@@ -19,9 +19,7 @@ const will = " will-topic=@/state will-qos=1 will-payload=gone"
 
 // watch returns a guest that gets the wills of a visit. It needs no pings.
 func (v *visit) watch() *guest {
-	g := v.connect("client=@watcher clean=1 keep-alive=60").subscribe("@/state:1")
-	g.patience = stewardPatience
-	return g
+	return v.connect("client=@watcher clean=1 keep-alive=60").subscribe("@/state:1")
 }
 
 func retainedWill(v *visit) {
@@ -64,6 +62,7 @@ func delayedWill(v *visit) {
 func willAfterItsDelay(v *visit) {
 	watcher := v.watch()
 	v.connect("client=@device session-expiry=600 will-delay=1" + will).drop()
+	watcher.patience = stewardPatience
 	watcher.receive("payload=gone")
 	v.connect("client=@device session-expiry=1", "present=1")
 }

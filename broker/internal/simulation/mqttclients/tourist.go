@@ -36,7 +36,7 @@ func tour(a *stage.Actor) {
 	next := a.IntN(len(scenes))
 	for visits := 1; a.Working(); visits++ {
 		s := scenes[next%len(scenes)]
-		v := &visit{dialer: d, name: fmt.Sprintf("tour%d", visits)}
+		v := &visit{dialer: d, name: fmt.Sprintf("tour%d", visits), faults: a.Faults()}
 		if v.play(s) {
 			a.Reach(s.event())
 			a.Progress()
@@ -49,7 +49,8 @@ func tour(a *stage.Actor) {
 // visit is one attempt of a scene. After the first unexpected event, all its steps do nothing.
 type visit struct {
 	*dialer
-	name string
+	name   string
+	faults int // the faults before the visit
 	// home is the broker of the first connection. Requests to the HTTP API go there too.
 	home   *stage.Broker
 	links  []*link
