@@ -27,6 +27,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
+// ErrMalformed is returned when the broker's bytes are no frame, although the connection is intact.
+var ErrMalformed = errors.New("malformed frame")
+
 // Frame is a broker's frame. A heartbeat has the command HEARTBEAT, and a pong of WebSocket has PONG.
 type Frame struct {
 	Command string
@@ -64,8 +67,13 @@ type Client struct {
 // New returns a client on the given socket, which is closed after the test.
 func New(t testing.TB, socket net.Conn) *Client {
 	t.Cleanup(func() { socket.Close() })
-	return &Client{T: t, Socket: socket, input: bufio.NewReader(socket)}
+	c := Over(socket)
+	c.T = t
+	return c
 }
+
+// Over returns a client without a test. Only its methods that return an error work.
+func Over(socket net.Conn) *Client { return &Client{Socket: socket, input: bufio.NewReader(socket)} }
 
 // Dial connects without sending anything.
 func Dial(t testing.TB, address string) *Client {
@@ -132,7 +140,7 @@ func (c *Client) Read() (Frame, error) {
 	input := bufio.NewReaderSize(strings.NewReader(string(message.Payload)), 64)
 	f, err := readFrame(input)
 	if _, end := input.ReadByte(); err != nil || end == nil {
-		return f, fmt.Errorf("the message %.300q is not one frame", message.Payload)
+		return f, fmt.Errorf("%w: the message %.300q is not one frame", ErrMalformed, message.Payload)
 	}
 	f.Binary = message.Header.OpCode == ws.OpBinary
 	return f, nil
@@ -155,8 +163,11 @@ func readFrame(input *bufio.Reader) (f Frame, err error) {
 	f.Command, f.Headers = f.Headers[0], f.Headers[1:]
 	size, _ := strconv.Atoi(f.Get("content-length")) // Both brokers give the length of each body.
 	rest := make([]byte, size+2)
-	if _, err := io.ReadFull(input, rest); err != nil || string(rest[size:]) != "\x00\n" {
-		return f, errors.Join(fmt.Errorf("%v ends with %q", f, rest[size:]), err)
+	if _, err := io.ReadFull(input, rest); err != nil {
+		return f, fmt.Errorf("the body of %v: %w", f, err)
+	}
+	if string(rest[size:]) != "\x00\n" {
+		return f, fmt.Errorf("%w: %v ends with %q", ErrMalformed, f, rest[size:])
 	}
 	f.Body = string(rest[:size])
 	return f, nil
