@@ -5,6 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/amqp10clients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/mqttclients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stompclients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/streamclients"
 )
 
@@ -15,4 +16,5 @@ var troupes = []stage.Troupe{
 	mqttclients.Troupe,
 	streamclients.Troupe,
 	amqp10clients.Troupe,
+	stompclients.Troupe,
 }
