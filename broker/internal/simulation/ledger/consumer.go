@@ -92,6 +92,9 @@ func (d Delivery) AckStored() {
 			f.settled = d.consumer.l.config.Now()
 		}
 	})
+	if d.message != nil {
+		d.consumer.l.config.OnPromise()
+	}
 }
 
 // Requeued records that the consumer gives the message back. It only adds to the history.

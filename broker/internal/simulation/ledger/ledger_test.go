@@ -142,3 +142,13 @@ func TestTheLedgerFindsEachBrokenPromise(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRunHearsOfPromisesForMessagesAndForAcks(t *testing.T) {
+	s := newScene()
+	promises := 0
+	s.config.OnPromise = func() { promises++ }
+	s.take(s.queue, s.promised(s.toQueue), false).AckStored()
+	if promises != 2 {
+		t.Errorf("the run has heard of %d promises, want 2", promises)
+	}
+}
