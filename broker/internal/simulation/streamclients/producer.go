@@ -55,6 +55,7 @@ func (p *producer) publishOn(c *conn) error {
 		return err
 	}
 	p.faults = p.a.Faults()
+	stay := stage.Pick(p.a, []int{4, 12, 60}) // the usual number of bursts
 	burst := time.After(0)
 	for p.a.Working() || len(p.unconfirmed) > 0 {
 		f, err := c.await(burst)
@@ -68,7 +69,7 @@ func (p *producer) publishOn(c *conn) error {
 			err = c.unexpected(f)
 		default:
 			err = p.sendBurst(c)
-			if err == nil && p.a.Misbehaves(12) {
+			if err == nil && p.a.Misbehaves(stay) {
 				return p.leave(c)
 			}
 			burst = time.After(p.a.Between(0, 400*time.Millisecond))

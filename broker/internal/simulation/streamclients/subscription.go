@@ -47,6 +47,7 @@ func (s *subscription) run(at proto.Offset, properties map[string]string) error 
 	if _, err := s.call(proto.OK, proto.Subscribe, s.id, s.stream.Name, at, s.credit, properties); err != nil {
 		return err
 	}
+	stay := stage.Pick(s.a, []int{10, 20, 1000}) // Only a reader that stays sees the end of a long fault.
 	tick := time.After(0)
 	for s.a.Working() {
 		f, err := s.await(tick)
@@ -61,9 +62,9 @@ func (s *subscription) run(at proto.Offset, properties map[string]string) error 
 		case f.Key == proto.Credit|proto.Response && s.isLateCredit(f):
 		case f.Key != 0:
 			err = s.unexpected(f)
-		case s.a.Misbehaves(40):
+		case s.a.Misbehaves(stay):
 			return errCrashed
-		case s.a.Misbehaves(40):
+		case s.a.Misbehaves(stay):
 			return s.unsubscribe()
 		default:
 			err = s.catchUp()
