@@ -29,6 +29,7 @@ var errImpatient = errors.New("the request has timed out")
 // conn is a connection. One goroutine owns it. Two others read its frames, and send its heartbeats.
 type conn struct {
 	a      *stage.Actor
+	broker stage.Broker
 	socket *stage.Socket
 	frames chan proto.Frame // closed after readError is set
 	closed chan struct{}
@@ -46,7 +47,7 @@ func dial(a *stage.Actor, b stage.Broker) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{a: a, socket: socket, frames: make(chan proto.Frame, mostUnread), closed: make(chan struct{})}
+	c := &conn{a: a, broker: b, socket: socket, frames: make(chan proto.Frame, mostUnread), closed: make(chan struct{})}
 	c.running.Go(func() {
 		c.readError = c.readFrames()
 		c.broken.Store(true)
@@ -219,7 +220,7 @@ func (c *conn) unexpected(f proto.Frame) error {
 // violation fails the run, and returns an error that ends the connection.
 func (c *conn) violation(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
-	c.a.Failf("at %s: %v", c.socket.Broker, err)
+	c.a.Failf("at %s: %v", c.broker.Name, err)
 	return err
 }
 
@@ -234,9 +235,9 @@ func (c *conn) end(reason error) {
 	if reason == nil {
 		_, reason = c.call(proto.OK, proto.Close, proto.OK, "done")
 	}
-	c.a.Tell("ends its connection to %s: %v", c.socket.Broker, reason)
+	c.a.Tell("ends its connection to %s: %v", c.broker.Name, reason)
 	if errors.Is(reason, io.EOF) && c.a.Faults() == 0 {
-		c.a.Failf("%s has closed a connection without a cause", c.socket.Broker)
+		c.a.Failf("%s has closed a connection without a cause", c.broker.Name)
 	}
 	if reason != nil && !c.broken.Swap(true) {
 		c.socket.HangUp()

@@ -59,7 +59,7 @@ func connect(a *stage.Actor, b stage.Broker, user string) (*conn, error) {
 	}
 	err = c.login(user)
 	if err == nil {
-		err = c.open(b)
+		err = c.open()
 	}
 	if err != nil {
 		c.end(err)
@@ -87,14 +87,14 @@ func (c *conn) login(user string) error {
 	return c.send(proto.Tune, offered, uint32(heartbeat/time.Second))
 }
 
-func (c *conn) open(b stage.Broker) error {
+func (c *conn) open() error {
 	answer, err := c.call(proto.OK, proto.Open, "/")
 	if err != nil {
 		return err
 	}
 	var properties map[string]string
-	if proto.Scan(answer, &properties) != nil || properties["advertised_host"] != b.Host {
-		return c.violation("the answer to Open has %q, want the host %s", answer, b.Host)
+	if proto.Scan(answer, &properties) != nil || properties["advertised_host"] != c.broker.Host {
+		return c.violation("the answer to Open has %q, want the host %s", answer, c.broker.Host)
 	}
 	c.running.Go(c.sendHeartbeats)
 	if c.a.Chance(2) {

@@ -41,6 +41,7 @@ type producer struct {
 	lastID      uint64
 	stored      uint64 // the highest id that a broker has confirmed, or has given as the sequence
 	faults      int    // when the present publisher was declared
+	rivals      int    // declarations that have failed, and may still take the name from a later one
 }
 
 func produce(a *stage.Actor, route *ledger.Route, name string) {
@@ -64,7 +65,7 @@ func (p *producer) publishOn(c *conn) error {
 		case f.Key == proto.PublishConfirm, f.Key == proto.PublishError:
 			err = p.answered(c, f)
 		case f.Key == proto.MetadataUpdate:
-			return c.checkUpdate(f, p.route.Direct)
+			return p.dropped(c, f)
 		case f.Key != 0:
 			err = c.unexpected(f)
 		default:
@@ -117,6 +118,9 @@ func (p *producer) start(c *conn) error {
 func (p *producer) declare(c *conn) error {
 	p.id = c.newID()
 	code, _, err := c.ask(proto.DeclarePublisher, p.id, p.name, p.route.Direct)
+	if p.name != "" && code != proto.OK {
+		p.rivals++
+	}
 	switch {
 	case err != nil, code == proto.OK:
 		return err
@@ -248,6 +252,15 @@ func (p *producer) settle(c *conn, id uint64, code proto.Code) error {
 		return c.violation("got %v for the id %d", code, id)
 	}
 	return nil
+}
+
+// dropped handles a metadata update. A publisher waits for its stream's leader, so only a rival can end it.
+func (p *producer) dropped(c *conn, update proto.Frame) error {
+	if p.rivals == 0 {
+		return c.unexpected(update)
+	}
+	p.rivals--
+	return c.checkUpdate(update, p.route.Direct)
 }
 
 // leave ends the publisher while entries are in flight.

@@ -1,7 +1,6 @@
 package streamclients
 
 import (
-	"bytes"
 	"math"
 	"time"
 
@@ -9,7 +8,7 @@ import (
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
 
-// These scenes are about the ways to read a stream.
+// These scenes are about the ways to read a stream alone.
 
 func startEverywhere(v *visit) {
 	c, reader := v.create(none), v.connect(guest)
@@ -68,52 +67,9 @@ func storeOffsets(v *visit) {
 	c.call(proto.NoOffset, proto.QueryOffset, "n", v.stream)
 	for _, offset := range []uint64{5, 0} { // Without turns, an offset may also fall.
 		c.storeOffset("n", offset)
-		other.same(other.call(proto.OK, proto.QueryOffset, "n", v.stream), offset)
+		other.expectOffset("n", offset)
 	}
 	c.call(proto.NoOffset, proto.QueryOffset, "another", v.stream)
 	c.send(proto.StoreOffset, "n", v.stream+"-missing", uint64(1))
 	c.expectSilence(v.stream)
-}
-
-// storeOffset stores an offset, and asks for it. A store has no answer, and may time out without a leader.
-func (v *visitor) storeOffset(name string, offset uint64) {
-	v.send(proto.StoreOffset, name, v.stream, offset)
-	if v.err != nil {
-		return
-	}
-	var code proto.Code
-	var answer proto.Raw
-	code, answer, v.err = v.c.ask(proto.QueryOffset, name, v.stream)
-	stored := code == proto.OK && bytes.Equal(answer, proto.Append(nil, offset))
-	v.excuse(!stored && (code == proto.OK || code == proto.NoOffset))
-	v.check(stored, "got the offset %x with %v, want %d", answer, code, offset)
-}
-
-// sharePartitions needs only one connection, so that one wall clock decides which consumer is the older one.
-func sharePartitions(v *visit) {
-	super := v.stream + "-super"
-	member := "single-active-consumer=true name=n super-stream=" + super
-	c := v.connect(guest)
-	c.call(proto.OK, proto.CreateSuperStream, super, []string{v.stream + "-0", v.stream}, []string{"0", "1"}, none)
-	c.call(proto.OK, proto.DeclarePublisher, one, "", v.stream)
-	c.publish(1, "a b")
-	c.subscribe(one, atFirst, member)
-	c.expectTurn(one, true)(proto.Offset{Kind: proto.AsSubscribed})
-	c.expectChunks(one, "0:a", "1:b")
-
-	// The second partition goes to the second consumer, but only after the first one's answer.
-	c.subscribe(two, atFirst, member)
-	stop := c.expectTurn(one, false)
-	c.publish(3, "c")
-	c.storeOffset("n", 1)
-	c.expectSilence(v.stream)
-	stop(proto.Offset{})
-	c.expectTurn(two, true)(streamtest.At(2))
-	c.expectChunks(two, "2:c")
-
-	c.call(proto.OK, proto.Unsubscribe, two)
-	c.expectTurn(one, true)(proto.Offset{Kind: proto.AtLast})
-	c.expectChunks(one, "2:c")
-	c.call(proto.OK, proto.DeleteSuperStream, super)
-	c.expectFields(proto.MetadataUpdate, proto.StreamUnavailable, v.stream)
 }

@@ -22,6 +22,7 @@ var scenes = []scene{
 	{"refused requests", askTheImpossible},
 	{"a super stream", routeOverPartitions},
 	{"shared partitions", sharePartitions},
+	{"late offsets", storeAfterLeaving},
 	{"starts and credit", startEverywhere},
 	{"timestamps", startAtATime},
 	{"filters", filterChunks},
@@ -87,6 +88,11 @@ type visit struct {
 // connect returns a visitor that is logged in at a random broker.
 func (v *visit) connect(user string) *visitor {
 	return v.add(func(b stage.Broker) (*conn, error) { return connect(v.a, b, user) })
+}
+
+// connectBeside is like connect, at the broker of another visitor.
+func (v *visit) connectBeside(other *visitor) *visitor {
+	return v.add(func(stage.Broker) (*conn, error) { return connect(v.a, other.c.broker, guest) })
 }
 
 // dial returns a visitor that has sent nothing yet.

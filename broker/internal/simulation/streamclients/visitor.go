@@ -202,3 +202,21 @@ func statistics(firstChunk, lastChunk uint64) proto.Raw {
 func (v *visitor) expectStatistics(firstChunk, lastChunk uint64) {
 	v.same(v.call(proto.OK, proto.Stats, v.stream), statistics(firstChunk, lastChunk))
 }
+
+// storeOffset stores an offset, and asks for it. A store has no answer, and may time out without a leader.
+func (v *visitor) storeOffset(name string, offset uint64) {
+	v.send(proto.StoreOffset, name, v.stream, offset)
+	if v.err != nil {
+		return
+	}
+	var code proto.Code
+	var answer proto.Raw
+	code, answer, v.err = v.c.ask(proto.QueryOffset, name, v.stream)
+	stored := code == proto.OK && bytes.Equal(answer, proto.Append(nil, offset))
+	v.excuse(!stored && (code == proto.OK || code == proto.NoOffset))
+	v.check(stored, "got the offset %x with %v, want %d", answer, code, offset)
+}
+
+func (v *visitor) expectOffset(name string, want uint64) {
+	v.same(v.call(proto.OK, proto.QueryOffset, name, v.stream), want)
+}
