@@ -44,6 +44,7 @@ func publishOn(a *stage.Actor, socket *stage.Socket) error {
 	publisher := a.Ledger.Publisher(a.Name)
 	for a.Working() {
 		m := publisher.Send(stage.Pick(a, a.Routes), a.IntN(10<<10))
+		m.Transient()
 		confirm, err := channel.PublishWithDeferredConfirm("amq.topic", m.Route().Key, false, false, amqp091.Publishing{Body: m.Body()})
 		if err != nil {
 			return err
