@@ -76,7 +76,7 @@ func (v *visit) play(s scene) bool {
 	return !v.isOver()
 }
 
-func (v *visit) isOver() bool { return v.upshot != "" }
+func (v *visit) isOver() bool { return v.upshot != "" || v.Context().Err() != nil }
 
 func (v *visit) fill(text string) string { return strings.ReplaceAll(text, "@", v.name) }
 
