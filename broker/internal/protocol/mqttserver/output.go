@@ -148,7 +148,8 @@ func (sink) AppendPiece(dst, rest []byte) ([]byte, int) {
 
 // AppendCancelled ends the connection, because MQTT can't say that a subscription has ended.
 func (s sink) AppendCancelled(dst []byte, queue string) []byte {
-	go s.ch.conn.fail(mqtt.Errorf(mqtt.AdministrativeClose, "the queue %q is deleted, or an acknowledgement is overdue", queue))
+	const why = "the queue %q is deleted, or an acknowledgement is overdue, or another consumer has the queue"
+	go s.ch.conn.fail(mqtt.Errorf(mqtt.AdministrativeClose, why, queue))
 	return dst
 }
 
