@@ -54,6 +54,7 @@ func (v *visitor) send(key proto.Key, fields ...any) { v.write(proto.AppendFrame
 
 func (v *visitor) call(want proto.Code, key proto.Key, fields ...any) (answer proto.Raw) {
 	if v.err == nil {
+		v.a.Tell("sends the command %d with %.80s to %s", key, fmt.Sprint(fields), v.c.broker.Name)
 		answer, v.err = v.c.call(want, key, fields...)
 	}
 	return answer
@@ -83,6 +84,7 @@ func (v *visitor) expect(key proto.Key) proto.Frame {
 			v.check(f.Key == proto.Deliver || f.Key == proto.ConsumerUpdate, "got the command %#x with %q, want %#x", f.Key, f.Fields, key)
 		}
 		if v.err == nil {
+			v.a.Tell("waits for the command %d from %s", key, v.c.broker.Name)
 			var f proto.Frame
 			f, v.err = v.c.receive(nil)
 			v.c.early = append(v.c.early, f)
