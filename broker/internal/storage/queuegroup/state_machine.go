@@ -181,7 +181,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	note(g.dispatcher.NextExpiry())
 	note(g.dispatcher.NextDue())
 	note(g.nextTrim())
-	note(g.turnsHeldUntil, len(g.consumers.teams.changed) > 0 && g.turnsAreHeld())
+	note(g.turnsHeldUntil, len(g.consumers.teams.changed) > 0) // Also once it has passed: a quiescent leader starts no turn.
 	if len(g.ttl.checks) > 0 && (due.IsZero() || g.ttl.checks[0].check.Before(due)) {
 		due = g.ttl.checks[0].check
 	}

@@ -17,8 +17,8 @@ func (p *peerUnderTest) takeTurns(id queue.ConsumerID) {
 	})
 }
 
-func TestASuccessorWaitsForTheLeaseAndKeepsItsTurn(t *testing.T) {
-	u, former, successor := newLeaderWithTwoPeers(t)
+// loseActiveConsumer gives two peers a consumer each. The leader then loses the broker of the active one.
+func (u *leaderUnderTest) loseActiveConsumer(former, successor *peerUnderTest) {
 	former.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), 9, queue.Settings{Stream: queue.StreamSettings{SegmentBytes: 100, FilterBytes: 16}})})
 	u.run()
 	former.takeTurns(1)
@@ -29,6 +29,11 @@ func TestASuccessorWaitsForTheLeaseAndKeepsItsTurn(t *testing.T) {
 	former.LinkBroken("leader")
 	u.BrokerLost(former.name)
 	u.run()
+}
+
+func TestASuccessorWaitsForTheLeaseAndKeepsItsTurn(t *testing.T) {
+	u, former, successor := newLeaderWithTwoPeers(t)
+	u.loseActiveConsumer(former, successor)
 	u.clock = u.clock.Add(gateway.TurnLease - time.Millisecond)
 	successor.expect("")
 	if due, _ := u.Group.NextDue(); !due.Equal(u.clock.Add(time.Millisecond)) {
@@ -42,4 +47,22 @@ func TestASuccessorWaitsForTheLeaseAndKeepsItsTurn(t *testing.T) {
 	if former.cancels != 1 {
 		t.Errorf("the former consumer was cancelled %d times, want once", former.cancels)
 	}
+}
+
+func TestAnIdleGroupWakesForTheSuccessor(t *testing.T) {
+	u := newConfiguredLeader(t, raftgroup.Config{Clustered: true}, "b1", "b2")
+	former, successor := u.peers[0], u.peers[1]
+	u.loseActiveConsumer(former, successor)
+	end := u.clock.Add(gateway.TurnLease)
+	for !u.Quiescent() && u.clock.Before(end) {
+		successor.expect("")
+		u.clock = u.clock.Add(raftgroup.TickInterval)
+		u.Loop.Tick()
+	}
+	if !u.Quiescent() {
+		t.Fatal("the group is awake throughout the lease, want it quiescent")
+	}
+	u.clock = end
+	u.Loop.Tick()
+	successor.expect("start")
 }
