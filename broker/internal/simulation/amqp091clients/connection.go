@@ -153,6 +153,7 @@ func (c *connection) handle(next *command) {
 		if !c.blocked {
 			c.failf("connection.unblocked has come without connection.blocked")
 		}
+		c.actor.Reach(unblocked)
 		c.blocked = false
 	default:
 		if ch := c.channels[next.channel]; ch != nil {

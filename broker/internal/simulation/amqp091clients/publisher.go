@@ -87,7 +87,10 @@ func (p *publisher) session(c *connection) {
 		}
 		c.rest(0, 600*time.Millisecond)
 	}
-	c.await(func() bool { return !slices.ContainsFunc(p.unpromised, func(m *outgoing) bool { return m.inFlight }) })
+	// A library holds its publishes back until connection.unblocked, so that must come too.
+	c.await(func() bool {
+		return !c.blocked && !slices.ContainsFunc(p.unpromised, func(m *outgoing) bool { return m.inFlight })
+	})
 }
 
 // openChannels opens one channel for an idempotent producer, because only a channel keeps the order.

@@ -17,6 +17,7 @@ const (
 	rolledBack           stage.Event = "0-9-1: a transaction with publishes and acks is rolled back"
 	producerWentOn       stage.Event = "0-9-1: an idempotent producer repeats a message on a new connection"
 	plainRepeat          stage.Event = "0-9-1: a publisher repeats a message"
+	unblocked            stage.Event = "0-9-1: an alarm blocks a publisher, and ends"
 	ackedAcrossFault     stage.Event = "0-9-1: a consumer holds a message across a fault, and acks it"
 	recovered            stage.Event = "0-9-1: a consumer recovers its messages"
 	gotMessage           stage.Event = "0-9-1: basic.get returns a message"
@@ -29,7 +30,7 @@ var Troupe = stage.Troupe{
 	Name: "amqp091",
 	Events: []stage.Event{
 		confirmedAcrossFault, committedAcrossFault, commitInDoubt, rolledBack, producerWentOn, plainRepeat,
-		ackedAcrossFault, recovered, gotMessage, listenedAcrossFault, readerWentOn,
+		unblocked, ackedAcrossFault, recovered, gotMessage, listenedAcrossFault, readerWentOn,
 	},
 	Prepare: prepare,
 	Cast:    cast,
