@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -254,12 +255,18 @@ func (w *writer) content(d *delivery) (entry.Content, error) {
 }
 
 // unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
-// message is skipped. If the queue still exists, this broker's disk is damaged. In that case the
-// writer logs the error, reports it to the client and closes the connection, so that the message
-// is requeued.
+// message is skipped. Otherwise this broker lags, is cut off, or has a damaged disk. The writer then logs
+// the error, reports it to the client and closes the connection, so that the message is requeued.
 func (w *writer) unreadable(d *delivery, err error) error {
-	if !errors.Is(err, log.ErrNotFound) && d.to.channelQueue.buffer.id < entry.Volatile {
-		q := d.to.queue
+	q := d.to.queue
+	durable := d.to.channelQueue.buffer.id < entry.Volatile
+	if durable && errors.Is(err, gateway.ErrBodyUnavailable) {
+		w.client.log.Warn("a message is not available on this broker", "queue", q.Name, "vhost", q.Vhost, "err", err)
+		w.life.forceClosed(amqp.ConnectionForced("%s can't get the messages of queue '%s' in vhost '%s' in time: try another broker",
+			w.service.config.Name, q.Name, q.Vhost))
+		return nil
+	}
+	if durable && !errors.Is(err, log.ErrNotFound) {
 		w.client.log.Error("a message can't be read", "queue", q.Name, "vhost", q.Vhost, "message", uint64(d.message), "err", err)
 		w.life.fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
 		return nil

@@ -27,7 +27,7 @@ const (
 )
 
 var (
-	errNoBody = errors.New("broker: timed out fetching the message from the brokers that have it")
+	errNoBody = fmt.Errorf("%w: the brokers that have it did not answer in time", gateway.ErrBodyUnavailable)
 	// errLinkBroken is returned when a link is currently unusable.
 	errLinkBroken     = errors.New("broker: the connection to the other broker is broken")
 	errIncompleteCopy = errors.New("broker: this broker has no complete copy of the group")

@@ -55,7 +55,7 @@ func noGroup(g entry.GroupID) error { return fmt.Errorf("no group %d on this bro
 // Content returns a message's content, which is valid until the next call.
 //
 // Errors: entry.ErrContent; log.ErrNotFound if the message's queue was deleted meanwhile; other
-// errors of the log; errNoBody if no broker with the body is reachable.
+// errors of the log; gateway.ErrBodyUnavailable if the local copy lags, or no broker with the body is reachable.
 func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
 	if w := r.source.Gateways.Get(g); w != nil {
 		if b, ok := w.TakeBody(ref); ok {

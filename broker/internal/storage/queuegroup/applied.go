@@ -1,11 +1,12 @@
 package queuegroup
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 )
 
 // appliedIndex is the index of the last entry that this broker has applied. Other goroutines can
@@ -44,7 +45,7 @@ func (a *appliedIndex) wake() {
 // delivered the message. Normally that takes one round trip, so a longer delay indicates a fault.
 const applyTimeout = 5 * time.Second
 
-var errLagging = errors.New("broker: the mirror has not caught up")
+var errLagging = fmt.Errorf("%w: the mirror has not caught up", gateway.ErrBodyUnavailable)
 
 // Applied returns the index of the last entry that this broker has applied. Safe from any goroutine.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
