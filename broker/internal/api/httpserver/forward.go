@@ -145,6 +145,9 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	watching.Wait()
 	if len(replies) == 0 || replies[0].status == 0 {
 		reason := "no answer from " + q.Node + ", the queue's last known leader: try again"
+		if q.Node == "" {
+			reason = "this broker knows no leader of the queue yet: try again"
+		}
 		writeErrorOfKind(w, http.StatusServiceUnavailable, "no_answer", reason, apitypes.KindOf(s.cutOff()))
 		return true
 	}

@@ -1,0 +1,16 @@
+package cluster
+
+import (
+	"errors"
+	"testing"
+)
+
+// A broker that has known no leader since its start names a queue's leader "". A panic would end the broker.
+func TestAQuestionToAnUnknownBrokerGetsNoAnswer(t *testing.T) {
+	b1 := startNetwork(t, "b1", "b2", "b3")["b1"]
+	for _, name := range []string{"", "b4"} {
+		if _, err := b1.Ask(t.Context(), name, []byte("question")); !errors.Is(err, errNoAnswer) {
+			t.Errorf("a question to %q has the error %v, want %v", name, err, errNoAnswer)
+		}
+	}
+}
