@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -110,7 +110,7 @@ type bookmark struct {
 	cursor   *streamCursor
 
 	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
-	mu sync.Mutex
+	mu longlock.Mutex
 	// beforeFirst is the position while the cursor has none.
 	beforeFirst position
 }
