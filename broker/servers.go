@@ -32,7 +32,7 @@ import (
 func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store *log.Log, monitor *alarms.Monitor, started time.Time) *operations.Source {
 	return operations.New(operations.Config{
 		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
-		Life: b.life, Listeners: set, Alarms: monitor, Store: store, MaxConnections: limits.Connections,
+		Life: b.life, Listeners: set, Network: b.config.network(), Alarms: monitor, Store: store, MaxConnections: limits.Connections,
 		FrameMax: b.config.FrameMax, OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
 	})
 }

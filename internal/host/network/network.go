@@ -13,6 +13,8 @@ import (
 type Network interface {
 	Listen(address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
+	// Pipe returns both ends of a connection within this process. Their addresses mean nothing.
+	Pipe() (client, server net.Conn)
 }
 
 // Hangups has the calls that a broker otherwise makes on a socket's file descriptor.
@@ -33,3 +35,6 @@ func (Real) Listen(address string) (net.Listener, error) { return net.Listen("tc
 func (Real) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
+
+// Pipe implements Network.
+func (Real) Pipe() (client, server net.Conn) { return net.Pipe() }

@@ -122,7 +122,9 @@ func (s *Source) Connect(client net.Addr, owner string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.servers.AMQP.Connect(client, id), nil
+	linkEnd, serverEnd := s.Network.Pipe()
+	s.servers.AMQP.StartInProcess(serverEnd, client, id)
+	return linkEnd, nil
 }
 
 func (s *Source) AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error {

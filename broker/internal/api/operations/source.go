@@ -28,6 +28,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -51,6 +52,7 @@ type Config struct {
 	FrameMax       int // in bytes
 	Life           *lifecycle.State
 	Listeners      *listeners.Set
+	Network        network.Network
 	Alarms         *alarms.Monitor
 	Store          *log.Log
 	// These two are described in broker.Config. They may be nil.

@@ -8,12 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 )
 
-// Connect opens an in-process connection for a link's local end. The user is the link's owner, so no
-// password is checked.
-func (s *Server) Connect(client net.Addr, user *login.Identity) net.Conn {
-	ours, theirs := net.Pipe()
-	s.Start(context.Background(), inProcessConn{theirs, client, user}, s)
-	return ours
+// StartInProcess serves a link's local end on a pipe. The user is the link's owner, so no password is checked.
+func (s *Server) StartInProcess(pipe net.Conn, client net.Addr, user *login.Identity) {
+	s.Start(context.Background(), inProcessConn{pipe, client, user}, s)
 }
 
 // inProcessConn is the server's end of an in-process connection.

@@ -3,6 +3,7 @@ package world
 import (
 	"bytes"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -15,11 +16,16 @@ import (
 // that stalls blocks the writer soon.
 const window = 64 << 10
 
+// endless is the window of a broker's own clients, which are its links. Their library holds a sync.Mutex
+// while it writes, so a write that waits would stop the bubble's clock at the next heartbeat.
+const endless = math.MaxInt
+
 // Conn is one end of a TCP connection. Only its own process may use it.
 type Conn struct {
 	out           *Lane
 	peer          *Conn // Only functions that c.out carries may touch it.
 	local, remote *net.TCPAddr
+	window        int
 
 	mu       sync.Mutex
 	changed  sync.Cond
@@ -41,7 +47,7 @@ func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d
 
 // newConn requires World.mu.
 func newConn(out *Lane, local, remote *net.TCPAddr) *Conn {
-	c := &Conn{out: out, local: local, remote: remote}
+	c := &Conn{out: out, local: local, remote: remote, window: window}
 	c.changed.L = &c.mu
 	out.refused = c.reset
 	out.from.sockets[c] = struct{}{}
@@ -96,7 +102,7 @@ func (c *Conn) Write(b []byte) (written int, err error) {
 		if err != nil {
 			break
 		}
-		n := min(len(b)-written, window-c.unread)
+		n := min(len(b)-written, c.window-c.unread)
 		if rand.IntN(8) == 0 {
 			n = 1 + rand.IntN(n)
 		}
@@ -118,7 +124,7 @@ func (c *Conn) awaitWindow() error {
 			return c.failure("write", os.ErrDeadlineExceeded)
 		case c.wasReset, c.closedWrite:
 			return c.failure("write", syscall.EPIPE)
-		case c.unread < window:
+		case c.unread < c.window:
 			return nil
 		}
 		c.changed.Wait()

@@ -124,13 +124,31 @@ func (p *Process) connect(address string) (c *Conn, refused bool) {
 	if !there.flows() {
 		return nil, false
 	}
-	w.ports++
-	from := &net.TCPAddr{IP: net.ParseIP(p.host), Port: firstFreePort + w.ports%40000}
-	ours := newConn(there, from, l.address)
-	theirs := newConn(l.process.LaneTo(p), l.address, from)
-	ours.peer, theirs.peer = theirs, ours
+	ours, theirs := p.pair(there, l.address)
 	there.send(func() { l.offer(theirs) })
 	return ours, false
+}
+
+// Pipe returns both ends of a connection from the process to itself.
+func (p *Process) Pipe() (client, server net.Conn) {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	ours, theirs := p.pair(p.LaneTo(p), &net.TCPAddr{IP: net.ParseIP(p.host)})
+	ours.wasReset, theirs.wasReset = p.ended, p.ended
+	return ours, theirs
+}
+
+// pair returns the ends of a new connection to an address. It requires World.mu.
+func (p *Process) pair(there *Lane, to *net.TCPAddr) (ours, theirs *Conn) {
+	p.w.ports++
+	from := &net.TCPAddr{IP: net.ParseIP(p.host), Port: firstFreePort + p.w.ports%40000}
+	ours = newConn(there, from, to)
+	theirs = newConn(there.to.LaneTo(p), to, from)
+	ours.peer, theirs.peer = theirs, ours
+	if p != p.w.outside {
+		ours.window = endless
+	}
+	return ours, theirs
 }
 
 // closeSockets wakes all goroutines that use the sockets of an ended process.

@@ -73,6 +73,26 @@ func TestAPeerThatDoesNotReadBlocksTheWriter(t *testing.T) {
 	})
 }
 
+func TestOnlyTheServersEndOfAPipeBlocksItsWriter(t *testing.T) {
+	Run(t, 1, func(w *World) {
+		p := w.Start(host, func(p *Process) {
+			client, server := p.Pipe()
+			for end, want := range map[net.Conn]int{client: 2 * window, server: window} {
+				_ = end.SetWriteDeadline(time.Now().Add(time.Second))
+				if n, err := end.Write(make([]byte, 2*window)); n != want {
+					t.Errorf("wrote %d bytes, and %v; want %d", n, err, want)
+				}
+			}
+			if _, err := io.ReadFull(server, make([]byte, 2*window)); err != nil {
+				t.Error(err)
+			}
+		})
+		for !p.Ended() {
+			<-time.After(time.Second)
+		}
+	})
+}
+
 func TestAPauseStopsTheClockAndHoldsWhatWasSent(t *testing.T) {
 	Run(t, 1, func(w *World) {
 		var slept time.Duration
