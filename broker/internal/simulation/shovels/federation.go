@@ -1,0 +1,45 @@
+package shovels
+
+import (
+	"net/http"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+)
+
+// A federated line has a downstream vhost. The vhost, its upstream, its queue and its exchange all have
+// the line's name. The line's shovel is the queue's consumer, so it also makes the demand.
+
+// upstreamPrefix begins the name of the queue in which an exchange's messages wait at the upstream.
+const upstreamPrefix = "federation: "
+
+func (l line) downstream(collection string) string { return collection + "/" + l.name + "/" + l.name }
+
+func (l line) federateQueue() []request {
+	return append(l.openDownstream(), l.federate("queues", l.from())...)
+}
+
+// federateExchange binds first, so a link that runs has copied the binding.
+func (l line) federateExchange() []request {
+	requests := append(l.openDownstream(),
+		put(l.downstream("exchanges"), stage.Object{"type": "topic", "durable": true}),
+		request{http.MethodPost, "bindings/" + l.name + "/e/" + l.name + "/q/" + l.name, stage.Object{"routing_key": l.key()}},
+	)
+	return append(requests, l.federate("exchanges", "amq.topic")...)
+}
+
+func (l line) openDownstream() []request {
+	return []request{
+		put("vhosts/"+l.name, stage.Object{}),
+		put("permissions/"+l.name+"/"+guest, stage.Object{"configure": ".*", "write": ".*", "read": ".*"}),
+		put(l.downstream("queues"), stage.Object{"durable": true}),
+	}
+}
+
+func (l line) federate(objects, source string) []request {
+	upstream := stage.Object{"uri": l.anyEnd("%2F"), l.federation: source, "prefetch-count": l.prefetch(), "reconnect-delay": 1}
+	policy := stage.Object{"pattern": "^" + l.name + "$", "apply-to": objects, "definition": stage.Object{"federation-upstream": l.name}}
+	return []request{
+		put(l.downstream("parameters/federation-upstream"), stage.Object{"value": upstream}),
+		put(l.downstream("policies"), policy),
+	}
+}

@@ -1,0 +1,155 @@
+package shovels
+
+import (
+	"net/http"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+)
+
+// kind describes a line.
+type kind struct {
+	name string
+	// source holds the arguments of the source. A line without them takes its messages from amq.topic.
+	source stage.Object
+	// mayDouble must follow from docs/operating/losses.md. inexact says that the link's status admits it.
+	mayDouble, inexact bool
+	// before returns the requests that must precede the shovel. It may be nil.
+	before func(line) []request
+	// shovel changes the definition of a shovel from the source to the destination. A line without it has moves.
+	shovel func(line, stage.Object)
+	// federation is the kind of the federation link that feeds the shovel, or "".
+	federation string
+	// finite says that the shovel deletes itself.
+	finite    bool
+	obstacles []obstacle
+}
+
+// obstacle keeps a link from passing messages, until it is removed.
+type obstacle struct {
+	event       stage.Event // counted if the link's status gives a reason meanwhile
+	put, remove func(line) []request
+}
+
+var (
+	classic = stage.Object{}
+	// A source doesn't count the returns of a link. If it did, this queue would lose messages.
+	strict = stage.Object{"x-queue-type": "quorum", "x-delivery-limit": 0}
+	stream = stage.Object{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 100 << 10}
+)
+
+var kinds = []*kind{
+	{name: "full", source: strict, shovel: func(line, stage.Object) {}, obstacles: []obstacle{fullQueue, invalidProperty}},
+	{name: "routed", source: strict, before: line.routeToDestination, shovel: toExchange, obstacles: []obstacle{noBinding, noExchange}},
+	{name: "guarded", source: classic, before: line.admitCourier, shovel: asCourier, obstacles: []obstacle{noPermission, noTopic}},
+	{name: "counted", source: classic, shovel: withCount, finite: true},
+	{name: "stream", source: stream, shovel: fromStream, mayDouble: true, obstacles: []obstacle{fullQueue}},
+	{name: "amqp10", source: classic, shovel: overAMQP10, mayDouble: true, inexact: true, obstacles: []obstacle{fullQueue}},
+	{name: "pool", source: strict, before: line.federateQueue, shovel: fromDownstream, federation: "queue"},
+	{name: "site", before: line.federateExchange, shovel: fromDownstream, federation: "exchange"},
+	{name: "moved", source: classic},
+}
+
+func (k *kind) key() string          { return "via." + k.name }
+func (k *kind) from() string         { return k.name + "-source" }
+func (k *kind) to() string           { return k.name + "-destination" }
+func (k *kind) isStream() bool       { return k.source["x-queue-type"] == "stream" }
+func (k *kind) exchangePath() string { return "exchanges/%2F/" + k.name }
+func (k *kind) bindingPath() string  { return "bindings/%2F/e/" + k.name + "/q/" + k.to() }
+
+func toExchange(l line, definition stage.Object) {
+	delete(definition, "dest-queue")
+	definition["dest-exchange"] = l.name
+	definition["dest-exchange-key"] = l.name
+}
+
+// asCourier makes the messages with a user id foreign at the destination.
+func asCourier(l line, definition stage.Object) {
+	toExchange(l, definition)
+	definition["dest-uri"] = l.remote(courier, "%2F")
+}
+
+func withCount(l line, definition stage.Object) {
+	if l.Phase() < stage.Calm {
+		definition["src-delete-after"] = stage.Pick(l.Actor, []any{1 + l.IntN(30), 1 + l.IntN(30), "queue-length"})
+	}
+}
+
+func fromStream(_ line, definition stage.Object) {
+	definition["src-consumer-args"] = stage.Object{"x-stream-offset": "first"}
+}
+
+func overAMQP10(l line, definition stage.Object) {
+	for _, side := range stage.Pick(l.Actor, [][]string{{"src"}, {"dest"}, {"src", "dest"}}) {
+		definition[side+"-protocol"] = "amqp10"
+		definition[side+"-uri"] = l.remote(guest, "%2F")
+		definition[side+"-address"] = "/queues/" + definition[side+"-queue"].(string)
+		delete(definition, side+"-queue")
+		delete(definition, side+"-predeclared")
+	}
+}
+
+// fromDownstream brings the federated messages back to the vhost that the other troupes know.
+func fromDownstream(l line, definition stage.Object) {
+	definition["src-uri"] = l.anyEnd(l.name)
+	definition["src-queue"] = l.name
+}
+
+var fullQueue = obstacle{
+	event: "a link waits for a full queue",
+	put: func(l line) []request {
+		limit := stage.Object{"max-length": l.IntN(3)}
+		return []request{put("policies/%2F/"+l.name, stage.Object{"pattern": "^" + l.to() + "$", "definition": limit})}
+	},
+	remove: func(l line) []request { return []request{remove("policies/%2F/" + l.name)} },
+}
+
+var invalidProperty = obstacle{
+	event: "a link sets invalid messages aside",
+	put: func(l line) []request {
+		definition := l.definition()
+		definition["dest-publish-properties"] = stage.Object{"expiration": "soon"}
+		return []request{l.define(definition)}
+	},
+	remove: func(l line) []request { return []request{l.define(l.definition())} },
+}
+
+var noBinding = obstacle{
+	event:  "a link waits for a binding",
+	put:    func(l line) []request { return []request{remove(l.bindingPath() + "/" + l.name)} },
+	remove: line.routeToDestination,
+}
+
+var noExchange = obstacle{
+	event:  "a link waits for an exchange",
+	put:    func(l line) []request { return []request{remove(l.exchangePath())} },
+	remove: line.routeToDestination,
+}
+
+var noPermission = obstacle{
+	event:  "a link waits for a permission",
+	put:    func(line) []request { return []request{permit("^$")} },
+	remove: func(line) []request { return []request{permit(".*")} },
+}
+
+var noTopic = obstacle{
+	event: "a link waits for a topic's permission",
+	put: func(l line) []request {
+		return []request{put("topic-permissions/%2F/"+courier, stage.Object{"exchange": l.name, "write": "^$", "read": "^$"})}
+	},
+	remove: func(line) []request { return []request{remove("topic-permissions/%2F/" + courier)} },
+}
+
+func permit(write string) request {
+	return put("permissions/%2F/"+courier, stage.Object{"configure": ".*", "write": write, "read": ".*"})
+}
+
+func (l line) routeToDestination() []request {
+	return []request{
+		put(l.exchangePath(), stage.Object{"type": "topic", "durable": true}),
+		{http.MethodPost, l.bindingPath(), stage.Object{"routing_key": l.name}},
+	}
+}
+
+func (l line) admitCourier() []request {
+	return append(l.routeToDestination(), put("users/"+courier, stage.Object{"password": courier, "tags": ""}), permit(".*"))
+}

@@ -1,0 +1,47 @@
+package shovels
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// keepMoving starts one move after another, until the source stays empty.
+func (k *keeper) keepMoving() {
+	for k.Context().Err() == nil && !(k.othersHaveReturned() && k.hasPassedAll()) {
+		k.Rest(200*time.Millisecond, 2*time.Second)
+		k.move()
+	}
+}
+
+// move returns when its move has ended. Repeating the request starts no second move.
+func (k *keeper) move() {
+	k.moves++
+	path := fmt.Sprintf("moves/%%2F/%s-%d", k.name, k.moves)
+	k.insist(put(path, stage.Object{"queue": k.from(), "to": k.to()}))
+	if k.Misbehaves(5) {
+		k.ask(remove(path))
+	}
+	var move apitypes.Move
+	for k.API(http.MethodGet, path, nil, &move) != nil || !move.HasEnded() {
+		if k.Context().Err() != nil {
+			return
+		}
+		k.pause()
+	}
+	k.Tell("sees the move %+v", move)
+	switch {
+	case move.State == apitypes.MoveFailed, move.WithoutQueue+move.Refused > 0:
+		k.Failf("a move has ended as %+v", move)
+	case move.State == apitypes.MoveStopped:
+		k.Reach(moveStopped)
+	default:
+		k.Progress()
+	}
+	if move.Interrupted {
+		k.Reach(moveRepeated)
+	}
+}
