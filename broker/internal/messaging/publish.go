@@ -100,10 +100,11 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	return nil
 }
 
-// IsRouted reports whether a publish would reach a queue by its key alone, or returns the error of BeginPublish.
+// IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
+// A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
 	r, err := ch.conn.router.find(exchange, key)
-	return err == nil && len(r.targets) > 0, err
+	return err == nil && (r.varies || len(r.targets) > 0), err
 }
 
 // keepOptions stores a copy of o, because o.Producer points into the protocol's input.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -79,6 +80,17 @@ func TestPropertiesAndAliases(t *testing.T) {
 		s.Receive("topic= alias=1 !property")
 		s.Receive("topic=b !alias")
 	}
+}
+
+func TestARouteThatReadsHeadersCountsAsASubscriber(t *testing.T) {
+	b := start(t)
+	a, p := b.amqp(), b.connect(lasting+"p")
+	a.Declare("q", nil)
+	testsupport.Must(t, a.QueueBind("q", "", "amq.headers", false, amqp091.Table{"k": "v"}))
+	testsupport.Must(t, a.ExchangeBind("amq.headers", "up.*", "amq.topic", false, nil))
+	p.Send("PUBLISH topic=up/1 qos=1 id=1 property=k:v")
+	p.Expect("PUBACK reason=0x0")
+	bt.Next(t, a.Subscribe("q"))
 }
 
 func TestAMQPAndMQTTExchangeMessages(t *testing.T) {
