@@ -2,6 +2,7 @@ package world
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -23,6 +24,7 @@ func serve(t *testing.T, w *World, handle func(net.Conn)) (*Process, net.Conn) {
 			t.Error(err)
 			return
 		}
+		context.AfterFunc(p.Context(), func() { _ = l.Close() })
 		if c, err := l.Accept(); err == nil {
 			handle(c)
 		}
