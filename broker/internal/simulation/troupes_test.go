@@ -4,6 +4,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/amqp091clients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/amqp10clients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/mqttclients"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/shovels"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stompclients"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/streamclients"
@@ -14,6 +15,7 @@ var troupes = []stage.Troupe{
 	libraryTroupe,
 	amqp091clients.Troupe,
 	mqttclients.Troupe,
+	shovels.Troupe,
 	streamclients.Troupe,
 	amqp10clients.Troupe,
 	stompclients.Troupe,
