@@ -19,6 +19,9 @@ type subscription struct {
 	id     uint8
 	window uint16 // the credit at the start
 	credit uint16
+	// checks says that the reader asks for its stored offset now and then, as the Java client does. Without
+	// a majority that closes its socket, before it could get a metadata update.
+	checks bool
 
 	reader *ledger.Reader // nil while a single active consumer has no turn
 	// next is the offset of the next message. It is only a lower bound until "exact" is set.
@@ -48,6 +51,7 @@ func (s *subscription) run(at proto.Offset, properties map[string]string) error 
 		return err
 	}
 	stay := stage.Pick(s.a, []int{10, 20, 1000}) // Only a reader that stays sees the end of a long fault.
+	s.checks = s.a.Chance(3)
 	tick := time.After(0)
 	for s.a.Working() {
 		f, err := s.await(tick)
@@ -126,13 +130,13 @@ func (s *subscription) giveCredit() error {
 	return s.send(proto.Credit, s.id, used)
 }
 
-// catchUp does what the reader has put off. Like the Java client, it sometimes checks the stored offset.
+// catchUp does what the reader has put off.
 func (s *subscription) catchUp() error {
 	err := s.giveCredit()
 	if err == nil && s.a.Chance(2) {
 		err = s.store()
 	}
-	if err == nil && s.a.Chance(8) {
+	if err == nil && s.checks && s.a.Chance(4) {
 		_, err = s.bookmark.query(s.conn)
 	}
 	return err
