@@ -175,12 +175,10 @@ func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(rep
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()
 	for _, e := range c.elections.All() {
-		if !c.Layout.HasCopy(name, e.group) {
-			continue
-		}
-		for {
+		shared := func() bool { return c.Layout.HasCopy(c.Layout.self, e.group) && c.Layout.HasCopy(name, e.group) }
+		for shared() { // A rebalancing may take either copy away meanwhile.
 			done, err := raftgroup.Ask(ctx, e.loop, func() bool { return wanted(e.node.Members()) })
-			if err != nil {
+			if err != nil && shared() {
 				return fmt.Errorf("group %d: %w", e.group, err)
 			}
 			if done {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
@@ -46,5 +48,20 @@ func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 	b1.PeerUp("b2", b2.Layout.replacementID())
 	if b1.Trusted("b2") || !b1.AcceptsRaft("b2") || !b1.mayReceiveRaft("b2") {
 		t.Error("want b1 to exchange raft messages with the replacement without trusting it yet")
+	}
+}
+
+// A rebalancing may take a copy away while a replacement waits for its votes. The start must go on.
+func TestAWaitForMembersSkipsACopyThatIsGone(t *testing.T) {
+	b4 := startNetwork(t, "b1", "b2", "b3", "b4")["b4"]
+	const group = 1
+	if b4.Layout.HasCopy("b4", group) {
+		t.Fatal("b4 has a copy of the group, want none")
+	}
+	ended := raftgroup.New(raftgroup.Config{})
+	ended.Abandon()
+	b4.elections.Put(group, &election{group: group, loop: ended})
+	if err := b4.AwaitMembers(t.Context(), "b1", func(replicate.Members) bool { return false }); err != nil {
+		t.Errorf("the wait has failed with %v, want it to skip the group", err)
 	}
 }
