@@ -214,6 +214,7 @@ func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp,
 		p := tx.part(b)
 		p.quorum = c.service.quorums.Load().Stronger(p.quorum, from.quorum)
 		p.delays = p.delays || from.delays
+		p.needsQueue = p.needsQueue || from.needsQueue
 		if len(p.ops) >= txEntryBytes {
 			p.full, p.ops = append(p.full, p.ops), nil
 		}

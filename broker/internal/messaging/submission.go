@@ -18,7 +18,7 @@ type submission struct {
 	size     int
 	confirms []confirmRange
 	result   func(error) // receives a transaction's result, on the group's goroutine
-	// needsQueue is transaction.needsQueue.
+	// needsQueue is txPart.needsQueue.
 	needsQueue bool
 }
 
@@ -48,9 +48,9 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 // the next leader. The reason is that the channel has already forgotten the acked messages. If the
 // acks were dropped, those messages would be delivered again as new ones. The acks go into the last
 // submission, so that they are never applied without the publishes.
-func (p *txPart) submit(needsQueue bool, result func(error)) {
+func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
-		s := &submission{result: result, needsQueue: needsQueue, Submission: gateway.Submission{
+		s := &submission{result: result, needsQueue: p.needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
 		}}
 		if i == len(p.full) {

@@ -31,9 +31,6 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	// needsQueue is set if some mandatory publish goes to a single group. The commit then fails if a
-	// publish finds its queues deleted: see refuseOrphans.
-	needsQueue bool
 	// blind is set if a publish had no route while this broker was cut off. The commit then fails.
 	blind bool
 }
@@ -48,6 +45,9 @@ type txPart struct {
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
 	delays      bool // some publish is delayed
+	// needsQueue is set if some mandatory publish goes only to this group. The commit then fails if a
+	// publish of this part finds its queues deleted: see refuseOrphans.
+	needsQueue bool
 }
 
 // txSettlement is a delivery that was acked, nacked or rejected.
@@ -75,7 +75,6 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 		tx.relocations = r.relocations
 	}
 	tx.fansOut = tx.fansOut || r.movable > 1
-	tx.needsQueue = tx.needsQueue || mandatory && len(r.targets) == 1
 	tx.blind = tx.blind || len(r.targets) == 0 && ch.conn.service.isCutOff()
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
@@ -90,6 +89,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 		}
 		before := len(p.ops)
 		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
+		p.needsQueue = p.needsQueue || mandatory && len(r.targets) == 1
 		p.delays = p.delays || o.Delay.For > 0
 		p.ops = append(ch.conn.publisher.appendProducer(p.ops, o, r, t), r.deduplicated...)
 		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
@@ -184,7 +184,7 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) error {
 	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
-			tx.parts[i].submit(tx.needsQueue, func(err error) { results <- err })
+			tx.parts[i].submit(func(err error) { results <- err })
 		}
 		c.submitter.endCommit()
 	})

@@ -28,7 +28,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
 	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
 		p.buffer = b
-		p.submit(false, func(error) {})
+		p.submit(func(error) {})
 	}
 	if len(g.taken) != 2 || g.taken[0].NoTimeout || !g.taken[1].NoTimeout || !g.taken[0].WantsConfirm || !g.taken[1].WantsConfirm {
 		t.Errorf("submitted %+v, want two with WantsConfirm and only the second with NoTimeout", g.taken)
@@ -66,9 +66,25 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		tx.parts[0].submit(false, func(error) {})
+		tx.parts[0].submit(func(error) {})
 		if g.taken[0].Delays != (delay > 0) {
 			t.Errorf("with a delay of %v, Delays is %v", delay, g.taken[0].Delays)
 		}
+	}
+}
+
+// A subscriber's queue may end at any time. That must not fail a commit whose mandatory message is stored.
+func TestOnlyTheGroupOfAMandatoryPublishNeedsItsQueue(t *testing.T) {
+	c := newClient(newTestService(nil, &recordingGroup{}), nil)
+	c.service.held.limit = 1 << 30
+	tx := &transaction{}
+	for i, mandatory := range []bool{true, false} {
+		r := &route{targets: []target{{buffer: c.submitter.buffer(entry.GroupID(1 + i)), queues: []entry.QueueID{1}}}}
+		if err := tx.publish(&Channel{conn: c}, r, mandatory, &queueargs.PublishOptions{}, []byte{0, 0}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !tx.parts[0].needsQueue || tx.parts[1].needsQueue {
+		t.Errorf("the parts are %+v, want only the first to need its queue", tx.parts)
 	}
 }
