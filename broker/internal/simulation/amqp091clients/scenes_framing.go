@@ -59,10 +59,14 @@ var framingScenes = []scene{
 		q := t.queue(nil)
 		t.put(q, "a")
 		d := t.fetch(q, "a")
-		closing := amqp.AppendMethod(nil, t.number, &amqp.ChannelClose{})
-		t.conn.write(amqp.AppendAck(closing, t.number, d.tag, false))
-		t.expect(amqp.IDChannelCloseOk)
+		closed := t.channel
 		t.reopen(t.conn)
+		closing := amqp.AppendMethod(nil, closed.number, &amqp.ChannelClose{})
+		t.conn.write(amqp.AppendAck(closing, closed.number, d.tag, false))
+		closed.expect(amqp.IDChannelCloseOk)
+		if t.call(&amqp.BasicQos{}) == nil { // The network has split the write, and the ack has come after close-ok.
+			t.reopenAfter(amqp.CodeChannelError)
+		}
 		t.holds(q, "a")
 	}},
 }

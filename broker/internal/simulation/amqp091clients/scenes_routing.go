@@ -82,6 +82,17 @@ var routingScenes = []scene{
 		t.call(&amqp.TxCommit{})
 		t.want(len(t.returned) == 1 && t.returned[0].method.(*amqp.BasicReturn).ReplyCode == amqp.CodeNoRoute, "one return with 312")
 	}},
+	{"a commit fails only for the queue of a mandatory message", func(t *tour) {
+		durable, memory := t.queue(nil), t.exclusiveQueue(nil)
+		t.transact()
+		t.publish(message{key: durable, mandatory: true}, nil)
+		t.publish(message{key: memory}, nil)
+		t.call(&amqp.QueueDelete{Queue: memory})
+		t.call(&amqp.TxCommit{})
+		t.publish(message{key: durable, mandatory: true}, nil)
+		t.call(&amqp.QueueDelete{Queue: durable})
+		t.refuses(amqp.CodePreconditionFailed, &amqp.TxCommit{})
+	}},
 	{"direct reply-to", func(t *tour) {
 		const pseudoQueue = "amq.rabbitmq.reply-to"
 		requests := t.queue(nil)

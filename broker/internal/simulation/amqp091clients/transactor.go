@@ -56,6 +56,7 @@ func (t *transactor) session(c *connection) {
 func (t *transactor) begin(ch *channel, order *ledger.Publisher) (tx transaction) {
 	for range 1 + t.IntN(5) {
 		m := t.compose(order)
+		m.mandatory = false // The queues of subscribers may end before the commit, which would then fail.
 		ch.publish(m.message, nil)
 		tx.published = append(tx.published, m)
 	}
