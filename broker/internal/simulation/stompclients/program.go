@@ -2,6 +2,7 @@ package stompclients
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
@@ -17,6 +18,7 @@ type program struct {
 	// The brokers keep the order within each of these, for the present connection.
 	plain, transacted *ledger.Publisher
 
+	routes   []*ledger.Route   // to which it sends
 	backlog  []*ledger.Message // were not promised, and must be sent again
 	promises int
 	offsets  map[*ledger.Queue]uint64 // the next offset of each stream
@@ -54,18 +56,21 @@ func (p *program) publish(s *session) {
 	}
 }
 
-// sendAndLeave relies on the receipt of DISCONNECT alone.
+// sendAndLeave sends to one route, and relies on the receipt of DISCONNECT alone.
 func (p *program) sendAndLeave(s *session) {
 	s.serve(0, 600*time.Millisecond)
-	for range 1 + p.IntN(2) {
-		// After a rest, the broker has submitted the messages before it learns that they need a promise.
-		p.sendWithoutReceipts(s, 1+p.IntN(6), func() {
-			p.Reach(coveredByDisconnect)
-			p.Progress()
-		})
-		if p.Chance(2) {
-			s.serve(0, 5*time.Millisecond)
-		}
+	p.routes = []*ledger.Route{stage.Pick(p.Actor, p.Routes)}
+	if p.Chance(2) {
+		// A standalone broker applies such messages to a classic queue before its sync. A message to any
+		// other queue would wait for the sync, and so hide a receipt that doesn't.
+		p.routes = slices.DeleteFunc(slices.Clone(p.Routes), func(r *ledger.Route) bool { return r.Direct != "classic" })
+	}
+	p.sendWithoutReceipts(s, 1+p.IntN(8), func() {
+		p.Reach(coveredByDisconnect)
+		p.Progress()
+	})
+	if !p.Chance(4) { // The broker submits the messages before it learns that they need a promise.
+		s.serve(time.Millisecond, 3*time.Millisecond)
 	}
 }
 
@@ -105,7 +110,7 @@ func (p *program) nextMessage() *ledger.Message {
 }
 
 func (p *program) newMessage(sequence *ledger.Publisher) *ledger.Message {
-	m := sequence.Send(stage.Pick(p.Actor, p.Routes), p.BodySize())
+	m := sequence.Send(stage.Pick(p.Actor, p.routes), p.BodySize())
 	if p.Chance(5) {
 		m.Transient()
 	}

@@ -57,7 +57,7 @@ func cast(a *stage.Actor) {
 	a.Play("stomp-tourist", tour)
 	for _, r := range roles {
 		a.Play(r.name, func(a *stage.Actor) {
-			p := &program{Actor: a, offsets: map[*ledger.Queue]uint64{}}
+			p := &program{Actor: a, routes: a.Routes, offsets: map[*ledger.Queue]uint64{}}
 			for a.Working() {
 				p.connect(r.work)
 				a.Rest(0, 50*time.Millisecond)
