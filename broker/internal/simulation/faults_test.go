@@ -92,6 +92,13 @@ func (r *run) cutPowerAtStep(h *host) {
 // cutPowerAtPromise makes run.onPromise cut the power of all brokers.
 func (r *run) cutPowerAtPromise(*host) { r.awaitsPromise.Store(true) }
 
+// doubtPromise plays cutPowerAtPromise at a client's wish, if the plan has that fault.
+func (r *run) doubtPromise() {
+	if slices.ContainsFunc(r.plan.faults, func(f fault) bool { return f.name == "power-at-promise" }) {
+		r.cutPowerAtPromise(nil)
+	}
+}
+
 func (r *run) onPromise() {
 	if r.Phase() != stage.Stormy || !r.awaitsPromise.Swap(false) {
 		return

@@ -37,6 +37,7 @@ type run struct {
 func newRun(w *world.World, seed uint64, p plan) *run {
 	r := &run{plan: p, bus: bus.New(w)}
 	r.Actor = stage.New(w, seed, r.onPromise).NewActor("director")
+	r.Doubt = r.doubtPromise
 	r.History.Note("seed %d: %v", seed, p)
 	for i := range p.founders + p.joiners {
 		r.addHost(i >= p.founders)

@@ -65,6 +65,8 @@ type Stage struct {
 	World   *world.World
 	Ledger  *ledger.Ledger
 	History *History
+	// Doubt says that the client's next promise is of a rare and fragile kind. The run may cut the power then.
+	Doubt func()
 
 	// Brokers lists every broker that may run at some time. The other lists don't change after Preparing.
 	Brokers []Broker
