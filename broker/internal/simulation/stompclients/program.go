@@ -3,6 +3,7 @@ package stompclients
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
@@ -60,16 +61,20 @@ func (p *program) publish(s *session) {
 func (p *program) sendAndLeave(s *session) {
 	s.serve(0, 600*time.Millisecond)
 	p.routes = []*ledger.Route{stage.Pick(p.Actor, p.Routes)}
-	if p.Chance(2) {
-		// A standalone broker applies such messages to a classic queue before its sync. A message to any
-		// other queue would wait for the sync, and so hide a receipt that doesn't.
+	// A standalone broker applies such messages to a classic queue before its sync. A message to any other
+	// queue would wait for the sync, and so hide a receipt that doesn't.
+	isFragile := len(p.Brokers) == 1 && p.Misbehaves(6)
+	if isFragile {
 		p.routes = slices.DeleteFunc(slices.Clone(p.Routes), func(r *ledger.Route) bool { return r.Direct != "classic" })
 	}
-	p.sendWithoutReceipts(s, 1+p.IntN(8), func() {
+	p.sendWithoutReceipts(s, 1+p.IntN(8), sync.OnceFunc(func() {
+		if isFragile {
+			p.Doubt()
+		}
 		p.Reach(coveredByDisconnect)
 		p.Progress()
-	})
-	if !p.Chance(4) { // The broker submits the messages before it learns that they need a promise.
+	}))
+	if isFragile || p.Chance(2) { // The broker submits the messages before it learns that they need a promise.
 		s.serve(time.Millisecond, 3*time.Millisecond)
 	}
 }
