@@ -53,15 +53,16 @@ func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 
 // A rebalancing may take a copy away while a replacement waits for its votes. The start must go on.
 func TestAWaitForMembersSkipsACopyThatIsGone(t *testing.T) {
-	b4 := startNetwork(t, "b1", "b2", "b3", "b4")["b4"]
+	b := startNetwork(t, "b1", "b2", "b3", "b4")["b3"]
+	b.Layout = NewLayout(LayoutConfig{Self: "b3", Cluster: b.Layout.Names(), Copies: 3, Groups: 1}, nil, 3)
 	const group = 1
-	if b4.Layout.HasCopy("b4", group) {
-		t.Fatal("b4 has a copy of the group, want none")
+	if b.Layout.HasCopy("b3", group) || !b.Layout.HasCopy("b2", group) {
+		t.Fatalf("the group is on %v, want it on b2, and not on b3", b.Layout.BrokersOf(group))
 	}
 	ended := raftgroup.New(raftgroup.Config{})
 	ended.Abandon()
-	b4.elections.Put(group, &election{group: group, loop: ended})
-	if err := b4.AwaitMembers(t.Context(), "b1", func(replicate.Members) bool { return false }); err != nil {
+	b.elections.Put(group, &election{group: group, loop: ended})
+	if err := b.AwaitMembers(t.Context(), "b2", func(replicate.Members) bool { return false }); err != nil {
 		t.Errorf("the wait has failed with %v, want it to skip the group", err)
 	}
 }
