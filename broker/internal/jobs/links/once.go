@@ -137,23 +137,31 @@ func (m *mover) mark(s stamp) stamp {
 	return s
 }
 
-// mark returns the headers to publish, and may change the given table. Every link must call mark,
-// even a link that is not exactly once. The producer and ack quorum headers that a message arrives
-// with were meant for the source. They could make the destination drop the message, or refuse it
-// for ever:
+// dropSourceHeaders deletes the headers that were meant for a message's source. They could make the
+// destination drop the message, or refuse it for ever:
+//   - The source's group knows the producer's number, so it would take the message for a repeat.
 //   - All publishes of a link have one user, so the producers of different users would collide. A
 //     message that comes late would also lie below its producer's window.
 //   - A numeric ack quorum may exceed the destination's number of copies.
-func (o *once) mark(headers amqp091.Table, s stamp) amqp091.Table {
-	switch quorum, _ := headers[ackQuorumHeader].(string); quorum {
+//
+// K is string for headers and application properties, and any for annotations.
+func dropSourceHeaders[K comparable](headers map[K]any) {
+	key := func(name any) K { return name.(K) }
+	switch quorum, _ := headers[key(ackQuorumHeader)].(string); quorum {
 	case "leader", "majority", "all":
 	default:
-		delete(headers, ackQuorumHeader)
+		delete(headers, key(ackQuorumHeader))
 	}
-	delete(headers, entry.ChecksumHeader)
+	delete(headers, key(producerHeader))
+	delete(headers, key(sequenceHeader))
+	delete(headers, key(entry.ChecksumHeader))
+}
+
+// mark returns the headers to publish, and may change the given table. Every link must call mark,
+// even a link that is not exactly once: see dropSourceHeaders.
+func (o *once) mark(headers amqp091.Table, s stamp) amqp091.Table {
+	dropSourceHeaders(headers)
 	if s.sequence == 0 {
-		delete(headers, producerHeader)
-		delete(headers, sequenceHeader)
 		return headers
 	}
 	if headers == nil {

@@ -150,6 +150,8 @@ func message10Of(m *message) (*amqp10.Message, error) {
 	}
 	maps.Copy(sent.Annotations, o.Annotations)
 	maps.Copy(sent.ApplicationProperties, o.ApplicationProperties)
+	dropSourceHeaders(sent.Annotations)
+	dropSourceHeaders(sent.ApplicationProperties)
 	if o.Header != nil {
 		sent.Header = &amqp10.MessageHeader{Durable: o.Header.Durable, Priority: o.Header.Priority, TTL: o.Header.TTL}
 	}

@@ -94,3 +94,21 @@ func TestAShovelSendsNoMessageOfAMQP10WithoutABody(t *testing.T) {
 		t.Errorf("got %+v (%v), want one empty data section", sent, err)
 	}
 }
+
+// With the producer's headers, a destination in the source's group would take the message for a repeat.
+func TestAShovelOfAMQP10DropsTheHeadersForItsSource(t *testing.T) {
+	for quorum, want := range map[any]string{int64(5): "map[x-own:1]", "all": "map[x-ack-quorum:all x-own:1]"} {
+		original := &amqp10.Message{Annotations: amqp10.Annotations{}, ApplicationProperties: map[string]any{}}
+		for name, value := range map[string]any{producerHeader: "p", sequenceHeader: int64(1), ackQuorumHeader: quorum, "x-own": 1} {
+			original.Annotations[name] = value
+			original.ApplicationProperties[name] = value
+		}
+		sent, err := message10Of(&message{original: original})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if fmt.Sprint(sent.Annotations) != want || fmt.Sprint(sent.ApplicationProperties) != want {
+			t.Errorf("the shovel sends %v and %v, want %s in both", sent.Annotations, sent.ApplicationProperties, want)
+		}
+	}
+}
