@@ -82,7 +82,7 @@ func (r *run) status(at *host) (status apitypes.Cluster, err error) {
 
 // join adds a broker, and sometimes removes another one afterwards.
 func (r *run) join(h *host) {
-	r.Rest(0, *stormLength/2)
+	r.Rest(0, r.plan.storm/2)
 	r.Fault("%s joins", h.Name)
 	h.switchOn()
 	for r.Phase() == stage.Stormy && r.Context().Err() == nil && !h.serves() {

@@ -17,6 +17,7 @@ type plan struct {
 	publishTimeout    time.Duration
 	syncTime          time.Duration // the longest usual one
 	gap               time.Duration // the longest time between two faults
+	storm             time.Duration // how long the phase Stormy lasts
 	troupes           []stage.Troupe
 	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
 	faults []fault
@@ -30,6 +31,7 @@ func drawPlan(seed uint64) plan {
 		publishTimeout: oneOf(random, 2*time.Second, 30*time.Second),
 		syncTime:       oneOf(random, time.Millisecond, 8*time.Millisecond, 30*time.Millisecond),
 		gap:            oneOf(random, 2*time.Second, 4*time.Second, 8*time.Second),
+		storm:          *stormLength,
 	}
 	if p.founders == 3 {
 		p.joiners = random.IntN(2)

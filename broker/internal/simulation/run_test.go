@@ -100,7 +100,7 @@ func (r *run) storm() error {
 	for _, h := range r.hosts[r.plan.founders:] {
 		r.faulting.Go(func() { r.join(h) })
 	}
-	for end := r.World.Now() + *stormLength; r.World.Now() < end; {
+	for end := r.World.Now() + r.plan.storm; r.World.Now() < end; {
 		r.Rest(0, min(r.plan.gap, end-r.World.Now())+time.Millisecond)
 		if len(r.History.Failures()) > 0 {
 			return errFailed

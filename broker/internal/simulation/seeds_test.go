@@ -18,7 +18,7 @@ import (
 var (
 	onlySeed    = flag.Uint64("sim.seed", 0, "play only this seed")
 	firstSeed   = flag.Uint64("sim.first", 1, "the first of several seeds")
-	seeds       = flag.Uint64("sim.seeds", 2, "how many seeds to play")
+	seeds       = flag.Uint64("sim.seeds", 0, "how many seeds to play")
 	playFor     = flag.Duration("sim.for", 0, "play seeds for this long, however many that are")
 	stormLength = flag.Duration("sim.storm", 20*time.Second, "the virtual time with faults, in each run")
 	onlyTroupes = flag.String("sim.troupes", "", "play only these kinds of clients, separated by commas")
@@ -30,20 +30,28 @@ var (
 // longRun is the number of seeds that must reach every rare event.
 const longRun = 150
 
+// The clients misbehave in this run too, but the brokers have no faults.
+func TestASimulatedClusterServesAllProtocols(t *testing.T) {
+	play(t, 1, plan{
+		founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond,
+		gap: time.Second, storm: 3 * time.Second, troupes: troupes,
+	})
+}
+
 func TestWholeBrokersKeepTheirPromises(t *testing.T) {
-	// The bubbles take turns, so a second processor would only add the cost of waking it.
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	first, count := *firstSeed, *seeds
 	if *onlySeed != 0 {
 		first, count = *onlySeed, 1
+	}
+	if count == 0 && *playFor == 0 {
+		t.Skip("each seed takes several seconds: run make suite NAME=seeds")
 	}
 	reached := map[stage.Event]int{}
 	played := uint64(0)
 	for began := time.Now(); played < count || time.Since(began) < *playFor; played++ {
 		seed := first + played
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			for e, n := range playSeed(t, seed).Reached() {
+			for e, n := range play(t, seed, drawPlan(seed)).Reached() {
 				reached[e] += n
 			}
 		})
@@ -59,8 +67,10 @@ func TestWholeBrokersKeepTheirPromises(t *testing.T) {
 	}
 }
 
-func playSeed(t *testing.T, seed uint64) *stage.Stage {
-	p := drawPlan(seed)
+func play(t *testing.T, seed uint64, p plan) *stage.Stage {
+	// The bubbles take turns, so a second processor would only add the cost of waking it.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var r *run
 	var took time.Duration
 	world.Run(t, seed, func(w *world.World) {
