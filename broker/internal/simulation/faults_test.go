@@ -169,7 +169,7 @@ func (r *run) fillDisk(h *host) {
 	disk, _ := h.now()
 	free := stage.Pick(r.Actor, []int64{0, 0, 20 << 10, diskFreeLimit / 2})
 	r.Fault("the disk of %s has %d bytes left", h.Name, free)
-	h.mayFail.Store(true)
+	r.SpoilDisk(h.Name)
 	disk.SetFree(free)
 	r.wait(r.while())
 	r.History.Note("the disk of %s has room again", h.Name)
@@ -179,7 +179,7 @@ func (r *run) fillDisk(h *host) {
 func (r *run) failSync(h *host) {
 	disk, _ := h.now()
 	r.Fault("the next sync of %s fails", h.Name)
-	h.mayFail.Store(true)
+	r.SpoilDisk(h.Name)
 	disk.FailNextSync()
 }
 

@@ -36,7 +36,6 @@ type host struct {
 
 	wallClock atomic.Int64 // how far the wall clock is ahead of the process's own
 	slowness  atomic.Int64 // added to each sync
-	mayFail   atomic.Bool  // a fault of the disk excuses the broker's failure
 	leaves    atomic.Bool  // an operator has asked to remove the broker
 	removed   atomic.Bool
 
@@ -162,7 +161,7 @@ func (h *host) judgeExit(err error) {
 	case errors.Is(err, broker.ErrRemoved) && h.leaves.Load():
 		h.removed.Store(true)
 		h.r.Reach(brokerRemoved)
-	case h.mayFail.Load() && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO)):
+	case h.r.MayFail(h.Name) && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO)):
 		h.r.Reach(diskEndedBroker)
 		h.stayDown(time.Second)
 	default:

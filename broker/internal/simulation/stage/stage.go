@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
@@ -78,13 +79,14 @@ type Stage struct {
 	cancel context.CancelFunc
 	seed   uint64
 
-	mu      sync.Mutex
-	phase   Phase
-	actors  []*Actor
-	names   int
-	faults  int
-	reached map[Event]int
-	running sync.WaitGroup
+	mu       sync.Mutex
+	phase    Phase
+	actors   []*Actor
+	names    int
+	faults   int
+	badDisks []string
+	reached  map[Event]int
+	running  sync.WaitGroup
 }
 
 // New returns a stage without brokers and queues. The ledger calls onPromise after each promise.
@@ -166,6 +168,20 @@ func (s *Stage) Faults() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.faults
+}
+
+// SpoilDisk records that a broker's disk is full, or fails.
+func (s *Stage) SpoilDisk(broker string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.badDisks = append(s.badDisks, broker)
+}
+
+// MayFail reports whether a fault of its disk may end a broker. The broker then refuses all that waits.
+func (s *Stage) MayFail(broker string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.badDisks, broker)
 }
 
 // Reach counts a rare event.

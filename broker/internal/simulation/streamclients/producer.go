@@ -254,12 +254,13 @@ func (p *producer) settle(c *conn, id uint64, code proto.Code) error {
 	return nil
 }
 
-// dropped handles a metadata update. A publisher waits for its stream's leader, so only a rival can end it.
+// dropped handles a metadata update. A publisher waits for its stream's leader, so only a rival can end it,
+// or its broker's failure.
 func (p *producer) dropped(c *conn, update proto.Frame) error {
-	if p.rivals == 0 {
+	if p.rivals == 0 && !p.a.MayFail(c.broker.Name) {
 		return c.unexpected(update)
 	}
-	p.rivals--
+	p.rivals = max(p.rivals-1, 0)
 	return c.checkUpdate(update, p.route.Direct)
 }
 
