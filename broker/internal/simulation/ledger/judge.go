@@ -93,6 +93,9 @@ func (l *Ledger) checkOrder(client string, q *Queue, arrived []*Message) {
 	}
 	last := map[path]*Message{}
 	for _, m := range arrived {
+		if !slices.Contains(m.due, q) { // Only its retry may have reached a queue that was bound later.
+			continue
+		}
 		if !m.promised || m.refused || m.copies > 1 {
 			continue
 		}

@@ -115,6 +115,14 @@ var stories = []struct {
 		first.Promised()
 		c.Got(first.Body(), false).Acked()
 	}},
+	{"sent before the binding, and retried", "", func(s *scene) {
+		route := &Route{Key: "late"}
+		early := s.promised(route)
+		s.Bind(route, s.queue)
+		c := s.Consumer("c", s.queue, "b1")
+		c.Got(s.promised(route).Body(), false).Acked()
+		c.Got(early.Body(), false).Acked()
+	}},
 	{"stream", "", func(s *scene) { s.read(s.promised(s.toStream), s.promised(s.toStream)).Complete() }},
 	{"stream that changes", "now has", func(s *scene) {
 		s.read(s.promised(s.toStream))
