@@ -1,0 +1,72 @@
+package broker_test
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// stallLoop stops one group's loop at one broker, until the test calls resume or ends.
+func stallLoop(t *testing.T, loop *raftgroup.Loop) (resume func()) {
+	stalled, resumed := make(chan struct{}), make(chan struct{})
+	resume = sync.OnceFunc(func() { close(resumed) })
+	t.Cleanup(resume)
+	loop.Call(func() {
+		close(stalled)
+		<-resumed
+	})
+	<-stalled
+	return resume
+}
+
+// After PUBREL the client forgets the message. If the ack were lost then, the client would get the message twice.
+func TestPubRelWaitsUntilTheQueueHasStoredItsAck(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) {
+		c.MQTT = "127.0.0.1:0"
+		c.Groups = 1
+	})
+	bt.AwaitFormed(t, b)
+	dial := func() *mqtttest.Client { return mqtttest.Dial(t, b.Addr("mqtt").String(), 5) }
+	subscriber := dial().Connect("session-expiry=3600 client=s").Subscribe("t:2")
+	dial().Connect("clean=1").Publish("qos=2 topic=t payload=once")
+	id := subscriber.Expect("PUBLISH payload=once").Get("id")
+
+	resume := stallLoop(t, b.Groups().Get(bt.FirstGroup).Loop())
+	subscriber.Send("PUBREC id=" + id)
+	wait.For(t, "the ack to be submitted", func() bool {
+		pending, _ := b.Gateways().Get(bt.FirstGroup).Pending()
+		return pending > 0
+	})
+	subscriber.ExpectSilence()
+	resume()
+	subscriber.Expect("PUBREL id=" + id)
+}
+
+// The clients of such a broker still publish to the former group. After a switch, their later messages could overtake those.
+func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
+	for _, b := range c.Brokers {
+		bt.AwaitFormed(t, b)
+	}
+	leader := c.PreferredLeader(entry.Topology)
+	bt.NewClient(t, c.Brokers[leader]).Declare("q", nil)
+	mover := c.Brokers[leader].Metadata()
+	q := mover.Queue("/", "q")
+	other := 3 - q.Group
+
+	resume := stallLoop(t, c.Brokers[c.Others(leader)[0]].Metadata().Loop())
+	moved, err := mover.RelocateQueues(t.Context(), []entry.QueueID{q.ID}, other)
+	if len(moved) > 0 || err == nil {
+		t.Fatalf(bt.BrokenPromise+"the queue has switched groups before all brokers have flushed (error: %v)", err)
+	}
+	resume()
+	c.moveQueue(leader, "q", other)
+}
