@@ -1,0 +1,33 @@
+// Package planted proves that our tests can fail. It plants one small bug at a time, and demands that a named
+// test catches it. Go's flag -overlay gives the compiler a changed copy of one file, so the source stays as it is.
+//
+// Each file in the folder bugs describes one bug:
+//
+//	The first lines say what the bug breaks.
+//
+//	file:    log/early.go
+//	package: log
+//	test:    TestSomething/subtest
+//	flags:   -seed=3
+//	failure: a text that the test prints only when it fails for this bug
+//	-- old --
+//	whole lines, which the file must have exactly once
+//	-- new --
+//	the lines that replace them, or none
+//
+// The flags are optional, and go to `go test`. A test whose seeds repeat only roughly gets a range of seeds, and
+// -failfast. The test must run the product in its own process, because the program mirrormq is built without the bug.
+//
+// The test must pass without the bug, and fail with it. A bug that no longer applies or compiles fails the suite,
+// and so does a test that is missing, is skipped, or only hangs. `make test` checks just that each bug applies
+// and that its test exists. After a change of the code, adapt the bug; delete it only with the promise that it breaks.
+//
+//	make suite NAME=planted                          # all bugs
+//	make suite NAME=planted RUN='^mqtt|^stomp'       # the bugs whose names match
+//	make suite NAME=planted ARGS='-bugs /some/folder'
+//
+// The flag -against tries the selected bugs on other tests than their own. It takes a package, a test, and
+// flags. Without a test, all tests of the package run. Any failure then counts, unless -failure gives a text:
+//
+//	make suite NAME=planted RUN=^relocation ARGS="-against 'broker TestSimulatedClustersKeepTheirPromises -failfast'"
+package planted
