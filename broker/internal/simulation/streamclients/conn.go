@@ -193,7 +193,7 @@ func (c *conn) call(want proto.Code, key proto.Key, fields ...any) (proto.Raw, e
 		c.a.Reach(turnedAway)
 		return nil, code
 	}
-	return nil, c.violation("the command %d with %.80s got %v, want %v", key, fmt.Sprint(fields), code, want)
+	return nil, c.violation("the command %d with %.80s got %v, want %v", key, fmt.Sprintf("%v", fields), code, want)
 }
 
 func (c *conn) scan(fields []byte, into ...any) error {

@@ -54,7 +54,7 @@ func (v *visitor) send(key proto.Key, fields ...any) { v.write(proto.AppendFrame
 
 func (v *visitor) call(want proto.Code, key proto.Key, fields ...any) (answer proto.Raw) {
 	if v.err == nil {
-		v.a.Tell("sends the command %d with %.80s to %s", key, fmt.Sprint(fields), v.c.broker.Name)
+		v.a.Tell("sends the command %d with %.80s to %s", key, fmt.Sprintf("%v", fields), v.c.broker.Name)
 		answer, v.err = v.c.call(want, key, fields...)
 	}
 	return answer
