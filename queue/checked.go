@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -21,6 +22,13 @@ import (
 // new producer for each ProducerWindow ids, so its last million messages are remembered in 4 MiB. Without this
 // bound, one busy link would fill maxProducerBytes, and push the clients' producers out.
 const maxLinkProducers = 128
+
+// maxLinkScan bounds the producers that limitLink looks at. Any client may use a link's names, and a new name
+// must not cost the group a walk through all producers.
+const maxLinkScan = 8192
+
+// maxMovedChecksums bounds the bytes of checksums that a queue takes to another group. They travel in one entry.
+const maxMovedChecksums = 8 << 20
 
 // AppendChecked precedes AppendProducerSequence. The publish is then no duplicate of an earlier one that had
 // another checksum. Brokers understand the op from format level 5 on.
@@ -89,11 +97,10 @@ func (w *dedupWindow) restoreChecksums(in *blockReader) {
 }
 
 // limitLink forgets the least recently active producers of the newest one's link, beyond maxLinkProducers.
-// O(producers).
 func (ps *producers) limitLink() {
 	vhost, link, user := linkOf(ps.newest.key)
 	count := 0
-	for p := ps.newest; p != nil; p = p.prev {
+	for p, scanned := ps.newest, 0; p != nil && scanned < maxLinkScan; p, scanned = p.prev, scanned+1 {
 		if !p.hasChecksums() {
 			continue
 		}
@@ -105,6 +112,21 @@ func (ps *producers) limitLink() {
 			return
 		}
 	}
+}
+
+// withNewestChecksums drops the least recently active windows with checksums, beyond maxMovedChecksums. Their
+// repeats are stored again. A window without its checksums could lose a message instead.
+func withNewestChecksums(list []formerProducer) []formerProducer {
+	slices.SortStableFunc(list, func(a, b formerProducer) int { return cmp.Compare(a.idle, b.idle) })
+	kept := list[:0]
+	taken := 0
+	for _, p := range list {
+		taken += 4 * len(p.window.checksums)
+		if len(p.window.checksums) == 0 || taken <= maxMovedChecksums {
+			kept = append(kept, p)
+		}
+	}
+	return kept
 }
 
 func (p *producer) hasChecksums() bool {

@@ -58,6 +58,22 @@ func TestChecksumsFollowTheirQueueToOtherGroups(t *testing.T) {
 	}
 }
 
+func TestAQueueTakesOnlyTheNewestChecksumsAlong(t *testing.T) {
+	const fitting = maxMovedChecksums / (4 * ProducerWindow)
+	s := sideWith(Settings{Vhost: "/"})
+	client := publishes([]entry.QueueID{1}, "client", 1)
+	s.apply(1, client)
+	for link := range fitting + 1 {
+		s.apply(1, checked(fmt.Sprint(link), 0, ProducerWindow, 1))
+	}
+	next := newSide()
+	next.apply(1, s.sealAndTakeOver(t, 1))
+	next.apply(1, append(client, checked("1", 0, ProducerWindow, 1)...))
+	next.expectMessages(t, 1, 0)
+	next.apply(1, checked("0", 0, ProducerWindow, 1))
+	next.expectMessages(t, 1, 1)
+}
+
 func TestASnapshotKeepsItsChecksums(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, checked("l", 0, 1, 10))

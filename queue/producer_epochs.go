@@ -125,7 +125,7 @@ func (p *producer) restoreWindows(in *blockReader) {
 	}
 }
 
-// producersOf returns all windows that may hold a publish to q, for the op TakeOver. O(producers).
+// producersOf returns the windows that may hold a publish to q, for the op TakeOver. O(n log n) for n producers.
 func (m *Machine) producersOf(q *queueState) (list []formerProducer) {
 	add := func(key string, w dedupWindow, idle int64) {
 		if w.highest != 0 && idle < int64(producerMemory) {
@@ -150,6 +150,7 @@ func (m *Machine) producersOf(q *queueState) (list []formerProducer) {
 			add(p.key, p.window, m.now-a.since+p.idle)
 		}
 	}
+	list = withNewestChecksums(list)
 	slices.SortStableFunc(list, func(a, b formerProducer) int { return strings.Compare(a.key, b.key) })
 	return list
 }
