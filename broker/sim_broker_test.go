@@ -22,6 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -37,6 +38,7 @@ type simBroker struct {
 	// runtime fails if a system call in a synctest bubble has to wait for the processor.
 	directories []string
 	disk        *simDisk
+	streams     *memdisk.Mount    // holds the files of streams
 	members     *topology.Members // the members known to the broker's last process; nil before format level 1
 	// The flag "founder" marks an initial member, and "joins" marks a broker that joins the running
 	// cluster. The flag "asks" is set while that broker's join request is pending.
@@ -109,6 +111,7 @@ func (b *simBroker) empty() {
 	s.incarnations++
 	b.incarnation, b.members = s.incarnations, nil
 	b.disk, b.promises = newSimDisk(s, b), new(cluster.Promises)
+	b.streams = memdisk.New(0).Mount()
 }
 
 // recordIncarnations writes the first incarnation of each broker into the data directory, unless

@@ -3,20 +3,22 @@ package broker
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing/synctest"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// withFiles lets the driver use real files. All other goroutines block first, because a system call would
-// otherwise let them run at a moment that the seed doesn't decide.
+// The files of streams are in memory. During a real system call, the runtime may run other goroutines, at a
+// moment that the seed doesn't decide.
+
+// withFiles lets the driver use those files. All other goroutines block first, so that none holds their lock.
 func (s *simulation) withFiles(f func() error) {
 	var err error
 	s.processor.without(func() {
@@ -30,7 +32,7 @@ func (s *simulation) withFiles(f func() error) {
 
 // openStreams opens the files of a group's streams, after it has damaged them as a power cut may. It returns
 // nil in a run without streams.
-func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (files *streamfiles.Copy) {
+func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (opened *streamfiles.Copy) {
 	s, b := p.s, p.broker
 	if !s.plan.streams {
 		return nil
@@ -40,12 +42,14 @@ func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (f
 	}
 	s.withFiles(func() (err error) {
 		if err = p.damageStreams(id, checkpoint.Streams()); err == nil {
-			config := streamfiles.Config{Data: p.of.data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail}
-			files, err = streamfiles.Open(config, checkpoint.Streams())
+			config := streamfiles.Config{
+				Files: p.of.streams, Data: p.of.data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
+			}
+			opened, err = streamfiles.Open(config, checkpoint.Streams())
 		}
 		return err
 	})
-	return files
+	return opened
 }
 
 // simStaggered delays each request for chunks and each answer a little. So goroutines that have used files at
@@ -58,8 +62,15 @@ func (p simStaggered) SendTo(to string, direction byte, m *gateway.Message) bool
 }
 
 // streamFiles returns the paths of all files of a group's streams, in order.
-func (b *simBroker) streamFiles(id entry.GroupID) []string {
-	paths, _ := filepath.Glob(filepath.Join(streamfiles.Directory(b.data, id), "*", "*"))
+func (b *simBroker) streamFiles(id entry.GroupID) (paths []string) {
+	group := streamfiles.Directory(b.data, id)
+	streams, _ := b.streams.ReadDir(group) // A group without streams has no directory.
+	for _, stream := range streams {
+		entries, _ := b.streams.ReadDir(filepath.Join(group, stream.Name()))
+		for _, e := range entries {
+			paths = append(paths, filepath.Join(group, stream.Name(), e.Name()))
+		}
+	}
 	return paths
 }
 
@@ -74,7 +85,7 @@ func (p *simProcess) damageStreams(id entry.GroupID, listed streamfiles.Streams)
 		}
 	}
 	for _, path := range p.of.streamFiles(id) {
-		content, err := os.ReadFile(path)
+		content, err := files.ReadFile(p.of.streams, path)
 		if err != nil {
 			return err
 		}
@@ -88,7 +99,7 @@ func (p *simProcess) damageStreams(id entry.GroupID, listed streamfiles.Streams)
 		default:
 			continue
 		}
-		if err := os.WriteFile(path, content, 0o600); err != nil {
+		if err := files.WriteFile(p.of.streams, path, content, 0o600); err != nil {
 			return err
 		}
 	}
@@ -98,8 +109,8 @@ func (p *simProcess) damageStreams(id entry.GroupID, listed streamfiles.Streams)
 // closeStreams ends the reads and repairs of a process that has died. The driver must not wait for that.
 func (p *simProcess) closeStreams() {
 	for _, g := range p.groups {
-		if files := g.Streams(); files != nil {
-			go files.Close()
+		if opened := g.Streams(); opened != nil {
+			go opened.Close()
 		}
 	}
 }

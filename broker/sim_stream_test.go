@@ -5,7 +5,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -281,7 +281,7 @@ func (r *simStreams) compareFiles() (why string) {
 		for _, b := range r.s.brokers {
 			var got []string
 			for _, path := range b.streamFiles(1) {
-				content, err := os.ReadFile(path)
+				content, err := files.ReadFile(b.streams, path)
 				if err != nil {
 					return err
 				}
