@@ -219,7 +219,7 @@ func (s *Submission) end(o raftgroup.Outcome) {
 	if !s.finished {
 		s.complete(o)
 	}
-	if !s.resubmitted {
+	if !s.resubmitted && o.Err == nil { // After an error, as from Client.Stop, a local leader may still hold the ops.
 		raftgroup.GiveOps(s.Ops)
 	}
 	s.Ops = nil
