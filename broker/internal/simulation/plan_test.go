@@ -28,7 +28,7 @@ func drawPlan(seed uint64) plan {
 	p := plan{
 		founders:       oneOf(random, 1, 3, 3, 3, 3, 3, 3, 5),
 		groups:         oneOf(random, 2, 3),
-		publishTimeout: oneOf(random, 2*time.Second, 30*time.Second),
+		publishTimeout: oneOf(random, stage.ShortTimeout, 30*time.Second),
 		syncTime:       oneOf(random, time.Millisecond, 8*time.Millisecond, 30*time.Millisecond),
 		gap:            oneOf(random, 2*time.Second, 4*time.Second, 8*time.Second),
 		storm:          *stormLength,

@@ -21,12 +21,19 @@ type outgoing struct {
 	message
 	record   *ledger.Message
 	inFlight bool
+	composed time.Time
+	retried  bool
+}
+
+// mayHaveMissedANack reports whether an earlier attempt can have timed out after its connection's end.
+func (m *outgoing) mayHaveMissedANack() bool {
+	return m.retried && time.Since(m.composed) >= stage.ShortTimeout
 }
 
 // compose returns a new message for one of the shared routes.
 func (p *program) compose(order *ledger.Publisher) *outgoing {
 	r := stage.Pick(p.Actor, p.Routes)
-	m := &outgoing{record: order.Send(r, p.BodySize())}
+	m := &outgoing{record: order.Send(r, p.BodySize()), composed: time.Now()}
 	m.message = message{exchange: "amq.topic", key: r.Key, mandatory: p.Chance(3), body: m.record.Body()}
 	if r.Direct != "" && p.Chance(2) {
 		m.exchange = ""
@@ -118,6 +125,7 @@ func (p *publisher) repeat(ch confirming) {
 			m.record.SentAgain()
 		} else {
 			p.Tell("retries %v", m.record)
+			m.retried = true
 		}
 		p.publish(ch.channel, m)
 	}
@@ -147,6 +155,9 @@ func (p *publisher) publish(ch *channel, m *outgoing) {
 		}
 		if m.fansOut() && p.waitedForFault(sent, faults) {
 			p.Reach(confirmedAcrossFault)
+		}
+		if m.mayHaveMissedANack() {
+			m.record.Refused()
 		}
 		m.record.Promised()
 		p.Progress()

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
@@ -24,6 +25,9 @@ const (
 	WebMQTT  = 15675
 	Stream   = 5552
 )
+
+// ShortTimeout is the shortest publish timeout that a run gives its brokers.
+const ShortTimeout = 2 * time.Second
 
 // Phase is a part of a run.
 type Phase int
