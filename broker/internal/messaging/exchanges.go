@@ -71,8 +71,10 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		return amqp.PreconditionFailed("%v", err)
 	}
 	return ch.change(ctx, c.service.metadata.Add, ops, func(ctx context.Context, r topology.OpResult) error {
-		if r.Code == topology.Exists {
-			if refusal := topology.CheckExchangeEquivalent(r.Exchange, wanted); refusal != nil {
+		// Another client may have been faster. A result from another broker lacks its exchange.
+		c.service.metadata.View(func(s *topology.State) { x = s.Exchange(c.vhost, m.Name) })
+		if r.Code == topology.Exists && x != nil {
+			if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
 				return refusal
 			}
 		}
@@ -265,14 +267,10 @@ func (ch *Channel) change(ctx context.Context, propose proposer, ops []byte, don
 		if err != nil {
 			return err
 		}
-		var r topology.OpResult
-		if len(results) > 0 {
-			r = results[0]
-		}
-		if refusal := r.Refusal(c.vhost); refusal != nil {
+		if refusal := results[0].Refusal(c.vhost); refusal != nil {
 			return refusal
 		}
-		return done(ctx, r)
+		return done(ctx, results[0])
 	})
 	return nil
 }

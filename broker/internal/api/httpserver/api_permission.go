@@ -85,12 +85,6 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 		return
 	}
 	e := edit{ops: topology.AppendPutPermission(nil, p), creates: !mayEnter(s.topology, p.User, p.Vhost), missing: errNoUserOrVhost}
-	e.derive = func(state *topology.State) topology.Code {
-		if _, there := state.Vhost(p.Vhost); !there || state.User(p.User) == nil {
-			return topology.Missing
-		}
-		return topology.OK
-	}
 	s.apply(w, r, "permission put over http", p.User, e)
 }
 

@@ -128,12 +128,6 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 		u.PasswordHash = metadata.HashPassword(*u.Password)
 	}
 	e := edit{ops: topology.AppendPutUser(nil, u.User), creates: s.findUser(u.Name) == nil}
-	e.derive = func(state *topology.State) topology.Code {
-		if now := state.User(u.Name); now != nil && now.Manages() && !u.Manages() { // The last administrator can't be demoted.
-			return topology.Refused
-		}
-		return topology.OK
-	}
 	s.change(w, r, "user put over http", u.Name, func(r *http.Request) (bool, error) {
 		created, err := s.submit(r.Context(), e)
 		if err == nil && len(limits.Most) > 0 {
@@ -144,14 +138,7 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 }
 
 // userDeletion returns the edit that deletes a user.
-func userDeletion(name string) edit {
-	return edit{ops: topology.AppendDeleteUser(nil, name), derive: func(state *topology.State) topology.Code {
-		if state.User(name) != nil {
-			return topology.Refused
-		}
-		return topology.OK
-	}}
-}
+func userDeletion(name string) edit { return edit{ops: topology.AppendDeleteUser(nil, name)} }
 
 func (s *Server) deleteUser(w http.ResponseWriter, r *http.Request, args []string) {
 	s.apply(w, r, "user deleted over http", args[0], userDeletion(args[0]))

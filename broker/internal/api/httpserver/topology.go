@@ -15,8 +15,7 @@ type Topology interface {
 	// View runs f under a read lock, but does nothing while the broker starts. f must not block or call View.
 	View(f func(*topology.State))
 	// Change returns once every reachable broker has applied the ops. If no majority of the brokers is
-	// up, it blocks until ctx ends, and the ops may still take effect later. If the leader changes, the
-	// results may be lost although the ops were applied.
+	// up, it blocks until ctx ends, and the ops may still take effect later.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// Add is like Change, for ops that create objects. It returns ErrRefused if the topology is full.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
@@ -65,8 +64,6 @@ type edit struct {
 	creates bool // The ops create an object, so the topology's size limit applies.
 	// missing is the error if an object does not exist. The default is ErrNotFound.
 	missing error
-	// derive tells the result from the topology's state, if the result was lost. It may be nil.
-	derive func(*topology.State) topology.Code
 }
 
 // errLastAdministrator is returned for a change that would leave no administrator who could undo it.
@@ -78,15 +75,11 @@ func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
 	if e.creates {
 		propose = s.topology.Add
 	}
-	var r topology.OpResult
-	switch results, err := propose(ctx, e.ops); {
-	case err != nil:
+	results, err := propose(ctx, e.ops)
+	if err != nil {
 		return false, err
-	case len(results) > 0:
-		r = results[0]
-	case e.derive != nil:
-		r.Code = read(s.topology, e.derive)
 	}
+	r := results[0]
 	switch r.Code {
 	case topology.Missing, topology.NoUser, topology.NoVhost:
 		err = cmp.Or(e.missing, apitypes.ErrNotFound)

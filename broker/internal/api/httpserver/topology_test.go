@@ -12,11 +12,10 @@ import (
 
 // localTopology is a real topology without a log or other brokers.
 type localTopology struct {
-	lock         sync.RWMutex
-	state        *topology.State
-	err          error // If it is set, every change fails.
-	full         bool  // Add fails.
-	losesResults bool
+	lock  sync.RWMutex
+	state *topology.State
+	err   error // If it is set, every change fails.
+	full  bool  // Add fails.
 }
 
 func (l *localTopology) View(f func(*topology.State)) {
@@ -43,7 +42,7 @@ func (l *localTopology) Change(_ context.Context, ops []byte) ([]topology.OpResu
 	}
 	var fx topology.Effects
 	index := l.state.Applied() + 1
-	if err := l.state.Apply(index, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, index, ops), &fx); err != nil || l.losesResults {
+	if err := l.state.Apply(index, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, index, ops), &fx); err != nil {
 		return nil, err
 	}
 	return fx.Results[0].Ops, nil
@@ -64,11 +63,8 @@ func (l *localTopology) addUser(name, tag string, vhosts ...string) {
 	}
 }
 
-// Regression test: a PUT of a permission for an unknown user returned 201 if the leader died before
-// reporting the result.
-func TestLostResultIsDerivedFromState(t *testing.T) {
+func TestTheTopologysRefusalsBecomeStatuses(t *testing.T) {
 	f := newFake()
-	f.losesResults = true
 	const all = `{"configure":".*","write":".*","read":".*"}`
 	play(t, newServer(f), "guest", []exchange{
 		{"PUT", "permissions/%2f/admin", all, 201, ""},

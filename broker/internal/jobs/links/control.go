@@ -85,7 +85,7 @@ func (e *Engine) adopt(ctx context.Context, key topology.Parameter, user string)
 	stored.Owner = user
 	results, err := e.config.Metadata.Change(ctx, topology.AppendAdoptParameter(nil, stored))
 	switch {
-	case err != nil || len(results) == 0:
+	case err != nil:
 		return err
 	case results[0].Code == topology.Missing:
 		return ErrNotFound

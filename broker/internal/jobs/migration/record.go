@@ -131,8 +131,7 @@ func changeRecord(ctx context.Context, metadata links.Metadata, fence topology.M
 	}
 }
 
-// commit sends ops to the topology. The result of an op can be lost when the leader changes, so the
-// caller reads the topology to learn whether the ops had an effect.
+// commit sends ops to the topology. The caller reads the topology to learn whether they had an effect.
 func commit(ctx context.Context, metadata links.Metadata, ops []byte) error {
 	results, err := metadata.Change(ctx, ops)
 	if err != nil {

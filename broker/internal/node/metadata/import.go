@@ -58,9 +58,8 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	})
 	m.Counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
 	m.dropMade(unregistered)
-	// Without results, the ops were applied under the previous leader, and may have been fenced.
-	mayBeFenced := len(results) == 0 || results[0].Code == topology.Fenced
-	if mayBeFenced && len(unregistered) == len(queues) && !m.Holds(fence) {
+	fenced := len(results) > 0 && results[0].Code == topology.Fenced
+	if fenced && !m.Holds(fence) { // Otherwise the caller's own fence has failed.
 		return m.Import(ctx, queues, size, ops)
 	}
 	return results, nil

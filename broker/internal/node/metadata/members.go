@@ -46,13 +46,13 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 		if err != nil {
 			return err
 		}
-		if len(results) == 1 && results[0].Code == topology.Invalid {
+		if results[0].Code == topology.Invalid {
 			return errors.New("the new list of cluster members is invalid")
 		}
-		if len(results) == 1 && results[0].Code == topology.OK {
+		if results[0].Code == topology.OK {
 			return nil
 		}
-		// Another update was applied first, or the result was lost. Retry with the current member list.
+		// Another update was applied first. Retry with the current member list.
 	}
 }
 

@@ -78,20 +78,12 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topo
 	if err != nil {
 		return topology.OpResult{}, err
 	}
-	// If there is no result, the op was applied under the previous leader. The topology shows the outcome.
-	// It also shows whether the name is still free after a failed fence.
-	result := topology.OpResult{Code: topology.Exists}
-	if len(results) > 0 && results[0].Code != topology.Fenced {
-		result = results[0]
+	result := results[0]
+	if result.Code == topology.Fenced { // The topology shows whether the name is still free.
+		result = topology.OpResult{Code: topology.Exists}
 	}
 	if result.Queue == nil {
 		result.Queue = m.Queue(wanted.Vhost, wanted.Name)
-	}
-	if result.Code == topology.Exists && result.Queue != nil && result.Queue.ID == wanted.ID {
-		result.Code = topology.OK
-	}
-	if result.Queue == nil && len(results) == 0 {
-		result = m.checkLimit(wanted) // The queue limit may explain why the queue is missing.
 	}
 	return result, nil
 }

@@ -41,6 +41,7 @@ type replica struct {
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects
+	results     ownResults
 	quorums     smallestQuorums
 	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
@@ -110,8 +111,8 @@ func (m *Store) View(f func(*topology.State)) {
 func (m *Store) Version() uint64 { return m.replica.version.Load() }
 
 // Change proposes ops to the topology's leader and waits until they are applied locally. It then
-// waits up to a second for all living brokers to apply them. If ctx ends first, the ops may still
-// be applied, but are not resent to a later leader.
+// waits up to a second for all living brokers to apply them. It returns their results, even if the leader
+// changes. After an error the ops may have been applied, or may still be, but are not resent to a later leader.
 func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	o, err := m.commit(ctx, ops)
 	if err != nil {
@@ -131,11 +132,24 @@ func (m *Store) CatchUp(ctx context.Context) error {
 
 // commit is like Change, but does not wait for other brokers to apply the ops.
 func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
-	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
+	g, r := m.Gateways.Get(entry.Topology), &m.replica
+	done := r.results.expect(g.Session)
+	defer done()
+	hasOps := len(ops) > 0
+	submission := &gateway.Submission{Ops: ops}
+	o, err := g.Await(ctx, submission)
 	if err == nil {
-		err = m.replica.await(ctx, o.Index)
+		err = r.await(ctx, o.Index)
 	}
-	return o, err
+	if err != nil {
+		return o, err
+	}
+	if own, found := r.results.take(submission.Sequence()); found {
+		o.Topology = own
+	} else if hasOps && len(o.Topology) == 0 {
+		return o, errResultsLost
+	}
+	return o, nil
 }
 
 // await waits until the entry at index is applied here.
@@ -168,6 +182,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.mu.Lock()
 	r.mu.state.SetTerm(term)
 	err := r.mu.state.Apply(index, payload, fx)
+	r.results.keep(fx.Results)
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()

@@ -44,7 +44,8 @@ func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made 
 	if err != nil {
 		return false, fmt.Errorf("can't create the first administrator: %w", err)
 	}
-	if made = len(results) > 0 && results[0].Code == topology.OK; made {
+	made = results[0].Code == topology.OK
+	if made {
 		m.Logger.Info("made the first administrator", "user", name)
 	}
 	return made, nil

@@ -95,10 +95,11 @@ func (c *Client) callAndWait(ctx context.Context, m *Message) (*Message, error) 
 // SubmitAndWait submits ops and waits for the result, which the caller may keep. If ctx ends first,
 // the ops are withdrawn and not sent to any later leader. The current leader may still apply them.
 func (c *Client) SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
-	return c.submitAndWait(ctx, &Submission{Ops: ops})
+	return c.Await(ctx, &Submission{Ops: ops})
 }
 
-func (c *Client) submitAndWait(ctx context.Context, s *Submission) (raftgroup.Outcome, error) {
+// Await is like SubmitAndWait, for a submission without the callback Done.
+func (c *Client) Await(ctx context.Context, s *Submission) (raftgroup.Outcome, error) {
 	answered := make(chan raftgroup.Outcome, 1)
 	s.Done = func(o raftgroup.Outcome) { answered <- o.Clone() }
 	c.Submit(s)
@@ -113,7 +114,7 @@ func (c *Client) submitAndWait(ctx context.Context, s *Submission) (raftgroup.Ou
 
 // AwaitAll waits until all earlier submissions are applied and stored on every copy of the group.
 func (c *Client) AwaitAll(ctx context.Context) error {
-	_, err := c.submitAndWait(ctx, &Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true})
+	_, err := c.Await(ctx, &Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true})
 	return err
 }
 

@@ -61,6 +61,9 @@ type Settlement struct {
 	Rejected bool
 }
 
+// Sequence returns the number that Submit has given the submission within its session.
+func (s *Submission) Sequence() uint64 { return s.seq }
+
 func (s *Submission) complete(o raftgroup.Outcome) {
 	if s.Done != nil {
 		s.Done(o)
