@@ -23,6 +23,9 @@ type plan struct {
 	faults []fault
 }
 
+// Every quietEvery-th seed has no faults, because only then must the queues' totals balance.
+const quietEvery = 50
+
 func drawPlan(seed uint64) plan {
 	random := rand.New(rand.NewPCG(seed, 2))
 	p := plan{
@@ -40,6 +43,10 @@ func drawPlan(seed uint64) plan {
 		if random.IntN(3) == 0 && f.needs <= p.founders {
 			p.faults = append(p.faults, f)
 		}
+	}
+	if seed%quietEvery == 0 {
+		p.joiners = 0
+		p.faults = nil
 	}
 	if *onlyFaults != "" {
 		p.faults = named(faults, *onlyFaults, func(f fault) string { return f.name })

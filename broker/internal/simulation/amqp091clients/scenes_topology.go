@@ -45,6 +45,25 @@ var topologyScenes = []scene{
 		t.refuses(amqp.CodePreconditionFailed, &amqp.ExchangeDeclare{Exchange: t.name(), Type: "x-delayed-message"})
 		t.refuses(amqp.CodePreconditionFailed, &amqp.ExchangeDeclare{Exchange: t.name(), Type: "unknown"})
 	}},
+	{"two clients make the same requests at once", func(t *tour) {
+		x, q := t.name(), t.name()
+		pair := []*tour{t, t.enter(t.login)}
+		for _, request := range []amqp.Method{
+			&amqp.ExchangeDeclare{Exchange: x, Type: "topic", Durable: true},
+			&amqp.QueueDeclare{Queue: q, Durable: true},
+			&amqp.QueueBind{Queue: q, Exchange: x},
+			&amqp.QueueUnbind{Queue: q, Exchange: x},
+			&amqp.QueueDelete{Queue: q},
+			&amqp.ExchangeDelete{Exchange: x},
+		} {
+			for _, client := range pair {
+				client.send(request)
+			}
+			for _, client := range pair {
+				client.expect(request.ID() + 1)
+			}
+		}
+	}},
 	{"purge and delete", func(t *tour) {
 		x := t.exchange("direct", nil)
 		q := t.boundQueue(x, "k")

@@ -110,6 +110,14 @@ func (t *tour) wantOrFault(holds bool, what string) {
 	t.want(holds, "%s", what)
 }
 
+// excuseIfCutOff follows the commit of an unroutable message. A broker without a majority refuses it, because
+// that broker may have missed a binding.
+func (t *tour) excuseIfCutOff() {
+	if closed, is := errors.AsType[*closure](t.conn.err); is && closed.code == amqp.CodePreconditionFailed && !t.healthy {
+		t.conn.err = fmt.Errorf("%w: %v", errInterrupted, closed)
+	}
+}
+
 // eventually asks again until the condition holds.
 func (t *tour) eventually(what string, holds func() bool) {
 	began := time.Now()

@@ -37,6 +37,9 @@ func (k *keeper) play() {
 }
 
 func (k *keeper) keepLinks() {
+	if len(k.obstacles) > 0 && k.look() { // Only an obstacle that no fault meets counts as reached.
+		k.obstruct(stage.Pick(k.Actor, k.obstacles))
+	}
 	for k.Working() && k.Phase() == stage.Stormy {
 		k.disturb()
 		k.watchFor(k.Between(0, 4*time.Second))
