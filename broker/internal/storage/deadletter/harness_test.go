@@ -108,7 +108,13 @@ func (u *workerTest) declare(g entry.GroupID, name string, arguments amqp.Table)
 	if _, err := u.gateways[g].SubmitAndWait(u.t.Context(), queue.AppendCreate(raftgroup.TakeOps(), q.ID, queueargs.Settings(q))); err != nil {
 		u.t.Fatal(err)
 	}
-	ops, err := topology.AppendDeclareQueue(nil, q)
+	u.change(topology.AppendDeclareQueue(nil, q))
+	return q.ID
+}
+
+// change applies ops to the topology. It takes the results of the function that has encoded them.
+func (u *workerTest) change(ops []byte, err error) {
+	u.t.Helper()
 	if err != nil {
 		u.t.Fatal(err)
 	}
@@ -119,7 +125,6 @@ func (u *workerTest) declare(g entry.GroupID, name string, arguments amqp.Table)
 	if err := s.Apply(s.Applied()+1, payload, new(topology.Effects)); err != nil {
 		u.t.Fatal(err)
 	}
-	return q.ID
 }
 
 // deadTo returns the arguments of a queue that dead-letters to the named queue.
