@@ -1,0 +1,181 @@
+package messaging
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// changingTopology is a Metadata whose topology the test changes.
+type changingTopology struct{ *fakes.Backend }
+
+func (m changingTopology) Version() uint64     { return m.Topology.Applied() }
+func (m changingTopology) Relocations() uint64 { return m.Topology.Applied() }
+
+// servingGroup records its submissions and its last consumer.
+type servingGroup struct {
+	recordingGroup
+	consumer queue.Consumer
+	receiver *gateway.Receiver
+}
+
+func (g *servingGroup) Attach(c queue.Consumer, to *gateway.Receiver, done func(error)) {
+	g.consumer = c
+	g.receiver = to
+	done(nil)
+}
+
+func (*servingGroup) Leave(_ queue.ConsumerID, done func())       { done() }
+func (*servingGroup) Precedence(queue.ConsumerID) uint64          { return 5 }
+func (*servingGroup) Credit(queue.ConsumerID, int, []entry.Range) {}
+
+// movingQueue is a channel whose queue "q" has the id 1, and moves from group 1 to group 2.
+type movingQueue struct {
+	textPeer
+	t         *testing.T
+	state     *topology.State
+	groups    [3]servingGroup // by id
+	ch        *Channel
+	received  Delivery // the last one
+	committed bool
+}
+
+func newMovingQueue(t *testing.T) *movingQueue {
+	u := &movingQueue{t: t, state: fakes.WithQueue(t, "q")}
+	u.change(topology.AppendRaiseFormatLevel(nil, topology.FormatLevel))
+	s := newTestService(nil, nil)
+	s.metadata = changingTopology{&fakes.Backend{Topology: u.state}}
+	s.config.Group = func(id entry.GroupID) Group { return &u.groups[id] }
+	s.config.SyncsAlways = true
+	s.SetCopies(5)
+	var err error
+	u.ch, err = newClient(s, new(bytes.Buffer)).OpenChannel(1, u)
+	testsupport.Must(t, err)
+	return u
+}
+
+func (u *movingQueue) AppendDelivery(dst []byte, d Delivery) []byte {
+	u.received = d
+	u.received.Properties = bytes.Clone(d.Properties)
+	return dst
+}
+
+func (u *movingQueue) change(ops []byte) {
+	index := u.state.Applied() + 1
+	payload := topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, index, ops)
+	testsupport.Must(u.t, u.state.Apply(index, payload, new(topology.Effects)))
+}
+
+func (u *movingQueue) move() {
+	for _, to := range []topology.Home{{Group: 1, Next: 2}, {Group: 2, Former: 1}} {
+		q := u.state.QueueByID(1)
+		u.change(topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), to))
+	}
+}
+
+// deliver lets a group deliver a message to its consumer, and returns what the client gets.
+func (u *movingQueue) deliver(from entry.GroupID) Delivery {
+	g, c := &u.groups[from], u.ch.conn
+	g.receiver.Deliver([]queue.Delivery{{Consumer: g.consumer.ID, Channel: g.consumer.Channel, Queue: 1, Message: 1}}, 0)
+	batch, _ := c.outbox.take(outgoing{})
+	testsupport.Must(u.t, newWriter(u.t.Context(), c).write(&batch))
+	return u.received
+}
+
+// An exactly-once link recognizes the messages that it has passed by their identities.
+func TestAConsumerKeepsItsTermsWhenItsQueueMoves(t *testing.T) {
+	for _, spec := range []ConsumerSpec{
+		{Queue: "q", Tag: "plain"},
+		{Queue: "q", Tag: "link", Arguments: amqp.Table{entry.IdentityKey: true}},
+		{Queue: "q", Tag: "special", NoAck: true, Exclusive: true, Arguments: amqp.Table{"x-priority": int32(3)}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			u := newMovingQueue(t)
+			u.ch.prefetch.Store(9)
+			testsupport.Must(t, u.ch.Consume(t.Context(), spec, func(string) {}))
+			u.ch.Await()
+			u.move()
+			u.ch.conn.supervisor.followRelocatedQueues()
+			defer u.ch.conn.supervisor.stop()
+
+			d := u.deliver(2)
+			identified := bytes.Contains(d.Properties, []byte(entry.IdentityKey))
+			if asked := spec.Arguments[entry.IdentityKey] == true; identified != asked || d.Consumer != spec.Tag {
+				t.Errorf("after the move, consumer %q gets a delivery for %q with identity: %v; want its own tag, and identity: %v",
+					spec.Tag, d.Consumer, identified, asked)
+			}
+			got, want := u.groups[2].consumer, u.groups[1].consumer
+			want.ID = got.ID
+			want.Precedence = u.groups[1].Precedence(want.ID)
+			if got != want {
+				t.Errorf("the new group has the consumer %+v, want %+v", got, want)
+			}
+		})
+	}
+}
+
+// commit publishes to the queue in group 1, and to another queue that stays in group 2. It commits after
+// the move, and returns the only submission.
+func (u *movingQueue) commit(moved, other replicate.Quorum, o queueargs.PublishOptions, mandatory bool) *gateway.Submission {
+	t, s := u.t, &u.ch.conn.submitter
+	testsupport.Must(t, u.ch.EnableTransactions())
+	first := &route{targets: []target{{buffer: s.buffer(1), queues: []entry.QueueID{1}, quorum: moved}}}
+	testsupport.Must(t, u.ch.tx.publish(u.ch, first, mandatory, &o, []byte{0, 0}, nil))
+	second := &route{targets: []target{{buffer: s.buffer(2), queues: []entry.QueueID{2}, quorum: other}}}
+	plain := queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}
+	testsupport.Must(t, u.ch.tx.publish(u.ch, second, false, &plain, []byte{0, 0}, nil))
+	u.move()
+	testsupport.Must(t, u.ch.Commit(t.Context(), func() { u.committed = true }))
+	synctest.Wait()
+	if former, now := u.groups[1].taken, u.groups[2].taken; len(former) != 0 || len(now) != 1 {
+		t.Fatalf("the former group has %d submissions and the new one %d, want 0 and 1", len(former), len(now))
+	}
+	return u.groups[2].taken[0]
+}
+
+func TestATransactionKeepsItsAckQuorumWhenItsQueueMoves(t *testing.T) {
+	const leader, majority, all = replicate.QuorumLeader, replicate.QuorumMajority, replicate.QuorumAll
+	for _, c := range []struct{ moved, header, other, want replicate.Quorum }{
+		{majority, leader, leader, majority},
+		{leader, leader, majority, majority},
+		{all, leader, majority, all},
+		{majority, leader, all, all},
+		{leader, all, leader, all},
+		{leader, leader, leader, leader},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newMovingQueue(t).commit(c.moved, c.other, queueargs.PublishOptions{MinQuorum: c.header}, false)
+			if s.Quorum != c.want {
+				t.Errorf("with the quorums %+v, the redirected commit waits for the quorum %v", c, s.Quorum)
+			}
+		})
+	}
+}
+
+func TestATransactionKeepsItsDelayedAndMandatoryPublishesWhenItsQueueMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newMovingQueue(t)
+		delayed := queueargs.PublishOptions{Delay: queue.Delay{For: time.Hour}}
+		s := u.commit(replicate.QuorumMajority, replicate.QuorumMajority, delayed, true)
+		if !s.Delays {
+			t.Error("the redirected commit is not marked as delayed, want the gateway to renew its delay")
+		}
+		s.Done(raftgroup.Outcome{Index: 1, Ops: []queue.OpResult{{Kind: queue.Enqueue, Code: queue.NoQueue}}})
+		u.ch.Await()
+		if u.committed {
+			t.Error("BROKEN PROMISE: the commit has succeeded although its mandatory message has found no queue")
+		}
+	})
+}
