@@ -136,6 +136,25 @@ func TestATransferDecides(t *testing.T) {
 			confirm 1: ack <=2, publish 4
 			wait 6s:
 			confirm 1: ack <=4, publish 5, publish 6`},
+		{"refused messages keep their order when the oldest is refused again", plain, `
+			consume: credit 10
+			deliver a a a a a: publish 1
+			confirm 1: ack <=1, publish 2, publish 3
+			confirm 1: ack <=2, publish 4, publish 5
+			answer nack nack nack: pause 10ms, publish 3
+			answer nack: pause 20ms, publish 3
+			confirm 1: ack <=3, publish 4
+			answer nack: pause 10ms, publish 4
+			confirm 1: ack <=4, publish 5`},
+		{"messages keep their order while a doubtful one holds them back", plain, `
+			consume: credit 10
+			deliver a a a a doubtful a a: publish 1
+			confirm 1: ack <=1, publish 2, publish 3
+			confirm 2: ack <=3, publish 4
+			answer nack: pause 10ms, publish 4
+			wait 6s:
+			confirm 1: ack <=4, publish 5
+			confirm 1: ack <=5, publish 6, publish 7`},
 		{"a returned message holds up only its key, and no ack covers it", plain, `
 			consume: credit 10
 			deliver a a b: publish 1
