@@ -99,10 +99,21 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 		return errNotStored()
 	}
 	for _, d := range tx.deferred {
-		c.answer(d.receipt)
+		c.answerDeferred(d)
 	}
 	c.answer(r)
 	return nil
+}
+
+// answerDeferred answers a frame of a committed transaction. The receipt of an ACK or NACK also covers the earlier
+// messages outside of the transaction, and a full queue may have refused one of them.
+// REQUIRES: AwaitStored has returned, if the frame settles and wants a receipt.
+func (c *connection) answerDeferred(d deferred) {
+	if d.of != nil && d.wanted && c.TakeRefused() {
+		c.report(errNotStored(), d.receipt)
+		return
+	}
+	c.answer(d.receipt)
 }
 
 func (c *connection) abort(_ context.Context, f *stomp.Frame, r receipt) error {
