@@ -23,6 +23,19 @@ func onDisk(t *testing.T, disk *memdisk.Disk) *broker {
 	return &broker{Copy: c, t: t, began: 100}
 }
 
+// contents returns the bytes of the stream's files, by their paths.
+func (b *broker) contents(disk *memdisk.Disk) map[string][]byte {
+	all := make(map[string][]byte)
+	for _, g := range b.list.Segments {
+		for _, path := range []string{b.file(g.First, segmentSuffix), b.file(g.First, indexSuffix)} {
+			content, err := files.ReadFile(disk.Mount(), path)
+			testsupport.Must(b.t, err)
+			all[path] = content
+		}
+	}
+	return all
+}
+
 // A checkpoint and a repair may sync at the same time. The one that comes second finds no file left to sync, but
 // must not return before the first has finished.
 func TestSyncedChunksSurviveALossOfPower(t *testing.T) {
@@ -32,14 +45,7 @@ func TestSyncedChunksSurviveALossOfPower(t *testing.T) {
 			disk.SetSyncTime(func() time.Duration { return time.Millisecond })
 			b := onDisk(t, disk)
 			b.add(segmentSlots + 1)
-			want := make(map[string][]byte)
-			for _, g := range b.list.Segments {
-				for _, path := range []string{b.file(g.First, segmentSuffix), b.file(g.First, indexSuffix)} {
-					content, err := files.ReadFile(disk.Mount(), path)
-					testsupport.Must(t, err)
-					want[path] = content
-				}
-			}
+			want := b.contents(disk)
 			var first sync.WaitGroup
 			defer first.Wait()
 			first.Go(func() { _ = b.Sync() }) // OnFailure gets the error.
@@ -53,5 +59,37 @@ func TestSyncedChunksSurviveALossOfPower(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A checkpoint calls Sync right after Apply, and covers the chunks that still wait for the writer.
+func TestSyncCoversTheChunksThatAreNotWrittenYet(t *testing.T) {
+	for name, earlier := range map[string]int{"a new stream": 0, "a synced segment": 1, "a new segment": segmentSlots} {
+		for seed := range uint64(10) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := memdisk.New(seed)
+				b := onDisk(t, disk)
+				b.add(earlier)
+				testsupport.Must(t, b.Sync())
+
+				var calls sync.WaitGroup
+				mayWrite := make(chan struct{})
+				disk.After(1, func() { <-mayWrite })
+				calls.Go(func() { b.add(1) })
+				synctest.Wait()
+				calls.Go(func() { _ = b.Sync() }) // OnFailure gets the error.
+				synctest.Wait()
+				close(mayWrite)
+				calls.Wait()
+
+				want := b.contents(disk)
+				disk.LosePower()
+				for path, synced := range want {
+					if got, err := files.ReadFile(disk.Mount(), path); !bytes.Equal(got, synced) {
+						t.Fatalf("%s, seed %d: after Sync and a loss of power, %s holds %x (%v), want %x", name, seed, path, got, err, synced)
+					}
+				}
+			})
+		}
 	}
 }
