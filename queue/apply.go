@@ -187,7 +187,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Restored.present {
-		m.enqueueRestored(op, fx)
+		m.enqueueRestored(ordinal, op, fx)
 		return
 	}
 	if op.Death.Sequence > 0 {

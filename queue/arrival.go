@@ -332,7 +332,7 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 		q.forgetFormerProducers(m.now)
 		if _, known := q.wasEnqueued(op); !known {
 			vhost, name, _ := op.Producer()
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: TooOld})
+			m.refuse(ordinal, op, TooOld, fx)
 			fx.TooOld = append(fx.TooOld, SequencedPublish{Vhost: string(vhost), Producer: string(name), Sequence: op.Sequence})
 			return true
 		}

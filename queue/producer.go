@@ -210,7 +210,7 @@ func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
 // accepted the first time:
 //
 //   - TooOld: the publish's sequence number has fallen below the producer's window.
-//   - Full: the publish's result has been forgotten, and a target queue may have been full.
+//   - Full: the publish's result has been forgotten. Its queues may have been full, whatever limits they have now.
 //   - NoQueue: all its queues have been deleted meanwhile.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions[m.batch.Session]
@@ -223,6 +223,10 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
 			m.checkEpoch(ordinal, &m.op, fx)
 		}
+		refused, known := s.refused.has(m.batch.Seq, uint32(ordinal))
+		if m.op.Kind == RestoreStream && (refused || !known) {
+			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
+		}
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}
@@ -234,7 +238,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
 			}
 		}
-		if refused, known := s.refused.has(m.batch.Seq, uint32(ordinal)); refused || !known && m.mayRefuse(&m.op) {
+		if refused || !known && !m.op.Restored.present { // No limit applies to a restored message.
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: m.repeatedRefusal(&m.op)})
 		} else if m.lacksQueues(&m.op) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: NoQueue})
@@ -250,16 +254,6 @@ func (m *Machine) lacksQueues(op *Op) bool {
 		}
 	}
 	return op.Queues() > 0
-}
-
-// mayRefuse reports whether any target queue of an enqueue refuses publishes when full, or is sealed.
-func (m *Machine) mayRefuse(op *Op) bool {
-	for i := range op.Queues() {
-		if q := m.find(op.QueueAt(i)); q != nil && (q.settings.Refuses() || q.fence.sealed) {
-			return true
-		}
-	}
-	return false
 }
 
 // refuse records that a publish is refused because its sequence number is too low.

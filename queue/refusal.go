@@ -9,8 +9,8 @@ import (
 // publishes that were refused.
 const maxRefusals = 1024
 
-// refusals records which of a session's publishes were refused by a full queue, so that a
-// resubmission to a later leader gets the same results. Submissions whose sequence number is below
+// refusals records which of a session's ops were refused, so that a resubmission to a
+// later leader gets the same results. Submissions whose sequence number is below
 // refusals.floor have been forgotten.
 type refusals struct {
 	floor uint64

@@ -7,7 +7,8 @@ import (
 )
 
 // A single submission may have more than maxRefusals separate ranges of refused ops. The machine
-// then forgets all refusals of that submission, and the state can still be restored.
+// then forgets all refusals of that submission, and the state can still be restored. A resubmission
+// confirms none of its publishes, because a policy may have removed a limit meanwhile.
 func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 	m := NewMachine()
 	var fx Effects
@@ -25,9 +26,9 @@ func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 			ops = append(AppendEnqueue(ops, []entry.QueueID{q}, 1), 'z')
 		}
 	}
-	for index := uint64(2); index < 4; index++ { // The second pass is a resubmission.
-		if n := len(apply(index, 2, ops)); n != maxRefusals+1 {
-			t.Errorf("%d publishes were refused in entry %d, want %d", n, index, maxRefusals+1)
+	for attempt, want := range []int{maxRefusals + 1, 2 * (maxRefusals + 1)} {
+		if n := len(apply(uint64(2+attempt), 2, ops)); n != want {
+			t.Errorf("attempt %d has %d refusals, want %d", attempt, n, want)
 		}
 	}
 	// Later refusals are remembered.

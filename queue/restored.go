@@ -29,10 +29,13 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 }
 
 // enqueueRestored puts a message from a backup into its queues.
-func (m *Machine) enqueueRestored(op *Op, fx *Effects) {
+func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 	if op.Former > 0 {
 		m.enqueueRelocated(op, fx)
 		return
+	}
+	if m.lacksQueues(op) { // A migration's bridge must not ack the message at the old broker.
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	}
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))

@@ -20,7 +20,7 @@ func (m *Machine) applyStreamPart(ordinal int, q *queueState, op *Op, fx *Effect
 	m.seal(q, fx)
 	s, p := q.stream, op.part
 	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest() {
-		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
+		m.refuse(ordinal, op, Full, fx)
 		return
 	}
 	if p.First > s.Next {

@@ -87,11 +87,17 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 	if err := e.flush(); err != nil || refused != nil {
 		return cmp.Or(err, refused)
 	}
-	for _, to := range e.targets { // A new leader doesn't know the results of repeated submissions.
-		if to.next > 0 {
-			if next, err := e.nextOffset(e.context, to.Queue); err != nil || next != to.next {
-				return cmp.Or(err, disturbed(to.Queue))
-			}
+	for _, to := range e.targets { // A leader of release 0.4.0 doesn't repeat a refusal.
+		if to.next == 0 {
+			continue
+		}
+		next, err := e.nextOffset(e.context, to.Queue)
+		if err != nil {
+			return err
+		}
+		if next != to.next {
+			to.stored = 0 // Its messages may be a client's.
+			return disturbed(to.Queue)
 		}
 	}
 	return nil
