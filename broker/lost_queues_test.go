@@ -82,3 +82,23 @@ func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 		})
 	}
 }
+
+// The queue is still registered when the messages arrive, so they have a route, and can't be returned.
+func TestAMandatoryMessageForALostQueueIsRefused(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 3)
+	bt.OpenChannelRaw(t, c.Address("b1")).Declare("lost")
+	confirming, committing := bt.OpenChannelRaw(t, c.Address("b3")), bt.OpenChannelRaw(t, c.Address("b3"))
+	bt.Call[*amqp.ConfirmSelectOk](confirming, &amqp.ConfirmSelect{})
+	bt.Call[*amqp.TxSelectOk](committing, &amqp.TxSelect{})
+	committing.Publish("", "lost", "committed", bt.Mandatory)
+	bt.Call[*amqp.BasicQosOk](committing, &amqp.BasicQos{})
+
+	c.cut("b1")
+	confirming.Publish("", "lost", "confirmed", bt.Mandatory)
+	committing.Send(1, &amqp.TxCommit{})
+	if _, m := confirming.Method(); m.ID() == amqp.IDBasicAck { // After a stall of this test, a return is right too.
+		t.Error(bt.BrokenPromise + "the message got an ack, want a nack")
+	}
+	committing.ExpectChannelError(406, "PRECONDITION_FAILED - partial tx completion")
+}

@@ -71,17 +71,32 @@ type verdict struct {
 // cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
 func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
 
+func foundNoQueue(r queue.OpResult) bool { return r.Code == queue.NoQueue }
+
+// withoutQueues returns the results that the publishes would get if their queues were deleted.
+func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
+	for _, r := range ranges {
+		for i := range int(r.last-r.first) + 1 {
+			results = append(results, queue.OpResult{Op: r.op + i, Kind: queue.Enqueue, Code: queue.NoQueue})
+		}
+	}
+	return results
+}
+
 // complete confirms the publishes of a submission, and nacks those that the group
 // refused. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
 	from, err := s.buffer.submitter, o.Err
+	if o.Gone {
+		o.Ops = withoutQueues(s.confirms)
+	}
 	if len(o.Ops) > 0 {
 		o.Ops = from.outbox.refuseOrphans(s.confirms, o.Ops)
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused
 	}
-	if err == nil && s.needsQueue && slices.ContainsFunc(o.Ops, func(r queue.OpResult) bool { return r.Code == queue.NoQueue }) {
+	if err == nil && s.needsQueue && (o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)) {
 		err = errRefused
 	}
 	from.outbox.complete(s, verdict{

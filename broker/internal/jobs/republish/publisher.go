@@ -167,7 +167,7 @@ func (b *batch) report() (err error) {
 	}
 	for op, onResult := range b.results {
 		code := codes[op]
-		if b.outcome.Index == 0 { // The group was lost with its queues: see gateway.Client.GiveUp.
+		if b.outcome.Gone {
 			code = queue.NoQueue
 		}
 		if code == queue.Relocating {

@@ -47,7 +47,7 @@ func (c *Client) endGone() {
 	c.mu.Unlock()
 	for _, s := range unconfirmed {
 		if s != nil {
-			s.end(raftgroup.Outcome{})
+			s.end(raftgroup.Outcome{Gone: true})
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(calls)) {

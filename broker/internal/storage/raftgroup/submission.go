@@ -81,6 +81,8 @@ type Outcome struct {
 	Topology []topology.OpResult
 	// Index is the index of the entry that holds the submission, or 0 if it was not applied.
 	Index uint64
+	// Gone is set if the group was lost with its queues. Nothing is stored, and there are no results.
+	Gone bool
 	// Early is set if that entry may have been applied before its fsync. Only a gateway on this broker
 	// learns of it, and only such a gateway submits early.
 	Early bool
