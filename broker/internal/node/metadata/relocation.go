@@ -252,16 +252,13 @@ func (m *Store) submitSteps(ctx context.Context, ids []entry.QueueID, appendOp f
 	if len(ids) == 0 {
 		return nil, 0, nil
 	}
-	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, opsFor(ids, appendOp))
-	if err != nil {
-		return nil, 0, err // The change may still have been applied.
-	}
-	for i, r := range o.Topology { // The list is empty if an earlier leader applied the ops. In that case, the topology's leader undoes step 1.
+	o, err := m.commit(ctx, opsFor(ids, appendOp))
+	for i, r := range o.Topology { // If the results are lost, the topology's leader undoes step 1.
 		if r.Code == topology.OK {
 			changed = append(changed, ids[i])
 		}
 	}
-	return changed, o.Index, m.replica.await(ctx, o.Index)
+	return changed, o.Index, err
 }
 
 // opsFor returns a submission with one op for each queue.

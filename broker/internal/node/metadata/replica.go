@@ -114,9 +114,13 @@ func (m *Store) Version() uint64 { return m.replica.version.Load() }
 // waits up to a second for all living brokers to apply them. It returns their results, even if the leader
 // changes. After an error the ops may have been applied, or may still be, but are not resent to a later leader.
 func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	hasOps := len(ops) > 0
 	o, err := m.commit(ctx, ops)
 	if err != nil {
 		return nil, err
+	}
+	if hasOps && o.Topology == nil {
+		return nil, errResultsLost
 	}
 	if !m.Cluster.Alone() {
 		m.Cluster.AwaitApplied(ctx, o.Index)
@@ -130,26 +134,20 @@ func (m *Store) CatchUp(ctx context.Context) error {
 	return err
 }
 
-// commit is like Change, but does not wait for other brokers to apply the ops.
+// commit is like Change, but does not wait for other brokers to apply the ops, and their results may be lost.
 func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
 	g, r := m.Gateways.Get(entry.Topology), &m.replica
 	done := r.results.expect(g.Session)
 	defer done()
-	hasOps := len(ops) > 0
 	submission := &gateway.Submission{Ops: ops}
 	o, err := g.Await(ctx, submission)
 	if err == nil {
 		err = r.await(ctx, o.Index)
 	}
-	if err != nil {
-		return o, err
-	}
 	if own, found := r.results.take(submission.Sequence()); found {
-		o.Topology = own
-	} else if hasOps && len(o.Topology) == 0 {
-		return o, errResultsLost
+		o = own
 	}
-	return o, nil
+	return o, err
 }
 
 // await waits until the entry at index is applied here.
@@ -182,7 +180,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.mu.Lock()
 	r.mu.state.SetTerm(term)
 	err := r.mu.state.Apply(index, payload, fx)
-	r.results.keep(fx.Results)
+	r.results.keep(index, fx.Results)
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()

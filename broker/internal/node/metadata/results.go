@@ -1,15 +1,17 @@
 package metadata
 
 import (
-	"errors"
+	"fmt"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// errResultsLost needs a change of the leader and a checkpoint from another broker, both within one request.
-var errResultsLost = errors.New("the result of the change was lost with the topology's leader")
+// errResultsLost needs a repeated submission and a checkpoint from another broker, both within one request.
+// Callers treat it like a timeout, which leaves the outcome open too.
+var errResultsLost = fmt.Errorf("%w: the leader's answer was lost", raftgroup.ErrPublishTimeout)
 
 // ownResults keeps the results of this broker's submissions until their callers take them. A leader's
 // answer is not enough: if the gateway repeats a submission that an earlier leader had logged, the new
@@ -18,7 +20,7 @@ type ownResults struct {
 	mu         sync.Mutex
 	session    entry.SessionID
 	callers    int
-	bySequence map[uint64][]topology.OpResult // nil without callers
+	bySequence map[uint64]raftgroup.Outcome // nil without callers
 }
 
 // expect keeps the session's results until the caller has called done.
@@ -27,7 +29,7 @@ func (o *ownResults) expect(session entry.SessionID) (done func()) {
 	defer o.mu.Unlock()
 	if o.callers == 0 {
 		o.session = session
-		o.bySequence = make(map[uint64][]topology.OpResult)
+		o.bySequence = make(map[uint64]raftgroup.Outcome)
 	}
 	o.callers++
 	return func() {
@@ -40,21 +42,21 @@ func (o *ownResults) expect(session entry.SessionID) (done func()) {
 	}
 }
 
-func (o *ownResults) keep(results []topology.Result) {
+func (o *ownResults) keep(index uint64, results []topology.Result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, r := range results {
 		if o.callers > 0 && r.Session == o.session && !r.Duplicate {
-			o.bySequence[r.Sequence] = r.Ops
+			o.bySequence[r.Sequence] = raftgroup.Outcome{Topology: r.Ops, Index: index}
 		}
 	}
 }
 
 // take finds nothing if this replica has skipped the submission's entry, with a checkpoint.
-func (o *ownResults) take(sequence uint64) (results []topology.OpResult, found bool) {
+func (o *ownResults) take(sequence uint64) (outcome raftgroup.Outcome, found bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	results, found = o.bySequence[sequence]
+	outcome, found = o.bySequence[sequence]
 	delete(o.bySequence, sequence)
-	return results, found
+	return outcome, found
 }
