@@ -51,9 +51,8 @@ type consumer struct {
 	detached, expelled bool
 	ofStream           bool          // its own broker delivers: see streams.go
 	turn               *gateway.Turn // nil unless the consumer takes turns
-	// beginning is set while its op BeginTurn is not applied. granted is then that op's epoch, until the consumer is told.
-	beginning bool
-	granted   uint64
+	// granted is the epoch of its applied op BeginTurn, until the consumer is told.
+	granted uint64
 }
 
 // consumers indexes the consumers of a group. Invariant: byChannel and byID hold the same

@@ -25,12 +25,17 @@ type team struct {
 type teams struct {
 	members map[team][]*consumer // in the order of Turn.Joined; never an empty list
 	changed map[team]struct{}    // passTurns must look at these
+	// beginning holds the teams whose op BeginTurn is not applied yet. That op ends any earlier turn, even if its
+	// own consumer has left meanwhile.
+	beginning map[team]bool
 }
 
 // report records a consumer's state.
 func (t *teams) report(c *consumer, turn gateway.Turn) {
 	if t.members == nil {
-		t.members, t.changed = make(map[team][]*consumer), make(map[team]struct{})
+		t.members = make(map[team][]*consumer)
+		t.changed = make(map[team]struct{})
+		t.beginning = make(map[team]bool)
 	}
 	t.remove(c)
 	key := team{c.Queue, turn.Name}
@@ -118,7 +123,7 @@ func (g *Group) passTurn(key team, members []*consumer) (done bool) {
 	switch {
 	case active >= 0:
 		return active == right || members[active].tellTurn(gateway.Turn{})
-	case g.turnsAreHeld() || slices.ContainsFunc(members, func(c *consumer) bool { return c.beginning }):
+	case g.turnsAreHeld() || g.consumers.teams.beginning[key]:
 		return false
 	}
 	next, epoch := members[right], g.epochOf(key)
@@ -136,11 +141,12 @@ func (g *Group) passTurn(key team, members []*consumer) (done bool) {
 
 // beginTurn commits a new epoch for a consumer.
 func (g *Group) beginTurn(key team, c *consumer) {
-	c.beginning = true
+	beginning := g.consumers.teams.beginning // A later term has another map.
+	beginning[key] = true
 	g.loop.SubmitInternal(&raftgroup.Submission{
 		Ops: queue.AppendBeginTurn(raftgroup.TakeOps(), key.stream, key.name),
 		Done: func(o raftgroup.Outcome) {
-			c.beginning = false
+			delete(beginning, key)
 			if o.Err != nil {
 				return
 			}
