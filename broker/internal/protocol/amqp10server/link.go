@@ -196,6 +196,9 @@ func (l *link) declareMissing(ctx context.Context, name string, terminus *amqp10
 		spec.Durable = terminus[terminusDurable].Or(0) > 0
 		err = l.finish(l.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {}))
 	}
+	if hasCode(err, amqp.CodePreconditionFailed) && l.conn.HasQueue(name) { // Another client was faster.
+		return nil
+	}
 	return err
 }
 
