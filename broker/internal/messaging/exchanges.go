@@ -1,7 +1,9 @@
 package messaging
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -13,7 +15,12 @@ type ExchangeSpec struct {
 	Name, Type                    string
 	Durable, AutoDelete, Internal bool
 	Arguments                     amqp.Table
+	// OnlyNew refuses an existing exchange with ErrExchangeExists. Of several clients, one creates it.
+	OnlyNew bool
 }
+
+// ErrExchangeExists is the refusal for ExchangeSpec.OnlyNew.
+var ErrExchangeExists = errors.New("the exchange exists")
 
 // FindExchange returns nil if the exchange exists. No permission is needed.
 func (ch *Channel) FindExchange(name string) error {
@@ -50,11 +57,8 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		return err
 	}
 	if x != nil {
-		if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
-			return refusal
-		}
-		if refusal := ch.checkIgnored("exchange", x.Name, x.Arguments, wanted.Arguments); refusal != nil {
-			return refusal
+		if err := ch.checkExisting(x, wanted, m.OnlyNew); err != nil {
+			return err
 		}
 		if x.HistoryQueue() == nil {
 			answer()
@@ -71,15 +75,28 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		return amqp.PreconditionFailed("%v", err)
 	}
 	return ch.change(ctx, c.service.metadata.Add, ops, func(ctx context.Context, r topology.OpResult) error {
-		// Another client may have been faster. A result from another broker lacks its exchange.
-		c.service.metadata.View(func(s *topology.State) { x = s.Exchange(c.vhost, m.Name) })
-		if r.Code == topology.Exists && x != nil {
-			if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
-				return refusal
+		if r.Code == topology.Exists { // Another client was faster. A result from another broker lacks its exchange.
+			c.service.metadata.View(func(s *topology.State) { x = s.Exchange(c.vhost, m.Name) })
+			if err := ch.checkExisting(cmp.Or(x, wanted), wanted, m.OnlyNew); err != nil {
+				return err
 			}
 		}
 		return ch.declareHistory(ctx, wanted.Name, answer)
 	})
+}
+
+// checkExisting makes the checks that apply only if the exchange exists.
+func (ch *Channel) checkExisting(x, wanted *topology.Exchange, onlyNew bool) error {
+	if onlyNew {
+		return ErrExchangeExists
+	}
+	if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
+		return refusal
+	}
+	if refusal := ch.checkIgnored("exchange", x.Name, x.Arguments, wanted.Arguments); refusal != nil {
+		return refusal
+	}
+	return nil
 }
 
 // declareHistory declares an exchange's history queue, if the exchange's type has one. It calls the
@@ -175,20 +192,18 @@ func (ch *Channel) resolve(b *topology.Binding) error {
 // bindingOp is the type of topology.AppendBind and topology.AppendUnbind.
 type bindingOp func([]byte, *topology.Binding) ([]byte, error)
 
-// bind adds or removes a binding. It makes the same checks in the same order as RabbitMQ
-// (rabbit_channel, binding_action).
-func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b topology.Binding, answer func()) error {
-	if err := ch.resolve(&b); err != nil {
-		return err
+// checkBinding resolves a binding, and makes the same checks in the same order as RabbitMQ (rabbit_channel,
+// binding_action). It reports whether the request creates the binding, and whether that gets a history.
+func (ch *Channel) checkBinding(add bool, b *topology.Binding) (isNew, replays bool, err error) {
+	if err := ch.resolve(b); err != nil {
+		return false, false, err
 	}
 	c := ch.conn
 	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
-	propose := c.service.metadata.Change // for an unbind, or a binding that already exists
-	replays := false
 	if b.ToExchange {
 		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
 	}
-	err := c.access.firstRefusal(
+	err = c.access.firstRefusal(
 		c.access.may(topology.Write, kind, b.Destination),
 		always(destination),
 		always(topology.CheckNotDefaultExchange(b.Source)),
@@ -198,13 +213,14 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 		},
 		func(s *topology.State) *amqp.Error {
 			if x := s.Exchange(b.Vhost, b.Source); x != nil && add {
-				if malformed := topology.CheckBinding(x, &b); malformed != nil {
+				if malformed := topology.CheckBinding(x, b); malformed != nil {
 					return malformed
 				}
 			}
-			if add && !s.HasBinding(&b) {
-				propose, replays = c.service.metadata.Add, s.Exchange(b.Vhost, b.Source).HistoryQueue() != nil
-				if tooLarge := topology.CheckNewBinding(&b); tooLarge != nil {
+			if add && !s.HasBinding(b) {
+				isNew = true
+				replays = s.Exchange(b.Vhost, b.Source).HistoryQueue() != nil
+				if tooLarge := topology.CheckNewBinding(b); tooLarge != nil {
 					return tooLarge
 				}
 			}
@@ -223,8 +239,38 @@ func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 			}
 			return nil
 		})
+	return isNew, replays, err
+}
+
+// BindAll adds bindings in one step, so no client sees only some of them. They get no history.
+func (ch *Channel) BindAll(ctx context.Context, bindings []topology.Binding, answer func()) error {
+	var ops []byte
+	for _, b := range bindings {
+		_, _, err := ch.checkBinding(true, &b)
+		if err != nil {
+			return err
+		}
+		ops, err = topology.AppendBind(ops, &b)
+		if err != nil {
+			return amqp.PreconditionFailed("%v", err)
+		}
+	}
+	return ch.change(ctx, ch.conn.service.metadata.Add, ops, func(context.Context, topology.OpResult) error {
+		answer()
+		return nil
+	})
+}
+
+// bind adds or removes a binding.
+func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b topology.Binding, answer func()) error {
+	isNew, replays, err := ch.checkBinding(add, &b)
 	if err != nil {
 		return err
+	}
+	c := ch.conn
+	propose := c.service.metadata.Change
+	if isNew {
+		propose = c.service.metadata.Add
 	}
 	if replays {
 		propose = c.service.addUnlessAlarm
@@ -259,7 +305,7 @@ func (s *Service) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.Op
 // proposer is the type of Metadata.Change and Metadata.Add.
 type proposer func(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 
-// change proposes one op to the topology. It calls the callback if the op is applied and not refused.
+// change proposes ops to the topology. It calls the callback with the first result, if no op is refused.
 func (ch *Channel) change(ctx context.Context, propose proposer, ops []byte, done func(context.Context, topology.OpResult) error) error {
 	c := ch.conn
 	ch.run(ctx, func(ctx context.Context) error {
@@ -267,8 +313,10 @@ func (ch *Channel) change(ctx context.Context, propose proposer, ops []byte, don
 		if err != nil {
 			return err
 		}
-		if refusal := results[0].Refusal(c.vhost); refusal != nil {
-			return refusal
+		for _, r := range results {
+			if refusal := r.Refusal(c.vhost); refusal != nil {
+				return refusal
+			}
 		}
 		return done(ctx, results[0])
 	})

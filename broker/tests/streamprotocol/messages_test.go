@@ -189,3 +189,27 @@ func TestSuperStreams(t *testing.T) {
 	expectFields(t, c.Call(proto.NoStream, proto.Partitions, "super"), 0)
 	c.Call(proto.NoStream, proto.Stats, "a")
 }
+
+// A program's instances start together. Each creates the super stream, and keeps the partitions that it sees next.
+func TestOneOfSeveralClientsCreatesASuperStreamAndAllSeeItWhole(t *testing.T) {
+	b := start(t)
+	partitions := strings.Fields("p0 p1 p2 p3 p4 p5 p6 p7 p8 p9")
+	clients := []*st.Client{b.login("guest"), b.login("guest"), b.login("guest")}
+	for _, c := range clients {
+		c.Send(proto.CreateSuperStream, uint32(1000), "super", partitions, partitions, none)
+		c.Send(proto.Partitions, uint32(1001), "super")
+	}
+	created := 0
+	for _, c := range clients {
+		var correlation uint32
+		var code proto.Code
+		c.Expect(proto.CreateSuperStream|proto.Response, &correlation, &code)
+		if code == proto.OK {
+			created++
+		}
+		c.ExpectFields(proto.Partitions|proto.Response, uint32(1001), proto.OK, partitions)
+	}
+	if created != 1 {
+		t.Errorf("%d clients have created the super stream, want 1", created)
+	}
+}

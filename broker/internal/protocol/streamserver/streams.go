@@ -13,9 +13,6 @@ import (
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
 
-// maxPartitions bounds the streams that one request creates.
-const maxPartitions = 1000
-
 // isName reports whether a new stream or super stream may have the name.
 func isName(name string) bool {
 	return name != "" && len(name) <= maxName && name == topology.StripName(name) && topology.CheckNewQueueName(name) == nil
@@ -55,8 +52,10 @@ func (c *connection) create(ctx context.Context, name string, given map[string]s
 			return err
 		}
 	}
-	existed, spec := c.Queue(name) != nil, messaging.QueueSpec{Name: name, Durable: true, Arguments: table, SkipCounts: true}
-	if err = c.control.finish(c.control.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {})); err == nil && existed {
+	created := false
+	spec := messaging.QueueSpec{Name: name, Durable: true, Arguments: table, SkipCounts: true}
+	err = c.control.finish(c.control.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { created = q.Created }))
+	if err == nil && !created {
 		return proto.StreamExists
 	}
 	return err
@@ -67,104 +66,6 @@ func (c *connection) delete(ctx context.Context, name string) error {
 		return err
 	}
 	return c.control.finish(c.control.DeleteQueue(ctx, name, false, false, func(uint32) {}))
-}
-
-// createSuperStream creates a direct exchange, and the streams that it is bound to. After a refusal, it
-// deletes what it has created.
-func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) error {
-	if !isName(r.Stream) || len(r.Streams) == 0 || len(r.Streams) > maxPartitions || len(r.Keys) != len(r.Streams) ||
-		slices.ContainsFunc(r.Keys, func(key string) bool { return len(key) > maxName }) {
-		return proto.PreconditionFailed
-	}
-	ch := c.control
-	if err := c.MayConfigureExchange(r.Stream); err != nil {
-		return err
-	}
-	if ch.FindExchange(r.Stream) == nil || slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) != nil }) {
-		return proto.StreamExists
-	}
-	spec := messaging.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{"x-super-stream": true}}
-	if err := ch.finish(ch.DeclareExchange(ctx, spec, func() {})); err != nil {
-		return err
-	}
-	var created []string
-	for i, name := range r.Streams {
-		err := c.create(ctx, name, r.Properties)
-		if err == nil {
-			created = append(created, name)
-		}
-		if err == nil || err == proto.StreamExists { // A stream may have two keys, and another client may do the same.
-			order := amqp.Table{messaging.PartitionOrder: int32(i)}
-			err = ch.finish(ch.Bind(ctx, topology.Binding{Source: r.Stream, Destination: name, RoutingKey: r.Keys[i], Arguments: order}, func() {}))
-		}
-		if err != nil {
-			_ = c.deleteAll(ctx, r.Stream, created) // The first error says more.
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
-	if err := c.MayConfigureExchange(name); err != nil {
-		return err
-	}
-	if err := c.catchUp(ctx); err != nil {
-		return err
-	}
-	streams, exists := c.streamsOf(name, nil)
-	if !exists {
-		return proto.NoStream
-	}
-	for _, stream := range streams {
-		if err := c.May(stream, topology.Configure); err != nil {
-			return err
-		}
-	}
-	return c.deleteAll(ctx, name, streams)
-}
-
-// deleteAll deletes the exchange last, so that a client can repeat a deletion that has failed midway.
-func (c *connection) deleteAll(ctx context.Context, exchange string, streams []string) error {
-	ch := c.control
-	for _, name := range streams {
-		if err := ch.finish(ch.DeleteQueue(ctx, name, false, false, func(uint32) {})); err != nil {
-			return err
-		}
-	}
-	return ch.finish(ch.DeleteExchange(ctx, exchange, false, func() {}))
-}
-
-// streamsOf returns a super stream's partitions in order: those with the given key, or for nil all.
-func (c *connection) streamsOf(super string, key *string) (streams []string, exists bool) {
-	bindings, exists := c.Partitions(super)
-	for _, b := range bindings {
-		if key == nil || b.RoutingKey == *key {
-			streams = append(streams, b.Destination)
-		}
-	}
-	return streams, exists
-}
-
-// partitions handles Partitions and Route. Clients keep the answers, and the number of partitions decides
-// where each key goes. They ask for a route for each key, so only an empty route is checked.
-func (c *connection) partitions(ctx context.Context, r *proto.Request) error {
-	var key *string
-	if r.Key == proto.Route {
-		key = &r.Text
-	}
-	streams, exists := c.streamsOf(r.Stream, key)
-	if key == nil || len(streams) == 0 {
-		if err := c.catchUp(ctx); err != nil {
-			return err
-		}
-		streams, exists = c.streamsOf(r.Stream, key)
-	}
-	if !exists {
-		return proto.NoStream
-	}
-	c.answer(proto.OK, streams)
-	return nil
 }
 
 // metadata says at which brokers clients should use streams. Any broker would do, but the leader saves a

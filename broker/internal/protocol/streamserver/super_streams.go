@@ -1,0 +1,141 @@
+package streamserver
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
+)
+
+const (
+	// maxPartitions bounds the streams that one request creates.
+	maxPartitions = 1000
+	// A client waits for up to creationWait while another one creates the same super stream.
+	creationWait, creationPoll = 5 * time.Second, 20 * time.Millisecond
+)
+
+// createSuperStream creates a direct exchange, and the streams that it is bound to. Only the client that has
+// created the exchange goes on. After a refusal, it deletes what it has created, unless that holds messages.
+func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) error {
+	if !isName(r.Stream) || len(r.Streams) == 0 || len(r.Streams) > maxPartitions || len(r.Keys) != len(r.Streams) ||
+		slices.ContainsFunc(r.Keys, func(key string) bool { return len(key) > maxName }) {
+		return proto.PreconditionFailed
+	}
+	ch := c.control
+	if err := c.MayConfigureExchange(r.Stream); err != nil {
+		return err
+	}
+	if ch.FindExchange(r.Stream) == nil || slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) != nil }) {
+		return c.awaitCreator(ctx, r.Stream)
+	}
+	spec := messaging.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{"x-super-stream": true}, OnlyNew: true}
+	err := ch.finish(ch.DeclareExchange(ctx, spec, func() {}))
+	if errors.Is(err, messaging.ErrExchangeExists) {
+		return c.awaitCreator(ctx, r.Stream)
+	}
+	if err != nil {
+		return err
+	}
+	created, err := c.createPartitions(ctx, r)
+	if err != nil {
+		_ = c.deleteAll(ctx, r.Stream, created, true) // The first error says more.
+	}
+	return err
+}
+
+// createPartitions binds all streams in one step, because clients keep the list of partitions that they see first.
+func (c *connection) createPartitions(ctx context.Context, r *proto.Request) (created []string, _ error) {
+	var bindings []topology.Binding
+	for i, name := range r.Streams {
+		err := c.create(ctx, name, r.Properties)
+		if err == nil {
+			created = append(created, name)
+		} else if err != proto.StreamExists { // A stream may have two keys.
+			return created, err
+		}
+		order := amqp.Table{messaging.PartitionOrder: int32(i)}
+		bindings = append(bindings, topology.Binding{Source: r.Stream, Destination: name, RoutingKey: r.Keys[i], Arguments: order})
+	}
+	return created, c.control.finish(c.control.BindAll(ctx, bindings, func() {}))
+}
+
+// awaitCreator returns StreamExists. A client then asks for the partitions at once, so it waits while
+// the exchange has none.
+func (c *connection) awaitCreator(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, creationWait)
+	defer cancel()
+	for {
+		streams, exists := c.streamsOf(name, nil)
+		if !exists || len(streams) > 0 || base.Sleep(ctx, creationPoll) != nil {
+			return proto.StreamExists
+		}
+	}
+}
+
+func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
+	if err := c.MayConfigureExchange(name); err != nil {
+		return err
+	}
+	if err := c.catchUp(ctx); err != nil {
+		return err
+	}
+	streams, exists := c.streamsOf(name, nil)
+	if !exists {
+		return proto.NoStream
+	}
+	for _, stream := range streams {
+		if err := c.May(stream, topology.Configure); err != nil {
+			return err
+		}
+	}
+	return c.deleteAll(ctx, name, streams, false)
+}
+
+// deleteAll deletes the exchange last, so that a client can repeat a deletion that has failed midway.
+func (c *connection) deleteAll(ctx context.Context, exchange string, streams []string, ifEmpty bool) error {
+	ch := c.control
+	for _, name := range streams {
+		if err := ch.finish(ch.DeleteQueue(ctx, name, false, ifEmpty, func(uint32) {})); err != nil {
+			return err
+		}
+	}
+	return ch.finish(ch.DeleteExchange(ctx, exchange, false, func() {}))
+}
+
+// streamsOf returns a super stream's partitions in order: those with the given key, or for nil all.
+func (c *connection) streamsOf(super string, key *string) (streams []string, exists bool) {
+	bindings, exists := c.Partitions(super)
+	for _, b := range bindings {
+		if key == nil || b.RoutingKey == *key {
+			streams = append(streams, b.Destination)
+		}
+	}
+	return streams, exists
+}
+
+// partitions handles Partitions and Route. Clients keep the answers, and the number of partitions decides
+// where each key goes. They ask for a route for each key, so only an empty route is checked.
+func (c *connection) partitions(ctx context.Context, r *proto.Request) error {
+	var key *string
+	if r.Key == proto.Route {
+		key = &r.Text
+	}
+	streams, exists := c.streamsOf(r.Stream, key)
+	if key == nil || len(streams) == 0 {
+		if err := c.catchUp(ctx); err != nil {
+			return err
+		}
+		streams, exists = c.streamsOf(r.Stream, key)
+	}
+	if !exists {
+		return proto.NoStream
+	}
+	c.answer(proto.OK, streams)
+	return nil
+}
