@@ -163,6 +163,7 @@ func (r *run) slowDisk(h *host) {
 	h.slowness.Store(int64(slowness))
 	r.wait(r.while())
 	h.slowness.Store(0)
+	r.wait(slowness) // The last slow sync must not reach into the phase Calm.
 }
 
 func (r *run) fillDisk(h *host) {

@@ -93,8 +93,10 @@ func (r *run) join(h *host) {
 	}
 	leaver := r.anyHost()
 	leaver.leaves.Store(true)
-	r.insist("remove", stage.Object{"broker": leaver.Name}, leaver.removed.Load)
-	for r.Context().Err() == nil && !leaver.removed.Load() {
-		r.wait(100 * time.Millisecond)
+	for due := time.Duration(0); r.Context().Err() == nil && !leaver.removed.Load(); r.wait(100 * time.Millisecond) {
+		if r.World.Now() >= due { // An undrain that was under way takes the removal back, so ask again.
+			r.insist("remove", stage.Object{"broker": leaver.Name}, leaver.removed.Load)
+			due = r.World.Now() + 15*time.Second
+		}
 	}
 }

@@ -29,10 +29,20 @@ func (t *tour) manageQueue() {
 	t.expect("the queue's type", text(q.Lookup("type")), "quorum")
 	t.expect("the queue's length", q.Lookup("message_count").Uint(), 2)
 	purged := t.ask(http.MethodDelete, path+"/messages", nil, http.StatusOK)
-	t.expect("the number of purged messages", purged.Lookup("message_count").Uint(), 2)
+	t.expectRemoved("the number of purged messages", purged, 2)
 	t.drains(t.receiverFrom(name))
 	t.refuses(wire.Detach, "resource-deleted", func() { t.ask(http.MethodDelete, path, nil, http.StatusOK) })
 	t.ask(http.MethodGet, path, nil, http.StatusNotFound)
+}
+
+// expectRemoved checks the answer to a purge or a deletion. If the leader's answer is lost, the broker repeats
+// the request, which then finds no messages.
+func (t *tour) expectRemoved(what string, answer wire.Value, want uint64) {
+	got := answer.Lookup("message_count").Uint()
+	if got == 0 {
+		t.interrupted("is told that %s is 0", what)
+	}
+	t.expect(what, got, want)
 }
 
 func (t *tour) manageBindings() {
@@ -87,7 +97,7 @@ func (t *tour) deleteUnderLinks() {
 	l := t.senderTo(path)
 	t.accepts(l, data("dropped"))
 	deleted := t.ask(http.MethodDelete, path, nil, http.StatusOK)
-	t.expect("the number of deleted messages", deleted.Lookup("message_count").Uint(), 1)
+	t.expectRemoved("the number of deleted messages", deleted, 1)
 	t.refuses(wire.Detach, "resource-deleted", func() { l.send(data("too late")) })
 	t.expect("the number of messages without an outcome", len(t.awaited), 1)
 }

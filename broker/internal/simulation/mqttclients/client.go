@@ -63,7 +63,9 @@ func (c *client) play() {
 			continue
 		}
 		c.serve(&connection{link: l, heard: time.Now(), pinged: time.Now(), faults: c.Faults()})
-		c.inbox.disconnected()
+		if !c.done { // A clean session that has lasted to the end still owes its messages.
+			c.inbox.disconnected()
+		}
 	}
 }
 
@@ -152,6 +154,7 @@ func (c *client) work(conn *connection) {
 		conn.pinged = time.Now()
 		conn.send(packet{"PINGREQ"})
 	}
+	c.inbox.bindOnceKnown()
 	c.inbox.answers.sendDue(conn.link)
 	c.outbox.publishDue(conn.link)
 	if c.inbox.servedInCalm && (c.outbox.servedInCalm || c.role.gap == 0) {

@@ -36,6 +36,13 @@ type flight struct {
 	awaits   string // the kind of the broker's next packet
 	repeated bool   // an earlier connection has sent the client's last packet too
 	faults   int    // the faults before the first PUBLISH
+	began    time.Time
+}
+
+// mayHaveTimedOut reports whether an earlier connection's PUBLISH can have found no leader in time. The
+// broker then ends the connection without a nack, and may still store the later messages.
+func (f *flight) mayHaveTimedOut() bool {
+	return f.repeated && time.Since(f.began) >= stage.ShortTimeout
 }
 
 func (f *flight) packet() packet {
@@ -85,6 +92,7 @@ func (o *outbox) publishDue(l *link) {
 
 func (o *outbox) publish(l *link, qos int) {
 	f := &flight{id: o.lowestFreeID(), qos: qos, awaits: [...]string{"", "PUBACK", "PUBREC"}[qos], faults: o.Faults()}
+	f.began = time.Now()
 	f.message = o.publisher.Send(stage.Pick(o.Actor, o.Routes), o.BodySize())
 	o.Tell("publishes %v with QoS %d and the id %s", f.message, qos, f.id)
 	if qos == 0 {
@@ -119,6 +127,9 @@ func (o *outbox) handle(l *link, p packet) {
 			o.Failf("got %v for %v", p, f.message)
 		}
 	case reason == mqtt.Success:
+		if f.mayHaveTimedOut() {
+			f.message.Refused()
+		}
 		f.message.Promised()
 		o.servedInCalm = o.Phase() >= stage.Calm
 	default:
