@@ -32,7 +32,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 		return err
 	}
 	defer old.Close()
-	old.SetFence(s.attempt.CheckFence)
+	old.SetFence(s.attempt.CheckFence, s.logger)
 	c := s.copying
 	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
 	c.Fence = s.attempt.Fence()

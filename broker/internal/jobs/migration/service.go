@@ -96,7 +96,7 @@ func (m *Service) newSession(a *links.Attempt, source apitypes.MigrationSource) 
 	if err != nil {
 		return nil, apitypes.Invalid("%w", err)
 	}
-	old.SetFence(a.CheckFence)
+	old.SetFence(a.CheckFence, m.config.Links.Logger)
 	return &session{
 		attempt: a, source: source, old: old, timing: timingFor(source.QuietMillis),
 		logger: m.config.Links.Logger, call: m.config.Call, copying: m.config.Copier,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -33,6 +34,7 @@ type Client struct {
 	http      *http.Client                // for reads
 	changes   *http.Client                // for all other requests: see fence.go
 	fence     func(context.Context) error // nil for a client that only reads
+	logger    *slog.Logger                // set with fence
 	account   atomic.Pointer[account]     // nil until the first use
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -44,7 +45,7 @@ func clientOf(t *testing.T, handler http.Handler, config apitypes.MigrationSourc
 	c, err := New(config)
 	testsupport.Must(t, err)
 	t.Cleanup(c.Close)
-	c.SetFence(func(context.Context) error { return nil })
+	c.SetFence(func(context.Context) error { return nil }, slog.Default())
 	return c
 }
 

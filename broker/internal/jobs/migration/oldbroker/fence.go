@@ -4,8 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptrace"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // A broker can be paused just before a request, and resume after another broker has taken the migration over. A
@@ -21,7 +26,35 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 
 // SetFence allows changes at the old broker. Each depends on the check, which must fail once another broker has
 // the migration. REQUIRES: the client has made no request.
-func (c *Client) SetFence(check func(context.Context) error) { c.fence = check }
+func (c *Client) SetFence(check func(context.Context) error, logger *slog.Logger) {
+	c.fence = check
+	c.logger = logger
+}
+
+// send sends a read over any connection, and a change over a fenced one.
+func (c *Client) send(request *http.Request) (*http.Response, error) {
+	if request.Method == http.MethodGet {
+		return c.http.Do(request)
+	}
+	var written atomic.Bool
+	trace := &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { written.Store(true) }}
+	response, err := c.changes.Do(request.WithContext(httptrace.WithClientTrace(request.Context(), trace)))
+	if err == nil || written.Load() {
+		c.warnIfLate(request.Context(), request.Method+" "+request.URL.String())
+	}
+	return response, err
+}
+
+// warnIfLate follows a request that was written. A proxy may have kept its connection open beyond the takeover,
+// and only an operator can tell whether the request has undone a later change.
+func (c *Client) warnIfLate(ctx context.Context, request string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTimeout)
+	defer cancel()
+	if errors.Is(c.fence(ctx), topology.ErrFenced) {
+		c.logger.Warn("a request may have reached the old broker after another broker took the migration over: check the old broker's definitions",
+			"request", request)
+	}
+}
 
 // fencedClient returns a client for changes, which connects as the client for reads does.
 func (c *Client) fencedClient(reads *http.Transport) *http.Client {

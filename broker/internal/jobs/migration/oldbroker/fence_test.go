@@ -3,9 +3,11 @@ package oldbroker
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -61,7 +63,7 @@ func TestAPausedBrokerChangesNothingAfterATakeover(t *testing.T) {
 			testsupport.Must(t, err)
 			defer c.Close()
 			var check func() error
-			c.SetFence(func(context.Context) error { return check() })
+			c.SetFence(func(context.Context) error { return check() }, slog.New(slog.DiscardHandler))
 			expect := func(when string, wantsError bool) {
 				t.Helper()
 				if err := change(c); (err != nil) != wantsError || api.changes.Load() != 1 {
@@ -85,5 +87,26 @@ func TestAPausedBrokerChangesNothingAfterATakeover(t *testing.T) {
 			}
 			expect("paused after the check", true)
 		})
+	}
+}
+
+// A proxy may keep the connection open, so the request can arrive after the takeover.
+func TestARequestThatMayBeLateIsLogged(t *testing.T) {
+	api := startCountingAPI(t)
+	c, err := New(apitypes.MigrationSource{API: "http://me:" + secret + "@" + api.Listener.Addr().String()})
+	testsupport.Must(t, err)
+	defer c.Close()
+	var logged strings.Builder
+	c.SetFence(func(context.Context) error {
+		if api.changes.Load() > 1 {
+			return topology.ErrFenced
+		}
+		return nil
+	}, slog.New(slog.NewTextHandler(&logged, nil)))
+	for _, name := range []string{"timely", "late"} {
+		testsupport.Must(t, c.DeleteParameter(t.Context(), topology.Parameter{Vhost: "v", Component: topology.UpstreamComponent, Name: name}))
+	}
+	if text := logged.String(); !strings.Contains(text, "/v/late") || strings.Contains(text, "timely") || strings.Contains(text, secret) {
+		t.Errorf("the log has %q, want only a warning for the late request, without the password", text)
 	}
 }

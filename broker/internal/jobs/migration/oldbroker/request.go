@@ -142,12 +142,8 @@ func (c *Client) requestAt(ctx context.Context, api apiAddress, method, path str
 	if body != nil {
 		request.Header.Set("Content-Type", "application/json")
 	}
-	client := c.changes
-	if method == http.MethodGet {
-		client = c.http
-	}
 	var answer []byte
-	response, err := client.Do(request)
+	response, err := c.send(request)
 	if err == nil {
 		defer response.Body.Close()
 		answer, err = io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
