@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -26,6 +27,11 @@ func (b events) catchUp() {
 			b.OnPeerDown(p.Name)
 		}
 	}
+	for _, m := range b.layout.Members().Brokers {
+		if m.State == topology.Removed { // The cluster may have stopped before it had deleted that broker's queues.
+			b.life.Spawn(func() { b.member.DeleteMemoryQueues(m.Name, cluster.VolatileGroup(m.Number)) })
+		}
+	}
 	b.messaging.CloseOrphans(nil, nil)
 }
 
@@ -38,7 +44,8 @@ func (b events) OnRebalanced(g entry.GroupID, at []uint64)  { b.metadata.Rebalan
 func (b events) OnPeerUp()                                  { b.metadata.Announce() }
 
 func (b events) OnPeerDown(name string) {
-	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name) })
+	group := b.layout.VolatileGroup(name)
+	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name, group) })
 	if b.life.Ready() {
 		b.messaging.BrokerLost()
 	}

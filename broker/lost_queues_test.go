@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -101,4 +102,25 @@ func TestAMandatoryMessageForALostQueueIsRefused(t *testing.T) {
 		t.Error(bt.BrokenPromise + "the message got an ack, want a nack")
 	}
 	committing.ExpectChannelError(406, "PRECONDITION_FAILED - partial tx completion")
+}
+
+// Nobody sees the removed broker go down after the restart. Its queue would hold up each publish that reaches it.
+func TestARestartedClusterDeletesTheQueuesOfARemovedBroker(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 3)
+	group := c.Brokers["b1"].Layout().VolatileGroup("b3")
+	c.Remove("b3")
+	c.Eventually("the others to give up its group", func() bool {
+		return c.Brokers["b1"].Gateways().Get(group).IsGone() && c.Brokers["b2"].Gateways().Get(group).IsGone()
+	})
+	ops, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 77, Vhost: "/", Name: "left", Group: group, Broker: "b3", Boot: 1})
+	bt.Must(t, err)
+	results, err := c.Brokers["b1"].Metadata().Change(t.Context(), ops)
+	if err != nil || results[0].Code != topology.OK {
+		t.Fatalf("registering the queue gave %v and the error %v", results, err)
+	}
+
+	c.Stop("b1", "b2")
+	c.Start("b1", "b2")
+	c.Eventually("the queue to be deleted", func() bool { return c.Brokers["b1"].Metadata().Queue("/", "left") == nil })
 }

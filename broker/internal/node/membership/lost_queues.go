@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -32,21 +33,24 @@ const (
 // link to the unreachable broker. Nothing is deleted while any broker can still reach the queues' broker.
 // Nothing is deleted without a majority either: the deletion would commit only after the missing
 // brokers had returned, and those brokers would still have their queues.
-func (m *Member) DeleteMemoryQueues(name string) {
+//
+// A removed broker never comes back, so its queues end at once. Another broker may have taken its name, but not its group.
+func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 	var waited grace
 	for {
 		term := m.Metadata.LeadingTerm() // Read the term before the facts on which the deletion rests.
-		if m.Cluster.Trusted(name) {
+		removed := !slices.Contains(m.Layout.Names(), name) || m.Layout.VolatileGroup(name) != group
+		if !removed && m.Cluster.Trusted(name) {
 			return
 		}
-		switch gone := m.isGone(name, &waited); {
+		switch gone := removed || m.isGone(name, &waited); {
 		case !gone:
-		case !m.Metadata.HasMemoryQueues(name):
-			m.Gateways.Get(m.Layout.VolatileGroup(name)).GiveUp()
+		case !m.Metadata.HasMemoryQueues(group):
+			m.Gateways.Get(group).GiveUp()
 			return
 		case term != 0:
 			ctx, cancel := context.WithTimeout(m.Life.Context(), deleteTimeout)
-			_ = m.Metadata.DeleteLostQueues(ctx, name, term) // The loop retries.
+			_ = m.Metadata.DeleteLostQueues(ctx, group, term) // The loop retries.
 			cancel()
 		}
 		if base.Sleep(m.Life.Context(), raftgroup.TickInterval) != nil {

@@ -250,19 +250,19 @@ const maxUnregistered = 1000
 // DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
 // with the given boot id. Each of the other queues was lost when the process that held it ended.
 func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
-	return m.deleteMemoryQueues(ctx, broker, boot, topology.Fence{})
+	return m.deleteMemoryQueues(ctx, m.Layout.VolatileGroup(broker), boot, topology.Fence{})
 }
 
 // DeleteLostQueues unregisters all in-memory queues of a broker that the topology's leader of the given
 // term can't reach. It has no effect in a later term, because the broker may have reached that term's leader.
-func (m *Store) DeleteLostQueues(ctx context.Context, broker string, term uint64) error {
-	return m.deleteMemoryQueues(ctx, broker, 0, topology.TermFence(term))
+func (m *Store) DeleteLostQueues(ctx context.Context, group entry.GroupID, term uint64) error {
+	return m.deleteMemoryQueues(ctx, group, 0, topology.TermFence(term))
 }
 
-func (m *Store) deleteMemoryQueues(ctx context.Context, broker string, boot uint64, fence topology.Fence) error {
+func (m *Store) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boot uint64, fence topology.Fence) error {
 	var gone []*topology.Queue
 	m.View(func(s *topology.State) {
-		if group := m.Layout.VolatileGroup(broker); s.QueuesIn(group) > 0 {
+		if s.QueuesIn(group) > 0 {
 			gone = slices.DeleteFunc(s.AllQueues(), func(q *topology.Queue) bool { return q.Group != group || q.Boot == boot })
 		}
 	})
@@ -279,9 +279,9 @@ func (m *Store) deleteMemoryQueues(ctx context.Context, broker string, boot uint
 	return nil
 }
 
-// HasMemoryQueues reports whether in-memory queues of a broker are registered.
-func (m *Store) HasMemoryQueues(broker string) (has bool) {
-	m.View(func(s *topology.State) { has = s.QueuesIn(m.Layout.VolatileGroup(broker)) > 0 })
+// HasMemoryQueues reports whether queues of a broker's group of in-memory queues are registered.
+func (m *Store) HasMemoryQueues(group entry.GroupID) (has bool) {
+	m.View(func(s *topology.State) { has = s.QueuesIn(group) > 0 })
 	return has
 }
 
