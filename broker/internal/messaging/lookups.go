@@ -43,6 +43,18 @@ func (c *Connection) BindingsLike(b topology.Binding) (found []topology.Binding)
 	return found
 }
 
+// SuperStream is the argument that marks the exchange of a super stream.
+const SuperStream = "x-super-stream"
+
+// IsUnfinished reports whether an exchange is marked as a super stream, but has no partitions.
+func (c *Connection) IsUnfinished(exchange string) (unfinished bool) {
+	c.service.metadata.View(func(s *topology.State) {
+		x := s.Exchange(c.vhost, exchange)
+		unfinished = x != nil && x.Arguments[SuperStream] == true && len(s.BindingsFrom(c.vhost, exchange)) == 0
+	})
+	return unfinished
+}
+
 // PartitionOrder is the argument of a binding that gives a stream its place in a super stream.
 const PartitionOrder = "x-stream-partition-order"
 

@@ -2,6 +2,7 @@ package streamprotocol
 
 import (
 	"bytes"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -194,7 +195,10 @@ func TestSuperStreams(t *testing.T) {
 func TestOneOfSeveralClientsCreatesASuperStreamAndAllSeeItWhole(t *testing.T) {
 	b := start(t)
 	partitions := strings.Fields("p0 p1 p2 p3 p4 p5 p6 p7 p8 p9")
-	clients := []*st.Client{b.login("guest"), b.login("guest"), b.login("guest")}
+	var clients []*st.Client
+	for range 2*runtime.GOMAXPROCS(0) + 2 { // More clients wait than the broker lets work at once.
+		clients = append(clients, b.login("guest"))
+	}
 	for _, c := range clients {
 		c.Send(proto.CreateSuperStream, uint32(1000), "super", partitions, partitions, none)
 		c.Send(proto.Partitions, uint32(1001), "super")
@@ -212,4 +216,13 @@ func TestOneOfSeveralClientsCreatesASuperStreamAndAllSeeItWhole(t *testing.T) {
 	if created != 1 {
 		t.Errorf("%d clients have created the super stream, want 1", created)
 	}
+}
+
+// The first creator's broker has stopped after the exchange and one stream.
+func TestTheNextCreatorFinishesASuperStream(t *testing.T) {
+	b := start(t)
+	c, partitions := b.publisher(), []string{"s", "t"}
+	bt.Request(t, b.Broker, "guest:guest", "PUT", "exchanges/%2F/super", `{"type":"direct","durable":true,"arguments":{"x-super-stream":true}}`, 201)
+	c.Call(proto.StreamExists, proto.CreateSuperStream, "super", partitions, partitions, none)
+	expectFields(t, c.Call(proto.OK, proto.Partitions, "super"), partitions)
 }

@@ -1,6 +1,7 @@
 package streamserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -31,19 +32,23 @@ func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) er
 	if err := c.MayConfigureExchange(r.Stream); err != nil {
 		return err
 	}
-	if ch.FindExchange(r.Stream) == nil || slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) != nil }) {
-		return c.awaitCreator(ctx, r.Stream)
+	if c.HasExchange(r.Stream) {
+		return c.finishExisting(ctx, r)
 	}
-	spec := messaging.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{"x-super-stream": true}, OnlyNew: true}
+	if slices.ContainsFunc(r.Streams, c.HasQueue) && !c.HasExchange(r.Stream) { // Another client may have begun meanwhile.
+		return proto.StreamExists
+	}
+	spec := messaging.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{messaging.SuperStream: true}, OnlyNew: true}
 	err := ch.finish(ch.DeclareExchange(ctx, spec, func() {}))
 	if errors.Is(err, messaging.ErrExchangeExists) {
-		return c.awaitCreator(ctx, r.Stream)
+		return c.finishExisting(ctx, r)
 	}
 	if err != nil {
 		return err
 	}
 	created, err := c.createPartitions(ctx, r)
-	if err != nil {
+	// After other errors the bindings may still come, and the client's next attempt finishes the work.
+	if err != nil && codeOf(err) != proto.InternalError && c.IsUnfinished(r.Stream) {
 		_ = c.deleteAll(ctx, r.Stream, created, true) // The first error says more.
 	}
 	return err
@@ -65,17 +70,20 @@ func (c *connection) createPartitions(ctx context.Context, r *proto.Request) (cr
 	return created, c.control.finish(c.control.BindAll(ctx, bindings, func() {}))
 }
 
-// awaitCreator returns StreamExists. A client then asks for the partitions at once, so it waits while
-// the exchange has none.
-func (c *connection) awaitCreator(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, creationWait)
-	defer cancel()
-	for {
-		streams, exists := c.streamsOf(name, nil)
-		if !exists || len(streams) > 0 || base.Sleep(ctx, creationPoll) != nil {
-			return proto.StreamExists
+// finishExisting returns StreamExists once a super stream has its partitions, because a client asks for them
+// next. It creates them if their creator seems to be lost.
+func (c *connection) finishExisting(ctx context.Context, r *proto.Request) (err error) {
+	for began := time.Now(); c.IsUnfinished(r.Stream) && err == nil; {
+		if time.Since(began) > creationWait {
+			_, err = c.createPartitions(ctx, r)
+			return cmp.Or(err, error(proto.StreamExists))
 		}
+		c.WaitFor(func() { err = base.Sleep(ctx, creationPoll) })
 	}
+	if err == nil && !c.HasExchange(r.Stream) { // Its creator was refused.
+		return c.createSuperStream(ctx, r)
+	}
+	return cmp.Or(err, error(proto.StreamExists))
 }
 
 func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
