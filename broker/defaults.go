@@ -2,9 +2,9 @@ package broker
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -32,7 +32,7 @@ func (b *Broker) nameCluster(ctx context.Context) error {
 	var federates bool
 	b.metadata.View(func(t *topology.State) {
 		name = t.ClusterName()
-		federates = slices.ContainsFunc(t.Parameters(), func(p topology.Parameter) bool { return p.Component == topology.UpstreamComponent })
+		federates = metadata.Federates(t)
 	})
 	if name == wanted {
 		return nil
@@ -42,8 +42,6 @@ func (b *Broker) nameCluster(ctx context.Context) error {
 			"let them empty, then run rabbitmqctl set_cluster_name", "name", name, "configured", wanted)
 		return nil
 	}
-	value, _ := json.Marshal(wanted) // Every string can be encoded.
-	p := topology.Parameter{Name: topology.ClusterNameParameter, Value: string(value)}
-	_, err := b.metadata.Change(ctx, topology.AppendPutParameter(raftgroup.TakeOps(), p))
+	_, err := b.metadata.Change(ctx, metadata.AppendClusterName(raftgroup.TakeOps(), wanted))
 	return err
 }

@@ -108,3 +108,19 @@ func TestAckQuorumIsCappedAfterBrokerRemoval(t *testing.T) {
 	p.Publish("", "q", "2")
 	p.ExpectAcks(2, 2)
 }
+
+// A container often gets a new host name. The cluster's queues at its upstreams are named after the old one.
+func TestARenamedBrokerThatFederatesKeepsTheClustersName(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 1, bt.Standalone)
+	bt.Request(t, c.Brokers["b1"], bt.Guest, "PUT", "parameters/federation-upstream/%2F/far", `{"value":{"uri":"amqp://"}}`, 201)
+	c.Stop("b1")
+	config := c.Configs["b1"]
+	config.Name = "renamed"
+	c.Configs["b1"] = config
+	c.Start("b1")
+	c.Eventually("the member's new name", func() bool { return c.Member("b1", "renamed").Name != "" })
+	if got := bt.Get[struct{ Name string }](t, c.Brokers["b1"], "cluster-name").Name; got != "b1" {
+		t.Errorf("the cluster has the name %q, want b1", got)
+	}
+}

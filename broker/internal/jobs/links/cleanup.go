@@ -42,7 +42,7 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 		}
 		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {
 			if r.isFederation() {
-				r.logger.Warn("a removed link may have left a queue at its upstream; delete that queue if no link uses it", "err", err)
+				r.logger.Warn("a removed or changed link may have left a queue at its upstream; move the messages that you need, and then delete it", "err", err)
 			}
 			return
 		}

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -109,8 +110,29 @@ func (r *replica) alignMembers() {
 		next = cluster.Rebalance(known, r.store.Cluster.Reaches, r.store.Cluster.Lost)
 	}
 	if next != nil {
-		r.propose(topology.AppendPutMembers(raftgroup.TakeOps(), next), func() {
+		r.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), r.mu.state, next), next), func() {
 			r.store.Logger.Debug("the members have changed in the topology", "version", next.Version)
 		})
 	}
+}
+
+// appendKeptName stores the cluster's name if a renamed broker would change it, and the cluster federates. Its
+// queues at the upstreams are named after it, and their messages would stay behind.
+func appendKeptName(ops []byte, s *topology.State, next *topology.Members) []byte {
+	known := s.Members()
+	if known == nil || known.Brokers[0].Name == next.Brokers[0].Name || !Federates(s) {
+		return ops
+	}
+	return AppendClusterName(ops, s.ClusterName())
+}
+
+// Federates reports whether the cluster has a federation upstream.
+func Federates(s *topology.State) bool {
+	return slices.ContainsFunc(s.Parameters(), func(p topology.Parameter) bool { return p.Component == topology.UpstreamComponent })
+}
+
+// AppendClusterName appends the op that names the cluster.
+func AppendClusterName(ops []byte, name string) []byte {
+	value, _ := json.Marshal(name) // Every string can be encoded.
+	return topology.AppendPutParameter(ops, topology.Parameter{Name: topology.ClusterNameParameter, Value: string(value)})
 }
