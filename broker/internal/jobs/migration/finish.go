@@ -3,6 +3,7 @@ package migration
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -88,17 +89,21 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 func (d *driver) close(ctx context.Context, r *record) error {
 	r.moveTo(position{Step: apitypes.StepDone, Back: r.Back})
 	r.Source = apitypes.MigrationSource{Vhosts: r.Source.Vhosts, Ordered: r.Source.Ordered}
-	notes := make(map[string]string)
-	d.metadata.View(func(s *topology.State) {
-		for name := range s.MigrationValues() {
-			if strings.HasPrefix(name, notePrefix) {
-				notes[name] = ""
-			}
-		}
-	})
-	// One commit ends the migration and erases the notes. If a request comes between, this phase runs again.
+	var ops []byte
+	d.metadata.View(func(s *topology.State) { ops = closingOps(s, r) })
 	d.logger.Info("the migration is done", "back", r.Back)
-	return commit(ctx, d.metadata, appendValues(topology.AppendSwapMigration(nil, d.fence, r.stored.Value, encode(r), ""), d.fence, notes))
+	return commit(ctx, d.metadata, ops)
+}
+
+// closingOps stores the changed record, and erases the notes. If a request has changed the stored record first, both
+// swaps fail, and the notes stay: a cancel needs them to unlock the old broker. Only the deletion of the whole
+// migration can depend on the record, so the ops store the other values again.
+func closingOps(s *topology.State, r *record) []byte {
+	kept := s.MigrationValues()
+	maps.DeleteFunc(kept, func(name, _ string) bool { return strings.HasPrefix(name, notePrefix) })
+	ops := topology.AppendSwapMigration(nil, r.fence, r.stored.Value, "", "")
+	ops = topology.AppendSwapMigration(ops, r.fence, "", encode(r), r.stored.Owner)
+	return appendValues(ops, r.fence, kept)
 }
 
 // cancel undoes the lock-out and the handover, removes the helper objects if it can, and forgets the
