@@ -172,6 +172,7 @@ func New(config Config) (*Cluster, error) {
 		applied: newAppliedIndexes(), disconnecting: make(map[string]topology.Member), open: make(chan struct{}),
 	}
 	c.link.Store(&config.Link)
+	c.questions.next = gateway.FirstCall()
 	if _, self := c.member(c.Layout.self); self != nil {
 		c.atFormerAddress = hasLeft(self, c.Given[self.Name])
 	}

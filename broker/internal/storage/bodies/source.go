@@ -54,6 +54,7 @@ type Peers interface {
 
 func New(config Config) *Source {
 	s := &Source{Config: config, fetching: make(chan struct{}, maxFetches), serving: make(chan struct{}, maxFetches)}
+	s.lastCall.Store(gateway.FirstCall())
 	s.mu.answers, s.mu.served = make(map[uint64]*answer), make(map[servedKey]*served)
 	return s
 }
