@@ -124,3 +124,17 @@ func TestARestartedClusterDeletesTheQueuesOfARemovedBroker(t *testing.T) {
 	c.Start("b1", "b2")
 	c.Eventually("the queue to be deleted", func() bool { return c.Brokers["b1"].Metadata().Queue("/", "left") == nil })
 }
+
+// A client repeats its set-up at another broker, before the cluster has deleted its former queue.
+func TestADeclareWithoutAnAnswerReplacesALostQueue(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 3)
+	bt.Call[*amqp.QueueDeclareOk](bt.OpenChannelRaw(t, c.Address("b1")), &amqp.QueueDeclare{Queue: "q"})
+	client := bt.OpenChannelRaw(t, c.Address("b3"))
+	c.cut("b1")
+	client.Send(1, &amqp.QueueDeclare{Queue: "q", NoWait: true})
+	bt.Call[*amqp.QueueBindOk](client, &amqp.QueueBind{Queue: "q", Exchange: "amq.fanout"})
+	if q := c.Brokers["b3"].Metadata().Queue("/", "q"); q == nil || q.Broker != "b3" {
+		t.Errorf(bt.BrokenPromise+"the client has bound the queue %+v, want a new one at b3", q)
+	}
+}

@@ -197,11 +197,12 @@ func (ch *Channel) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 }
 
 // queueDeclared answers a declaration. For an existing queue with x-expires it requests the queue's
-// counts even if the client needs none, because that request restarts the expiry timer.
+// counts even if the client needs none, because that request restarts the expiry timer. It does the same
+// for a queue in another broker's memory, because only that request shows that the queue is lost.
 func (ch *Channel) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
 	ch.lastQueue = q.Name
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
-	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil) {
+	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil || !m.Passive && ch.conn.service.isElsewhere(q)) {
 		ready, consumers, err := ch.conn.service.metadata.QueueCounts(ctx, q, ch.readingFor(q, m))
 		if err != nil {
 			return err
