@@ -3,6 +3,7 @@ package messaging
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -45,6 +46,10 @@ type consumer struct {
 	// after its message is written to the socket.
 	get     bool
 	written func()
+
+	// lostBodies is set when its queue in another broker's memory has ended. That broker's next run reuses
+	// the references of the waiting deliveries, for messages of other queues.
+	lostBodies atomic.Bool
 
 	maxUnwritten int // limit on deliveries that wait for the socket; set by consumer.attach
 

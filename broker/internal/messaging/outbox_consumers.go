@@ -168,6 +168,7 @@ func (o *outbox) endTimedOut(s *consumer) {
 
 // endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client.
 func (o *outbox) endWithoutQueue(s *consumer) {
+	s.lostBodies.Store(s.channel.conn.service.isElsewhere(s.queue))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := &s.channel.out

@@ -174,3 +174,13 @@ func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 		t.Errorf("%d of %d deliveries were credited and %d held back, want all credited", u.credits, n, len(u.stale))
 	}
 }
+
+// The broker that had the queue may run again, and has other messages under these references then.
+func TestWaitingDeliveriesEndWithTheirQueueInAnotherBrokersMemory(t *testing.T) {
+	u := newWriterUnderTest(t)
+	u.a.queue.Group = u.conn.service.metadata.MemoryGroup() + 1
+	u.a.channelQueue.buffer.id = u.a.queue.Group
+	u.put(u.a, 1)
+	u.conn.outbox.endWithoutQueue(u.a)
+	u.expect("")
+}

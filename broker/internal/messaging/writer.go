@@ -244,14 +244,22 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 }
 
 // content reads a delivery's content, which is valid until the next call.
-func (w *writer) content(d *delivery) (entry.Content, error) {
+func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	if d.to.stream != nil {
 		return d.to.stream.content(d), nil
 	}
-	if d.to.identities != nil {
-		return w.identifiedContent(d)
+	if d.to.lostBodies.Load() {
+		return entry.Content{}, log.ErrNotFound
 	}
-	return w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
+	if d.to.identities != nil {
+		content, err = w.identifiedContent(d)
+	} else {
+		content, err = w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
+	}
+	if d.to.lostBodies.Load() { // The queue has ended during the fetch.
+		return entry.Content{}, log.ErrNotFound
+	}
+	return content, err
 }
 
 // unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the

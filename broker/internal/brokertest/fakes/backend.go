@@ -98,3 +98,6 @@ func (NamedBodies) Session(entry.GroupID, entry.Ref) (entry.SessionID, error) { 
 
 func (NamedBodies) Expect(gateway.UpcomingBodies) {}
 func (NamedBodies) Release()                      {}
+
+// MemoryGroup returns the in-memory group of the first broker.
+func (*Backend) MemoryGroup() entry.GroupID { return entry.Volatile }
