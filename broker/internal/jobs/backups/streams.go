@@ -96,7 +96,6 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 			return err
 		}
 		if next != to.next {
-			to.stored = 0 // Its messages may be a client's.
 			return disturbed(to.Queue)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A group gives no result for a restored message, even if it lacks the message's queue. So a restore
+// A leader of release 0.4.0 gives no result for a restored message, even if it lacks the queue. So a restore
 // checks afterwards that each queue was still in the group that got the queue's messages.
 
 // lateTime is how long after a queue's relocation its former group may get messages. That group
