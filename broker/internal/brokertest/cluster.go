@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -91,6 +92,10 @@ func (c *Cluster) SetUpFormed() {
 			for name, b := range c.Brokers {
 				if !isFormed(c.T, b) {
 					return fmt.Errorf("%s does not know the members, or does not use the newest format level", name)
+				}
+				// A majority is enough for all that, and the last route may come seconds later.
+				if slices.ContainsFunc(c.Status(name).Brokers, func(m apitypes.Broker) bool { return !m.Running }) {
+					return fmt.Errorf("%s does not reach all brokers", name)
 				}
 			}
 			return nil
