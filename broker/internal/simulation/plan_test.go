@@ -49,31 +49,43 @@ func drawPlan(seed uint64) plan {
 		p.faults = nil
 	}
 	if *onlyFaults != "" {
-		p.faults = named(faults, *onlyFaults, func(f fault) string { return f.name })
-		p.faults = slices.DeleteFunc(p.faults, func(f fault) bool { return f.needs > p.founders })
+		p.faults = named(faults, *onlyFaults, faultName)
+		for _, f := range p.faults {
+			p.founders = max(p.founders, f.needs)
+		}
+		if len(p.faults) == 0 {
+			p.joiners = 0
+		}
 	}
 	p.troupes = troupes
 	if *onlyTroupes != "" {
-		p.troupes = named(troupes, *onlyTroupes, func(t stage.Troupe) string { return t.Name })
+		p.troupes = named(troupes, *onlyTroupes, troupeName)
 	}
 	return p
 }
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
-// named returns the elements that a flag names. The flag's value "none" names nothing.
-func named[T any](all []T, flag string, name func(T) string) (found []T) {
+// named returns the elements that a flag names.
+func named[T any](all []T, flag string, name func(T) string) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(element T) bool { return !slices.Contains(strings.Split(flag, ","), name(element)) })
+}
+
+// checkNames returns an error unless a flag lists only names of the elements, and the further known names.
+func checkNames[T any](all []T, flag string, name func(T) string, known ...string) error {
+	for _, element := range all {
+		known = append(known, name(element))
+	}
 	for wanted := range strings.SplitSeq(flag, ",") {
-		i := slices.IndexFunc(all, func(element T) bool { return name(element) == wanted })
-		switch {
-		case i >= 0:
-			found = append(found, all[i])
-		case wanted != "none":
-			panic("no fault or troupe is called " + wanted)
+		if flag != "" && !slices.Contains(known, wanted) {
+			return fmt.Errorf("unknown name %q: want some of %s", wanted, strings.Join(known, ","))
 		}
 	}
-	return found
+	return nil
 }
+
+func faultName(f fault) string         { return f.name }
+func troupeName(t stage.Troupe) string { return t.Name }
 
 func (p plan) String() string {
 	var names []string

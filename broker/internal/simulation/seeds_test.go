@@ -39,16 +39,20 @@ func TestASimulatedClusterServesAllProtocols(t *testing.T) {
 }
 
 func TestWholeBrokersKeepTheirPromises(t *testing.T) {
-	first, count := *firstSeed, *seeds
+	testsupport.Must(t, checkNames(faults, *onlyFaults, faultName, "none"))
+	testsupport.Must(t, checkNames(troupes, *onlyTroupes, troupeName))
+	first, count, length := *firstSeed, *seeds, *playFor
 	if *onlySeed != 0 {
-		first, count = *onlySeed, 1
+		first, count, length = *onlySeed, 1, 0
+	} else if length > 0 {
+		count = 1
 	}
-	if count == 0 && *playFor == 0 {
+	if count == 0 {
 		t.Skip("each seed takes several seconds: run make suite NAME=seeds")
 	}
 	reached := map[stage.Event]int{}
 	played := uint64(0)
-	for began := time.Now(); played < count || time.Since(began) < *playFor; played++ {
+	for began := time.Now(); played < count || time.Since(began) < length; played++ {
 		seed := first + played
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			for e, n := range play(t, seed, drawPlan(seed)).Reached() {
@@ -56,7 +60,9 @@ func TestWholeBrokersKeepTheirPromises(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d seeds from %d have reached:\n%s", played, first, describeEvents(reached))
+	if !t.Failed() || played >= longRun { // Otherwise the table would only hide the failure.
+		t.Logf("%d seeds from %d have reached:\n%s", played, first, describeEvents(reached))
+	}
 	if played < longRun || *onlyTroupes != "" || *onlyFaults != "" {
 		return
 	}

@@ -27,7 +27,9 @@
 //	make suite NAME=planted ARGS='-bugs /some/folder'
 //
 // The flag -against tries the selected bugs on other tests than their own. It takes a package, a test, and
-// flags. Without a test, all tests of the package run. Any failure then counts, unless -failure gives a text:
+// flags. Without a test, all tests of the package run. Any failure then counts, unless -failure gives a text. The
+// tests first run without the bug, and each run may take five minutes, or the time of -limit:
 //
 //	make suite NAME=planted RUN=^relocation ARGS="-against 'broker TestSimulatedClustersKeepTheirPromises -failfast'"
+//	make suite NAME=planted RUN=^stomp ARGS="-against 'broker/internal/simulation TestWholeBrokersKeepTheirPromises -sim.seeds=5'"
 package planted

@@ -20,6 +20,7 @@ type History struct {
 	lines    []line
 	failures []string
 	subject  string // of the first failure
+	failedAt int    // the number of lines up to that failure
 }
 
 type line struct {
@@ -50,6 +51,7 @@ func (h *History) Fail(subject, complaint string) {
 	}
 	if len(h.failures) == 0 {
 		h.subject = subject
+		h.failedAt = len(h.lines) + 1
 	}
 	h.failures = append(h.failures, complaint)
 	h.lines = append(h.lines, line{h.now(), "FAILURE: " + complaint, true})
@@ -69,14 +71,14 @@ func (h *History) String() string {
 	return format(h.lines)
 }
 
-// Excerpt returns the major lines, and the last lines about the first failure's subject.
+// Excerpt returns the major lines up to the first failure, and the last lines about its subject.
 func (h *History) Excerpt() string {
 	const mostAboutSubject = 30
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var chosen []line
 	about := 0
-	for _, l := range slices.Backward(h.lines) {
+	for _, l := range slices.Backward(h.lines[:h.failedAt]) {
 		switch {
 		case l.major:
 			chosen = append(chosen, l)
