@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -50,11 +51,30 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 		"the peer's disk fails":      {[]*gateway.Message{gateway.NewFailedPiece(request, errors.New("disk"))}, gateway.RemoteError("disk")},
 	} {
 		s := scriptedSource(func(*gateway.Message) []*gateway.Message { return c.pieces })
+		s.lastCall.Store(request.Call - 1)
 		got, err := s.fetchFrom(t.Context(), "b2", 1, refs)
 		if !errors.Is(err, c.want) || err == nil && fmt.Sprintf("%s", got) != "[a bcd]" {
 			t.Errorf("%s: fetchFrom = %q, %v; want error %v, and the bodies a and bcd if the error is nil", name, got, err, c.want)
 		}
 	}
+}
+
+func TestAnAnswerForTheFormerProcessMatchesNoFetch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refs := []entry.Ref{{Size: 1}}
+		var late []*gateway.Message
+		former := scriptedSource(func(m *gateway.Message) []*gateway.Message {
+			late = append(late, gateway.NewPiece(m, 0, 0, []byte("a")))
+			return nil
+		})
+		if _, err := former.fetchFrom(t.Context(), "b2", 1, refs); err == nil {
+			t.Fatal("the fetch without an answer has succeeded")
+		}
+		next := scriptedSource(func(m *gateway.Message) []*gateway.Message { return append(late, gateway.NewPiece(m, 0, 0, []byte("b"))) })
+		if got, err := next.fetchFrom(t.Context(), "b2", 1, refs); err != nil || string(got[0]) != "b" {
+			t.Errorf("fetchFrom = %q, %v; want the body b", got, err)
+		}
+	})
 }
 
 // Regression test: the returned error used to wrap a nil error, so it did not state a cause.
