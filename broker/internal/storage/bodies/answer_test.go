@@ -70,7 +70,9 @@ func TestAnAnswerForTheFormerProcessMatchesNoFetch(t *testing.T) {
 		if _, err := former.fetchFrom(t.Context(), "b2", 1, refs); err == nil {
 			t.Fatal("the fetch without an answer has succeeded")
 		}
-		next := scriptedSource(func(m *gateway.Message) []*gateway.Message { return append(late, gateway.NewPiece(m, 0, 0, []byte("b"))) })
+		next := scriptedSource(func(m *gateway.Message) []*gateway.Message {
+			return append(late, gateway.NewPiece(m, 0, 0, []byte("b")))
+		})
 		if got, err := next.fetchFrom(t.Context(), "b2", 1, refs); err != nil || string(got[0]) != "b" {
 			t.Errorf("fetchFrom = %q, %v; want the body b", got, err)
 		}
