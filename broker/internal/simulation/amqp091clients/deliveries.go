@@ -99,11 +99,11 @@ func (ch *channel) get(queue string, noAck bool) *delivery {
 }
 
 func (ch *channel) take(d *delivery, noAck bool) {
-	ch.delivered++
-	if d.tag != ch.delivered {
-		ch.conn.failf("delivery %d of channel %d has the tag %d", ch.delivered, ch.number, d.tag)
-	}
 	d.faults = ch.conn.actor.Faults()
+	if d.tag <= ch.delivered || d.tag > ch.delivered+1 && d.faults == 0 {
+		ch.conn.failf("the tag %d follows %d on channel %d", d.tag, ch.delivered, ch.number)
+	}
+	ch.delivered = d.tag
 	if !noAck {
 		ch.unsettled = append(ch.unsettled, d)
 	}

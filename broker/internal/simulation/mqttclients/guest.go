@@ -102,6 +102,8 @@ func (g *guest) expect(text string) packet {
 		return p
 	case p == nil, isCausedByAFault(p), p.Number("dup") == 1:
 		g.interrupt("got %v, want %s", p, text)
+	case reasonOf(p) == mqtt.NoSubscribers && g.Faults() > 0: // A clean session may have ended with its broker.
+		g.interrupt("got %v, want %s", p, text)
 	default:
 		g.demand(false, "got %v, want %s", p, text)
 	}
