@@ -14,20 +14,27 @@ type bookmark struct {
 	// connection may lower it.
 	fenced bool
 
-	mu sync.Mutex
-	// stores has each offset that was sent. The value is its connection, until a later query of that
-	// connection has shown that the store can't arrive any more.
-	stores map[uint64]*conn
-	next   uint64 // the offset after the one that a broker has told; 0 before
+	mu     sync.Mutex
+	stores map[uint64]store // by the offset that was sent
+	next   uint64           // the offset after the one that a broker has told; 0 before
+	// lastQuery has the number of each connection's last query. A consumer's turn begins with one.
+	lastQuery map[*conn]int
+	queries   int
+}
+
+type store struct {
+	// sender is nil once a later query of that connection has shown that the store can't arrive any more.
+	sender *conn
+	turn   int // the number of the sender's last query before the store
 }
 
 func newBookmark(stream, name string, fenced bool) *bookmark {
-	return &bookmark{stream: stream, name: name, fenced: fenced, stores: map[uint64]*conn{}}
+	return &bookmark{stream: stream, name: name, fenced: fenced, stores: map[uint64]store{}, lastQuery: map[*conn]int{}}
 }
 
 func (b *bookmark) store(c *conn, offset uint64) error {
 	b.mu.Lock()
-	b.stores[offset] = c
+	b.stores[offset] = store{sender: c, turn: b.lastQuery[c]}
 	b.mu.Unlock()
 	c.a.Tell("stores the offset %d", offset)
 	return c.send(proto.StoreOffset, b.name, b.stream, offset)
@@ -38,6 +45,8 @@ func (b *bookmark) store(c *conn, offset uint64) error {
 func (b *bookmark) query(c *conn) (next uint64, err error) {
 	b.mu.Lock()
 	least := b.next
+	b.queries++
+	b.lastQuery[c] = b.queries
 	b.mu.Unlock()
 	code, answer, err := c.ask(proto.QueryOffset, b.name, b.stream)
 	if err != nil {
@@ -57,20 +66,22 @@ func (b *bookmark) query(c *conn) (next uint64, err error) {
 func (b *bookmark) judge(c *conn, least, next uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	sender, wasSent := b.stores[next-1]
+	told, wasSent := b.stores[next-1]
 	switch {
 	case next > 0 && !wasSent:
 		return c.violation("%s has the offset %d, which nobody has stored", b.name, next-1)
 	case next >= least:
 		b.next = max(b.next, next)
-	case !b.fenced && sender != nil:
+	case !b.fenced && told.sender != nil:
+		b.next = next
+	case b.fenced && told.turn > b.stores[least-1].turn: // The successor began before the higher offset arrived.
 		b.next = next
 	default:
 		return c.violation("the stored offset of %s has fallen: it continued at %d, and now does at %d", b.name, least, next)
 	}
-	for offset, sender := range b.stores {
-		if sender == c {
-			b.stores[offset] = nil
+	for offset, s := range b.stores {
+		if s.sender == c {
+			b.stores[offset] = store{turn: s.turn}
 		}
 	}
 	return nil
