@@ -85,6 +85,7 @@ func featureOps() [][]byte {
 		withKey(AppendDelay(nil, Delay{For: time.Second, Stamp: 7, Dated: true}), "g", 7, 8),
 		withKey(AppendProducerSequence(AppendTracked(nil, 5, 1), "/", "u", []byte("device"), 3), "h", 7),
 		withKey(AppendProducerSequence(AppendChecked(nil, 9), "/", "u", []byte("link"), 2), "i", 7),
+		withKey(AppendRouted(AppendRevoke(nil, RouteLease{3, 9}), RouteLease{3, 8}), "j", 7),
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
 		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),
@@ -124,10 +125,14 @@ func FuzzOps(f *testing.F) {
 	cut := there.append(binary.AppendUvarint(appendOp(nil, Adopt, 6), uint64(len(there.append(nil)))))
 	f.Add(append(cut, 0))                                                               // An Adopt op with an empty arrival field, which Apply does not use.
 	f.Add(append(binary.AppendUvarint(appendOp(nil, Configure, 99), 8), "00000000"...)) // There is no such queue.
+	f.Add(append(AppendInEpoch(nil, 6, 1), '0'))
 	for _, ops := range append(featureOps(), AppendDelayedArrived(nil, 8)) {
 		f.Add(ops)
 	}
 	f.Fuzz(func(t *testing.T, ops []byte) {
+		if hasKind(ops, InEpoch) {
+			return // Apply may skip the ops after it without reading them. FuzzBatch covers that op.
+		}
 		checked := checkOps(ops)
 		m := sampleMachine()
 		var fx Effects
@@ -237,9 +242,9 @@ func checkOps(ops []byte) error {
 	var op Op
 	b := batchOfOps(ops)
 	for b.NextOp(&op) {
-		if op.Kind == Create || op.Kind == Adopt || op.Kind == Configure {
+		if op.Kind == Create || op.Kind == Adopt || op.Kind == TakeOver || op.Kind == Configure {
 			settings, err := op.Settings()
-			if err == nil && op.Kind == Adopt {
+			if err == nil && (op.Kind == Adopt || op.Kind == TakeOver) {
 				err = checkAdopted(&op, settings)
 			}
 			if err != nil {
@@ -248,4 +253,15 @@ func checkOps(ops []byte) error {
 		}
 	}
 	return b.Err()
+}
+
+// hasKind reports whether an op of the given kind precedes the first malformed op.
+func hasKind(ops []byte, kind Kind) bool {
+	var op Op
+	for b := batchOfOps(ops); b.NextOp(&op); {
+		if op.Kind == kind {
+			return true
+		}
+	}
+	return false
 }

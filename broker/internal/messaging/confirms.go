@@ -59,7 +59,7 @@ type sharedConfirm struct {
 var errRefused = errors.New("broker: a publish was refused")
 
 func isRefusal(r *queue.OpResult) bool {
-	return r.Code == queue.TooOld || r.Code == queue.Full || r.Code == queue.Relocating
+	return r.Code == queue.TooOld || r.Code == queue.Full || cameLate(*r)
 }
 
 // refusals reports whether a group has refused some of a submission's publishes.

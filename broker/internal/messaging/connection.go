@@ -200,7 +200,7 @@ func (c *Connection) AwaitStored() bool { return c.submitter.awaitStored() }
 func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 
 // TakeRefused reports whether a publish was refused since the last call, and no nack has told its client.
-// Either a queue refused it, or it had no route, and this broker is cut off, so that its routes may be outdated.
+// Either a queue refused it, or its route may have been outdated: see route_lease.go.
 // Call AwaitStored first.
 func (c *Connection) TakeRefused() bool { return c.publisher.takeRefused() }
 

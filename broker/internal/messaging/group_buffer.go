@@ -2,7 +2,6 @@ package messaging
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -58,13 +57,13 @@ func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed b
 	}
 }
 
-// enqueue appends a whole publish to the ops.
-func (b *groupBuffer) enqueue(p *publisher, o *queueargs.PublishOptions, r *route, t *target, properties, body []byte) {
+// enqueue appends the channel's complete publish to the ops.
+func (b *groupBuffer) enqueue(ch *Channel, r *route, t *target, properties, body []byte) {
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
 	}
-	b.ops = append(p.appendProducer(b.ops, o, r, t), r.deduplicated...)
-	b.ops = o.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
+	b.ops = ch.appendOrigin(b.ops, r, t)
+	b.ops = ch.incoming.options.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
 	b.markDirty()

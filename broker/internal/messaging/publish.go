@@ -32,6 +32,8 @@ type incoming struct {
 	expects   Part
 	mandatory bool
 	route     *route
+	lease     routeLease
+	blind     bool                     // see Channel.isBlind
 	options   queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
 	// properties is a copy, and includes the BCC keys (see withBCC). Its
 	// memory is reused.
@@ -91,11 +93,12 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
 	c.WillPublish()
 	c.submitter.flushFreedKeys()
+	in := &ch.incoming
+	in.lease = c.router.awaitLease()
 	r, err := c.router.find(exchange, key)
 	if err != nil {
 		return err
 	}
-	in := &ch.incoming
 	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
 	return nil
 }
@@ -103,6 +106,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
+	ch.conn.router.awaitLease()
 	r, err := ch.conn.router.find(exchange, key)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }
@@ -150,6 +154,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 			return err
 		}
 	}
+	byName := len(in.route.exchange) == 0 && len(more) == 0
 	if c.bridge && len(in.route.exchange) == 0 {
 		properties, more = ch.takeBridgeHeader(properties), nil
 	}
@@ -159,6 +164,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
+	in.blind = ch.isBlind(byName)
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}
@@ -222,10 +228,9 @@ func (ch *Channel) assemble() {
 	switch {
 	case len(in.route.targets) == 0 && !in.mandatory:
 		// The message will be counted and dropped, so its body is not needed.
-	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx:
+	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx && !in.blind:
 		in.target = &in.route.targets[0]
-		in.assembled = ch.conn.publisher.appendProducer(raftgroup.TakeOps(), &in.options, in.route, in.target)
-		in.assembled = append(in.assembled, in.route.deduplicated...)
+		in.assembled = ch.appendOrigin(raftgroup.TakeOps(), in.route, in.target)
 		in.assembled = in.options.AppendPublish(
 			in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
 	default:
@@ -249,18 +254,25 @@ func (in *incoming) grow(n int) {
 // channel's transaction has grown too large.
 func (ch *Channel) enqueue(properties, body []byte) error {
 	in, c := &ch.incoming, ch.conn
-	r, mandatory, options, size := c.router.follow(in.route), in.mandatory, in.options, in.size
-	ch.endContent()
-	c.tally.published(ch, r, size)
+	r, mandatory, options := c.router.follow(in.route), in.mandatory, &in.options
+	ch.releaseHeld()
+	defer ch.endContent()
+	c.tally.published(ch, r, in.size)
 	tag := ch.nextTag()
+	if in.blind && ch.mode.Load() == modePlain {
+		c.publisher.noteBlind()
+	}
 	switch {
 	case ch.mode.Load() == modeTx:
 		if len(r.targets) == 0 {
 			ch.countUnroutable(r, mandatory)
 		}
-		return ch.tx.publish(ch, r, mandatory, &options, properties, body)
+		return ch.tx.publish(ch, r, properties, body)
 	case len(r.targets) == 0:
 		ch.unroutable(r, mandatory, tag, properties, body)
+		return nil
+	case in.blind && tag != 0:
+		c.outbox.failPublish(ch, tag)
 		return nil
 	case r.relocating && (options.Sequence > 0 || tag != 0):
 		ch.refuseLate(tag)
@@ -273,11 +285,11 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	for i := range r.targets {
 		t := &r.targets[i]
 		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0, len(properties)+len(body)+publishOverhead)
-		t.buffer.enqueue(&c.publisher, &options, r, t, properties, body)
+		t.buffer.enqueue(ch, r, t, properties, body)
 		if tag != 0 {
 			t.buffer.confirmTo(ch, tag, mandatory, shared)
 		}
-		if t.isEarly(tag, r, &options, c.link) {
+		if t.isEarly(tag, r, options, c.link) {
 			t.buffer.early++
 		}
 		if len(t.buffer.ops) >= flushBytes {
@@ -360,8 +372,7 @@ func (ch *Channel) endContent() {
 }
 
 // unroutable handles a message that is routed to no queue. A mandatory message is returned to the
-// client. In confirm mode the message is confirmed, whether or not it is mandatory, unless the route
-// may be outdated.
+// client. In confirm mode the message is confirmed, whether or not it is mandatory, unless it is blind.
 func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	ch.countUnroutable(r, mandatory)
@@ -370,15 +381,9 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
-		c.outbox.confirmUnroutable(ch, tag, c.service.isCutOff())
-	} else {
-		c.publisher.noteUnrouted()
+		c.outbox.confirmUnroutable(ch, tag, ch.incoming.blind)
 	}
 }
-
-// isCutOff reports whether the other brokers may have added queues and bindings that this broker
-// doesn't know. It then can't promise that a message has no queue.
-func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
 func (ch *Channel) countUnroutable(r *route, mandatory bool) {
 	counts := ch.conn.tally.of(ch)

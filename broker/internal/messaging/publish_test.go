@@ -19,7 +19,7 @@ func TestADelayedPublishSharesItsSubmissionWithFewOtherBytes(t *testing.T) {
 			o.Delay.For, body = time.Hour, nil
 		}
 		b.prepare(false, 0, o.Delay.For > 0, len(body)+publishOverhead)
-		b.enqueue(&c.publisher, &o, r, &r.targets[0], []byte{0, 0}, body)
+		b.enqueue(&Channel{conn: c, incoming: incoming{options: o}}, r, &r.targets[0], []byte{0, 0}, body)
 	}
 	c.submitter.flush()
 	for i, s := range g.taken {

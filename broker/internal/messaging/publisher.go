@@ -20,7 +20,7 @@ type publisher struct {
 	outbox  *outbox
 
 	publishes bool   // the client has published
-	unrouted  bool   // a publish without a confirm had no route: see Connection.TakeRefused
+	blind     bool   // a publish without a confirm was blind: see Connection.TakeRefused
 	settled   uint64 // see Connection.SetSettled
 
 	// One publish may pass through all three buffers, so they can't share their memory.
@@ -39,12 +39,12 @@ func (p *publisher) willPublish() {
 
 func (p *publisher) setSettled(sequence uint64) { p.settled = sequence }
 
-func (p *publisher) noteUnrouted() { p.unrouted = true }
+func (p *publisher) noteBlind() { p.blind = true }
 
 // takeRefused implements Connection.TakeRefused.
 func (p *publisher) takeRefused() bool {
-	blind := p.unrouted && p.service.isCutOff()
-	p.unrouted = false
+	blind := p.blind
+	p.blind = false
 	refused := p.outbox.takeRefused()
 	return refused || blind
 }

@@ -132,10 +132,11 @@ func (u *movingQueue) commit(moved, other replicate.Quorum, o queueargs.PublishO
 	t, s := u.t, &u.ch.conn.submitter
 	testsupport.Must(t, u.ch.EnableTransactions())
 	first := &route{targets: []target{{buffer: s.buffer(1), queues: []entry.QueueID{1}, quorum: moved}}}
-	testsupport.Must(t, u.ch.tx.publish(u.ch, first, mandatory, &o, []byte{0, 0}, nil))
+	u.ch.incoming = incoming{mandatory: mandatory, options: o}
+	testsupport.Must(t, u.ch.tx.publish(u.ch, first, []byte{0, 0}, nil))
 	second := &route{targets: []target{{buffer: s.buffer(2), queues: []entry.QueueID{2}, quorum: other}}}
-	plain := queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}
-	testsupport.Must(t, u.ch.tx.publish(u.ch, second, false, &plain, []byte{0, 0}, nil))
+	u.ch.incoming = incoming{options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}
+	testsupport.Must(t, u.ch.tx.publish(u.ch, second, []byte{0, 0}, nil))
 	u.move()
 	testsupport.Must(t, u.ch.Commit(t.Context(), func() { u.committed = true }))
 	synctest.Wait()

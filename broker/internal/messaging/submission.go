@@ -68,8 +68,8 @@ type verdict struct {
 	provisional bool // see isProvisional
 }
 
-// cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
-func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
+// cameLate reports whether a publish was refused for its outdated route: see queue.AppendSeal and queue.AppendRouted.
+func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating || r.Code == queue.Revoked }
 
 func foundNoQueue(r queue.OpResult) bool { return r.Code == queue.NoQueue }
 

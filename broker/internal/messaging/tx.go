@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -31,7 +30,7 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	// blind is set if a publish had no route while this broker was cut off. The commit then fails.
+	// blind is set if a publish was blind: see route_lease.go. The commit then fails.
 	blind bool
 }
 
@@ -69,13 +68,14 @@ func (ch *Channel) EnableTransactions() error {
 	return nil
 }
 
-// publish buffers a message. It returns an error if the message makes the transaction too large.
-func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queueargs.PublishOptions, properties, body []byte) error {
+// publish buffers the channel's complete publish. It returns an error if that makes the transaction too large.
+func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) error {
+	mandatory, o := ch.incoming.mandatory, &ch.incoming.options
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
 	}
 	tx.fansOut = tx.fansOut || r.movable > 1
-	tx.blind = tx.blind || len(r.targets) == 0 && ch.conn.service.isCutOff()
+	tx.blind = tx.blind || ch.incoming.blind
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
 		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
@@ -91,7 +91,7 @@ func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queuear
 		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
 		p.needsQueue = p.needsQueue || mandatory && len(r.targets) == 1
 		p.delays = p.delays || o.Delay.For > 0
-		p.ops = append(ch.conn.publisher.appendProducer(p.ops, o, r, t), r.deduplicated...)
+		p.ops = ch.appendOrigin(p.ops, r, t)
 		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
 		added += len(p.ops) - before + len(t.queues)*referenceBytes
 	}

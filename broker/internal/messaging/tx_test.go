@@ -44,7 +44,7 @@ func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	ch, tx := &Channel{conn: c}, &transaction{}
 	r := &route{targets: []target{{buffer: &groupBuffer{submitter: &c.submitter}, queues: make([]entry.QueueID, 3000)}}}
 	for n := range 60_000 {
-		if err := tx.publish(ch, r, false, &queueargs.PublishOptions{}, []byte{0, 0}, nil); err != nil {
+		if err := tx.publish(ch, r, []byte{0, 0}, nil); err != nil {
 			if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || n < 1000 {
 				t.Errorf("after %d messages got %v, want error 406 after at least 1000", n, err)
 			}
@@ -62,7 +62,7 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 		c.service.held.limit = 1 << 30
 		tx, r := &transaction{}, &route{targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
 		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
-			if err := tx.publish(&Channel{conn: c}, r, false, &o, []byte{0, 0}, nil); err != nil {
+			if err := tx.publish(&Channel{conn: c, incoming: incoming{options: o}}, r, []byte{0, 0}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -80,7 +80,7 @@ func TestOnlyTheGroupOfAMandatoryPublishNeedsItsQueue(t *testing.T) {
 	tx := &transaction{}
 	for i, mandatory := range []bool{true, false} {
 		r := &route{targets: []target{{buffer: c.submitter.buffer(entry.GroupID(1 + i)), queues: []entry.QueueID{1}}}}
-		if err := tx.publish(&Channel{conn: c}, r, mandatory, &queueargs.PublishOptions{}, []byte{0, 0}, nil); err != nil {
+		if err := tx.publish(&Channel{conn: c, incoming: incoming{mandatory: mandatory}}, r, []byte{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -46,8 +46,10 @@ func newRun(w *world.World, seed uint64, p plan) *run {
 }
 
 // play goes through the phases. It leaves the failures in the history.
-func (r *run) play() {
-	for _, phase := range []func() error{r.prepare, r.storm, r.calm, r.end} {
+func (r *run) play() { r.playPhases(r.prepare, r.storm, r.calm, r.end) }
+
+func (r *run) playPhases(phases ...func() error) {
+	for _, phase := range phases {
 		if err := phase(); err != nil {
 			r.fail(err)
 			break

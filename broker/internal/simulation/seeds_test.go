@@ -73,7 +73,9 @@ func TestWholeBrokersKeepTheirPromises(t *testing.T) {
 	}
 }
 
-func play(t *testing.T, seed uint64, p plan) *stage.Stage {
+func play(t *testing.T, seed uint64, p plan) *stage.Stage { return playScene(t, seed, p, (*run).play) }
+
+func playScene(t *testing.T, seed uint64, p plan, scene func(*run)) *stage.Stage {
 	// The bubbles take turns, so a second processor would only add the cost of waking it.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
@@ -81,7 +83,7 @@ func play(t *testing.T, seed uint64, p plan) *stage.Stage {
 	var took time.Duration
 	world.Run(t, seed, func(w *world.World) {
 		r = newRun(w, seed, p)
-		r.play()
+		scene(r)
 		took = w.Now()
 	})
 	t.Logf("%v; %v, %d faults, messages %+v", p, took.Round(time.Second), r.Faults(), r.Ledger.Totals())

@@ -32,11 +32,15 @@ func (b *Backend) View(f func(*topology.State)) { f(b.Topology) }
 func (b *Backend) Version() uint64              { return 1 }
 func (b *Backend) FormatLevel() uint64          { return topology.FormatLevel }
 
+// RouteLease needs no lease, as on a standalone broker.
+func (b *Backend) RouteLease() (queue.RouteLease, bool) { return queue.RouteLease{}, true }
+
 // Standalone is a messaging.Cluster without other brokers.
 type Standalone struct{}
 
 func (Standalone) UseElsewhere(topology.LimitOf) topology.Use { return topology.Use{} }
 func (Standalone) LacksMajority(entry.GroupID) bool           { return false }
+func (Standalone) HasAllCopies() bool                         { return true }
 func (Standalone) AnnounceSoon()                              {}
 
 // NoAddresses is the list of the cluster's brokers that a Standalone broker offers.

@@ -70,8 +70,6 @@ type Route struct {
 	Stream bool
 	// Queues get the route's messages. After the route's first use, only Ledger.Bind changes them.
 	Queues []*Queue
-
-	mayGet []*Queue // see Ledger.MayBind
 }
 
 // New returns an empty ledger.
@@ -87,13 +85,6 @@ func (l *Ledger) Bind(r *Route, q *Queue) {
 	if !slices.Contains(r.Queues, q) {
 		r.Queues = append(slices.Clone(r.Queues), q)
 	}
-}
-
-// MayBind records a binding that some broker may not know yet. The queue may get the route's messages, but
-// owes none before Bind.
-func (l *Ledger) MayBind(r *Route, q *Queue) {
-	defer l.lock()()
-	r.mayGet = append(r.mayGet, q)
 }
 
 // End records that a queue may have ended with its messages, as a clean session of MQTT does.

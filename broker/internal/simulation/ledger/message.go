@@ -121,5 +121,5 @@ func (m *Message) mayReach(q *Queue) bool {
 			return true
 		}
 	}
-	return slices.Contains(m.route.Queues, q) || slices.Contains(m.route.mayGet, q)
+	return slices.Contains(m.route.Queues, q)
 }

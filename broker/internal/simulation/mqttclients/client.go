@@ -154,7 +154,6 @@ func (c *client) work(conn *connection) {
 		conn.pinged = time.Now()
 		conn.send(packet{"PINGREQ"})
 	}
-	c.inbox.bindOnceKnown()
 	c.inbox.answers.sendDue(conn.link)
 	c.outbox.publishDue(conn.link)
 	if c.inbox.servedInCalm && (c.outbox.servedInCalm || c.role.gap == 0) {

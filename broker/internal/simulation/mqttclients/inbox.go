@@ -46,8 +46,7 @@ type inbox struct {
 type session struct {
 	subscriptions []*subscription // the client's own one is the first
 	subscribed    bool
-	isBound       bool // the ledger demands the messages of the subscriptions
-	faults        int  // the faults before the session's first SUBACK
+	faults        int // the faults before the session's first SUBACK
 	// early holds the messages that precede that SUBACK. They come if an earlier SUBSCRIBE has lost its answer.
 	early []packet
 	// held has the messages of QoS 2 that await their PUBREL, by their ids. The application gets them then.
@@ -126,26 +125,13 @@ func (in *inbox) granted(l *link, p packet) {
 	in.subscribed = true
 	in.faults = in.Faults()
 	for _, s := range in.subscriptions {
-		in.Ledger.MayBind(s.route, s.queue)
+		in.Ledger.Bind(s.route, s.queue)
 	}
-	in.bindOnceKnown()
 	if in.role.lasting {
 		in.shared.isKept.Store(true)
 	}
 	for _, p := range in.early {
 		in.handle(l, p)
-	}
-}
-
-// bindOnceKnown tells the ledger of the subscriptions once all brokers must know them. A SUBACK waits only a
-// second for a broker that is slow, paused or cut off, and that broker routes by its old bindings.
-func (in *inbox) bindOnceKnown() {
-	if !in.subscribed || in.isBound || in.faults > 0 && in.Phase() < stage.Calm {
-		return
-	}
-	in.isBound = true
-	for _, s := range in.subscriptions {
-		in.Ledger.Bind(s.route, s.queue)
 	}
 }
 

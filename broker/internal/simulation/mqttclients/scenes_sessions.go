@@ -49,9 +49,6 @@ func changedSubscriptions(v *visit) {
 	device.publish("topic=@/x payload=1")
 	app.receive("payload=1 qos=0")
 	app.subscribe("@/x:1").unsubscribe("@/y")
-	if v.Faults() > 0 { // The device's broker may still have the old bindings. A CONNECT makes a broker catch up.
-		device = v.connect("client=@later clean=1")
-	}
 	device.publish("topic=@/y payload=2")
 	device.publish("topic=@/x payload=3")
 	app.receive("payload=3 qos=1")

@@ -39,7 +39,8 @@ func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadlette
 	u.topology.state = topology.New()
 	config := deadletter.Config{
 		View: u.View, Refresh: func(context.Context) error { return nil }, Bodies: groupBodies{u},
-		Gateway: func(id entry.GroupID) *gateway.Client { return u.gateways[id] }, Logger: slog.New(slog.DiscardHandler),
+		RouteLease: func() (queue.RouteLease, bool) { return queue.RouteLease{}, true },
+		Gateway:    func(id entry.GroupID) *gateway.Client { return u.gateways[id] }, Logger: slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
 		change(u, &config)

@@ -80,6 +80,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	}
 	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
+	_, leased := w.config.RouteLease()
 	queues, ifNone := w.route(j.record.Vhost, exchange, topology.Message{
 		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
 		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
@@ -87,11 +88,8 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if j.Cause != queue.Rejected && len(queues) > 0 {
 		queues, ifNone = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) }), figures.Cycle
 	}
-	// If the local topology has a route for a dead letter, that route is used, as for a publish. A
-	// broker that is cut off from the topology's leader may therefore miss a newer binding. This is
-	// accepted, because refreshing the topology for every message would stop all dead-lettering while
-	// the topology has no leader.
-	if len(queues) == 0 && !fresh {
+	// A route lease saves the refresh, except for a dead letter that would be dropped: a lease rests on the clock.
+	if !fresh && (!leased || len(queues) == 0) {
 		return &w.mu.staleTopology, nil
 	}
 	// A group records which dead letters a queue has received. When the queue is relocated, its new

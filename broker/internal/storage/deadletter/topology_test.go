@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // Regression: a restarted broker led its queues but could not reach the topology's leader. It
@@ -177,5 +178,23 @@ func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 		}
 		deadletter.FromLeader(leaderless, gateway.NewResults(gateway.Result{Seq: uint64(i + 1), Index: 9}))
 		<-done
+	}
+}
+
+func TestWithoutARouteLeaseADeadLetterWaitsForARefresh(t *testing.T) {
+	var refreshes atomic.Int32
+	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
+		c.RouteLease = func() (queue.RouteLease, bool) { return queue.RouteLease{}, false }
+		c.Refresh = func(context.Context) error {
+			refreshes.Add(1)
+			return nil
+		}
+	})
+	u.worker.TopologyReady()
+	dead := u.declare(1, "dead", nil)
+	<-u.reject(u.declare(1, "source", deadTo("dead")))
+	u.expect(1, dead, 1, 0)
+	if n := refreshes.Load(); n != 1 {
+		t.Errorf("the topology was refreshed %d times, want once", n)
 	}
 }

@@ -79,6 +79,10 @@ const (
 
 	// From a Client to a Server, from format level 4 on.
 	MsgReclaim
+
+	// From a Client to the topology's Server, from format level 5 on.
+	MsgRenewLease
+	MsgLastGrant
 	msgEnd
 )
 

@@ -1,0 +1,124 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
+)
+
+// lateBind is a bind that the publisher's broker misses. The route has an older queue, unless older is "none".
+type lateBind struct {
+	older   string
+	trouble string
+}
+
+// Regression: such a broker confirmed the message once the older queues had it, and the new queue missed it.
+func TestAMessageAfterABindReachesTheNewQueue(t *testing.T) {
+	for _, c := range []lateBind{
+		{"durable", "cut"}, {"in memory", "cut"}, {"none", "cut"},
+		{"durable", "slow"}, {"none", "slow"},
+		{"durable", "paused"},
+	} {
+		t.Run(fmt.Sprintf("%s queue, %s broker", c.older, c.trouble), func(t *testing.T) {
+			p := plan{founders: 3, groups: 2, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+			playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, func() error { return c.play(r) }) })
+		})
+	}
+}
+
+func (c lateBind) play(r *run) error {
+	late, other := r.hosts[2], r.hosts[0]
+	socket, err := r.DialAt(late.Broker, stage.AMQP)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	channel, err := c.openPublisher(socket)
+	if err != nil {
+		return err
+	}
+	if err := r.APIAt(other.Broker, http.MethodPut, "queues/%2F/new", stage.Object{"durable": true}, nil); err != nil {
+		return err
+	}
+	if !publishToFanout(channel, "before the bind")() { // The late broker now has a lease.
+		return errors.New("a healthy broker has not confirmed a message")
+	}
+
+	mend := c.begin(r, late)
+	if err := r.APIAt(other.Broker, http.MethodPost, "bindings/%2F/e/amq.fanout/q/new", stage.Object{}, nil); err != nil {
+		mend()
+		return err
+	}
+	isConfirmed := publishToFanout(channel, "after the bind")
+	mend()
+	wanted := "after the bind"
+	if !isConfirmed() {
+		wanted = "repeated"
+		err = r.await("a confirm", func() error {
+			if !publishToFanout(channel, wanted)() {
+				return errors.New("it is a nack")
+			}
+			return nil
+		})
+	}
+	got, _, getError := channel.Get("new", true)
+	if err = errors.Join(err, getError); err == nil && string(got.Body) != wanted {
+		err = fmt.Errorf("the new queue has %q, want the confirmed message %q", got.Body, wanted)
+	}
+	return err
+}
+
+func (c lateBind) openPublisher(socket *stage.Socket) (*amqp091.Channel, error) {
+	connection, err := openLibrary(socket.Conn)
+	if err != nil {
+		return nil, err
+	}
+	channel, err := connection.Channel()
+	if err != nil {
+		return nil, err
+	}
+	if c.older != "none" {
+		_, err = channel.QueueDeclare("older", c.older == "durable", false, false, false, nil)
+		err = errors.Join(err, channel.QueueBind("older", "", "amq.fanout", false, nil))
+	}
+	return channel, errors.Join(err, channel.Confirm(false))
+}
+
+// begin starts the trouble. The result ends it, after the broker has had time to route a publish.
+func (c lateBind) begin(r *run, late *host) (mend func()) {
+	r.Fault("%s is %s", late.Name, c.trouble)
+	if c.trouble == "slow" {
+		late.slowness.Store(int64(3 * time.Second))
+		return func() { late.slowness.Store(0) }
+	}
+	_, l := late.now()
+	eachRoute := func(change func(*world.World, string, string)) {
+		for _, h := range r.hosts[:2] {
+			change(r.World, late.Host, h.Host)
+		}
+	}
+	eachRoute((*world.World).Cut)
+	if c.trouble == "paused" {
+		l.process.Pause()
+	}
+	return func() {
+		if c.trouble == "paused" {
+			l.process.Resume()
+		}
+		r.wait(100 * time.Millisecond)
+		eachRoute((*world.World).Heal)
+	}
+}
+
+// publishToFanout returns a function that waits for the broker's answer.
+func publishToFanout(channel *amqp091.Channel, body string) (isConfirmed func() bool) {
+	confirm, err := channel.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{Body: []byte(body)})
+	return func() bool { return err == nil && confirm.Wait() }
+}
