@@ -165,7 +165,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares) messaging.Config {
 			return b.bodies.StreamReader(g, q, offset, since)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
-		Clock: b.config.Clock, CatchUp: b.metadata.CatchUp,
+		Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm,
 	}
 }

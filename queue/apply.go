@@ -109,6 +109,9 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	case Revoke:
 		m.leaseFloors.revoke(op.lease)
 		return nil
+	case CheckLease:
+		m.checkLease(ordinal, op, fx)
+		return nil
 	}
 	q := m.find(op.Queue)
 	switch op.Kind {

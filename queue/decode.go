@@ -54,7 +54,7 @@ type Op struct {
 	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 
-	lease RouteLease // enqueues, Revoke
+	lease RouteLease // enqueues, Revoke, CheckLease
 
 	checksum    uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
 	delayOffset int    // enqueues with a delay: where Delay.For is in the payload
@@ -190,7 +190,7 @@ func (b *Batch) NextOp(op *Op) bool {
 		op.readEnqueue(r)
 	case AddRecipient, RemoveRecipient:
 		op.Queue, op.Session = 0, entry.SessionID(r.Uint64())
-	case Revoke:
+	case Revoke, CheckLease:
 		op.Queue, op.lease = 0, readRouteLease(r)
 	default:
 		b.readQueueOp(op)

@@ -191,6 +191,7 @@
 //	Checked              56 | checksum(v) | an op 10 or 19
 //	Routed               57 | holder(v) | epoch(v) | an enqueue, with the ops that precede it
 //	Revoke               58 | holder(v) | epoch(v)
+//	CheckLease           59 | holder(v) | epoch(v)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -102,7 +102,7 @@ const (
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
 	Replaced        // TakeOver, InEpoch: the queue belongs to another hold
-	Revoked         // enqueue: the lease of its route is revoked
+	Revoked         // enqueue, CheckLease: the route lease is revoked
 )
 
 // String returns the code's name.

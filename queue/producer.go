@@ -223,6 +223,9 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
 			m.checkEpoch(ordinal, &m.op, fx)
 		}
+		if m.op.Kind == CheckLease {
+			m.checkLease(ordinal, &m.op, fx)
+		}
 		refused, known := s.refused.has(m.batch.Seq, uint32(ordinal))
 		if m.op.Kind == RestoreStream && (refused || !known) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})

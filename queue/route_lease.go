@@ -34,6 +34,17 @@ func AppendRevoke(dst []byte, below RouteLease) []byte {
 	return below.append(append(dst, byte(Revoke)))
 }
 
+// AppendCheckLease appends the op CheckLease. It changes nothing, and its result is Revoked if the lease is.
+func AppendCheckLease(dst []byte, lease RouteLease) []byte {
+	return lease.append(append(dst, byte(CheckLease)))
+}
+
+func (m *Machine) checkLease(ordinal int, op *Op, fx *Effects) {
+	if m.leaseFloors.isRevoked(op.lease) {
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Revoked})
+	}
+}
+
 func (l RouteLease) append(dst []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(l.Holder)), l.Epoch)
 }

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"bytes"
 	"slices"
 	"testing"
 
@@ -37,26 +36,14 @@ func TestARepeatedSubmissionLearnsOfItsRevokedLease(t *testing.T) {
 		routed(RouteLease{Holder: 7}, 1, 1),
 		AppendRevoke(nil, RouteLease{Holder: 7, Epoch: 1}),
 		routed(RouteLease{Holder: 7}, 2, 1),
+		AppendCheckLease(nil, RouteLease{Holder: 7, Epoch: 1}),
+		AppendCheckLease(nil, RouteLease{Holder: 7}),
 	)
 	for range 2 {
 		must(p.m.Apply(p.m.Applied()+1, AppendSubmission(AppendBatch(nil, 1), 5, 1, ops), &p.fx))
-		if got, want := p.fx.Results[0].Ops, []OpResult{{Op: 2, Kind: Enqueue, Code: Revoked}}; !slices.Equal(got, want) {
+		want := []OpResult{{Op: 2, Kind: Enqueue, Code: Revoked}, {Op: 4, Kind: CheckLease, Code: Revoked}}
+		if got := p.fx.Results[0].Ops; !slices.Equal(got, want) {
 			t.Errorf("the results are %+v, want %+v", got, want)
 		}
-	}
-}
-
-func TestARedirectedPublishKeepsItsLease(t *testing.T) {
-	lease := RouteLease{Holder: 1 << 31, Epoch: 300}
-	var got []byte
-	must(EachPublish(slices.Concat(routed(lease, 1, 1, 2), routed(lease, 2, 1, 2)), func(p *PublishOp) {
-		if got != nil {
-			p.DropProducer()
-		}
-		got = p.Append(got, []entry.QueueID{2})
-	}))
-	want := slices.Concat(routed(lease, 1, 2), AppendEnqueue(AppendRouted(nil, lease), []entry.QueueID{2}, 2), []byte("hi"))
-	if !bytes.Equal(got, want) {
-		t.Errorf("the redirected ops are %x, want %x", got, want)
 	}
 }

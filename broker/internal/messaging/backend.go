@@ -26,10 +26,10 @@ type Metadata interface {
 	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
 	// may write. See topology.FormatLevel.
 	FormatLevel() uint64
-	// RouteLease returns the broker's latest route lease, and whether that lasts. AwaitRouteLease first waits
-	// a few seconds for a new one, unless the broker is cut off. See route_lease.go.
+	// RouteLease returns the broker's latest route lease, and whether that lasts. See route_lease.go.
 	RouteLease() (lease queue.RouteLease, lasts bool)
-	AwaitRouteLease() (lease queue.RouteLease, lasts bool)
+	// AwaitRenewal waits a moment for the next lease.
+	AwaitRenewal()
 	// Change proposes ops that were built with the topology.Append… functions. It returns their results
 	// once this broker has applied the ops.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
@@ -145,6 +145,4 @@ type Cluster interface {
 	AnnounceSoon()
 	// LacksMajority reports whether this broker can't reach a majority of a group's voters.
 	LacksMajority(entry.GroupID) bool
-	// HasAllCopies reports whether each broker has a copy of every group.
-	HasAllCopies() bool
 }

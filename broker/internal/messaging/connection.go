@@ -150,7 +150,10 @@ func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
 
 // Flush submits the publishes and settlements of all channels. It waits while too much is in flight.
 // The reader calls it when it has handled all input that has arrived, so that batches are large.
-func (c *Connection) Flush() { c.submitter.flushAndCount() }
+func (c *Connection) Flush() {
+	c.submitter.flushAndCount()
+	c.router.renewPatience()
+}
 
 // Attend does the work for which Peer.Interrupt was called. Consumers follow their relocated queues, and
 // those that have timed out end.
@@ -199,10 +202,9 @@ func (c *Connection) AwaitStored() bool { return c.submitter.awaitStored() }
 // It promises nothing about other publishes, or about settlements. It returns false if the connection closes first.
 func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 
-// TakeRefused reports whether a publish was refused since the last call, and no nack has told its client.
-// Either a queue refused it, or its route may have been outdated: see route_lease.go.
+// TakeRefused reports whether a queue has refused a publish since the last call, and no nack has told its client.
 // Call AwaitStored first.
-func (c *Connection) TakeRefused() bool { return c.publisher.takeRefused() }
+func (c *Connection) TakeRefused() bool { return c.outbox.takeRefused() }
 
 // WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
 func (c *Connection) WillPublish() { c.publisher.willPublish() }

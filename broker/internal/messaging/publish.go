@@ -93,12 +93,12 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
 	c.WillPublish()
 	c.submitter.flushFreedKeys()
-	in := &ch.incoming
-	in.lease = c.router.awaitLease()
-	r, err := c.router.find(exchange, key)
+	r, lease, err := c.router.findUnderLease(exchange, key, ch.mode.Load() != modePlain)
 	if err != nil {
 		return err
 	}
+	in := &ch.incoming
+	in.lease = lease
 	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
 	return nil
 }
@@ -106,8 +106,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
-	ch.conn.router.awaitLease()
-	r, err := ch.conn.router.find(exchange, key)
+	r, _, err := ch.conn.router.findUnderLease(exchange, key, false)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }
 
@@ -260,7 +259,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	c.tally.published(ch, r, in.size)
 	tag := ch.nextTag()
 	if in.blind && ch.mode.Load() == modePlain {
-		c.publisher.noteBlind()
+		c.outbox.failPublish(ch, 0) // It is delivered all the same, but no later receipt may cover it.
 	}
 	switch {
 	case ch.mode.Load() == modeTx:

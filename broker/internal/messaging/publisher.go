@@ -20,7 +20,6 @@ type publisher struct {
 	outbox  *outbox
 
 	publishes bool   // the client has published
-	blind     bool   // a publish without a confirm was blind: see Connection.TakeRefused
 	settled   uint64 // see Connection.SetSettled
 
 	// One publish may pass through all three buffers, so they can't share their memory.
@@ -38,16 +37,6 @@ func (p *publisher) willPublish() {
 }
 
 func (p *publisher) setSettled(sequence uint64) { p.settled = sequence }
-
-func (p *publisher) noteBlind() { p.blind = true }
-
-// takeRefused implements Connection.TakeRefused.
-func (p *publisher) takeRefused() bool {
-	blind := p.blind
-	p.blind = false
-	refused := p.outbox.takeRefused()
-	return refused || blind
-}
 
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.

@@ -1,6 +1,8 @@
 package messaging
 
 import (
+	"time"
+
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -9,8 +11,11 @@ import (
 // This broker's topology may lack a binding that another broker has already confirmed. So a publish is routed
 // under a route lease, and waits if the broker has none: see route_lease.go in package metadata.
 //
-// A broker that is cut off gets no lease, and routes by the topology that it has. Such a publish is blind, unless a
-// group will judge its route: see isBlind. The broker promises nothing for a blind publish.
+// A publish that gets no lease is routed by the topology that the broker has. It is blind, and the broker
+// promises nothing for it: see isBlind.
+
+// closingPatience is how long the publishes of a closing connection wait for a lease.
+const closingPatience = time.Second
 
 // routeLease is the lease under which a publish was routed.
 type routeLease struct {
@@ -18,25 +23,74 @@ type routeLease struct {
 	lasts bool
 }
 
-// awaitLease must precede the routing of each publish.
-func (rt *router) awaitLease() (l routeLease) {
-	metadata := rt.service.metadata
-	l.RouteLease, l.lasts = metadata.RouteLease()
-	if !l.lasts && !rt.service.isCutOff() {
-		rt.submitter.waitFor(func() { l.RouteLease, l.lasts = metadata.AwaitRouteLease() })
+// findUnderLease is like find, but first waits for a lease. A broker that is cut off waits only with a publish
+// that gets an answer, and that would wait for its queues' majority anyway.
+func (rt *router) findUnderLease(exchange, key []byte, answered bool) (*route, routeLease, error) {
+	lease := rt.awaitLease(false)
+	r, err := rt.find(exchange, key)
+	if err == nil && !lease.lasts && answered && len(exchange) > 0 && (r.movable > 0 || r.varies) {
+		lease = rt.awaitLease(true)
+		r, err = rt.find(exchange, key)
+	}
+	return r, lease, err
+}
+
+// awaitLease gives up after the publish timeout. The publishes that the reader has read together share that time.
+func (rt *router) awaitLease(evenIfCutOff bool) (l routeLease) {
+	s := rt.service
+	l.RouteLease, l.lasts = s.metadata.RouteLease()
+	if l.lasts {
+		return l
+	}
+	if rt.unleasedSince.IsZero() {
+		rt.unleasedSince = time.Now()
+	}
+	mustWait := func() bool {
+		switch waited := time.Since(rt.unleasedSince); {
+		case l.lasts, !evenIfCutOff && s.isCutOff():
+			return false
+		case waited >= closingPatience && rt.submitter.outbox.isClosing():
+			return false
+		default:
+			return s.config.PublishTimeout <= 0 || waited < s.config.PublishTimeout
+		}
+	}
+	if mustWait() {
+		rt.submitter.waitFor(func() {
+			for mustWait() {
+				s.metadata.AwaitRenewal()
+				l.RouteLease, l.lasts = s.metadata.RouteLease()
+			}
+		})
+	}
+	if l.lasts {
+		rt.renewPatience()
 	}
 	return l
 }
+
+// renewPatience lets the next publish without a lease wait for the whole publish timeout.
+func (rt *router) renewPatience() { rt.unleasedSince = time.Time{} }
 
 // isCutOff reports whether the other brokers may have added queues and bindings that this broker
 // doesn't know.
 func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
+// isBlind reports whether the publish that is arriving may miss a queue. The argument is true if the publish
+// names its only queue, so that no binding can add another.
+func (ch *Channel) isBlind(byName bool) bool {
+	in, s := &ch.incoming, ch.conn.service
+	if len(in.route.targets) == 0 {
+		return !in.lease.lasts || s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
+	}
+	return !in.lease.lasts && !byName
+}
+
 // namesLease reports whether the publish that is arriving names its lease to a target, so that the group can
-// refuse it. That needs a client that learns of the refusal.
+// refuse it. That needs a confirm that waits for the group's verdict. A transaction asks once: see checkLease.
 func (ch *Channel) namesLease(t *target) bool {
 	in := &ch.incoming
-	if in.lease.Holder == 0 || ch.mode.Load() == modePlain || t.buffer.id >= entry.Volatile {
+	if in.lease.Holder == 0 || ch.mode.Load() != modeConfirm || t.buffer.id >= entry.Volatile {
 		return false
 	}
 	return !ch.conn.service.quorums.Load().BeforeCommit(t.required(in.options.MinQuorum))
@@ -51,22 +105,12 @@ func (ch *Channel) appendOrigin(ops []byte, r *route, t *target) []byte {
 	return append(ch.conn.publisher.appendProducer(ops, &in.options, r, t), r.deduplicated...)
 }
 
-// isBlind reports whether the publish that is arriving may miss a queue without anybody noticing. The
-// argument is true if the publish names its only queue.
-func (ch *Channel) isBlind(byName bool) bool {
-	in, s := &ch.incoming, ch.conn.service
-	switch {
-	case len(in.route.targets) == 0:
-		return !in.lease.lasts || s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
-	case in.lease.lasts, byName:
-		return false
-	case s.isCutOff() && !s.config.Cluster.HasAllCopies():
-		return true // The brokers that revoke a lease may not reach the groups that this broker reaches.
-	}
-	for i := range in.route.targets {
-		if ch.namesLease(&in.route.targets[i]) {
-			return false
+// checkLease makes the commit fail if the lease of the transaction's first publish is revoked. The groups apply
+// their parts all the same, because they must not apply the acks without the publishes.
+func (tx *transaction) checkLease() {
+	for i := range tx.parts {
+		if p := &tx.parts[i]; tx.lease.Holder != 0 && p.buffer.id < entry.Volatile {
+			p.ops = queue.AppendCheckLease(p.ops, tx.lease)
 		}
 	}
-	return true
 }

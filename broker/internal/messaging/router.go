@@ -3,6 +3,7 @@ package messaging
 import (
 	"cmp"
 	"math/rand/v2"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -36,6 +37,8 @@ type router struct {
 	scratch []byte
 	queues  []*topology.Queue
 	passed  []topology.Deduplicated // of the route that is being made
+
+	unleasedSince time.Time // see awaitLease
 }
 
 // find returns the route of a publish, or the error that the publish causes.

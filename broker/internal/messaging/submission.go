@@ -71,6 +71,8 @@ type verdict struct {
 // cameLate reports whether a publish was refused for its outdated route: see queue.AppendSeal and queue.AppendRouted.
 func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating || r.Code == queue.Revoked }
 
+func failedLeaseCheck(r queue.OpResult) bool { return r.Kind == queue.CheckLease }
+
 func foundNoQueue(r queue.OpResult) bool { return r.Code == queue.NoQueue }
 
 // withoutQueues returns the results that the publishes would get if their queues were deleted.
@@ -92,6 +94,9 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 	if len(o.Ops) > 0 {
 		o.Ops = from.outbox.refuseOrphans(s.confirms, o.Ops)
+	}
+	if err == nil && slices.ContainsFunc(o.Ops, failedLeaseCheck) {
+		err = errOutdated
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -26,12 +27,13 @@ const (
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
-	returns     []byte // the encoded returns of unroutable mandatory publishes
-	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
-	relocations uint64 // value of Metadata.Relocations before the first publish
-	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	// blind is set if a publish was blind: see route_lease.go. The commit then fails.
-	blind bool
+	returns     []byte           // the encoded returns of unroutable mandatory publishes
+	bytes       int              // memory that the publishes will need in their groups; counts toward Config.MaxHeld
+	relocations uint64           // value of Metadata.Relocations before the first publish
+	fansOut     bool             // true if some publish is routed to more than one relocatable queue
+	lease       queue.RouteLease // of the first publish that has a queue
+	// refusal is set if a publish was blind: see route_lease.go. The commit then rolls the transaction back.
+	refusal error
 }
 
 // txPart holds a transaction's ops for one group.
@@ -73,9 +75,16 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	mandatory, o := ch.incoming.mandatory, &ch.incoming.options
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
+		tx.lease = ch.incoming.lease.RouteLease
 	}
 	tx.fansOut = tx.fansOut || r.movable > 1
-	tx.blind = tx.blind || ch.incoming.blind
+	switch {
+	case !ch.incoming.blind:
+	case len(r.targets) == 0:
+		tx.refusal = partialCompletion()
+	default:
+		tx.refusal = amqp.InternalError("transaction not committed: %v", errOutdated)
+	}
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
 		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
@@ -128,9 +137,13 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		return amqp.PreconditionFailed("channel is not transactional")
 	}
 	tx := ch.tx
+	if tx.refusal != nil {
+		return cmp.Or(ch.Rollback(), tx.refusal)
+	}
 	ch.tx = new(transaction)
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
+	tx.checkLease()
 	tx.appendSettled()
 	ch.conn.submitter.beginCommit()
 	ch.freePrefetch()
@@ -140,8 +153,8 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.runWithin(ctx, within, func(ctx context.Context) error {
 		defer ch.conn.Hold(-tx.bytes)
 		switch err := tx.commit(ctx, ch.conn); {
-		case err == errRefused, err == nil && tx.blind:
-			return amqp.PreconditionFailed("partial tx completion") // RabbitMQ's text.
+		case err == errRefused:
+			return partialCompletion()
 		case err != nil:
 			return amqp.InternalError("transaction not committed: %v", err)
 		}
@@ -151,6 +164,9 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	})
 	return nil
 }
+
+// partialCompletion has RabbitMQ's text for a transaction with a refused publish.
+func partialCompletion() error { return amqp.PreconditionFailed("partial tx completion") }
 
 // appendSettled appends the settlements to the parts of their groups.
 func (tx *transaction) appendSettled() {

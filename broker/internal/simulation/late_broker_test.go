@@ -17,16 +17,17 @@ import (
 type lateBind struct {
 	older   string
 	trouble string
+	commits bool // the publisher uses a transaction instead of confirms
 }
 
 // Regression: such a broker confirmed the message once the older queues had it, and the new queue missed it.
 func TestAMessageAfterABindReachesTheNewQueue(t *testing.T) {
 	for _, c := range []lateBind{
-		{"durable", "cut"}, {"in memory", "cut"}, {"none", "cut"},
-		{"durable", "slow"}, {"none", "slow"},
-		{"durable", "paused"},
+		{"durable", "cut", false}, {"in memory", "cut", false}, {"none", "cut", false}, {"in memory", "cut", true},
+		{"durable", "slow", false}, {"none", "slow", false},
+		{"durable", "paused", false}, {"durable", "paused", true},
 	} {
-		t.Run(fmt.Sprintf("%s queue, %s broker", c.older, c.trouble), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			p := plan{founders: 3, groups: 2, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
 			playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, func() error { return c.play(r) }) })
 		})
@@ -47,7 +48,7 @@ func (c lateBind) play(r *run) error {
 	if err := r.APIAt(other.Broker, http.MethodPut, "queues/%2F/new", stage.Object{"durable": true}, nil); err != nil {
 		return err
 	}
-	if !publishToFanout(channel, "before the bind")() { // The late broker now has a lease.
+	if !c.publish(channel, "before the bind")() { // The late broker now has a lease.
 		return errors.New("a healthy broker has not confirmed a message")
 	}
 
@@ -56,13 +57,16 @@ func (c lateBind) play(r *run) error {
 		mend()
 		return err
 	}
-	isConfirmed := publishToFanout(channel, "after the bind")
+	isConfirmed := c.publish(channel, "after the bind")
 	mend()
 	wanted := "after the bind"
 	if !isConfirmed() {
+		if c.commits { // The channel is closed.
+			return nil
+		}
 		wanted = "repeated"
 		err = r.await("a confirm", func() error {
-			if !publishToFanout(channel, wanted)() {
+			if !c.publish(channel, wanted)() {
 				return errors.New("it is a nack")
 			}
 			return nil
@@ -87,6 +91,9 @@ func (c lateBind) openPublisher(socket *stage.Socket) (*amqp091.Channel, error) 
 	if c.older != "none" {
 		_, err = channel.QueueDeclare("older", c.older == "durable", false, false, false, nil)
 		err = errors.Join(err, channel.QueueBind("older", "", "amq.fanout", false, nil))
+	}
+	if c.commits {
+		return channel, errors.Join(err, channel.Tx())
 	}
 	return channel, errors.Join(err, channel.Confirm(false))
 }
@@ -117,8 +124,51 @@ func (c lateBind) begin(r *run, late *host) (mend func()) {
 	}
 }
 
-// publishToFanout returns a function that waits for the broker's answer.
-func publishToFanout(channel *amqp091.Channel, body string) (isConfirmed func() bool) {
+// publish returns a function that waits for the broker's answer.
+func (c lateBind) publish(channel *amqp091.Channel, body string) (isConfirmed func() bool) {
 	confirm, err := channel.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{Body: []byte(body)})
+	if c.commits {
+		return func() bool { return err == nil && channel.TxCommit() == nil }
+	}
 	return func() bool { return err == nil && confirm.Wait() }
+}
+
+// Regression: the second of two declares was answered while the first still waited for a late broker.
+func TestAMessageAfterARepeatedDeclareReachesTheQueue(t *testing.T) {
+	p := plan{founders: 3, groups: 2, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+	playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, r.publishAfterRepeatedDeclare) })
+}
+
+func (r *run) publishAfterRepeatedDeclare() error {
+	c := lateBind{older: "none", trouble: "cut"}
+	var channels []*amqp091.Channel
+	for _, h := range []*host{r.hosts[0], r.hosts[0], r.hosts[2]} {
+		socket, err := r.DialAt(h.Broker, stage.AMQP)
+		if err != nil {
+			return err
+		}
+		defer socket.Close()
+		channel, err := c.openPublisher(socket)
+		if err != nil {
+			return err
+		}
+		channels = append(channels, channel)
+	}
+	first, second, publisher := channels[0], channels[1], channels[2]
+	c.publish(publisher, "before the declare")() // The late broker now has a lease.
+
+	mend := c.begin(r, r.hosts[2])
+	_, err := first.QueueDeclare("new", true, false, false, true, nil)
+	r.wait(100 * time.Millisecond)
+	_, secondError := second.QueueDeclare("new", true, false, false, false, nil)
+	confirm, publishError := publisher.PublishWithDeferredConfirm("", "new", false, false, amqp091.Publishing{})
+	mend()
+	if err = errors.Join(err, secondError, publishError); err != nil || !confirm.Wait() {
+		return err
+	}
+	_, found, err := second.Get("new", true)
+	if err == nil && !found {
+		err = errors.New("the queue lacks the confirmed message")
+	}
+	return err
 }

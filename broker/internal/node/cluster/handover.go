@@ -66,9 +66,6 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 	return g < entry.Volatile && !IsMajority(c.votersOf(g), func(name string) bool { return slices.Contains(living, name) })
 }
 
-// HasAllCopies reports whether each broker has a copy of every group.
-func (c *Cluster) HasAllCopies() bool { return c.Layout.Copies() >= len(c.Layout.Names()) }
-
 // votersOf returns a group's voters. It uses raft's list if the local copy is a voter and will stay
 // a voter. If not, it uses the layout, but omits joining brokers, because they have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {

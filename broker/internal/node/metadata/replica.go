@@ -191,7 +191,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	err := r.mu.state.Apply(index, payload, fx)
 	r.results.keep(index, fx.Results)
 	if fx.Changed {
-		r.changedAt.Store(index)
+		r.noteChange(index)
 	}
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
@@ -229,6 +229,13 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		r.loop.Complete(o.Session, o.Sequence, index, raftgroup.Outcome{Topology: o.Ops, Index: index})
 	}
 	return nil
+}
+
+// noteChange must run before anybody sees the entry as applied, so that no new route lease covers a cached
+// route from before it. The version must rise again after the relocations are counted. REQUIRES: mu held.
+func (r *replica) noteChange(index uint64) {
+	r.changedAt.Store(index)
+	r.version.Add(1)
 }
 
 func (r *replica) AfterRound() {
@@ -346,7 +353,7 @@ func (r *replica) adopt(state *topology.State) {
 	old := r.mu.state
 	state.Replace(old)
 	r.mu.state = state
-	r.changedAt.Store(state.Applied())
+	r.noteChange(state.Applied())
 	r.formatLevel.Store(state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -19,13 +20,15 @@ const (
 	// leaseWait is the time after which a route lease has certainly ended. The brokers' clocks may differ in speed.
 	leaseWait = leaseTime + leaseTime/4
 	// revokeTimeout bounds the wait for a stuck group, which must not block the commands that repair it.
-	revokeTimeout = 5 * time.Second
+	revokeTimeout = 2 * time.Second
 )
 
 // revocations has the latest revocation that this broker has submitted for each holder.
 type revocations struct {
 	mu       sync.Mutex
 	byHolder map[uint32]*revocation
+	// awaited is an index for which awaitBrokers has succeeded.
+	awaited atomic.Uint64
 }
 
 type revocation struct {
@@ -44,18 +47,34 @@ func (m *Store) awaitBrokers(ctx context.Context, index uint64) error {
 		return nil
 	}
 	index = min(index, m.replica.changedAt.Load())
+	var pending []<-chan struct{}
 	for _, name := range m.Cluster.Behind(index) {
 		epoch := m.awaitLeaseEnd(leases, name)
-		if err := ctx.Err(); err != nil {
-			return err
-		}
+		pending = append(pending, m.revoke(holderOf(m.Layout.Members(), name), epoch, index))
+	}
+	for _, stored := range pending {
 		select {
-		case <-m.revoke(holderOf(m.Layout.Members(), name), epoch, index):
+		case <-stored:
 		case <-ctx.Done():
-			return ctx.Err()
+		case <-m.Context.Done():
+			return raftgroup.ErrStopping
 		}
 	}
+	if len(pending) > 0 && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	m.revocations.awaited.Store(index)
 	return nil
+}
+
+// awaitKnown is awaitBrokers for a request that finds its work done, because the client that did it may still be
+// waiting. A broker that is cut off answers by what it knows.
+func (m *Store) awaitKnown(ctx context.Context) error {
+	index := m.replica.changedAt.Load()
+	if !m.needsLeases() || index <= m.revocations.awaited.Load() || m.Cluster.LacksMajority(entry.Topology) {
+		return nil
+	}
+	return m.awaitBrokers(ctx, index)
 }
 
 // awaitLeaseEnd waits until the leases that a broker has got so far have ended, or until ctx ends. It returns

@@ -27,10 +27,8 @@ const (
 	leaseTime = 800 * time.Millisecond
 	// renewAfter is the age at which a lease is renewed. The rest of its time bridges an election.
 	renewAfter = leaseTime / 2
-	// leasePatience is how long publishes wait for one renewal.
-	leasePatience = 5 * time.Second
-	// cutOffPoll is how often a waiting publish checks whether its broker is cut off.
-	cutOffPoll = 20 * time.Millisecond
+	// renewalPoll is the longest wait of AwaitRenewal.
+	renewalPoll = 20 * time.Millisecond
 )
 
 // ownLease is this broker's route lease.
@@ -44,10 +42,7 @@ type grantedLease struct {
 	began time.Time
 }
 
-type renewal struct {
-	began time.Time
-	done  chan struct{}
-}
+type renewal struct{ done chan struct{} }
 
 // needsLeases reports whether other brokers can change the topology, and all of them know route leases.
 func (m *Store) needsLeases() bool {
@@ -79,28 +74,26 @@ func (m *Store) RouteLease() (lease queue.RouteLease, lasts bool) {
 	return latest.RouteLease, age < leaseTime
 }
 
-// AwaitRouteLease is like RouteLease, but waits for a renewal. It gives up when this broker is cut off or
-// stops, or the renewal has taken leasePatience.
-func (m *Store) AwaitRouteLease() (lease queue.RouteLease, lasts bool) {
-	poll := time.NewTicker(cutOffPoll)
-	defer poll.Stop()
-	for {
-		lease, lasts = m.RouteLease()
-		if lasts || m.Context.Err() != nil || m.Cluster.LacksMajority(entry.Topology) {
-			return lease, lasts
-		}
-		r := m.lease.renewal.Load()
-		if r == nil { // It has just ended.
-			continue
-		}
-		if time.Since(r.began) >= leasePatience {
-			return lease, false
-		}
-		select {
-		case <-r.done:
-		case <-poll.C:
-		}
+// AwaitRenewal waits for the renewal that is in progress, but only for a moment.
+func (m *Store) AwaitRenewal() {
+	r := m.lease.renewal.Load()
+	if r == nil {
+		return
 	}
+	poll := time.NewTimer(renewalPoll)
+	defer poll.Stop()
+	select {
+	case <-r.done:
+	case <-poll.C:
+	}
+}
+
+// Refresh is like CatchUp, but needs no entry in the log if the brokers know route leases.
+func (m *Store) Refresh(ctx context.Context) error {
+	if !m.needsLeases() {
+		return m.CatchUp(ctx)
+	}
+	return m.renew(ctx)
 }
 
 // startRenewal starts a renewal, unless one is in progress. A renewal that fails stays in place, because
@@ -109,7 +102,7 @@ func (m *Store) startRenewal() {
 	if m.lease.renewal.Load() != nil {
 		return
 	}
-	r := &renewal{began: time.Now(), done: make(chan struct{})}
+	r := &renewal{done: make(chan struct{})}
 	if !m.lease.renewal.CompareAndSwap(nil, r) {
 		return
 	}

@@ -39,10 +39,14 @@ type flight struct {
 	began    time.Time
 }
 
-// mayHaveTimedOut reports whether an earlier connection's PUBLISH can have found no leader in time. The
-// broker then ends the connection without a nack, and may still store the later messages.
+// shortestFailure is how long a broker must be out of touch before a group refuses its publishes.
+const shortestFailure = 400 * time.Millisecond
+
+// mayHaveTimedOut reports whether an earlier connection's PUBLISH can have found no leader in time, or lost
+// its route lease. The broker then ends the connection without a nack,
+// and may still store the later messages.
 func (f *flight) mayHaveTimedOut() bool {
-	return f.repeated && time.Since(f.began) >= stage.ShortTimeout
+	return f.repeated && time.Since(f.began) >= shortestFailure
 }
 
 func (f *flight) packet() packet {
