@@ -206,6 +206,10 @@ func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 // Call AwaitStored first.
 func (c *Connection) TakeRefused() bool { return c.outbox.takeRefused() }
 
+// TakeBlind reports whether a publish without a confirm may have missed a queue since the last call, because this
+// broker had no route lease. No answer may promise such a publish.
+func (c *Connection) TakeBlind() bool { return c.publisher.takeBlind() }
+
 // WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
 func (c *Connection) WillPublish() { c.publisher.willPublish() }
 

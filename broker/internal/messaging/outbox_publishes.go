@@ -138,7 +138,7 @@ func (o *outbox) confirmUnroutable(ch *Channel, tag uint64, nack bool) {
 	o.putConfirms(ch, tag, tag, nack)
 }
 
-// failPublish records that a publish may be lost. It nacks the publish, unless the tag is 0.
+// failPublish records that a publish was not submitted. It nacks the publish, unless the tag is 0.
 func (o *outbox) failPublish(ch *Channel, tag uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -93,7 +93,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
 	c.WillPublish()
 	c.submitter.flushFreedKeys()
-	r, lease, err := c.router.findUnderLease(exchange, key, ch.mode.Load() != modePlain)
+	r, lease, err := ch.findUnderLease(exchange, key)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,9 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
-	r, _, err := ch.conn.router.findUnderLease(exchange, key, false)
+	rt := &ch.conn.router
+	rt.awaitLease(false)
+	r, err := rt.find(exchange, key)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }
 
@@ -153,7 +155,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 			return err
 		}
 	}
-	byName := len(in.route.exchange) == 0 && len(more) == 0
+	ofKey := in.route
 	if c.bridge && len(in.route.exchange) == 0 {
 		properties, more = ch.takeBridgeHeader(properties), nil
 	}
@@ -163,7 +165,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
-	in.blind = ch.isBlind(byName)
+	in.blind = ch.isBlind(ofKey, len(more) > 0)
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}
@@ -259,7 +261,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	c.tally.published(ch, r, in.size)
 	tag := ch.nextTag()
 	if in.blind && ch.mode.Load() == modePlain {
-		c.outbox.failPublish(ch, 0) // It is delivered all the same, but no later receipt may cover it.
+		c.publisher.noteBlind() // It is delivered all the same.
 	}
 	switch {
 	case ch.mode.Load() == modeTx:

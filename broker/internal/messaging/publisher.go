@@ -20,6 +20,7 @@ type publisher struct {
 	outbox  *outbox
 
 	publishes bool   // the client has published
+	blind     bool   // see Connection.TakeBlind
 	settled   uint64 // see Connection.SetSettled
 
 	// One publish may pass through all three buffers, so they can't share their memory.
@@ -37,6 +38,14 @@ func (p *publisher) willPublish() {
 }
 
 func (p *publisher) setSettled(sequence uint64) { p.settled = sequence }
+
+func (p *publisher) noteBlind() { p.blind = true }
+
+func (p *publisher) takeBlind() bool {
+	blind := p.blind
+	p.blind = false
+	return blind
+}
 
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.

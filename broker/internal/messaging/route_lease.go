@@ -1,11 +1,13 @@
 package messaging
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // This broker's topology may lack a binding that another broker has already confirmed. So a publish is routed
@@ -23,16 +25,32 @@ type routeLease struct {
 	lasts bool
 }
 
-// findUnderLease is like find, but first waits for a lease. A broker that is cut off waits only with a publish
-// that gets an answer, and that would wait for its queues' majority anyway.
-func (rt *router) findUnderLease(exchange, key []byte, answered bool) (*route, routeLease, error) {
+// findUnderLease is like router.find, but first waits for a lease. A broker that is cut off waits only with a
+// publish that gets an answer, and that would wait for its queues' majority anyway.
+func (ch *Channel) findUnderLease(exchange, key []byte) (*route, routeLease, error) {
+	rt := &ch.conn.router
 	lease := rt.awaitLease(false)
 	r, err := rt.find(exchange, key)
-	if err == nil && !lease.lasts && answered && len(exchange) > 0 && (r.movable > 0 || r.varies) {
+	if err == nil && !lease.lasts && ch.mode.Load() != modePlain && (r.movable > 0 || r.varies) && !ch.needsNoLease(r) {
 		lease = rt.awaitLease(true)
 		r, err = rt.find(exchange, key)
 	}
 	return r, lease, err
+}
+
+// needsNoLease reports whether a route names its only queue, so that no binding can add another. The queue may
+// still have been replaced. So it must be in this broker's memory, or its group must check the expired lease.
+func (ch *Channel) needsNoLease(r *route) bool {
+	if len(r.exchange) > 0 || r.fanout != 1 {
+		return false
+	}
+	t := &r.targets[0]
+	return t.buffer.id == ch.conn.service.metadata.MemoryGroup() || ch.mode.Load() != modePlain && t.canRefuse(t.quorum)
+}
+
+// canRefuse reports whether the answer to a publish with the given quorum waits for a group that knows revocations.
+func (t *target) canRefuse(quorum replicate.Quorum) bool {
+	return t.buffer.id < entry.Volatile && !t.buffer.submitter.service.quorums.Load().BeforeCommit(quorum)
 }
 
 // awaitLease gives up after the publish timeout. The publishes that the reader has read together share that time.
@@ -42,11 +60,9 @@ func (rt *router) awaitLease(evenIfCutOff bool) (l routeLease) {
 	if l.lasts {
 		return l
 	}
-	if rt.unleasedSince.IsZero() {
-		rt.unleasedSince = time.Now()
-	}
+	since := cmp.Or(rt.unleasedSince, time.Now())
 	mustWait := func() bool {
-		switch waited := time.Since(rt.unleasedSince); {
+		switch waited := time.Since(since); {
 		case l.lasts, !evenIfCutOff && s.isCutOff():
 			return false
 		case waited >= closingPatience && rt.submitter.outbox.isClosing():
@@ -55,14 +71,16 @@ func (rt *router) awaitLease(evenIfCutOff bool) (l routeLease) {
 			return s.config.PublishTimeout <= 0 || waited < s.config.PublishTimeout
 		}
 	}
-	if mustWait() {
-		rt.submitter.waitFor(func() {
-			for mustWait() {
-				s.metadata.AwaitRenewal()
-				l.RouteLease, l.lasts = s.metadata.RouteLease()
-			}
-		})
+	if !mustWait() {
+		return l
 	}
+	rt.submitter.waitFor(func() {
+		for mustWait() {
+			s.metadata.AwaitRenewal()
+			l.RouteLease, l.lasts = s.metadata.RouteLease()
+		}
+	})
+	rt.unleasedSince = since
 	if l.lasts {
 		rt.renewPatience()
 	}
@@ -76,24 +94,21 @@ func (rt *router) renewPatience() { rt.unleasedSince = time.Time{} }
 // doesn't know.
 func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
-// isBlind reports whether the publish that is arriving may miss a queue. The argument is true if the publish
-// names its only queue, so that no binding can add another.
-func (ch *Channel) isBlind(byName bool) bool {
+// isBlind reports whether the publish that is arriving may miss a queue. It takes the route of the publish's
+// own key, and whether the headers have more keys.
+func (ch *Channel) isBlind(ofKey *route, moreKeys bool) bool {
 	in, s := &ch.incoming, ch.conn.service
 	if len(in.route.targets) == 0 {
 		return !in.lease.lasts || s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
 	}
-	return !in.lease.lasts && !byName
+	return !in.lease.lasts && (moreKeys || !ch.needsNoLease(ofKey))
 }
 
 // namesLease reports whether the publish that is arriving names its lease to a target, so that the group can
 // refuse it. That needs a confirm that waits for the group's verdict. A transaction asks once: see checkLease.
 func (ch *Channel) namesLease(t *target) bool {
 	in := &ch.incoming
-	if in.lease.Holder == 0 || ch.mode.Load() != modeConfirm || t.buffer.id >= entry.Volatile {
-		return false
-	}
-	return !ch.conn.service.quorums.Load().BeforeCommit(t.required(in.options.MinQuorum))
+	return in.lease.Holder != 0 && ch.mode.Load() == modeConfirm && t.canRefuse(t.required(in.options.MinQuorum))
 }
 
 // appendOrigin appends the ops that precede the enqueue of the publish that is arriving.

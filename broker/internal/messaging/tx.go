@@ -155,6 +155,8 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		switch err := tx.commit(ctx, ch.conn); {
 		case err == errRefused:
 			return partialCompletion()
+		case err == errOutdated:
+			return amqp.InternalError("transaction applied, but not confirmed: %v", err)
 		case err != nil:
 			return amqp.InternalError("transaction not committed: %v", err)
 		}

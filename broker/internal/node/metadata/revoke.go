@@ -50,26 +50,27 @@ func (m *Store) awaitBrokers(ctx context.Context, index uint64) error {
 	var pending []<-chan struct{}
 	for _, name := range m.Cluster.Behind(index) {
 		epoch := m.awaitLeaseEnd(leases, name)
+		if err := ctx.Err(); err != nil { // The broker may be healthy, and its lease in use.
+			return err
+		}
 		pending = append(pending, m.revoke(holderOf(m.Layout.Members(), name), epoch, index))
 	}
 	for _, stored := range pending {
 		select {
 		case <-stored:
 		case <-ctx.Done():
+			return ctx.Err()
 		case <-m.Context.Done():
 			return raftgroup.ErrStopping
 		}
-	}
-	if len(pending) > 0 && ctx.Err() != nil {
-		return ctx.Err()
 	}
 	m.revocations.awaited.Store(index)
 	return nil
 }
 
-// awaitKnown is awaitBrokers for a request that finds its work done, because the client that did it may still be
+// AwaitKnown waits as Change does, for a request that finds its work done: the client that did it may still be
 // waiting. A broker that is cut off answers by what it knows.
-func (m *Store) awaitKnown(ctx context.Context) error {
+func (m *Store) AwaitKnown(ctx context.Context) error {
 	index := m.replica.changedAt.Load()
 	if !m.needsLeases() || index <= m.revocations.awaited.Load() || m.Cluster.LacksMajority(entry.Topology) {
 		return nil

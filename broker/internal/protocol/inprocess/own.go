@@ -82,7 +82,8 @@ func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	if !c.conn.AwaitStored() {
+	blind := c.conn.TakeBlind()
+	if !c.conn.AwaitStored() || blind {
 		return ErrNotConfirmed
 	}
 	if c.conn.TakeRefused() {

@@ -180,8 +180,14 @@ func (c *connection) confirm(r receipt) error {
 // which includes a message without a receipt that a full queue has refused.
 func (c *connection) awaitAllStored() bool {
 	stored := c.AwaitStored()
-	refused := c.TakeRefused()
+	refused := c.takeUnstored()
 	return stored && !refused
+}
+
+// takeUnstored reports whether a queue may lack a message without a receipt, since the last call.
+func (c *connection) takeUnstored() bool {
+	refused, blind := c.TakeRefused(), c.TakeBlind()
+	return refused || blind
 }
 
 func errNotStored() *refusal {

@@ -109,7 +109,7 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 // messages outside of the transaction, and a full queue may have refused one of them.
 // REQUIRES: AwaitStored has returned, if the frame settles and wants a receipt.
 func (c *connection) answerDeferred(d deferred) {
-	if d.of != nil && d.wanted && c.TakeRefused() {
+	if d.of != nil && d.wanted && c.takeUnstored() {
 		c.report(errNotStored(), d.receipt)
 		return
 	}
