@@ -173,10 +173,10 @@ func (o *outbox) endWithoutQueue(s *consumer) {
 	defer o.mu.Unlock()
 	out := &s.channel.out
 	o.unregister(s.id)
-	out.sharedPrefetch.remove(s)
 	if out.tags[s.tag] != s {
-		return // The client cancelled the consumer at the same time.
+		return // The client cancelled the consumer at the same time, or it was replaced.
 	}
+	out.sharedPrefetch.remove(s.tag)
 	delete(out.tags, s.tag)
 	if out.deleting == s.queue.ID {
 		out.cancelled = append(out.cancelled, s.tag)

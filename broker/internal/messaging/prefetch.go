@@ -67,17 +67,18 @@ func (s *sharedPrefetch) sendParked(o *outbox) {
 // sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
 // limit, because the deliveries must precede the consumer's end.
 func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
-	for _, d := range s.remove(to) {
+	for _, d := range s.remove(to.tag) {
 		s.sent++
 		o.putDelivery(d)
 	}
 }
 
-// remove removes and returns a consumer's parked deliveries.
-func (s *sharedPrefetch) remove(to *consumer) (removed []delivery) {
+// remove removes and returns the parked deliveries for a consumer tag. After a relocation, some of them may be
+// for the consumer that had the tag in the queue's former group.
+func (s *sharedPrefetch) remove(tag string) (removed []delivery) {
 	kept := s.parked[:0]
 	for _, d := range s.parked {
-		if d.to == to {
+		if d.to.tag == tag {
 			removed = append(removed, d)
 		} else {
 			kept = append(kept, d)

@@ -38,6 +38,8 @@ func (g *servingGroup) Attach(c queue.Consumer, to *gateway.Receiver, done func(
 }
 
 func (*servingGroup) Leave(_ queue.ConsumerID, done func())       { done() }
+func (*servingGroup) Detach(_ queue.ConsumerID, done func())      { done() }
+func (*servingGroup) Limit(queue.ChannelID, uint32)               {}
 func (*servingGroup) Precedence(queue.ConsumerID) uint64          { return 5 }
 func (*servingGroup) Credit(queue.ConsumerID, int, []entry.Range) {}
 
@@ -92,6 +94,28 @@ func (u *movingQueue) deliver(from entry.GroupID) Delivery {
 	batch, _ := c.outbox.take(outgoing{})
 	testsupport.Must(u.t, newWriter(u.t.Context(), c).write(&batch))
 	return u.received
+}
+
+// Regression: a delivery from the former group waited for the shared prefetch, and came after the answer to Cancel.
+func TestNoDeliveryOfAMovedQueueFollowsItsCancel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newMovingQueue(t)
+		c, former := u.ch.conn, &u.groups[1]
+		u.ch.SetSharedPrefetch(1)
+		testsupport.Must(t, u.ch.Consume(t.Context(), ConsumerSpec{Queue: "q", Tag: "c"}, func(string) {}))
+		u.ch.Await()
+		u.deliver(1)
+		former.receiver.Deliver([]queue.Delivery{{Consumer: former.consumer.ID, Queue: 1, Message: 2}}, 0)
+		u.move()
+		c.supervisor.followRelocatedQueues()
+		defer c.supervisor.stop()
+
+		u.ch.Cancel("c", true)
+		batch, _ := c.outbox.take(outgoing{})
+		if got := batch.deliveries; len(got) != 2 || got[0].message != 2 || !got[1].isEnd {
+			t.Errorf("the client gets %+v, want message 2, and then the consumer's end", got)
+		}
+	})
 }
 
 // An exactly-once link recognizes the messages that it has passed by their identities.
