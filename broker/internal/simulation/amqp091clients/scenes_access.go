@@ -1,6 +1,7 @@
 package amqp091clients
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -80,7 +81,10 @@ var accessScenes = []scene{
 		var list []apitypes.Connection
 		t.api(http.MethodGet, "connections", nil, &list)
 		i := slices.IndexFunc(list, func(c apitypes.Connection) bool { return c.ClientProperties["connection_name"] == name })
-		t.wantOrFault(i >= 0, "the connection in the list")
+		if i < 0 && t.Faults() > 0 { // Lists leave a broker out for ten seconds after it has failed to answer.
+			t.conn.fail(fmt.Errorf("%w: the connection is not in the list", errInterrupted))
+		}
+		t.want(i >= 0, "the connection in the list")
 		if i >= 0 {
 			t.api(http.MethodDelete, "connections/"+url.PathEscape(list[i].Name), nil, nil)
 			// The client has not read connection.close yet. Without a confirm, it could not learn of a loss.
