@@ -107,7 +107,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
 	rt := &ch.conn.router
-	rt.awaitLease(false)
+	rt.awaitLease(untilCutOff)
 	r, err := rt.find(exchange, key)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }

@@ -16,8 +16,17 @@ import (
 // A publish that gets no lease is routed by the topology that the broker has. It is blind, and the broker
 // promises nothing for it: see isBlind.
 
-// closingPatience is how long the publishes of a closing connection wait for a lease.
-const closingPatience = time.Second
+// shortPatience is how long a publish waits for a lease that it can do without, or when its connection closes.
+const shortPatience = time.Second
+
+// leaseWait says how long a publish waits for a lease. No wait outlasts the publish timeout.
+type leaseWait uint8
+
+const (
+	briefly leaseWait = iota // for shortPatience, unless this broker is cut off
+	untilCutOff
+	evenIfCutOff
+)
 
 // routeLease is the lease under which a publish was routed.
 type routeLease struct {
@@ -25,17 +34,31 @@ type routeLease struct {
 	lasts bool
 }
 
-// findUnderLease is like router.find, but first waits for a lease. A broker that is cut off waits only with a
-// publish that gets an answer, and that would wait for its queues' majority anyway.
+// findUnderLease is like router.find, but waits for a lease. A broker that is cut off waits only with a publish
+// that gets an answer, and that would wait for its queues' majority anyway.
 func (ch *Channel) findUnderLease(exchange, key []byte) (*route, routeLease, error) {
 	rt := &ch.conn.router
-	lease := rt.awaitLease(false)
+	lease := rt.service.routeLease()
 	r, err := rt.find(exchange, key)
-	if err == nil && !lease.lasts && ch.mode.Load() != modePlain && (r.movable > 0 || r.varies) && !ch.needsNoLease(r) {
-		lease = rt.awaitLease(true)
-		r, err = rt.find(exchange, key)
+	if lease.lasts {
+		return r, lease, err
 	}
+	wait := untilCutOff
+	switch {
+	case err != nil:
+	case ch.needsNoLease(r):
+		wait = briefly
+	case ch.mode.Load() != modePlain && (r.movable > 0 || r.varies):
+		wait = evenIfCutOff
+	}
+	lease = rt.awaitLease(wait)
+	r, err = rt.find(exchange, key)
 	return r, lease, err
+}
+
+func (s *Service) routeLease() (l routeLease) {
+	l.RouteLease, l.lasts = s.metadata.RouteLease()
+	return l
 }
 
 // needsNoLease reports whether a route names its only queue, so that no binding can add another. The queue may
@@ -53,19 +76,19 @@ func (t *target) canRefuse(quorum replicate.Quorum) bool {
 	return t.buffer.id < entry.Volatile && !t.buffer.submitter.service.quorums.Load().BeforeCommit(quorum)
 }
 
-// awaitLease gives up after the publish timeout. The publishes that the reader has read together share that time.
-func (rt *router) awaitLease(evenIfCutOff bool) (l routeLease) {
+// awaitLease returns the latest lease after the wait. The publishes that the reader has read together share one wait.
+func (rt *router) awaitLease(wait leaseWait) routeLease {
 	s := rt.service
-	l.RouteLease, l.lasts = s.metadata.RouteLease()
+	l := s.routeLease()
 	if l.lasts {
 		return l
 	}
 	since := cmp.Or(rt.unleasedSince, time.Now())
 	mustWait := func() bool {
 		switch waited := time.Since(since); {
-		case l.lasts, !evenIfCutOff && s.isCutOff():
+		case l.lasts, wait != evenIfCutOff && s.isCutOff():
 			return false
-		case waited >= closingPatience && rt.submitter.outbox.isClosing():
+		case waited >= shortPatience && (wait == briefly || rt.submitter.outbox.isClosing()):
 			return false
 		default:
 			return s.config.PublishTimeout <= 0 || waited < s.config.PublishTimeout
@@ -77,7 +100,7 @@ func (rt *router) awaitLease(evenIfCutOff bool) (l routeLease) {
 	rt.submitter.waitFor(func() {
 		for mustWait() {
 			s.metadata.AwaitRenewal()
-			l.RouteLease, l.lasts = s.metadata.RouteLease()
+			l = s.routeLease()
 		}
 	})
 	rt.unleasedSince = since
