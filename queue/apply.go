@@ -192,7 +192,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 }
 
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
-	if m.leaseFloors.isRevoked(op.lease) {
+	if m.hasOutdatedRoute(op) {
 		m.refuse(ordinal, op, Revoked, fx)
 		return
 	}

@@ -59,6 +59,7 @@ type Op struct {
 	checksum    uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
 	delayOffset int    // enqueues with a delay: where Delay.For is in the payload
 	tracked     bool   // enqueues: an op Tracked precedes, and Death.Stream holds its stream
+	byName      bool   // enqueues: the op RoutedByName precedes
 	HasPriority bool   // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
@@ -177,7 +178,8 @@ func (b *Batch) NextOp(op *Op) bool {
 	}
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
 	op.Death.Sequence, op.tracked, op.lease = 0, false, RouteLease{}
-	isRouted := op.Kind == Routed
+	op.byName = op.Kind == RoutedByName
+	isRouted := op.Kind == Routed || op.byName
 	if isRouted {
 		op.lease, op.Kind = readRouteLease(r), Kind(r.Byte())
 	}

@@ -192,6 +192,7 @@
 //	Routed               57 | holder(v) | epoch(v) | an enqueue, with the ops that precede it
 //	Revoke               58 | holder(v) | epoch(v)
 //	CheckLease           59 | holder(v) | epoch(v)
+//	RoutedByName         60 | as Routed
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -241,7 +241,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
 			}
 		}
-		mayBeRefused := !m.op.Restored.present || m.leaseFloors.isRevoked(m.op.lease) // No limit applies to a restored message.
+		mayBeRefused := !m.op.Restored.present || m.hasOutdatedRoute(&m.op) // No limit applies to a restored message.
 		if refused || !known && mayBeRefused {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: m.repeatedRefusal(&m.op)})
 		} else if m.lacksQueues(&m.op) {

@@ -29,6 +29,17 @@ func AppendRouted(dst []byte, lease RouteLease) []byte {
 	return lease.append(append(dst, byte(Routed)))
 }
 
+// AppendRoutedByName is like AppendRouted, for a publish that names its queue. No binding can add another queue,
+// so the enqueue is refused only if its queue is gone too: a new queue may have that name.
+func AppendRoutedByName(dst []byte, lease RouteLease) []byte {
+	return lease.append(append(dst, byte(RoutedByName)))
+}
+
+// hasOutdatedRoute reports whether an enqueue must be refused for its lease.
+func (m *Machine) hasOutdatedRoute(op *Op) bool {
+	return m.leaseFloors.isRevoked(op.lease) && (!op.byName || m.lacksQueues(op))
+}
+
 // AppendRevoke appends the op Revoke, which revokes the holder's leases with a lower epoch than the given one.
 func AppendRevoke(dst []byte, below RouteLease) []byte {
 	return below.append(append(dst, byte(Revoke)))

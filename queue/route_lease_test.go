@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 
@@ -45,5 +46,38 @@ func TestARepeatedSubmissionLearnsOfItsRevokedLease(t *testing.T) {
 		if got := p.fx.Results[0].Ops; !slices.Equal(got, want) {
 			t.Errorf("the results are %+v, want %+v", got, want)
 		}
+	}
+}
+
+func TestAPublishByNameNeedsItsLeaseOnlyIfItsQueueIsGone(t *testing.T) {
+	p := newProducerTest(t)
+	ops := AppendRevoke(nil, RouteLease{Holder: 7, Epoch: 20})
+	for _, c := range []struct {
+		epoch uint64
+		queue entry.QueueID
+	}{{19, 1}, {19, 3}, {20, 3}} {
+		ops = AppendRoutedByName(ops, RouteLease{Holder: 7, Epoch: c.epoch})
+		ops = AppendEnqueue(ops, []entry.QueueID{c.queue}, 0)
+	}
+	p.apply(1, ops)
+	p.expect(1, 0, 0)
+	want := []OpResult{{Op: 2, Kind: Enqueue, Code: Revoked}, {Op: 3, Kind: Enqueue, Code: NoQueue}}
+	if got := p.fx.Results[0].Ops; !slices.Equal(got, want) {
+		t.Errorf("the results are %+v, want %+v", got, want)
+	}
+}
+
+func TestARedirectedPublishKeepsItsLease(t *testing.T) {
+	lease := RouteLease{Holder: 1 << 31, Epoch: 300}
+	var got []byte
+	must(EachPublish(slices.Concat(routed(lease, 1, 1, 2), routed(lease, 2, 1, 2)), func(p *PublishOp) {
+		if got != nil {
+			p.DropProducer()
+		}
+		got = p.Append(got, []entry.QueueID{2})
+	}))
+	want := slices.Concat(routed(lease, 1, 2), AppendEnqueue(AppendRouted(nil, lease), []entry.QueueID{2}, 2), []byte("hi"))
+	if !bytes.Equal(got, want) {
+		t.Errorf("the redirected ops are %x, want %x", got, want)
 	}
 }

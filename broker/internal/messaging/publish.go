@@ -33,6 +33,7 @@ type incoming struct {
 	mandatory bool
 	route     *route
 	lease     routeLease
+	byName    bool                     // the route names its queue, and the headers have no more keys
 	blind     bool                     // see Channel.isBlind
 	options   queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
 	// properties is a copy, and includes the BCC keys (see withBCC). Its
@@ -107,7 +108,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
 	rt := &ch.conn.router
-	rt.awaitLease(untilCutOff)
+	rt.awaitLease(false)
 	r, err := rt.find(exchange, key)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }
@@ -155,7 +156,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 			return err
 		}
 	}
-	ofKey := in.route
+	exempt := ch.judgeKeys(more) // A bridge renames its route below.
 	if c.bridge && len(in.route.exchange) == 0 {
 		properties, more = ch.takeBridgeHeader(properties), nil
 	}
@@ -165,7 +166,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
-	in.blind = ch.isBlind(ofKey, len(more) > 0)
+	in.blind = !exempt && ch.isBlind()
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}

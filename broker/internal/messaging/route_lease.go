@@ -16,17 +16,8 @@ import (
 // A publish that gets no lease is routed by the topology that the broker has. It is blind, and the broker
 // promises nothing for it: see isBlind.
 
-// shortPatience is how long a publish waits for a lease that it can do without, or when its connection closes.
-const shortPatience = time.Second
-
-// leaseWait says how long a publish waits for a lease. No wait outlasts the publish timeout.
-type leaseWait uint8
-
-const (
-	briefly leaseWait = iota // for shortPatience, unless this broker is cut off
-	untilCutOff
-	evenIfCutOff
-)
+// closingPatience is how long the publishes of a closing connection wait for a lease.
+const closingPatience = time.Second
 
 // routeLease is the lease under which a publish was routed.
 type routeLease struct {
@@ -40,18 +31,11 @@ func (ch *Channel) findUnderLease(exchange, key []byte) (*route, routeLease, err
 	rt := &ch.conn.router
 	lease := rt.service.routeLease()
 	r, err := rt.find(exchange, key)
-	if lease.lasts {
+	if lease.lasts || err == nil && ch.needsNoLease(r) {
 		return r, lease, err
 	}
-	wait := untilCutOff
-	switch {
-	case err != nil:
-	case ch.needsNoLease(r):
-		wait = briefly
-	case ch.mode.Load() != modePlain && (r.movable > 0 || r.varies):
-		wait = evenIfCutOff
-	}
-	lease = rt.awaitLease(wait)
+	mayBeDurable := err != nil || r.varies || r.movable > 0 // A missing exchange may be new.
+	lease = rt.awaitLease(mayBeDurable && ch.mode.Load() != modePlain)
 	r, err = rt.find(exchange, key)
 	return r, lease, err
 }
@@ -61,10 +45,13 @@ func (s *Service) routeLease() (l routeLease) {
 	return l
 }
 
-// needsNoLease reports whether a route names its only queue, so that no binding can add another. The queue may
-// still have been replaced. So it must be in this broker's memory, or its group must check the expired lease.
+// namesItsQueue reports whether a route is one that no binding can add a queue to.
+func (r *route) namesItsQueue() bool { return len(r.exchange) == 0 && r.fanout == 1 }
+
+// needsNoLease is true only for a route that names its queue. That queue may still have been replaced. So it
+// must be in this broker's memory, or its group must check the lease: see queue.AppendRoutedByName.
 func (ch *Channel) needsNoLease(r *route) bool {
-	if len(r.exchange) > 0 || r.fanout != 1 {
+	if !r.namesItsQueue() {
 		return false
 	}
 	t := &r.targets[0]
@@ -76,8 +63,8 @@ func (t *target) canRefuse(quorum replicate.Quorum) bool {
 	return t.buffer.id < entry.Volatile && !t.buffer.submitter.service.quorums.Load().BeforeCommit(quorum)
 }
 
-// awaitLease returns the latest lease after the wait. The publishes that the reader has read together share one wait.
-func (rt *router) awaitLease(wait leaseWait) routeLease {
+// awaitLease gives up after the publish timeout. The publishes that the reader has read together share that time.
+func (rt *router) awaitLease(evenIfCutOff bool) routeLease {
 	s := rt.service
 	l := s.routeLease()
 	if l.lasts {
@@ -86,9 +73,9 @@ func (rt *router) awaitLease(wait leaseWait) routeLease {
 	since := cmp.Or(rt.unleasedSince, time.Now())
 	mustWait := func() bool {
 		switch waited := time.Since(since); {
-		case l.lasts, wait != evenIfCutOff && s.isCutOff():
+		case l.lasts, !evenIfCutOff && s.isCutOff():
 			return false
-		case waited >= shortPatience && (wait == briefly || rt.submitter.outbox.isClosing()):
+		case waited >= closingPatience && rt.submitter.outbox.isClosing():
 			return false
 		default:
 			return s.config.PublishTimeout <= 0 || waited < s.config.PublishTimeout
@@ -117,33 +104,49 @@ func (rt *router) renewPatience() { rt.unleasedSince = time.Time{} }
 // doesn't know.
 func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
-// isBlind reports whether the publish that is arriving may miss a queue. It takes the route of the publish's
-// own key, and whether the headers have more keys.
-func (ch *Channel) isBlind(ofKey *route, moreKeys bool) bool {
-	in, s := &ch.incoming, ch.conn.service
-	if len(in.route.targets) == 0 {
-		return !in.lease.lasts || s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
+// judgeKeys takes the routing keys in the headers of the publish that is arriving, before they are routed. It
+// reports whether the publish goes on without a lease.
+func (ch *Channel) judgeKeys(more []string) (exempt bool) {
+	in := &ch.incoming
+	in.byName = in.route.namesItsQueue() && len(more) == 0
+	if in.lease.lasts || !ch.needsNoLease(in.route) {
+		return false
 	}
-	return !in.lease.lasts && (moreKeys || !ch.needsNoLease(ofKey))
+	if !in.byName { // The publish has not waited yet.
+		in.lease = ch.conn.router.awaitLease(ch.mode.Load() != modePlain)
+	}
+	return in.byName
 }
 
-// namesLease reports whether the publish that is arriving names its lease to a target, so that the group can
-// refuse it. That needs a confirm that waits for the group's verdict. A transaction asks once: see checkLease.
-func (ch *Channel) namesLease(t *target) bool {
-	in := &ch.incoming
-	return in.lease.Holder != 0 && ch.mode.Load() == modeConfirm && t.canRefuse(t.required(in.options.MinQuorum))
+// isBlind reports whether the publish that is arriving may miss a queue, unless it needs no lease.
+func (ch *Channel) isBlind() bool {
+	in, s := &ch.incoming, ch.conn.service
+	return !in.lease.lasts || len(in.route.targets) == 0 && s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
 }
 
 // appendOrigin appends the ops that precede the enqueue of the publish that is arriving.
 func (ch *Channel) appendOrigin(ops []byte, r *route, t *target) []byte {
-	in := &ch.incoming
-	if ch.namesLease(t) {
-		ops = queue.AppendRouted(ops, in.lease.RouteLease)
-	}
-	return append(ch.conn.publisher.appendProducer(ops, &in.options, r, t), r.deduplicated...)
+	ops = ch.appendLease(ops, t)
+	return append(ch.conn.publisher.appendProducer(ops, &ch.incoming.options, r, t), r.deduplicated...)
 }
 
-// checkLease makes the commit fail if the lease of the transaction's first publish is revoked. The groups apply
+// appendLease names the publish's lease to a group, so that the group can refuse the publish. That needs an answer
+// that waits for the group's verdict. A transaction can't do without a publish that has a queue: see checkLease.
+func (ch *Channel) appendLease(ops []byte, t *target) []byte {
+	in := &ch.incoming
+	switch mode := ch.mode.Load(); {
+	case in.lease.Holder == 0, mode == modePlain, !t.canRefuse(t.required(in.options.MinQuorum)):
+		return ops
+	case in.byName:
+		return queue.AppendRoutedByName(ops, in.lease.RouteLease)
+	case mode == modeConfirm:
+		return queue.AppendRouted(ops, in.lease.RouteLease)
+	default:
+		return ops
+	}
+}
+
+// checkLease makes the commit fail if the transaction has used a binding under a revoked lease. The groups apply
 // their parts all the same, because they must not apply the acks without the publishes.
 func (tx *transaction) checkLease() {
 	for i := range tx.parts {

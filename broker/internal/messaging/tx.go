@@ -31,7 +31,7 @@ type transaction struct {
 	bytes       int              // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64           // value of Metadata.Relocations before the first publish
 	fansOut     bool             // true if some publish is routed to more than one relocatable queue
-	lease       queue.RouteLease // of the first publish that has a queue
+	lease       queue.RouteLease // of the first publish that does not name its queue
 	// refusal is set if a publish was blind: see route_lease.go. The commit then rolls the transaction back.
 	refusal error
 }
@@ -75,7 +75,9 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	mandatory, o := ch.incoming.mandatory, &ch.incoming.options
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
-		tx.lease = ch.incoming.lease.RouteLease
+	}
+	if !ch.incoming.byName {
+		tx.lease = cmp.Or(tx.lease, ch.incoming.lease.RouteLease)
 	}
 	tx.fansOut = tx.fansOut || r.movable > 1
 	switch {

@@ -172,3 +172,42 @@ func (r *run) publishAfterRepeatedDeclare() error {
 	}
 	return err
 }
+
+func TestAnUnrelatedChangeFailsNoPublishThatNamesItsQueue(t *testing.T) {
+	for _, commits := range []bool{false, true} {
+		c := lateBind{older: "durable", trouble: "cut", commits: commits}
+		p := plan{founders: 3, groups: 2, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+		playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, func() error { return c.publishByName(r) }) })
+	}
+}
+
+func (c lateBind) publishByName(r *run) error {
+	socket, err := r.DialAt(r.hosts[2].Broker, stage.AMQP)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	channel, err := c.openPublisher(socket)
+	if err != nil {
+		return err
+	}
+	if !c.commits { // More keys make a publish need a lease, and this broker has none yet.
+		copied := amqp091.Publishing{Headers: amqp091.Table{"CC": []any{"another"}}}
+		if confirm, err := channel.PublishWithDeferredConfirm("", "older", false, false, copied); err != nil || !confirm.Wait() {
+			return errors.Join(err, errors.New("a healthy broker has not confirmed a message with the header CC"))
+		}
+	}
+	mend := c.begin(r, r.hosts[2])
+	err = r.APIAt(r.hosts[0].Broker, http.MethodPut, "queues/%2F/unrelated", stage.Object{"durable": true}, nil)
+	confirm, publishError := channel.PublishWithDeferredConfirm("", "older", false, false, amqp091.Publishing{})
+	mend()
+	switch err = errors.Join(err, publishError); {
+	case err != nil:
+		return err
+	case c.commits:
+		return channel.TxCommit()
+	case !confirm.Wait():
+		return errors.New("the publish got a nack")
+	}
+	return nil
+}
