@@ -37,11 +37,16 @@ type link struct {
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // SendTo sends a gateway's or leader's message, in order. It returns false if the message was dropped
-// because the link is broken or its queue is full. In that case the stream of messages has a gap.
+// because the link is broken or its queue is full. In that case the stream of messages has a gap. The name may
+// be that of no member, such as "" for an unknown leader.
 func (c *Cluster) SendTo(to string, direction byte, m *gateway.Message) bool {
+	l := c.links.Get(to)
+	if l == nil {
+		return false
+	}
 	buffer := encodeBuffers.Get().(*[]byte)
 	*buffer = m.Append(append((*buffer)[:0], direction))
-	sent := c.links.Get(to).send(c.backbone(), to, *buffer)
+	sent := l.send(c.backbone(), to, *buffer)
 	if cap(*buffer) <= raftgroup.MaxPooledOps {
 		encodeBuffers.Put(buffer)
 	}
@@ -100,6 +105,9 @@ func (l *link) clear() {
 // now. If Room returns false, the backbone calls LinkWritable later.
 func (c *Cluster) Room(to string, size int) bool {
 	l := c.links.Get(to)
+	if l == nil {
+		return true // SendTo will fail.
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.queue) == 0 && c.backbone().Writable(backbone.Gateway, to, size+gatewayWindow-bulkShare)

@@ -28,9 +28,6 @@ type questions struct {
 // Ask sends a request to another broker's HTTP API and waits for the answer. Both brokers must
 // support format level 1. The name may be that of no member, such as "" for an unknown leader.
 func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, error) {
-	if c.links.Get(to) == nil {
-		return nil, errNoAnswer
-	}
 	q := &c.questions
 	answers := make(chan []byte, 1)
 	q.mu.Lock()
