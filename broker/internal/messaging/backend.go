@@ -28,6 +28,8 @@ type Metadata interface {
 	FormatLevel() uint64
 	// RouteLease returns the broker's latest route lease, and whether that lasts. See route_lease.go.
 	RouteLease() (lease queue.RouteLease, lasts bool)
+	// LastRouteLease returns the latest lease without renewing it, and whether the local topology is unchanged since.
+	LastRouteLease() (lease queue.RouteLease, isUnchanged bool)
 	// AwaitRenewal waits a moment for the next lease.
 	AwaitRenewal()
 	// Change proposes ops that were built with the topology.Append… functions. It returns their results

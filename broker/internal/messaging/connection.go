@@ -146,7 +146,7 @@ func (c *Connection) Stalled() bool { return c.stalls.now() }
 func (c *Connection) Turn() Turn { return Turn{&c.turn} }
 
 // Unflushed reports whether Flush has something to do.
-func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
+func (c *Connection) Unflushed() bool { return c.submitter.hasWork() || c.router.hasWaited() }
 
 // Flush submits the publishes and settlements of all channels. It waits while too much is in flight.
 // The reader calls it when it has handled all input that has arrived, so that batches are large.

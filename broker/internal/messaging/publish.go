@@ -108,7 +108,10 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
 	rt := &ch.conn.router
-	rt.awaitLease(false)
+	if r, _ := rt.findByName(exchange, key); r != nil {
+		return true, nil
+	}
+	rt.awaitLease(untilCutOff)
 	r, err := rt.find(exchange, key)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }
@@ -156,7 +159,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 			return err
 		}
 	}
-	exempt := ch.judgeKeys(more) // A bridge renames its route below.
+	ch.noteKeys(more)
 	if c.bridge && len(in.route.exchange) == 0 {
 		properties, more = ch.takeBridgeHeader(properties), nil
 	}
@@ -166,7 +169,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
-	in.blind = !exempt && ch.isBlind()
+	in.blind = ch.isBlind()
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}

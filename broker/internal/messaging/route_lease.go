@@ -16,8 +16,17 @@ import (
 // A publish that gets no lease is routed by the topology that the broker has. It is blind, and the broker
 // promises nothing for it: see isBlind.
 
-// closingPatience is how long the publishes of a closing connection wait for a lease.
-const closingPatience = time.Second
+// shortPatience is how long a publish waits for a lease that it can do without, or when its connection closes.
+const shortPatience = time.Second
+
+// leaseWait says how long a publish waits for a lease. No wait outlasts the publish timeout.
+type leaseWait uint8
+
+const (
+	briefly leaseWait = iota // for shortPatience, unless this broker is cut off
+	untilCutOff
+	evenIfCutOff
+)
 
 // routeLease is the lease under which a publish was routed.
 type routeLease struct {
@@ -29,15 +38,48 @@ type routeLease struct {
 // that gets an answer, and that would wait for its queues' majority anyway.
 func (ch *Channel) findUnderLease(exchange, key []byte) (*route, routeLease, error) {
 	rt := &ch.conn.router
+	if r, lease := rt.findByName(exchange, key); r != nil {
+		return r, routeLease{RouteLease: lease}, nil
+	}
 	lease := rt.service.routeLease()
 	r, err := rt.find(exchange, key)
-	if lease.lasts || err == nil && ch.needsNoLease(r) {
+	if lease.lasts {
 		return r, lease, err
 	}
 	mayBeDurable := err != nil || r.varies || r.movable > 0 // A missing exchange may be new.
-	lease = rt.awaitLease(mayBeDurable && ch.mode.Load() != modePlain)
+	switch {
+	case err == nil && r.namesItsQueue() && ch.needsNoLease(&r.targets[0]):
+		lease = rt.awaitLease(briefly)
+	case mayBeDurable && ch.mode.Load() != modePlain:
+		lease = rt.awaitLease(evenIfCutOff)
+	default:
+		lease = rt.awaitLease(untilCutOff)
+	}
 	r, err = rt.find(exchange, key)
 	return r, lease, err
+}
+
+// findByName returns a route that names a durable queue, if the topology is as it was at the last lease. That
+// lease then serves however old it is, which saves its renewals. Otherwise the result is nil.
+func (rt *router) findByName(exchange, key []byte) (*route, queue.RouteLease) {
+	lease, isUnchanged := rt.service.metadata.LastRouteLease()
+	if len(exchange) > 0 || !isUnchanged {
+		return nil, lease
+	}
+	r, err := rt.find(exchange, key)
+	if err != nil || !r.namesItsQueue() || !r.targets[0].canRefuse(r.targets[0].quorum) {
+		return nil, lease
+	}
+	return r, lease
+}
+
+// noteKeys takes the routing keys in the headers of the publish that is arriving, before they are routed.
+func (ch *Channel) noteKeys(more []string) {
+	in := &ch.incoming
+	in.byName = in.route.namesItsQueue() && len(more) == 0
+	if len(more) > 0 && !in.lease.lasts { // The publish may not have waited yet.
+		in.lease = ch.conn.router.awaitLease(untilCutOff)
+	}
 }
 
 func (s *Service) routeLease() (l routeLease) {
@@ -48,14 +90,11 @@ func (s *Service) routeLease() (l routeLease) {
 // namesItsQueue reports whether a route is one that no binding can add a queue to.
 func (r *route) namesItsQueue() bool { return len(r.exchange) == 0 && r.fanout == 1 }
 
-// needsNoLease is true only for a route that names its queue. That queue may still have been replaced. So it
-// must be in this broker's memory, or its group must check the lease: see queue.AppendRoutedByName.
-func (ch *Channel) needsNoLease(r *route) bool {
-	if !r.namesItsQueue() {
-		return false
-	}
-	t := &r.targets[0]
-	return t.buffer.id == ch.conn.service.metadata.MemoryGroup() || ch.mode.Load() != modePlain && t.canRefuse(t.quorum)
+// needsNoLease judges the target of a route that names its queue. That queue may still have been replaced, so its
+// group must check the lease: see queue.AppendRoutedByName. A broker that is cut off keeps its own queues in memory.
+func (ch *Channel) needsNoLease(t *target) bool {
+	s := ch.conn.service
+	return t.canRefuse(t.quorum) || t.buffer.id == s.metadata.MemoryGroup() && s.isCutOff()
 }
 
 // canRefuse reports whether the answer to a publish with the given quorum waits for a group that knows revocations.
@@ -64,7 +103,7 @@ func (t *target) canRefuse(quorum replicate.Quorum) bool {
 }
 
 // awaitLease gives up after the publish timeout. The publishes that the reader has read together share that time.
-func (rt *router) awaitLease(evenIfCutOff bool) routeLease {
+func (rt *router) awaitLease(wait leaseWait) routeLease {
 	s := rt.service
 	l := s.routeLease()
 	if l.lasts {
@@ -73,9 +112,9 @@ func (rt *router) awaitLease(evenIfCutOff bool) routeLease {
 	since := cmp.Or(rt.unleasedSince, time.Now())
 	mustWait := func() bool {
 		switch waited := time.Since(since); {
-		case l.lasts, !evenIfCutOff && s.isCutOff():
+		case l.lasts, wait != evenIfCutOff && s.isCutOff():
 			return false
-		case waited >= closingPatience && rt.submitter.outbox.isClosing():
+		case waited >= shortPatience && (wait == briefly || rt.submitter.outbox.isClosing()):
 			return false
 		default:
 			return s.config.PublishTimeout <= 0 || waited < s.config.PublishTimeout
@@ -97,6 +136,8 @@ func (rt *router) awaitLease(evenIfCutOff bool) routeLease {
 	return l
 }
 
+func (rt *router) hasWaited() bool { return !rt.unleasedSince.IsZero() }
+
 // renewPatience lets the next publish without a lease wait for the whole publish timeout.
 func (rt *router) renewPatience() { rt.unleasedSince = time.Time{} }
 
@@ -104,24 +145,13 @@ func (rt *router) renewPatience() { rt.unleasedSince = time.Time{} }
 // doesn't know.
 func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
-// judgeKeys takes the routing keys in the headers of the publish that is arriving, before they are routed. It
-// reports whether the publish goes on without a lease.
-func (ch *Channel) judgeKeys(more []string) (exempt bool) {
-	in := &ch.incoming
-	in.byName = in.route.namesItsQueue() && len(more) == 0
-	if in.lease.lasts || !ch.needsNoLease(in.route) {
-		return false
-	}
-	if !in.byName { // The publish has not waited yet.
-		in.lease = ch.conn.router.awaitLease(ch.mode.Load() != modePlain)
-	}
-	return in.byName
-}
-
-// isBlind reports whether the publish that is arriving may miss a queue, unless it needs no lease.
+// isBlind reports whether the publish that is arriving may miss a queue.
 func (ch *Channel) isBlind() bool {
 	in, s := &ch.incoming, ch.conn.service
-	return !in.lease.lasts || len(in.route.targets) == 0 && s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
+	if in.lease.lasts {
+		return len(in.route.targets) == 0 && s.FormatLevel() < topology.RouteLeaseLevel && s.isCutOff()
+	}
+	return !in.byName || !ch.needsNoLease(&in.route.targets[0])
 }
 
 // appendOrigin appends the ops that precede the enqueue of the publish that is arriving.
@@ -130,12 +160,12 @@ func (ch *Channel) appendOrigin(ops []byte, r *route, t *target) []byte {
 	return append(ch.conn.publisher.appendProducer(ops, &ch.incoming.options, r, t), r.deduplicated...)
 }
 
-// appendLease names the publish's lease to a group, so that the group can refuse the publish. That needs an answer
-// that waits for the group's verdict. A transaction can't do without a publish that has a queue: see checkLease.
+// appendLease names the publish's lease to a group, so that the group can refuse the publish. Only a confirm lets
+// a group refuse a publish that has a queue. For a transaction, see checkLease.
 func (ch *Channel) appendLease(ops []byte, t *target) []byte {
 	in := &ch.incoming
 	switch mode := ch.mode.Load(); {
-	case in.lease.Holder == 0, mode == modePlain, !t.canRefuse(t.required(in.options.MinQuorum)):
+	case in.lease.Holder == 0, mode == modePlain && in.lease.lasts, !t.canRefuse(t.required(in.options.MinQuorum)):
 		return ops
 	case in.byName:
 		return queue.AppendRoutedByName(ops, in.lease.RouteLease)

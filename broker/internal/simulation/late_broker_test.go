@@ -191,7 +191,9 @@ func (c lateBind) publishByName(r *run) error {
 	if err != nil {
 		return err
 	}
-	if !c.commits { // More keys make a publish need a lease, and this broker has none yet.
+	if !c.commits { // With more keys, a publish needs a lease, although the last one is old.
+		c.publish(channel, "for a lease")()
+		r.wait(2 * time.Second)
 		copied := amqp091.Publishing{Headers: amqp091.Table{"CC": []any{"another"}}}
 		if confirm, err := channel.PublishWithDeferredConfirm("", "older", false, false, copied); err != nil || !confirm.Wait() {
 			return errors.Join(err, errors.New("a healthy broker has not confirmed a message with the header CC"))

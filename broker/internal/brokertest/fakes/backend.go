@@ -33,7 +33,8 @@ func (b *Backend) Version() uint64              { return 1 }
 func (b *Backend) FormatLevel() uint64          { return topology.FormatLevel }
 
 // RouteLease needs no lease, as on a standalone broker.
-func (b *Backend) RouteLease() (queue.RouteLease, bool) { return queue.RouteLease{}, true }
+func (b *Backend) RouteLease() (queue.RouteLease, bool)     { return queue.RouteLease{}, true }
+func (b *Backend) LastRouteLease() (queue.RouteLease, bool) { return queue.RouteLease{}, false }
 
 // Standalone is a messaging.Cluster without other brokers.
 type Standalone struct{}

@@ -74,6 +74,16 @@ func (m *Store) RouteLease() (lease queue.RouteLease, lasts bool) {
 	return latest.RouteLease, age < leaseTime
 }
 
+// LastRouteLease returns the latest lease, however old, and starts no renewal. It reports whether there is one,
+// and the local topology has not changed since. A group can then have revoked it only if this broker is behind.
+func (m *Store) LastRouteLease() (lease queue.RouteLease, isUnchanged bool) {
+	latest := m.lease.latest.Load()
+	if latest == nil {
+		return queue.RouteLease{}, false
+	}
+	return latest.RouteLease, latest.Epoch >= m.replica.changedAt.Load()
+}
+
 // AwaitRenewal waits for the renewal that is in progress, but only for a moment.
 func (m *Store) AwaitRenewal() {
 	r := m.lease.renewal.Load()
