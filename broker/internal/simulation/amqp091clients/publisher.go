@@ -25,9 +25,9 @@ type outgoing struct {
 	retried  bool
 }
 
-// mayHaveMissedANack reports whether an earlier attempt can have timed out after its connection's end.
+// mayHaveMissedANack reports whether an earlier attempt can have failed after its connection's end.
 func (m *outgoing) mayHaveMissedANack() bool {
-	return m.retried && time.Since(m.composed) >= stage.ShortTimeout
+	return m.retried && time.Since(m.composed) >= stage.ShortestFailure
 }
 
 // compose returns a new message for one of the shared routes.

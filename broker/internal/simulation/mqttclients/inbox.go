@@ -46,7 +46,10 @@ type inbox struct {
 type session struct {
 	subscriptions []*subscription // the client's own one is the first
 	subscribed    bool
-	faults        int // the faults before the session's first SUBACK
+	// attempts counts the connections that have subscribed until the first SUBACK. A broker may have bound the
+	// queue without saving the subscription. It then delivers with the QoS of the message.
+	attempts int
+	faults   int // the faults before the session's first SUBACK
 	// early holds the messages that precede that SUBACK. They come if an earlier SUBSCRIBE has lost its answer.
 	early []packet
 	// held has the messages of QoS 2 that await their PUBREL, by their ids. The application gets them then.
@@ -79,6 +82,9 @@ func (in *inbox) connected(l *link) {
 		in.beginSession()
 	}
 	in.early = nil
+	if !in.subscribed {
+		in.attempts++
+	}
 	in.answers.connected()
 	subscribe := packet{"SUBSCRIBE", "id=65535"}
 	for _, s := range in.subscriptions {
@@ -140,7 +146,7 @@ func (in *inbox) receive(l *link, p packet) {
 	qos := int(p.Number("qos"))
 	isRepeated := p.Number("dup") == 1
 	i := slices.IndexFunc(in.subscriptions, func(s *subscription) bool { return topicOf(s.route) == p.Get("topic") })
-	if i < 0 || qos > in.subscriptions[i].qos || p.Number("retain") == 1 {
+	if i < 0 || qos > in.subscriptions[i].qos && in.attempts == 1 || p.Number("retain") == 1 {
 		in.Failf("got %v, which fits none of its subscriptions", p)
 		return
 	}

@@ -39,14 +39,11 @@ type flight struct {
 	began    time.Time
 }
 
-// shortestFailure is how long a broker must be out of touch before a group refuses its publishes.
-const shortestFailure = 400 * time.Millisecond
-
 // mayHaveTimedOut reports whether an earlier connection's PUBLISH can have found no leader in time, or lost
 // its route lease. The broker then ends the connection without a nack,
 // and may still store the later messages.
 func (f *flight) mayHaveTimedOut() bool {
-	return f.repeated && time.Since(f.began) >= shortestFailure
+	return f.repeated && time.Since(f.began) >= stage.ShortestFailure
 }
 
 func (f *flight) packet() packet {

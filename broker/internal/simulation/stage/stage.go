@@ -29,6 +29,9 @@ const (
 // ShortTimeout is the shortest publish timeout that a run gives its brokers.
 const ShortTimeout = 2 * time.Second
 
+// ShortestFailure is the least time after which a broker fails a publish for a fault: its route lease must end first.
+const ShortestFailure = 400 * time.Millisecond
+
 // Phase is a part of a run.
 type Phase int
 
