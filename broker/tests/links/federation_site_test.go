@@ -39,7 +39,8 @@ func newSite(t *testing.T, b *broker.Broker, vhost string) *site {
 // twoSites returns the vhosts "up" and "down" of one broker.
 func twoSites(t *testing.T) (up, down *site) {
 	t.Helper()
-	b, _ := bt.StartBroker(t)
+	// Only then are links exactly once. Otherwise a broken line repeats a message whose ack was still on its way.
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Fsync = "always" })
 	return newSite(t, b, "up"), newSite(t, b, "down")
 }
 
