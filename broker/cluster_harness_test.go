@@ -81,9 +81,6 @@ type raftFilter struct {
 
 func (f *raftFilter) Message(class backbone.Class, from string, payload []byte) {
 	_, dropped := f.dropped.Load(raftLink{from, f.to})
-	if _, spared := f.dropped.Load(topologySpared{}); spared && len(payload) > 0 && entry.GroupID(payload[0]) == entry.Topology {
-		dropped = false
-	}
 	if b := f.backbone.Load(); b != nil && dropped && class == backbone.Replication {
 		b.Consumed(class, from, len(payload))
 		return
@@ -106,11 +103,6 @@ func (c *testCluster) dropRaftFrom(from string, names ...string) {
 		c.dropped.Store(raftLink{from, name}, true)
 	}
 }
-
-type topologySpared struct{}
-
-// spareTopology exempts the topology's group from dropRaftFrom, so that the brokers still get route leases.
-func (c *testCluster) spareTopology() { c.dropped.Store(topologySpared{}, true) }
 
 // acceptRaftFrom undoes dropRaftFrom.
 func (c *testCluster) acceptRaftFrom(from string, names ...string) {

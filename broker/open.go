@@ -171,7 +171,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 
 func (b *Broker) newDeadLetters() *deadletter.Worker {
 	return deadletter.New(deadletter.Config{
-		View: b.metadata.View, Refresh: b.metadata.Refresh, RouteLease: b.metadata.RouteLease, Gateway: b.gateways.Get,
+		View: b.metadata.View, Refresh: b.metadata.Refresh, MayLag: b.metadata.MayLag, Gateway: b.gateways.Get,
 		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.config.Clock, Logger: b.logger,
 	})
 }

@@ -52,7 +52,6 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	c, leader, mirrors := startLeaderAndMirrors(t)
 	p := bt.Confirming(t, c.Address(leader))
 	p.Declare("weak", bt.AckQuorum("leader"))
-	c.spareTopology()
 	c.dropRaftFrom(leader, mirrors...)
 	c.dropRaftFrom(mirrors[0], mirrors[1]) // Keep the mirrors from electing a new leader, which would confirm the publish.
 	c.dropRaftFrom(mirrors[1], mirrors[0])

@@ -106,12 +106,6 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	case WallClock:
 		m.skew = op.skew
 		return nil
-	case Revoke:
-		m.leaseFloors.revoke(op.lease)
-		return nil
-	case CheckLease:
-		m.checkLease(ordinal, op, fx)
-		return nil
 	}
 	q := m.find(op.Queue)
 	switch op.Kind {
@@ -192,10 +186,6 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 }
 
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
-	if m.hasOutdatedRoute(op) {
-		m.refuse(ordinal, op, Revoked, fx)
-		return
-	}
 	if op.Restored.present {
 		m.enqueueRestored(ordinal, op, fx)
 		return

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"io"
-	"maps"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -15,7 +14,7 @@ const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
 	// doc.go describes the older ones.
-	checkpointVersion       = 12
+	checkpointVersion       = 11
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
@@ -27,14 +26,13 @@ const (
 // Snapshot is a machine's state at one index. Later entries don't change the snapshot, so another
 // goroutine may write it out as a checkpoint.
 type Snapshot struct {
-	applied     uint64
-	now         int64
-	sessions    []sessionImage
-	recipients  []entry.SessionID
-	queues      []queueImage
-	entryTimes  tableImage[int64]
-	producers   []producerImage
-	leaseFloors leaseFloors
+	applied    uint64
+	now        int64
+	sessions   []sessionImage
+	recipients []entry.SessionID
+	queues     []queueImage
+	entryTimes tableImage[int64]
+	producers  []producerImage
 }
 
 type sessionImage struct {
@@ -80,7 +78,6 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 func (m *Machine) Snapshot() *Snapshot {
 	s := &Snapshot{
 		applied: m.applied, now: m.now, recipients: m.Recipients(), entryTimes: imageOf(&m.entryTimes), producers: m.producers.snapshot(),
-		leaseFloors: maps.Clone(m.leaseFloors),
 	}
 	for id, one := range m.sessions {
 		image := sessionImage{id, *one}
@@ -142,9 +139,6 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	for i := range s.producers {
 		b = s.producers[i].append(out, b, version)
 	}
-	if version > 11 {
-		b = s.leaseFloors.append(out, b)
-	}
 	b = append(b, checkpointEnd...)
 	out.write(b)
 	return out.err
@@ -154,10 +148,8 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 // broker that can read all applied ops can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
-	case len(s.leaseFloors) > 0:
-		return checkpointVersion
 	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.later) > 0 }):
-		return 11
+		return checkpointVersion
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
 		return 10
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received[deadLetters].empty() }):

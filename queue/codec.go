@@ -120,12 +120,6 @@ const (
 	Vacate   Kind = 55
 	// Checked precedes a producer's op, and carries a checksum of a link's message. See checked.go.
 	Checked Kind = 56
-	// Routed or RoutedByName precedes all other ops of an enqueue, and names a lease. Revoke revokes such leases,
-	// and CheckLease asks about one. See route_lease.go.
-	Routed       Kind = 57
-	Revoke       Kind = 58
-	CheckLease   Kind = 59
-	RoutedByName Kind = 60
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -135,7 +129,7 @@ func (k Kind) String() string {
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
-		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "routed", "revoke", "check-lease", "routed-by-name"}
+		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

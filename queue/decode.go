@@ -54,12 +54,9 @@ type Op struct {
 	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 
-	lease RouteLease // enqueues, Revoke, CheckLease
-
 	checksum    uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
 	delayOffset int    // enqueues with a delay: where Delay.For is in the payload
 	tracked     bool   // enqueues: an op Tracked precedes, and Death.Stream holds its stream
-	byName      bool   // enqueues: the op RoutedByName precedes
 	HasPriority bool   // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
@@ -177,12 +174,7 @@ func (b *Batch) NextOp(op *Op) bool {
 		return false
 	}
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
-	op.Death.Sequence, op.tracked, op.lease = 0, false, RouteLease{}
-	op.byName = op.Kind == RoutedByName
-	isRouted := op.Kind == Routed || op.byName
-	if isRouted {
-		op.lease, op.Kind = readRouteLease(r), Kind(r.Byte())
-	}
+	op.Death.Sequence, op.tracked = 0, false
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
@@ -192,13 +184,8 @@ func (b *Batch) NextOp(op *Op) bool {
 		op.readEnqueue(r)
 	case AddRecipient, RemoveRecipient:
 		op.Queue, op.Session = 0, entry.SessionID(r.Uint64())
-	case Revoke, CheckLease:
-		op.Queue, op.lease = 0, readRouteLease(r)
 	default:
 		b.readQueueOp(op)
-	}
-	if isRouted && op.Kind != Enqueue && op.Kind != EnqueueExpiring {
-		r.Fail("no enqueue follows")
 	}
 	return !r.Failed()
 }

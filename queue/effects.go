@@ -102,12 +102,11 @@ const (
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
 	Replaced        // TakeOver, InEpoch: the queue belongs to another hold
-	Revoked         // enqueue, CheckLease: the route lease is revoked
 )
 
 // String returns the code's name.
 func (c Code) String() string {
-	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full", "relocating", "replaced", "revoked"}
+	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full", "relocating", "replaced"}
 	if int(c) < len(names) {
 		return names[c]
 	}

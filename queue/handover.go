@@ -149,9 +149,6 @@ func (m *Machine) hasKey(q *queueState, op *Op) (has bool) {
 // repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't
 // record the reason. After Full, a caller may count on a dead letter, so a doubt gives Relocating.
 func (m *Machine) repeatedRefusal(op *Op) Code {
-	if m.hasOutdatedRoute(op) {
-		return Revoked
-	}
 	for i := range op.Queues() {
 		if q := m.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {
 			return Relocating

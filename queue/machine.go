@@ -24,29 +24,28 @@ type Machine struct {
 	queues   map[entry.QueueID]*queueState
 	sessions map[entry.SessionID]*session
 	// recipients are the sessions of gateways that may have been given messages.
-	recipients  map[entry.SessionID]struct{}
-	entries     table[uint32] // number of references to each entry's messages; key: the entry's index
-	current     uint32        // references to the entry that is being applied
-	entryTimes  table[int64]  // batch times, by entry index; noteTime decides which entries are included
-	needsTime   bool          // true if the entry being applied has messages that expire by a queue's TTL
-	producers   producers
-	leaseFloors leaseFloors
-	streamRuns  [origins]int // number of sequence ranges in the records of all queues: see maxStreamRuns
-	deathPool   pool[loggedDeath]
-	keyPools    *keyPools // nil until a queue deduplicates
-	records     pool[record]
-	counts      pool[uint32]
-	times       pool[int64]
-	delayPools  *delayPools // nil until a message is delayed
-	crowded     []uint64    // see TakeCrowdedEntries; not part of the replicated state
-	hashes      pool[uint64]
-	batch       Batch
-	op          Op
-	lastUsed    *queueState   // the queue looked up last
-	puts        uint64        // counts the calls of put; not part of the replicated state
-	skew        int64         // from the op WallClock of the entry that is being applied
-	unsealed    []*queueState // the streams that may have an open chunk
-	trimDue     int64         // see NextTrim; not part of the replicated state
+	recipients map[entry.SessionID]struct{}
+	entries    table[uint32] // number of references to each entry's messages; key: the entry's index
+	current    uint32        // references to the entry that is being applied
+	entryTimes table[int64]  // batch times, by entry index; noteTime decides which entries are included
+	needsTime  bool          // true if the entry being applied has messages that expire by a queue's TTL
+	producers  producers
+	streamRuns [origins]int // number of sequence ranges in the records of all queues: see maxStreamRuns
+	deathPool  pool[loggedDeath]
+	keyPools   *keyPools // nil until a queue deduplicates
+	records    pool[record]
+	counts     pool[uint32]
+	times      pool[int64]
+	delayPools *delayPools // nil until a message is delayed
+	crowded    []uint64    // see TakeCrowdedEntries; not part of the replicated state
+	hashes     pool[uint64]
+	batch      Batch
+	op         Op
+	lastUsed   *queueState   // the queue looked up last
+	puts       uint64        // counts the calls of put; not part of the replicated state
+	skew       int64         // from the op WallClock of the entry that is being applied
+	unsealed   []*queueState // the streams that may have an open chunk
+	trimDue    int64         // see NextTrim; not part of the replicated state
 }
 
 // queueState is one queue.
@@ -154,7 +153,6 @@ func NewMachine() *Machine {
 	m := &Machine{queues: map[entry.QueueID]*queueState{}, sessions: map[entry.SessionID]*session{}, recipients: map[entry.SessionID]struct{}{}}
 	m.entries.pool, m.entryTimes.pool = &m.counts, &m.times
 	m.producers, m.trimDue = newProducers(), math.MaxInt64
-	m.leaseFloors = make(leaseFloors)
 	return m
 }
 

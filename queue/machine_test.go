@@ -231,13 +231,9 @@ func TestLaterEntriesDoNotChangeASnapshot(t *testing.T) {
 }
 
 func TestCheckpointsOfUnknownVersionsAreRefused(t *testing.T) {
+	var b bytes.Buffer
+	must(NewMachine().Checkpoint(&b))
 	for version := range byte(checkpointVersion + 2) {
-		m := NewMachine()
-		if version > 11 { // These versions have one more field.
-			m.leaseFloors.revoke(RouteLease{Holder: 1, Epoch: 1})
-		}
-		var b bytes.Buffer
-		must(m.Checkpoint(&b))
 		b.Bytes()[len(checkpointMagic)] = version
 		_, err := Restore(bytes.NewReader(b.Bytes()))
 		if known := version >= 6 && version <= checkpointVersion; known == errors.Is(err, ErrMalformed) {

@@ -223,9 +223,6 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
 			m.checkEpoch(ordinal, &m.op, fx)
 		}
-		if m.op.Kind == CheckLease {
-			m.checkLease(ordinal, &m.op, fx)
-		}
 		refused, known := s.refused.has(m.batch.Seq, uint32(ordinal))
 		if m.op.Kind == RestoreStream && (refused || !known) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
@@ -241,8 +238,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
 			}
 		}
-		mayBeRefused := !m.op.Restored.present || m.hasOutdatedRoute(&m.op) // No limit applies to a restored message.
-		if refused || !known && mayBeRefused {
+		if refused || !known && !m.op.Restored.present { // No limit applies to a restored message.
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: m.repeatedRefusal(&m.op)})
 		} else if m.lacksQueues(&m.op) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: NoQueue})

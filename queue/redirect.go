@@ -10,8 +10,7 @@ import (
 // PublishOp is an encoded enqueue that can be re-encoded for a subset of its queues.
 type PublishOp struct {
 	Queues     []entry.QueueID
-	lease      []byte // the op Routed or RoutedByName, if any
-	head, tail []byte // the bytes between the lease and the queue count, and after the queue ids
+	head, tail []byte // the bytes before the queue count, and after the queue ids
 	producer   int    // how many bytes at the start of head hold the producer and the sequence
 }
 
@@ -21,7 +20,6 @@ func (p *PublishOp) DropProducer() { p.head, p.producer = p.head[p.producer:], 0
 
 // Append appends the op with only the given queues.
 func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
-	dst = append(dst, p.lease...)
 	dst = binary.AppendUvarint(append(dst, p.head...), uint64(len(queues)))
 	for _, q := range queues {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(q))
@@ -41,10 +39,6 @@ func EachPublish(ops []byte, fn func(*PublishOp)) error {
 		}
 		behind := int(op.Offset) - uvarintSize(uint64(op.Size))
 		before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
-		if op.lease.Holder != 0 {
-			p.lease = ops[start : start+1+uvarintSize(uint64(op.lease.Holder))+uvarintSize(op.lease.Epoch)]
-			start += len(p.lease)
-		}
 		p.head, p.tail = ops[start:before], ops[behind:b.ops.Offset()]
 		if op.Sequence > 0 {
 			p.producer = originSize(p.head)

@@ -69,9 +69,6 @@ func (m *Machine) restore(in *blockReader) {
 	}
 	readTable(in, &m.entryTimes, m.Live, in.time)
 	m.restoreProducers(in, version)
-	if version > 11 {
-		m.leaseFloors.restore(in)
-	}
 	if string(in.take(uint64(len(checkpointEnd)))) != checkpointEnd {
 		in.fail("end")
 	}

@@ -26,12 +26,12 @@ type Metadata interface {
 	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
 	// may write. See topology.FormatLevel.
 	FormatLevel() uint64
-	// RouteLease returns the broker's latest route lease, and whether that lasts. See route_lease.go.
-	RouteLease() (lease queue.RouteLease, lasts bool)
-	// LastRouteLease returns the latest lease without renewing it, and whether the local topology is unchanged since.
-	LastRouteLease() (lease queue.RouteLease, isUnchanged bool)
-	// AwaitRenewal waits a moment for the next lease.
-	AwaitRenewal()
+	// MayLag reports whether routes need a refresh: see refresh.go.
+	MayLag() bool
+	// BeginRefresh returns a channel that is closed once the local topology has all changes that were committed
+	// before the call. Refresh waits for that.
+	BeginRefresh() <-chan struct{}
+	Refresh(context.Context) error
 	// Change proposes ops that were built with the topology.Append… functions. It returns their results
 	// once this broker has applied the ops.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)

@@ -29,6 +29,8 @@ type Client struct {
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
+	// PromisesAll says that an answer may promise earlier publishes without a confirm: see Connection.TakeBlind.
+	PromisesAll bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
@@ -53,6 +55,7 @@ type clientInfo struct {
 	heartbeat    time.Duration
 	hearsCancels bool
 	wholeBodies  bool
+	promisesAll  bool
 	inProcess    bool
 	essential    bool
 	link         bool // the client is a link: see entry.LinkProperty
@@ -64,7 +67,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 	info := clientInfo{
 		log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
+		wholeBodies: client.WholeBodies, promisesAll: client.PromisesAll, inProcess: client.InProcess, essential: client.Essential,
 	}
 	if info.inProcess {
 		info.id = topology.BrokerOwnerPrefix + info.id

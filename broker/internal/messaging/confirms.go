@@ -58,11 +58,8 @@ type sharedConfirm struct {
 // number is too far below the producer's highest sequence number.
 var errRefused = errors.New("broker: a publish was refused")
 
-// errOutdated fails a transaction whose publishes were routed without a valid lease.
-var errOutdated = errors.New("this broker was out of touch with the others, and may have missed a binding")
-
 func isRefusal(r *queue.OpResult) bool {
-	return r.Code == queue.TooOld || r.Code == queue.Full || cameLate(*r)
+	return r.Code == queue.TooOld || r.Code == queue.Full || r.Code == queue.Relocating
 }
 
 // refusals reports whether a group has refused some of a submission's publishes.

@@ -25,6 +25,7 @@ type Connection struct {
 	turn      readerTurn // its turn to use a CPU, and its waits
 	access    access     // what the user may do
 	router    router     // which queues a publish goes to
+	refresh   refresh    // whether the routes are up to date
 	publisher publisher  // producers' names, and rewritten properties
 	submitter submitter  // the ops that wait for the next flush
 	tally     tally      // the counts that are not in the shared counters yet
@@ -146,14 +147,11 @@ func (c *Connection) Stalled() bool { return c.stalls.now() }
 func (c *Connection) Turn() Turn { return Turn{&c.turn} }
 
 // Unflushed reports whether Flush has something to do.
-func (c *Connection) Unflushed() bool { return c.submitter.hasWork() || c.router.hasWaited() }
+func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
 
 // Flush submits the publishes and settlements of all channels. It waits while too much is in flight.
 // The reader calls it when it has handled all input that has arrived, so that batches are large.
-func (c *Connection) Flush() {
-	c.submitter.flushAndCount()
-	c.router.renewPatience()
-}
+func (c *Connection) Flush() { c.submitter.flushAndCount() }
 
 // Attend does the work for which Peer.Interrupt was called. Consumers follow their relocated queues, and
 // those that have timed out end.
@@ -207,7 +205,7 @@ func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 func (c *Connection) TakeRefused() bool { return c.outbox.takeRefused() }
 
 // TakeBlind reports whether a publish without a confirm may have missed a queue since the last call, because this
-// broker had no route lease. No answer may promise such a publish.
+// broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
 func (c *Connection) TakeBlind() bool { return c.publisher.takeBlind() }
 
 // WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.

@@ -46,6 +46,7 @@
 //	readerTurn   the reader's turn to use a CPU, and all its waits (turn.go)
 //	access       what the user may do, and when the login expires
 //	router       which queues a publish goes to, with a cache
+//	refresh      whether the routes have the other brokers' latest changes
 //	publisher    producers' names, and the memory for rewritten properties
 //	submitter    the ops that wait for the next flush, in one groupBuffer for each group
 //	tally        the counts that are not in the shared counters yet

@@ -30,6 +30,7 @@ type groupBuffer struct {
 	published int              // the number of publishes in ops; acks are appended after them
 	early     int              // how many of those publishes may take effect before their fsync
 	confirms  []confirmRange   // confirm tags of the publishes in ops
+	named     namedRoutes      // of those publishes
 	quorum    replicate.Quorum // the ack quorum of those publishes
 	mix       raftgroup.Mix    // of those publishes
 	patient   bool             // some of those publishes must wait for a leader however long it takes
@@ -66,6 +67,7 @@ func (b *groupBuffer) enqueue(ch *Channel, r *route, t *target, properties, body
 	b.ops = ch.incoming.options.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
+	b.named.add(ch.incoming.named)
 	b.markDirty()
 }
 
@@ -107,9 +109,10 @@ func (b *groupBuffer) flush() {
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.mix.HasDelayed()
 	timesOut := len(confirms) > 0 && !b.patient
-	b.mix, b.patient = raftgroup.Mix{}, false
+	named := b.named
+	b.mix, b.patient, b.named = raftgroup.Mix{}, false, namedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	b.submitAsReader(&submission{confirms: confirms, Submission: gateway.Submission{
+	b.submitAsReader(&submission{confirms: confirms, named: named, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,

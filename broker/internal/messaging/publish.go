@@ -32,9 +32,8 @@ type incoming struct {
 	expects   Part
 	mandatory bool
 	route     *route
-	lease     routeLease
-	byName    bool                     // the route names its queue, and the headers have no more keys
-	blind     bool                     // see Channel.isBlind
+	named     *route                   // the route, if it needs no refresh because it names its queue
+	blind     bool                     // the route may be outdated: see refresh.go
 	options   queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
 	// properties is a copy, and includes the BCC keys (see withBCC). Its
 	// memory is reused.
@@ -94,12 +93,11 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
 	c.WillPublish()
 	c.submitter.flushFreedKeys()
-	r, lease, err := ch.findUnderLease(exchange, key)
+	r, err := ch.findRoute(exchange, key)
 	if err != nil {
 		return err
 	}
 	in := &ch.incoming
-	in.lease = lease
 	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
 	return nil
 }
@@ -107,12 +105,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
-	rt := &ch.conn.router
-	if r, _ := rt.findByName(exchange, key); r != nil {
-		return true, nil
-	}
-	rt.awaitLease(untilCutOff)
-	r, err := rt.find(exchange, key)
+	r, err := ch.findRoute(exchange, key)
 	return err == nil && (r.varies || len(r.targets) > 0), err
 }
 
@@ -159,7 +152,9 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 			return err
 		}
 	}
-	ch.noteKeys(more)
+	if err := ch.refreshRoute(len(more) > 0); err != nil {
+		return err
+	}
 	if c.bridge && len(in.route.exchange) == 0 {
 		properties, more = ch.takeBridgeHeader(properties), nil
 	}
@@ -169,7 +164,9 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
-	in.blind = ch.isBlind()
+	if len(in.route.targets) == 0 && ch.mayPromise() && c.service.isCutOff() { // Lower format levels have no refresh.
+		in.blind = true
+	}
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}
@@ -243,6 +240,11 @@ func (ch *Channel) assemble() {
 	}
 }
 
+// appendOrigin appends the ops that precede the enqueue of the arriving publish.
+func (ch *Channel) appendOrigin(ops []byte, r *route, t *target) []byte {
+	return append(ch.conn.publisher.appendProducer(ops, &ch.incoming.options, r, t), r.deduplicated...)
+}
+
 // grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the
 // capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
 // four times the body's size. The announced size is not allocated up front, because the client may
@@ -276,7 +278,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	case len(r.targets) == 0:
 		ch.unroutable(r, mandatory, tag, properties, body)
 		return nil
-	case in.blind && tag != 0:
+	case in.blind && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
 		c.outbox.failPublish(ch, tag)
 		return nil
 	case r.relocating && (options.Sequence > 0 || tag != 0):
@@ -321,6 +323,7 @@ func (ch *Channel) enqueueAssembled() {
 	}
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
 	tag, mandatory := ch.nextTag(), in.mandatory
+	named := in.named
 	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.link)
 	c.tally.published(ch, in.route, in.size)
 	ch.endContent()
@@ -333,6 +336,7 @@ func (ch *Channel) enqueueAssembled() {
 			raftgroup.GiveOps(ops)
 		}
 		b.published++
+		b.named.add(named)
 		b.markDirty()
 		if tag != 0 {
 			b.confirmTo(ch, tag, mandatory, nil)
@@ -350,6 +354,7 @@ func (ch *Channel) enqueueAssembled() {
 	s := &submission{Submission: gateway.Submission{
 		Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed, Early: early,
 	}}
+	s.named.add(named)
 	if tag != 0 {
 		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag, mandatory: mandatory}}
 	}

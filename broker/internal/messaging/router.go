@@ -3,7 +3,6 @@ package messaging
 import (
 	"cmp"
 	"math/rand/v2"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -37,8 +36,6 @@ type router struct {
 	scratch []byte
 	queues  []*topology.Queue
 	passed  []topology.Deduplicated // of the route that is being made
-
-	unleasedSince time.Time // see awaitLease
 }
 
 // find returns the route of a publish, or the error that the publish causes.

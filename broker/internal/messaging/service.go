@@ -24,7 +24,7 @@ type Config struct {
 	DefaultQueueType string          // for vhosts that set none; "" for classic
 	MaxMessageSize   int64           // maximum size of a body, in bytes
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
-	PublishTimeout   time.Duration   // how long a publish waits for a route lease; 0 or less for no limit
+	PublishTimeout   time.Duration   // how long a publish waits for a refresh of the topology; 0 or less for no limit
 	MaxConnections   int             // 0 for no limit
 	ReplayRate       int64           // bytes per second and processor: see stream_replay.go; 0 or less for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB

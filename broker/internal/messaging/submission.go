@@ -17,6 +17,7 @@ type submission struct {
 	buffer   *groupBuffer
 	size     int
 	confirms []confirmRange
+	named    namedRoutes
 	result   func(error) // receives a transaction's result, on the group's goroutine
 	// needsQueue is txPart.needsQueue.
 	needsQueue bool
@@ -48,9 +49,9 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 // the next leader. The reason is that the channel has already forgotten the acked messages. If the
 // acks were dropped, those messages would be delivered again as new ones. The acks go into the last
 // submission, so that they are never applied without the publishes.
-func (p *txPart) submit(result func(error)) {
+func (p *txPart) submit(named namedRoutes, result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
-		s := &submission{result: result, needsQueue: p.needsQueue, Submission: gateway.Submission{
+		s := &submission{result: result, named: named, needsQueue: p.needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
 		}}
 		if i == len(p.full) {
@@ -68,10 +69,8 @@ type verdict struct {
 	provisional bool // see isProvisional
 }
 
-// cameLate reports whether a publish was refused for its outdated route: see queue.AppendSeal and queue.AppendRouted.
-func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating || r.Code == queue.Revoked }
-
-func failedLeaseCheck(r queue.OpResult) bool { return r.Kind == queue.CheckLease }
+// cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
+func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
 
 func foundNoQueue(r queue.OpResult) bool { return r.Code == queue.NoQueue }
 
@@ -85,18 +84,28 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 	return results
 }
 
-// complete confirms the publishes of a submission, and nacks those that the group
-// refused. Called on the group's goroutine.
+// complete takes a submission's outcome. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
+	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
+	if o.Err != nil || !lacksQueue || s.named.last == nil {
+		s.answer(o)
+		return
+	}
+	go func(o raftgroup.Outcome) {
+		from := s.buffer.submitter
+		o.Err = s.named.check(from.service, from.outbox.client.vhost)
+		s.answer(o)
+	}(o.Clone())
+}
+
+// answer confirms the publishes of a submission, and nacks those that the group refused.
+func (s *submission) answer(o raftgroup.Outcome) {
 	from, err := s.buffer.submitter, o.Err
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}
 	if len(o.Ops) > 0 {
 		o.Ops = from.outbox.refuseOrphans(s.confirms, o.Ops)
-	}
-	if err == nil && slices.ContainsFunc(o.Ops, failedLeaseCheck) {
-		err = errOutdated
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused

@@ -7,7 +7,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -27,12 +26,12 @@ const (
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
-	returns     []byte           // the encoded returns of unroutable mandatory publishes
-	bytes       int              // memory that the publishes will need in their groups; counts toward Config.MaxHeld
-	relocations uint64           // value of Metadata.Relocations before the first publish
-	fansOut     bool             // true if some publish is routed to more than one relocatable queue
-	lease       queue.RouteLease // of the first publish that does not name its queue
-	// refusal is set if a publish was blind: see route_lease.go. The commit then rolls the transaction back.
+	returns     []byte // the encoded returns of unroutable mandatory publishes
+	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
+	relocations uint64 // value of Metadata.Relocations before the first publish
+	fansOut     bool   // true if some publish is routed to more than one relocatable queue
+	named       namedRoutes
+	// refusal is set if a publish was blind: see refresh.go. The commit then rolls the transaction back.
 	refusal error
 }
 
@@ -76,9 +75,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
 	}
-	if !ch.incoming.byName {
-		tx.lease = cmp.Or(tx.lease, ch.incoming.lease.RouteLease)
-	}
+	tx.named.add(ch.incoming.named)
 	tx.fansOut = tx.fansOut || r.movable > 1
 	switch {
 	case !ch.incoming.blind:
@@ -145,7 +142,6 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.tx = new(transaction)
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
-	tx.checkLease()
 	tx.appendSettled()
 	ch.conn.submitter.beginCommit()
 	ch.freePrefetch()
@@ -158,7 +154,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		case err == errRefused:
 			return partialCompletion()
 		case err == errOutdated:
-			return amqp.InternalError("transaction applied, but not confirmed: %v", err)
+			return amqp.InternalError("transaction not confirmed: %v", err)
 		case err != nil:
 			return amqp.InternalError("transaction not committed: %v", err)
 		}
@@ -204,7 +200,7 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) error {
 	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
-			tx.parts[i].submit(func(err error) { results <- err })
+			tx.parts[i].submit(tx.named, func(err error) { results <- err })
 		}
 		c.submitter.endCommit()
 	})

@@ -1,9 +1,12 @@
 package simulation
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,20 +20,24 @@ import (
 type lateBind struct {
 	older   string
 	trouble string
-	commits bool // the publisher uses a transaction instead of confirms
+	asks    string // "confirms", "commits", or "numbers" for confirms of an idempotent producer
+}
+
+// playLate plays a scene with three brokers. The last one is late.
+func playLate(t *testing.T, groups int, scene func(*run) error) {
+	p := plan{founders: 3, groups: groups, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+	playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, func() error { return scene(r) }) })
 }
 
 // Regression: such a broker confirmed the message once the older queues had it, and the new queue missed it.
 func TestAMessageAfterABindReachesTheNewQueue(t *testing.T) {
 	for _, c := range []lateBind{
-		{"durable", "cut", false}, {"in memory", "cut", false}, {"none", "cut", false}, {"in memory", "cut", true},
-		{"durable", "slow", false}, {"none", "slow", false},
-		{"durable", "paused", false}, {"durable", "paused", true},
+		{"durable", "cut", "confirms"}, {"in memory", "cut", "commits"},
+		{"durable", "slow", "confirms"}, {"none", "slow", "confirms"},
+		{"durable", "paused", "confirms"}, {"durable", "paused", "commits"}, {"durable", "paused", "numbers"},
+		{"in memory", "paused", "confirms"}, {"none", "paused", "confirms"}, {"weak", "paused", "confirms"},
 	} {
-		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			p := plan{founders: 3, groups: 2, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
-			playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, func() error { return c.play(r) }) })
-		})
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) { playLate(t, 1, c.play) })
 	}
 }
 
@@ -48,7 +55,7 @@ func (c lateBind) play(r *run) error {
 	if err := r.APIAt(other.Broker, http.MethodPut, "queues/%2F/new", stage.Object{"durable": true}, nil); err != nil {
 		return err
 	}
-	if !c.publish(channel, "before the bind")() { // The late broker now has a lease.
+	if !c.publish(channel, "before the bind")() {
 		return errors.New("a healthy broker has not confirmed a message")
 	}
 
@@ -61,7 +68,10 @@ func (c lateBind) play(r *run) error {
 	mend()
 	wanted := "after the bind"
 	if !isConfirmed() {
-		if c.commits { // The channel is closed.
+		if c.older == "durable" {
+			return errors.New("the publish has failed, want it to wait for its broker")
+		}
+		if c.asks == "commits" { // The channel is closed.
 			return nil
 		}
 		wanted = "repeated"
@@ -89,10 +99,14 @@ func (c lateBind) openPublisher(socket *stage.Socket) (*amqp091.Channel, error) 
 		return nil, err
 	}
 	if c.older != "none" {
-		_, err = channel.QueueDeclare("older", c.older == "durable", false, false, false, nil)
+		arguments := amqp091.Table{}
+		if c.older == "weak" {
+			arguments["x-ack-quorum"] = "leader"
+		}
+		_, err = channel.QueueDeclare("older", c.older != "in memory", false, false, false, arguments)
 		err = errors.Join(err, channel.QueueBind("older", "", "amq.fanout", false, nil))
 	}
-	if c.commits {
+	if c.asks == "commits" {
 		return channel, errors.Join(err, channel.Tx())
 	}
 	return channel, errors.Join(err, channel.Confirm(false))
@@ -126,8 +140,12 @@ func (c lateBind) begin(r *run, late *host) (mend func()) {
 
 // publish returns a function that waits for the broker's answer.
 func (c lateBind) publish(channel *amqp091.Channel, body string) (isConfirmed func() bool) {
-	confirm, err := channel.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{Body: []byte(body)})
-	if c.commits {
+	m := amqp091.Publishing{Body: []byte(body)}
+	if c.asks == "numbers" {
+		m.Headers = amqp091.Table{"x-producer": "p", "x-producer-sequence": int64(channel.GetNextPublishSeqNo())}
+	}
+	confirm, err := channel.PublishWithDeferredConfirm("amq.fanout", "", false, false, m)
+	if c.asks == "commits" {
 		return func() bool { return err == nil && channel.TxCommit() == nil }
 	}
 	return func() bool { return err == nil && confirm.Wait() }
@@ -136,8 +154,7 @@ func (c lateBind) publish(channel *amqp091.Channel, body string) (isConfirmed fu
 // Regression: the second of two declares was answered while the first still waited for a late broker.
 func TestAMessageAfterARepeatedDeclareReachesTheQueue(t *testing.T) {
 	// With three groups, the declaring broker leads one. So neither declare waits for an election.
-	p := plan{founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
-	playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, r.publishAfterRepeatedDeclare) })
+	playLate(t, 3, (*run).publishAfterRepeatedDeclare)
 }
 
 func (r *run) publishAfterRepeatedDeclare() error {
@@ -156,7 +173,7 @@ func (r *run) publishAfterRepeatedDeclare() error {
 		channels = append(channels, channel)
 	}
 	first, second, publisher := channels[0], channels[1], channels[2]
-	c.publish(publisher, "before the declare")() // The late broker now has a lease.
+	c.publish(publisher, "before the declare")()
 
 	mend := c.begin(r, r.hosts[2])
 	_, err := first.QueueDeclare("new", true, false, false, true, nil)
@@ -174,15 +191,19 @@ func (r *run) publishAfterRepeatedDeclare() error {
 	return err
 }
 
-func TestAnUnrelatedChangeFailsNoPublishThatNamesItsQueue(t *testing.T) {
-	for _, commits := range []bool{false, true} {
-		c := lateBind{older: "durable", trouble: "cut", commits: commits}
-		p := plan{founders: 3, groups: 2, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
-		playScene(t, 1, p, func(r *run) { r.playPhases(r.prepare, func() error { return c.publishByName(r) }) })
+// A publish that names its queue must fail only if that name has a new queue.
+func TestALateBrokerConfirmsNoMessageForAReplacedQueue(t *testing.T) {
+	for _, asks := range []string{"confirms", "commits"} {
+		for _, change := range []string{"unrelated", "deleted", "replaced"} {
+			c := lateBind{older: "durable", trouble: "paused", asks: asks}
+			t.Run(asks+"/"+change, func(t *testing.T) {
+				playLate(t, 1, func(r *run) error { return c.publishByName(r, change) })
+			})
+		}
 	}
 }
 
-func (c lateBind) publishByName(r *run) error {
+func (c lateBind) publishByName(r *run, change string) error {
 	socket, err := r.DialAt(r.hosts[2].Broker, stage.AMQP)
 	if err != nil {
 		return err
@@ -192,25 +213,60 @@ func (c lateBind) publishByName(r *run) error {
 	if err != nil {
 		return err
 	}
-	if !c.commits { // With more keys, a publish needs a lease, although the last one is old.
-		c.publish(channel, "for a lease")()
-		r.wait(2 * time.Second)
-		copied := amqp091.Publishing{Headers: amqp091.Table{"CC": []any{"another"}}}
-		if confirm, err := channel.PublishWithDeferredConfirm("", "older", false, false, copied); err != nil || !confirm.Wait() {
-			return errors.Join(err, errors.New("a healthy broker has not confirmed a message with the header CC"))
-		}
-	}
 	mend := c.begin(r, r.hosts[2])
-	err = r.APIAt(r.hosts[0].Broker, http.MethodPut, "queues/%2F/unrelated", stage.Object{"durable": true}, nil)
+	other, declared := r.hosts[0].Broker, "unrelated"
+	if change != "unrelated" {
+		err = r.APIAt(other, http.MethodDelete, "queues/%2F/older", nil, nil)
+	}
+	if change == "replaced" {
+		declared = "older"
+	}
+	err = errors.Join(err, r.APIAt(other, http.MethodPut, "queues/%2F/"+declared, stage.Object{"durable": true}, nil))
 	confirm, publishError := channel.PublishWithDeferredConfirm("", "older", false, false, amqp091.Publishing{})
 	mend()
-	switch err = errors.Join(err, publishError); {
-	case err != nil:
+	if err = errors.Join(err, publishError); err != nil {
 		return err
-	case c.commits:
-		return channel.TxCommit()
-	case !confirm.Wait():
-		return errors.New("the publish got a nack")
+	}
+	isConfirmed := c.asks == "commits" && channel.TxCommit() == nil || c.asks == "confirms" && confirm.Wait()
+	if want := change != "replaced"; isConfirmed != want {
+		return fmt.Errorf("the message is confirmed: %v, want %v", isConfirmed, want)
 	}
 	return nil
+}
+
+func TestAReceiptCoversAnEarlierSendAfterABind(t *testing.T) {
+	playLate(t, 1, (*run).sendAfterBind)
+}
+
+func (r *run) sendAfterBind() error {
+	late, other := r.hosts[2], r.hosts[0].Broker
+	socket, err := r.DialAt(late.Broker, stage.STOMP)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	send := func(frame string) { _, _ = io.WriteString(socket.Conn, frame+"\n\n\x00") } // A failed write shows in the answer.
+	answers := bufio.NewReader(socket.Conn)
+	send("CONNECT\naccept-version:1.2\nlogin:guest\npasscode:guest")
+	if _, err := answers.ReadString(0); err != nil {
+		return err
+	}
+
+	mend := lateBind{trouble: "paused"}.begin(r, late)
+	err = errors.Join(
+		r.APIAt(other, http.MethodPut, "queues/%2F/new", stage.Object{"durable": true}, nil),
+		r.APIAt(other, http.MethodPost, "bindings/%2F/e/amq.fanout/q/new", stage.Object{}, nil))
+	send("SEND\ndestination:/exchange/amq.fanout")
+	send("DISCONNECT\nreceipt:1")
+	mend()
+	answer, readError := answers.ReadString(0)
+	if err = errors.Join(err, readError); err != nil || strings.Contains(answer, "Not stored") {
+		return err
+	}
+	var got []stage.Object
+	request := stage.Object{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+	if err := r.APIAt(other, http.MethodPost, "queues/%2F/new/get", request, &got); err != nil || len(got) == 1 {
+		return err
+	}
+	return fmt.Errorf("the new queue lacks the message, although the client has got %q", answer)
 }

@@ -72,7 +72,7 @@ import (
 //	    the op queue.DeleteOwn
 //	    the positions of shovels in streams, in parameters of MoveComponent
 //	    the op queue.Checked, and its checksums in the windows of producers
-//	    route leases: gateway.MsgRenewLease, gateway.MsgLastGrant, and queue/route_lease.go
+//	    the call gateway.MsgReadIndex
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -103,8 +103,8 @@ const HoldEpochLevel = 5
 // ChecksumLevel is the format level from which a group keeps the checksums of the links' messages.
 const ChecksumLevel = 5
 
-// RouteLeaseLevel is the format level from which a broker routes publishes under a lease.
-const RouteLeaseLevel = 5
+// RefreshLevel is the format level from which a broker refreshes its topology before it promises a route.
+const RefreshLevel = 5
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -31,10 +31,7 @@ func (b *Backend) Relocations() uint64          { return 0 }
 func (b *Backend) View(f func(*topology.State)) { f(b.Topology) }
 func (b *Backend) Version() uint64              { return 1 }
 func (b *Backend) FormatLevel() uint64          { return topology.FormatLevel }
-
-// RouteLease needs no lease, as on a standalone broker.
-func (b *Backend) RouteLease() (queue.RouteLease, bool)     { return queue.RouteLease{}, true }
-func (b *Backend) LastRouteLease() (queue.RouteLease, bool) { return queue.RouteLease{}, false }
+func (b *Backend) MayLag() bool                 { return false }
 
 // Standalone is a messaging.Cluster without other brokers.
 type Standalone struct{}

@@ -97,14 +97,6 @@ func (c *Cluster) AwaitApplied(ctx context.Context, index uint64) {
 	c.applied.await(ctx, c.applied.byName, index, c.Living)
 }
 
-// Behind returns the other brokers that may lack the topology's entry with the given index.
-func (c *Cluster) Behind(index uint64) []string {
-	names := c.publishing()
-	c.applied.mu.Lock()
-	defer c.applied.mu.Unlock()
-	return slices.DeleteFunc(names, func(name string) bool { return name == c.Layout.self || c.applied.byName[name] >= index })
-}
-
 // AwaitFlushed waits until all brokers have completed the publishes that they routed before the
 // topology's entry with the given index. It returns false after applyTimeout. It also waits for
 // unreachable brokers, because they may have such publishes in flight.

@@ -24,7 +24,7 @@ import (
 // of those runs have found it. A fence keeps a late registration from following that removal.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
-		return q, false, m.AwaitKnown(ctx)
+		return q, false, nil
 	}
 	if err := topology.CheckQueueLevel(m.FormatLevel(), &wanted); err != nil {
 		return nil, false, err

@@ -44,7 +44,6 @@ type replica struct {
 	results     ownResults
 	quorums     smallestQuorums
 	relocations relocations
-	grants      grants
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
 	// members is the list last passed to OnMembers. The field aligned holds the time at which
 	// alignMembers last checked the member list.
@@ -53,8 +52,6 @@ type replica struct {
 	// proposing is true while a submission made by propose is in flight.
 	proposing atomic.Bool
 	version   atomic.Uint64
-	// changedAt is the index of the last applied entry that may have changed a route.
-	changedAt atomic.Uint64
 	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
@@ -80,9 +77,7 @@ func (m *Store) open(state *topology.State) {
 	r.store, r.linksChanged = m, make(chan struct{}, 1)
 	r.loop = raftgroup.New(m.LoopConfig)
 	r.server = gateway.NewServer(r.loop, entry.Topology, m.Cluster.Living)
-	r.grants.replica = r
-	r.server.Handle(&r.grants)
-	r.changedAt.Store(state.Applied())
+	r.server.Handle(readIndexes{replica: r})
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
 	r.formatLevel.Store(state.FormatLevel())
@@ -117,7 +112,7 @@ func (m *Store) View(f func(*topology.State)) {
 func (m *Store) Version() uint64 { return m.replica.version.Load() }
 
 // Change proposes ops to the topology's leader and waits until they are applied locally. It then
-// waits until no broker routes without them: see awaitBrokers. It returns their results, even if the leader
+// waits up to a second for all living brokers to apply them. It returns their results, even if the leader
 // changes. After an error the ops may have been applied, or may still be, but are not resent to a later leader.
 func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	hasOps := len(ops) > 0
@@ -128,11 +123,8 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	if hasOps && o.Topology == nil {
 		return nil, errResultsLost
 	}
-	if m.Cluster.Alone() {
-		return o.Topology, nil
-	}
-	if err := m.awaitBrokers(ctx, o.Index); err != nil {
-		return nil, err
+	if !m.Cluster.Alone() {
+		m.Cluster.AwaitApplied(ctx, o.Index)
 	}
 	return o.Topology, nil
 }
@@ -191,7 +183,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	err := r.mu.state.Apply(index, payload, fx)
 	r.results.keep(index, fx.Results)
 	if fx.Changed {
-		r.noteChange(index)
+		r.outdateRoutes()
 	}
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
@@ -231,12 +223,9 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	return nil
 }
 
-// noteChange must run before anybody sees the entry as applied, so that no new route lease covers a cached
-// route from before it. The version must rise again after the relocations are counted. REQUIRES: mu held.
-func (r *replica) noteChange(index uint64) {
-	r.changedAt.Store(index)
-	r.version.Add(1)
-}
+// outdateRoutes must run before a refresh sees the entry as applied, so that no connection keeps a cached route
+// from before it. The version must rise again after the relocations are counted. REQUIRES: mu held.
+func (r *replica) outdateRoutes() { r.version.Add(1) }
 
 func (r *replica) AfterRound() {
 	if applied := r.mu.state.Applied(); applied != r.announced {
@@ -292,7 +281,6 @@ func (r *replica) announce() {
 }
 
 func (r *replica) Lead(term uint64) {
-	r.grants.lead()
 	r.server.Lead()
 	r.store.Gateways.Get(entry.Topology).SetLeader(r.store.Layout.Self(), term)
 }
@@ -353,7 +341,7 @@ func (r *replica) adopt(state *topology.State) {
 	old := r.mu.state
 	state.Replace(old)
 	r.mu.state = state
-	r.noteChange(state.Applied())
+	r.outdateRoutes()
 	r.formatLevel.Store(state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()

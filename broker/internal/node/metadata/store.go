@@ -69,10 +69,9 @@ type Store struct {
 	alarm       memoryAlarm
 	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
 	// client waits for them any more.
-	abandoned   atomic.Int64
-	removals    removals
-	lease       ownLease
-	revocations revocations
+	abandoned atomic.Int64
+	removals  removals
+	refreshes refreshes
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating     chan struct{}
 	devicesWatcher atomic.Pointer[DevicesWatcher]

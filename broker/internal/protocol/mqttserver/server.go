@@ -21,7 +21,6 @@ type Store interface {
 	FormatLevel() uint64
 	Record(ctx context.Context, ops []byte) error
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	AwaitKnown(context.Context) error
 	WatchDevices(func(formerHolders []uint64, unknown bool))
 }
 

@@ -77,6 +77,7 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 		return base.Logged(refuse("Bad CONNECT", "Access refused for user '%.255s'", given.User))
 	}
 	client := messaging.Client{User: identity.Name, Identity: identity, Vhost: f.Text("host", c.server.Vhost), Heartbeat: c.Heartbeat.Out}
+	client.PromisesAll = true // A receipt covers the earlier frames.
 	c.session = "session-" + rand.Text()
 	client.Properties = amqp.Table{"session_id": c.session}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {

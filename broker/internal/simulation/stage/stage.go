@@ -29,7 +29,7 @@ const (
 // ShortTimeout is the shortest publish timeout that a run gives its brokers.
 const ShortTimeout = 2 * time.Second
 
-// ShortestFailure is the least time after which a broker fails a publish for a fault: its route lease must end first.
+// ShortestFailure is the least time after which a broker fails a publish for a fault: it must first find itself cut off.
 const ShortestFailure = 400 * time.Millisecond
 
 // Phase is a part of a run.

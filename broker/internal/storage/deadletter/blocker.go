@@ -103,7 +103,7 @@ func (w *Worker) completed(to entry.GroupID, size int) {
 }
 
 // refreshRetry is how long the worker waits after a failed refresh of the topology. A
-// refresh fails after --publish-timeout, which may be short.
+// refresh can fail after --publish-timeout, which may be short.
 const refreshRetry = 200 * time.Millisecond
 
 // refreshTopology refreshes the topology whenever backlogs are waiting for a refresh. One refresh
@@ -119,7 +119,9 @@ func (w *Worker) refreshTopology(ctx context.Context) {
 		if stopped {
 			return
 		}
-		err := w.config.Refresh(ctx)
+		attempt, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
+		err := w.config.Refresh(attempt)
+		cancel()
 		if err == nil {
 			w.mu.Lock()
 			w.mu.refreshed = last

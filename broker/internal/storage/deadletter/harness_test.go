@@ -39,8 +39,8 @@ func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadlette
 	u.topology.state = topology.New()
 	config := deadletter.Config{
 		View: u.View, Refresh: func(context.Context) error { return nil }, Bodies: groupBodies{u},
-		RouteLease: func() (queue.RouteLease, bool) { return queue.RouteLease{}, true },
-		Gateway:    func(id entry.GroupID) *gateway.Client { return u.gateways[id] }, Logger: slog.New(slog.DiscardHandler),
+		MayLag:  func() bool { return false },
+		Gateway: func(id entry.GroupID) *gateway.Client { return u.gateways[id] }, Logger: slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
 		change(u, &config)
@@ -138,8 +138,13 @@ func deadTo(name string) amqp.Table {
 // is dead-lettered.
 func (u *workerTest) reject(id entry.QueueID) (done chan struct{}) {
 	u.t.Helper()
+	return u.rejectIn(1, id)
+}
+
+func (u *workerTest) rejectIn(g entry.GroupID, id entry.QueueID) (done chan struct{}) {
+	u.t.Helper()
 	const channel = queue.ChannelID(1)
-	w, ctx := u.gateways[1], u.t.Context()
+	w, ctx := u.gateways[g], u.t.Context()
 	publish := queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{id}, nil, []byte("q"), []byte{0, 0}, 1)
 	if _, err := w.SubmitAndWait(ctx, append(publish, u.published)); err != nil {
 		u.t.Fatal(err)

@@ -80,7 +80,6 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	}
 	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
-	_, leased := w.config.RouteLease()
 	queues, ifNone := w.route(j.record.Vhost, exchange, topology.Message{
 		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
 		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
@@ -88,8 +87,9 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if j.Cause != queue.Rejected && len(queues) > 0 {
 		queues, ifNone = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) }), figures.Cycle
 	}
-	// A route lease saves the refresh, except for a dead letter that would be dropped: a lease rests on the clock.
-	if !fresh && (!leased || len(queues) == 0) {
+	// A source in memory uses the route that it has: a broker that is late may lose that queue while it waits.
+	mayLackQueues := len(queues) == 0 || w.config.MayLag() && j.Source.ID() < entry.Volatile
+	if mayLackQueues && !fresh {
 		return &w.mu.staleTopology, nil
 	}
 	// A group records which dead letters a queue has received. When the queue is relocated, its new

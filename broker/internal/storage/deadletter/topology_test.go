@@ -3,6 +3,7 @@ package deadletter_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 
@@ -11,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // Regression: a restarted broker led its queues but could not reach the topology's leader. It
@@ -181,20 +181,24 @@ func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 	}
 }
 
-func TestWithoutARouteLeaseADeadLetterWaitsForARefresh(t *testing.T) {
+// A paused broker loses its queues in memory as it catches up, so their dead letters must leave first.
+func TestInAClusterOnlyADurableSourceWaitsForARefresh(t *testing.T) {
 	var refreshes atomic.Int32
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
-		c.RouteLease = func() (queue.RouteLease, bool) { return queue.RouteLease{}, false }
+		c.MayLag = func() bool { return true }
 		c.Refresh = func(context.Context) error {
 			refreshes.Add(1)
 			return nil
 		}
 	})
+	u.open(entry.Volatile)
 	u.worker.TopologyReady()
 	dead := u.declare(1, "dead", nil)
-	<-u.reject(u.declare(1, "source", deadTo("dead")))
-	u.expect(1, dead, 1, 0)
-	if n := refreshes.Load(); n != 1 {
-		t.Errorf("the topology was refreshed %d times, want once", n)
+	for want, g := range []entry.GroupID{entry.Volatile, 1} {
+		<-u.rejectIn(g, u.declare(g, fmt.Sprint("source", g), deadTo("dead")))
+		u.expect(1, dead, uint64(want+1), 0)
+		if n := int(refreshes.Load()); n != want {
+			t.Errorf("after a dead letter of group %d, the topology was refreshed %d times, want %d", g, n, want)
+		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 const (
@@ -55,8 +54,8 @@ type Config struct {
 	View func(f func(*topology.State))
 	// Refresh waits until the local topology has all changes committed before the call.
 	Refresh func(context.Context) error
-	// RouteLease reports whether the local topology has all changes that were answered before the call.
-	RouteLease func() (lease queue.RouteLease, lasts bool)
+	// MayLag reports whether a dead letter needs a refresh even if it has a route.
+	MayLag func() bool
 	// Gateway returns this broker's gateway to a group, or nil.
 	Gateway func(entry.GroupID) *gateway.Client
 	Bodies  bodyReader

@@ -183,6 +183,12 @@ func (c *Client) HasMember(ctx context.Context, id uint64) (bool, error) {
 	return m.hasMember(), err
 }
 
+// ReadIndex returns an index of the topology that covers all entries that were committed before the call.
+func (c *Client) ReadIndex(ctx context.Context) (uint64, error) {
+	m, err := c.callAndWait(ctx, NewReadIndex())
+	return m.readIndex(), err
+}
+
 // Needed returns the raft ids of the members that the group currently depends on: see Peers.Needed.
 func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 	m, err := c.callAndWait(ctx, NewNeeded())

@@ -14,7 +14,7 @@
 //
 // The Server has a Session for the Client of each broker, including the leader's own broker. The
 // Server passes submissions to the group's raftgroup.Loop. It passes requests about consumers to its
-// Handler, which is a queuegroup.Group. The topology group has no consumers, and its Handler grants leases.
+// Handler, which is a queuegroup.Group. The topology group has no consumers, and its Handler answers MsgReadIndex.
 //
 // A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
 // Brokers use the same struct for cluster messages that concern no group.
@@ -61,7 +61,6 @@
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go, browse.go
 //	bodies and backlogs from another broker's copy          message_bodies.go
 //	streams, and their chunks from another broker's copy    stream.go
-//	route leases                                            route_lease.go
 //	progress, status and incarnations of brokers            message_cluster.go
 //
 // testdata/messages.txt records the encoding of each message.

@@ -81,8 +81,7 @@ const (
 	MsgReclaim
 
 	// From a Client to the topology's Server, from format level 5 on.
-	MsgRenewLease
-	MsgLastGrant
+	MsgReadIndex
 	msgEnd
 )
 

@@ -159,6 +159,13 @@ func (m *Message) member() uint64     { return m.n }
 func NewHasMemberReply(has bool) *Message { return &Message{Kind: MsgReply, n: flagBits(has)} }
 func (m *Message) hasMember() bool        { return m.flag(0) }
 
+// NewReadIndex asks the topology's leader for an index that covers all committed entries.
+func NewReadIndex() *Message { return &Message{Kind: MsgReadIndex} }
+
+// NewReadIndexReply answers a MsgReadIndex.
+func NewReadIndexReply(index uint64) *Message { return &Message{Kind: MsgReply, n: index} }
+func (m *Message) readIndex() uint64          { return m.n }
+
 // NewNeeded asks for the members that the group can't do without.
 func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 

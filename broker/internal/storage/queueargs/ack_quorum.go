@@ -43,8 +43,8 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 	return int(q)
 }
 
-// BeforeCommit reports whether the quorum q lets a publish be confirmed before it is committed.
-func (k AckQuorums) BeforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
+// beforeCommit reports whether the quorum q lets a publish be confirmed before it is committed.
+func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
 // ofCopies returns the quorum that requires n copies. Even if n equals the majority, it returns n
 // instead of QuorumMajority. The reason is that the size of a majority differs between groups while
@@ -87,7 +87,7 @@ func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 		return replicate.QuorumMajority // A queue in memory has one copy, which is the majority.
 	}
 	quorum := k.parse(q.AckQuorum)
-	if s := Settings(q); s.Refuses() && k.BeforeCommit(quorum) {
+	if s := Settings(q); s.Refuses() && k.beforeCommit(quorum) {
 		// Whether the queue rejects a publish is known only when the publish's entry is applied, so
 		// the confirm must wait for the commit.
 		return replicate.QuorumMajority
@@ -117,7 +117,7 @@ func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
 // when they search for confirmed entries (metadata.SmallestQuorum).
 func (k AckQuorums) ForPublish(queue, header replicate.Quorum) replicate.Quorum {
 	q := k.Stronger(queue, header)
-	if q != queue && k.BeforeCommit(q) {
+	if q != queue && k.beforeCommit(q) {
 		return replicate.QuorumMajority
 	}
 	return q

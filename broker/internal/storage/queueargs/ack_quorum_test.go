@@ -20,7 +20,7 @@ func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 		name         string
 		want         replicate.Quorum
 		disks        int
-		BeforeCommit bool
+		beforeCommit bool
 	}{
 		{1, "leader", atMajority, 1, false}, {1, "1", atMajority, 1, false}, {1, "majority", atMajority, 1, false}, {1, "all", atAll, 1, false},
 		{2, "leader", atLeader, 1, true}, {2, "2", 2, 2, false}, {2, "all", atAll, 2, false},
@@ -30,8 +30,8 @@ func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 		{3, "5", atAll, 3, false}, // The queue was declared when there were more copies.
 	} {
 		k := NewAckQuorums(r.copies, "majority")
-		if q := k.parse(r.name); q != r.want || k.Disks(q) != r.disks || k.BeforeCommit(q) != r.BeforeCommit {
-			t.Errorf("got quorum %d, %d disks, BeforeCommit %v; want %+v", q, k.Disks(q), k.BeforeCommit(q), r)
+		if q := k.parse(r.name); q != r.want || k.Disks(q) != r.disks || k.beforeCommit(q) != r.beforeCommit {
+			t.Errorf("got quorum %d, %d disks, beforeCommit %v; want %+v", q, k.Disks(q), k.beforeCommit(q), r)
 		}
 	}
 	k := NewAckQuorums(3, "all")

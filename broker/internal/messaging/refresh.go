@@ -1,0 +1,155 @@
+package messaging
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// This broker's topology may lack a binding that another broker has confirmed to a client. So before the reader
+// routes a publish that an answer may promise, it refreshes the topology: see Metadata.BeginRefresh. One refresh
+// serves all input that was read before it began. No clock decides whether a route is valid.
+//
+// A publish whose refresh fails is blind, and the broker promises nothing for it.
+//
+// A publish that names its queue needs no refresh, because no binding can add another queue. If its group no
+// longer has that queue, a refresh follows: see namedRoutes.
+
+const (
+	// closingPatience is how long a publish waits for a refresh if its connection closes.
+	closingPatience = time.Second
+	// refreshPoll is how often a waiting reader checks whether it must give up.
+	refreshPoll = 50 * time.Millisecond
+)
+
+// errOutdated fails a publish that may have missed a queue.
+var errOutdated = errors.New("this broker was out of touch with the others, and may have missed a queue or a binding")
+
+// refresh is a connection's latest refresh of the topology. The reader owns it.
+type refresh struct {
+	input uint64    // how many bytes the connection had received when it began
+	since time.Time // when the oldest unfinished refresh began, so that a client's backlog times out together
+	done  <-chan struct{}
+}
+
+// mayPromise reports whether an answer may promise the channel's publishes.
+func (ch *Channel) mayPromise() bool { return ch.mode.Load() != modePlain || ch.conn.promisesAll }
+
+func (ch *Channel) needsFreshRoutes() bool {
+	return ch.mayPromise() && ch.conn.service.metadata.MayLag()
+}
+
+// findRoute is like router.find, but doesn't refuse an exchange that is only new to this broker.
+func (ch *Channel) findRoute(exchange, key []byte) (*route, error) {
+	r, err := ch.conn.router.find(exchange, key)
+	if err != nil && ch.needsFreshRoutes() && ch.conn.awaitRefresh(false) {
+		return ch.conn.router.find(exchange, key)
+	}
+	return r, err
+}
+
+// refreshRoute brings the route of the arriving publish up to date. hasMoreKeys is true if its headers have
+// routing keys. REQUIRES: incoming.options is set.
+func (ch *Channel) refreshRoute(hasMoreKeys bool) (err error) {
+	in, r := &ch.incoming, ch.incoming.route
+	switch {
+	case !ch.needsFreshRoutes():
+	case len(r.exchange) == 0 && r.fanout == 1 && !hasMoreKeys:
+		in.named = r
+	default:
+		// A publish to a durable queue would wait for a majority anyway.
+		mayBeDurable := r.movable > 0 || r.varies || hasMoreKeys
+		mayBeRepeated := ch.mode.Load() != modePlain || in.options.Sequence > 0
+		in.blind = !ch.conn.awaitRefresh(mayBeDurable && mayBeRepeated)
+		in.route, err = ch.conn.router.find(r.exchange, r.key)
+	}
+	return err
+}
+
+// awaitRefresh reports whether the topology has all changes that were committed before the connection's latest
+// input arrived. It gives up after the publish timeout, or sooner if this broker is cut off.
+func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
+	r, s := &c.refresh, c.service
+	input, _ := c.peer.Traffic()
+	if input != r.input || input == 0 { // A client within the process counts no input.
+		r.begin(input, s.metadata)
+	}
+	mayWait := func() bool {
+		waited, timeout := time.Since(r.since), s.config.PublishTimeout
+		isOverdue := timeout > 0 && waited >= timeout || waited >= closingPatience && c.outbox.isClosing()
+		return !isOverdue && (evenIfCutOff || !s.isCutOff())
+	}
+	if !base.IsClosed(r.done) && mayWait() {
+		c.submitter.waitFor(func() { r.waitWhile(mayWait) })
+	}
+	return base.IsClosed(r.done)
+}
+
+func (r *refresh) begin(input uint64, m Metadata) {
+	if r.done == nil || base.IsClosed(r.done) {
+		r.since = time.Now()
+	}
+	r.input, r.done = input, m.BeginRefresh()
+}
+
+func (r *refresh) waitWhile(mayWait func() bool) {
+	poll := time.NewTicker(refreshPoll)
+	defer poll.Stop()
+	for {
+		select {
+		case <-r.done:
+			return
+		case <-poll.C:
+			if !mayWait() {
+				return
+			}
+		}
+	}
+}
+
+// isCutOff reports whether the other brokers may have added queues and bindings that this broker
+// doesn't know.
+func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
+
+// namedRoutes lists the routes of a submission's publishes that name their queue. If the group has lost such a
+// queue, a new one may have its name. The message was then meant for that one, and must not be confirmed.
+type namedRoutes struct {
+	last    *route // spares the usual submission an allocation
+	earlier []*route
+}
+
+// add ignores nil.
+func (n *namedRoutes) add(r *route) {
+	if r == nil || r == n.last {
+		return
+	}
+	if n.last != nil {
+		n.earlier = append(n.earlier, n.last)
+	}
+	n.last = r
+}
+
+// check refreshes the topology. It returns errOutdated if that fails, or if one of the names leads elsewhere now.
+func (n *namedRoutes) check(s *Service, vhost string) (err error) {
+	ctx, cancel := s.config.CallContext(context.Background())
+	defer cancel()
+	if s.isCutOff() || s.metadata.Refresh(ctx) != nil {
+		return errOutdated
+	}
+	s.metadata.View(func(state *topology.State) {
+		isReplaced := func(r *route) bool {
+			now, _, _ := state.RouteMessage(vhost, nil, topology.Message{Key: r.key}, nil) // A lost vhost has no queue.
+			then := &r.targets[0]
+			return len(now) > 0 && (now[0].ID != then.queues[0] || now[0].Group != then.buffer.id)
+		}
+		if isReplaced(n.last) || slices.ContainsFunc(n.earlier, isReplaced) {
+			err = errOutdated
+		}
+	})
+	return err
+}

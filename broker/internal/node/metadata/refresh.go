@@ -1,0 +1,92 @@
+package metadata
+
+import (
+	"context"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A change waits only a second for the other brokers. So a broker that is slow, paused or cut off may lack a
+// binding that a client has been told of. Such a broker can't know that by itself, because its clock may have
+// stood still. A refresh asks the topology's leader for its index, and waits until that index is applied here.
+// It costs a round trip to the leader, one from there to a majority, and no write.
+
+// refreshes runs one refresh at a time. All who ask meanwhile share the next one.
+type refreshes struct {
+	mu        sync.Mutex
+	isRunning bool
+	next      chan struct{} // nil if nobody has asked since the latest refresh began
+}
+
+// MayLag reports whether other brokers can change the topology, and BeginRefresh is available.
+func (m *Store) MayLag() bool {
+	return !m.Cluster.Alone() && m.FormatLevel() >= topology.RefreshLevel
+}
+
+// BeginRefresh returns a channel that is closed once the local topology has all changes that were committed
+// before the call. It stays open if the broker stops first. REQUIRES: MayLag has returned true.
+func (m *Store) BeginRefresh() <-chan struct{} {
+	r := &m.refreshes
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.next == nil {
+		r.next = make(chan struct{})
+	}
+	if !r.isRunning {
+		r.isRunning = m.Spawn(m.runRefreshes)
+	}
+	return r.next
+}
+
+// Refresh is like CatchUp, but needs no entry in the log where BeginRefresh is available.
+func (m *Store) Refresh(ctx context.Context) error {
+	if !m.MayLag() {
+		return m.CatchUp(ctx)
+	}
+	select {
+	case <-m.BeginRefresh():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-m.Context.Done():
+		return raftgroup.ErrStopping
+	}
+}
+
+func (m *Store) runRefreshes() {
+	for done := m.refreshes.take(); done != nil; done = m.refreshes.take() {
+		index, err := m.Gateways.Get(entry.Topology).ReadIndex(m.Context)
+		if err == nil {
+			err = m.replica.await(m.Context, index)
+		}
+		if err != nil {
+			return // The broker is stopping.
+		}
+		close(done)
+	}
+}
+
+// take returns the channel of the next refresh. If there is none, the caller must stop running them.
+func (r *refreshes) take() chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next := r.next
+	r.next, r.isRunning = nil, next != nil
+	return next
+}
+
+// readIndexes is the gateway.Handler of the topology's leader. It runs on the topology's loop.
+type readIndexes struct {
+	gateway.NoHandler
+	replica *replica
+}
+
+func (h readIndexes) Serve(s *gateway.Session, m *gateway.Message) {
+	if m.Kind == gateway.MsgReadIndex {
+		s.AfterReadIndex(func() { s.Reply(m, gateway.NewReadIndexReply(h.replica.mu.state.Applied())) })
+	}
+}
