@@ -164,9 +164,7 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
-	if len(in.route.targets) == 0 && ch.mayPromise() && c.service.isCutOff() { // Lower format levels have no refresh.
-		in.blind = true
-	}
+	in.blind = in.blind || ch.isUnroutableBlindly()
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -21,8 +22,9 @@ import (
 // longer has that queue, a refresh follows: see namedRoutes.
 
 const (
-	// closingPatience is how long a publish waits for a refresh if its connection closes.
-	closingPatience = time.Second
+	// shortPatience is how long a publish waits for a refresh if its connection closes, or its broker is cut off.
+	// A broker that wakes from a pause is cut off for a moment.
+	shortPatience = time.Second
 	// refreshPoll is how often a waiting reader checks whether it must give up.
 	refreshPoll = 50 * time.Millisecond
 )
@@ -53,6 +55,12 @@ func (ch *Channel) findRoute(exchange, key []byte) (*route, error) {
 	return r, err
 }
 
+// isUnroutableBlindly stands in for the refresh at the format levels that have none.
+func (ch *Channel) isUnroutableBlindly() bool {
+	s := ch.conn.service
+	return len(ch.incoming.route.targets) == 0 && ch.mayPromise() && !s.metadata.MayLag() && s.isCutOff()
+}
+
 // refreshRoute brings the route of the arriving publish up to date. hasMoreKeys is true if its headers have
 // routing keys. REQUIRES: incoming.options is set.
 func (ch *Channel) refreshRoute(hasMoreKeys bool) (err error) {
@@ -81,8 +89,10 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 	}
 	mayWait := func() bool {
 		waited, timeout := time.Since(r.since), s.config.PublishTimeout
-		isOverdue := timeout > 0 && waited >= timeout || waited >= closingPatience && c.outbox.isClosing()
-		return !isOverdue && (evenIfCutOff || !s.isCutOff())
+		if timeout > 0 && waited >= timeout {
+			return false
+		}
+		return waited < shortPatience || !c.outbox.isClosing() && (evenIfCutOff || !s.isCutOff())
 	}
 	if !base.IsClosed(r.done) && mayWait() {
 		c.submitter.waitFor(func() { r.waitWhile(mayWait) })
@@ -136,9 +146,13 @@ func (n *namedRoutes) add(r *route) {
 
 // check refreshes the topology. It returns errOutdated if that fails, or if one of the names leads elsewhere now.
 func (n *namedRoutes) check(s *Service, vhost string) (err error) {
-	ctx, cancel := s.config.CallContext(context.Background())
+	patience := gateway.CallTimeout
+	if s.isCutOff() {
+		patience = shortPatience
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if s.isCutOff() || s.metadata.Refresh(ctx) != nil {
+	if s.metadata.Refresh(ctx) != nil {
 		return errOutdated
 	}
 	s.metadata.View(func(state *topology.State) {
