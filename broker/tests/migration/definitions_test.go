@@ -236,7 +236,7 @@ func TestChangesThatAreNotCopiedAreNamed(t *testing.T) {
 }
 
 // The export doesn't show the types of numbers, so an unbinding over AMQP would miss this binding.
-func TestAnUnbindingWithArgumentsIsCopied(t *testing.T) {
+func TestAnUnbindingThatMissesItsBindingIsNamed(t *testing.T) {
 	t.Parallel()
 	s := startSides(t)
 	old := bt.NewClient(t, s.old)
@@ -250,5 +250,10 @@ func TestAnUnbindingWithArgumentsIsCopied(t *testing.T) {
 	const path = "bindings/%2f/e/amq.topic/q/q"
 	key := bt.Get[[]map[string]any](t, s.here, path)[0]["properties_key"].(string)
 	bt.Request(t, s.here, bt.Guest, "DELETE", path+"/"+url.PathEscape(key), "", 204)
-	wait.For(t, "one binding to remain at the old broker", func() bool { return len(bt.Get[[]any](t, s.old, path)) == 1 })
+	s.await("a warning for the binding", func(m apitypes.Migration) bool {
+		return strings.Contains(strings.Join(m.Warnings, "\n"), "remove it there yourself")
+	})
+	if left := bt.Get[[]any](t, s.old, path); len(left) != 2 {
+		t.Errorf("the old broker has the bindings %v, want both", left)
+	}
 }

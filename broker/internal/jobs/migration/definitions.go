@@ -42,7 +42,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 		return exportOf(s.oldBroker, text, old.HasAPI()), err
 	}
 	if old.HasAMQP() {
-		c.Dial, c.Unbind, c.HasWorker = s.dialOldFenced, old.Unbind, s.hasWorker
+		c.Dial, c.CheckUnbound, c.HasWorker = s.dialOldFenced, old.CheckUnbound, s.hasWorker
 	}
 	c.Load = func() []byte {
 		data, _ := base64.StdEncoding.DecodeString(s.note(copiedNote)) // Only Store writes the note.

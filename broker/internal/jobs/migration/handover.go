@@ -181,7 +181,7 @@ func (d *driver) stopOldLinks(ctx context.Context, patient, forced bool) (err er
 	}
 	for _, l := range h.Links {
 		if !l.Stays() && (unproven == nil || !l.IsUpstream()) {
-			if err := d.old.DeleteParameter(ctx, l.Parameter); err != nil {
+			if err := d.deleteOldLink(ctx, l); err != nil {
 				return err
 			}
 		}
@@ -325,6 +325,9 @@ func (d *driver) leftAtUpstreams(ctx context.Context) (remarks []string) {
 func (d *driver) giveLinksBack(ctx context.Context, forced bool) error {
 	h := d.handover()
 	restore := func() error {
+		if d.note(deletingNote) != "" {
+			return errLateDeletion
+		}
 		for _, l := range h.Taken() {
 			if err := d.old.RestoreParameter(ctx, l.Parameter); err != nil {
 				return err

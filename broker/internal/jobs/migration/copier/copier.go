@@ -48,8 +48,8 @@ type Config struct {
 	// Dial connects to a vhost of the old broker. If Dial is nil, nothing is copied to the old broker.
 	// The connection must be fenced, or a paused broker's unbinding could undo its successor's binding.
 	Dial func(ctx context.Context, vhost string) (*links.End, error)
-	// Unbind removes a binding through the old broker's management API. It is set if Dial is.
-	Unbind func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
+	// CheckUnbound fails if the old broker's management API still lists a binding. It is set if Dial is.
+	CheckUnbound func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
 	// HasWorker reports whether the bridge of a queue may have a consumer. It is set if Dial is.
 	HasWorker func(vhost, queue string) bool
 	// Load returns the bytes that Store has last stored for this migration, or nil. They take 8 bytes

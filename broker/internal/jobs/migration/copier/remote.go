@@ -89,7 +89,7 @@ func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 	for _, o := range inOrder(d.old.unbind) {
 		b := d.old.unbind[o].(*topology.Binding)
 		if try(o, "remove", func(ch *amqp091.Channel) error { return unbind(ch, b) }) {
-			if err := c.unbindByAPI(ctx, b); err != nil {
+			if err := c.checkUnbound(ctx, b); err != nil {
 				c.refuse(o, "the old broker does not remove it: "+err.Error())
 				continue
 			}
@@ -108,13 +108,13 @@ func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 	return failure
 }
 
-// unbindByAPI removes a binding with arguments. RabbitMQ ignores an unbinding over AMQP unless the arguments
+// checkUnbound fails if a binding has remained. RabbitMQ ignores an unbinding over AMQP unless the arguments
 // have the same types, and nested tables the same order. The export shows neither.
-func (c *Copier) unbindByAPI(ctx context.Context, b *topology.Binding) error {
+func (c *Copier) checkUnbound(ctx context.Context, b *topology.Binding) error {
 	if len(b.Arguments) == 0 {
 		return nil
 	}
-	return c.config.Unbind(ctx, b, func(arguments map[string]any) bool {
+	return c.config.CheckUnbound(ctx, b, func(arguments map[string]any) bool {
 		RestoreVoids(arguments)
 		return bytes.Equal(canonical(arguments), canonical(b.Arguments))
 	})

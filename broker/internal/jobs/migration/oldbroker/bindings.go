@@ -2,13 +2,17 @@ package oldbroker
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Unbind removes the bindings with b's source, destination and routing key whose arguments match.
-func (c *Client) Unbind(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error {
+var errStillBound = errors.New("its arguments have types that the export does not show: remove it there yourself")
+
+// CheckUnbound fails if a binding has b's source, destination and routing key, and its arguments match. It
+// removes none, because behind a proxy that request could come late, and hit a client's new binding.
+func (c *Client) CheckUnbound(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error {
 	kind := "/q/"
 	if b.ToExchange {
 		kind = "/e/"
@@ -17,7 +21,7 @@ func (c *Client) Unbind(ctx context.Context, b *topology.Binding, matches func(a
 	listed, err := c.get(ctx, path, nil)
 	for _, one := range listed.Array() {
 		if err == nil && one.Get("routing_key").Str == b.RoutingKey && matches(tableOf(one.Get("arguments"))) {
-			_, err = c.request(ctx, http.MethodDelete, path+"/"+escape(one.Get("properties_key").Str), nil, nil)
+			return errStillBound
 		}
 	}
 	if hasStatus(err, http.StatusNotFound) {

@@ -2,7 +2,6 @@ package oldbroker
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -17,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// countingAPI plays an old broker that has one binding and no parameter.
+// countingAPI plays an old broker that has no parameter.
 type countingAPI struct {
 	*httptest.Server
 	connections, changes atomic.Int32
@@ -26,13 +25,10 @@ type countingAPI struct {
 func startCountingAPI(t *testing.T) *countingAPI {
 	api := new(countingAPI)
 	api.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.Method != http.MethodGet:
-			api.changes.Add(1)
-		case r.URL.Path == "/api/bindings/v/e/x/q/q":
-			fmt.Fprint(w, `[{"routing_key":"","properties_key":"~a"}]`)
-		default:
+		if r.Method == http.MethodGet {
 			http.NotFound(w, r)
+		} else {
+			api.changes.Add(1)
 		}
 	}))
 	api.Config.ConnState = func(_ net.Conn, state http.ConnState) {
@@ -47,11 +43,7 @@ func startCountingAPI(t *testing.T) *countingAPI {
 
 func TestAPausedBrokerChangesNothingAfterATakeover(t *testing.T) {
 	link := topology.Parameter{Vhost: "v", Component: topology.UpstreamComponent, Name: "far", Value: "{}"}
-	binding := &topology.Binding{Vhost: "v", Source: "x", Destination: "q"}
 	for name, change := range map[string]func(*Client) error{
-		"unbind": func(c *Client) error {
-			return c.Unbind(t.Context(), binding, func(map[string]any) bool { return true })
-		},
 		"delete a link":  func(c *Client) error { return c.DeleteParameter(t.Context(), link) },
 		"restore a link": func(c *Client) error { return c.RestoreParameter(t.Context(), link) },
 		"lock":           func(c *Client) error { return c.SetConnectionLimit(t.Context(), "user", "u", 0) },
