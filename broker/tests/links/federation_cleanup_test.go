@@ -3,6 +3,7 @@ package links
 import (
 	"bytes"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -82,5 +83,45 @@ func TestALinkWaitsForTheLateDeletionOfItsQueue(t *testing.T) {
 	up.tell("after")
 	if d := bt.Next(t, deliveries); string(d.Body) != "after" {
 		t.Errorf("the new link has brought %q, want after", d.Body)
+	}
+}
+
+func TestARenamedClusterEmptiesAQueueThatItWouldKeep(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	line, deliveries := up.proxy(), down.read("#")
+	down.federate("news", up.uriAt(line.Address()), `,"resource-cleanup-mode":"never"`)
+	up.awaitKeys("#")
+	line.Break()
+	down.awaitLink(apitypes.LinkTerminated, "")
+	up.tell("first second")
+	down.change("PUT", "cluster-name", `{"name":"east"}`)
+	line.Heal()
+	expectWords(t, deliveries, "first second")
+}
+
+// The test's consumer stands for another cluster of the old name, which a RabbitMQ upstream can't tell from this one.
+func TestARenamedClusterKeepsTheExchangeOfAQueueInUse(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	line := up.proxy()
+	var connections atomic.Int64
+	line.Rewrite(func(sent io.Reader) io.Reader {
+		connections.Add(1)
+		return sent
+	})
+	down.read("#")
+	down.federate("news", up.uriAt(line.Address()), "")
+	up.awaitKeys("#")
+	up.Subscribe(up.helpers("queues")[0])
+	exchange := up.helpers("exchanges")[0]
+
+	down.change("PUT", "cluster-name", `{"name":"east"}`)
+	up.awaitKeys("#", "#")
+	down.awaitLink(apitypes.LinkRunning, "")
+	before := connections.Load()
+	wait.For(t, "a whole try of the clean-up", func() bool { return connections.Load() >= before+4 }) // Each try connects twice.
+	if !slices.Contains(up.helpers("exchanges"), exchange) {
+		t.Fatal(bt.BrokenPromise + "the clean-up has deleted the exchange of a queue in use; want it kept")
 	}
 }

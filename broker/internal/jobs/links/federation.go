@@ -115,9 +115,7 @@ func (l *federationLink) spec() Spec {
 		from.Queue, from.ConsumerTag, to.Queue, spec.Run = l.source, l.consumerTag, l.id.Name, l.runQueue
 	} else {
 		from.Exchange, to.Exchange, spec.Run = l.source, l.id.Name, l.runExchange
-		if !l.keepsResources {
-			spec.CleanUp = l.cleanUp
-		}
+		spec.CleanUp = l.cleanUp
 	}
 	return spec
 }

@@ -10,9 +10,12 @@ import (
 )
 
 // cleanUp deletes the upstream queue and the internal exchanges of an exchange link that was removed
-// or changed. It keeps them if a current link still uses that queue.
+// or changed. It keeps them if a current link still uses that queue. A link that keeps its resources
+// gives them up only after a rename of this cluster, once their messages have passed.
 func (l *federationLink) cleanUp(ctx context.Context, a *Attempt) error {
-	if slices.ContainsFunc(l.successors(a), l.sharesQueueWith) {
+	successors := l.successors(a)
+	isRenamed := slices.ContainsFunc(successors, func(next *federationLink) bool { return next.here.Cluster != l.here.Cluster })
+	if slices.ContainsFunc(successors, l.sharesQueueWith) || l.keepsResources && !isRenamed {
 		return nil
 	}
 	if err := l.deleteUpstreamQueue(ctx, a); err != nil {
@@ -71,6 +74,8 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	switch {
 	case err != nil:
 		return err
+	case next == nil && l.keepsResources:
+		return nil
 	case next == nil:
 	case next.upstreamQueue(from.Vhost) == queue:
 		return nil
@@ -80,15 +85,18 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	if err != nil {
 		return err
 	}
-	return from.Explain(l.deleteUnused(from, queue))
+	return from.Explain(l.deleteUnused(from, queue, next != nil))
 }
 
 // errQueueInUse makes the engine repeat a clean-up, which then looks for successors again.
 var errQueueInUse = errors.New("the queue still has a consumer, which may hold messages")
 
+// errQueueNotEmpty makes the engine repeat a handover.
+var errQueueNotEmpty = errors.New("the queue has got more messages")
+
 // deleteUnused deletes the link's queue and its internal exchanges, unless they are in use. The conditions
 // protect the consumers that don't heed the lock, such as older releases. RabbitMQ refuses them for a quorum queue.
-func (l *federationLink) deleteUnused(e *End, queue string) error {
+func (l *federationLink) deleteUnused(e *End, queue string, ifEmpty bool) error {
 	found, err := e.FindQueue(queue)
 	if err != nil {
 		return err
@@ -96,7 +104,11 @@ func (l *federationLink) deleteUnused(e *End, queue string) error {
 	if found != nil && found.Consumers > 0 {
 		return errQueueInUse
 	}
-	if _, err := e.Channel.QueueDelete(queue, l.queueType != "quorum", false, false); err != nil {
+	if found != nil && found.Messages > 0 && ifEmpty {
+		return errQueueNotEmpty
+	}
+	takesConditions := l.queueType != "quorum"
+	if _, err := e.Channel.QueueDelete(queue, takesConditions, takesConditions && ifEmpty, false); err != nil {
 		return err
 	}
 	return deleteInternalExchanges(e, queue, true)
@@ -108,6 +120,9 @@ func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topol
 	for _, next := range l.successors(a) {
 		if l.sharesQueueWith(next) {
 			return l, nil // The link has come back in the meantime.
+		}
+		if next.owner == "" && next.name == l.name {
+			return nil, errors.New("the changed link has no owner, so it can't take the waiting messages yet")
 		}
 		if next.owner == "" || next.problem != "" {
 			continue
@@ -138,6 +153,12 @@ func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, ne
 		return errors.New("the link under the cluster's new name does not run yet")
 	}
 	queue := l.upstreamQueue(from.Vhost)
+	if found, err = from.FindQueue(queue); found == nil || err != nil {
+		return from.Explain(err)
+	}
+	if found.Consumers > 0 { // It may be another cluster of the old name, which needs the exchanges.
+		return errQueueInUse
+	}
 	if err := deleteInternalExchanges(from, queue, false); err != nil {
 		return from.Explain(err)
 	}
