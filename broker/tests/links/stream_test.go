@@ -186,3 +186,14 @@ func TestAShovelFromAQueueGetsNoPosition(t *testing.T) {
 	r.awaitPassed(2)
 	r.ExpectQueue("out", "a b")
 }
+
+func TestANewShovelDoesNotGoOnAtADeletedOnesPosition(t *testing.T) {
+	t.Parallel()
+	const lastHour = `{"x-stream-offset":"1h"}`
+	r := newStreamRig(t, lastHour, "a b")
+	r.awaitPassed(2)
+	bt.Request(t, r.broker, bt.Guest, "DELETE", "parameters/shovel/%2F/s", "", 204)
+	r.define(lastHour)
+	wait.For(t, "the messages to pass again", func() bool { return bt.Get[struct{ Messages int }](t, r.broker, "queues/%2F/out").Messages >= 4 })
+	r.ExpectQueue("out", "a b a b")
+}

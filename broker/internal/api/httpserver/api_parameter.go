@@ -262,7 +262,7 @@ func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []
 		case p.Component == vhostLimits:
 			return false, s.putLimits(r.Context(), noLimits(p.Vhost))
 		}
-		return s.submit(r.Context(), edit{ops: topology.AppendPutParameter(nil, p)}) // An empty value deletes.
+		return s.submit(r.Context(), edit{ops: links.AppendDelete(nil, p)})
 	})
 }
 

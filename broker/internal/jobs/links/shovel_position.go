@@ -57,6 +57,17 @@ func storedPosition(s *topology.State, id topology.LinkID) string {
 	return s.Move(id.Vhost, positionParameter(id).Name).Value
 }
 
+// AppendDelete appends the ops that delete a parameter. A shovel's position goes with it, or a new shovel of
+// that name could skip messages. Only the first op's result counts.
+func AppendDelete(dst []byte, p topology.Parameter) []byte {
+	p.Value = ""
+	dst = topology.AppendPutParameter(dst, p)
+	if p.Component != topology.ShovelComponent {
+		return dst
+	}
+	return topology.AppendPutParameter(dst, positionParameter(topology.LinkID{Vhost: p.Vhost, Name: p.Name}))
+}
+
 // forgetPosition is a shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
 func forgetPosition(ctx context.Context, a *Attempt) error {
 	old := positionParameter(a.ID)
@@ -311,17 +322,31 @@ func (b *bookmark) store() {
 		text, _ := json.Marshal(p) // Strings and numbers can't fail.
 		parameter.Value = string(text)
 	}
-	var isDue bool
-	b.attempt.Config.Metadata.View(func(s *topology.State) {
-		isDue = s.FormatLevel() >= positionLevel && storedPosition(s, b.attempt.ID) != parameter.Value
-	})
-	if !isDue {
+	var ops []byte
+	b.attempt.Config.Metadata.View(func(s *topology.State) { ops = b.opsToStore(s, parameter) })
+	if ops == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	if _, err := b.attempt.Config.Metadata.Change(ctx, topology.AppendPutParameter(nil, parameter)); err != nil {
+	if _, err := b.attempt.Config.Metadata.Change(ctx, ops); err != nil {
 		b.attempt.Config.Logger.Debug("can't store a shovel's position yet", "name", b.attempt.ID.Name, "err", err)
 		b.cursor.signal() // The goroutine of storeWhileMoving tries again.
 	}
+}
+
+// opsToStore returns nil if there is nothing to store. A deleted shovel must not bring its position back. So
+// an update names the old value, and only the current revision stores a first position.
+func (b *bookmark) opsToStore(s *topology.State, parameter topology.Parameter) []byte {
+	id := b.attempt.ID
+	old := s.Move(id.Vhost, parameter.Name)
+	switch {
+	case s.FormatLevel() < positionLevel || old.Value == parameter.Value:
+		return nil
+	case old.Value != "":
+		return topology.AppendUpdateMove(nil, old, parameter.Value)
+	case s.Revision(topology.Parameter{Vhost: id.Vhost, Component: topology.ShovelComponent, Name: id.Name}) != b.run.revision:
+		return nil
+	}
+	return topology.AppendPutParameter(nil, parameter)
 }
