@@ -325,13 +325,17 @@ func (d *driver) leftAtUpstreams(ctx context.Context) (remarks []string) {
 func (d *driver) giveLinksBack(ctx context.Context, forced bool) error {
 	h := d.handover()
 	restore := func() error {
-		if d.note(deletingNote) != "" {
-			return errLateDeletion
-		}
+		mayBeDeleted := d.note(deletingNote) != ""
 		for _, l := range h.Taken() {
+			if mayBeDeleted && l.IsUpstream() {
+				continue
+			}
 			if err := d.old.RestoreParameter(ctx, l.Parameter); err != nil {
 				return err
 			}
+		}
+		if mayBeDeleted {
+			return errLateDeletion
 		}
 		for _, l := range h.Links {
 			var here topology.Parameter
