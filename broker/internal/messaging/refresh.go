@@ -34,9 +34,11 @@ var errOutdated = errors.New("this broker was out of touch with the others, and 
 
 // refresh is a connection's latest refresh of the topology. The reader owns it.
 type refresh struct {
-	input uint64    // how many bytes the connection had received when it began
-	since time.Time // when the oldest unfinished refresh began, so that a client's backlog times out together
+	input uint64 // how many bytes the connection had received when it began
 	done  <-chan struct{}
+	// The oldest unfinished refresh began at since. All waits count from then, so that a backlog times out together.
+	oldest <-chan struct{}
+	since  time.Time
 }
 
 // mayPromise reports whether an answer may promise the channel's publishes.
@@ -101,10 +103,10 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 }
 
 func (r *refresh) begin(input uint64, m Metadata) {
-	if r.done == nil || base.IsClosed(r.done) {
-		r.since = time.Now()
-	}
 	r.input, r.done = input, m.BeginRefresh()
+	if r.oldest == nil || base.IsClosed(r.oldest) {
+		r.oldest, r.since = r.done, time.Now()
+	}
 }
 
 func (r *refresh) waitWhile(mayWait func() bool) {

@@ -29,7 +29,8 @@ const (
 // ShortTimeout is the shortest publish timeout that a run gives its brokers.
 const ShortTimeout = 2 * time.Second
 
-// ShortestFailure is the least time after which a broker fails a publish for a fault: it must first find itself cut off.
+// ShortestFailure is how long a connection waits for a refresh of the topology, before a cut-off broker fails
+// its publishes. A later publish shares that wait, so this value leaves it some room.
 const ShortestFailure = 400 * time.Millisecond
 
 // Phase is a part of a run.
