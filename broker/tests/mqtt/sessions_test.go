@@ -192,13 +192,25 @@ func TestQoS2ComesOnceWhileItsQueueChangesItsGroup(t *testing.T) {
 		p.Publish("qos=2 payload=waits topic=" + client)
 		id := " id=" + s.Expect("PUBLISH payload=held").Get("id")
 		b.relocate(queueOf(client))
+		rest := "waits"
 		if reconnects {
 			s.Socket.Close()
 			s = b.connect(fields, "present=1")
-			s.Expect("PUBLISH payload=held dup=1" + id)
+			// The held message comes from the former group, so the other one can overtake it.
+			first := s.Expect("PUBLISH")
+			if first.Get("payload") == "waits" {
+				other := " id=" + first.Get("id")
+				s.Send("PUBREC" + other)
+				s.Expect("PUBREL" + other)
+				s.Send("PUBCOMP" + other)
+				first, rest = s.Expect("PUBLISH"), ""
+			}
+			if first.Get("payload") != "held" || first.Get("dup") != "1" || " id="+first.Get("id") != id {
+				t.Fatalf("got %v, want the held message with DUP and%s", first, id)
+			}
 		}
 		s.Send("PUBREC" + id)
-		b.expectOnly(s, client, "waits")
+		b.expectOnly(s, client, rest)
 		b.awaitMessages(client, 0, 0)
 	}
 }
