@@ -14,7 +14,8 @@ import (
 func (m *Store) Expired(id entry.QueueID) {
 	m.Spawn(func() {
 		q := m.queueByID(id)
-		if q == nil {
+		if q == nil { // Its declare may still be registering it.
+			m.Deleted(id)
 			return
 		}
 		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
