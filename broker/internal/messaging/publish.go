@@ -372,11 +372,12 @@ func (ch *Channel) nextTag() uint64 {
 func (ch *Channel) endContent() {
 	ch.releaseHeld()
 	in := &ch.incoming
-	properties := in.properties
-	if cap(properties) > smallContent {
-		properties = nil
+	properties, producer := in.properties, in.options.Producer[:0]
+	*in = incoming{}
+	in.options.Producer = producer
+	if cap(properties) <= smallContent {
+		in.properties = properties
 	}
-	*in = incoming{properties: properties, options: queueargs.PublishOptions{Producer: in.options.Producer[:0]}}
 }
 
 // unroutable handles a message that is routed to no queue. A mandatory message is returned to the
