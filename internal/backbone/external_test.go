@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // externalServer runs nats-server, in the version that the broker embeds, as a separate process.
@@ -82,9 +83,7 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	b1, b2, b3 := c.live["b1"], c.live["b2"], c.live["b3"]
 	large := make([]byte, 3<<20)
 	large[len(large)-1] = 7
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2", "b3"}, large))
-	b2.awaitCount(t, "message", "b1", 1)
-	b3.awaitCount(t, "message", "b1", 1)
+	b1.deliver(t, large, b2, b3)
 	if h := b3.last("message", "b1"); len(h.payload) != len(large) || h.payload[len(large)-1] != 7 {
 		t.Errorf("got %d bytes, want the large message unchanged", len(h.payload))
 	}
@@ -102,8 +101,29 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	testsupport.ExpectError(t, "SendLink without NATS", b1.b.SendLink(Replication, []string{"b2"}, nil), ErrDown)
 	s.start()
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("again")))
-	b2.awaitCount(t, "message", "b1", 2)
+	b1.deliver(t, []byte("again"), b2)
+}
+
+// deliver sends a message until its receivers have it. It repeats the message only after a link has broken, which
+// can happen just after a peer has come up: an older hello then takes the peer down for a moment.
+func (r *recorder) deliver(t *testing.T, payload []byte, receivers ...*recorder) {
+	t.Helper()
+	var names []string
+	for _, to := range receivers {
+		names = append(names, to.b.config.Name)
+	}
+	from, sentAfter := r.b.config.Name, -1
+	wait.For(t, "the message to arrive, or its link to break", func() bool {
+		breaks, haveIt := 0, true
+		for i, to := range receivers {
+			breaks += r.count("broken", names[i])
+			haveIt = haveIt && to.count("message", from) > 0 && len(to.last("message", from).payload) == len(payload)
+		}
+		if !haveIt && breaks != sentAfter && r.b.SendLink(Replication, names, payload) == nil {
+			sentAfter = breaks
+		}
+		return haveIt
+	})
 }
 
 // lateLogins refuses a given number of logins and accepts all later ones.
