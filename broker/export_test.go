@@ -49,7 +49,7 @@ func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return
 func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return &b.gateways }
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
-func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}) }
+func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}, 0) }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
 func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(apitypes.Alarm(reason)) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }

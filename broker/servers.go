@@ -144,9 +144,10 @@ func (b *Broker) amqpConfig() amqp091server.Config {
 	}
 }
 
-// messagingConfig returns the configuration of the service that all protocols share.
-func (b *Broker) messagingConfig(limits sockets.Shares) messaging.Config {
-	largest, histories := b.config.largestMessage(machine.Memory()), b.newMessages()
+// messagingConfig returns the configuration of the service that all protocols share. memory is the machine's,
+// in bytes, or 0 if it is unknown.
+func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.Config {
+	largest, histories := b.config.largestMessage(memory), b.newMessages()
 	return messaging.Config{
 		Name: b.config.Name, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -32,14 +32,11 @@ type simBroker struct {
 	s           *simulation
 	name        string
 	incarnation int
-	data        string // directory for the files of incoming checkpoints
-	// directories holds one empty directory for each time that the broker starts without data. They
-	// are created in advance, because creating them during a run would sometimes crash the test: Go's
-	// runtime fails if a system call in a synctest bubble has to wait for the processor.
-	directories []string
 	disk        *simDisk
-	streams     *memdisk.Mount    // holds the files of streams
-	members     *topology.Members // the members known to the broker's last process; nil before format level 1
+	// files holds simData: incoming checkpoints, the peers' incarnations, and streams. A real system call would let
+	// the runtime run other goroutines, at a moment that the seed doesn't decide.
+	files   *memdisk.Mount
+	members *topology.Members // the members known to the broker's last process; nil before format level 1
 	// The flag "founder" marks an initial member, and "joins" marks a broker that joins the running
 	// cluster. The flag "asks" is set while that broker's join request is pending.
 	founder, joins, asks bool
@@ -87,19 +84,12 @@ type simLoop struct {
 	ended     bool
 }
 
-// simLives is how many times a broker can start with an empty directory.
-const simLives = 10
+// simData is each broker's data directory.
+const simData = "/data"
 
 func newSimBroker(s *simulation, name string) *simBroker {
 	founder := len(s.brokers) < s.plan.founders
 	b := &simBroker{s: s, name: name, founder: founder, joins: !founder}
-	lives := 1
-	if s.plan.leaves > 0 {
-		lives = simLives
-	}
-	for range lives {
-		b.directories = append(b.directories, s.t.TempDir())
-	}
 	b.empty()
 	return b
 }
@@ -107,11 +97,13 @@ func newSimBroker(s *simulation, name string) *simBroker {
 // empty gives the broker an empty data directory.
 func (b *simBroker) empty() {
 	s := b.s
-	b.data, b.directories = b.directories[0], b.directories[1:]
 	s.incarnations++
 	b.incarnation, b.members = s.incarnations, nil
 	b.disk, b.promises = newSimDisk(s, b), new(cluster.Promises)
-	b.streams = memdisk.New(0).Mount()
+	b.files = memdisk.New(0).Mount()
+	if err := b.files.MkdirAll(simData, 0o700); err != nil {
+		s.fatalf("making the data directory of %s: %v", b.name, err)
+	}
 }
 
 // recordIncarnations writes the first incarnation of each broker into the data directory, unless
@@ -122,8 +114,8 @@ func (b *simBroker) recordIncarnations() error {
 	for i, other := range b.s.brokers {
 		incarnations[other.name] = uint64(i + 1)
 	}
-	path := filepath.Join(b.data, "peers.json")
-	content, err := os.ReadFile(path)
+	path := filepath.Join(simData, "peers.json")
+	content, err := files.ReadFile(b.files, path)
 	if err == nil {
 		err = json.Unmarshal(content, &incarnations)
 	}
@@ -133,7 +125,7 @@ func (b *simBroker) recordIncarnations() error {
 	if content, err = json.Marshal(incarnations); err != nil {
 		return err
 	}
-	return os.WriteFile(path, content, 0o600)
+	return files.WriteFile(b.files, path, content, 0o600)
 }
 
 func (s *simulation) broker(name string) *simBroker {
@@ -162,9 +154,9 @@ func (p *simProcess) open() error {
 		}
 	}
 	b := newBroker(context.Background(), Config{
-		Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
+		Name: p.of.name, Data: simData, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
-		Machine: Machine{Scale: Scale{
+		Machine: Machine{Files: p.of.files, Scale: Scale{
 			CheckpointBytes: s.plan.checkpoint, RetainBytes: s.plan.keep, RetainReachableBytes: s.plan.keep, KeepRelocated: shortKeep,
 			RecentBytes: 32 << 10, // This is too small to cache all entries.
 		}},
@@ -179,13 +171,11 @@ func (p *simProcess) open() error {
 		p.backbone.begin(c)
 		return p.backbone, nil
 	}
-	var err error
-	s.processor.without(func() {
-		if err = p.of.recordIncarnations(); err == nil {
-			b.cluster, err = cluster.New(config)
-		}
-	})
+	err := p.of.recordIncarnations()
 	if err != nil {
+		return err
+	}
+	if b.cluster, err = cluster.New(config); err != nil {
 		return err
 	}
 	p.backbone = newSimBackbone(s.network, p)

@@ -49,9 +49,7 @@ func (v *simDevices) watch() {
 func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	b := p.broker
 	b.config.MaxMessageSize = 1 << 20
-	var config messaging.Config
-	v.s.processor.without(func() { config = b.messagingConfig(sockets.Shares{}) }) // It reads the machine's memory limit from a file.
-	b.messaging = messaging.New(b.metadata, config)
+	b.messaging = messaging.New(b.metadata, b.messagingConfig(sockets.Shares{}, 0))
 	b.server = transport.New(b.messaging, nil, b.logger)
 	settings, _ := protocolconf.Parse(map[string]string{"mqtt.prefetch": fmt.Sprint(1 + v.s.random.IntN(10))})
 	server := mqttserver.New(mqttserver.Config{

@@ -13,9 +13,6 @@ import (
 // one broker leaves at a time.
 func (s *simulation) leave(by *simProcess, name string) {
 	stays := s.chance(4)
-	if len(s.broker(name).directories) == 0 {
-		return
-	}
 	s.counts.leaves++
 	s.tell("%s requests the removal of %s; cancels a pending removal instead: %v", by.of.name, name, stays)
 	by.changeMembers(func(m *topology.Members) (*topology.Members, error) {

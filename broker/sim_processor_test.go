@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"testing/synctest"
 	"time"
 	_ "unsafe" // for linkname
 )
@@ -47,11 +48,17 @@ func (t *simProcessor) end() {
 	}
 }
 
-// without releases the processor while it calls f, which may block or make system calls.
+// without releases the processor while the driver calls f, which may block. Then it waits until all other
+// goroutines block. One whose timer fires together with the driver's could otherwise be preempted with a
+// mutex that the driver needs.
 func (t *simProcessor) without(f func()) {
-	t.release()
+	held := t.held
+	t.end()
 	f()
-	t.hold()
+	synctest.Wait()
+	for range held {
+		t.hold()
+	}
 }
 
 // print flushes the buffered output.

@@ -15,10 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The files of streams are in memory. During a real system call, the runtime may run other goroutines, at a
-// moment that the seed doesn't decide.
-
-// withFiles lets the driver use those files. All other goroutines block first, so that none holds their lock.
+// withFiles lets the driver use the files of streams. All other goroutines block first, so that none holds their lock.
 func (s *simulation) withFiles(f func() error) {
 	var err error
 	s.processor.without(func() {
@@ -43,7 +40,7 @@ func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (o
 	s.withFiles(func() (err error) {
 		if err = p.damageStreams(id, checkpoint.Streams()); err == nil {
 			config := streamfiles.Config{
-				Files: p.of.streams, Data: p.of.data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
+				Files: p.of.files, Data: simData, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
 			}
 			opened, err = streamfiles.Open(config, checkpoint.Streams())
 		}
@@ -63,10 +60,10 @@ func (p simStaggered) SendTo(to string, direction byte, m *gateway.Message) bool
 
 // streamFiles returns the paths of all files of a group's streams, in order.
 func (b *simBroker) streamFiles(id entry.GroupID) (paths []string) {
-	group := streamfiles.Directory(b.data, id)
-	streams, _ := b.streams.ReadDir(group) // A group without streams has no directory.
+	group := streamfiles.Directory(simData, id)
+	streams, _ := b.files.ReadDir(group) // A group without streams has no directory.
 	for _, stream := range streams {
-		entries, _ := b.streams.ReadDir(filepath.Join(group, stream.Name()))
+		entries, _ := b.files.ReadDir(filepath.Join(group, stream.Name()))
 		for _, e := range entries {
 			paths = append(paths, filepath.Join(group, stream.Name(), e.Name()))
 		}
@@ -80,12 +77,12 @@ func (p *simProcess) damageStreams(id entry.GroupID, listed streamfiles.Streams)
 	s, synced := p.s, make(map[string]int)
 	for q, stream := range listed {
 		for _, g := range stream.Segments {
-			path := filepath.Join(streamfiles.Directory(p.of.data, id), fmt.Sprintf("%016x/%020d", uint64(q), g.First))
+			path := filepath.Join(streamfiles.Directory(simData, id), fmt.Sprintf("%016x/%020d", uint64(q), g.First))
 			synced[path+".segment"], synced[path+".index"] = int(g.Bytes), int(g.Chunks)*24
 		}
 	}
 	for _, path := range p.of.streamFiles(id) {
-		content, err := files.ReadFile(p.of.streams, path)
+		content, err := files.ReadFile(p.of.files, path)
 		if err != nil {
 			return err
 		}
@@ -99,7 +96,7 @@ func (p *simProcess) damageStreams(id entry.GroupID, listed streamfiles.Streams)
 		default:
 			continue
 		}
-		if err := files.WriteFile(p.of.streams, path, content, 0o600); err != nil {
+		if err := files.WriteFile(p.of.files, path, content, 0o600); err != nil {
 			return err
 		}
 	}

@@ -281,11 +281,11 @@ func (r *simStreams) compareFiles() (why string) {
 		for _, b := range r.s.brokers {
 			var got []string
 			for _, path := range b.streamFiles(1) {
-				content, err := files.ReadFile(b.streams, path)
+				content, err := files.ReadFile(b.files, path)
 				if err != nil {
 					return err
 				}
-				got = append(got, fmt.Sprintf("%s %d %x", path[len(b.data):], len(content), hashOf(content)))
+				got = append(got, fmt.Sprintf("%s %d %x", path[len(simData):], len(content), hashOf(content)))
 			}
 			if hasCopy := b.process.groups[1] != nil; hasCopy && want == nil {
 				want = got

@@ -245,6 +245,8 @@ type simPost struct {
 }
 
 func (p *simPosts) post(by string, do func()) {
+	pinProcessor() // Pinned goroutines post too, and must never find the mutex locked.
+	defer unpinProcessor()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = append(p.waiting, simPost{by, do})

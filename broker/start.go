@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -131,7 +132,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	if err := set.Resume(); err != nil {
 		return err
 	}
-	service := messaging.New(b.metadata, b.messagingConfig(limits))
+	service := messaging.New(b.metadata, b.messagingConfig(limits, machine.Memory()))
 	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of copies.
 	b.metadata.View(func(*topology.State) {
 		b.messaging = service
