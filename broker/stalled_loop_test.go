@@ -3,6 +3,9 @@ package broker_test
 import (
 	"sync"
 	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
@@ -69,4 +72,38 @@ func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
 	}
 	resume()
 	c.moveQueue(leader, "q", other)
+}
+
+// Regression: below format level 5, a late broker confirmed a message that the newly bound queue missed.
+func TestALateBrokerSeesANewBindingAtALowFormatLevel(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 5, func(c *broker.Config) { c.Groups = 1 })
+	c.Start("b1", "b2", "b3", "b4") // The level stays at 0 until b5 has been seen.
+	leader := c.PreferredLeader(entry.Topology)
+	late := c.Others(leader, "b5")[0]
+	binder := bt.NewClient(t, c.Brokers[leader])
+	binder.Declare("older", nil) // A publish for a durable queue also waits while its broker is out of touch.
+	binder.Bind("older", "", "amq.fanout")
+	binder.Declare("new", nil)
+	bt.Must(t, c.Brokers[late].Metadata().CatchUp(t.Context()))
+	publisher := bt.OpenChannel(t, bt.Dial(t, c.Address(late)))
+	bt.Must(t, publisher.Confirm(false))
+
+	resume := stallLoop(t, c.Brokers[late].Metadata().Loop())
+	binder.Bind("new", "", "amq.fanout")
+	confirm, err := publisher.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{Body: []byte("late")})
+	bt.Must(t, err)
+	select {
+	case <-confirm.Done():
+		t.Fatal(bt.BrokenPromise + "the late broker has answered, want it to wait for the binding")
+	case <-time.After(200 * time.Millisecond):
+	}
+	resume()
+	if !confirm.Wait() {
+		t.Fatal("the publish got a nack, want an ack")
+	}
+	binder.ExpectQueue("new", "late")
+	if level := c.Brokers[late].Metadata().FormatLevel(); level != 0 {
+		t.Errorf("the format level is %d, want 0", level)
+	}
 }

@@ -164,7 +164,6 @@ func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []b
 		}
 		in.routed = in.route.size()
 	}
-	in.blind = in.blind || ch.isUnroutableBlindly()
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
 	}

@@ -57,12 +57,6 @@ func (ch *Channel) findRoute(exchange, key []byte) (*route, error) {
 	return r, err
 }
 
-// isUnroutableBlindly stands in for the refresh at the format levels that have none.
-func (ch *Channel) isUnroutableBlindly() bool {
-	s := ch.conn.service
-	return len(ch.incoming.route.targets) == 0 && ch.mayPromise() && !s.metadata.MayLag() && s.isCutOff()
-}
-
 // refreshRoute brings the route of the arriving publish up to date. hasMoreKeys is true if its headers have
 // routing keys. REQUIRES: incoming.options is set.
 func (ch *Channel) refreshRoute(hasMoreKeys bool) (err error) {
@@ -94,7 +88,13 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 		if timeout > 0 && waited >= timeout {
 			return false
 		}
-		return waited < shortPatience || !c.outbox.isClosing() && (evenIfCutOff || !s.isCutOff())
+		if waited < shortPatience {
+			return true
+		}
+		if c.outbox.isClosing() {
+			return false
+		}
+		return evenIfCutOff || !s.isCutOff()
 	}
 	if !base.IsClosed(r.done) && mayWait() {
 		c.submitter.waitFor(func() { r.waitWhile(mayWait) })

@@ -103,7 +103,7 @@ const HoldEpochLevel = 5
 // ChecksumLevel is the format level from which a group keeps the checksums of the links' messages.
 const ChecksumLevel = 5
 
-// RefreshLevel is the format level from which a broker refreshes its topology before it promises a route.
+// RefreshLevel is the format level from which the topology's leader tells its read index.
 const RefreshLevel = 5
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.

@@ -13,7 +13,8 @@ import (
 // A change waits only a second for the other brokers. So a broker that is slow, paused or cut off may lack a
 // binding that a client has been told of. Such a broker can't know that by itself, because its clock may have
 // stood still. A refresh asks the topology's leader for its index, and waits until that index is applied here.
-// It costs a round trip to the leader, one from there to a majority, and no write.
+// It costs a round trip to the leader, one from there to a majority, and no write. Below topology.RefreshLevel
+// the leader may not know that question, so a refresh commits an empty entry instead.
 
 // refreshes runs one refresh at a time. All who ask meanwhile share the next one.
 type refreshes struct {
@@ -22,10 +23,8 @@ type refreshes struct {
 	next      chan struct{} // nil if nobody has asked since the latest refresh began
 }
 
-// MayLag reports whether other brokers can change the topology, and BeginRefresh is available.
-func (m *Store) MayLag() bool {
-	return !m.Cluster.Alone() && m.FormatLevel() >= topology.RefreshLevel
-}
+// MayLag reports whether other brokers can change the topology.
+func (m *Store) MayLag() bool { return !m.Cluster.Alone() }
 
 // BeginRefresh returns a channel that is closed once the local topology has all changes that were committed
 // before the call. It stays open if the broker stops first. REQUIRES: MayLag has returned true.
@@ -42,7 +41,7 @@ func (m *Store) BeginRefresh() <-chan struct{} {
 	return r.next
 }
 
-// Refresh is like CatchUp, but needs no entry in the log where BeginRefresh is available.
+// Refresh is like CatchUp, but shares the work with other callers.
 func (m *Store) Refresh(ctx context.Context) error {
 	if !m.MayLag() {
 		return m.CatchUp(ctx)
@@ -59,7 +58,7 @@ func (m *Store) Refresh(ctx context.Context) error {
 
 func (m *Store) runRefreshes() {
 	for done := m.refreshes.take(); done != nil; done = m.refreshes.take() {
-		index, err := m.Gateways.Get(entry.Topology).ReadIndex(m.Context)
+		index, err := m.committedIndex()
 		if err == nil {
 			err = m.replica.await(m.Context, index)
 		}
@@ -68,6 +67,16 @@ func (m *Store) runRefreshes() {
 		}
 		close(done)
 	}
+}
+
+// committedIndex returns an index that covers all changes committed before the call.
+func (m *Store) committedIndex() (uint64, error) {
+	g := m.Gateways.Get(entry.Topology)
+	if m.FormatLevel() >= topology.RefreshLevel {
+		return g.ReadIndex(m.Context)
+	}
+	o, err := g.Await(m.Context, &gateway.Submission{Ops: raftgroup.TakeOps(), NoTimeout: true})
+	return o.Index, err
 }
 
 // take returns the channel of the next refresh. If there is none, the caller must stop running them.
