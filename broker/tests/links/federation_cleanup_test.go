@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -98,6 +99,27 @@ func TestARenamedClusterEmptiesAQueueThatItWouldKeep(t *testing.T) {
 	down.change("PUT", "cluster-name", `{"name":"east"}`)
 	line.Heal()
 	expectWords(t, deliveries, "first second")
+}
+
+// Without if-empty, the deletion would take along a message that arrives after the count.
+func TestARenamedClusterKeepsItsEmptiedQuorumQueue(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	line, deliveries := up.proxy(), down.read("#")
+	down.federate("news", up.uriAt(line.Address()), `,"queue-type":"quorum"`)
+	up.awaitKeys("#")
+	old := up.helpers("queues")[0]
+	line.Break()
+	down.awaitLink(apitypes.LinkTerminated, "")
+	up.tell("first second")
+	down.change("PUT", "cluster-name", `{"name":"east"}`)
+	line.Heal()
+	expectWords(t, deliveries, "first second")
+	isLock := func(queue string) bool { return strings.HasSuffix(queue, " L") }
+	wait.For(t, "the clean-up to end", func() bool { return !slices.ContainsFunc(up.helpers("queues"), isLock) })
+	if !slices.Contains(up.helpers("queues"), old) {
+		t.Fatal(bt.BrokenPromise + "the clean-up has deleted the quorum queue; want it kept")
+	}
 }
 
 // The test's consumer stands for another cluster of the old name, which a RabbitMQ upstream can't tell from this one.

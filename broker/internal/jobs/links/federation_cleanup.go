@@ -108,7 +108,10 @@ func (l *federationLink) deleteUnused(e *End, queue string, ifEmpty bool) error 
 		return errQueueNotEmpty
 	}
 	takesConditions := l.queueType != "quorum"
-	if _, err := e.Channel.QueueDelete(queue, takesConditions, takesConditions && ifEmpty, false); err != nil {
+	if ifEmpty && !takesConditions {
+		return nil // The queue stays, because a message may arrive after the count.
+	}
+	if _, err := e.Channel.QueueDelete(queue, takesConditions, ifEmpty, false); err != nil {
 		return err
 	}
 	return deleteInternalExchanges(e, queue, true)
