@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http/httptrace"
 	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 )
 
 // RabbitMQ deletes a federation link's queue together with its upstream. A paused broker's request to delete an
@@ -38,13 +38,9 @@ func (s *session) whileDeleting(ctx context.Context, request func(context.Contex
 		return request(ctx)
 	}
 	var unanswered atomic.Int32
-	trace := &httptrace.ClientTrace{
-		WroteHeaders:         func() { unanswered.Add(1) },
-		GotFirstResponseByte: func() { unanswered.Add(-1) },
-	}
 	err := s.saveNote(ctx, deletingNote, "true")
 	if err == nil {
-		err = request(httptrace.WithClientTrace(ctx, trace))
+		err = request(oldbroker.CountUnanswered(ctx, &unanswered))
 	}
 	if unanswered.Load() > 0 {
 		return err

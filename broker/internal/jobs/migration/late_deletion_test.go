@@ -3,11 +3,14 @@ package migration
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -31,28 +34,32 @@ func newNotingSession(t *testing.T) *session {
 }
 
 func TestADeletionStaysNotedUnlessItIsAnswered(t *testing.T) {
-	for _, isAnswered := range []bool{true, false} {
+	const silence = 0
+	for status, wantsNote := range map[int]bool{
+		http.StatusNoContent: false, http.StatusForbidden: false, http.StatusInternalServerError: false,
+		http.StatusBadGateway: true, http.StatusGatewayTimeout: true, silence: true,
+	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		api := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if !isAnswered {
+		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if status == silence {
 				cancel()
 				<-r.Context().Done()
+				return
 			}
+			w.WriteHeader(status)
 		}))
+		old, err := oldbroker.New(apitypes.MigrationSource{API: "http://guest:guest@" + api.Listener.Addr().String()})
+		testsupport.Must(t, err)
+		old.SetFence(func(context.Context) error { return nil }, slog.New(slog.DiscardHandler))
 		s := newNotingSession(t)
-		err := s.whileDeleting(ctx, func(ctx context.Context) error {
-			request, err := http.NewRequestWithContext(ctx, http.MethodDelete, api.URL, nil)
-			testsupport.Must(t, err)
-			response, err := api.Client().Do(request)
-			if err != nil {
-				return err
-			}
-			return response.Body.Close()
+		err = s.whileDeleting(ctx, func(ctx context.Context) error {
+			return old.DeleteParameter(ctx, topology.Parameter{Component: "federation-upstream", Vhost: "/", Name: "source"})
 		})
-		if isNoted := s.note(deletingNote) != ""; isNoted == isAnswered {
-			t.Errorf("answered: %v (%v); noted: %v, want the opposite", isAnswered, err, isNoted)
+		if isNoted := s.note(deletingNote) != ""; isNoted != wantsNote {
+			t.Errorf("status %d (%v): noted is %v, want %v", status, err, isNoted, wantsNote)
 		}
 		cancel()
+		old.Close()
 		api.Close()
 	}
 }

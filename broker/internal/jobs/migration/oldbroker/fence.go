@@ -38,7 +38,7 @@ func (c *Client) send(request *http.Request) (*http.Response, error) {
 	}
 	var written atomic.Bool
 	trace := &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { written.Store(true) }}
-	response, err := c.changes.Do(request.WithContext(httptrace.WithClientTrace(request.Context(), trace)))
+	response, err := c.doCounted(request.WithContext(httptrace.WithClientTrace(request.Context(), trace)))
 	if err == nil || written.Load() {
 		c.warnIfLate(request.Context(), request.Method+" "+request.URL.String())
 	}
