@@ -98,11 +98,13 @@ func (w *peerPath) pause(now time.Time, late time.Duration) {
 // a detour.
 func (w *peerPath) isDetourProved(now time.Time) bool {
 	needed := provedAfter
-	if now.Sub(w.paused) < busyFor {
+	if w.isBusy(now) {
 		needed = busyProvedAfter
 	}
 	return !w.others.IsZero() && now.Sub(w.others) >= needed
 }
+
+func (w *peerPath) isBusy(now time.Time) bool { return now.Sub(w.paused) < busyFor }
 
 // isCut reports whether the direct route fails in either direction.
 func (w *peerPath) isCut(now time.Time) bool { return now.Sub(w.mutual) > detourAfter }
@@ -163,7 +165,8 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 	case via == noDetour:
 		m.b.config.Logger.Info("a broker is no longer reached through a relay", "broker", m.b.name(n))
 	default:
-		m.b.config.Logger.Warn("the route to a broker is cut: another broker relays the traffic", "broker", m.b.name(n), "relay", m.b.name(via))
+		m.b.config.Logger.Warn("the route to a broker is cut: another broker relays the traffic",
+			"broker", m.b.name(n), "relay", m.b.name(via), "busy", m.path(n).isBusy(now))
 	}
 }
 

@@ -188,8 +188,8 @@ func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	for i, l := range b.loads {
 		s := l.End(b.cluster.Brokers...)
 		b.t.Logf("%s, queue %d: %v", what, i+1, s)
-		if s.Confirms.Length > stands || s.Deliveries.Length > stands {
-			b.must(fmt.Errorf("%s: clients of queue %d stalled for longer than %v", what, i+1, stands))
+		if s.Confirms.Length > cutStall || s.Deliveries.Length > cutStall {
+			b.must(fmt.Errorf("%s: clients of queue %d stalled for longer than %v", what, i+1, cutStall))
 		}
 	}
 }
@@ -230,6 +230,10 @@ const (
 	// stands is the longest time that clients may stall. Brokers need under a second to distinguish a
 	// silent link from a slow one; the remaining time is a margin for a loaded machine.
 	stands = 2500 * time.Millisecond
+	// cutStall replaces stands when a link is cut, because the test's own load can make a broker count as busy.
+	// Both ends notice a cut within 0.8 s. A busy broker then waits 2 s before it takes a detour: see
+	// busyProvedAfter in package backbone. Sessions resume within 0.4 s, and the rest is a margin.
+	cutStall = 4 * time.Second
 	// meets is the longest time that new brokers may take to connect to one another. Until then they
 	// can't distinguish a cut link from one that is not up yet.
 	meets = 2500 * time.Millisecond

@@ -51,8 +51,8 @@ func TestRepliesArriveAlthoughTheLinkToTheirQueueIsCut(t *testing.T) {
 		} else if !ok {
 			return fmt.Errorf("reply %d was nacked", n)
 		}
-		if took := time.Since(began); took > stands {
-			return fmt.Errorf("reply %d took %v, want at most %v", n, took, stands)
+		if took := time.Since(began); took > cutStall {
+			return fmt.Errorf("reply %d took %v, want at most %v", n, took, cutStall)
 		}
 		return nil
 	}
