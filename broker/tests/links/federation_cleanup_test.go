@@ -40,6 +40,31 @@ func TestACleanUpKeepsAnUpstreamQueueThatHasAConsumer(t *testing.T) {
 	wait.For(t, "the unused queue to be deleted", func() bool { return len(up.helpers("queues"))+len(up.helpers("exchanges")) == 0 })
 }
 
+// Without the lock, a paused broker's deletion could hit the queue of a link that was defined again.
+func TestACleanUpDeletesNothingWithoutItsLock(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	line := up.proxy()
+	var connections atomic.Int64
+	line.Rewrite(func(sent io.Reader) io.Reader {
+		connections.Add(1)
+		return sent
+	})
+	down.read("#")
+	down.federate("news", up.uriAt(line.Address()), "")
+	up.awaitKeys("#")
+	up.change("PUT", "vhost-limits/VHOST/max-queues", `{"value":1}`)
+
+	before := connections.Load()
+	down.change("DELETE", "policies/VHOST/federate", "")
+	wait.For(t, "the clean-up to try again", func() bool { return connections.Load() >= before+3 || len(up.helpers("queues")) == 0 })
+	if len(up.helpers("queues")) != 1 {
+		t.Fatal(bt.BrokenPromise + "the clean-up has deleted the queue without its lock; want it kept")
+	}
+	up.change("DELETE", "vhost-limits/VHOST/max-queues", "")
+	wait.For(t, "the queue to be deleted", func() bool { return len(up.helpers("queues")) == 0 })
+}
+
 // pausedSender calls pause before it passes on a request to delete a queue.
 type pausedSender struct {
 	io.Reader

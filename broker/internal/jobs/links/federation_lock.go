@@ -30,12 +30,9 @@ var errCleaningUp = errors.New("a removed link is still cleaning up this link's 
 func cleanUpLock(queue string) string { return queue + " L" }
 
 // lockForCleanUp takes the lock of an upstream queue, until the end is closed. If the upstream's permissions
-// or limits forbid the lock, only the conditions of deleteUnused protect the queue.
+// or limits forbid the lock, the clean-up fails, and the queue stays.
 func lockForCleanUp(e *End, queue string) error {
 	_, err := e.Channel.QueueDeclare(cleanUpLock(queue), false, false, true, false, amqp091.Table{purposeArgument: "federation"})
-	if e.reopenAfter(err, amqp091.AccessRefused) != nil || e.reopenAfter(err, amqp091.PreconditionFailed) != nil {
-		return nil
-	}
 	return err
 }
 
@@ -44,7 +41,7 @@ func awaitCleanUp(ctx context.Context, e *End, queue string) error {
 	for range lockPolls {
 		_, err := e.FindQueue(cleanUpLock(queue))
 		if e.reopenAfter(err, amqp091.AccessRefused) != nil {
-			return nil // With these permissions, a clean-up takes no lock.
+			return nil // With these permissions, no clean-up can take the lock.
 		}
 		if e.reopenAfter(err, amqp091.ResourceLocked) == nil {
 			return err
