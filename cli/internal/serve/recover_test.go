@@ -55,7 +55,7 @@ func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
 	if err := json.Unmarshal([]byte(printed.Stdout), &b3); err != nil || b3.Broker != "b3" || b3.Cluster != "b1,b2,b3" || len(b3.Groups) != 4 {
 		t.Fatalf("want b3 of cluster b1,b2,b3 with 4 groups, got %v: %s", err, printed.Stdout)
 	}
-	b3.Groups[0].Index += 5
+	b3.Groups[0].Term += 100 // A higher index would not do, because b3 may have missed the last election.
 	more, err := json.Marshal(b3)
 	if err != nil {
 		t.Fatal(err)
