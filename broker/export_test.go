@@ -51,6 +51,7 @@ func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return
 
 func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}, 0) }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
+func (b *Broker) SetStopping()                      { b.life.SetStopping() }
 func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(apitypes.Alarm(reason)) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
 func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }

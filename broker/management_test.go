@@ -275,3 +275,17 @@ func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 		t.Errorf("a transfer through the gateway returned %v, want ErrOneCopy", err)
 	}
 }
+
+// A stopping broker first hands over its groups, and serves its clients meanwhile.
+func TestAStoppingBrokerListsItsClients(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", nil)
+	c.Subscribe("q")
+	b.SetStopping()
+	for _, list := range []string{"connections", "channels", "consumers"} {
+		if got := bt.Get[[]any](t, b, list); len(got) != 1 {
+			t.Errorf("the API lists %d %s, want 1", len(got), list)
+		}
+	}
+}

@@ -82,21 +82,21 @@ func (s *Source) isCured(c apitypes.Case) bool {
 }
 
 func (s *Source) Connections() []apitypes.Connection {
-	if !s.Life.Ready() {
+	if !s.hasServer.Load() {
 		return nil
 	}
 	return s.messaging.ListConnections()
 }
 
 func (s *Source) Channels() []apitypes.Channel {
-	if !s.Life.Ready() {
+	if !s.hasServer.Load() {
 		return nil
 	}
 	return s.messaging.ListChannels()
 }
 
 func (s *Source) Consumers() []apitypes.Consumer {
-	if !s.Life.Ready() {
+	if !s.hasServer.Load() {
 		return nil
 	}
 	return s.messaging.ListConsumers()
