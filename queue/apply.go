@@ -190,6 +190,10 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		m.enqueueRestored(ordinal, op, fx)
 		return
 	}
+	if op.kept {
+		m.enqueueKeptLetter(ordinal, op, fx)
+		return
+	}
 	if op.Death.Sequence > 0 {
 		m.enqueueDeadLetter(ordinal, op, fx)
 		return

@@ -120,6 +120,8 @@ const (
 	Vacate   Kind = 55
 	// Checked precedes a producer's op, and carries a checksum of a link's message. See checked.go.
 	Checked Kind = 56
+	// KeptLetter is a DeadLetter whose source keeps the message until all targets have it. See dead_letter.go.
+	KeptLetter Kind = 57
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -129,7 +131,7 @@ func (k Kind) String() string {
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
-		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked"}
+		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

@@ -25,11 +25,7 @@ func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 			taken = true
 		case !q.settings.Refuses() || !q.full(m.enqueuedBodySize(op)):
 			taken = true
-			m.put(q, op, 0, fx)
-			if forgotten := q.received[deadLetters].forgotten; forgotten != 0 && op.Death.At <= forgotten {
-				l := q.levelForOp(op)
-				l.RedeliverTo = max(l.RedeliverTo, l.Last)
-			}
+			m.putDeadLetter(q, op, fx)
 		default:
 			taken, failure = m.overflow(q, op, fx) || taken, Full
 		}
@@ -38,4 +34,44 @@ func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: failure})
 	}
 	m.limitStreams(deadLetters)
+}
+
+// AppendKeptLetter is like AppendDeadLetter, for a source that keeps its message until all targets have
+// the dead letter. The op has a result if any of its queues is full or missing, and the source can then
+// repeat it. Brokers understand the op from format level 5 on.
+func AppendKeptLetter(dst []byte, of Death, settled uint64) []byte {
+	return binary.AppendUvarint(of.append(append(dst, byte(KeptLetter))), settled)
+}
+
+// enqueueKeptLetter puts a dead letter into each target queue that has room for it, and has not received it
+// yet. The session remembers a refusal, because the source would take a lost result for a success.
+func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
+	failure := OK
+	for i := range op.Queues() {
+		q := m.find(op.QueueAt(i))
+		switch {
+		case q == nil:
+			failure = NoQueue
+		case q.received[deadLetters].has(op.Death):
+			q.received[deadLetters].prolong(op.Death.Stream, m.now) // Another target may stay full for days.
+		case q.settings.Refuses() && q.full(m.enqueuedBodySize(op)):
+			failure = Full
+		default:
+			m.receive(q, deadLetters, op.Death, op.settled)
+			m.putDeadLetter(q, op, fx)
+		}
+	}
+	if failure != OK {
+		m.refuse(ordinal, op, failure, fx)
+	}
+	m.limitStreams(deadLetters)
+}
+
+// putDeadLetter enqueues a dead letter. It is marked as redelivered if the queue may have forgotten an earlier copy.
+func (m *Machine) putDeadLetter(q *queueState, op *Op, fx *Effects) {
+	m.put(q, op, 0, fx)
+	if forgotten := q.received[deadLetters].forgotten; forgotten != 0 && op.Death.At <= forgotten {
+		l := q.levelForOp(op)
+		l.RedeliverTo = max(l.RedeliverTo, l.Last)
+	}
 }

@@ -179,3 +179,42 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 		next.expectRemoved(t, time.Minute, want)
 	}
 }
+
+// keptLetter is like letter, for a source that keeps its message.
+func keptLetter(of Death, to ...entry.QueueID) []byte {
+	body := fmt.Sprint(of.Sequence)
+	return append(AppendEnqueue(AppendKeptLetter(nil, of, 0), to, len(body)), body...)
+}
+
+func TestAFullQueueTakesAKeptLetterOnceItHasRoom(t *testing.T) {
+	for _, overflow := range []Overflow{RejectPublish, RejectPublishDLX} {
+		s := sideWith(Settings{LimitsLength: true, MaxLength: 1, Overflow: overflow}, Settings{})
+		s.fill("a")
+		letter := keptLetter(Death{7, 1, 1}, 1, 2)
+		if results := s.apply(1, letter).Results[0].Ops; len(results) != 1 || results[0].Code != Full {
+			t.Errorf("the results are %v, want Full, although another queue has taken the dead letter", results)
+		}
+		s.apply(2, AppendSettle(nil, 1, one(1)))
+		for range 2 {
+			if results := s.apply(3, letter).Results[0].Ops; len(results) > 0 {
+				t.Errorf("the results are %v, want none", results)
+			}
+		}
+		s.expectLiving(t, 1, "[1]")
+		s.expectLiving(t, 2, "[1]")
+	}
+}
+
+func TestAKeptLettersRefusalIsToldAgain(t *testing.T) {
+	full := Settings{LimitsLength: true, Overflow: RejectPublish}
+	expectRefusedTwice(t, sideWith(Settings{}, full).m, keptLetter(Death{7, 1, 1}, 1, 2))
+	expectRefusedTwice(t, sideWith(Settings{}).m, keptLetter(Death{7, 1, 1}, 1, 2)) // Queue 2 is missing.
+}
+
+func TestAQueueRemembersAKeptLetterWhileItIsRepeated(t *testing.T) {
+	s := sideWith(Settings{})
+	for now := time.Duration(1); now < 3*streamMemory; now += streamMemory / 2 {
+		s.apply(now, keptLetter(Death{7, 1, 1}, 1))
+	}
+	s.expectLiving(t, 1, "[1]")
+}

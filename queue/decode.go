@@ -47,6 +47,7 @@ type Op struct {
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
 	epoch    uint64          // enqueues with a Sequence, once Machine.isNew has run: see Machine.epochOf
 	settled  uint64          // enqueues: see AppendDeadLetter and AppendTracked
+	kept     bool            // enqueues: see AppendKeptLetter
 	settings []byte          // Create, Adopt, TakeOver, Configure
 	arrival  []byte          // Adopt, TakeOver
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
@@ -174,11 +175,11 @@ func (b *Batch) NextOp(op *Op) bool {
 		return false
 	}
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
-	op.Death.Sequence, op.tracked = 0, false
+	op.Death.Sequence, op.tracked, op.kept = 0, false, false
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
-	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried, Tracked, Checked:
+	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, KeptLetter, Retried, Tracked, Checked:
 		op.readOrigin(r)
 		op.Kind = Kind(r.Byte())
 		op.readEnqueue(r)
@@ -212,7 +213,8 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		o.readTracked(r)
 	case Checked:
 		o.readChecked(r)
-	case DeadLetter:
+	case DeadLetter, KeptLetter:
+		o.kept = o.Kind == KeptLetter
 		o.Death = Death{Stream: r.Uint64(), Sequence: readSequence(r), At: int64(r.Uint64())}
 		o.settled = r.AtMost(maxSequence)
 	}

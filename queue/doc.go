@@ -189,6 +189,7 @@
 //	InEpoch              54 | queue(8) | epoch(8)
 //	Vacate               55 | queue(8) | epoch(8)
 //	Checked              56 | checksum(v) | an op 10 or 19
+//	KeptLetter           57 | as op 27
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -256,6 +257,9 @@
 // more than maxStreamRuns runs. A dead letter that may belong to a forgotten stream is enqueued,
 // although it may be a duplicate. That dead letter and the messages before it are marked as
 // redelivered.
+//
+// A full target refuses an op DeadLetter for good. A source with the strategy at-least-once sends the op
+// KeptLetter instead, and repeats it until no target refuses it.
 //
 // Dead letters don't use the deduplication for producers, because that mechanism would lose them in
 // three ways. It refuses a sequence number below the window. It keeps one record for the whole group

@@ -41,7 +41,7 @@ type received struct {
 // sequence number: after bindings change, a retry may bring a dead letter that has a lower number but
 // is new to this queue.
 type receivedStream struct {
-	latest int64 // the highest Death.At
+	latest int64 // the highest Death.At, or the time of a later call of prolong
 	// runs holds the sequence numbers that the queue has received, or that their source has settled.
 	// Invariant: the runs ascend, and are neither adjacent nor overlapping.
 	runs []sequenceRun
@@ -148,6 +148,18 @@ func (r *received) put(id uint64, s receivedStream) {
 		r.streams = make(map[uint64]receivedStream)
 	}
 	r.streams[id] = s
+}
+
+func (r *received) has(id Death) bool {
+	s := r.streams[id.Stream]
+	return s.has(id.Sequence)
+}
+
+// prolong keeps a stream from being forgotten for another streamMemory. REQUIRES: the stream exists.
+func (r *received) prolong(id uint64, now int64) {
+	s := r.streams[id]
+	s.latest = max(s.latest, now)
+	r.put(id, s)
 }
 
 func (r *received) empty() bool { return len(r.streams) == 0 && r.forgotten == 0 }

@@ -73,6 +73,7 @@ import (
 //	    the positions of shovels in streams, in parameters of MoveComponent
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
+//	    the op queue.KeptLetter
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -105,6 +106,10 @@ const ChecksumLevel = 5
 
 // RefreshLevel is the format level from which the topology's leader tells its read index.
 const RefreshLevel = 5
+
+// KeptLetterLevel is the format level from which a queue with the strategy at-least-once keeps a dead message
+// until all its targets have it.
+const KeptLetterLevel = 5
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
