@@ -47,6 +47,13 @@ func DeadLettering(arguments amqp091.Table) amqp091.Table {
 	return table
 }
 
+// AtLeastOnce returns the arguments of a quorum queue that keeps a dead message until all its targets have it.
+func AtLeastOnce(exchange string) amqp091.Table {
+	return amqp091.Table{
+		"x-queue-type": "quorum", "x-dead-letter-exchange": exchange, "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
+	}
+}
+
 // LastDeath returns the queue, reason and count of a message's latest x-death entry.
 func LastDeath(d amqp091.Delivery) string {
 	deaths, _ := d.Headers["x-death"].([]any)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"maps"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -127,11 +128,10 @@ func TestEachDeadLetterIsCountedAsDeliveredOrDiscarded(t *testing.T) {
 	c.Declare("wrong key", deadTo("amq.direct", "other"))
 	c.Declare("unbound", amqp091.Table{"x-dead-letter-exchange": "amq.topic"})
 	c.Declare("own keys", amqp091.Table{"x-dead-letter-exchange": "amq.direct"})
-	for queue, exchange := range map[string]string{"full": "amq.fanout", "missing": "dlxx"} {
-		c.Declare(queue, amqp091.Table{
-			"x-queue-type": "quorum", "x-dead-letter-exchange": exchange, "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
-		})
-	}
+	c.Declare("full", amqp091.Table{ // Without reject-publish, the strategy has no effect.
+		"x-queue-type": "quorum", "x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once",
+	})
+	c.Declare("missing", amqp091.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dlxx"})
 	c.Declare("cycle", deadTo("", "cycle"))
 	for queue, want := range map[string]figures.Fates{
 		"typo": discarded(figures.NoSuchExchange, 3), "wrong key": discarded(figures.NoRoute, 3), "own keys": discarded(figures.NoRoute, 3),
@@ -156,8 +156,8 @@ func TestEachDeadLetterIsCountedAsDeliveredOrDiscarded(t *testing.T) {
 	for _, want := range []string{
 		`rejected_total{dead_letter_strategy="disabled",queue_type="rabbit_classic_queue"} 4`,
 		`rejected_total{dead_letter_strategy="at_most_once",queue_type="rabbit_classic_queue"} 6`,
-		`rejected_total{dead_letter_strategy="at_least_once",queue_type="rabbit_quorum_queue"} 6`,
-		`confirmed_total{dead_letter_strategy="at_least_once",queue_type="rabbit_quorum_queue"} 2`,
+		`rejected_total{dead_letter_strategy="at_most_once",queue_type="rabbit_quorum_queue"} 3`,
+		`rejected_total{dead_letter_strategy="disabled",queue_type="rabbit_quorum_queue"} 3`,
 		`expired_total{dead_letter_strategy="at_most_once",queue_type="rabbit_classic_queue"} 1`,
 		`maxlen_total{dead_letter_strategy="disabled",queue_type="rabbit_quorum_queue"} 0`,
 	} {
@@ -170,6 +170,35 @@ func TestEachDeadLetterIsCountedAsDeliveredOrDiscarded(t *testing.T) {
 		apitypes.ReasonBrokenExchange: "missing no_such_exchange, typo no_such_exchange, unbound no_route, wrong key no_route",
 		apitypes.ReasonNoConsumers:    "two dead letters, small dead letters",
 	})
+}
+
+func TestAKeptDeadLetterIsCountedOnceItIsDelivered(t *testing.T) {
+	t.Parallel()
+	var log logBuffer
+	metrics := bt.FreeAddress(t)
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Logger, c.Prometheus = slog.New(slog.NewTextHandler(&log, nil)), metrics })
+	c := bt.NewClient(t, b)
+	c.Declare("q", bt.AtLeastOnce("amq.fanout"))
+	c.PublishRange("q", 0, 3)
+	take(t, c, "q", 3, reject)
+	wait.For(t, "a retry of each dead letter", func() bool {
+		_, text := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", "")
+		return regexp.MustCompile(`\nmirrormq_dead_letter_attempts_failed_total ([6-9]|\d\d+)\n`).MatchString(text)
+	})
+	c.Declare("dead", nil)
+	c.Bind("dead", "", "amq.fanout")
+	expectCounts(t, b, "q", figures.Removed{figures.Rejected: 3}, figures.Fates{DeadLettered: 3})
+
+	if n := log.count(`a queue keeps dead letters: the dead-letter exchange routes to no queue"`); n != 1 {
+		t.Errorf("the log has %d warnings, want 1", n)
+	}
+	_, text := bt.Fetch(t, bt.Guest, "GET", "http://"+metrics+"/metrics", "")
+	for _, name := range []string{"rejected", "confirmed"} {
+		want := name + `_total{dead_letter_strategy="at_least_once",queue_type="rabbit_quorum_queue"} 3`
+		if !strings.Contains(text, "\nrabbitmq_global_messages_dead_lettered_"+want+"\n") {
+			t.Errorf("RabbitMQ's metrics lack %s", want)
+		}
+	}
 }
 
 // expectFindings waits until "Needs attention" has the wanted queues and causes for each given reason.

@@ -278,7 +278,7 @@ func ofStorage() []Argument {
 		Name: "x-dead-letter-strategy", Quorum: Compared, Kind: Choice,
 		Choices: []string{"at-most-once", "at-least-once"}, Refusal: "invalid_dlx_strategy",
 		PolicyKey: "dead-letter-strategy", PolicyRefusal: notValid + "dead letter strategy",
-		Title: "Dead-letter strategy", Help: "Each target queue gets a dead letter once. With either strategy, a dead letter is dropped if it has no route, or its targets are full.",
+		Title: "Dead-letter strategy", Help: "With at-least-once and the overflow mode reject-publish, the queue keeps a dead letter that has no route, or whose target is full.",
 	}, {
 		Name: "x-max-in-memory-length", Quorum: Compared, Kind: Count, Traits: Limit,
 		PolicyKey: "max-in-memory-length", OperatorPolicy: true, PolicyRefusal: notValid + "maximum memory in bytes",

@@ -104,6 +104,7 @@ const (
 type Deaths struct {
 	ByClass   [QuorumAtLeastOnce + 1]Removed
 	Confirmed uint64 // dead letters of the class QuorumAtLeastOnce that reached a queue
+	Kept      uint64 // attempts after which a queue of that class has kept its dead message
 }
 
 func marshalCounts(names []string, counts []uint64) []byte {

@@ -22,7 +22,7 @@ var advice = []apitypes.Attention{
 	},
 	{
 		Reason: apitypes.ReasonBrokenExchange,
-		Advice: "Declare the exchange and bind a queue to it, or correct the name. Until then, dead letters are discarded.",
+		Advice: "Declare the exchange and bind a queue to it, or correct the name. Until then, dead letters are discarded, or wait with at-least-once.",
 	},
 	{
 		Reason: apitypes.ReasonNearLimit,

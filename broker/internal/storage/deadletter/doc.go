@@ -32,6 +32,10 @@
 // As in RabbitMQ, a message is dropped if no queue takes it or its dead-letter exchange is missing.
 // The worker reports each message to its group as delivered or as discarded, with the cause (fates.go).
 //
+// A queue with the strategy at-least-once drops no dead message, from format level 5 on. The worker
+// settles only those that all their targets have taken, and the job ends all the same. The group's leader
+// hands the others over again later: see kept.go in package queuegroup.
+//
 // # Blocked jobs
 //
 // The worker's goroutine never waits for a group or for the topology. A job that must wait blocks

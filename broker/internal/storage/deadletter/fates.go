@@ -3,45 +3,73 @@ package deadletter
 import (
 	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // fates finds out what becomes of the dead messages that are submitted together. A dead letter counts as
-// delivered if at least one queue takes it.
+// delivered if at least one queue takes it. If its source keeps dead messages, all its queues must take it.
 type fates struct {
 	// mu guards the other fields once the dead letters are submitted, because their groups answer concurrently.
-	mu sync.Mutex
-	// groups holds, for each routed dead letter, the number of its groups that have not turned it down.
-	groups    []int32
-	lost      uint64 // how many elements of groups are 0
+	mu        sync.Mutex
+	letters   []letter
+	lost      uint64 // how many letters have failed
 	discarded figures.Discarded
+}
+
+// letter is a dead letter that has a route.
+type letter struct {
+	message    entry.MessageID
+	failsAfter int32 // it has failed once that many more groups have turned it down
 }
 
 // discard counts a message that is not submitted to any queue.
 func (f *fates) discard(cause figures.Discard) { f.discarded[cause]++ }
 
-// failed takes one group's results. Only the ops whose dead letters no queue of that group took have one.
-func (f *fates) failed(letters []int32, results []queue.OpResult) {
+// answered takes one group's outcome. Only the ops whose dead letters that group has turned down have a result.
+func (f *fates) answered(letters []int32, o raftgroup.Outcome) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, r := range results {
-		if r.Op < 0 || r.Op >= len(letters) {
-			continue
+	if o.Gone { // The group was in the memory of a broker that is lost.
+		for _, l := range letters {
+			f.turnDown(l, queue.NoQueue)
 		}
-		if f.groups[letters[r.Op]]--; f.groups[letters[r.Op]] > 0 {
-			continue
+		return
+	}
+	for _, r := range o.Ops {
+		if r.Op >= 0 && r.Op < len(letters) {
+			f.turnDown(letters[r.Op], r.Code)
 		}
-		f.lost++
-		if r.Code == queue.Full {
-			f.discard(figures.TargetFull)
-		} else {
-			f.discard(figures.NoRoute) // The target queue was deleted meanwhile.
-		}
+	}
+}
+
+func (f *fates) turnDown(letter int32, why queue.Code) {
+	l := &f.letters[letter]
+	l.failsAfter--
+	if l.failsAfter != 0 {
+		return
+	}
+	f.lost++
+	if why == queue.Full {
+		f.discard(figures.TargetFull)
+	} else {
+		f.discard(figures.NoRoute) // The target queue has ended meanwhile.
 	}
 }
 
 // total returns the counts. REQUIRES: all groups have answered.
 func (f *fates) total() figures.Fates {
-	return figures.Fates{DeadLettered: uint64(len(f.groups)) - f.lost, Discarded: f.discarded}
+	return figures.Fates{DeadLettered: uint64(len(f.letters)) - f.lost, Discarded: f.discarded}
+}
+
+// delivered returns the messages whose dead letters have not failed. REQUIRES: all groups have answered.
+func (f *fates) delivered() (messages []entry.Range) {
+	for _, l := range f.letters {
+		if l.failsAfter > 0 {
+			messages = entry.AppendID(messages, l.message)
+		}
+	}
+	return messages
 }

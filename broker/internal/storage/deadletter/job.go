@@ -63,6 +63,8 @@ type Source interface {
 	Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error)
 	// CountFates records what became of a queue's dead messages. It must not block.
 	CountFates(*topology.Queue, queue.Cause, figures.Fates)
+	// CountKept records why dead messages stay in a queue with the strategy at-least-once. It must not block.
+	CountKept(*topology.Queue, queue.Cause, figures.Discarded)
 }
 
 // cutRanges splits ranges after their first n ids.

@@ -18,7 +18,9 @@ import (
 
 // deadLetters are dead letters of one job that are submitted together.
 type deadLetters struct {
-	job    *Job
+	job *Job
+	// keeps is true if the source keeps each message whose dead letter doesn't reach all its targets.
+	keeps  bool
 	groups []groupOps
 	// settleAtOnce lists the messages whose dead letters all stay in the source group. A single log
 	// entry both enqueues those dead letters and settles the messages. settleAfter lists the other
@@ -32,7 +34,7 @@ type deadLetters struct {
 type groupOps struct {
 	gateway *gateway.Client
 	ops     []byte
-	letters []int32         // for each op that enqueues: the index of its dead letter in fates.groups
+	letters []int32         // for each op that enqueues: the index of its dead letter in fates.letters
 	queues  []entry.QueueID // the current message's target queues in this group
 }
 
@@ -87,9 +89,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if j.Cause != queue.Rejected && len(queues) > 0 {
 		queues, ifNone = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) }), figures.Cycle
 	}
-	// A source in memory uses the route that it has: a broker that is late may lose that queue while it waits.
-	mayLackQueues := len(queues) == 0 || w.config.MayLag() && j.Source.ID() < entry.Volatile
-	if mayLackQueues && !fresh {
+	if len(queues) == 0 && !fresh {
 		return &w.mu.staleTopology, nil
 	}
 	// A group records which dead letters a queue has received. When the queue is relocated, its new
@@ -108,9 +108,11 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	} else {
 		d.append(m, exchange, key, entry.WithBCC(entry.WithSections(p.Append(nil), content.Sections), bcc), content.Body)
 	}
-	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }) {
+	switch {
+	case d.keeps: // The targets' answers decide.
+	case slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }):
 		d.settleAfter = entry.AppendID(d.settleAfter, m.ID)
-	} else {
+	default:
 		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
 	}
 	d.size += 16
@@ -140,16 +142,24 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 		if len(to.queues) == 0 {
 			continue
 		}
-		if m.Death.Sequence > 0 {
+		switch {
+		case m.Death.Sequence == 0:
+		case d.keeps:
+			to.ops = queue.AppendKeptLetter(to.ops, m.Death, m.Settled)
+		default:
 			to.ops = queue.AppendDeadLetter(to.ops, m.Death, m.Settled)
 		}
 		to.ops = queueargs.AppendPublish(to.ops, to.queues, []byte(exchange), []byte(key), properties, len(body))
 		to.ops = append(to.ops, body...)
 		to.queues = to.queues[:0]
-		to.letters, groups = append(to.letters, int32(len(d.fates.groups))), groups+1
+		to.letters, groups = append(to.letters, int32(len(d.fates.letters))), groups+1
 		d.size += len(body) + len(properties) + 64
 	}
-	d.fates.groups = append(d.fates.groups, groups)
+	failsAfter := groups
+	if d.keeps {
+		failsAfter = 1
+	}
+	d.fates.letters = append(d.fates.letters, letter{m.ID, failsAfter})
 }
 
 // fullWindow returns the first full window that a message needs, or nil if all have room. A message
@@ -192,6 +202,7 @@ func (w *Worker) submit(d *deadLetters) {
 		to.ops = queue.AppendSettle(to.ops, j.Queue, d.settleAtOnce)
 	}
 	if len(d.groups) == 0 {
+		d.count(record)
 		return
 	}
 	w.mu.Lock()
@@ -200,7 +211,10 @@ func (w *Worker) submit(d *deadLetters) {
 	var refused atomic.Bool
 	committed := base.NewCountdown(len(d.groups), func() {
 		if !refused.Load() {
-			j.Source.CountFates(record, j.Cause, d.fates.total())
+			d.count(record)
+		}
+		if d.keeps {
+			d.settleAfter = d.fates.delivered()
 		}
 		if len(d.settleAfter) == 0 || refused.Load() {
 			w.closeOne(j)
@@ -215,9 +229,21 @@ func (w *Worker) submit(d *deadLetters) {
 				// The broker is stopping. The messages will still be in their queue after a restart.
 				refused.Store(true)
 			}
-			d.fates.failed(to.letters, o.Ops)
+			d.fates.answered(to.letters, o)
 			committed.Done()
 		})
+	}
+}
+
+// count tells the source what has become of the messages. REQUIRES: all groups have answered.
+func (d *deadLetters) count(record *topology.Queue) {
+	j, total := d.job, d.fates.total()
+	if d.keeps && total.Discarded.Sum() > 0 {
+		j.Source.CountKept(record, j.Cause, total.Discarded)
+		total.Discarded = figures.Discarded{}
+	}
+	if total != (figures.Fates{}) {
+		j.Source.CountFates(record, j.Cause, total)
 	}
 }
 

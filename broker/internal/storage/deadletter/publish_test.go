@@ -22,7 +22,8 @@ func (sourceGroup) LastRecord(context.Context, entry.QueueID) (*topology.Queue, 
 	return nil, true
 }
 
-func (sourceGroup) CountFates(*topology.Queue, queue.Cause, figures.Fates) {}
+func (sourceGroup) CountFates(*topology.Queue, queue.Cause, figures.Fates)    {}
+func (sourceGroup) CountKept(*topology.Queue, queue.Cause, figures.Discarded) {}
 
 func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error) {
 	return nil, nil

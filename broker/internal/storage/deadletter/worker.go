@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -174,7 +175,8 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	if blocked := w.findQueue(ctx, j); blocked != nil || j.record == nil {
 		return blocked, nil
 	}
-	out := &deadLetters{job: j}
+	keeps := w.keeps(j.record)
+	out := &deadLetters{job: j, keeps: keeps}
 	for len(j.rest) > 0 && !j.Cancelled() {
 		lookup, rest := cutRanges(j.rest, lookupSize)
 		messages, err := j.Source.Messages(ctx, j.Queue, lookup)
@@ -198,7 +200,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 			}
 			if awaited := w.awaited.Load(); awaited || out.size >= submitBytes {
 				w.submit(out)
-				out = &deadLetters{job: j}
+				out = &deadLetters{job: j, keeps: keeps}
 				if awaited {
 					w.setHandling(true)
 				}
@@ -210,11 +212,24 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	return nil, nil
 }
 
+// keeps reports whether a queue keeps its dead messages until all their targets have them.
+func (w *Worker) keeps(q *topology.Queue) (keeps bool) {
+	if _, _, _, ok := queueargs.DeadLetterExchange(q); ok && queueargs.DeadLettersAtLeastOnce(q) {
+		w.config.View(func(s *topology.State) { keeps = s.FormatLevel() >= topology.KeptLetterLevel })
+	}
+	return keeps
+}
+
 // findQueue sets j.record, which stays nil if the job's messages are deleted, or their vhost is.
 func (w *Worker) findQueue(ctx context.Context, j *Job) *blocker {
 	// Check freshness before the lookup. In the opposite order, a refresh that ends between the two
 	// steps would make a stale lookup appear fresh.
 	fresh := w.isFresh(j)
+	// A late broker may lack a binding or a policy. A source in memory goes by what it has, because such a
+	// broker may lose that queue while it waits.
+	if !fresh && w.config.MayLag() && j.Source.ID() < entry.Volatile {
+		return &w.mu.staleTopology
+	}
 	w.config.View(func(s *topology.State) { j.record = s.QueueByID(j.Queue) })
 	if j.record != nil {
 		return nil

@@ -107,6 +107,12 @@ func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool
 	return exchange, key, keyed, ok
 }
 
+// DeadLettersAtLeastOnce reports whether q asks to keep a dead message until all its targets have it. As in
+// RabbitMQ, the strategy counts only for a quorum queue with the overflow mode reject-publish.
+func DeadLettersAtLeastOnce(q *topology.Queue) bool {
+	return q.Type == "quorum" && q.Argument("x-dead-letter-strategy") == "at-least-once" && q.Argument("x-overflow") == "reject-publish"
+}
+
 // InMemory reports whether q is kept in the memory of one broker only. Such a queue is lost with its
 // broker. An exclusive queue is also deleted when its connection ends.
 func InMemory(q *topology.Queue) bool { return !q.Durable || q.Exclusive || q.AutoDelete }

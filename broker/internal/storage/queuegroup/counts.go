@@ -21,8 +21,8 @@ type Counters struct {
 	removed                                 [len(figures.Removed{})]atomic.Uint64
 	discarded                               [len(figures.Discarded{})]atomic.Uint64
 	// These fields hold the figures.Deaths.
-	deaths    [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
-	confirmed atomic.Uint64
+	deaths          [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
+	confirmed, kept atomic.Uint64
 	// StreamDamage counts how often damage was found in a stream's files, also at a mirror.
 	StreamDamage atomic.Uint64
 	// Enqueues counts the entries that gave messages to a queue other than a stream, also at a mirror.
@@ -45,7 +45,7 @@ func (c *Counters) Events() (e figures.Events, d figures.Deaths) {
 	}
 	e.Deduplicated, e.OverDeliveryLimit = e.Removed[figures.Duplicate], e.Removed[figures.OverDeliveryLimit]
 	e.Retried, e.ConsumerTimeouts = c.retried.Load(), c.consumerTimeouts.Load()
-	e.DeadLettered, d.Confirmed = c.deadLettered.Load(), c.confirmed.Load()
+	e.DeadLettered, d.Confirmed, d.Kept = c.deadLettered.Load(), c.confirmed.Load(), c.kept.Load()
 	return e, d
 }
 

@@ -39,11 +39,10 @@ type deadLetterJobs struct {
 	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
 	// These two fields hold the id of the queue's stream, and the highest sequence number in it.
 	stream, last uint64
-	// All dead messages up to the sequence number in the field settled have left the queue. If the
-	// worker has to leave a message in the queue for the next leader, the flag stuck is set, and that
-	// sequence number stops rising.
-	settled uint64
-	stuck   bool
+	// The jobs up to the sequence number in the field finished have ended. All dead messages up to the
+	// one in the field settled have left the queue. That number doesn't rise while the queue keeps any.
+	finished, settled uint64
+	kept              keptMessages
 }
 
 // jobsOf returns the unfinished jobs of a queue.
@@ -70,6 +69,7 @@ type deadLetterJob struct {
 	*deadletter.Job
 	last    uint64          // the sequence number of the job's last death; 0 while its deaths have no numbers
 	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
+	isRetry bool            // the messages are among deadLetterJobs.kept
 	// finish is set once the worker is done. This callback replies to the gateway that rejected the
 	// messages. The jobs of a queue finish in order.
 	finish func()
@@ -242,7 +242,7 @@ func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 		j.finish = done
 		g.finishDeadLettering(j.Queue)
 	}
-	if j.Cause != queue.Rejected || j.last > 0 || g.dispatcher == nil || !g.hasRemaining(j) {
+	if j.Cause != queue.Rejected || j.last > 0 || g.dispatcher == nil || len(g.remaining(j)) == 0 {
 		finish()
 		return
 	}
@@ -253,19 +253,17 @@ func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	}})
 }
 
-// hasRemaining reports whether any message of a job is still in its queue.
-func (g *Group) hasRemaining(j *deadLetterJob) bool {
+// remaining returns the messages of a job that are still in their queue, in the order of their deaths.
+func (g *Group) remaining(j *deadLetterJob) (left []keptMessage) {
 	for _, r := range j.Ranges {
-		left := false
 		g.state.Each(j.Queue, r.First, func(m queue.Message) bool {
-			left = m.ID <= r.Last
-			return false
+			if m.ID <= r.Last {
+				left = append(left, keptMessage{m.ID, j.Cause})
+			}
+			return m.ID < r.Last
 		})
-		if left {
-			return true
-		}
 	}
-	return false
+	return left
 }
 
 // finishDeadLettering finishes a queue's completed jobs, in order. The order matters because a
@@ -277,10 +275,14 @@ func (g *Group) finishDeadLettering(q entry.QueueID) {
 		j := l.jobs[0]
 		l.jobs[0] = nil
 		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-entry.Count(j.Ranges)
-		if l.stuck = l.stuck || g.hasRemaining(j); !l.stuck {
-			l.settled = j.last
+		if !j.isRetry {
+			l.finished = j.last
+			g.keepRemaining(l, j)
 		}
 		j.finish()
+		if len(l.kept.messages) == 0 {
+			l.settled = l.finished
+		}
 		j.runAfter()
 	}
 	if l.started < len(l.jobs) {

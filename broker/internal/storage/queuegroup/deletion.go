@@ -36,6 +36,8 @@ func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply fun
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
 			case !deadLettered && g.isDeadLettering(m.Queue):
 				reply(gateway.NewReply(gateway.ErrDeadLettering))
+			case ifEmpty && g.mayKeepDead(m.Queue):
+				reply(gateway.NewReply(gateway.ErrNotEmpty))
 			default:
 				g.proposeDeletion(m.Queue, ifEmpty, reply)
 			}

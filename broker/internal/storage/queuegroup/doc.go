@@ -25,7 +25,7 @@
 //	a consumer is attached or detached                       consumers.go
 //	a channel is closed                                      close_channel.go
 //	a delivery is acked, or nacked with requeue              settle.go
-//	a rejected, expired or surplus message is dead-lettered  dead_letter.go
+//	a rejected, expired or surplus message is dead-lettered  dead_letter.go, kept.go
 //	a gateway resumes its session after a broken link        resume.go
 //	a new leader finds out which sessions existed before     session_log.go
 //	a queue is deleted by a client                           deletion.go

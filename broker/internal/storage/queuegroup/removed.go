@@ -54,7 +54,7 @@ func (g *Group) countFates(record *topology.Queue, why queue.Cause, fates figure
 			continue
 		}
 		if t.Discarded[cause] == 0 {
-			g.logDiscard(record, why, figures.Discard(cause))
+			g.warnOfDead("a queue discards messages", record, why, figures.Discard(cause))
 		}
 		t.Discarded[cause] += n
 		counters.discarded[cause].Add(n)
@@ -64,14 +64,14 @@ func (g *Group) countFates(record *topology.Queue, why queue.Cause, fates figure
 	counters.countDeaths(record, why.Removal(), &fates)
 }
 
-func (g *Group) logDiscard(record *topology.Queue, why queue.Cause, cause figures.Discard) {
+func (g *Group) warnOfDead(fate string, record *topology.Queue, why queue.Cause, cause figures.Discard) {
 	details := []any{"vhost", record.Vhost, "queue", record.Name, "reason", why.Removal().String(), "cause", cause.String()}
 	if exchange, key, keyed, ok := queueargs.DeadLetterExchange(record); keyed && ok {
 		details = append(details, "exchange", exchange, "routing_key", key)
 	} else if ok {
 		details = append(details, "exchange", exchange)
 	}
-	g.loop.Logger().Warn("a queue discards messages: "+cause.Explanation(), details...)
+	g.loop.Logger().Warn(fate+": "+cause.Explanation(), details...)
 }
 
 // countDeaths counts dead messages under the labels that RabbitMQ would give them.
@@ -80,7 +80,7 @@ func (c *Counters) countDeaths(q *topology.Queue, why figures.Removal, fates *fi
 	withoutExchange := fates.Discarded[figures.NoDeadLetterExchange] + fates.Discarded[figures.NoSuchExchange]
 	if q.Type == "quorum" {
 		disabled, enabled = figures.QuorumDisabled, figures.QuorumAtMostOnce
-		if q.Argument("x-dead-letter-strategy") == "at-least-once" && q.Argument("x-overflow") == "reject-publish" {
+		if queueargs.DeadLettersAtLeastOnce(q) {
 			enabled = figures.QuorumAtLeastOnce
 			withoutExchange -= fates.Discarded[figures.NoSuchExchange] // RabbitMQ would wait for the exchange.
 			c.confirmed.Add(fates.DeadLettered)

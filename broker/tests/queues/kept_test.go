@@ -1,0 +1,172 @@
+package queues
+
+import (
+	"errors"
+	"net/http"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// keptCount is more than the leader retries at a time.
+const keptCount = 70
+
+// rejectNumbers publishes numbered messages to "q" and rejects them. It returns once their dead letters
+// have had their first attempt, because the close of a channel waits for that.
+func rejectNumbers(t *testing.T, b *broker.Broker, n int) {
+	t.Helper()
+	c := bt.NewClient(t, b)
+	c.PublishRange("q", 0, n)
+	deliveries := c.Subscribe("q")
+	for range n {
+		bt.Must(t, bt.Next(t, deliveries).Reject(false))
+	}
+	bt.Must(t, c.Close())
+}
+
+func expectKept(t *testing.T, b *broker.Broker, n uint64) {
+	t.Helper()
+	if q := bt.Queue(t, b, "q"); q.Unacked != n || q.Messages != n {
+		t.Fatalf("BROKEN PROMISE: the source has %d messages, %d of them unacked; want it to keep %d", q.Messages, q.Unacked, n)
+	}
+}
+
+// expectNumbers consumes the dead letters of keptCount numbered messages, in any order.
+func expectNumbers(t *testing.T, c bt.Client, queue string) {
+	t.Helper()
+	deliveries := c.Subscribe(queue)
+	seen := map[string]bool{}
+	for range keptCount {
+		d := bt.Next(t, deliveries)
+		if death := bt.LastDeath(d); seen[string(d.Body)] || death != "q rejected 1" {
+			t.Fatalf("got %s with the death %q, want a new number that was rejected once", d.Body, death)
+		}
+		seen[string(d.Body)] = true
+		bt.Must(t, d.Ack(false))
+	}
+}
+
+func TestADeadLetterWaitsForItsExchangeAndItsRoute(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", bt.AtLeastOnce("dlx"))
+	rejectNumbers(t, b, keptCount)
+	expectKept(t, b, keptCount)
+
+	c.Declare("dead", nil)
+	c.DeclareExchange("dlx", "fanout")
+	c.Bind("dead", "", "dlx")
+	expectNumbers(t, c, "dead")
+	bt.AwaitEmpty(t, b, "q")
+}
+
+func TestADeadLetterWaitsForRoomInEachTarget(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", bt.AtLeastOnce("amq.fanout"))
+	c.Declare("small", amqp091.Table{"x-max-length": int32(20), "x-overflow": "reject-publish"})
+	c.Declare("large", nil)
+	c.Bind("small", "", "amq.fanout")
+	c.Bind("large", "", "amq.fanout")
+	rejectNumbers(t, b, keptCount)
+	expectKept(t, b, keptCount-20)
+
+	expectNumbers(t, c, "small")
+	bt.AwaitEmpty(t, b, "q")
+	c.ExpectReady("large", keptCount)
+}
+
+// A dead letter tells its target which numbers have left the source. That must not include a kept one.
+func TestALaterDeadLetterDoesNotHideAKeptOne(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", bt.AtLeastOnce("amq.direct"))
+	c.Declare("dead", nil)
+	c.Bind("q", "", "amq.fanout")
+	c.Bind("dead", "early", "amq.direct")
+	for _, key := range []string{"late", "early", "early"} {
+		rejecting := bt.NewClient(t, b)
+		rejecting.Send("amq.fanout", key, amqp091.Publishing{Body: []byte(key)})
+		bt.Must(t, bt.Next(t, rejecting.Subscribe("q")).Reject(false))
+		bt.Must(t, rejecting.Close())
+	}
+	expectKept(t, b, 1)
+
+	c.Bind("dead", "late", "amq.direct")
+	bt.AwaitEmpty(t, b, "q")
+	if n := c.Messages("dead"); n != 3 {
+		t.Errorf("BROKEN PROMISE: the target has %d dead letters, want 3", n)
+	}
+}
+
+func TestDeadLettersWithoutARouteHoldUpNoLaterOnes(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", bt.AtLeastOnce("amq.direct"))
+	c.Bind("q", "", "amq.fanout")
+	rejectNumbers(t, b, keptCount)
+	rejecting := bt.NewClient(t, b)
+	rejecting.Send("amq.fanout", "later", amqp091.Publishing{Body: []byte("later")})
+	bt.Must(t, bt.Next(t, rejecting.Subscribe("q")).Reject(false))
+	bt.Must(t, rejecting.Close())
+
+	c.Declare("dead", nil)
+	c.Bind("dead", "later", "amq.direct")
+	if d := bt.Next(t, c.Subscribe("dead")); string(d.Body) != "later" {
+		t.Errorf("got %q, want the only message that has a route", d.Body)
+	}
+}
+
+func TestKeptDeadLettersSurviveACrash(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	b := bt.StartIn(t, data)
+	bt.NewClient(t, b).Declare("q", bt.AtLeastOnce("amq.fanout"))
+	rejectNumbers(t, b, keptCount)
+
+	c := bt.NewClient(t, bt.StartIn(t, bt.CrashCopy(t, data)))
+	c.ExpectEmpty("q")
+	c.Declare("dead", nil)
+	c.Bind("dead", "", "amq.fanout")
+	wait.For(t, "all dead letters", func() bool { return c.Messages("dead") == keptCount })
+}
+
+func TestAQueueThatKeepsDeadLettersIsNotEmpty(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", bt.AtLeastOnce("amq.fanout"))
+	rejectNumbers(t, b, 1)
+
+	_, err := bt.NewClient(t, b).QueueDelete("q", false, true, false)
+	var refusal *amqp091.Error
+	if !errors.As(err, &refusal) || refusal.Code != amqp091.PreconditionFailed {
+		t.Fatalf("a deletion with if-empty has the result %v, want the error 406", err)
+	}
+	expectKept(t, b, 1)
+	_, err = c.QueueDelete("q", false, false, false)
+	bt.Must(t, err)
+}
+
+func TestAPolicyOfAtMostOnceDropsKeptDeadLetters(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	setStrategy := func(strategy string) {
+		definition := `{"dead-letter-exchange":"amq.fanout","overflow":"reject-publish","dead-letter-strategy":"` + strategy + `"}`
+		body := `{"pattern":"^q$","definition":` + definition + `}`
+		bt.Request(t, b, bt.Guest, http.MethodPut, "policies/%2F/p", body, http.StatusCreated, http.StatusNoContent)
+	}
+	setStrategy("at-least-once")
+	c.Declare("q", amqp091.Table{"x-queue-type": "quorum"})
+	rejectNumbers(t, b, keptCount)
+	expectKept(t, b, keptCount)
+
+	setStrategy("at-most-once")
+	bt.AwaitEmpty(t, b, "q")
+	if discarded := bt.Queue(t, b, "q").Discarded.Sum(); discarded != keptCount {
+		t.Errorf("%d messages count as discarded, want %d", discarded, keptCount)
+	}
+}
