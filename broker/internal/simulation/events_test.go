@@ -26,6 +26,7 @@ const (
 // loggedEvents are the messages of the brokers' logs that count as rare events.
 var loggedEvents = []stage.Event{
 	"a queue has moved",
+	"a queue keeps dead letters: the dead-letter queue is full",
 	"a broker joins the cluster",
 	"a broker with a new data directory was admitted as a new member",
 	"this broker has given up its copy of a queue group, which is elsewhere now",

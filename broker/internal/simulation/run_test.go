@@ -127,6 +127,9 @@ func (r *run) storm() error {
 }
 
 func (r *run) calm() error {
+	if err := r.await("the end of a queue's limit", r.liftParkedLimit); err != nil {
+		return err
+	}
 	r.Begin(stage.Calm)
 	return r.await("all clients to be served", r.checkActors)
 }
