@@ -1,12 +1,14 @@
 package backbone
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -84,9 +86,6 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	large := make([]byte, 3<<20)
 	large[len(large)-1] = 7
 	b1.deliver(t, large, b2, b3)
-	if h := b3.last("message", "b1"); len(h.payload) != len(large) || h.payload[len(large)-1] != 7 {
-		t.Errorf("got %d bytes, want the large message unchanged", len(h.payload))
-	}
 
 	// A dead broker is detected through NATS's "no responders" reply.
 	killed := time.Now()
@@ -104,26 +103,69 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	b1.deliver(t, []byte("again"), b2)
 }
 
-// deliver sends a message until its receivers have it. It repeats the message only after a link has broken, which
+// deliver sends a message until its receivers have it. It repeats the message only on a link that has broken, which
 // can happen just after a peer has come up: an older hello then takes the peer down for a moment.
+//
+// A receiver may get the message only once for each send. That check waits for the end of the test, so that it
+// also sees a late copy. REQUIRES: r sends this payload nowhere else in the test.
 func (r *recorder) deliver(t *testing.T, payload []byte, receivers ...*recorder) {
 	t.Helper()
-	var names []string
-	for _, to := range receivers {
-		names = append(names, to.b.config.Name)
-	}
-	from, sentAfter := r.b.config.Name, -1
-	wait.For(t, "the message to arrive, or its link to break", func() bool {
-		breaks, haveIt := 0, true
-		for i, to := range receivers {
-			breaks += r.count("broken", names[i])
-			haveIt = haveIt && to.count("message", from) > 0 && len(to.last("message", from).payload) == len(payload)
+	from := r.b.config.Name
+	sends, breaksAtSend := map[string]int{}, map[string]int{}
+	t.Cleanup(func() {
+		for _, to := range receivers {
+			name := to.b.config.Name
+			if got := to.copies(from, payload); got > sends[name] {
+				t.Errorf("%s got the message of %d bytes %d times, want at most %d", name, len(payload), got, sends[name])
+			}
 		}
-		if !haveIt && breaks != sentAfter && r.b.SendLink(Replication, names, payload) == nil {
-			sentAfter = breaks
-		}
-		return haveIt
 	})
+	wait.For(t, "the message to arrive unchanged, or its link to break", func() bool {
+		var due []string
+		breaks := map[string]int{}
+		for _, to := range receivers {
+			if to.copies(from, payload) > 0 {
+				continue
+			}
+			name := to.b.config.Name
+			breaks[name] = r.count("broken", name)
+			if sends[name] == 0 || breaks[name] > breaksAtSend[name] {
+				due = append(due, name)
+			}
+		}
+		for _, name := range r.offer(t, due, payload) {
+			sends[name]++
+			breaksAtSend[name] = breaks[name]
+		}
+		return len(breaks) == 0
+	})
+}
+
+// offer calls SendLink once, and returns the peers whose links have accepted the message.
+func (r *recorder) offer(t *testing.T, to []string, payload []byte) []string {
+	t.Helper()
+	err := r.b.SendLink(Replication, to, payload)
+	var refused *SendError
+	if !errors.As(err, &refused) {
+		testsupport.Must(t, err)
+		return to
+	}
+	return slices.DeleteFunc(slices.Clone(to), func(name string) bool {
+		return slices.ContainsFunc(refused.Refusals, func(refusal Refusal) bool { return refusal.To == name })
+	})
+}
+
+// copies returns how often a message has arrived from a peer.
+func (r *recorder) copies(from string, payload []byte) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := 0
+	for _, h := range r.events {
+		if h.what == "message" && h.peer == from && bytes.Equal(h.payload, payload) {
+			n++
+		}
+	}
+	return n
 }
 
 // lateLogins refuses a given number of logins and accepts all later ones.
