@@ -3,12 +3,14 @@ package links
 import (
 	"bytes"
 	"io"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -63,6 +65,43 @@ func TestACleanUpDeletesNothingWithoutItsLock(t *testing.T) {
 	}
 	up.change("DELETE", "vhost-limits/VHOST/max-queues", "")
 	wait.For(t, "the queue to be deleted", func() bool { return len(up.helpers("queues")) == 0 })
+}
+
+// lockWarnings counts a log's warnings about a refused lock. Each write is one line.
+type lockWarnings struct{ atomic.Int64 }
+
+func (w *lockWarnings) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("level=WARN")) && bytes.Contains(line, []byte("refuses the clean-up's lock")) {
+		w.Add(1)
+	}
+	return len(line), nil
+}
+
+func TestACleanUpWarnsOnceWhenItHasNoPermissionForItsLock(t *testing.T) {
+	t.Parallel()
+	var warnings lockWarnings
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Logger = slog.New(slog.NewTextHandler(&warnings, nil)) })
+	up, down := newSite(t, b, "up"), newSite(t, b, "down")
+	line := up.proxy()
+	var connections atomic.Int64
+	line.Rewrite(func(sent io.Reader) io.Reader {
+		connections.Add(1)
+		return sent
+	})
+	down.read("#")
+	down.federate("news", up.uriAt(line.Address()), "")
+	up.awaitKeys("#")
+	up.change("PUT", "permissions/VHOST/guest", `{"configure":"[^L]$","write":".*","read":".*"}`)
+
+	down.change("DELETE", "policies/VHOST/federate", "")
+	wait.For(t, "a warning about the lock", func() bool { return warnings.Load() > 0 })
+	before := connections.Load()
+	wait.For(t, "the clean-up to try again", func() bool { return connections.Load() >= before+2 })
+	up.change("PUT", "permissions/VHOST/guest", bt.AllPermissions)
+	wait.For(t, "the queue to be deleted", func() bool { return len(up.helpers("queues")) == 0 })
+	if got := warnings.Load(); got != 1 {
+		t.Errorf("the clean-up has warned %d times, want once", got)
+	}
 }
 
 // pausedSender calls pause before it passes on a request to delete a queue.

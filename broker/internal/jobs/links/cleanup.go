@@ -2,6 +2,7 @@ package links
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -30,6 +31,7 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config}
 	a.Update(func(l *apitypes.Link) { *l = r.Describe })
 	end := time.Now().Add(cleanUpPatience)
+	hasWarned := false
 	for pause := minReconnectDelay; ; pause = min(2*pause, cleanUpTimeout) {
 		try, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 		err := e.host.Replica.CatchUp(try) // An outdated topology may lack a link that was defined again.
@@ -39,6 +41,10 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 		cancel()
 		if err == nil {
 			return
+		}
+		if errors.Is(err, errLockRefused) && !hasWarned {
+			hasWarned = true
+			r.logger.Warn("a removed or changed link can't clean up its queue at the upstream; give its user there all permissions for names that begin with 'federation: '", "err", err)
 		}
 		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {
 			if r.isFederation() {

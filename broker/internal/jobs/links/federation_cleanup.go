@@ -65,7 +65,7 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	}
 	// The lock must come before the look at the topology: see federation_lock.go.
 	if err := lockForCleanUp(from, queue); err != nil {
-		return from.Explain(err)
+		return err
 	}
 	if err := a.Config.Watcher.CatchUp(ctx); err != nil {
 		return err

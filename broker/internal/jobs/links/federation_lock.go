@@ -3,6 +3,7 @@ package links
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -27,13 +28,20 @@ const (
 
 var errCleaningUp = errors.New("a removed link is still cleaning up this link's upstream queue")
 
+// errLockRefused is returned when the upstream's permissions forbid the lock. Only an operator can change that.
+var errLockRefused = errors.New("the upstream refuses the clean-up's lock")
+
 func cleanUpLock(queue string) string { return queue + " L" }
 
 // lockForCleanUp takes the lock of an upstream queue, until the end is closed. If the upstream's permissions
 // or limits forbid the lock, the clean-up fails, and the queue stays.
 func lockForCleanUp(e *End, queue string) error {
 	_, err := e.Channel.QueueDeclare(cleanUpLock(queue), false, false, true, false, amqp091.Table{purposeArgument: "federation"})
-	return err
+	var refusal *amqp091.Error
+	if errors.As(err, &refusal) && refusal.Code == amqp091.AccessRefused {
+		return fmt.Errorf("%w: %w", errLockRefused, e.Explain(err))
+	}
+	return e.Explain(err)
 }
 
 // awaitCleanUp returns nil once no clean-up holds the lock of an upstream queue.
