@@ -3,6 +3,7 @@ package testcluster
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -89,10 +90,10 @@ type Ledger struct {
 		resumed  []time.Duration
 		counts   Counts
 		problems []string
-		// This list describes the first few deliveries that Counts.Suspected counts. Judge reports them
-		// as problems unless the test has called leadersHandOver.
+		// suspected describes the first needless redelivered flags that no transfer of leadership excuses.
 		suspected []string
-		handsOver bool
+		// A transfer may have met the messages that were published until then.
+		handsOverUntil time.Duration
 		// With only one consumer at a time, not even a fault excuses a delivery out of order.
 		oneConsumer bool
 	}
@@ -142,6 +143,7 @@ func (c Counts) String() string {
 func newLedger(timeline *Timeline, brokers int) *Ledger {
 	l := &Ledger{timeline: timeline}
 	l.mu.faults, l.mu.resumed = make([][]interval, brokers+1), make([]time.Duration, brokers+1)
+	l.mu.handsOverUntil = -1
 	return l
 }
 
@@ -201,11 +203,16 @@ func (l *Ledger) allWell(since time.Duration) bool {
 	return true
 }
 
-// leadersHandOver records that leadership may be transferred while all brokers are healthy.
-func (l *Ledger) leadersHandOver() {
+// leadersHandOver records that leadership may be transferred from now on, while all brokers are healthy.
+func (l *Ledger) leadersHandOver() { l.handOverUntil(math.MaxInt64) }
+
+// leadersStay records that the transfers have ended.
+func (l *Ledger) leadersStay() { l.handOverUntil(l.timeline.now()) }
+
+func (l *Ledger) handOverUntil(end time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.handsOver = true
+	l.mu.handsOverUntil = end
 }
 
 // publisher registers a publisher and returns its number.
@@ -293,7 +300,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) messag
 		l.again(m, r, to, connection, redelivered)
 	case redelivered && l.allWell(millis(r.published)):
 		l.mu.counts.Suspected++
-		if len(l.mu.suspected) < 10 {
+		if len(l.mu.suspected) < 10 && millis(r.published) > l.mu.handsOverUntil {
 			l.mu.suspected = append(l.mu.suspected, fmt.Sprintf("%9.3f  %v was flagged redelivered on its first delivery, at b%d, with all brokers healthy", now.Seconds(), m, to.broker+1))
 		}
 	case redelivered:
@@ -419,10 +426,7 @@ func (l *Ledger) Judge() (Counts, []string) {
 			}
 		}
 	}
-	problems := l.mu.problems
-	if !l.mu.handsOver {
-		problems = append(problems, l.mu.suspected...)
-	}
+	problems := slices.Concat(l.mu.problems, l.mu.suspected)
 	if n := l.mu.counts.bad(); n > 0 && len(problems) == 0 {
 		problems = append(problems, l.mu.counts.String())
 	}

@@ -171,6 +171,8 @@ func (r *run) upgrade(b *Broker, binary string) {
 // lead makes a broker the leader of the topology and of both queue groups.
 func (r *run) lead(b *Broker) {
 	r.t.Helper()
+	r.cluster.Ledger.leadersHandOver()
+	defer r.cluster.Ledger.leadersStay()
 	for group := range uint32(3) {
 		r.until(fmt.Sprintf("%s leads group %d", b.Name, group), func() bool { return b.Transfer(r.ctx, group, b) == nil })
 	}
