@@ -56,6 +56,7 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 		_, err = io.WriteString(c, say)
 		testsupport.Must(t, err)
 	}
+	began := time.Now()
 	for range 20 {
 		open("GET /api/queues HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n")
 	}
@@ -79,8 +80,12 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	s.sockets.mu.Lock()
 	sockets := len(s.sockets.open)
 	s.sockets.mu.Unlock()
-	if limiter, bytes := unread(); sockets > DefaultMaxSockets || bytes > maxUnread || limiter == 0 {
-		t.Errorf("%d sockets are open, and %d responses with %d bytes in total are unread; want at most DefaultMaxSockets sockets, at least one response, and at most maxUnread bytes", sockets, limiter, bytes)
+	responses, bytes := unread()
+	if sockets > DefaultMaxSockets || bytes > maxUnread {
+		t.Errorf("%d sockets are open, and %d bytes are unread; want at most %d and %d", sockets, bytes, DefaultMaxSockets, maxUnread)
+	}
+	if responses == 0 && time.Since(began) < pieceTime { // After that time, the server gives up on such a response.
+		t.Error("no response is unread any more, want the other clients to be served beside one")
 	}
 }
 
