@@ -253,8 +253,12 @@ func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	b1.awaitDown(t, "b2")
 	for _, mode := range []proxy.Mode{proxy.Broken, proxy.Passes} {
 		w[[2]string{"b1", "b2"}].Set(mode, mode)
-		if is, _ := b1.b.isForgotten(t.Context(), 1, new(int)); is {
-			t.Errorf("b2 counts as forgotten with the proxy in mode %s, want the server to keep dialing it", mode)
+		began := time.Now()
+		is, _ := b1.b.isForgotten(t.Context(), 1, new(int))
+		// Two starved servers can close each other's routes as duplicates for longer than the backbone waits.
+		mayRedial := mode == proxy.Passes && time.Since(began) >= 5*time.Second
+		if is && !mayRedial {
+			t.Errorf("b2 counts as forgotten with the proxy in mode %s, want the server to get 5 s to dial it", mode)
 		}
 	}
 }
