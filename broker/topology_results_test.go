@@ -5,6 +5,7 @@ import (
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -39,12 +40,16 @@ func TestClientsOfAMirrorDeclareOneExchangeAtOnce(t *testing.T) {
 	leader, mirror := c.Brokers[name].Metadata(), c.Others(name)[0]
 	b := c.Brokers[mirror]
 	resume := stallLoop(t, b.Metadata().Loop()) // So each request finds no exchange.
+	applied := func() (index uint64) {
+		leader.View(func(s *topology.State) { index = s.Applied() })
+		return index
+	}
 	var clients []*bt.Raw
 	for _, kind := range []string{"topic", "topic", "fanout"} {
-		before := leader.Node().Status().Applied.Index
+		before := applied()
 		client := bt.OpenChannelRaw(t, c.Address(mirror))
 		client.Send(1, &amqp.ExchangeDeclare{Exchange: "x", Type: kind})
-		wait.For(t, "the leader to apply the request", func() bool { return leader.Node().Status().Applied.Index > before })
+		wait.For(t, "the leader to apply the request", func() bool { return applied() > before })
 		clients = append(clients, client)
 	}
 	resume()
