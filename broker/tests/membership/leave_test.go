@@ -124,3 +124,16 @@ func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	c.Post("b1", "undrain", apitypes.Member{Broker: "b3"}, 200)
 	c.Eventually("b2 to be drained", func() bool { return c.Member("b1", "b2").MayStop })
 }
+
+func TestADrainedBrokerGetsACopyOfANewGroupThatNeedsIt(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	c.Post("b1", "drain", apitypes.Member{Broker: "b3"}, 200)
+	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
+	before := c.Member("b1", "b3").Copies
+	c.Post("b1", "settings", map[string]int{"groups": 2}, 200)
+	c.Eventually("b3 to have one more copy, and to be safe to stop", func() bool {
+		b3 := c.Member("b1", "b3")
+		return b3.Copies == before+1 && b3.Leads == 0 && b3.MayStop
+	})
+}

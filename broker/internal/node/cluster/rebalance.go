@@ -12,7 +12,7 @@ import (
 // list, or nil if there are enough groups already. A new group goes to the brokers with the fewest
 // copies. Among those brokers, the one that leads the fewest groups becomes the preferred leader. The
 // group's log begins with the current raft ids of the group's brokers. The callback reports whether a
-// broker is reachable. Unreachable brokers get a copy only as a last resort.
+// broker is reachable. Unreachable brokers get a copy only as a last resort, and drained ones after them.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -38,7 +38,16 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 	base.SortStable(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
 	for _, s := range chosen {
 		p.Brokers = append(p.Brokers, s.number)
-		p.Founders = append(p.Founders, m.Member(s.number).RaftID())
+	}
+	// With too few copies, the group might not survive the loss of one disk.
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		if b.State == topology.Draining && !b.Leaves && len(p.Brokers) < int(m.Copies) {
+			p.Brokers = append(p.Brokers, b.Number)
+		}
+	}
+	for _, number := range p.Brokers {
+		p.Founders = append(p.Founders, m.Member(number).RaftID())
 	}
 	return p
 }

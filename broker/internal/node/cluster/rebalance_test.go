@@ -151,6 +151,28 @@ func TestNewGroupsGoToReachableBrokers(t *testing.T) {
 	}
 }
 
+func TestANewGroupGetsAllItsCopiesWhileABrokerIsDrained(t *testing.T) {
+	for name, c := range map[string]struct {
+		brokers []string
+		leaves  bool
+		want    []uint64
+	}{
+		"the drained broker is needed": {[]string{"b1", "b2", "b3"}, false, []uint64{1, 2, 3}},
+		"the others are enough":        {[]string{"b1", "b2", "b3", "b4"}, false, []uint64{2, 3, 4}},
+		"the broker is being removed":  {[]string{"b1", "b2", "b3"}, true, []uint64{2, 3}},
+	} {
+		m, err := Drain(foundingMembers(LayoutConfig{Self: "b1", Cluster: c.brokers}, 0), "b1", c.leaves)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range WithGroups(m, len(m.Groups)+2, everybody).Groups[len(m.Groups):] {
+			if !slices.Equal(slices.Sorted(slices.Values(p.Brokers)), c.want) || len(p.Founders) != len(c.want) || p.Brokers[0] == 1 {
+				t.Errorf("%s: a new group is %+v, want it on the brokers %v, and not led by broker 1", name, p, c.want)
+			}
+		}
+	}
+}
+
 func TestNoCopyIsDroppedWithoutAReachableMajority(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Copies = 2
