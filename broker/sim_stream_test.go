@@ -204,6 +204,7 @@ func (r *simStreams) read(p *simProcess, stream *simStream, offset uint64) {
 	pause, ctx := s.between(time.Millisecond, 100*time.Millisecond), p.broker.life.Context()
 	source := p.broker.bodies.StreamReader(1, stream.id, offset, 0)
 	go func() {
+		_ = base.Sleep(ctx, pause) // Readers that began together would send their first requests in the scheduler's order.
 		for ctx.Err() == nil {
 			// A longer wait would retry after a fixed time, together with the other readers of a broken link.
 			waiting, cancel := context.WithTimeout(ctx, 100*time.Millisecond-pause/100)
