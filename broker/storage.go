@@ -114,7 +114,7 @@ func (d diskCopies) Open(id entry.GroupID) error {
 	streams, err := streamfiles.Open(streamfiles.Config{
 		Files: b.config.files(), Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
 		OnDamage: func() { b.counters.StreamDamage.Add(1) },
-	}, state.Streams())
+	}, state.Streams(), state.Applied())
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -53,6 +52,7 @@ type Copy struct {
 	mu struct {
 		sync.Mutex
 		streams Streams // what is written, and so can be read
+		index   uint64  // the newest entry of the log whose changes are written or queued
 		waiting map[entry.QueueID]chan struct{}
 		// A writer runs while done < queued. Both count the jobs so far.
 		jobs         []func() error
@@ -72,19 +72,31 @@ func Directory(data string, g entry.GroupID) string {
 	return filepath.Join(data, "streams", strconv.FormatUint(uint64(g), 10))
 }
 
-// Open takes over the files and the lists of the group's checkpoint. It removes all that the lists don't
-// have, and later repairs the files that are too short.
-func Open(config Config, streams Streams) (*Copy, error) {
+// Open takes over the files and the lists of the group's checkpoint, which is at the given index of the log. It
+// removes all that the lists don't have, unless an interrupted CatchUp to a later index has fetched it. Later it
+// repairs the files that are too short.
+func Open(config Config, streams Streams, index uint64) (*Copy, error) {
 	config.Files = files.OrOS(config.Files)
 	c := &Copy{config: config, repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
-	if err := c.reset(streams); err != nil {
+	c.mu.index = index
+	if err := c.takeOver(streams, index); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+func (c *Copy) takeOver(streams Streams, index uint64) error {
+	if c.target() > index {
+		return c.resume(streams)
+	}
+	if err := c.dropTarget(); err != nil {
+		return err
+	}
+	return c.reset(streams)
 }
 
 // Close waits for the pending writes, and ends all reads and repairs. Sync still works afterwards.
@@ -102,23 +114,26 @@ func (c *Copy) Close() {
 	}
 }
 
-// Apply makes the changes in the background. It takes over the chunks. It waits only if the disk is far behind.
-func (c *Copy) Apply(changes []chunks.Change) {
+// Apply makes the changes of the log's entry at an index, in the background. It takes over the chunks. It waits
+// only if the disk is far behind.
+func (c *Copy) Apply(changes []chunks.Change, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, change := range changes {
 		for c.mu.pending > maxPending {
 			c.progress.Wait()
 		}
+		c.mu.index = index
 		c.mu.pending += cap(change.Chunk)
 		c.enqueue(func() error { return c.change(change) })
 	}
 }
 
 // Reset takes over the lists of a checkpoint that CatchUp has prepared.
-func (c *Copy) Reset(streams Streams) {
+func (c *Copy) Reset(streams Streams, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.mu.index = index
 	c.enqueue(func() error { return c.reset(streams) })
 }
 
@@ -201,7 +216,7 @@ func (c *Copy) change(change chunks.Change) (err error) {
 	case change.Chunk != nil:
 		s.Put(g)
 		c.wake(change.Queue)
-	default:
+	case len(s.Segments) > 0 && s.Segments[0].First == g.First: // A failed CatchUp may have dropped it already.
 		s.Segments = s.Segments[1:]
 	}
 	c.mu.Unlock()
@@ -227,65 +242,43 @@ func (c *Copy) wake(q entry.QueueID) {
 	}
 }
 
-// remove only warns of a failure, because the next Open tries again.
-func (c *Copy) remove(path string) {
-	if err := files.RemoveAll(c.config.Files, path); err != nil {
-		c.config.Logger.Warn("can't delete a stream's old file", "err", err)
-	}
-}
-
-func (c *Copy) removeSegment(key segmentKey) {
-	c.remove(c.path(key) + segmentSuffix)
-	c.remove(c.path(key) + indexSuffix)
-}
-
 // reset makes the files fit the lists.
 func (c *Copy) reset(streams Streams) error {
+	c.list(streams)
+	for q, s := range streams {
+		for _, g := range s.Segments {
+			key := segmentKey{q, g.First}
+			if c.isShort(key, g) {
+				c.suspect(key)
+			}
+			if err := c.cutBack(key, g); err != nil {
+				return err
+			}
+		}
+	}
+	return c.removeAllBut(streams)
+}
+
+// list lets readers see the lists' segments.
+func (c *Copy) list(streams Streams) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.mu.streams = streams
 	c.scrubLater()
 	for q := range c.mu.waiting {
 		c.wake(q)
 	}
-	c.mu.Unlock()
-	wanted := make(map[string]bool)
-	for q, s := range streams {
-		wanted[c.streamDirectory(q)] = true
-		for _, g := range s.Segments {
-			key := segmentKey{q, g.First}
-			for path, size := range map[string]uint64{c.path(key) + segmentSuffix: g.Bytes, c.path(key) + indexSuffix: g.Chunks * recordSize} {
-				wanted[path] = true
-				if info, err := c.config.Files.Stat(path); err != nil || uint64(info.Size()) < size {
-					c.suspect(key)
-				} else if uint64(info.Size()) > size {
-					if err := files.Truncate(c.config.Files, path, int64(size)); err != nil {
-						return err
-					}
-				}
-			}
-		}
-	}
-	for directories := []string{Directory(c.config.Data, c.config.Group)}; len(directories) > 0; directories = directories[1:] {
-		found, err := c.config.Files.ReadDir(directories[0])
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		for _, f := range found {
-			if path := filepath.Join(directories[0], f.Name()); !wanted[path] {
-				c.remove(path)
-			} else if f.IsDir() {
-				directories = append(directories, path)
-			}
-		}
-	}
-	return nil
 }
 
 // listed returns a segment as far as it can be read, or false if the copy doesn't have it.
 func (c *Copy) listed(key segmentKey) (chunks.Segment, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s := c.mu.streams[key.queue]; s != nil {
+	return segmentOf(c.mu.streams, key)
+}
+
+func segmentOf(streams Streams, key segmentKey) (chunks.Segment, bool) {
+	if s := streams[key.queue]; s != nil {
 		if i, found := slices.BinarySearchFunc(s.Segments, key.first, compareFirst); found {
 			return s.Segments[i], true
 		}

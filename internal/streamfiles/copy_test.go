@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -30,7 +32,10 @@ type broker struct {
 	*Copy
 	t       *testing.T
 	data    string
+	disk    files.System // nil for the real one
 	list    chunks.Stream
+	index   uint64 // each change is an entry of its own
+	damages atomic.Int64
 	began   int64 // the time of the first chunk; each later one is 10 ms newer
 	failure error
 
@@ -44,24 +49,42 @@ type broker struct {
 // newBroker returns a broker whose stream has n chunks.
 func newBroker(t *testing.T, n int) *broker {
 	b := &broker{t: t, data: t.TempDir(), began: 100}
-	b.open(nil)
+	b.open(state{})
 	b.add(n)
 	return b
 }
 
-func (b *broker) open(checkpoint Streams) {
+// state is what a checkpoint holds.
+type state struct {
+	streams Streams
+	index   uint64
+}
+
+func (s state) list() chunks.Stream {
+	if s.streams[stream] == nil {
+		return chunks.Stream{}
+	}
+	return chunks.Stream{Segments: slices.Clone(s.streams[stream].Segments), Next: s.streams[stream].Next}
+}
+
+// lists returns new lists, because a Copy changes those that it takes over.
+func (s state) lists() Streams {
+	if s.streams[stream] == nil {
+		return Streams{}
+	}
+	return Streams{stream: new(s.list())}
+}
+
+func (b *broker) open(checkpoint state) {
 	if b.Copy != nil {
 		b.Close()
 	}
-	b.list = (chunks.Stream{})
-	if checkpoint == nil {
-		checkpoint = Streams{}
-	} else {
-		b.list = chunks.Stream{Segments: slices.Clone(checkpoint[stream].Segments), Next: checkpoint[stream].Next}
-	}
+	b.list, b.index = checkpoint.list(), checkpoint.index
 	c, err := Open(Config{
-		Data: b.data, Group: 1, Logger: slog.New(slog.DiscardHandler), Fetch: b.fetch, OnFailure: func(err error) { b.failure = err },
-	}, checkpoint)
+		Files: b.disk, Data: b.data, Group: 1, Logger: slog.New(slog.DiscardHandler), Fetch: b.fetch,
+		OnFailure: func(err error) { b.failure = err },
+		OnDamage:  func() { b.damages.Add(1) },
+	}, checkpoint.lists(), checkpoint.index)
 	testsupport.Must(b.t, err)
 	b.Copy = c
 	b.t.Cleanup(c.Close)
@@ -87,12 +110,13 @@ func (b *broker) fetch(_ context.Context, _ entry.GroupID, q chunks.Query, _ uin
 	return run, err
 }
 
-func (b *broker) checkpoint() Streams {
-	return Streams{stream: {Segments: slices.Clone(b.list.Segments), Next: b.list.Next}}
+func (b *broker) checkpoint() state {
+	return state{Streams{stream: {Segments: slices.Clone(b.list.Segments), Next: b.list.Next}}, b.index}
 }
 
 func (b *broker) apply(change chunks.Change) {
-	b.Apply([]chunks.Change{change})
+	b.index++
+	b.Apply([]chunks.Change{change}, b.index)
 	if err := b.Flush(); !errors.Is(err, b.failure) {
 		b.t.Fatalf("Flush returned %v, but the reported failure is %v", err, b.failure)
 	}

@@ -2,6 +2,7 @@
 //
 //	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, without gaps
 //	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
+//	DATA/streams/GROUP/catch-up              the log index of the last catch-up's checkpoint, in decimal
 //
 //	record = offset after the chunk(8) | time(8) | position(4) | CRC-32 of these(4), all big-endian
 //
@@ -18,6 +19,13 @@
 //
 // Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another
 // copy. It serves a flipped bit, a lost file, and a new mirror. It also checks each segment once a week.
+//
+// # Catching up
+//
+// A mirror that gets the leader's checkpoint first removes the segments that the checkpoint no longer has. Then
+// it fetches the new ones. If it restarts before it has installed the checkpoint, the file "catch-up" tells Open
+// to cut nothing back. The fetched chunks are committed, so they are right for the next catch-up, and also for
+// a replay of the log.
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
 // open between two calls.

@@ -32,8 +32,10 @@ type segmentKey struct {
 
 func compareFirst(g chunks.Segment, first uint64) int { return cmp.Compare(g.First, first) }
 
+func (c *Copy) directory() string { return Directory(c.config.Data, c.config.Group) }
+
 func (c *Copy) streamDirectory(q entry.QueueID) string {
-	return filepath.Join(Directory(c.config.Data, c.config.Group), fmt.Sprintf("%016x", uint64(q)))
+	return filepath.Join(c.directory(), fmt.Sprintf("%016x", uint64(q)))
 }
 
 // path returns the path of a segment's files, without their suffix.
@@ -79,14 +81,19 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 	if from, to := position/writeBackBytes, (position+uint64(len(b)))/writeBackBytes; to > from {
 		f.StartWriteBack(int64(from*writeBackBytes), int64(to*writeBackBytes))
 	}
+	c.changed(path, created)
+	return errors.Join(err, f.Close())
+}
+
+// changed notes a file of a stream for the next Sync.
+func (c *Copy) changed(path string, created bool) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.mu.unsynced[path] = false
 	for level := 0; created && level < 4; level++ { // These are the stream's directory and its parents, up to the data directory.
 		path = filepath.Dir(path)
 		c.mu.unsynced[path] = true
 	}
-	c.mu.Unlock()
-	return errors.Join(err, f.Close())
 }
 
 // Sync makes all earlier changes durable. It costs two fsyncs for each segment that has changed since the last call.

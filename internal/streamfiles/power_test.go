@@ -2,7 +2,6 @@ package streamfiles
 
 import (
 	"bytes"
-	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -15,12 +14,10 @@ import (
 
 // onDisk returns a broker without chunks, whose data directory is the root of a disk in memory.
 func onDisk(t *testing.T, disk *memdisk.Disk) *broker {
-	c, err := Open(Config{
-		Files: disk.Mount(), Data: "/", Group: 1, Logger: slog.New(slog.DiscardHandler), OnFailure: func(err error) { t.Error(err) },
-	}, Streams{})
-	testsupport.Must(t, err)
-	t.Cleanup(c.Close)
-	return &broker{Copy: c, t: t, began: 100}
+	b := &broker{t: t, data: "/", disk: disk.Mount(), began: 100}
+	b.open(state{})
+	t.Cleanup(func() { testsupport.Must(t, b.failure) })
+	return b
 }
 
 // contents returns the bytes of the stream's files, by their paths.

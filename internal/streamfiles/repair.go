@@ -147,34 +147,6 @@ func (c *Copy) repair(ctx context.Context, key segmentKey) error {
 	})
 }
 
-// CatchUp gives the files all that the lists of another broker's checkpoint have, and syncs them. The checkpoint
-// is at the given index of the log. Readers see nothing of it until Reset. A second call keeps the work of a
-// first one that failed.
-func (c *Copy) CatchUp(streams Streams, index uint64) error {
-	if len(streams) == 0 {
-		return nil
-	}
-	return c.exclusively(c.context, func(ctx context.Context) error {
-		if err := c.Flush(); err != nil { // An earlier Reset would remove the new files.
-			return err
-		}
-		for q, s := range base.InKeyOrder(streams) {
-			for _, g := range s.Segments {
-				key := segmentKey{q, g.First}
-				have, there := c.listed(key)
-				if there && have.Oldest != g.Oldest { // The stream was deleted, and recreated under its id.
-					c.removeSegment(key)
-					have = chunks.Segment{}
-				}
-				if err := c.fill(ctx, key, have, g, index, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
-					return err
-				}
-			}
-		}
-		return c.Sync()
-	})
-}
-
 // fill makes a segment's files right, from the end of the part "have" up to the end of the part "want".
 func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, index uint64, found func(error)) error {
 	q := chunks.Query{

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"io/fs"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -23,18 +22,19 @@ type Report struct {
 	Damaged []error // the first *Damage of each file
 }
 
-// Verify compares the files of a stopped broker's group with the lists of its checkpoint, and adds to the
-// report. It changes nothing, and ignores what the lists don't have: Open removes that.
+// Verify compares the files of a stopped broker's group with the lists of its checkpoint at an index, and
+// adds to the report. It changes nothing, and ignores what the lists don't have: Open removes that.
 //
-// A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments.
-func (r *Report) Verify(data string, group entry.GroupID, streams Streams, outdated bool) {
+// A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments,
+// and so may an interrupted CatchUp.
+func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index uint64, outdated bool) {
 	c := &Copy{config: Config{Files: files.OS, Data: data, Group: group}}
+	outdated = outdated || c.target() > index
 	for q, s := range base.InKeyOrder(streams) {
 		removable := outdated
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			_, err := c.config.Files.Stat(c.path(key) + segmentSuffix)
-			if removable = removable && errors.Is(err, fs.ErrNotExist); removable {
+			if removable = removable && c.isAbsent(key); removable {
 				r.Absent++
 				continue
 			}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -169,11 +170,12 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		return err
 	}
 	// The new checkpoint replaces the entries, so their messages must be in the streams' files first.
+	// No checkpoint of the lost brokers can follow, so the highest index discards what a catch-up has fetched.
 	streams, err := streamfiles.Open(streamfiles.Config{Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
 		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {
 			return chunks.Run{}, errors.New("there is no other copy")
 		},
-	}, state.Streams())
+	}, state.Streams(), math.MaxUint64)
 	if err != nil {
 		return err
 	}
@@ -181,7 +183,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	apply := func(_, index uint64, payload []byte) error {
 		var fx queue.Effects
 		err := state.Apply(index, payload, &fx)
-		streams.Apply(fx.Streams)
+		streams.Apply(fx.Streams, index)
 		return err
 	}
 	last, err := s.replay(id, from.At, apply)

@@ -58,7 +58,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		return err
 	}
 	g.setClock(index, payload)
-	g.applyToStreams(fx)
+	g.applyToStreams(fx, index)
 	g.followEntry(fx)
 	if fx.Enqueued {
 		g.config.Counters.Enqueues.Add(1)
@@ -222,7 +222,7 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 		g.dropFollowers()
 		g.state = state
 		if g.config.Streams != nil {
-			g.config.Streams.Reset(state.Streams())
+			g.config.Streams.Reset(state.Streams(), at.Index)
 		}
 	}, nil
 }

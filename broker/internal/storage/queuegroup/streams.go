@@ -22,11 +22,11 @@ const trimPause = time.Second
 func (g *Group) Streams() *streamfiles.Copy { return g.config.Streams }
 
 // applyToStreams passes an entry's effects to the files.
-func (g *Group) applyToStreams(fx *queue.Effects) {
+func (g *Group) applyToStreams(fx *queue.Effects, index uint64) {
 	if g.config.Streams == nil || len(fx.Streams) == 0 {
 		return
 	}
-	g.config.Streams.Apply(fx.Streams)
+	g.config.Streams.Apply(fx.Streams, index)
 	if g.dispatcher != nil && g.hasReaders(fx.Streams) {
 		// Readers wait until their broker's copy learns of the commit.
 		g.config.Node.SendCommits(func(uint64) bool { return true })

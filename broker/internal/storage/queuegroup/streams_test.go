@@ -20,7 +20,7 @@ import (
 func TestNoCheckpointIsWrittenUnlessTheStreamsAreSynced(t *testing.T) {
 	for _, suffix := range []string{".segment", ".index"} {
 		u, data := newLeaderUnderTest(t, "b1"), t.TempDir()
-		files, err := streamfiles.Open(streamfiles.Config{Data: data, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {}}, streamfiles.Streams{})
+		files, err := streamfiles.Open(streamfiles.Config{Data: data, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {}}, streamfiles.Streams{}, 0)
 		testsupport.Must(t, err)
 		defer files.Close()
 		u.config.Streams = files

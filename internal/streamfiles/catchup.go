@@ -1,0 +1,144 @@
+package streamfiles
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+)
+
+// targetFile holds the index of the checkpoint whose segments CatchUp fetches, in decimal. Only Open removes it,
+// because the group stores that checkpoint after Reset.
+const targetFile = "catch-up"
+
+// CatchUp gives the files all that the lists of another broker's checkpoint have, and syncs them. The checkpoint
+// is at the given index of the log. Readers see nothing new until Reset.
+//
+// CatchUp first removes what the checkpoint no longer has, so the files never need more room than the result.
+// It keeps what an earlier call has fetched, also one before a restart.
+func (c *Copy) CatchUp(streams Streams, index uint64) error {
+	if len(streams) == 0 {
+		return nil
+	}
+	return c.exclusively(c.context, func(ctx context.Context) error {
+		if !c.beginCatchUp(streams, index) {
+			return nil
+		}
+		if err := c.Flush(); err != nil {
+			return err
+		}
+		if err := c.writeTarget(index); err != nil {
+			return err
+		}
+		for q, s := range base.InKeyOrder(streams) {
+			for _, g := range s.Segments {
+				key := segmentKey{q, g.First}
+				have, _ := c.listed(key)
+				if err := c.fill(ctx, key, have, g, index, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
+					return err
+				}
+			}
+		}
+		return c.Sync()
+	})
+}
+
+// beginCatchUp queues the removal of all that a checkpoint doesn't have. It returns false if the log has
+// taken the copy beyond that checkpoint meanwhile. The removal would then hit newer messages, and the group
+// won't install the checkpoint.
+func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.index > index {
+		return false
+	}
+	c.enqueue(func() error { return c.dropExpired(streams) })
+	return true
+}
+
+// dropExpired removes the segments that a later checkpoint doesn't have. That checkpoint is committed, so
+// retention or a deletion has ended them for good, even if the catch-up fails.
+func (c *Copy) dropExpired(later Streams) error {
+	c.mu.Lock()
+	for q, s := range c.mu.streams {
+		s.Segments = slices.DeleteFunc(s.Segments, func(g chunks.Segment) bool {
+			kept, there := segmentOf(later, segmentKey{q, g.First})
+			return !there || kept.Oldest != g.Oldest
+		})
+	}
+	c.mu.Unlock()
+	for q, s := range base.InKeyOrder(later) {
+		for _, g := range s.Segments {
+			key := segmentKey{q, g.First}
+			if _, listed := c.listed(key); !listed && !c.beginsAs(key, g) {
+				c.removeSegment(key)
+			}
+		}
+	}
+	return c.removeAllBut(later)
+}
+
+// beginsAs reports whether a file begins with a segment's first chunk. The file's name doesn't prove that,
+// because a stream can be deleted, and recreated under its id.
+func (c *Copy) beginsAs(key segmentKey, g chunks.Segment) bool {
+	data, err := c.readChunks(c.path(key)+segmentSuffix, 0, g.Bytes, 0, nil)
+	return err == nil && chunks.Chunk(data).Time() == g.Oldest
+}
+
+func (c *Copy) targetPath() string { return filepath.Join(c.directory(), targetFile) }
+
+func (c *Copy) writeTarget(index uint64) error {
+	if err := c.config.Files.MkdirAll(c.directory(), 0o700); err != nil {
+		return err
+	}
+	return files.WriteAtomically(c.config.Files, c.targetPath(), strconv.AppendUint(nil, index, 10))
+}
+
+// target returns the index of the last catch-up that has begun, or 0.
+func (c *Copy) target() uint64 {
+	content, _ := files.ReadFile(c.config.Files, c.targetPath()) // A lost target only repeats the fetching.
+	index, err := strconv.ParseUint(string(content), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return index
+}
+
+// dropTarget durably ends a catch-up. If a loss of power brought it back, Open would trust its files again.
+func (c *Copy) dropTarget() error {
+	err := c.config.Files.Remove(c.targetPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return c.config.Files.SyncDirectory(c.directory())
+}
+
+// resume takes over a checkpoint's lists, but leaves the files as an interrupted catch-up has left them.
+func (c *Copy) resume(streams Streams) error {
+	c.list(streams)
+	for q, s := range streams {
+		dropped := true // The catch-up may have removed the oldest segments.
+		for _, g := range s.Segments {
+			key := segmentKey{q, g.First}
+			dropped = dropped && c.isAbsent(key)
+			if !dropped && c.isShort(key, g) {
+				c.suspect(key)
+			}
+		}
+	}
+	// The last process may have synced none of these files, and a later checkpoint will rely on them.
+	return c.walk(c.directory(), func(path string) {
+		if filepath.Ext(path) == segmentSuffix || filepath.Ext(path) == indexSuffix {
+			c.changed(path, true)
+		}
+	})
+}
