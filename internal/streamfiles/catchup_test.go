@@ -132,7 +132,8 @@ func TestCatchUpGoesOnAfterARestart(t *testing.T) {
 		own := b.checkpoint()
 		b.interrupt(peer)
 		var report Report
-		if report.Verify(b.data, 1, own.lists(), own.index, false); len(report.Damaged) > 0 || report.Absent != 1 {
+		report.Verify(b.data, 1, own.lists(), own.index, false)
+		if len(report.Damaged) > 0 || report.Absent != 1 {
 			t.Errorf("Verify reports %+v, want one absent segment and no damage", report)
 		}
 		b.open(own)
