@@ -38,11 +38,11 @@ func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (o
 		b.bodies.Peers = simStaggered{b.bodies.Peers}
 	}
 	s.withFiles(func() (err error) {
-		if err = p.damageStreams(id, checkpoint.Streams(), checkpoint.Applied()); err == nil {
+		if err = p.damageStreams(id, checkpoint.Streams()); err == nil {
 			config := streamfiles.Config{
 				Files: p.of.files, Data: simData, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
 			}
-			opened, err = streamfiles.Open(config, checkpoint.Streams())
+			opened, err = streamfiles.Open(config, checkpoint.Streams(), checkpoint.Applied())
 		}
 		return err
 	})
