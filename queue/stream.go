@@ -242,6 +242,16 @@ func (m *Machine) trimAll(fx *Effects) {
 	}
 }
 
+// ForgetSegments removes a stream's n oldest segments without an op. It is only for the last copy of a group,
+// because other copies would differ afterwards. REQUIRES: the stream has that many segments.
+func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
+	s := m.queues[id].stream
+	for _, g := range s.Segments[:n] {
+		s.bytes -= g.Bytes
+	}
+	s.Segments = s.Segments[n:]
+}
+
 // NextTrim returns a time before which no segment is too old, in Unix nanoseconds on the group's clock.
 // The leader then proposes AppendTrim.
 func (m *Machine) NextTrim() (at int64, any bool) { return m.trimDue, m.trimDue < math.MaxInt64 }

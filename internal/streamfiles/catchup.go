@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // targetFile holds the index of the checkpoint whose segments CatchUp fetches, in decimal. Only Open removes it,
@@ -126,11 +127,9 @@ func (c *Copy) dropTarget() error {
 func (c *Copy) resume(streams Streams) error {
 	c.list(streams)
 	for q, s := range streams {
-		dropped := true // The catch-up may have removed the oldest segments.
-		for _, g := range s.Segments {
+		for _, g := range s.Segments[c.absent(q, s):] { // The catch-up may have removed the oldest ones.
 			key := segmentKey{q, g.First}
-			dropped = dropped && c.isAbsent(key)
-			if !dropped && c.isShort(key, g) {
+			if c.isShort(key, g) {
 				c.suspect(key)
 			}
 		}
@@ -141,4 +140,18 @@ func (c *Copy) resume(streams Streams) error {
 			c.changed(path, true)
 		}
 	})
+}
+
+// Dropped returns how many of each stream's oldest segments an interrupted catch-up has removed from a stopped
+// broker. It takes the lists and the index of the group's own checkpoint.
+func Dropped(data string, group entry.GroupID, streams Streams, index uint64) map[entry.QueueID]int {
+	c := &Copy{config: Config{Files: files.OS, Data: data, Group: group}}
+	if c.target() <= index {
+		return nil
+	}
+	dropped := make(map[entry.QueueID]int)
+	for q, s := range streams {
+		dropped[q] = c.absent(q, s)
+	}
+	return dropped
 }

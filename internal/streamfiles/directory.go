@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // This file compares a group's directory with lists of segments.
@@ -17,9 +18,15 @@ func (c *Copy) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 {
 	return map[string]uint64{path + segmentSuffix: g.Bytes, path + indexSuffix: g.Chunks * recordSize}
 }
 
-func (c *Copy) isAbsent(key segmentKey) bool {
-	_, err := c.config.Files.Stat(c.path(key) + segmentSuffix)
-	return errors.Is(err, fs.ErrNotExist)
+// absent returns how many of a stream's oldest segments have no file.
+func (c *Copy) absent(q entry.QueueID, s *chunks.Stream) int {
+	for i, g := range s.Segments {
+		_, err := c.config.Files.Stat(c.path(segmentKey{q, g.First}) + segmentSuffix)
+		if !errors.Is(err, fs.ErrNotExist) {
+			return i
+		}
+	}
+	return len(s.Segments)
 }
 
 // isShort reports whether one of a segment's files is missing or too short.

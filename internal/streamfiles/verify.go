@@ -31,13 +31,13 @@ func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index
 	c := &Copy{config: Config{Files: files.OS, Data: data, Group: group}}
 	outdated = outdated || c.target() > index
 	for q, s := range base.InKeyOrder(streams) {
-		removable := outdated
-		for _, g := range s.Segments {
+		absent := 0
+		if outdated {
+			absent = c.absent(q, s)
+		}
+		r.Absent += absent
+		for _, g := range s.Segments[absent:] {
 			key := segmentKey{q, g.First}
-			if removable = removable && c.isAbsent(key); removable {
-				r.Absent++
-				continue
-			}
 			r.Segments, r.Bytes = r.Segments+1, r.Bytes+int64(g.Bytes)
 			r.Damaged = append(r.Damaged, c.verify(key, g)...)
 		}

@@ -169,6 +169,10 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err != nil {
 		return err
 	}
+	// Retention had ended these segments at the leader. If they stayed listed, no other broker could copy the group.
+	for q, n := range streamfiles.Dropped(s.data, id, state.Streams(), state.Applied()) {
+		state.ForgetSegments(q, n)
+	}
 	// The new checkpoint replaces the entries, so their messages must be in the streams' files first.
 	// No checkpoint of the lost brokers can follow, so the highest index discards what a catch-up has fetched.
 	streams, err := streamfiles.Open(streamfiles.Config{Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
