@@ -37,7 +37,21 @@ after(async () => {
 
 const field = (label: string) => page.getByLabel(label, { exact: true });
 const button = (name: string) => page.getByRole("button", { name, exact: true });
-const closed = () => page.locator("dialog").waitFor({ state: "detached" });
+
+/** closed waits until the dialog is gone. If it stays, the error says what keeps it open. */
+async function closed(): Promise<void> {
+  const dialog = page.locator("dialog");
+  try {
+    await dialog.waitFor({ state: "detached" });
+  } catch (cause) {
+    const invalid = await dialog
+      .locator("input:invalid")
+      .evaluateAll((all: HTMLInputElement[]) => all.map((e) => `${e.value}: ${e.validationMessage}`));
+    const alerts = await dialog.getByRole("alert").allInnerTexts();
+    const busy = await dialog.locator("[type=submit]").isDisabled();
+    throw new Error(`the dialog stays open: ${JSON.stringify({ invalid, alerts, busy })}`, { cause });
+  }
+}
 
 /** openForm opens a view, and presses the button that opens a form. */
 async function openForm(view: string, name: string): Promise<void> {
