@@ -38,7 +38,7 @@ func (b events) catchUp() {
 func (b events) Ready() bool                                { return b.life.Ready() }
 func (b events) FormatLevel() uint64                        { return b.metadata.FormatLevel() }
 func (b events) Fail(err error)                             { b.life.Fail(err) }
-func (b events) Answer(question []byte) []byte              { return b.http.Answer(question) }
+func (b events) Answer(question []byte) []byte              { return b.http.Answer(b.life.Context(), question) }
 func (b events) SmallestQuorum(g entry.GroupID) (int, bool) { return b.metadata.SmallestQuorum(g) }
 func (b events) OnRebalanced(g entry.GroupID, at []uint64)  { b.metadata.Rebalanced(g, at) }
 func (b events) OnPeerUp()                                  { b.metadata.Announce() }

@@ -161,6 +161,13 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	return b
 }
 
+// BeginAnswer handles another broker's question in the background, as the cluster does. The channel gets the answer.
+func (b *Broker) BeginAnswer(question string) <-chan []byte {
+	answer := make(chan []byte, 1)
+	b.life.Spawn(func() { answer <- events{b}.Answer([]byte(question)) })
+	return answer
+}
+
 // withoutServer drops the events that need the broker's own AMQP server.
 type withoutServer struct{ events }
 

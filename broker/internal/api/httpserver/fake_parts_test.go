@@ -55,7 +55,7 @@ func (f *fakeOthers) Ask(_ context.Context, broker string, question []byte) ([]b
 	if f.others[broker] == nil {
 		return nil, context.DeadlineExceeded
 	}
-	return f.others[broker].Answer(question), nil
+	return f.others[broker].Answer(context.Background(), question), nil
 }
 
 // fakeLinks holds the links that the topology plans, and those that the broker runs.

@@ -68,8 +68,8 @@ func ownOnly(r *http.Request) bool {
 	return r.Context().Value(askedKey{}) != nil || isSet(r, "own")
 }
 
-// Answer handles another broker's question, using only local data.
-func (s *Server) Answer(text []byte) (found []byte) {
+// Answer handles another broker's question, using only local data. It gives up when ctx ends.
+func (s *Server) Answer(ctx context.Context, text []byte) (found []byte) {
 	var q question
 	if json.Unmarshal(text, &q) != nil {
 		return nil
@@ -80,7 +80,7 @@ func (s *Server) Answer(text []byte) (found []byte) {
 			found = nil
 		}
 	}()
-	r, err := http.NewRequestWithContext(context.WithValue(context.Background(), askedKey{}, true), q.Method, apiPrefix+q.Path, bytes.NewReader(q.Body))
+	r, err := http.NewRequestWithContext(context.WithValue(ctx, askedKey{}, true), q.Method, apiPrefix+q.Path, bytes.NewReader(q.Body))
 	if err != nil {
 		return nil
 	}

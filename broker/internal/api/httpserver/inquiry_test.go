@@ -103,7 +103,7 @@ func TestConsumersAreCountedOnce(t *testing.T) {
 func TestAnswerRecoversFromPanic(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Source = nil
-	if got := s.Answer(marshal(question{Method: "GET", Path: "overview", User: "guest"})); got != nil {
+	if got := s.Answer(t.Context(), marshal(question{Method: "GET", Path: "overview", User: "guest"})); got != nil {
 		t.Errorf("the answer after a panic is %q, want nil", got)
 	}
 }
