@@ -161,10 +161,15 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	return b
 }
 
-// BeginAnswer handles another broker's question in the background, as the cluster does. The channel gets the answer.
-func (b *Broker) BeginAnswer(question string) <-chan []byte {
+// AnswerDuringStop plays another broker's question that was admitted just before a stop, and reaches its
+// handler only when the stop waits for it. The channel gets the answer.
+func (b *Broker) AnswerDuringStop(question string) <-chan []byte {
 	answer := make(chan []byte, 1)
-	b.life.Spawn(func() { answer <- events{b}.Answer([]byte(question)) })
+	b.life.Run(func(ctx context.Context) {
+		<-ctx.Done()
+		b.life.SetReady()
+		answer <- events{b}.Answer([]byte(question))
+	})
 	return answer
 }
 
