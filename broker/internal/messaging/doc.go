@@ -33,7 +33,7 @@
 //	queues, exchanges, bindings   queues.go, exchanges.go
 //	publishes and confirms        publish.go, confirms.go; publisher.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
-//	acks, nacks, rejections       settle.go
+//	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
 //	transactions                  tx.go
 //	streams                       stream_consumer.go, stream_marks.go, stream_requests.go, stream_protocol.go
 //

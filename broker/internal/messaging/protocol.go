@@ -86,6 +86,7 @@ type Delivery struct {
 	// Queue and Message name the message. They stay the same when it is delivered again, by any broker.
 	Queue   entry.QueueID
 	Message entry.MessageID
+	Handout Handout // see Channel.MayComeAgain
 
 	Exchange, RoutingKey []byte
 	BCC                  entry.Keys // further keys that have routed the message; no client may see them

@@ -81,10 +81,8 @@ func (u *movingQueue) change(ops []byte) {
 }
 
 func (u *movingQueue) move() {
-	for _, to := range []topology.Home{{Group: 1, Next: 2}, {Group: 2, Former: 1}} {
-		q := u.state.QueueByID(1)
-		u.change(topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), to))
-	}
+	u.step(topology.Home{Group: 1, Next: 2})
+	u.step(topology.Home{Group: 2, Former: 1})
 }
 
 // deliver lets a group deliver a message to its consumer, and returns what the client gets.

@@ -222,7 +222,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
-		Queue: to.channelQueue.queue.ID, Message: d.message,
+		Queue: to.channelQueue.queue.ID, Message: d.message, Handout: Handout{to.channelQueue.queue, d.epoch},
 		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
 		Properties: content.Properties, Size: len(content.Body),
 	}

@@ -65,10 +65,10 @@ type cluster struct {
 	wires []*proxy.Proxy
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T, change ...func(*broker.Config)) *cluster {
 	t.Helper()
 	t.Parallel()
-	c := &cluster{Cluster: bt.NewCluster(t, 3, listen), t: t}
+	c := &cluster{Cluster: bt.NewCluster(t, 3, slices.Insert(change, 0, listen)...), t: t}
 	for name, config := range c.Configs {
 		config.Cluster = maps.Clone(config.Cluster)
 		for peer, address := range config.Cluster {

@@ -211,7 +211,7 @@ func (c *connection) commit(ctx context.Context) error {
 		}
 	}
 	c.SetSettled(c.inbound.settled) // Not earlier: a client may send PUBREL before its message is published.
-	return c.sender.finish(chores)
+	return c.sender.finish(ctx, chores)
 }
 
 // inOrder calls f now, or after the commit if anything waits for one.

@@ -43,7 +43,7 @@
 //	                  PUBREL: save that the id is free, then PUBCOMP.
 //	to the client     Save a packet id with the message's uid, then PUBLISH. A redelivery has the same id.
 //	                  PUBREC: save it, then ack the message in its queue and wait for that, then PUBREL.
-//	                  PUBCOMP: forget the id.
+//	                  PUBCOMP: forget the id. Keep the uid for a while if the message may come again.
 //
 // # Formats
 //

@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -23,8 +24,9 @@ const (
 )
 
 const (
-	// An orphan is a flight from an earlier connection whose message has not come again. The message may be
-	// settled, expired or purged. It counts as gone once a new message comes, orphanTime after CONNECT.
+	// An orphan is a flight whose message may come again: it is from an earlier connection, or its ack may have
+	// missed the message. The message may also be settled, expired or purged. It counts as gone once a new message
+	// comes, orphanTime after the latest orphan has begun.
 	orphanTime = time.Minute
 	// maxOrphans bounds the orphans of a client that keeps reconnecting. It is twice the largest window.
 	maxOrphans = 2000
@@ -47,7 +49,7 @@ type flights struct {
 	list      []*flight // oldest first
 	active    int
 	lastSpare uint16    // see freeID
-	resumed   time.Time // zero unless there may be orphans
+	orphaned  time.Time // when orphanTime began; zero unless there may be orphans
 	chores    chores
 }
 
@@ -66,6 +68,7 @@ type settlement struct {
 
 func (c *chores) settle() {
 	for _, s := range c.settlements {
+		s.ch.Await() // The consumer timeout may be taking the messages back.
 		if s.ch.IsOpen() {
 			_ = s.ch.Settle(s.tag, false, s.to) // After a pause of this broker, the message may be back in its queue.
 		}
@@ -176,12 +179,17 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 	}
 }
 
-// endOrphans is called for a message that was never delivered before. All older ones have come by then.
-func (s *sender) endOrphans() {
-	if s.mu.resumed.IsZero() || time.Since(s.mu.resumed) < orphanTime || len(s.mu.waiting) > 0 {
+// endOrphans is called for a message that was never delivered before. All older ones have come by then, unless
+// the queue is moving.
+func (s *sender) endOrphans(h messaging.Handout) {
+	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {
 		return
 	}
-	s.mu.resumed = time.Time{}
+	if s.conn.IsStillArriving(h) {
+		s.mu.orphaned = time.Now()
+		return
+	}
+	s.mu.orphaned = time.Time{}
 	s.mu.list = slices.DeleteFunc(s.mu.list, func(f *flight) bool { return f.step == awaitsCopy })
 	for _, f := range s.mu.list {
 		if f.isOrphan && f.step == awaitsRec { // The client may hold the message, and wait for PUBREL.
@@ -282,11 +290,12 @@ func (s *sender) takeSettlements() chores {
 //
 // PUBREL waits until the queue has stored the message's ack. After PUBREL the client forgets the message, and
 // would take a redelivery for a new one.
-func (s *sender) finish(c chores) error {
+func (s *sender) finish(ctx context.Context, c chores) error {
 	if len(c.unsaved)+len(c.received) == 0 {
 		return nil
 	}
 	var acks chores
+	var acked []*flight // one for each settlement
 	s.mu.Lock()
 	for _, f := range c.unsaved {
 		f.isSaved = true
@@ -294,6 +303,7 @@ func (s *sender) finish(c chores) error {
 	for _, f := range c.received {
 		for _, from := range f.sources {
 			acks.settlements = append(acks.settlements, settlement{from, messaging.Acked})
+			acked = append(acked, f)
 		}
 		f.sources = nil
 	}
@@ -303,10 +313,23 @@ func (s *sender) finish(c chores) error {
 	if len(acks.settlements) > 0 && !s.conn.AwaitStored() {
 		return mqtt.Errorf(mqtt.Unavailable, "a queue has not stored an acknowledgement of QoS 2")
 	}
+	for i, ack := range acks.settlements {
+		if ack.ch.isOwnReliableQueue() && ack.ch.MayComeAgain(ctx, ack.tag, ack.handout) {
+			s.orphan(acked[i])
+		}
+	}
 	for _, f := range c.received {
 		if f.id != 0 { // Only the reader changes the id.
 			s.conn.sendAck(mqtt.KindPubRel, f.id, mqtt.Success)
 		}
 	}
 	return nil
+}
+
+// orphan keeps a flight beyond its PUBCOMP, so that a later copy of its message is recognized.
+func (s *sender) orphan(f *flight) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f.isOrphan = true
+	s.mu.orphaned = time.Now()
 }

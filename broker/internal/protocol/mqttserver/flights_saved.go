@@ -63,7 +63,7 @@ func (s *sender) adopt(orphans []*flight) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.list = orphans
-	s.mu.resumed = time.Now()
+	s.mu.orphaned = time.Now()
 	for _, f := range orphans {
 		neverComesAgain := f.uid == 0 // No queue holds a retained message.
 		if f.step == awaitsComp || neverComesAgain {

@@ -26,8 +26,9 @@ type outgoing struct {
 
 // source names a delivery from one of the connection's queues. It is zero for other messages.
 type source struct {
-	ch  *channel
-	tag uint64
+	ch      *channel
+	tag     uint64
+	handout messaging.Handout
 }
 
 // outgoingFor returns the one copy of a message that a client gets for all its subscriptions whose patterns match.

@@ -95,11 +95,11 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 		o.qos = min(m.qos, ch.qos)
 		o.slashed = false
 	}
-	o.from = source{ch, d.Tag}
+	o.from = source{ch, d.Tag, d.Handout}
 	o.place = placeOf(d)
 	o.dup = d.Redelivered
 	if ch.isOwnReliableQueue() && !d.Redelivered {
-		s.endOrphans()
+		s.endOrphans(d.Handout)
 	}
 	if !wanted {
 		s.settleSoon(o.from, messaging.Acked)
