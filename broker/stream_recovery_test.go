@@ -41,11 +41,18 @@ func recoverWithoutOldSegments(t *testing.T, change func(directory string)) bt.C
 	return bt.NewClient(t, c.Brokers["b1"])
 }
 
+// caughtUpTo leaves the file of an interrupted catch-up, in whose checkpoint the stream begins at an offset.
+func caughtUpTo(t *testing.T, first string) func(directory string) {
+	return func(directory string) {
+		streams, err := os.ReadDir(directory)
+		bt.Must(t, err)
+		bt.Must(t, os.WriteFile(filepath.Join(directory, "catch-up"), []byte("1000000\n"+streams[0].Name()+" "+first), 0o600))
+	}
+}
+
 func TestARecoveryForgetsTheSegmentsThatACatchUpHasRemoved(t *testing.T) {
 	t.Parallel()
-	client := recoverWithoutOldSegments(t, func(directory string) {
-		bt.Must(t, os.WriteFile(filepath.Join(directory, "catch-up"), []byte("1000000"), 0o600))
-	})
+	client := recoverWithoutOldSegments(t, caughtUpTo(t, "2"))
 	client.PublishRange("s", 5, 6)
 	client.ExpectReady("s", 4)
 	bt.Must(t, client.Qos(4, 0, false))
@@ -62,4 +69,5 @@ func TestARecoveryForgetsTheSegmentsThatACatchUpHasRemoved(t *testing.T) {
 func TestARecoveryForgetsNoSegmentThatIsLostOtherwise(t *testing.T) {
 	t.Parallel()
 	recoverWithoutOldSegments(t, func(string) {}).ExpectReady("s", 5)
+	recoverWithoutOldSegments(t, caughtUpTo(t, "1")).ExpectReady("s", 4)
 }

@@ -3,20 +3,12 @@ package streamfiles
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
-
-// targetFile holds the index of the checkpoint whose segments CatchUp fetches, in decimal. Only Open removes it,
-// because the group stores that checkpoint after Reset.
-const targetFile = "catch-up"
 
 // CatchUp gives the files all that the lists of another broker's checkpoint have, and syncs them. The checkpoint
 // is at the given index of the log. Readers see nothing new until Reset.
@@ -34,7 +26,7 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 		if err := c.Flush(); err != nil {
 			return err
 		}
-		if err := c.writeTarget(index); err != nil {
+		if err := c.writeTarget(streams, index); err != nil {
 			return err
 		}
 		for q, s := range base.InKeyOrder(streams) {
@@ -92,42 +84,11 @@ func (c *Copy) beginsAs(key segmentKey, g chunks.Segment) bool {
 	return err == nil && chunks.Chunk(data).Time() == g.Oldest
 }
 
-func (c *Copy) targetPath() string { return filepath.Join(c.directory(), targetFile) }
-
-func (c *Copy) writeTarget(index uint64) error {
-	if err := c.config.Files.MkdirAll(c.directory(), 0o700); err != nil {
-		return err
-	}
-	return files.WriteAtomically(c.config.Files, c.targetPath(), strconv.AppendUint(nil, index, 10))
-}
-
-// target returns the index of the last catch-up that has begun, or 0.
-func (c *Copy) target() uint64 {
-	content, _ := files.ReadFile(c.config.Files, c.targetPath()) // A lost target only repeats the fetching.
-	index, err := strconv.ParseUint(string(content), 10, 64)
-	if err != nil {
-		return 0
-	}
-	return index
-}
-
-// dropTarget durably ends a catch-up. If a loss of power brought it back, Open would trust its files again.
-func (c *Copy) dropTarget() error {
-	err := c.config.Files.Remove(c.targetPath())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return c.config.Files.SyncDirectory(c.directory())
-}
-
 // resume takes over a checkpoint's lists, but leaves the files as an interrupted catch-up has left them.
-func (c *Copy) resume(streams Streams) error {
+func (c *Copy) resume(streams Streams, t target) error {
 	c.list(streams)
 	for q, s := range streams {
-		for _, g := range s.Segments[c.absent(q, s):] { // The catch-up may have removed the oldest ones.
+		for _, g := range s.Segments[c.dropped(t, q, s):] {
 			key := segmentKey{q, g.First}
 			if c.isShort(key, g) {
 				c.suspect(key)
@@ -140,18 +101,4 @@ func (c *Copy) resume(streams Streams) error {
 			c.changed(path, true)
 		}
 	})
-}
-
-// Dropped returns how many of each stream's oldest segments an interrupted catch-up has removed from a stopped
-// broker. It takes the lists and the index of the group's own checkpoint.
-func Dropped(data string, group entry.GroupID, streams Streams, index uint64) map[entry.QueueID]int {
-	c := &Copy{config: Config{Files: files.OS, Data: data, Group: group}}
-	if c.target() <= index {
-		return nil
-	}
-	dropped := make(map[entry.QueueID]int)
-	for q, s := range streams {
-		dropped[q] = c.absent(q, s)
-	}
-	return dropped
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"os"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -145,6 +146,46 @@ func TestCatchUpGoesOnAfterARestart(t *testing.T) {
 			t.Errorf("damage was counted %d times, want the removed segment to count as none", n)
 		}
 	})
+}
+
+func TestAnInterruptedCatchUpHidesNoLostSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, peer := newBroker(t, 10), trimmed(t, 19, 1)
+		own := b.checkpoint()
+		b.interrupt(peer)
+		testsupport.Must(t, os.Remove(b.file(peer.list.Segments[0].First, segmentSuffix)))
+		var report Report
+		report.Verify(b.data, 1, own.lists(), own.index, false)
+		if len(report.Damaged) != 1 || report.Absent != 1 {
+			t.Errorf("Verify reports %+v, want one absent segment and one damaged", report)
+		}
+		if got := slices.Collect(maps.Values(Dropped(b.data, 1, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+			t.Errorf("Dropped returns %v, want only the segment that retention has ended", got)
+		}
+		b.open(own)
+		pass(time.Minute)
+		if n := b.damages.Load(); n != 1 {
+			t.Errorf("damage was counted %d times, want once for the lost segment", n)
+		}
+	})
+}
+
+// A recovery that is interrupted before its checkpoint must find the same segments dropped again.
+func TestTheLastCopyKeepsItsTargetUntilItIsDropped(t *testing.T) {
+	b := newBroker(t, 10)
+	own := b.checkpoint()
+	b.interrupt(trimmed(t, 19, 1))
+	b.Close()
+	alone, err := OpenAlone(b.config, own.lists(), own.index)
+	testsupport.Must(t, err)
+	defer alone.Close()
+	if got := slices.Collect(maps.Values(Dropped(b.data, 1, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+		t.Errorf("after OpenAlone, Dropped returns %v, want one segment", got)
+	}
+	testsupport.Must(t, alone.DropTarget())
+	if got := Dropped(b.data, 1, own.lists(), own.index); got != nil {
+		t.Errorf("after DropTarget, Dropped returns %v, want nothing", got)
+	}
 }
 
 // A killed process leaves its files unsynced. The next one only reads them, or overwrites them.

@@ -76,13 +76,23 @@ func Directory(data string, g entry.GroupID) string {
 // removes all that the lists don't have, unless an interrupted CatchUp to a later index has fetched it. Later it
 // repairs the files that are too short.
 func Open(config Config, streams Streams, index uint64) (*Copy, error) {
+	return open(config, index, func(c *Copy) error { return c.takeOver(streams, index) })
+}
+
+// OpenAlone is like Open, for the last copy of a group. No checkpoint of the others can follow, so it also
+// removes what an interrupted CatchUp has fetched. Dropped gives the same answer until DropTarget.
+func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
+	return open(config, index, func(c *Copy) error { return c.reset(streams) })
+}
+
+func open(config Config, index uint64, takeOver func(*Copy) error) (*Copy, error) {
 	config.Files = files.OrOS(config.Files)
 	c := &Copy{config: config, repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
 	c.mu.index = index
-	if err := c.takeOver(streams, index); err != nil {
+	if err := takeOver(c); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -90,10 +100,10 @@ func Open(config Config, streams Streams, index uint64) (*Copy, error) {
 }
 
 func (c *Copy) takeOver(streams Streams, index uint64) error {
-	if c.target() > index {
-		return c.resume(streams)
+	if t := c.readTarget(); t.index > index {
+		return c.resume(streams, t)
 	}
-	if err := c.dropTarget(); err != nil {
+	if err := c.DropTarget(); err != nil {
 		return err
 	}
 	return c.reset(streams)

@@ -21,12 +21,16 @@ func (c *Copy) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 {
 // absent returns how many of a stream's oldest segments have no file.
 func (c *Copy) absent(q entry.QueueID, s *chunks.Stream) int {
 	for i, g := range s.Segments {
-		_, err := c.config.Files.Stat(c.path(segmentKey{q, g.First}) + segmentSuffix)
-		if !errors.Is(err, fs.ErrNotExist) {
+		if !c.isAbsent(segmentKey{q, g.First}) {
 			return i
 		}
 	}
 	return len(s.Segments)
+}
+
+func (c *Copy) isAbsent(key segmentKey) bool {
+	_, err := c.config.Files.Stat(c.path(key) + segmentSuffix)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // isShort reports whether one of a segment's files is missing or too short.

@@ -2,9 +2,10 @@
 //
 //	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, without gaps
 //	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
-//	DATA/streams/GROUP/catch-up              the log index of the last catch-up's checkpoint, in decimal
+//	DATA/streams/GROUP/catch-up              the checkpoint of the last catch-up, as lines of text
 //
 //	record = offset after the chunk(8) | time(8) | position(4) | CRC-32 of these(4), all big-endian
+//	catch-up = the checkpoint's log index, then a line "QUEUE FIRST" with each stream's oldest segment
 //
 // QUEUE is the queue's id in hexadecimal, and FIRST is the segment's first offset.
 //

@@ -17,7 +17,7 @@ var errIndex = errors.New("the record doesn't describe its chunk")
 type Report struct {
 	Segments int
 	Bytes    int64
-	// Absent counts the missing segments that the log's newer entries may have removed.
+	// Absent counts the missing segments that a catch-up has removed, or the log's newer entries may have.
 	Absent  int
 	Damaged []error // the first *Damage of each file
 }
@@ -25,15 +25,17 @@ type Report struct {
 // Verify compares the files of a stopped broker's group with the lists of its checkpoint at an index, and
 // adds to the report. It changes nothing, and ignores what the lists don't have: Open removes that.
 //
-// A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments,
-// and so may an interrupted CatchUp.
+// A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments.
 func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index uint64, outdated bool) {
-	c := &Copy{config: Config{Files: files.OS, Data: data, Group: group}}
-	outdated = outdated || c.target() > index
+	c := ofStoppedBroker(data, group)
+	t := c.readTarget()
 	for q, s := range base.InKeyOrder(streams) {
 		absent := 0
 		if outdated {
 			absent = c.absent(q, s)
+		}
+		if t.index > index {
+			absent = max(absent, c.dropped(t, q, s))
 		}
 		r.Absent += absent
 		for _, g := range s.Segments[absent:] {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -174,12 +173,12 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		state.ForgetSegments(q, n)
 	}
 	// The new checkpoint replaces the entries, so their messages must be in the streams' files first.
-	// No checkpoint of the lost brokers can follow, so the highest index discards what a catch-up has fetched.
-	streams, err := streamfiles.Open(streamfiles.Config{Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
+	streams, err := streamfiles.OpenAlone(streamfiles.Config{
+		Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
 		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {
 			return chunks.Run{}, errors.New("there is no other copy")
 		},
-	}, state.Streams(), math.MaxUint64)
+	}, state.Streams(), state.Applied())
 	if err != nil {
 		return err
 	}
@@ -212,7 +211,10 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 			return err
 		}
 	}
-	return s.writeCheckpoint(id, last, state.Checkpoint)
+	if err := s.writeCheckpoint(id, last, state.Checkpoint); err != nil {
+		return err
+	}
+	return streams.DropTarget()
 }
 
 func (s *Survivor) writeCheckpoint(id entry.GroupID, at entry.Position, state func(io.Writer) error) error {
