@@ -38,6 +38,8 @@ type Config struct {
 	Clock func() time.Time
 	// MaxPending returns the argument for queue.Dispatcher.LimitPending. If it is nil, there is no limit.
 	MaxPending func() int64
+	// IsEnding reports whether the broker has failed, or has ended its work. The loop may run a little longer. It may be nil.
+	IsEnding func() bool
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
 }

@@ -140,8 +140,11 @@ func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.
 func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range, done func()) *deadLetterJob {
 	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Cause: why, Ranges: ranges}, channel: channel}
 	j.Done = func() {
-		// If the loop has ended, no reply is sent. The gateway that rejected the messages still holds
-		// them, and asks the next leader.
+		// The worker of an ending broker gives its jobs up, so nothing that waits for them may go on. The gateway
+		// that rejected the messages still holds them, and asks the next leader. The same holds if the loop has ended.
+		if g.config.IsEnding != nil && g.config.IsEnding() {
+			return
+		}
 		g.loop.Call(func() { g.deadLettered(j, done) })
 	}
 	l := g.deadLettering.queues[q]

@@ -88,6 +88,10 @@ func TestEndedLoopDoesNotAnswerRejection(t *testing.T) {
 	for name, ends := range map[string]func(*leaderUnderTest, *deadletter.Job){
 		"the loop ends before the job is done": func(u *leaderUnderTest, x *deadletter.Job) { u.End(raftgroup.ErrStopping); x.Done() },
 		"the loop ends after the job is done":  func(u *leaderUnderTest, x *deadletter.Job) { x.Done(); u.End(raftgroup.ErrStopping) },
+		"the loop outlasts the worker": func(u *leaderUnderTest, x *deadletter.Job) {
+			u.config.IsEnding = func() bool { return true }
+			x.Done()
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, _, b2 := newLeaderWithTwoPeers(t)
