@@ -119,6 +119,9 @@ type Config struct {
 	// ReplayRate limits the readers of streams' old messages while queues get messages, in bytes per second
 	// and processor. Default 32 MiB. A negative value means no limit.
 	ReplayRate int64
+	// SubscriberLimit is how many bytes of messages may wait in a queue that the broker makes for a subscription of
+	// STOMP or AMQP 1.0. Beyond it, the subscriber is disconnected. Default 32 MiB. A negative value means no limit.
+	SubscriberLimit int64
 	// FrameMax is the maximum frame size in bytes that the broker proposes in connection.tune. Default
 	// 131072, at least 4096.
 	FrameMax int
@@ -196,6 +199,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MemoryLimit, machineMemory()*2/5)
 	setDefault(&c.DiskFreeLimit, 512<<20)
 	setDefault(&c.ReplayRate, 32<<20)
+	setDefault(&c.SubscriberLimit, 32<<20)
 	setDefault(&c.Heartbeat, time.Minute)
 	setDefault(&c.PublishTimeout, 30*time.Second)
 	setDefault(&c.FrameMax, 131072)

@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/streamserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -167,6 +168,17 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
-		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm,
+		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(),
+	}
+}
+
+// subscriberBound returns messaging.Config.Bound.
+func (b *Broker) subscriberBound() func(entry.QueueID, func(uint64, int64)) {
+	if b.config.SubscriberLimit < 0 {
+		return nil
+	}
+	return func(q entry.QueueID, exceeded func(uint64, int64)) {
+		bound := queuegroup.Bound{Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory, Exceeded: exceeded}
+		b.groups.Get(b.metadata.MemoryGroup()).Bound(q, bound)
 	}
 }

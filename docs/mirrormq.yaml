@@ -138,6 +138,10 @@ data: /var/lib/mirrormq
 # The largest message. The broker needs 16 times this size in memory.
 #max-message-size: 16MiB
 
+# Disconnect a subscriber of STOMP or AMQP 1.0 if more than this size waits in its temporary queue.
+# 0 means no limit.
+#subscriber-limit: 32MiB
+
 # While queues get messages, the replays of streams share this size a second for each processor.
 # 0 means no limit.
 #replay-rate: 32MiB

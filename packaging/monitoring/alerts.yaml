@@ -67,6 +67,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops messages for MQTT clients ({{ $labels.reason }})"
+      - alert: MirrorMQDisconnectsSlowSubscribers
+        expr: increase(mirrormq_slow_subscribers_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has disconnected slow subscribers, and dropped their messages: its log names them"
       - alert: MirrorMQNearMQTTLimit
         expr: mirrormq_mqtt_sessions_bytes > 0.9 * mirrormq_mqtt_limit_bytes or mirrormq_mqtt_retained_bytes > 0.9 * mirrormq_mqtt_limit_bytes
         for: 5m

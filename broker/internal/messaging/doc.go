@@ -30,7 +30,7 @@
 //
 // The files of the requests:
 //
-//	queues, exchanges, bindings   queues.go, exchanges.go
+//	queues, exchanges, bindings   queues.go, exchanges.go; subscriber.go for a queue with a bound
 //	publishes and confirms        publish.go, confirms.go; publisher.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack

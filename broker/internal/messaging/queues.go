@@ -31,6 +31,8 @@ type QueueSpec struct {
 	Passive bool
 	// SkipCounts says that the client needs no counts, which cost a request to the queue's leader.
 	SkipCounts bool
+	// ForSubscriber says that the protocol makes the queue for a subscription. If it is exclusive, it gets a bound.
+	ForSubscriber bool
 }
 
 // QueueInfo is the answer to DeclareQueue.
@@ -137,6 +139,9 @@ func (ch *Channel) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 			return err
 		}
 		ch.warnOfTextTimeout(q.Name, q.Arguments)
+		if created && m.ForSubscriber && q.Exclusive {
+			ch.conn.boundSubscription(q)
+		}
 		if !created {
 			if refusal := topology.CheckQueueEquivalent(q, &wanted); refusal != nil {
 				return refusal

@@ -34,6 +34,8 @@ type Config struct {
 	Cluster          Cluster
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
+	// Bound watches a subscriber's queue in this broker's memory: see queuegroup.Bound. It is nil if there is no bound.
+	Bound func(q entry.QueueID, exceeded func(messages uint64, bytes int64))
 	// Leads is used as topology.Message.IsLocal. It runs while the topology is locked, and may be nil.
 	Leads func(*topology.Queue) bool
 	// Replay copies the history of a new binding's source to the binding's destination. It returns
@@ -66,6 +68,7 @@ type churn struct {
 	channelsOpened, channelsClosed atomic.Uint64
 	queuesDeclared                 atomic.Uint64
 	replayed                       atomic.Uint64 // messages of recent histories
+	slowSubscribers, slowMessages  atomic.Uint64 // see subscriber.go
 	types                          exchangeTypeCounts
 }
 

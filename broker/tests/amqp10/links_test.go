@@ -216,3 +216,13 @@ func TestTheAPIListsAConnectionsLimits(t *testing.T) {
 		t.Errorf("got %+v, want the container app with frames of 4096 bytes, channels up to 63 and a timeout of 50 s", list)
 	}
 }
+
+func TestASubscriberWithoutCreditIsToldAndDisconnected(t *testing.T) {
+	b, old, _ := start(t, func(c *broker.Config) { c.SubscriberLimit = 1 << 20 })
+	s := dialRaw(t, b).begin(0, wide)
+	s.receiver("/exchange/amq.topic/news", unsettled)
+	for range 11 {
+		old.PublishAll("amq.topic", "news", amqp091.Publishing{Body: make([]byte, 100_000)})
+	}
+	s.expectError(wire.Close, "resource-limit-exceeded")
+}

@@ -56,6 +56,12 @@ func TestServeDefaults(t *testing.T) {
 }
 
 // The broker would replace 0 by its default.
+func TestASubscriberLimitOfZeroMeansNoLimit(t *testing.T) {
+	if c, err := configOf(t, "--subscriber-limit", "0"); err != nil || c.SubscriberLimit >= 0 {
+		t.Errorf("got the limit %d and %v, want a negative limit", c.SubscriberLimit, err)
+	}
+}
+
 func TestAReplayRateOfZeroMeansNoLimit(t *testing.T) {
 	if c, err := configOf(t, "--replay-rate", "0"); err != nil || c.ReplayRate >= 0 {
 		t.Errorf("got the rate %d and %v, want a negative rate", c.ReplayRate, err)

@@ -77,6 +77,7 @@ func serveFlags() []cli.Flag {
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
 		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
 		duration("consumer-timeout", 0, "longest `TIME` that a consumer may hold a message, unless the consumer, its queue or a policy sets a time; 0s for no limit"),
+		text("subscriber-limit", "32MiB", "disconnect a subscriber of STOMP or AMQP 1.0 if more than `SIZE` waits in its temporary queue; 0 for no limit"),
 		text("replay-rate", "32MiB", "while queues get messages, the replays of streams share `SIZE` a second for each processor; 0 for no limit"),
 		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
 		&cli.IntFlag{Name: "channel-max", EnvVars: envName("channel-max"), Value: 2047, Usage: "offer clients up to `N` channels per connection"},
@@ -189,6 +190,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	}{
 		{"max-message-size", &config.MaxMessageSize, 1, broker.MaxMessageSizeLimit},
 		{"disk-free-limit", &config.DiskFreeLimit, 0, 1 << 60},
+		{"subscriber-limit", &config.SubscriberLimit, 0, 1 << 40},
 		{"replay-rate", &config.ReplayRate, 0, 1 << 40},
 		{"frame-max", &frameMax, 4096, 1 << 30},
 	} {
@@ -212,6 +214,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	refuse(err)
 	config.FrameMax = int(frameMax)
 	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // The broker would replace 0 by its default.
+	config.SubscriberLimit = cmp.Or(config.SubscriberLimit, -1)
 	config.ReplayRate = cmp.Or(config.ReplayRate, -1)
 	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
 	refuse(err)

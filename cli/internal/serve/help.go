@@ -24,7 +24,7 @@ var Help = help.Layout{
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
 		{Title: "Limits", Flags: []string{
 			"memory-high-watermark", "disk-free-limit", "max-message-size", "max-connections", "consumer-timeout",
-			"default-delivery-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",
+			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",
 		}},
 		{Title: "Durability", Flags: []string{"ack-quorum", "fsync", "fsync-interval", "commit-delay", "publish-timeout"}},
 		{Title: "Logging and the process", Flags: []string{"log-level", "log-format", "stop-timeout", "pprof"}},

@@ -103,6 +103,8 @@ type Totals struct {
 
 	ExchangeTypes map[string]ExchangeTraffic // by type; AMQP's own types are not counted
 	Replayed      uint64                     // messages copied from recent histories to new bindings
+	// SlowSubscribers counts the subscribers that the broker has disconnected at their bound, and SlowMessages their messages.
+	SlowSubscribers, SlowMessages uint64
 
 	MQTT MQTT
 

@@ -178,6 +178,8 @@ var table = []family{
 		{gauge, "exchanges_by_type", "", "Exchanges of a type, in all vhosts. Every broker reports the same numbers.", labelled(exchangesByType, "type")},
 		{counter, "exchange_type_messages_published_total", "", "Messages published to the exchanges of a type. AMQP's own types have no series.", eachExchangeType(func(t figures.ExchangeTraffic) uint64 { return t.Published })},
 		{counter, "exchange_type_messages_unroutable_total", "", "Messages published to the exchanges of a type that reached no queue.", eachExchangeType(func(t figures.ExchangeTraffic) uint64 { return t.Unroutable })},
+		{counter, "slow_subscribers_total", "", "Subscribers of STOMP and AMQP 1.0 that this broker has disconnected, because too much waited for them.", total(func(t totals) uint64 { return t.SlowSubscribers })},
+		{counter, "slow_subscriber_messages_total", "", "Messages that waited for these subscribers then, and are dropped.", total(func(t totals) uint64 { return t.SlowMessages })},
 		{counter, "history_messages_replayed_total", "", "Messages copied from recent-history exchanges to new bindings.", total(func(t totals) uint64 { return t.Replayed })},
 		{gauge, "queues", "", "Queues of all vhosts.", one(func(s *snapshot) int { return len(s.source.QueueNames()) })},
 		{gauge, "bindings", "", "Bindings of all vhosts.", total(func(t totals) int { return t.Bindings })},

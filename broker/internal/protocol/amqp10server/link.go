@@ -181,6 +181,7 @@ func (l *link) fail(f *fault) {
 // declareOwn declares a queue with a generated name, which lasts as long as the link.
 func (l *link) declareOwn(ctx context.Context) error {
 	spec := messaging.QueueSpec{Exclusive: true, SkipCounts: true, Arguments: amqp.Table{"x-queue-type": "classic"}}
+	spec.ForSubscriber = l.consumes
 	return l.finish(l.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { l.own = q.Name }))
 }
 

@@ -157,6 +157,7 @@ func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (
 	if err := addNumbers(q.Arguments, f, numberArguments...); err != nil {
 		return "", err
 	}
+	q.ForSubscriber = d.kind != declaredQueue && !q.Durable
 	q.SkipCounts = !q.AutoDelete // The counts come from the queue's group, which is the first to know of a deletion.
 	return q.Name, ch.finish(ch.DeclareQueue(ctx, q, func(messaging.QueueInfo) {}))
 }

@@ -150,6 +150,9 @@ func (sink) AppendPiece(dst, rest []byte) ([]byte, int) {
 
 func (s sink) AppendCancelled(dst []byte, _ string) []byte {
 	s.ch.cancelled.Store(true)
+	if s.ch.conn.State() != messaging.Running { // The client has got its last ERROR.
+		return dst
+	}
 	r := refuse("Server cancelled subscription", "The server has canceled a subscription.\nNo more messages will be delivered from the queue %q.\n", s.ch.queue)
 	return s.ch.conn.appendError(dst, r, "subscription", s.ch.id)
 }

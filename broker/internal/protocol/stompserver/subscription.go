@@ -131,7 +131,8 @@ func (c *connection) replyQueue(ctx context.Context, destination string) (_ stri
 		return "", err
 	}
 	ctx = context.WithoutCancel(ctx) // The request must go out, even if its sender has left.
-	err = ch.finish(ch.DeclareQueue(ctx, messaging.QueueSpec{Exclusive: true, AutoDelete: true}, func(q messaging.QueueInfo) { ch.queue = q.Name }))
+	spec := messaging.QueueSpec{Exclusive: true, AutoDelete: true, ForSubscriber: true}
+	err = ch.finish(ch.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { ch.queue = q.Name }))
 	if err == nil {
 		err = ch.finish(ch.Consume(ctx, messaging.ConsumerSpec{Queue: ch.queue, Tag: tag, NoAck: true}, func(string) {}))
 	}

@@ -36,6 +36,7 @@ type Group struct {
 	retained  bool
 	traffic   map[entry.QueueID]*gateway.QueueTraffic
 	inherited map[entry.QueueID]inheritedTotals // nil at a mirror
+	bounds    map[entry.QueueID]*boundQueue
 
 	// The remaining fields exist only in the leader's memory. Invariant: dispatcher and sessions are
 	// nil while another broker leads.
@@ -72,6 +73,7 @@ func New(c Config) *Group {
 	g := &Group{
 		config: c, Bodies: c.Bodies, loop: c.Loop, server: c.Server, state: c.State,
 		traffic: make(map[entry.QueueID]*gateway.QueueTraffic), consumers: newConsumers(), deletions: make(deletions), onArrival: make(map[entry.QueueID][]func()), departing: make(map[entry.QueueID]struct{}),
+		bounds: make(map[entry.QueueID]*boundQueue),
 	}
 	if c.Clock == nil {
 		c.Clock = g.loop.Now

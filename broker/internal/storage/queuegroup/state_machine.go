@@ -60,6 +60,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	g.setClock(index, payload)
 	g.applyToStreams(fx, index)
 	g.followEntry(fx)
+	g.checkBounds(fx)
 	if fx.Enqueued {
 		g.config.Counters.Enqueues.Add(1)
 	}

@@ -1,0 +1,90 @@
+package stomp
+
+import (
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+func subscriberLimit(bytes int64) func(*broker.Config) {
+	return func(c *broker.Config) { c.SubscriberLimit = bytes }
+}
+
+// publishNews publishes n messages of 100,000 bytes to the topic "news", and waits for each confirm.
+func (b served) publishNews(n int) {
+	b.t.Helper()
+	old := b.amqp()
+	for range n {
+		if acked := old.PublishAll("amq.topic", "news", amqp091.Publishing{Body: make([]byte, 100_000)}); !acked[0] {
+			b.t.Fatal("a publish is refused, want it to succeed beside a slow subscriber")
+		}
+	}
+}
+
+func (b served) expectMetrics(lines ...string) {
+	b.t.Helper()
+	_, metrics := bt.Fetch(b.t, bt.Guest, http.MethodGet, "http://"+b.HTTPAddr().String()+"/metrics", "")
+	for _, line := range lines {
+		if !strings.Contains(metrics, "\nmirrormq_"+line+"\n") {
+			b.t.Errorf("the metrics lack %s", line)
+		}
+	}
+}
+
+func TestASubscriberThatNeverAcksIsToldAndDisconnected(t *testing.T) {
+	b := start(t, subscriberLimit(1<<20))
+	slow, other := b.login(), b.login()
+	slow.Do("SUBSCRIBE id:s destination:/topic/news ack:client prefetch-count:1")
+	other.Do("SUBSCRIBE id:s destination:/topic/news")
+	for i := range 12 {
+		b.publishNews(1)
+		other.Expect("MESSAGE")
+		if i == 0 {
+			slow.Expect("MESSAGE")
+		}
+	}
+	expectFatal(slow, "too slow")
+	b.awaitQueues(1)
+	b.expectMetrics("slow_subscribers_total 1", "slow_subscriber_messages_total 11")
+}
+
+func TestASubscriberThatNeverReadsIsDisconnected(t *testing.T) {
+	b := start(t, subscriberLimit(1<<20))
+	c := b.login()
+	bt.Must(t, c.Socket.(*net.TCPConn).SetReadBuffer(64<<10))
+	c.Do("SUBSCRIBE id:s destination:/exchange/amq.topic/news")
+	b.publishNews(200) // This is far more than the sockets' buffers hold.
+	b.awaitQueues(0)
+	wait.For(t, "only the publisher's connection to remain", func() bool { return len(b.connections()) == 1 })
+	b.expectMetrics("slow_subscribers_total 1")
+}
+
+func TestSomeSubscriptionsHaveNoBound(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit   int64
+		headers string
+	}{
+		"durable":          {1 << 20, "durable:true auto-delete:false"},
+		"a length limit":   {1 << 20, "x-max-length:100"},
+		"a limit in bytes": {1 << 20, "x-max-length-bytes:100000000"},
+		"turned off":       {-1, "durable:false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := start(t, subscriberLimit(c.limit))
+			s := b.login()
+			s.Do("SUBSCRIBE id:s destination:/topic/news ack:client " + c.headers)
+			b.publishNews(20)
+			for range 20 {
+				s.Expect("MESSAGE")
+			}
+			b.expectMetrics("slow_subscribers_total 0")
+		})
+	}
+}
