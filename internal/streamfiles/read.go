@@ -201,6 +201,10 @@ func (c *Copy) readChunks(path string, position, more uint64, maxBytes int, buff
 		return nil, err
 	}
 	if size, _ := chunks.Size(data); size > len(data) {
+		if size > largeChunk {
+			c.largeReads <- struct{}{}
+			defer func() { <-c.largeReads }()
+		}
 		if err := fill(size); err != nil {
 			return nil, err
 		}

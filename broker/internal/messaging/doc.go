@@ -31,7 +31,7 @@
 // The files of the requests:
 //
 //	queues, exchanges, bindings   queues.go, exchanges.go; subscriber.go for a queue with a bound
-//	publishes and confirms        publish.go, confirms.go; publisher.go for idempotent producers
+//	publishes and confirms        publish.go, confirms.go, assembly.go; publisher.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
 //	transactions                  tx.go
@@ -148,7 +148,8 @@
 //	                         (holding.go)
 //
 // The group stops delivering to a consumer once consumer.maxUnwritten deliveries are waiting to be
-// written to the socket. The writer waits for memory before it reads a large body (writer_large.go).
+// written to the socket. The writer waits for memory before it reads a large body (writer_large.go,
+// stream_large.go).
 // A connection that is being closed never waits.
 //
 // The socket is not read while the reader waits, so a timer checks whether the client has closed the

@@ -94,7 +94,7 @@ func (s *Service) closeHolders() {
 		bytes, unreserved := c.holding.held()
 		all += bytes
 		if unreserved > 0 {
-			holders = append(holders, holder{c, unreserved, c.holding.isQuiet(now) && !c.stalls.now()})
+			holders = append(holders, holder{c, unreserved, c.holding.isQuiet(now) && !c.isHeldUp()})
 		}
 	}
 	if all <= s.held.limit {
@@ -138,10 +138,13 @@ func (s *Service) closeQuietHolders() {
 	}
 	s.held.closing.checked = now
 	for _, c := range s.connections.list() {
-		trickled := c.holding.trickledFor(now, c.stalls.now())
+		trickled := c.holding.trickledFor(now, c.isHeldUp())
 		if trickled >= quietTime {
 			c.Fail(amqp.ResourceError(
 				"client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
 		}
 	}
 }
+
+// isHeldUp reports whether the broker keeps the client from sending. An alarm may close a window without a stall.
+func (c *Connection) isHeldUp() bool { return c.stalls.now() || c.BlockState() == Blocked }

@@ -9,6 +9,12 @@ type Puller interface {
 	// HasRoom reports whether a delivery may be appended now. If not, the consumer's deliveries wait until
 	// Connection.Resume, and other output goes on.
 	HasRoom() bool
+	// HasRoomForPiece reports whether Sink.AppendPiece may continue a large body now. If not, the rest waits
+	// until Connection.Resume, and HasRoom must be false until the last piece.
+	HasRoomForPiece() bool
+	// Encode returns a whole message as the client gets it: see Delivery.IsEncoded. Its result depends only on the
+	// message, because it may be called again for the rest.
+	Encode(Delivery) []byte
 	// AppendCredit answers Channel.SetCredit with the number of deliveries so far, and the credit that is left.
 	// It returns false if the answer must wait until Channel.ResumeCredit.
 	AppendCredit(dst []byte, count, credit uint32, drained bool) (extended []byte, done bool)

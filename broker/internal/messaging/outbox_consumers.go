@@ -294,7 +294,7 @@ func (o *outbox) deliverFromStream(ctx context.Context, r *streamConsumer, at *c
 	if ctx.Err() != nil {
 		return false
 	}
-	r.batch, r.unwritten = at.batch, len(at.batch)
+	r.batch, r.whole, r.unwritten = at.batch, at.whole, len(at.batch)
 	r.credit.Add(-int64(len(at.batch)))
 	for i := range at.deliveries {
 		o.putDelivery(at.deliveries[i])

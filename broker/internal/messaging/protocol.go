@@ -60,7 +60,8 @@ type Sink interface {
 	// pause of the process, the writer may discard them.
 	AppendDelivery(dst []byte, d Delivery) []byte
 	// AppendPiece appends the beginning of the rest of a large body, and returns how many bytes it took:
-	// at least 1 and at most MaxPiece. The calls directly follow AppendDelivery, until no rest remains.
+	// at least 1 and at most MaxPiece. The calls directly follow AppendDelivery, until no rest remains,
+	// or Puller.HasRoomForPiece interrupts them.
 	AppendPiece(dst, rest []byte) (extended []byte, taken int)
 	// AppendEmpty answers a Get that found no message.
 	AppendEmpty(dst []byte) []byte
@@ -95,4 +96,6 @@ type Delivery struct {
 	Size                 int // of the body, in bytes
 	// Of these two, one is nil. The Sink may look at a large body, but appends it only in AppendPiece.
 	Body, LargeBody []byte
+	// IsEncoded says that the body is the result of Puller.Encode, because the message has large Sections.
+	IsEncoded bool
 }

@@ -45,8 +45,13 @@ func (w *writer) stillOwned(d *delivery) bool {
 func (w *writer) holdBack(d *delivery) {
 	w.stale = append(w.stale, *d)
 	d.to.stale++
-	if d.to.stream != nil {
-		signal(d.to.stream.heldBack)
+	d.to.noteHeldBack()
+}
+
+// noteHeldBack tells a stream's pump that its batch waits for the client.
+func (s *consumer) noteHeldBack() {
+	if s.stream != nil {
+		signal(s.stream.heldBack)
 	}
 }
 

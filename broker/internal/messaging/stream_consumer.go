@@ -3,6 +3,7 @@ package messaging
 import (
 	"context"
 	"sync/atomic"
+	"weak"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -56,7 +57,8 @@ type streamConsumer struct {
 	stopped chan struct{}      // closed when that pump has ended
 
 	// The pump sets these fields before it queues a batch. The writer then owns them until it signals written.
-	batch     [][]byte // a delivery's ref.Index is its index here
+	batch     [][]byte             // a delivery's ref.Index is its index here
+	whole     weak.Pointer[cursor] // has the large messages that the batch lacks: see stream_large.go
 	unwritten int
 	decoder   convert.Decoder
 }
@@ -212,8 +214,7 @@ func signal(c chan struct{}) {
 }
 
 // content returns a delivery's content, which is valid until the next call. Only the writer calls it.
-func (r *streamConsumer) content(d *delivery) entry.Content {
-	stored := r.batch[d.ref.Index]
+func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	if r.chunks {
 		return entry.Content{Body: stored}
 	}
@@ -224,7 +225,11 @@ func (r *streamConsumer) content(d *delivery) entry.Content {
 	if d.to.channel.link != nil {
 		decode = (*convert.Decoder).DecodeWhole
 	}
-	m := decode(&r.decoder, stored, int64(d.message))
+	decoder := &r.decoder
+	if len(stored) >= largeBody { // The consumer must not keep buffers of that size.
+		decoder = new(convert.Decoder)
+	}
+	m := decode(decoder, stored, int64(d.message))
 	if m.RoutingKey == nil { // The message came by the stream protocol.
 		m.RoutingKey = []byte(d.to.queue.Name)
 	}

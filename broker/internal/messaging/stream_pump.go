@@ -38,8 +38,12 @@ type cursor struct {
 	// The current entry has the offsets before "end". Of its messages, those in "messages" are left, from the offset "next" on.
 	messages, unpacked [][]byte
 	next, end          uint64
+	isUnpacked         bool // the entry was compressed
+	unpackedBytes      int
 
 	batch      [][]byte
+	smallBytes int                  // of the batch's messages below largeBody
+	whole      weak.Pointer[cursor] // see detach
 	deliveries []delivery
 	decoder    convert.Decoder
 }
@@ -113,10 +117,7 @@ func (p *pump) endRead(at *cursor) {
 				r.batch = nil
 			}
 		case <-heldBack:
-			size := cap(at.buffer)
-			for _, m := range at.unpacked {
-				size += len(m)
-			}
+			size := at.size()
 			release()
 			c.Hold(size)
 			heldBack, release = nil, func() { c.Hold(-size) }
@@ -145,10 +146,13 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 			p.stream.reached.Store(p.reader.End())
 		}
 	}
-	at.batch, at.deliveries = at.batch[:0], at.deliveries[:0]
+	at.batch, at.deliveries, at.smallBytes = at.batch[:0], at.deliveries[:0], 0
 	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())))
 	p.replay.work += len(at.batch) * deliveryBytes
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
+	if at.isLarge() {
+		at = at.detach()
+	}
 	if len(at.batch) > 0 && p.queueBatch(ctx, at) {
 		return at, nil
 	}
@@ -161,9 +165,14 @@ func (p *pump) collect(at *cursor, n int) {
 		ref := entry.Ref{Index: uint64(len(at.batch)), Size: uint32(len(stored))}
 		at.deliveries = append(at.deliveries, delivery{to: p.consumer, message: entry.MessageID(offset), ref: ref, remaining: records})
 		at.batch = append(at.batch, stored)
+		if len(stored) < largeBody {
+			at.smallBytes += len(stored)
+		}
 	}
 	for unpacked := false; len(at.batch) < n; {
 		switch {
+		case at.smallBytes >= maxCopied && at.isLarge():
+			return
 		case p.stream.marks.isDue(p.offset):
 			add(p.stream.marks.take(p.queue.ID, p.offset), p.offset, 0)
 			at.deliveries[len(at.deliveries)-1].isMark = true
@@ -181,9 +190,8 @@ func (p *pump) collect(at *cursor, n int) {
 			var e chunks.Entry
 			e, at.entries, _ = chunks.CutEntry(at.entries)
 			if at.end = at.next + uint64(e.Records()); at.end > p.offset {
-				at.unpacked = e.Messages(at.unpacked[:0])
-				at.messages = at.unpacked
-				unpacked = e.Compressed()
+				at.unpack(e)
+				unpacked = at.isUnpacked
 			} else {
 				at.next = at.end
 			}
@@ -203,6 +211,15 @@ func (p *pump) collect(at *cursor, n int) {
 		default:
 			return
 		}
+	}
+}
+
+// unpack makes an entry's messages the next ones.
+func (at *cursor) unpack(e chunks.Entry) {
+	at.unpacked = e.Messages(at.unpacked[:0])
+	at.messages, at.isUnpacked, at.unpackedBytes = at.unpacked, e.Compressed(), 0
+	for _, m := range at.messages {
+		at.unpackedBytes += len(m)
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 )
 
 var writeBuffers = sync.Pool{New: func() any {
-	b := make([]byte, 0, writeBytes+largeBody)
+	b := make([]byte, 0, MaxPiece+pieceSlack)
 	return &b
 }}
 
@@ -36,12 +36,15 @@ type writer struct {
 	life    *lifecycle
 	outbox  *outbox
 	stalls  *stalls
+	context context.Context // see newWriter
 
 	bodies  Bodies
 	slot    slots.Slot
 	buffer  []byte    // output that is not written yet
 	encoded []encoded // the deliveries that are in the buffer
 	large   loadedBody
+	// unfinished lists the large deliveries whose rest waits for its client's window (see writer_large.go).
+	unfinished []unfinished
 
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
@@ -67,6 +70,7 @@ type encoded struct {
 // brokers.
 func newWriter(ctx context.Context, c *Connection) *writer {
 	w := &writer{service: c.service, client: &c.clientInfo, peer: c.peer, life: &c.life, outbox: &c.outbox, stalls: &c.stalls}
+	w.context = ctx
 	w.slot.Of = c.service.slots
 	w.bodies = c.service.config.Bodies(ctx, &w.slot)
 	return w
@@ -98,12 +102,16 @@ func (w *writer) run() {
 func (w *writer) write(out *outgoing) error {
 	pooled := writeBuffers.Get().(*[]byte)
 	w.buffer, w.tally = (*pooled)[:0], &out.tally
+	*pooled = nil // If the buffer grows, a blocked write must not keep the smaller one too.
 	if len(out.deliveries) > 0 || len(w.stale) > 0 {
 		w.now = time.Now().UnixNano()
 	}
 	w.epoch = w.service.config.Pause.Epoch()
 	var err error
 	if out.recheckStale {
+		err = w.writeUnfinished()
+	}
+	if out.recheckStale && err == nil {
 		err = w.writeStale()
 	}
 	w.bodies.Expect(out)
@@ -118,7 +126,7 @@ func (w *writer) write(out *outgoing) error {
 		writeBuffers.Put(pooled)
 	}
 	w.buffer = nil
-	if len(out.deliveries) > 0 {
+	if len(out.deliveries) > 0 || out.recheckStale {
 		w.bodies.Release()
 	}
 	w.freeBody()
@@ -188,7 +196,7 @@ func (w *writer) encode(d *delivery) error {
 			return nil
 		}
 	}
-	content, err := w.content(d)
+	content, err := w.load(d)
 	switch {
 	case err != nil && !channel.IsOpen():
 		return nil // The channel closed while the body was fetched from another broker.
@@ -224,7 +232,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
 		Queue: to.channelQueue.queue.ID, Message: d.message, Handout: Handout{to.channelQueue.queue, d.epoch},
 		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
-		Properties: content.Properties, Size: len(content.Body),
+		Properties: content.Properties, Size: len(content.Body), IsEncoded: d.isEncoded(&content),
 	}
 	if next.Size < largeBody {
 		next.Body = content.Body
@@ -233,10 +241,8 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 	}
 	w.buffer = channel.sink.AppendDelivery(w.buffer, next)
 	if next.Size >= largeBody {
-		if err := w.appendLargeBody(d, content.Body); err != nil {
-			return err
-		}
-		e.from = len(w.buffer)
+		w.large.bytes = content.Body
+		return w.appendLargeBody(unfinished{delivery: d, tag: e.tag, size: next.Size})
 	}
 	e.to = len(w.buffer)
 	w.encoded = append(w.encoded, e)
@@ -246,7 +252,11 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 // content reads a delivery's content, which is valid until the next call.
 func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	if d.to.stream != nil {
-		return d.to.stream.content(d), nil
+		stored, err := w.storedOf(d)
+		if err != nil {
+			return entry.Content{}, err
+		}
+		return d.to.stream.content(d, stored), nil
 	}
 	if d.to.lostBodies.Load() {
 		return entry.Content{}, log.ErrNotFound
@@ -267,6 +277,11 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 // the error, reports it to the client and closes the connection, so that the message is requeued.
 func (w *writer) unreadable(d *delivery, err error) error {
 	q := d.to.queue
+	if d.to.stream != nil {
+		w.life.forceClosed(amqp.ConnectionForced("the message at offset %d of stream '%s' in vhost '%s' can't be read any more: %v",
+			d.message, q.Name, q.Vhost, err))
+		return nil
+	}
 	durable := d.to.channelQueue.buffer.id < entry.Volatile
 	if durable && errors.Is(err, gateway.ErrBodyUnavailable) {
 		w.client.log.Warn("a message is not available on this broker", "queue", q.Name, "vhost", q.Vhost, "err", err)

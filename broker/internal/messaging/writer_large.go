@@ -1,9 +1,12 @@
 package messaging
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A writer reserves memory before it loads a large body, and copies the body to its buffer piece by
@@ -12,12 +15,17 @@ import (
 // write returns, the writer waits until it can reserve memory, and loads the body again.
 //
 // Writing straight from the body would save a copy, but a blocked write would pin the whole body.
+//
+// A client that pulls may also close its window within a body. The writer then frees the body, goes on with
+// other output, and loads the body again when the window opens.
 
 const (
 	// A writer must reserve memory before it loads a body of largeBody bytes or more.
 	largeBody = 64 << 10
 	// MaxPiece is the most bytes that Sink.AppendPiece may take at once. This keeps the writer's buffer small.
 	MaxPiece = 128 << 10
+	// pieceSlack is the buffer's room beside one piece, for frames' heads and for a short remainder.
+	pieceSlack = 8 << 10
 	// bodyTime is how long a write may block before its body is freed for other writers. The time
 	// doubles whenever a body is loaded again, up to maxBodyTime.
 	bodyTime    = 50 * time.Millisecond
@@ -45,39 +53,103 @@ type loadedBody struct {
 	timeout  time.Duration // how long one write may block: see bodyTime
 }
 
-// appendLargeBody appends a large body to the buffer, and writes the buffer whenever it is full.
-func (w *writer) appendLargeBody(d *delivery, body []byte) error {
-	size := len(body)
-	w.large.bytes, w.large.timeout = body, bodyTime
-	for from, n := 0, 0; from < size; from += n {
-		if size-from >= writeBytes { // A short remainder is written together with the previous piece.
+// unfinished is a large delivery whose beginning the sink has appended.
+type unfinished struct {
+	delivery   *delivery
+	tag        uint64
+	from, size int // how much of the body is appended, and its size
+}
+
+var errChanged = errors.New("a message has another size after it was loaded again")
+
+// isEncoded reports whether load returns the whole message as the body. Only a consumer that pulls gets the
+// sections, and they can be as large as a body.
+func (d *delivery) isEncoded(content *entry.Content) bool {
+	return len(content.Sections) >= largeBody && d.to.channel.link != nil
+}
+
+// load is like content. If the message is large outside its body, it lets the protocol encode all of it.
+func (w *writer) load(d *delivery) (entry.Content, error) {
+	content, err := w.content(d)
+	if err != nil || !d.isEncoded(&content) {
+		return content, err
+	}
+	w.growBody(2 * int(d.ref.Size))
+	content.Body = d.to.channel.link.Encode(Delivery{
+		Redelivered: d.redelivered, Exchange: content.Exchange, RoutingKey: content.RoutingKey,
+		Sections: content.Sections, Properties: d.withCounts(content.Properties), Body: content.Body,
+	})
+	return content, nil
+}
+
+// appendLargeBody appends the rest of a large body to the buffer, and writes the buffer whenever it is full. It
+// loads the body unless w.large has it.
+func (w *writer) appendLargeBody(u unfinished) error {
+	defer func() { w.large.bytes = nil }()
+	channel := u.delivery.to.channel
+	for w.large.timeout = bodyTime; u.from < u.size; {
+		if channel.link != nil && !channel.link.HasRoomForPiece() {
+			u.delivery = new(*u.delivery) // The batch's memory is reused.
+			w.unfinished = append(w.unfinished, u)
+			u.delivery.to.noteHeldBack()
+			return nil
+		}
+		if u.size-u.from >= pieceSlack/2 { // A short remainder is written together with the previous piece.
 			if err := w.flushFull(); err != nil {
 				return err
 			}
 		}
 		if w.large.bytes == nil {
-			if err := w.reloadBody(d); err != nil {
+			if err := w.reloadBody(&u); err != nil {
 				return err // The client has part of the message, so the connection can't continue.
 			}
 		}
-		w.buffer, n = d.to.channel.sink.AppendPiece(w.buffer, w.large.bytes[from:])
+		var n int
+		w.buffer, n = channel.sink.AppendPiece(w.buffer, w.large.bytes[u.from:])
+		u.from += n
 	}
-	w.large.bytes = nil
+	w.encoded = append(w.encoded, encoded{u.delivery, u.tag, len(w.buffer), len(w.buffer)})
 	return nil
 }
 
-// reloadBody reloads a body that was freed during a write.
-func (w *writer) reloadBody(d *delivery) error {
+// writeUnfinished continues the unfinished deliveries. The groups requeue those of closed channels.
+func (w *writer) writeUnfinished() error {
+	all := w.unfinished
+	w.unfinished = nil
+	for _, u := range all {
+		if !u.delivery.to.channel.IsOpen() || !w.life.isRunning() {
+			continue
+		}
+		if err := w.appendLargeBody(u); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reloadBody loads a body that was freed.
+func (w *writer) reloadBody(u *unfinished) error {
 	beat := w.client.heartbeat / 2
 	if w.client.wholeBodies {
 		beat = 0
 	}
-	if err := w.reserveBody(int(d.ref.Size), beat); err != nil {
+	if err := w.reserveBody(int(u.delivery.ref.Size), beat); err != nil {
 		return err
 	}
-	content, err := w.content(d)
+	content, err := w.load(u.delivery)
+	if err == nil && len(content.Body) != u.size {
+		err = errChanged
+	}
 	w.large.bytes, w.large.timeout = content.Body, min(2*w.large.timeout, maxBodyTime)
 	return err
+}
+
+// growBody raises the writer's reservation to the given size, without waiting.
+func (w *writer) growBody(size int) {
+	if more := size - w.large.reserved; more > 0 {
+		w.large.reserved = size
+		w.service.held.bodies.bytes.Add(int64(more))
+	}
 }
 
 // reserveBody waits until there is room to load a large body, and counts the body in bodyMemory. No
@@ -85,12 +157,7 @@ func (w *writer) reloadBody(d *delivery) error {
 // for each beat, unless that is 0.
 func (w *writer) reserveBody(size int, beat time.Duration) error {
 	memory := &w.service.held.bodies
-	count := func() {
-		if more := size - w.large.reserved; more > 0 {
-			w.large.reserved = size
-			memory.bytes.Add(int64(more))
-		}
-	}
+	count := func() { w.growBody(size) }
 	if w.large.reserved > 0 || memory.hasRoom() {
 		count()
 		return nil

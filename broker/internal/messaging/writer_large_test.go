@@ -158,7 +158,7 @@ func TestNoHeartbeatInterruptsAWholeBody(t *testing.T) {
 			w := newWriter(t.Context(), c)
 			w.bodies = &oneBody{}
 			time.AfterFunc(3*time.Second, func() { memory.bytes.Add(-1); memory.wakeNext() })
-			testsupport.Must(t, w.reloadBody(&delivery{to: &consumer{channelQueue: &channelQueue{buffer: &groupBuffer{}}}}))
+			testsupport.Must(t, w.reloadBody(&unfinished{delivery: &delivery{to: &consumer{channelQueue: &channelQueue{buffer: &groupBuffer{}}}}}))
 			if got := out.Len() > 0; got != want {
 				t.Errorf("WholeBodies is %t, and the writer sent %q while it waited for memory", whole, out)
 			}

@@ -204,13 +204,14 @@ func TestAClientThatIgnoresItsWindowIsStopped(t *testing.T) {
 		bt.Request(t, b, bt.Guest, "PUT", "broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, n), 200, 204)
 	}
 	many, large := dialRaw(t, b).begin(0, wide), dialRaw(t, b).begin(0, wide)
-	l, window := many.sender("/exchanges/amq.direct", settled)
-	large.sender("/queues/q", settled)
+	l, _ := many.sender("/exchanges/amq.direct", settled)
+	_, window := large.sender("/queues/q", settled)
 	set(1 << 60)
 	many.expect(wire.Flow)
 	large.expect(wire.Flow)
 	var frames []byte
-	for range window + 1 {
+	const largestWindow = 2048
+	for range largestWindow + 1 {
 		frames = append(frames, many.transferFrame(l, presettled, nil)...)
 	}
 	many.write(frames)
@@ -218,7 +219,7 @@ func TestAClientThatIgnoresItsWindowIsStopped(t *testing.T) {
 	many.expect(wire.Flow)
 	many.expectError(wire.End, "session:window-violation")
 
-	const fitting = 42 // The last of these messages exceeds 4 MiB.
+	fitting := int(window) + 42 // The last of these messages exceeds the window by 4 MiB.
 	frames = nil
 	for range fitting {
 		frames = append(frames, large.transferFrame(l, presettled, data(strings.Repeat("x", 100_000)))...)
@@ -275,6 +276,7 @@ func TestAnyFrameMaySettleOrAbortItsMessage(t *testing.T) {
 	inThreeFrames(sometimes, "unsettled", 0, 0, 0)
 	s.expectOutcomes(id, 1, wire.Accepted)
 	inThreeFrames(always, "refused", 0, 0, 0)
+	s.expect(wire.Flow) // Half of the first window is used.
 	s.expectError(wire.Detach, "not-allowed")
 	s.write(wire.EndFrame(append(s.frame(wire.Transfer).Uint(sometimes).End(), data("without an id")...), 0))
 	s.expectError(wire.Detach, "invalid-field")

@@ -7,6 +7,7 @@
 // cases_test.go runs alone, and then all run at once; docs/reference/limits.md lists the limits that they hit.
 // The cases of large_test.go are as large as real deployments, and each gets a broker with 8 GiB.
 // The runs of growth_test.go fill a broker of 512 MiB with keys, pauses, histories, consumers and delays.
+// neighbours_test.go plays slow and large clients of the other protocols, also in 512 MiB.
 // cluster_test.go uses three brokers. vanish_test.go breaks 10,000 connections at once (make measure NAME=vanish).
 //
 // A plain `go test` runs nothing. The flag `-suite` runs everything (make suite NAME=limits); to select cases,

@@ -275,3 +275,20 @@ func FuzzParseMessage(f *testing.F) {
 		}
 	})
 }
+
+func TestTheEndOfASectionThatIsCutOff(t *testing.T) {
+	for beginning, want := range map[string][2]int{
+		"005375 b0 00010000 aabb":          {0, 8 + 1<<16},
+		"005370 45 005374 d1 00000100 00":  {4, 12 + 1<<8},
+		"005370 45 005375 b0 ffffffff":     {4, 12 + math.MaxInt32/2},
+		"005375 a0 01 aa":                  {6, 6},
+		"005375 a0 ff aa":                  {0, 0},
+		"005375 b0 0001":                   {0, 0},
+		"005377 005301 b0 00010000 aabbcc": {0, 0},
+		"":                                 {0, 0},
+	} {
+		if from, to := UnfinishedSection(unhex(t, beginning)); [2]int{from, to} != want {
+			t.Errorf("%q gives %d and %d, want %v", beginning, from, to, want)
+		}
+	}
+}

@@ -1,5 +1,7 @@
 package amqp10
 
+import "math"
+
 // The descriptors of a message's sections.
 const (
 	SectionHeader = 0x70 + iota
@@ -113,4 +115,24 @@ func CutSection(b []byte) (section uint64, v Value, rest []byte, ok bool) {
 	}
 	v, rest, ok = Cut(rest)
 	return section, v, rest, ok && (v.Kind == sectionTypes[section-SectionHeader].kind || v.Kind == Null || section == SectionValue)
+}
+
+// UnfinishedSection takes the beginning of a message. It returns where the section that is cut off begins, and
+// where it will end. Both are equal if the beginning doesn't tell that end.
+func UnfinishedSection(beginning []byte) (from, to int) {
+	rest := beginning
+	for _, after, ok := cut(rest); ok; _, after, ok = cut(rest) {
+		rest = after
+	}
+	from = len(beginning) - len(rest)
+	if len(rest) == 0 || rest[0] != codeDescribed {
+		return from, from
+	}
+	const sizeWidth = 4 // Only such a size can be large.
+	_, value, ok := cut(rest[1:])
+	if !ok || len(value) <= sizeWidth || value[0] < codeBinary || widths[value[0]>>4] != sizeWidth {
+		return from, from
+	}
+	size := min(length(value[1:], sizeWidth), math.MaxInt32/2)
+	return from, len(beginning) - len(value) + 1 + sizeWidth + int(size)
 }

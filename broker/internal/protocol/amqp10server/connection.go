@@ -29,7 +29,8 @@ type connection struct {
 	number     uint16          // the last one given
 	decoder    convert.Decoder
 	route      []byte // the exchange and the key of a message that names them itself
-	alarmBytes int    // see maxAlarmBytes
+	publishers int    // the sessions that publish
+	alarmBytes int    // see countDuringAlarm
 
 	alarmed    atomic.Bool           // an alarm blocks publishers
 	attention  atomic.Bool           // the reader must call attend

@@ -4,7 +4,7 @@
 //
 //	SASL and open                      login.go
 //	the reader's loop, and close       connection.go
-//	begin, end, a session's windows    session.go
+//	begin, end, a session's windows    session.go, window.go
 //	attach, detach, a link's errors    link.go, address.go
 //	a client's messages, and outcomes  incoming.go, publish.go, outcomes.go
 //	a client's consumer, and settling  outgoing.go, unsettled.go, filters.go
@@ -24,5 +24,6 @@
 // # A closed window
 //
 // A session without room in the client's window gets no delivery, and package messaging holds its references
-// back. Only the rest of one message that has begun is copied, into the session's backlog. Other sessions go on.
+// back. Of a message that has begun, up to maxBacklog bytes are copied into the session's backlog. Package messaging
+// loads the rest again later. Other sessions go on.
 package amqp10server

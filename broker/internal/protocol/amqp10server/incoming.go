@@ -3,6 +3,7 @@ package amqp10server
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -16,8 +17,8 @@ type incoming struct {
 	// These fields describe the current message.
 	arrival  arrival
 	delivery sent
-	parts    []byte // the payloads so far, or nil if there are none. Invariant: cap(parts) counts as held memory.
-	returned bool   // it has reached no queue
+	parts    messaging.Assembly // the payloads so far
+	returned bool               // it has reached no queue
 
 	unconfirmed transport.Unconfirmed[sent] // empty if all messages of the link are settled by their sender
 }
@@ -51,10 +52,11 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 	if s.nextIncoming == s.incomingLimit {
 		return nil, faultf(ofSession, "session:window-violation", "the client has sent more transfers than the session's window allows")
 	}
-	s.nextIncoming++
-	if s.windowClosed {
+	if s.windowClosed && !s.grant.covers(s.nextIncoming, len(f.Payload)) {
 		s.conn.countDuringAlarm(len(f.Payload))
 	}
+	s.nextIncoming++
+	s.grant.note(len(f.Payload))
 	l, err := s.link(f.Fields[transferHandle])
 	switch {
 	case err != nil: // The frame names no link.
@@ -76,14 +78,6 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 	return l, err
 }
 
-// countDuringAlarm counts a payload that has arrived after an alarm closed the windows: see maxAlarmBytes.
-func (c *connection) countDuringAlarm(size int) {
-	c.alarmBytes += size
-	if c.alarmBytes > maxAlarmBytes {
-		c.ReadDuringAlarms(false)
-	}
-}
-
 // takesMessages reports whether the link handles transfers. Otherwise it is ending, and drops them.
 func (l *link) takesMessages() bool {
 	if l.detached || l.arrival == failed {
@@ -95,12 +89,12 @@ func (l *link) takesMessages() bool {
 // needsCredit reports whether the client has used half of the link's credit.
 func (l *link) needsCredit() bool { return !l.detached && l.credit <= window/2 }
 
-// needsWindow reports whether an alarm has begun or ended, or the client has used half of the session's window.
+// needsWindow reports whether an alarm has begun or ended, or the session's window must be renewed.
 func (s *session) needsWindow() bool {
 	if s.windowClosed != s.mustCloseWindow() {
 		return true
 	}
-	return !s.windowClosed && s.incomingLimit-s.nextIncoming <= window/2
+	return !s.windowClosed && s.grant.isDue(s.nextIncoming, s.conn.windowBytes())
 }
 
 // receive takes a transfer frame through one step of the machine that the type arrival describes.
@@ -149,8 +143,21 @@ func (l *link) continueMessage(payload []byte) error {
 	if err := l.checkSize(payload); err != nil {
 		return err
 	}
-	l.keepPart(payload)
+	l.conn.Assemble(&l.parts, payload)
+	if !l.parts.IsExpected() {
+		l.conn.Expect(&l.parts, l.expectedSize())
+	}
 	return nil
+}
+
+// expectedSize guesses the size of the current message, which no frame announces. Usually one section holds nearly
+// all of it. Otherwise the client sends a stream of sections, and may use the whole limit.
+func (l *link) expectedSize() int {
+	from, to := amqp10.UnfinishedSection(l.parts.Bytes())
+	if to-from > from {
+		return min(to, l.conn.server.MaxMessage)
+	}
+	return l.conn.server.MaxMessage
 }
 
 // endMessage takes the payload of a message's last frame, and publishes the message.
@@ -162,11 +169,11 @@ func (l *link) endMessage(ctx context.Context, payload []byte) error {
 	if l.presettled && !l.delivery.settled { // Such a link has no confirms, so the client would wait for ever.
 		return faultf(ofLink, "not-allowed", "the link's snd-settle-mode is settled, but a message is not")
 	}
-	if l.parts == nil { // Most messages have one frame, and need no copy.
+	if l.parts.Bytes() == nil { // Most messages have one frame, and need no copy.
 		return l.publish(ctx, payload)
 	}
-	l.keepPart(payload)
-	err := l.publish(ctx, l.parts)
+	l.conn.Assemble(&l.parts, payload)
+	err := l.publish(ctx, l.parts.Bytes())
 	l.resetMessage()
 	return err
 }
@@ -174,28 +181,15 @@ func (l *link) endMessage(ctx context.Context, payload []byte) error {
 // resetMessage frees the parts of the current message. The end of the link must call it too, or their memory
 // would count as held for ever.
 func (l *link) resetMessage() {
-	l.conn.Hold(-cap(l.parts))
-	l.parts = nil
+	l.conn.Discard(&l.parts)
 	l.arrival = betweenMessages
 }
 
 // checkSize returns a fault if a payload makes the current message too large.
 func (l *link) checkSize(payload []byte) error {
-	size, limit := len(l.parts)+len(payload), l.conn.server.MaxMessage
+	size, limit := len(l.parts.Bytes())+len(payload), l.conn.server.MaxMessage
 	if size > limit {
 		return faultf(ofLink, "link:message-size-exceeded", "message size (%d bytes) > maximum message size (%d bytes)", size, limit)
 	}
 	return nil
-}
-
-// keepPart copies a payload, because the next read overwrites it. REQUIRES: checkSize has accepted the payload.
-func (l *link) keepPart(payload []byte) {
-	held := cap(l.parts)
-	size := len(l.parts) + len(payload)
-	if size > held { // Doubling leaves less garbage than the steps of append.
-		larger := make([]byte, 0, min(2*size, l.conn.server.MaxMessage))
-		l.parts = append(larger, l.parts...)
-	}
-	l.parts = append(l.parts, payload...)
-	l.conn.Hold(cap(l.parts) - held)
 }

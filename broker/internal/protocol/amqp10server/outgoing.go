@@ -20,8 +20,9 @@ const (
 
 // outgoing is the part of a link on which the client receives. The writer owns it.
 type outgoing struct {
-	large transfer     // continues a large body
-	gaps  convert.Gaps // of that body
+	large      transfer     // continues a large body
+	gaps       convert.Gaps // of that body
+	wasStopped bool         // other output has come within that body
 }
 
 // attachSource attaches a link on which the client receives. It returns the source for the answer.
@@ -185,9 +186,33 @@ func (s sink) HasRoom() bool {
 	return false
 }
 
+func (s sink) HasRoomForPiece() bool {
+	o := &s.session.out
+	if o.backlogBytes < maxBacklog {
+		return true
+	}
+	o.stopped, s.wasStopped = true, true
+	return false
+}
+
+func (s sink) Encode(d messaging.Delivery) []byte {
+	const added = 1 << 10 // a guess for the header and the annotations
+	m := messageOf(&d)
+	head, gaps := convert.AppendDelivery(make([]byte, 0, len(d.Sections)+len(d.Properties)+len(d.Body)+added), &m, d.Redelivered)
+	return gaps.AppendBody(head, d.Body)
+}
+
+func messageOf(d *messaging.Delivery) convert.Message {
+	m := convert.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Sections: d.Sections, Body: d.Body}
+	if d.LargeBody != nil {
+		m.Body = d.LargeBody
+	}
+	return m
+}
+
 func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]byte, bool) {
 	o := &s.session.out
-	if len(o.backlog) > 0 { // The answer must follow the link's last transfer.
+	if o.isWithinMessage() { // The answer must follow the link's last transfer.
 		if !slices.Contains(o.owed, s.link) {
 			o.owed = append(o.owed, s.link)
 		}
@@ -206,15 +231,16 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	if s.acks {
 		s.session.unsettled.add(delivered{t.id, s.link, d.Tag})
 	}
-	m := convert.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Sections: d.Sections, Body: d.Body}
 	t.more = d.LargeBody != nil
-	if t.more {
-		m.Body = d.LargeBody
-	}
 	dst = o.appendHead(dst, t)
 	payload := len(dst)
-	dst, gaps := convert.AppendDelivery(dst, &m, d.Redelivered)
+	var gaps convert.Gaps
+	if !d.IsEncoded {
+		m := messageOf(&d)
+		dst, gaps = convert.AppendDelivery(dst, &m, d.Redelivered)
+	}
 	if t.more {
+		o.unfinished = s.link
 		s.large = transfer{link: s.link, id: t.id}
 		s.gaps = gaps.Clone()
 	} else {
@@ -231,7 +257,16 @@ func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
 	head := o.appendHead(dst, t)
 	frame := s.gaps.AppendBody(head, rest[:n])
 	if !t.more {
-		s.gaps = convert.Gaps{}
+		s.endLargeBody()
 	}
 	return o.endTransfer(frame, len(dst), len(head), t), n
+}
+
+// endLargeBody lets all go on that has waited for the body's last piece.
+func (l *link) endLargeBody() {
+	o := &l.session.out
+	if l.wasStopped {
+		l.conn.inTurn(0, o.resume)
+	}
+	o.unfinished, l.outgoing = nil, outgoing{}
 }

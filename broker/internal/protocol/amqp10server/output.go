@@ -11,6 +11,10 @@ import (
 // transferOverhead bounds the bytes of a transfer's frame without its payload.
 const transferOverhead = 48
 
+// maxBacklog is the size of a backlog, in bytes, at which a large body stops. A smaller one would make package
+// messaging load the body more often for a client with a small window.
+const maxBacklog = 128 << 10
+
 // output is the part of a session that the connection's writer owns. The ids wrap around.
 type output struct {
 	session          *session
@@ -18,10 +22,12 @@ type output struct {
 	nextDelivery     uint32
 	incoming, window uint32 // as the broker has last announced them
 
-	backlog   []waiting // the frames of transfers beyond the client's window
-	responses []waiting // the messages of the management node that have not begun
-	stopped   bool      // a delivery has found no room
-	owed      []*link   // the links whose credit is answered after the backlog
+	backlog      []waiting // the frames of transfers beyond the client's window
+	backlogBytes int
+	unfinished   *link     // the link whose large body has more pieces, or nil
+	responses    []waiting // the messages of the management node that have not begun
+	stopped      bool      // a delivery has found no room
+	owed         []*link   // the links whose credit is answered after the backlog
 }
 
 // waiting is output whose bytes count as held memory.
@@ -33,8 +39,20 @@ type waiting struct {
 // isWindowOpen reports whether the client takes another transfer.
 func (o *output) isWindowOpen() bool { return int32(o.limit-o.next) > 0 }
 
-// hasRoom reports whether a new transfer may go now. It must not overtake the backlog.
-func (o *output) hasRoom() bool { return len(o.backlog) == 0 && o.isWindowOpen() }
+// mayWrite reports whether a frame may go now. It must not overtake the backlog.
+func (o *output) mayWrite() bool { return len(o.backlog) == 0 && o.isWindowOpen() }
+
+// hasRoom reports whether a message may begin now.
+func (o *output) hasRoom() bool { return o.unfinished == nil && o.mayWrite() }
+
+// isWithinMessage reports whether a message has begun, and the client doesn't have all its frames yet.
+func (o *output) isWithinMessage() bool { return len(o.backlog) > 0 || o.unfinished != nil }
+
+// addToBacklog changes the backlog's size by n bytes.
+func (o *output) addToBacklog(n int) {
+	o.backlogBytes += n
+	o.session.conn.holdOutput(n)
+}
 
 // beginFlow appends the fields of a flow that concern the session.
 func (o *output) beginFlow(dst []byte) amqp10.Builder {
@@ -51,7 +69,7 @@ func (o *output) setLimit(dst []byte, limit uint32) []byte {
 	o.limit = limit
 	for len(o.backlog) > 0 && o.isWindowOpen() {
 		dst = append(dst, o.backlog[0].bytes...)
-		o.session.conn.holdOutput(-len(o.backlog[0].bytes))
+		o.addToBacklog(-len(o.backlog[0].bytes))
 		o.backlog[0] = waiting{}
 		o.backlog = o.backlog[1:]
 		o.next++
@@ -62,15 +80,14 @@ func (o *output) setLimit(dst []byte, limit uint32) []byte {
 // resume lets the answers and the deliveries go on that the backlog or the window has stopped.
 func (o *output) resume(dst []byte) []byte {
 	dst = o.appendResponses(dst)
-	if len(o.backlog) > 0 {
-		return dst
+	if !o.isWithinMessage() {
+		owed := o.owed
+		o.owed = nil
+		for _, l := range owed {
+			dst = l.ResumeCredit(dst)
+		}
 	}
-	owed := o.owed
-	o.owed = nil
-	for _, l := range owed {
-		dst = l.ResumeCredit(dst)
-	}
-	if o.stopped && o.hasRoom() {
+	if o.stopped && o.mayWrite() {
 		o.stopped = false
 		o.session.conn.Resume()
 	}
@@ -79,15 +96,20 @@ func (o *output) resume(dst []byte) []byte {
 
 // dropBacklog drops the waiting output of a link, or with nil that of all links.
 func (o *output) dropBacklog(of *link) {
-	drop := func(w waiting) bool {
-		dropped := of == nil || w.of == of
-		if dropped {
-			o.session.conn.holdOutput(-len(w.bytes))
-		}
-		return dropped
+	drop := func(list []waiting, count func(int)) []waiting {
+		return slices.DeleteFunc(list, func(w waiting) bool {
+			dropped := of == nil || w.of == of
+			if dropped {
+				count(-len(w.bytes))
+			}
+			return dropped
+		})
 	}
-	o.backlog = slices.DeleteFunc(o.backlog, drop)
-	o.responses = slices.DeleteFunc(o.responses, drop)
+	o.backlog = drop(o.backlog, o.addToBacklog)
+	o.responses = drop(o.responses, o.session.conn.holdOutput)
+	if of == nil || o.unfinished == of {
+		o.unfinished = nil
+	}
 }
 
 // transfer describes the frames that carry a message, or a part of one.
@@ -124,12 +146,12 @@ func (o *output) endTransfer(dst []byte, start, payload int, t transfer) []byte 
 		return o.appendSplit(dst[:start], t, slices.Clone(dst[payload:]))
 	}
 	dst = amqp10.EndFrame(dst, start)
-	if o.hasRoom() {
+	if o.mayWrite() {
 		o.next++
 		return dst
 	}
 	o.backlog = append(o.backlog, waiting{t.link, slices.Clone(dst[start:])})
-	o.session.conn.holdOutput(len(dst) - start)
+	o.addToBacklog(len(dst) - start)
 	return dst[:start]
 }
 

@@ -36,8 +36,7 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 			return nil, err
 		}
 	}
-	l.session.publishes = true
-	l.conn.WillPublish() // During an alarm, the link's first credit comes with a closed window.
+	l.session.willPublish()
 	if l.presettled {
 		return answer, nil
 	}

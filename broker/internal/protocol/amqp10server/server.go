@@ -19,13 +19,13 @@ const (
 	maxFrame    = 128 << 10
 	maxSessions = 64
 	maxLinks    = 256 // in a session
-	// window is how many transfers a session may send, and also how many messages a link may send, until
-	// the broker has read half of them.
+	// window is how many messages a link may send, until the broker has read half of them. A session may send
+	// at most as many transfers: see window.go.
 	window = 2048
 )
 
-// maxAlarmBytes bounds the messages that may arrive after an alarm has closed the windows. Beyond it, the
-// broker stops reading, as it does for the other protocols.
+// maxAlarmBytes is what the windows of a connection allow together. As much again may arrive after an alarm has
+// closed them. Then the broker stops reading, as it does for the other protocols.
 const maxAlarmBytes = 4 << 20
 
 // Server serves connections of AMQP 1.0.

@@ -16,8 +16,9 @@ type session struct {
 	links   map[uint32]*link
 	ended   bool // the broker has sent end, and waits for the client's
 
-	// The ids of the next transfer from the client, and of the first one beyond all windows that were announced.
+	// The ids of the next transfer from the client, and of the first one that no window may have allowed.
 	nextIncoming, incomingLimit uint32
+	grant                       grant
 	publishes                   bool // the client has attached a link on which it publishes
 	windowClosed                bool // the last announced window is 0, because of an alarm
 
@@ -31,14 +32,15 @@ func (c *connection) begin() {
 	s := &session{conn: c, channel: c.frame.Channel, links: make(map[uint32]*link)}
 	s.nextIncoming = f[beginNextOutgoingID].Or(0)
 	s.incomingLimit = s.nextIncoming + window
+	room := s.grant.renew(s.nextIncoming, c.windowBytes())
 	s.out = output{
 		session:  s,
 		limit:    min(f[beginIncomingWindow].Or(0), math.MaxInt32),
 		incoming: s.nextIncoming,
-		window:   window,
+		window:   room,
 	}
 	c.sessions[s.channel] = s
-	c.sendFrame(s.frame(nil, amqp10.Begin).Ushort(s.channel).Uint(0).Uint(window).Uint(math.MaxInt32).Uint(maxLinks - 1).EndFrame())
+	c.sendFrame(s.frame(nil, amqp10.Begin).Ushort(s.channel).Uint(0).Uint(room).Uint(math.MaxInt32).Uint(maxLinks - 1).EndFrame())
 }
 
 func (s *session) frame(dst []byte, performative uint64) amqp10.Builder {
@@ -103,6 +105,9 @@ func (s *session) end(ctx context.Context, f *fault) {
 		return
 	}
 	s.ended = true
+	if s.publishes {
+		s.conn.publishers--
+	}
 	s.release(ctx, slices.Collect(maps.Values(s.links))...)
 	s.links = nil
 	s.conn.inTurn(0, func(dst []byte) []byte {
@@ -127,7 +132,7 @@ func (s *session) sendFlow(l *link) {
 	var room uint32
 	s.windowClosed = s.mustCloseWindow()
 	if !s.windowClosed {
-		room = window
+		room = s.grant.renew(incoming, s.conn.windowBytes())
 		s.incomingLimit = incoming + window
 	}
 	var count uint32

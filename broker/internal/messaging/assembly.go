@@ -1,0 +1,50 @@
+package messaging
+
+// Assembly joins a message that a protocol must have whole before it can publish it. It holds memory as a body
+// in pieces does: see heldMemory. The zero value is empty. The reader owns it.
+type Assembly struct {
+	bytes      []byte
+	expected   int  // see Expect
+	isReserved bool // see holding.awaitContents
+}
+
+// Bytes returns the pieces so far, or nil if there are none.
+func (a *Assembly) Bytes() []byte { return a.bytes }
+
+// IsExpected reports whether the pieces so far are small, or within the size that Expect has announced. If
+// not, the protocol should call Expect before it reads on.
+func (a *Assembly) IsExpected() bool { return len(a.bytes) < a.expected+largeContent }
+
+// Expect waits until there is room for a message of the given size. The client then must keep sending. An earlier
+// reservation ends first, because two clients could otherwise wait for each other's.
+func (c *Connection) Expect(a *Assembly, size int) {
+	c.holding.freeContents(a.expected, a.isReserved)
+	a.expected, a.isReserved = size, c.holding.awaitContents(size, &c.turn, &c.outbox)
+}
+
+// Assemble copies the next piece.
+func (c *Connection) Assemble(a *Assembly, piece []byte) {
+	held, size := cap(a.bytes), len(a.bytes)+len(piece)
+	if size > held { // Doubling leaves less garbage than the steps of append.
+		room := 2 * size
+		if a.expected > 0 {
+			room = min(room, max(a.expected, size+largeContent))
+		}
+		a.bytes = append(make([]byte, 0, room), a.bytes...)
+	}
+	a.bytes = append(a.bytes, piece...)
+	if a.expected > 0 {
+		c.holding.countArrived(len(piece))
+	}
+	c.holding.addPartial(cap(a.bytes) - held)
+}
+
+// Discard empties an assembly. It must follow the last Assemble, or the memory counts as held for ever.
+func (c *Connection) Discard(a *Assembly) {
+	if a.bytes == nil {
+		return
+	}
+	c.holding.removePartial(cap(a.bytes))
+	c.holding.freeContents(a.expected, a.isReserved)
+	*a = Assembly{}
+}

@@ -1,0 +1,191 @@
+package limits
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	azure "github.com/Azure/go-amqp"
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// neighbourhood is a broker with 512 MiB, and a channel to it.
+type neighbourhood struct {
+	growth
+	ctx   context.Context // ends when the run takes too long
+	stomp string
+}
+
+// TestNeighbours plays clients that are slow or large. None may kill the broker, or block the bystander.
+func TestNeighbours(t *testing.T) {
+	systemtest.Suite(t)
+	for _, run := range []struct {
+		name string
+		play func(neighbourhood)
+	}{
+		{"AMQP 1.0 never reads large properties", neighbourhood.unreadProperties},
+		{"AMQP 1.0 never reads a stream", func(n neighbourhood) { n.unreadStream(n.stallAMQP10) }},
+		{"STOMP never reads a stream", func(n neighbourhood) { n.unreadStream(n.stallStream) }},
+		{"STOMP never reads a topic", neighbourhood.unreadTopic},
+		{"AMQP 1.0 sends large messages", neighbourhood.largeSenders},
+	} {
+		t.Run(run.name, func(t *testing.T) {
+			at, err := freeport.Addresses(1)
+			testsupport.Must(t, err)
+			stomp := at[0]
+			b := start(t, systemtest.Binary(t), 512<<20, "--memory-high-watermark", "205MiB", "--stomp", stomp)
+			connection, channel, err := b.channel()
+			testsupport.Must(t, err)
+			defer connection.Close()
+			s, err := standBy(t.Context(), b, "bystander")
+			testsupport.Must(t, err)
+			defer s.end()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
+			defer cancel()
+			context.AfterFunc(ctx, func() { _ = connection.CloseDeadline(time.Now()) }) // A blocked publish ignores its context.
+			run.play(neighbourhood{growth{broker: b, Channel: channel, t: t, times: size(10, 1)}, ctx, stomp})
+			pause(t, time.Second)
+			passed, longest, err := s.since()
+			if err != nil || longest > maxGap {
+				t.Errorf("the bystander has a gap of %v and the error %v, want steady progress", longest, err)
+			}
+			t.Logf("the bystander passed %d messages, with a gap of at most %v; %d alarms; %d MiB resident at most",
+				passed, longest, b.lines("alarm: publishers are blocked"), resident(b.PID(), "VmHWM:")>>20)
+		})
+	}
+}
+
+// stallable is a socket that reads nothing once it is stalled.
+type stallable struct {
+	net.Conn
+	isStalled atomic.Bool
+	ended     <-chan struct{}
+}
+
+func (s *stallable) Read(b []byte) (int, error) {
+	if s.isStalled.Load() {
+		<-s.ended
+		return 0, net.ErrClosed
+	}
+	return s.Conn.Read(b)
+}
+
+func (n neighbourhood) dialAMQP10() (*azure.Session, *stallable) {
+	n.t.Helper()
+	raw, err := net.Dial("tcp", n.amqp)
+	testsupport.Must(n.t, err)
+	n.t.Cleanup(func() { raw.Close() })
+	testsupport.Must(n.t, raw.(*net.TCPConn).SetReadBuffer(64<<10))
+	socket := &stallable{Conn: raw, ended: n.t.Context().Done()}
+	connection, err := azure.NewConn(n.ctx, socket, &azure.ConnOptions{SASLType: azure.SASLTypePlain("guest", "guest")})
+	testsupport.Must(n.t, err)
+	session, err := connection.NewSession(n.ctx, nil)
+	testsupport.Must(n.t, err)
+	return session, socket
+}
+
+func (n neighbourhood) sender(queue string) *azure.Sender {
+	n.t.Helper()
+	session, _ := n.dialAMQP10()
+	sender, err := session.NewSender(n.ctx, "/queues/"+queue, nil)
+	testsupport.Must(n.t, err)
+	return sender
+}
+
+// stallAMQP10 asks for one message, and stops reading.
+func (n neighbourhood) stallAMQP10(queue string) {
+	session, socket := n.dialAMQP10()
+	receiver, err := session.NewReceiver(n.ctx, "/queues/"+queue, &azure.ReceiverOptions{Credit: -1})
+	testsupport.Must(n.t, err)
+	socket.isStalled.Store(true)
+	testsupport.Must(n.t, receiver.IssueCredit(1))
+}
+
+func (n neighbourhood) stallSTOMP(subscribe string) {
+	c := stomptest.Dial(n.t, n.stomp).Login("login:guest", "passcode:guest")
+	testsupport.Must(n.t, c.Socket.(*net.TCPConn).SetReadBuffer(64<<10))
+	c.Do("SUBSCRIBE id:s " + subscribe)
+}
+
+func (n neighbourhood) stallStream(stream string) {
+	n.stallSTOMP("ack:client prefetch-count:5 destination:/amq/queue/" + stream)
+}
+
+// expectMessage shows that a well-behaved receiver gets a large message beside the neighbours.
+func (n neighbourhood) expectMessage(queue string, options *azure.ReceiverOptions) {
+	n.t.Helper()
+	session, _ := n.dialAMQP10()
+	receiver, err := session.NewReceiver(n.ctx, "/queues/"+queue, options)
+	testsupport.Must(n.t, err)
+	_, err = receiver.Receive(n.ctx, nil)
+	testsupport.Must(n.t, err)
+}
+
+func (n neighbourhood) unreadProperties() {
+	const receivers = 50
+	n.declare("large", true, nil)
+	sender, m := n.sender("large"), azure.NewMessage([]byte("small"))
+	m.ApplicationProperties = map[string]any{"text": strings.Repeat("x", 12<<20)}
+	for range receivers + 1 {
+		testsupport.Must(n.t, sender.Send(n.ctx, m, nil))
+	}
+	for range receivers {
+		n.stallAMQP10("large")
+	}
+	wait.For(n.t, "each neighbour to hold a message", func() bool { return n.queue("large").Unacked == receivers })
+	n.expectMessage("large", nil)
+}
+
+// unreadStream lets all readers wait at the stream's end, so that each new message wakes all of them.
+func (n neighbourhood) unreadStream(stall func(stream string)) {
+	n.declare("stream", true, amqp091.Table{"x-queue-type": "stream"})
+	for range 60 * n.times {
+		stall("stream")
+	}
+	for range 5 {
+		testsupport.Must(n.t, publishOne(n.ctx, n.Channel, "", "stream", make([]byte, 10_000_000)))
+	}
+	first := azure.NewLinkFilter("rabbitmq:stream-offset-spec", 0, "first")
+	n.expectMessage("stream", &azure.ReceiverOptions{Filters: []azure.LinkFilter{first}})
+}
+
+func (n neighbourhood) unreadTopic() {
+	n.stallSTOMP("destination:/topic/news")
+	for range 600 {
+		testsupport.Must(n.t, publishOne(n.ctx, n.Channel, "amq.topic", "news", make([]byte, 1<<20)))
+	}
+	if got := n.lines("a subscriber is too slow"); got != 1 {
+		n.t.Errorf("the log names %d slow subscribers, want 1", got)
+	}
+}
+
+func (n neighbourhood) largeSenders() {
+	n.declare("large", true, nil)
+	m := azure.NewMessage(make([]byte, 8<<20))
+	errs := make([]error, 12*n.times)
+	var all sync.WaitGroup
+	for i := range errs {
+		sender := n.sender("large")
+		all.Go(func() {
+			for range size(1, 3) {
+				if err := sender.Send(n.ctx, m, nil); err != nil {
+					errs[i] = fmt.Errorf("sender %d: %w", i, err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	testsupport.Must(n.t, errors.Join(errs...))
+}
