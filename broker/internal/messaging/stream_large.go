@@ -42,7 +42,8 @@ func (at *cursor) detach() *cursor {
 		whole:      weak.Make(at),
 	}
 	for i, stored := range at.batch {
-		if from := len(detached.buffer); len(stored) < largeBody {
+		if len(stored) < largeBody {
+			from := len(detached.buffer)
 			detached.buffer = append(detached.buffer, stored...)
 			detached.batch[i] = detached.buffer[from:]
 		}
@@ -53,7 +54,8 @@ func (at *cursor) detach() *cursor {
 // storedOf returns the stored form of a stream's delivery. Memory must be reserved for a large one.
 func (w *writer) storedOf(d *delivery) (stored []byte, err error) {
 	r := d.to.stream
-	if stored = r.batch[d.ref.Index]; stored != nil || d.ref.Size < largeBody {
+	stored = r.batch[d.ref.Index]
+	if stored != nil || d.ref.Size < largeBody {
 		return stored, nil
 	}
 	at := r.whole.Value()
