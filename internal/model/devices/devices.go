@@ -17,6 +17,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -124,27 +125,27 @@ func (u *Usage) Add(more Usage) {
 	*u = Usage{u.Sessions + more.Sessions, u.SessionBytes + more.SessionBytes, u.Retained + more.Retained, u.RetainedBytes + more.RetainedBytes}
 }
 
-// These are the bytes that a session, a retained message and a word of its key take beside their texts.
-const sessionSize, retainedSize, wordSize = 256, 64, 256
+// These are the bytes that a session and a retained message take beside their texts.
+const sessionSize, retainedSize = 256, 128
 
 // Size estimates the session's memory, in bytes.
 func (s *Session) Size() int64 {
 	return int64(sessionSize + len(s.Client) + len(s.Will) + len(s.Subscriptions) + len(s.Flights))
 }
 
-// Size estimates the message's memory, in bytes, as if its key shared no word with another. m may be nil.
+// Size estimates the message's memory, in bytes. m may be nil.
 func (m *Retained) Size() int64 {
 	if m == nil || len(m.Message) == 0 {
 		return 0
 	}
-	return int64(retainedSize + 2*len(m.Key) + wordSize*(1+bytes.Count([]byte(m.Key), []byte("."))) + len(m.Message))
+	return int64(retainedSize + len(m.Key) + len(m.Message))
 }
 
 // State holds a vhost's sessions and retained messages. The zero value is empty.
 type State struct {
 	sessions map[string]*Session
 	queues   queueIndex
-	retained Tree[*Retained]
+	retained retainedList
 	usage    Usage
 }
 
@@ -194,13 +195,15 @@ func (s *State) Apply(c *Change) (applied bool) {
 }
 
 // RetainedAt returns the retained message of a key, or nil.
-func (s *State) RetainedAt(key string) *Retained {
-	m, _ := s.retained.Get(key)
-	return m
-}
+func (s *State) RetainedAt(key string) *Retained { return s.retained.get(key) }
 
-// Retained returns the retained messages whose keys a pattern matches, in the order of those keys.
-func (s *State) Retained(pattern string) iter.Seq[*Retained] { return s.retained.Matching(pattern) }
+// Retained returns the retained messages whose keys a pattern matches, in the order of those keys' words. The
+// result is a snapshot, which any goroutine may read while the state changes. Taking it costs O(messages/64).
+func (s *State) Retained(pattern string) iter.Seq[*Retained] {
+	words := strings.Split(pattern, ".")
+	snapshot := s.retained.snapshot(words)
+	return func(yield func(*Retained) bool) { snapshot.visit(words, yield) }
+}
 
 // Retain replaces or deletes the retained message of a key.
 func (s *State) Retain(m *Retained) {
@@ -208,14 +211,32 @@ func (s *State) Retain(m *Retained) {
 		s.usage.Add(Usage{Retained: -1, RetainedBytes: -old.Size()})
 	}
 	if len(m.Message) == 0 {
-		s.retained.Delete(m.Key)
+		s.retained.delete(m.Key)
 		return
 	}
-	s.retained.Put(m.Key, m)
+	s.retained.put(m)
 	s.usage.Add(Usage{Retained: 1, RetainedBytes: m.Size()})
 }
 
-// Expired returns the retained messages that have expired by the given time. O(retained messages).
-func (s *State) Expired(now int64) []*Retained {
-	return slices.DeleteFunc(slices.Collect(s.Retained("#")), func(m *Retained) bool { return m.Expires == 0 || m.Expires > now })
+// HasExpired reports whether the message has expired by the given time, in Unix milliseconds.
+func (m *Retained) HasExpired(now int64) bool { return m.Expires != 0 && m.Expires <= now }
+
+// Expire deletes the retained messages that have expired by the given time. O(retained messages).
+func (s *State) Expire(now int64) {
+	hasExpired := func(m *Retained) bool { return m.HasExpired(now) }
+	for i, page := range s.retained {
+		if !slices.ContainsFunc(page, hasExpired) {
+			continue
+		}
+		var kept []*Retained
+		for _, m := range page {
+			if hasExpired(m) {
+				s.usage.Add(Usage{Retained: -1, RetainedBytes: -m.Size()})
+			} else {
+				kept = append(kept, m)
+			}
+		}
+		s.retained[i] = kept
+	}
+	s.retained = slices.DeleteFunc(s.retained, func(page []*Retained) bool { return len(page) == 0 })
 }

@@ -62,22 +62,20 @@ func (w *twins) expect(t *rapid.T, got []string, isWanted func(name []string) bo
 
 func TestTreeBehavesAsItsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		keys, patterns := &twins{names: map[string]bool{}}, &twins{names: map[string]bool{}}
+		patterns := &twins{names: map[string]bool{}}
 		for range 50 {
-			keys.change(t, drawKey(t))
 			patterns.change(t, drawPattern(t))
-			key, pattern := words(t, "a", "b", "", "*", "#"), drawPattern(t)
-			keys.expect(t, slices.Collect(keys.tree.Matching(pattern)), func(key []string) bool { return matches(split(pattern), key) })
+			key := words(t, "a", "b", "", "*", "#")
 			var visited []string
 			patterns.tree.VisitPatterns(key, func(name string) { visited = append(visited, name) })
 			slices.SortFunc(visited, byWords)
 			patterns.expect(t, visited, func(pattern []string) bool { return matches(pattern, split(key)) })
 		}
-		for name := range keys.names {
-			keys.tree.Delete(name)
+		for name := range patterns.names {
+			patterns.tree.Delete(name)
 		}
-		if len(keys.tree.children) > 0 {
-			t.Fatalf("an empty tree has the nodes %v, want none", keys.tree.children)
+		if len(patterns.tree.children) > 0 {
+			t.Fatalf("an empty tree has the nodes %v, want none", patterns.tree.children)
 		}
 	})
 }
@@ -118,7 +116,12 @@ func TestReplacedMessagesLeaveNoUsage(t *testing.T) {
 	for _, m := range []*Retained{{Key: "a.b", Message: []byte("the first")}, {Key: "c", Message: []byte("x")}, last, {Key: "c"}, {Key: "d"}} {
 		s.Retain(m)
 	}
-	if want := (Usage{Retained: 1, RetainedBytes: last.Size()}); s.Usage() != want || len(s.Expired(9)) != 0 || len(s.Expired(10)) != 1 {
-		t.Errorf("got %v, want %v and one message that expires at 10", s.Usage(), want)
+	s.Expire(9)
+	if want := (Usage{Retained: 1, RetainedBytes: last.Size()}); s.Usage() != want {
+		t.Errorf("got %v, want %v", s.Usage(), want)
+	}
+	s.Expire(10)
+	if s.Usage() != (Usage{}) || s.RetainedAt("a.b") != nil {
+		t.Errorf("got %v after the last message's expiry, want nothing", s.Usage())
 	}
 }

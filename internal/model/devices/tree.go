@@ -1,13 +1,8 @@
 package devices
 
-import (
-	"iter"
-	"maps"
-	"slices"
-	"strings"
-)
+import "strings"
 
-// Tree maps routing keys, or patterns, to values. Dots separate the words. In a pattern, "*" stands for one
+// Tree maps patterns of routing keys to values. Dots separate the words. In a pattern, "*" stands for one
 // word, and a final "#" for any number. The zero value is empty.
 type Tree[V any] struct {
 	value    V
@@ -15,7 +10,7 @@ type Tree[V any] struct {
 	children map[string]*Tree[V]
 }
 
-// Get returns the value of exactly this key or pattern.
+// Get returns the value of exactly this pattern.
 func (t *Tree[V]) Get(key string) (v V, found bool) {
 	for word := range strings.SplitSeq(key, ".") {
 		if t = t.children[word]; t == nil {
@@ -54,33 +49,6 @@ func (t *Tree[V]) Delete(key string) {
 	if !child.has && len(child.children) == 0 {
 		delete(t.children, word)
 	}
-}
-
-// Matching returns the values of the keys that a pattern matches, in the order of their words.
-func (t *Tree[V]) Matching(pattern string) iter.Seq[V] {
-	return func(yield func(V) bool) { t.matching(strings.Split(pattern, "."), yield) }
-}
-
-func (t *Tree[V]) matching(pattern []string, yield func(V) bool) bool {
-	isRest := len(pattern) == 1 && pattern[0] == "#"
-	switch {
-	case t == nil:
-		return true
-	case t.has && (len(pattern) == 0 || isRest) && !yield(t.value):
-		return false
-	case len(pattern) == 0:
-		return true
-	case pattern[0] != "*" && !isRest:
-		return t.children[pattern[0]].matching(pattern[1:], yield)
-	case !isRest:
-		pattern = pattern[1:]
-	}
-	for _, word := range slices.Sorted(maps.Keys(t.children)) {
-		if !t.children[word].matching(pattern, yield) {
-			return false
-		}
-	}
-	return true
 }
 
 // VisitPatterns calls f with the value of each pattern that matches a key.

@@ -26,7 +26,7 @@ const (
 
 // checkpointWriter writes a checkpoint's records.
 type checkpointWriter struct {
-	w       *bufio.Writer
+	w       io.Writer
 	records uint64
 	head    []byte // scratch buffer for a record's header
 	op      []byte // scratch buffer to which the next op may be appended; always empty
@@ -51,18 +51,48 @@ func (w *checkpointWriter) recordChecked(op []byte, err error) {
 // Checkpoint writes the state for Restore. It preserves the order in which queues were declared,
 // because Route returns queues in that order. It does not preserve the order of other objects.
 // Equal states produce equal bytes. O(n log n).
-func (s *State) Checkpoint(to io.Writer) error {
-	w := &checkpointWriter{w: bufio.NewWriterSize(to, 64<<10)}
-	head := append([]byte(checkpointMagic), checkpointVersion)
-	if _, err := w.w.Write(binary.AppendUvarint(head, s.applied)); err != nil {
-		return err
+func (s *State) Checkpoint(to io.Writer) error { return s.Snapshot()(to) }
+
+// Snapshot returns a function that writes the present state as Checkpoint does. Any goroutine may call it
+// while the state changes. Snapshot encodes all but the devices at once. Those can be far larger than the
+// rest, so it only takes pointers to them.
+func (s *State) Snapshot() func(io.Writer) error {
+	var encoded bytes.Buffer
+	first := &checkpointWriter{w: &encoded}
+	s.checkpointTopology(first)
+	var snapshots []devicesSnapshot
+	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
+		snapshots = append(snapshots, s.vhosts[name].snapshotDevices())
 	}
+	return func(to io.Writer) error {
+		if first.err != nil {
+			return first.err
+		}
+		buffered := bufio.NewWriterSize(to, 64<<10)
+		w := &checkpointWriter{w: buffered, records: first.records}
+		_, w.err = buffered.Write(encoded.Bytes())
+		for i := range snapshots {
+			snapshots[i].checkpoint(w)
+		}
+		if w.err != nil {
+			return w.err
+		}
+		if _, err := buffered.Write(binary.AppendUvarint([]byte{byte(opEnd)}, w.records)); err != nil {
+			return err
+		}
+		return buffered.Flush()
+	}
+}
+
+// checkpointTopology writes the checkpoint's head, and all records except those of the devices.
+func (s *State) checkpointTopology(w *checkpointWriter) {
+	head := append([]byte(checkpointMagic), checkpointVersion)
+	_, w.err = w.w.Write(binary.AppendUvarint(head, s.applied))
 	s.checkpointCluster(w)
 	names := slices.Sorted(maps.Keys(s.vhosts))
 	for _, name := range names {
 		h := s.vhosts[name]
 		w.record(AppendPutVhost(w.op, h.Vhost))
-		h.checkpointDevices(w)
 		for _, p := range h.policies.sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
 			w.recordChecked(AppendPutPolicy(w.op, &p))
 		}
@@ -85,13 +115,6 @@ func (s *State) Checkpoint(to io.Writer) error {
 		b := binary.AppendUvarint(append(w.op, byte(opSession)), uint64(id))
 		w.record(binary.AppendUvarint(b, s.sessions[id]))
 	}
-	if w.err != nil {
-		return w.err
-	}
-	if _, err := w.w.Write(binary.AppendUvarint([]byte{byte(opEnd)}, w.records)); err != nil {
-		return err
-	}
-	return w.w.Flush()
 }
 
 // checkpointCluster writes the cluster-wide records.

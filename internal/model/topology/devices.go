@@ -76,9 +76,7 @@ func parseDevicesOp(code opCode, r *varint.Reader) op {
 	default:
 		now := int64(r.Uvarint())
 		o.change = func(d *devices.State, _ *Effects) bool {
-			for _, m := range d.Expired(now) {
-				d.Retain(&devices.Retained{Key: m.Key})
-			}
+			d.Expire(now)
 			return true
 		}
 	}
@@ -100,11 +98,23 @@ func AppendExpireRetained(dst []byte, vhost string, now int64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opExpireRetained)), vhost), uint64(now))
 }
 
-func (h *vhost) checkpointDevices(w *checkpointWriter) {
-	for _, s := range slices.SortedFunc(h.devices.Sessions(), func(a, b *devices.Session) int { return strings.Compare(a.Client, b.Client) }) {
-		w.record(AppendChangeSession(w.op, h.Name, &devices.Change{Parts: devices.AllParts, Session: *s}))
+// devicesSnapshot holds a vhost's sessions and retained messages, which are immutable, for a checkpoint.
+type devicesSnapshot struct {
+	vhost    string
+	sessions []*devices.Session
+	retained iter.Seq[*devices.Retained]
+}
+
+func (h *vhost) snapshotDevices() devicesSnapshot {
+	return devicesSnapshot{h.Name, slices.Collect(h.devices.Sessions()), h.devices.Retained("#")}
+}
+
+func (d *devicesSnapshot) checkpoint(w *checkpointWriter) {
+	byClient := func(a, b *devices.Session) int { return strings.Compare(a.Client, b.Client) }
+	for _, s := range slices.SortedFunc(slices.Values(d.sessions), byClient) {
+		w.record(AppendChangeSession(w.op, d.vhost, &devices.Change{Parts: devices.AllParts, Session: *s}))
 	}
-	for m := range h.devices.Retained("#") {
-		w.record(AppendRetain(w.op, h.Name, m))
+	for m := range d.retained {
+		w.record(AppendRetain(w.op, d.vhost, m))
 	}
 }

@@ -3,10 +3,12 @@ package topology
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var sampleSession = devices.Session{
@@ -47,4 +49,29 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 		t.Errorf("the usage is %+v without the vhost, want none", d.state.DevicesUsage())
 	}
 	expectCode(t, "a change without the vhost", d.do(takeover), NoVhost)
+}
+
+// The loop takes the snapshot, so a copy of the retained messages would hold up every declare.
+func TestASnapshotCopiesNoRetainedMessageAndIgnoresLaterChanges(t *testing.T) {
+	d := newDriver(t)
+	d.apply(appendSampleDevices(nil, "/"))
+	d.apply(AppendRetain(nil, "/", &devices.Retained{Key: "large", Message: make([]byte, 4<<20)}))
+	var want, got bytes.Buffer
+	testsupport.Must(t, d.state.Checkpoint(&want))
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	write := d.state.Snapshot()
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 1<<20 {
+		t.Errorf("the snapshot has allocated %d bytes, want far less than the message's 4 MiB", allocated)
+	}
+
+	d.apply(AppendRetain(nil, "/", &devices.Retained{Key: "large"}))
+	d.apply(AppendChangeSession(nil, "/", &devices.Change{IfHolder: 1, Session: sampleSession}))
+	d.queue("later")
+	testsupport.Must(t, write(&got))
+	if !bytes.Equal(got.Bytes(), want.Bytes()) {
+		t.Errorf("the snapshot has written %d bytes, want the %d from before the changes", got.Len(), want.Len())
+	}
 }

@@ -13,6 +13,7 @@ package mqttsteward
 import (
 	"cmp"
 	"context"
+	"iter"
 	"log/slog"
 	"math"
 	"slices"
@@ -188,14 +189,21 @@ func (s *steward) sweepRetained(ctx context.Context, now time.Time) {
 		return
 	}
 	s.swept = now
-	var ops []byte
+	retained := map[string]iter.Seq[*devices.Retained]{}
 	s.Store.View(func(t *topology.State) {
 		for vhost, d := range t.AllDevices() {
-			if len(d.Expired(now.UnixMilli())) > 0 {
-				ops = topology.AppendExpireRetained(ops, vhost, now.UnixMilli())
-			}
+			retained[vhost] = d.Retained("#")
 		}
 	})
+	var ops []byte
+	for vhost, messages := range retained { // This takes O(messages), so it runs outside the lock.
+		for m := range messages {
+			if m.HasExpired(now.UnixMilli()) {
+				ops = topology.AppendExpireRetained(ops, vhost, now.UnixMilli())
+				break
+			}
+		}
+	}
 	if len(ops) > 0 {
 		s.tasks.Go(func() { _ = s.Store.Record(ctx, ops) }) // The next sweep tries again.
 	}

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -301,19 +300,8 @@ func (r *replica) wakeWaiters() {
 	r.mu.Unlock()
 }
 
-// Snapshot encodes the state immediately, because the state may change before the returned function
-// writes it. This is cheap: unlike a queue group's state, the topology is small.
-func (r *replica) Snapshot() func(io.Writer) error {
-	var b bytes.Buffer
-	err := r.mu.state.Checkpoint(&b) // Needs no lock: only this goroutine changes the state.
-	return func(w io.Writer) error {
-		if err != nil {
-			return err
-		}
-		_, err := w.Write(b.Bytes())
-		return err
-	}
-}
+// Snapshot needs no lock, because only the loop's goroutine changes the state.
+func (r *replica) Snapshot() func(io.Writer) error { return r.mu.state.Snapshot() }
 
 // Restore reads a state that another broker has sent.
 func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err error) {

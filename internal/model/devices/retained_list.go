@@ -1,0 +1,160 @@
+package devices
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"strings"
+)
+
+// maxPage bounds the messages of a page. Each change copies one page.
+const maxPage = 128
+
+// retainedList holds retained messages in the order of their keys' words. It takes about 9 bytes for each, while
+// a Tree takes about 250 for each word. A page never changes, so a copy of the outer slice is a snapshot.
+//
+// Invariant: no page is empty.
+type retainedList [][]*Retained
+
+// place is a position in a retainedList. The end has the page len(list).
+type place struct{ page, index int }
+
+// compareKeys orders keys by their words. So a dot precedes every other byte.
+func compareKeys(a, b string) int {
+	for i := range min(len(a), len(b)) {
+		switch {
+		case a[i] == b[i]:
+		case a[i] == '.':
+			return -1
+		case b[i] == '.':
+			return 1
+		default:
+			return cmp.Compare(a[i], b[i])
+		}
+	}
+	return cmp.Compare(len(a), len(b))
+}
+
+// beyond returns the lowest key that follows the given one, and all keys that begin with its words.
+func beyond(key string) string { return key + "\x00" }
+
+// seek returns the first place whose key is not below the given one. O(log n).
+func (l retainedList) seek(key string) (p place, found bool) {
+	p.page = sort.Search(len(l), func(i int) bool { return compareKeys(l[i][len(l[i])-1].Key, key) >= 0 })
+	if p.page < len(l) {
+		p.index, found = slices.BinarySearchFunc(l[p.page], key, func(m *Retained, key string) int { return compareKeys(m.Key, key) })
+	}
+	return p, found
+}
+
+func (l retainedList) at(p place) *Retained { return l[p.page][p.index] }
+
+func (l retainedList) next(p place) place {
+	if p.index+1 < len(l[p.page]) {
+		return place{p.page, p.index + 1}
+	}
+	return place{p.page + 1, 0}
+}
+
+func (l retainedList) get(key string) *Retained {
+	if p, found := l.seek(key); found {
+		return l.at(p)
+	}
+	return nil
+}
+
+// put adds a message, or replaces the one with its key.
+func (l *retainedList) put(m *Retained) {
+	if len(*l) == 0 {
+		*l = retainedList{{m}}
+		return
+	}
+	p, found := l.seek(m.Key)
+	if p.page == len(*l) {
+		p.page--
+		p.index = len((*l)[p.page])
+	}
+	before, after := (*l)[p.page][:p.index], (*l)[p.page][p.index:]
+	if found {
+		after = after[1:]
+	}
+	l.setPage(p.page, slices.Concat(before, []*Retained{m}, after))
+}
+
+func (l *retainedList) delete(key string) {
+	if p, found := l.seek(key); found {
+		page := (*l)[p.page]
+		l.setPage(p.page, slices.Concat(page[:p.index], page[p.index+1:]))
+	}
+}
+
+// setPage replaces a page. It drops an empty one, and splits one that is too long.
+func (l *retainedList) setPage(i int, page []*Retained) {
+	switch half := len(page) / 2; {
+	case len(page) == 0:
+		*l = slices.Delete(*l, i, i+1)
+	case len(page) > maxPage: // The halves share no array, which would keep deleted messages in memory.
+		*l = slices.Replace(*l, i, i+1, slices.Clone(page[:half]), slices.Clone(page[half:]))
+	default:
+		(*l)[i] = page
+	}
+}
+
+// snapshot returns a list that later changes don't touch. It has at least the messages that a pattern matches.
+func (l retainedList) snapshot(pattern []string) retainedList {
+	fixed := slices.IndexFunc(pattern, func(word string) bool { return word == "*" || word == "#" })
+	if fixed == 0 {
+		return slices.Clone(l)
+	}
+	if fixed < 0 {
+		fixed = len(pattern)
+	}
+	prefix := strings.Join(pattern[:fixed], ".")
+	first, _ := l.seek(prefix)
+	last, _ := l.seek(beyond(prefix))
+	return slices.Clone(l[first.page:min(last.page+1, len(l))])
+}
+
+// visit yields the messages whose keys a pattern matches. It skips the runs of keys that can't match.
+func (l retainedList) visit(pattern []string, yield func(*Retained) bool) {
+	for p := (place{}); p.page < len(l); {
+		m := l.at(p)
+		matches, skipTo, more := matchKey(pattern, m.Key)
+		if !more || matches && !yield(m) {
+			return
+		}
+		p = l.next(p)
+		if skipTo != "" && p.page < len(l) && compareKeys(l.at(p).Key, skipTo) < 0 {
+			p, _ = l.seek(skipTo)
+		}
+	}
+}
+
+// matchKey reports whether a pattern matches a key. It also tells about the later keys: none below skipTo
+// matches, and none at all unless more is set.
+func matchKey(pattern []string, key string) (matches bool, skipTo string, more bool) {
+	start := 0 // of the key's next word; len(key)+1 after the last word
+	for i, wanted := range pattern {
+		if wanted == "#" && i == len(pattern)-1 {
+			return true, "", true
+		}
+		if start > len(key) {
+			return false, "", true
+		}
+		word, _, _ := strings.Cut(key[start:], ".")
+		switch {
+		case wanted == "*" || wanted == word:
+			start += len(word) + 1
+		case word < wanted:
+			return false, key[:start] + wanted, true
+		case i == 0:
+			return false, "", false
+		default:
+			return false, beyond(key[:start-1]), true
+		}
+	}
+	if start > len(key) {
+		return true, "", true
+	}
+	return false, beyond(key[:start-1]), true
+}
