@@ -86,7 +86,7 @@ func (l lateStepTest) declare(ctx context.Context) error {
 
 func (l lateStepTest) importQueue(ctx context.Context) error {
 	q := &topology.Queue{Vhost: "/", Name: "q", Durable: true}
-	_, err := l.Metadata().Import(ctx, []*topology.Queue{q}, 0, func() ([]byte, error) { return topology.AppendDeclareQueue(nil, q) })
+	_, err := l.Metadata().Import(ctx, []*topology.Queue{q}, topology.Growth{}, func() ([]byte, error) { return topology.AppendDeclareQueue(nil, q) })
 	return err
 }
 

@@ -78,7 +78,7 @@ func (b *Broker) components() operations.Components {
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
-			Clock: b.config.Clock, MaxDevices: b.metadata.MaxDevices(), DiskAlarm: b.diskAlarm,
+			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
 		}),
 		Messages: b.newMessages(),
 	}
@@ -104,7 +104,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		Shared: b.serverSettings(),
 		AMQP:   b.amqpConfig(),
 		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
-		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause, MaxStored: b.metadata.MaxDevices()},
+		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause},
 		Stream: streamserver.Server{
 			Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },

@@ -54,7 +54,7 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	settings, _ := protocolconf.Parse(map[string]string{"mqtt.prefetch": fmt.Sprint(1 + v.s.random.IntN(10))})
 	server := mqttserver.New(mqttserver.Config{
 		MQTT: settings.MQTT, Transport: b.server, Store: b.metadata, CallContext: b.life.CallContext, CutOff: b.life.CutOff,
-		MaxStored: 1 << 20, Pause: b.pause,
+		Pause: b.pause,
 		Settings: transport.Settings{
 			Broker: p.of.name, MaxMessage: 1 << 20, MaxProperties: 1 << 10,
 			Authenticate: func(context.Context, login.Credentials) (*login.Identity, error) {

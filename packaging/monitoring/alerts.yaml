@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has disconnected slow subscribers, and dropped their messages: its log names them"
       - alert: MirrorMQNearMQTTLimit
-        expr: mirrormq_mqtt_sessions_bytes > 0.9 * mirrormq_mqtt_limit_bytes or mirrormq_mqtt_retained_bytes > 0.9 * mirrormq_mqtt_limit_bytes
+        expr: mirrormq_mqtt_sessions_bytes > 0.9 * mirrormq_mqtt_limit_bytes or mirrormq_mqtt_queues_bytes > 0.9 * mirrormq_mqtt_queues_limit_bytes or mirrormq_mqtt_retained_bytes > 0.9 * mirrormq_mqtt_retained_limit_bytes
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -118,14 +119,32 @@ func ParseRetained(r *varint.Reader) *Retained {
 }
 
 // Usage counts sessions and retained messages, with estimates of their memory in bytes.
-type Usage struct{ Sessions, SessionBytes, Retained, RetainedBytes int64 }
+type Usage struct {
+	Sessions, SessionBytes  int64
+	LastingBytes            int64 // the lasting sessions' part of SessionBytes
+	Retained, RetainedBytes int64
+}
 
 // Add adds other counts to u.
 func (u *Usage) Add(more Usage) {
-	*u = Usage{u.Sessions + more.Sessions, u.SessionBytes + more.SessionBytes, u.Retained + more.Retained, u.RetainedBytes + more.RetainedBytes}
+	u.Sessions += more.Sessions
+	u.SessionBytes += more.SessionBytes
+	u.LastingBytes += more.LastingBytes
+	u.Retained += more.Retained
+	u.RetainedBytes += more.RetainedBytes
 }
 
-// These are the bytes that a session and a retained message take beside their texts.
+// count adds a session if the step is 1, and removes it if the step is -1.
+func (u *Usage) count(s *Session, step int64) {
+	u.Sessions += step
+	u.SessionBytes += step * s.Size()
+	if s.IsLasting() {
+		u.LastingBytes += step * s.Size()
+	}
+}
+
+// These are the bytes that a session and a retained message take beside their texts. They decide
+// which ops a limit refuses, so other values need another format level.
 const sessionSize, retainedSize = 256, 128
 
 // Size estimates the session's memory, in bytes.
@@ -158,18 +177,14 @@ func (s *State) Session(client string) *Session { return s.sessions[client] }
 // Sessions returns all sessions, in no order.
 func (s *State) Sessions() iter.Seq[*Session] { return maps.Values(s.sessions) }
 
-// Apply applies a change, unless the session has another holder.
-func (s *State) Apply(c *Change) (applied bool) {
-	next, old := Session{Client: c.Client}, s.sessions[c.Client]
+// resultOn returns the session that the change makes of another. nil stands for no session.
+func (c *Change) resultOn(old *Session) (result *Session, applies bool) {
+	next := Session{Client: c.Client}
 	if old != nil {
 		next = *old
 	}
 	if next.ID != c.IfHolder {
-		return false
-	}
-	if old != nil {
-		s.usage.Add(Usage{Sessions: -1, SessionBytes: -old.Size()})
-		delete(s.sessions, c.Client)
+		return nil, false
 	}
 	if c.Parts&HolderPart != 0 {
 		next.Holder = c.Holder
@@ -183,14 +198,28 @@ func (s *State) Apply(c *Change) (applied bool) {
 	if c.Parts&FlightsPart != 0 {
 		next.Flights = c.Flights
 	}
-	if c.Parts != 0 && next.ID != 0 {
-		if s.sessions == nil {
-			s.sessions = make(map[string]*Session)
-		}
-		s.sessions[next.Client] = &next
-		s.usage.Add(Usage{Sessions: 1, SessionBytes: next.Size()})
+	if c.Parts == 0 || next.ID == 0 {
+		return nil, true
 	}
-	s.queues.replace(old, s.sessions[c.Client])
+	return &next, true
+}
+
+// Apply applies a change, unless the session has another holder.
+func (s *State) Apply(c *Change) (applied bool) {
+	old := s.sessions[c.Client]
+	next, applies := c.resultOn(old)
+	if !applies {
+		return false
+	}
+	if old != nil {
+		s.usage.count(old, -1)
+		delete(s.sessions, c.Client)
+	}
+	if next != nil {
+		s.usage.count(next, 1)
+		base.Put(&s.sessions, next.Client, next)
+	}
+	s.queues.replace(old, next)
 	return true
 }
 

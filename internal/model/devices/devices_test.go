@@ -103,6 +103,9 @@ func TestOnlyTheHolderChangesASession(t *testing.T) {
 		if now := s.Session("c"); now != nil {
 			got = fmt.Sprintf("%v %s %d %s %s", now.Holder, now.Will, now.WillDelay, now.Subscriptions, now.Flights)
 			usage = Usage{Sessions: 1, SessionBytes: now.Size()}
+			if now.Expiry > 0 {
+				usage.LastingBytes = now.Size()
+			}
 		}
 		if applied != step.applied || got != step.want || s.Usage() != usage || r.Len() > 0 {
 			t.Fatalf("step %d: got %t, %q and %v, want %t, %q and %v", i, applied, got, s.Usage(), step.applied, step.want, usage)

@@ -22,6 +22,8 @@ const (
 	SharePrefix = "$share/" // begins the filter of a shared subscription
 	// MaxClientID is the length of the longest id, in bytes, whose queues have valid names.
 	MaxClientID = 255 - len(QueuePrefix+"qos1")
+
+	sharedSuffix = "-shared"
 )
 
 // lineBreaks removes the characters that AMQP removes from a queue's name.
@@ -49,7 +51,12 @@ func SessionQueues(client string) [2]string {
 func SharedQueue(filter string) string {
 	sum := sha256.Sum256([]byte(filter))
 	group, _, _ := strings.Cut(filter[len(SharePrefix):], "/")
-	return QueuePrefix + shortened(group, 64) + "-" + hex.EncodeToString(sum[:8]) + "-shared"
+	return QueuePrefix + shortened(group, 64) + "-" + hex.EncodeToString(sum[:8]) + sharedSuffix
+}
+
+// IsSharedQueue reports whether a name has the form of SharedQueue's results.
+func IsSharedQueue(name string) bool {
+	return strings.HasPrefix(name, QueuePrefix) && strings.HasSuffix(name, sharedSuffix)
 }
 
 // filters returns the filters of the session's subscriptions. The MQTT server's doc.go has their format.

@@ -22,6 +22,8 @@ func (d MQTTDrop) String() string {
 // MQTT holds the figures of MQTT. Dropped is this broker's count; the others hold for the whole cluster.
 type MQTT struct {
 	Sessions, SessionBytes, Retained, RetainedBytes int64
-	MaxBytes                                        int64 // bounds SessionBytes, and RetainedBytes
+	QueueBytes                                      int64 // of the sessions' queues and their bindings
+	MaxBytes                                        int64 // bounds the lasting sessions' part of SessionBytes, and separately the rest
+	MaxRetainedBytes, MaxQueueBytes                 int64
 	Dropped                                         [MQTTDrops]uint64
 }

@@ -132,7 +132,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	h.queues[q.Name] = q
 	h.ownQueues += boolInt(q.IsBrokers())
 	h.additions.Add(1)
-	h.size += q.size()
+	*h.accountOf(q) += q.size()
 	s.queues[q.ID] = q
 	s.inGroup[q.Group]++
 	fx.QueuesAdded = append(fx.QueuesAdded, q)

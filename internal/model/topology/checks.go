@@ -87,17 +87,28 @@ func CheckTable(t amqp.Table) string {
 	return ""
 }
 
-// NewSize estimates the memory that new objects will use; see State.Size.
-func NewSize(queues []*Queue, exchanges []*Exchange, bindings []Binding) (size int64) {
+// Growth is the memory that new objects add to State.Size, and to State.SessionQueuesSize.
+type Growth struct{ Topology, SessionQueues int64 }
+
+func (g *Growth) add(ofSession bool, size int64) {
+	if ofSession {
+		g.SessionQueues += size
+	} else {
+		g.Topology += size
+	}
+}
+
+// NewSize estimates the memory that new objects will use.
+func NewSize(queues []*Queue, exchanges []*Exchange, bindings []Binding) (g Growth) {
 	for _, q := range queues {
-		size += q.size()
+		g.add(isSessionQueue(q.Name), q.size())
 	}
 	for _, x := range exchanges {
-		size += x.size()
+		g.Topology += x.size()
 	}
 	for i := range bindings {
 		b := &bindings[i]
-		size += bindingSize + int64(len(b.RoutingKey)) + 2*valueSize(b.Arguments)
+		g.add(!b.ToExchange && isSessionQueue(b.Destination), bindingSize+int64(len(b.RoutingKey))+2*valueSize(b.Arguments))
 	}
-	return size
+	return g
 }

@@ -44,6 +44,9 @@ func (s *State) DevicesUsage() (sum devices.Usage) {
 type changeDevices struct {
 	vhost  string
 	change func(*devices.State, *Effects) (applied bool)
+	// These are the op's arguments, for checkLimits. At most one is set.
+	session  *devices.Change
+	retained *devices.Retained
 }
 
 func (o changeDevices) apply(s *State, fx *Effects) OpResult {
@@ -63,6 +66,7 @@ func parseDevicesOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opChangeSession:
 		c := devices.ParseChange(r)
+		o.session = &c
 		o.change = func(d *devices.State, fx *Effects) bool {
 			applied := d.Apply(&c)
 			if now := d.Session(c.Client); applied && c.IfHolder != 0 && (now == nil || now.ID != c.IfHolder) {
@@ -72,6 +76,7 @@ func parseDevicesOp(code opCode, r *varint.Reader) op {
 		}
 	case opRetain:
 		m := devices.ParseRetained(r)
+		o.retained = m
 		o.change = func(d *devices.State, _ *Effects) bool { d.Retain(m); return true }
 	default:
 		now := int64(r.Uvarint())

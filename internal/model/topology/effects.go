@@ -32,8 +32,8 @@ const (
 	// Invalid: the op has a value that the caller should have rejected (a name that is empty or
 	// too long, an unknown exchange kind, an invalid regular expression).
 	Invalid
-	// Full: the vhost has reached its queue limit. The result's Name holds the error text for the
-	// client.
+	// Full: the vhost has reached its queue limit, or the op would exceed the limits of its submission
+	// (AppendDeviceLimits). The result's Name holds the error text for the client.
 	Full
 	// Fenced: the epoch of a Fence is over, so the rest of the submission was skipped.
 	Fenced

@@ -100,10 +100,14 @@ func (f Fence) apply(s *State, _ *Effects) OpResult {
 	return OpResult{Code: Fenced}
 }
 
-// carryOutAll applies the ops of a submission up to the first fence that does not hold.
-func (s *State) carryOutAll(ops []op, fx *Effects) []OpResult {
-	results := make([]OpResult, 0, len(ops))
-	for _, o := range ops {
+// carryOutAll applies the ops of a submission up to the first fence that does not hold, or the first op that
+// would exceed the submission's limits.
+func (s *State) carryOutAll(sub *submission, fx *Effects) []OpResult {
+	results := make([]OpResult, 0, len(sub.ops))
+	for _, o := range sub.ops {
+		if full := s.checkLimits(o, sub.limits); full.Code != OK {
+			return append(results, full)
+		}
 		if _, isFence := o.(Fence); !isFence {
 			results = append(results, s.carryOut(o, fx))
 		} else if r := o.apply(s, fx); r.Code != OK {

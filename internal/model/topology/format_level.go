@@ -74,6 +74,7 @@ import (
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
 //	    the op queue.KeptLetter
+//	    limits on MQTT's state in a submission (device_limits.go)
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

@@ -63,6 +63,7 @@ const (
 	opRaiseRepairEpoch   opCode = 52
 	opRelocationStep     opCode = 53
 	opRelocation         opCode = 54 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
+	opDeviceLimits       opCode = 55 // belongs to its whole submission: see AppendDeviceLimits
 )
 
 // op is one change, decoded.

@@ -7,7 +7,7 @@ import "github.com/mirrormq/mirrormq/internal/wire/amqp"
 const MaxArguments = 8 << 10
 
 // These are the measured memory costs of objects in bytes, without names and arguments. queueSize
-// includes the queue's state in its group and in the HTTP server.
+// includes the queue's state in its group and in the HTTP server. See also DeviceLimitsLevel.
 const (
 	vhostSize      = 4096 // with the predeclared exchanges
 	queueSize      = 2048
@@ -18,8 +18,8 @@ const (
 	fieldSize      = 96 // per field of a table or an array
 )
 
-// Size estimates the memory of all vhosts and their contents, in bytes. O(vhosts + policies +
-// parameters).
+// Size estimates the memory of all vhosts and their contents, in bytes. It leaves out the devices and
+// SessionQueuesSize, which have their own limits. O(vhosts + policies + parameters).
 func (s *State) Size() (size int64) {
 	for _, h := range s.vhosts {
 		size += vhostSize + int64(len(h.Description)) + h.size
@@ -29,6 +29,14 @@ func (s *State) Size() (size int64) {
 		size += parametersSize(h.parameters)
 	}
 	size += parametersSize(s.parameters) + parametersSize(s.migration) + assignmentSize*int64(len(s.links.assigned))
+	return size
+}
+
+// SessionQueuesSize estimates the memory of the MQTT sessions' queues and their bindings, in bytes. O(vhosts).
+func (s *State) SessionQueuesSize() (size int64) {
+	for _, h := range s.vhosts {
+		size += h.sessionQueuesSize
+	}
 	return size
 }
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -99,6 +100,7 @@ type submission struct {
 	session  entry.SessionID
 	sequence uint64
 	ops      []op
+	limits   devices.Limits // see AppendDeviceLimits
 }
 
 func parseBatch(payload []byte) (now int64, list []submission, err error) {
@@ -114,7 +116,11 @@ func parseBatch(payload []byte) (now int64, list []submission, err error) {
 		sub := submission{session: entry.SessionID(r.Uvarint()), sequence: r.Uvarint()}
 		ops := varint.NewReader(r.Bytes())
 		for ops.Len() > 0 {
-			sub.ops = append(sub.ops, parseOp(opCode(ops.Byte()), &ops))
+			if code := opCode(ops.Byte()); code == opDeviceLimits {
+				sub.limits = parseDeviceLimits(&ops)
+			} else {
+				sub.ops = append(sub.ops, parseOp(code, &ops))
+			}
 		}
 		if err := ops.Err(ErrMalformed); err != nil {
 			return 0, nil, err
@@ -132,7 +138,7 @@ func (s *State) submit(sub *submission, fx *Effects) {
 		return
 	}
 	s.sessions[sub.session] = sub.sequence
-	result.Ops = s.carryOutAll(sub.ops, fx)
+	result.Ops = s.carryOutAll(sub, fx)
 	s.followPolicies(fx)
 	fx.Results = append(fx.Results, result)
 }

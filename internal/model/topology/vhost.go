@@ -27,6 +27,16 @@ type vhost struct {
 	devices    devices.State
 	additions  *stamp // see basis.go
 	size       int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
+	// sessionQueuesSize is the memory of the MQTT sessions' queues and their bindings. size doesn't include it.
+	sessionQueuesSize int64
+}
+
+// accountOf returns the size that counts a queue and its bindings. q is nil for a binding to an exchange.
+func (h *vhost) accountOf(q *Queue) *int64 {
+	if q != nil && isSessionQueue(q.Name) {
+		return &h.sessionQueuesSize
+	}
+	return &h.size
 }
 
 func (s *State) addVhost(v Vhost) {
@@ -46,7 +56,7 @@ func (h *vhost) bind(b *binding) bool {
 	}
 	b.source.attach(b)
 	b.addIncoming()
-	h.size += b.size()
+	*h.accountOf(b.queue) += b.size()
 	return true
 }
 
@@ -55,7 +65,7 @@ func (h *vhost) bind(b *binding) bool {
 func (h *vhost) unbind(b *binding, fx *Effects) {
 	b.removeIncoming()
 	b.source.detach(b)
-	h.size -= b.size()
+	*h.accountOf(b.queue) -= b.size()
 	if x := b.source; x.AutoDelete && len(x.out) == 0 {
 		h.removeExchange(x, fx)
 	}
@@ -81,13 +91,13 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 		}
 		for _, b := range x.out {
 			b.removeIncoming()
-			h.size -= b.size()
+			*h.accountOf(b.queue) -= b.size()
 		}
 		x.out = nil
 		for _, b := range x.in {
 			source := b.source
 			source.detach(b)
-			h.size -= b.size()
+			*h.accountOf(b.queue) -= b.size()
 			if source.AutoDelete && len(source.out) == 0 {
 				work = append(work, source)
 			}
@@ -102,7 +112,7 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	h.ownQueues -= boolInt(q.IsBrokers())
 	q.stamp.Add(1)
 	h.federated.noteQueue(q, nil)
-	h.size -= q.size()
+	*h.accountOf(q) -= q.size()
 	fx.QueuesDeleted = append(fx.QueuesDeleted, q)
 	for len(*q.in) > 0 {
 		h.unbind((*q.in)[len(*q.in)-1], fx)

@@ -56,6 +56,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	}
 	head := backupfile.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
 	head.Vhost, head.Queue = apitypes.OrNull(selected.Vhost), apitypes.OrNull(selected.Queue)
+	head.DeviceLimits = s.Metadata.DeviceLimits()
 	var state *topology.State
 	var leftOut []*topology.Queue
 	var devices map[string]backupfile.Devices

@@ -27,33 +27,66 @@ func hasDevices(selected topology.Selection, vhost string) bool {
 	return selected.Queue == "" && (selected.Vhost == "" || selected.Vhost == vhost)
 }
 
+// deviceBytes has a size for each of devices.Limits.
+type deviceBytes struct{ retained, sessions, queues int64 }
+
+func (b *deviceBytes) add(d backupfile.Devices) {
+	for _, session := range d.Sessions {
+		b.sessions += session.Size()
+	}
+	for _, m := range d.Retained {
+		b.retained += m.Size()
+	}
+}
+
 // compareDevices plans the sessions and retained messages that the cluster lacks. Those that it has are newer,
-// so they stay even if they differ.
-func (s *Store) compareDevices(p *plan, saved map[string]backupfile.Devices, selected topology.Selection, now *topology.State) error {
-	var more devices.Usage
-	for vhost, d := range saved {
+// so they stay even if they differ. REQUIRES: the plan has its queues and bindings.
+func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.Selection, wanted, now *topology.State) error {
+	all := deviceBytes{queues: wanted.SessionQueuesSize()}
+	more := deviceBytes{queues: min(all.queues, topology.NewSize(p.queues, nil, p.bindings).SessionQueues)} // NewSize rounds up.
+	for vhost, d := range r.Devices {
 		if !hasDevices(selected, vhost) {
 			continue
 		}
-		there, all := now.Devices(vhost), len(d.Sessions)+len(d.Retained)
+		all.add(d)
+		there, count := now.Devices(vhost), len(d.Sessions)+len(d.Retained)
 		d.Sessions = slices.DeleteFunc(d.Sessions, func(s *devices.Session) bool { return there.Session(s.Client) != nil })
 		d.Retained = slices.DeleteFunc(d.Retained, func(m *devices.Retained) bool { return there.RetainedAt(m.Key) != nil })
-		p.kept += all - len(d.Sessions) - len(d.Retained)
+		p.kept += count - len(d.Sessions) - len(d.Retained)
 		base.Put(&p.devices, vhost, d)
-		for _, session := range d.Sessions {
-			more.SessionBytes += session.Size()
-		}
-		for _, m := range d.Retained {
-			more.RetainedBytes += m.Size()
-		}
+		more.add(d)
 	}
-	switch used := now.DevicesUsage(); {
-	case more == devices.Usage{}:
-	case now.FormatLevel() < topology.DevicesLevel:
+	if more.sessions+more.retained > 0 && now.FormatLevel() < topology.DevicesLevel {
 		return apitypes.Refused("the backup has MQTT sessions or retained messages: upgrade all brokers first")
-	case max(used.SessionBytes+more.SessionBytes, used.RetainedBytes+more.RetainedBytes) > s.MaxDevices:
-		return apitypes.Refused("the MQTT sessions or the retained messages would exceed their limit of %d bytes: raise the memory watermark",
-			s.MaxDevices)
+	}
+	p.limits = limitsFor(all, r.Head.DeviceLimits, s.Metadata.DeviceLimits())
+	return checkDeviceLimits(more, p.limits, now)
+}
+
+// limitsFor returns the limits of a restore. The state of a broker can be above its limits, for example after they
+// were lowered. A broker with equal limits must still take its backup, so the limits then grow to the backup's size.
+func limitsFor(backup deviceBytes, theirs, ours devices.Limits) devices.Limits {
+	reaches := func(our, their int64) bool { return our >= their-their/16 } // Equal machines differ a little in memory.
+	isEqual := reaches(ours.Retained, theirs.Retained) && reaches(ours.Sessions, theirs.Sessions) && reaches(ours.Queues, theirs.Queues)
+	if theirs == (devices.Limits{}) || !isEqual {
+		return ours
+	}
+	return devices.Limits{
+		Retained: max(ours.Retained, backup.retained),
+		Sessions: max(ours.Sessions, backup.sessions),
+		Queues:   max(ours.Queues, backup.queues),
+	}
+}
+
+func checkDeviceLimits(more deviceBytes, limits devices.Limits, now *topology.State) error {
+	const refusal = "the %s would exceed their limit of %d bytes: raise %s"
+	switch used := now.DevicesUsage(); {
+	case !devices.Fits(used.RetainedBytes, more.retained, limits.Retained):
+		return apitypes.Refused(refusal, "retained messages", limits.Retained, "the memory watermark")
+	case !devices.Fits(used.LastingBytes, more.sessions, limits.Sessions):
+		return apitypes.Refused(refusal, "lasting MQTT sessions", limits.Sessions, "the memory watermark")
+	case !devices.Fits(now.SessionQueuesSize(), more.queues, limits.Queues):
+		return apitypes.Refused(refusal, "queues of MQTT sessions", limits.Queues, "the memory watermark")
 	}
 	return nil
 }
@@ -67,8 +100,9 @@ func (j *restoration) addDevices(ctx context.Context) error {
 			change.Holder = devices.Holder{ID: base.RandomID(), Expiry: s.Expiry, Left: j.Clock().UnixMilli()}
 			c.add(topology.AppendChangeSession(c.ops, vhost, &change), nil)
 		}
-		for _, m := range d.Retained {
+		for i, m := range d.Retained {
 			c.add(topology.AppendRetain(c.ops, vhost, m), nil)
+			d.Retained[i] = nil // The topology has its own copy, and two of each could raise the memory alarm.
 		}
 		j.done.Sessions, j.done.Retained = j.done.Sessions+len(d.Sessions), j.done.Retained+len(d.Retained)
 	}

@@ -54,7 +54,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	var p *plan
 	s.Metadata.View(func(now *topology.State) {
 		p = compare(wanted, now, o.By)
-		err = cmp.Or(p.findTighter(r, wanted, now), s.compareDevices(p, r.Devices, o.Selected, now))
+		err = cmp.Or(p.findTighter(r, wanted, now), s.compareDevices(p, r, o.Selected, wanted, now))
 	})
 	if err != nil {
 		return done, err
@@ -155,7 +155,7 @@ func (j *restoration) declare(ctx context.Context) error {
 	return eachConcurrently(ctx, j.plan.queues, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := j.CallContext(ctx)
 		defer cancel()
-		made, created, err := j.Metadata.DeclareQueue(ctx, topology.Queue{
+		made, created, err := j.Metadata.DeclareQueueWithin(ctx, j.plan.limits, topology.Queue{
 			Vhost: q.Vhost, Name: q.Name, Durable: true, Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum,
 		})
 		if err == nil && !created {
@@ -287,7 +287,7 @@ func (c *changes) flush() error {
 	}
 	ctx, cancel := c.CallContext(c.context)
 	defer cancel()
-	results, err := c.Metadata.Add(ctx, append(raftgroup.TakeOps(), c.ops...))
+	results, err := c.Metadata.AddWithin(ctx, c.plan.limits, append(raftgroup.TakeOps(), c.ops...))
 	c.ops, c.count = c.ops[:0], 0
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)

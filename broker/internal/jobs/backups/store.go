@@ -41,12 +41,10 @@ type Config struct {
 	AckQuorum string
 	// MaxMessageSize bounds a message's body, in bytes.
 	MaxMessageSize int64
-	// MaxDevices bounds the memory of all MQTT sessions, and also that of all retained messages, in bytes.
-	MaxDevices int64
-	Layout     *cluster.Layout
-	Gateways   *base.Table[entry.GroupID, *gateway.Client]
-	Metadata   *metadata.Store
-	Bodies     *bodies.Source
+	Layout         *cluster.Layout
+	Gateways       *base.Table[entry.GroupID, *gateway.Client]
+	Metadata       *metadata.Store
+	Bodies         *bodies.Source
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
 	Alarm func() string
 	// DiskAlarm is like Alarm, but ignores memory alarms.

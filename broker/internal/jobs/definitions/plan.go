@@ -215,7 +215,7 @@ func (p *plan) ops() ([]byte, error) {
 }
 
 // size estimates the memory that the new objects need.
-func (p *plan) size() int64 { return topology.NewSize(p.queues, p.exchanges, p.bindings) }
+func (p *plan) size() topology.Growth { return topology.NewSize(p.queues, p.exchanges, p.bindings) }
 
 func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 

@@ -42,6 +42,7 @@ const (
 // Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
 type Store interface {
 	mqttsessions.Store
+	Record(ctx context.Context, ops []byte) error
 	LeadingTerm() uint64
 	Serving() []string
 }

@@ -157,7 +157,7 @@ func (t *task) take(ctx context.Context) (err error) {
 	if t.expired && !t.keepsQueues {
 		c.Expiry = 0
 	}
-	t.held, err = t.Sessions.Take(ctx, t.vhost, &c)
+	t.held, err = t.Sessions.Take(ctx, devices.Limits{}, t.vhost, &c)
 	if err == nil && t.held == nil {
 		return errOvertaken
 	}

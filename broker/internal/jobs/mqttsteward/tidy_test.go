@@ -78,6 +78,13 @@ func (c *cluster) Record(_ context.Context, ops []byte) error {
 	return c.write(func() { c.apply(ops) })
 }
 
+func (c *cluster) RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error) {
+	if limits != (devices.Limits{}) {
+		c.t.Errorf("the steward's change has the limits %+v, want none", limits)
+	}
+	return nil, c.Record(ctx, ops)
+}
+
 func (c *cluster) DeleteSessionQueue(_ context.Context, q *topology.Queue) error {
 	return c.write(func() { c.apply(topology.AppendDeleteQueue(nil, q.Vhost, q.Name, q.ID)) })
 }

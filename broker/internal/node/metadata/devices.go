@@ -2,12 +2,38 @@ package metadata
 
 import (
 	"context"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // The methods in this file serve the state of package devices.
 
-// MaxDevices bounds the memory of all sessions, and also that of all retained messages, in bytes.
-func (m *Store) MaxDevices() int64 { return m.MaxTopology / 2 }
+// DeviceLimits returns this broker's limits on MQTT's state.
+func (m *Store) DeviceLimits() devices.Limits {
+	return devices.Limits{Retained: m.MaxTopology / 2, Sessions: m.MaxTopology / 2, Queues: m.MaxTopology}
+}
+
+// withLimits adds limits to a submission, if all brokers can read them.
+func (m *Store) withLimits(ops []byte, limits devices.Limits) []byte {
+	if len(ops) == 0 || m.FormatLevel() < topology.DeviceLimitsLevel {
+		return ops
+	}
+	return topology.AppendDeviceLimits(ops, limits)
+}
+
+// RecordWithin is like Record, for ops that must keep to limits: see topology.AppendDeviceLimits. It returns
+// their results, or none if no limit could apply.
+func (m *Store) RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error) {
+	if len(ops) == 0 || limits == (devices.Limits{}) || m.FormatLevel() < topology.DeviceLimitsLevel {
+		return nil, m.Record(ctx, ops)
+	}
+	o, err := m.commit(ctx, topology.AppendDeviceLimits(ops, limits))
+	if err == nil && len(o.Topology) == 0 {
+		return nil, errResultsLost
+	}
+	return o.Topology, err
+}
 
 // Record is like Change, but does not wait for the other brokers. Without ops, it is like CatchUp.
 func (m *Store) Record(ctx context.Context, ops []byte) error {

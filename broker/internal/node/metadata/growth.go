@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -37,22 +38,42 @@ func (m *Store) SetMemoryAlarm(on bool) {
 // Add is like Change, for ops that create objects. It fails if the topology has reached
 // MaxTopology, or if a memory alarm doesn't end in time.
 func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	if err := m.awaitRoom(ctx, 0); err != nil {
+	return m.AddWithin(ctx, m.DeviceLimits(), ops)
+}
+
+// AddWithin is like Add, with other limits on MQTT's state than this broker's.
+func (m *Store) AddWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error) {
+	if err := m.awaitRoom(ctx, topology.Growth{}); err != nil {
 		raftgroup.GiveOps(ops)
 		return nil, err
 	}
-	return m.Change(ctx, ops)
+	return m.Change(ctx, m.withLimits(ops, limits))
+}
+
+// checkRoom returns an error unless the topology may grow.
+func (m *Store) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
+	size := s.Size() + more.Topology
+	if s.FormatLevel() < topology.DeviceLimitsLevel { // No submission carries the limit of the sessions' queues yet.
+		size += s.SessionQueuesSize() + more.SessionQueues
+	}
+	if size > m.MaxTopology {
+		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", m.MaxTopology)
+	}
+	if more.SessionQueues == 0 {
+		return nil
+	}
+	return s.CheckSessionQueuesLimit(more.SessionQueues, m.DeviceLimits().Queues).Refusal("")
 }
 
 // awaitRoom waits until the topology may grow by the given number of bytes, or returns an error.
 // Growth is limited because every broker keeps the whole topology in memory.
-func (m *Store) awaitRoom(ctx context.Context, more int64) error {
-	size := int64(0)
+func (m *Store) awaitRoom(ctx context.Context, more topology.Growth) error {
+	var refusal *amqp.Error
 	if m.MaxTopology > 0 {
-		m.View(func(s *topology.State) { size = s.Size() + more })
+		m.View(func(s *topology.State) { refusal = m.checkRoom(s, more) })
 	}
-	if size > m.MaxTopology {
-		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", m.MaxTopology)
+	if refusal != nil {
+		return refusal
 	}
 	m.alarm.mu.Lock()
 	over := m.alarm.over

@@ -24,7 +24,7 @@ const maxMade = 1000
 //
 // The results are the same as for Change. If ctx ends or the broker stops, Import may return an
 // error although the ops took effect.
-func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64, ops func() ([]byte, error)) ([]topology.OpResult, error) {
+func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size topology.Growth, ops func() ([]byte, error)) ([]topology.OpResult, error) {
 	if err := m.awaitRoom(ctx, size); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -23,13 +24,18 @@ import (
 // queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
 // of those runs have found it. A fence keeps a late registration from following that removal.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
+	return m.DeclareQueueWithin(ctx, m.DeviceLimits(), wanted)
+}
+
+// DeclareQueueWithin is like DeclareQueue, with other limits on MQTT's state than this broker's.
+func (m *Store) DeclareQueueWithin(ctx context.Context, limits devices.Limits, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
 	}
 	if err := topology.CheckQueueLevel(m.FormatLevel(), &wanted); err != nil {
 		return nil, false, err
 	}
-	if err := m.awaitRoom(ctx, 0); err != nil {
+	if err := m.awaitRoom(ctx, topology.Growth{}); err != nil {
 		return nil, false, err
 	}
 	if full := m.checkLimit(&wanted).Refusal(wanted.Vhost); full != nil {
@@ -48,7 +54,7 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	if _, err := g.SubmitAndWait(ctx, ops); err != nil {
 		return nil, false, err
 	}
-	result, err := m.register(ctx, &wanted, fence)
+	result, err := m.register(ctx, &wanted, fence, limits)
 	if err != nil {
 		return nil, false, err
 	}
@@ -57,24 +63,24 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 		m.warnOfDrops(result.Queue)
 		return result.Queue, true, nil
 	}
-	// Another client declared the queue first, its vhost is gone, or the fence has failed.
+	// Another client declared the queue first, its vhost is gone, a limit is reached, or the fence has failed.
 	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
 	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
 		return nil, false, refusal
 	}
 	if result.Queue == nil { // The name is free.
-		return m.DeclareQueue(ctx, wanted)
+		return m.DeclareQueueWithin(ctx, limits, wanted)
 	}
 	return result.Queue, false, nil
 }
 
 // register enters a queue into the topology.
-func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence) (topology.OpResult, error) {
+func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits devices.Limits) (topology.OpResult, error) {
 	ops, err := topology.AppendDeclareQueue(m.fencedOps(fence), wanted)
 	if err != nil {
 		return topology.OpResult{}, err
 	}
-	results, err := m.Change(ctx, ops)
+	results, err := m.Change(ctx, m.withLimits(ops, limits))
 	if err != nil {
 		return topology.OpResult{}, err
 	}

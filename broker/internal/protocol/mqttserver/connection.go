@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -13,7 +14,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
@@ -57,12 +57,14 @@ type connection struct {
 
 // batch collects the changes for which the packets of one read have asked, so that they share a commit.
 type batch struct {
-	ops       []byte
-	parts     devices.Parts  // the parts of the session that have changed
-	retained  int64          // by how many bytes the ops grow the retained messages
-	messages  uint64         // the publishes that wait for the commit
-	catchesUp bool           // commit even without a change
-	then      []func() error // the work that must follow the commit, in order; it may point into the input
+	ops        []byte
+	parts      devices.Parts   // the parts of the session that have changed
+	retained   int64           // by how many bytes the ops grow the retained messages
+	retains    []pendingRetain // one for each of the ops
+	subscribed int64           // by how many bytes the new subscriptions grow the session
+	messages   uint64          // the publishes that wait for the commit
+	catchesUp  bool            // commit even without a change
+	then       []func() error  // the work that must follow the commit, in order; it may point into the input
 }
 
 func (b *batch) isEmpty() bool { return len(b.ops) == 0 && b.parts == 0 }
@@ -191,12 +193,10 @@ func (c *connection) commit(ctx context.Context) error {
 	if chores.mustSave {
 		b.parts |= devices.FlightsPart
 	}
-	if b.parts != 0 {
-		b.ops = topology.AppendChangeSession(b.ops, c.vhost, c.changeOf(b.parts))
-	}
-	if len(b.ops) > 0 || b.catchesUp {
+	var refusal error
+	if !b.isEmpty() || b.catchesUp {
 		var err error
-		c.WaitFor(func() { err = c.server.Sessions.Record(ctx, b.ops) })
+		refusal, err = c.record(ctx, &b)
 		if err != nil {
 			return err
 		}
@@ -211,7 +211,7 @@ func (c *connection) commit(ctx context.Context) error {
 		}
 	}
 	c.SetSettled(c.inbound.settled) // Not earlier: a client may send PUBREL before its message is published.
-	return c.sender.finish(ctx, chores)
+	return cmp.Or(c.sender.finish(ctx, chores), refusal)
 }
 
 // inOrder calls f now, or after the commit if anything waits for one.

@@ -10,6 +10,7 @@
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
 //	the client's answer to that              flights.go, flights_saved.go
 //	a connection that was replaced           fence.go
+//	the limits on replicated state           limits.go
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go
 //	a will                                   will.go

@@ -157,7 +157,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 	c.Plain = plain.Channel
 	present, err := c.takeSession(ctx, p)
 	if err != nil {
-		return err
+		return c.refusalOfConnect(err)
 	}
 	s := c.server
 	properties := mqtt.Properties(nil).WithNumber(mqtt.ReceiveMaximum, maxInbound).

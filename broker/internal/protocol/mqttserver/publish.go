@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -70,7 +69,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	properties, err := c.server.propertiesFor(m, c.inbound.producer, sequence)
 	// The message is retained before it is routed. So a new subscriber gets it in at least one of the two ways.
 	if err == nil && m.retain && !isRepeated {
-		err = c.retain(m)
+		err = c.retain(m, p.ID)
 	}
 	if err != nil {
 		if p.QoS == 2 && !isRepeated {
@@ -191,27 +190,24 @@ func (c *connection) release(id uint16) {
 	_ = c.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
 }
 
-func (c *connection) retain(m *message) error {
+// retain adds a retained message to the batch. id is its packet id.
+func (c *connection) retain(m *message, id uint16) error {
 	r := m.retained()
 	if len(r.Message) > maxRetained {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
 	}
-	growth, fits := c.server.growthBy(c.vhost, r, c.batch.retained)
-	if !fits {
-		return mqtt.Errorf(mqtt.QuotaExceeded, "the retained messages have reached their limit of %d bytes", c.server.MaxStored)
+	growth, err := c.server.growthBy(c.vhost, r, c.batch.retained)
+	if err != nil {
+		return err
+	}
+	pending := pendingRetain{then: len(c.batch.then)}
+	if m.qos == 2 {
+		pending.id = id
 	}
 	c.batch.retained += growth
+	c.batch.retains = append(c.batch.retains, pending)
 	c.batch.ops = c.server.retainAs(c.batch.ops, c.vhost, c.client, c.holder, r)
 	return nil
-}
-
-// growthBy returns by how many bytes a message grows the retained ones, and whether that fits beside more bytes.
-func (s *Server) growthBy(vhost string, r *devices.Retained, more int64) (growth int64, fits bool) {
-	s.Store.View(func(t *topology.State) {
-		growth = r.Size() - t.Devices(vhost).RetainedAt(r.Key).Size()
-		fits = growth <= 0 || t.DevicesUsage().RetainedBytes+more+growth <= s.MaxStored
-	})
-	return growth, fits
 }
 
 // route publishes a message to the exchange. Its confirm is the answer, if the packet has an id.

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -17,9 +18,9 @@ import (
 
 // Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
 type Store interface {
-	View(func(*topology.State))
+	mqttsessions.Store
 	FormatLevel() uint64
-	Record(ctx context.Context, ops []byte) error
+	DeviceLimits() devices.Limits
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	WatchDevices(func(formerHolders []uint64, unknown bool))
 }
@@ -30,8 +31,6 @@ type Config struct {
 	protocolconf.MQTT
 	Transport *transport.Server
 	Store     Store
-	// MaxStored bounds the memory of all sessions, and also that of all retained messages, in bytes.
-	MaxStored int64
 	// CallContext bounds a wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 	// CutOff returns an error while this broker has no majority.
@@ -83,10 +82,12 @@ func (l listener) ServeConn(ctx context.Context, socket net.Conn) {
 
 // Figures returns the server's figures.
 func (s *Server) Figures() (f figures.MQTT) {
-	u := s.Sessions.Usage()
+	u, limits := s.Sessions.Usage(), s.Store.DeviceLimits()
 	f = figures.MQTT{
-		Sessions: u.Sessions, SessionBytes: u.SessionBytes, Retained: u.Retained, RetainedBytes: u.RetainedBytes, MaxBytes: s.MaxStored,
+		Sessions: u.Sessions, SessionBytes: u.SessionBytes, Retained: u.Retained, RetainedBytes: u.RetainedBytes,
+		MaxBytes: limits.Sessions, MaxRetainedBytes: limits.Retained, MaxQueueBytes: limits.Queues,
 	}
+	s.Store.View(func(t *topology.State) { f.QueueBytes = t.SessionQueuesSize() })
 	for reason := range f.Dropped {
 		f.Dropped[reason] = s.dropped[reason].Load()
 	}

@@ -31,7 +31,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)
 	}
 	if c.server.Sessions.Session(c.vhost, c.client) == nil {
-		if err := c.server.checkRoom(mine.Size()); err != nil {
+		if err := c.checkRoom(mine.Size()); err != nil {
 			return false, err
 		}
 	}
@@ -44,13 +44,6 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		return false, errTakenOver
 	}
 	return c.resume(ctx, session, present)
-}
-
-func (s *Server) checkRoom(more int64) error {
-	if s.Sessions.Usage().SessionBytes+more > s.MaxStored {
-		return mqtt.Errorf(mqtt.QuotaExceeded, "the MQTT sessions have reached their limit of %d bytes", s.MaxStored)
-	}
-	return nil
 }
 
 // resume continues a session, and starts the consumers of its queues. Queues without a session come from

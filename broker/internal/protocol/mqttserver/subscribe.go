@@ -70,7 +70,7 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 		switch {
 		case s == nil:
 			results[i] = mqtt.BadFilter
-		case old == nil && (len(c.subscriptions) >= maxSubscriptions || (c.lasting || s.isShared) && c.server.checkRoom(0) != nil):
+		case old == nil && (len(c.subscriptions) >= maxSubscriptions || !c.admitSubscription(s)):
 			results[i] = mqtt.QuotaExceeded
 		default:
 			if err := c.replace(ctx, old, s); err != nil {

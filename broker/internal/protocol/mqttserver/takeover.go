@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -116,7 +117,7 @@ func (t *takeover) do(ctx context.Context, s takeoverStep) error {
 	case publishOldWill:
 		return t.conn.server.PublishWill(ctx, t.conn.vhost, t.held)
 	case storeNewWill:
-		return t.saveMine(ctx, devices.WillPart)
+		return t.storeNewWill(ctx)
 	case deleteOldQueues:
 		return t.deleteOldQueues(ctx)
 	case grantExpiry:
@@ -136,7 +137,7 @@ func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 	if t.withholdsExpiry {
 		change.Expiry = 0
 	}
-	t.held, err = t.conn.server.Sessions.Take(ctx, t.conn.vhost, &change)
+	t.held, err = t.conn.server.Sessions.Take(ctx, t.limits(), t.conn.vhost, &change)
 	if err == nil && t.held == nil {
 		return errOvertaken
 	}
@@ -146,7 +147,26 @@ func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 // saveMine sets a part of the session as the CONNECT asks, unless the session has another holder by then.
 func (t *takeover) saveMine(ctx context.Context, part devices.Parts) error {
 	change := devices.Change{IfHolder: t.mine.Holder.ID, Parts: part, Session: t.mine}
-	return t.conn.server.Sessions.Change(ctx, t.conn.vhost, &change)
+	return t.conn.server.Sessions.ChangeWithin(ctx, t.limits(), t.conn.vhost, &change)
+}
+
+// storeNewWill deletes the old will even if the new one doesn't fit. The steward would otherwise publish it again.
+func (t *takeover) storeNewWill(ctx context.Context) error {
+	err := t.saveMine(ctx, devices.WillPart)
+	if mqttsessions.IsRefusal(err) {
+		c := t.conn
+		return cmp.Or(c.server.Sessions.Change(ctx, c.vhost, c.changeOf(devices.WillPart)), err)
+	}
+	return err
+}
+
+// limits gives a device that returns the reserve, because its session has no will while it is away.
+func (t *takeover) limits() devices.Limits {
+	limits := t.conn.server.Store.DeviceLimits()
+	if t.old.IsLasting() {
+		limits.Sessions = devices.WithReserve(limits.Sessions)
+	}
+	return limits
 }
 
 // deleteOldQueues looks the own queues up again, because the former connection may have declared one since the plan.

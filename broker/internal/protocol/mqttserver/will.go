@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -47,12 +48,16 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *devices.Se
 
 func (s *Server) retainWill(ctx context.Context, vhost string, held *devices.Session, m *message) error {
 	retained := m.retained()
-	if _, fits := s.growthBy(vhost, retained, 0); !fits {
-		s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",
-			"vhost", vhost, "topic", string(m.topic))
-		return nil
+	_, err := s.growthBy(vhost, retained, 0)
+	if err == nil {
+		_, err = s.Sessions.RecordWithin(ctx, s.Store.DeviceLimits(), s.retainAs(nil, vhost, held.Client, held.ID, retained))
 	}
-	return s.Sessions.Record(ctx, s.retainAs(nil, vhost, held.Client, held.ID, retained))
+	if !mqttsessions.IsRefusal(err) {
+		return err
+	}
+	s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",
+		"vhost", vhost, "topic", string(m.topic))
+	return nil
 }
 
 func (s *Server) routeWill(ctx context.Context, vhost string, exchange []byte, m *message) error {

@@ -13,6 +13,7 @@ package mqttsessions
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/model/devices"
@@ -23,7 +24,7 @@ import (
 // Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
 type Store interface {
 	View(func(*topology.State))
-	Record(ctx context.Context, ops []byte) error
+	RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error)
 }
 
 // Config configures a Registry.
@@ -72,12 +73,39 @@ func (r *Registry) Usage() (u devices.Usage) {
 
 // Record commits ops, even if ctx ends because their client has left. After an error they may still be applied.
 func (r *Registry) Record(ctx context.Context, ops []byte) error {
+	_, err := r.RecordWithin(ctx, devices.Limits{}, ops)
+	return err
+}
+
+// RecordWithin is like Record, for ops that must keep to limits. If IsRefusal holds for the error, only the
+// given number of ops was applied, and the others never will be.
+func (r *Registry) RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) (accepted int, err error) {
 	ctx, cancel := r.config.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
-	if err := r.config.Store.Record(ctx, ops); err != nil {
-		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a change: %v", cmp.Or(context.Cause(ctx), err))
+	results, err := r.config.Store.RecordWithin(ctx, limits, ops)
+	if err != nil {
+		return 0, mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored a change: %v", cmp.Or(context.Cause(ctx), err))
 	}
-	return nil
+	for i, result := range results {
+		if refusal := RefusalOf(result); refusal != nil {
+			return i, refusal
+		}
+	}
+	return len(results), nil
+}
+
+// RefusalOf returns an error if a limit has refused an op.
+func RefusalOf(result topology.OpResult) error {
+	if result.Code != topology.Full {
+		return nil
+	}
+	return mqtt.Errorf(mqtt.QuotaExceeded, "%s", result.Name)
+}
+
+// IsRefusal reports whether an error says that a limit is reached.
+func IsRefusal(err error) bool {
+	e, is := errors.AsType[*mqtt.Error](err)
+	return is && e.Reason == mqtt.QuotaExceeded
 }
 
 // Change commits a change, which has no effect unless the session has the holder c.IfHolder.
@@ -85,9 +113,16 @@ func (r *Registry) Change(ctx context.Context, vhost string, c *devices.Change) 
 	return r.Record(ctx, topology.AppendChangeSession(nil, vhost, c))
 }
 
-// Take is like Change, for a change that sets a new holder. It returns the session, or nil if another holder has it.
-func (r *Registry) Take(ctx context.Context, vhost string, c *devices.Change) (*devices.Session, error) {
-	if err := r.Change(ctx, vhost, c); err != nil {
+// ChangeWithin is like Change, for a change that must keep to limits.
+func (r *Registry) ChangeWithin(ctx context.Context, limits devices.Limits, vhost string, c *devices.Change) error {
+	_, err := r.RecordWithin(ctx, limits, topology.AppendChangeSession(nil, vhost, c))
+	return err
+}
+
+// Take is like ChangeWithin, for a change that sets a new holder. It returns the session, or nil if another
+// holder has it.
+func (r *Registry) Take(ctx context.Context, limits devices.Limits, vhost string, c *devices.Change) (*devices.Session, error) {
+	if err := r.ChangeWithin(ctx, limits, vhost, c); err != nil {
 		return nil, err
 	}
 	if now := r.Session(vhost, c.Client); now != nil && now.ID == c.ID {
