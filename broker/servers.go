@@ -46,7 +46,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
-		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, Life: b.life}
+		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life}
 	}
 	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,

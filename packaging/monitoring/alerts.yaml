@@ -77,7 +77,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "MQTT sessions or retained messages take over 90% of their limit at {{ $labels.instance }}: raise the memory watermark"
+          summary: "MQTT sessions or retained messages take over 90% of their limit at {{ $labels.instance }}: delete unused sessions, or raise the limit"
       - alert: MirrorMQStreamDamaged
         expr: increase(mirrormq_stream_files_damaged_total[15m]) > 0
         labels: {severity: warning}

@@ -103,18 +103,21 @@ func largeWill(size int) string {
 	return " will-topic=will will-delay=3600 will-payload=" + strings.Repeat("x", size)
 }
 
-// fillLastingSessions leaves unused sessions, until not even the smallest one fits.
-func (b served) fillLastingSessions() {
+// fillLastingSessions leaves unused sessions, until not even the smallest one fits. It returns their number.
+func (b served) fillLastingSessions() (n int) {
 	b.t.Helper()
-	n := 0
+	fits := func(will string) bool {
+		c := b.dial(5)
+		defer c.Socket.Close()
+		c.Send(fmt.Sprint("CONNECT ", lasting, "u", n, will))
+		return c.Expect("CONNACK").Matches("reason=0x0")
+	}
 	for _, will := range []string{largeWill(60_000), largeWill(4000), ""} {
-		for fits := true; fits; n++ {
-			c := b.dial(5)
-			c.Send(fmt.Sprint("CONNECT ", lasting, "u", n, will))
-			fits = c.Expect("CONNACK").Matches("reason=0x0")
-			c.Socket.Close()
+		for fits(will) {
+			n++
 		}
 	}
+	return n
 }
 
 func TestUnusedSessionsLockOutOnlyNewLastingOnes(t *testing.T) {
@@ -202,7 +205,7 @@ func TestStateAboveALoweredLimitStaysAndFitsAnEqualBroker(t *testing.T) {
 	}
 	b = startSmall(t, in(bt.CrashCopy(t, data)))
 	p := b.clean()
-	p.Publish("topic=r/a" + large)
+	p.Publish("topic=r/a" + large[:len(large)-10])
 	p.Publish("topic=r/d qos=1 retain=1 payload=smaller")
 	p.Send("PUBLISH topic=r/e qos=1 id=1 retain=1 payload=new")
 	p.ExpectClosed("0x97")

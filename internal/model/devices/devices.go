@@ -32,6 +32,9 @@ type Holder struct {
 	Left    int64  // when the last connection ended, in Unix milliseconds; 0 while it lasts
 }
 
+// IsAwaySince reports whether the session has waited for its client since the given time, in Unix milliseconds.
+func (h *Holder) IsAwaySince(when int64) bool { return h.Broker == "" && h.Left <= when }
+
 // Session is the session of one client id. It is immutable. The MQTT server owns the formats of the bytes.
 type Session struct {
 	Client string

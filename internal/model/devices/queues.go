@@ -71,6 +71,14 @@ func (s *Session) filters() iter.Seq[string] {
 	}
 }
 
+// CountSubscriptions returns the number of the session's subscriptions.
+func (s *Session) CountSubscriptions() (n int) {
+	for range s.filters() {
+		n++
+	}
+	return n
+}
+
 // HasOwnSubscription reports whether the session has a subscription that is not shared.
 func (s *Session) HasOwnSubscription() bool {
 	for filter := range s.filters() {

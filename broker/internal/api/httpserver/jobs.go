@@ -3,6 +3,7 @@ package httpserver
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -13,10 +14,11 @@ import (
 // created them, so handlers get them only from Server.openJobs or Server.servingJobs. Once created, they are
 // never replaced, and may still be called while the broker stops.
 type Jobs struct {
-	Links      Links
-	Migrations Migrations
-	Backups    Backups
-	Life       Life
+	Links        Links
+	Migrations   Migrations
+	Backups      Backups
+	MQTTSessions MQTTSessions
+	Life         Life
 }
 
 // Links is the part of links.Engine that the handlers use.
@@ -39,6 +41,12 @@ type Migrations interface {
 type Backups interface {
 	Backup(ctx context.Context, selected topology.Selection, w io.Writer) error
 	Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error)
+}
+
+// MQTTSessions ends sessions. Package mqttsteward documents the methods.
+type MQTTSessions interface {
+	EndMQTTSession(ctx context.Context, vhost, client string) error
+	EndUnusedMQTTSessions(ctx context.Context, vhost string, away time.Duration) (apitypes.DeletedMQTTSessions, error)
 }
 
 // Life is the part of lifecycle.State that limits how long a call to a job may take.

@@ -38,7 +38,7 @@ func managed(get, put, remove handler) map[string]handler {
 // brokers need no slot. Otherwise two brokers whose slots are all taken could wait for each other.
 func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(),
-		s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.permissionRoutes(),
+		s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.permissionRoutes(), s.mqttRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {

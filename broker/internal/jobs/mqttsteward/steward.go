@@ -6,8 +6,9 @@
 //	                        and deletes expired retained messages
 //	any broker              disconnects the sessions that name it without having a holder there, as after a restart
 //
-// This file finds the sessions that are due, and tidy.go has the steps for one of them. Safety doesn't depend on
-// there being one leader: each step names the session's holder, as a connection's changes do.
+// This file finds the sessions that are due, and tidy.go has the steps for one of them. end.go takes those steps
+// for an operator. Safety doesn't depend on there being one leader: each step names the session's holder, as a
+// connection's changes do.
 package mqttsteward
 
 import (

@@ -103,16 +103,25 @@ func tidy(ctx context.Context, config *Config, vhost string, old *devices.Sessio
 	t := task{Config: config, vhost: vhost, holder: holder}
 	now := time.Now().UnixMilli()
 	t.Store.View(func(state *topology.State) { t.plan = planFor(state, vhost, old, now) })
+	return failureOf(t.run(ctx))
+}
+
+// run takes the steps until one fails.
+func (t *task) run(ctx context.Context) error {
 	for _, next := range t.steps() {
-		err := t.do(ctx, next)
-		if err == errOvertaken {
-			return nil
-		}
-		if err != nil {
+		if err := t.do(ctx, next); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// failureOf returns nil for errOvertaken, which leaves nothing to do.
+func failureOf(err error) error {
+	if err == errOvertaken {
+		return nil
+	}
+	return err
 }
 
 func (t *task) do(ctx context.Context, s step) error {

@@ -184,3 +184,40 @@ func TestAClientThatReturnsDuringTheStepsKeepsItsSessionAndItsNewQueue(t *testin
 		t.Errorf("got %+v and %d queues, want the client's session with its will, and its queue", s, len(c.queues()))
 	}
 }
+
+func TestTheStewardFinishesAnOperatorsDeletionAfterACrash(t *testing.T) {
+	for done := 1; done <= 4; done++ {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, leftAMinuteAgo(3600))
+			config := c.boot()
+			c.writesLeft = done
+			if err := end(t.Context(), &config, "/", c.session()); err == nil {
+				t.Errorf("a crash after %d steps: got no error, want one", done)
+			}
+			c.writesLeft = -1
+			c.runFor(time.Second / 2)
+			if c.session() != nil || len(c.queues()) > 0 || c.wills == 0 {
+				t.Errorf("a crash after %d steps: got %+v, %d queues and %d wills, want only the will", done, c.session(), len(c.queues()), c.wills)
+			}
+		})
+	}
+}
+
+func TestAnOperatorsDeletionSparesAClientThatHasReturned(t *testing.T) {
+	c := newCluster(t, leftAMinuteAgo(3600))
+	config, selected := c.boot(), c.session()
+	client := devices.Session{Client: "c", Holder: devices.Holder{ID: 9, Broker: "b2", Expiry: 3600}}
+	c.apply(topology.AppendChangeSession(nil, "/", &devices.Change{IfHolder: selected.ID, Parts: devices.HolderPart, Session: client}))
+	if err := end(t.Context(), &config, "/", selected); err != errOvertaken || c.session().Holder != client.Holder || len(c.queues()) != 1 {
+		t.Errorf("got %v, %+v and %d queues, want errOvertaken, and the client's session with its queue", err, c.session(), len(c.queues()))
+	}
+}
+
+func TestAnOperatorDeletesNoSessionDuringAMigration(t *testing.T) {
+	c := newCluster(t, leftAMinuteAgo(3600))
+	config := c.boot()
+	c.apply(topology.AppendPutMigrationValue(topology.AppendSwapMigration(nil, "f", "", "{}", ""), "f", "note/copied/0", "1"))
+	if err := End(t.Context(), &config, "/", "c"); err != errMigration || c.session() == nil || len(c.queues()) != 1 {
+		t.Errorf("got %v, %+v and %d queues, want errMigration, and the session with its queue", err, c.session(), len(c.queues()))
+	}
+}

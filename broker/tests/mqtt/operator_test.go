@@ -1,0 +1,79 @@
+package mqtt
+
+import (
+	"fmt"
+	"net/url"
+	"testing"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+const sessionsPath = "mqtt/sessions/%2f"
+
+// awaitUnused waits until the given number of sessions has no client, and returns them.
+func (b served) awaitUnused(want int) (list []apitypes.MQTTSession) {
+	b.t.Helper()
+	wait.For(b.t, fmt.Sprint(want, " unused sessions"), func() bool {
+		list = bt.Get[[]apitypes.MQTTSession](b.t, b.Broker, sessionsPath+"?away_seconds=0")
+		return len(list) == want
+	})
+	return list
+}
+
+func TestAnOperatorDeletesASessionAtAnyBroker(t *testing.T) {
+	c := startCluster(t)
+	const id = "hall/1"
+	b, path := c.at(2), sessionsPath+"/"+url.PathEscape(id)
+	watcher := c.at(1).connect("clean=1 client=watcher").Subscribe("will:1")
+	device := c.at(1).connect(lasting+id+largeWill(3)).Subscribe("t:1", "$share/g/jobs:1")
+	bt.Request(t, b.Broker, bt.Guest, "DELETE", path, "", 409)
+	if s := bt.Get[apitypes.MQTTSession](t, b.Broker, path); s.Node == nil || *s.Node != "b1" || s.AwaySeconds != nil {
+		t.Errorf("got %+v, want a session with a connection at b1", s)
+	}
+	device.Sync()
+	device.Socket.Close()
+	if s := b.awaitUnused(1)[0]; s.ClientID != id || s.Node != nil || s.Subscriptions != 2 || !s.HasWill || *s.ExpirySeconds != 3600 {
+		t.Errorf("got %+v, want the device's session with two subscriptions and a will", s)
+	}
+
+	b.put("users/m", `{"password":"m","tags":"monitoring"}`)
+	if list := bt.Request(t, b.Broker, "m:m", "GET", "mqtt/sessions", "", 200); list != "[]" {
+		t.Errorf("a user without the vhost got %s, want no session", list)
+	}
+	b.put("permissions/%2f/m", bt.AllPermissions)
+	bt.Request(t, b.Broker, "m:m", "GET", path, "", 200)
+	bt.Request(t, b.Broker, "m:m", "DELETE", path, "", 401)
+	bt.Request(t, b.Broker, "m:m", "DELETE", sessionsPath+"?away_seconds=0", "", 401)
+
+	b.request("DELETE", path, "")
+	watcher.Receive("topic=will payload=xxx")
+	b.awaitQueues("mqtt-subscription-", 0)
+	bt.Request(t, b.Broker, bt.Guest, "DELETE", path, "", 404)
+	c.at(3).connect(lasting+id, "present=0")
+}
+
+func TestDeletingUnusedSessionsMakesRoomAndSparesTheOthers(t *testing.T) {
+	t.Parallel()
+	b := startSmall(t)
+	connected := b.connect(lasting + "connected").Subscribe("t:1")
+	for i := range 200 {
+		b.connect(fmt.Sprint(lasting, i)).Disconnect()
+	}
+	unused := 200 + b.fillLastingSessions()
+	b.awaitUnused(unused)
+	b.expectRefusal(5, lasting+"a-new-one", "0x97")
+
+	for _, query := range []string{"", "/", "?away_seconds=", "?away_seconds=-1"} {
+		bt.Request(t, b.Broker, bt.Guest, "DELETE", sessionsPath+query, "", 400)
+	}
+	for _, step := range []struct{ away, deleted, remaining int }{{3000, 0, 0}, {0, 256, unused - 256}, {0, unused - 256, 0}} {
+		answer := bt.Request(t, b.Broker, bt.Guest, "DELETE", fmt.Sprint(sessionsPath, "?away_seconds=", step.away), "", 200)
+		if got := bt.Decode[apitypes.DeletedMQTTSessions](t, answer); got.Deleted != step.deleted || got.Remaining != step.remaining {
+			t.Errorf("got %+v, want %+v", got, step)
+		}
+	}
+	b.connect(lasting + "a-new-one").Publish("topic=t qos=1 payload=1")
+	connected.Receive("payload=1")
+}
