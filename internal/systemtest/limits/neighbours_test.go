@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -24,8 +25,8 @@ import (
 // neighbourhood is a broker with 512 MiB, and a channel to it.
 type neighbourhood struct {
 	growth
-	ctx   context.Context // ends when the run takes too long
-	stomp string
+	ctx         context.Context // ends when the run takes too long
+	stomp, mqtt string
 }
 
 // TestNeighbours plays clients that are slow or large. None may kill the broker, or block the bystander.
@@ -39,13 +40,13 @@ func TestNeighbours(t *testing.T) {
 		{"AMQP 1.0 never reads a stream", func(n neighbourhood) { n.unreadStream(n.stallAMQP10) }},
 		{"STOMP never reads a stream", func(n neighbourhood) { n.unreadStream(n.stallStream) }},
 		{"STOMP never reads a topic", neighbourhood.unreadTopic},
+		{"MQTT never acknowledges retained messages", neighbourhood.unacknowledgedRetained},
 		{"AMQP 1.0 sends large messages", neighbourhood.largeSenders},
 	} {
 		t.Run(run.name, func(t *testing.T) {
-			at, err := freeport.Addresses(1)
+			at, err := freeport.Addresses(2)
 			testsupport.Must(t, err)
-			stomp := at[0]
-			b := start(t, systemtest.Binary(t), 512<<20, "--memory-high-watermark", "205MiB", "--stomp", stomp)
+			b := start(t, systemtest.Binary(t), 512<<20, "--memory-high-watermark", "205MiB", "--stomp", at[0], "--mqtt", at[1])
 			connection, channel, err := b.channel()
 			testsupport.Must(t, err)
 			defer connection.Close()
@@ -55,7 +56,7 @@ func TestNeighbours(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 			defer cancel()
 			context.AfterFunc(ctx, func() { _ = connection.CloseDeadline(time.Now()) }) // A blocked publish ignores its context.
-			run.play(neighbourhood{growth{broker: b, Channel: channel, t: t, times: size(10, 1)}, ctx, stomp})
+			run.play(neighbourhood{growth{broker: b, Channel: channel, t: t, times: size(10, 1)}, ctx, at[0], at[1]})
 			pause(t, time.Second)
 			passed, longest, err := s.since()
 			if err != nil || longest > maxGap {
@@ -168,6 +169,28 @@ func (n neighbourhood) unreadTopic() {
 	}
 	if got := n.lines("a subscriber is too slow"); got != 1 {
 		n.t.Errorf("the log names %d slow subscribers, want 1", got)
+	}
+}
+
+func (n neighbourhood) unacknowledgedRetained() {
+	const topics, batch = 15_000, 100
+	connect := func() *mqtttest.Client { return mqtttest.Dial(n.t, n.mqtt, 5).Connect("clean=1 receive-maximum=10") }
+	publisher := connect()
+	for i := range topics {
+		publisher.Send(fmt.Sprintf("PUBLISH retain=1 qos=1 id=%d topic=state/%d payload=online", 1+i, i))
+		if i >= batch {
+			publisher.Expect("PUBACK")
+		}
+	}
+	for range batch {
+		publisher.Expect("PUBACK")
+	}
+	for range size(3000, 600) {
+		connect().Subscribe("state/#:1")
+	}
+	last := connect().Subscribe("state/#:0")
+	for range topics {
+		last.Receive("retain=1")
 	}
 }
 

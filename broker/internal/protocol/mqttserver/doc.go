@@ -6,7 +6,7 @@
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
 //	the reader's loop                        connection.go
 //	PUBLISH from a client, and its answer    publish.go, answers.go
-//	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go
+//	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
 //	the client's answer to that              flights.go, flights_saved.go
 //	a connection that was replaced           fence.go

@@ -137,7 +137,7 @@ func (o *outgoing) isOnce() bool {
 // message to the same connection again if it had counted this broker as lost.
 func (s *sender) dropCopies(uid uint64) {
 	kept := slices.DeleteFunc(s.mu.waiting[s.mu.admitted:], func(o outgoing) bool {
-		isCopy := o.uid == uid && o.isOnce()
+		isCopy := o.message != nil && o.uid == uid && o.isOnce()
 		if isCopy {
 			s.mu.bytes -= o.size
 			s.settleSoon(o.from, messaging.Acked)

@@ -15,7 +15,8 @@ type outgoing struct {
 	*message          // nil once the sender has decided not to send it
 	ids      []uint32 // the identifiers of the subscriptions
 	from     source
-	flight   *flight // nil for QoS 0, and until the message is admitted
+	retained *retainedList // if set, the entry stands for that list, and has no message
+	flight   *flight       // nil for QoS 0, and until the message is admitted
 	size     int
 	place    uint64 // in its queue, from which its packet id follows; 0 unless it comes from a queue
 	qos      byte   // of this copy; message.qos is the publisher's

@@ -24,30 +24,38 @@ import (
 // pump moves the waiting messages on as far as they can go. Each event that ends a wait must call it: a new message,
 // an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
 func (s *sender) pump() {
-	if !s.isSending() || len(s.mu.waiting) == 0 {
-		return
+	for s.isSending() && len(s.mu.waiting) > 0 {
+		s.admitOffered()
+		if !s.isReady(0) || s.mu.unwritten >= maxUnwritten {
+			return
+		}
+		written := s.writeReady()
+		if written == 0 { // The connection takes no more output.
+			return
+		}
+		s.removeWritten(written)
 	}
-	s.admitOffered()
-	if !s.isReady(0) || s.mu.unwritten >= maxUnwritten {
-		return
-	}
-	written := s.writeReady()
-	s.removeWritten(written)
 }
 
 func (s *sender) isSending() bool {
 	return !s.mu.paused && !s.mu.closed && s.conn.State() == messaging.Running
 }
 
-// admitOffered admits messages until one has to wait for room in the window.
+// admitOffered admits messages until one has to wait for room in the window, or a long list for the socket.
 func (s *sender) admitOffered() {
 	for s.mu.admitted < len(s.mu.waiting) {
 		next := &s.mu.waiting[s.mu.admitted]
-		if next.qos > 0 && s.mu.active >= s.window {
+		switch {
+		case next.retained != nil && s.mu.admitted >= listStep:
 			return
+		case next.retained != nil:
+			s.takeStep(next.retained)
+		case next.qos > 0 && s.mu.active >= s.window:
+			return
+		default:
+			s.admit(next)
+			s.mu.admitted++
 		}
-		s.admit(next)
-		s.mu.admitted++
 	}
 }
 

@@ -171,7 +171,7 @@ func (s *sender) resume(first []outgoing) {
 		return
 	}
 	s.mu.waiting = slices.Insert(s.mu.waiting, s.mu.admitted, first...)
-	s.mu.bytes += len(first) * outgoingSize
+	s.mu.bytes += sizeOf(first)
 	s.mu.paused = false
 	s.pump()
 }
@@ -199,6 +199,7 @@ func (s *sender) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.mu.waiting {
+		o.retained.abandon()
 		if o.message != nil && o.from.ch == nil {
 			s.conn.server.dropped[figures.MQTTEnded].Add(1)
 		}

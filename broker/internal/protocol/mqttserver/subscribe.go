@@ -3,7 +3,6 @@ package mqttserver
 import (
 	"context"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -91,8 +90,11 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 		return err
 	}
 	var retained []outgoing // A message that is published after SUBACK must not also come as a retained one.
+	size := 0
 	for _, s := range wantRetained {
-		if retained = c.appendRetained(retained, s); len(retained) > maxWaiting/outgoingSize {
+		before := len(retained)
+		retained = c.appendRetained(retained, s)
+		if size += sizeOf(retained[before:]); size > maxWaiting {
 			return errBacklog
 		}
 	}
@@ -100,21 +102,6 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 	c.divideSharedIDs()
 	c.sender.resume(retained)
 	return refusal // As in RabbitMQ, a client without the right is disconnected.
-}
-
-func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing {
-	var found []*devices.Retained
-	c.server.Store.View(func(t *topology.State) { found = slices.Collect(t.Devices(c.vhost).Retained(s.key)) })
-	for _, r := range found {
-		if m := parseMessage(r.Message); m != nil {
-			m.uid = 0 // This copy is not the one that a queue may hold.
-			if o, wanted := outgoingFor(m, []*subscription{s}); wanted {
-				o.retain, o.size = true, outgoingSize // The payload is in memory anyway.
-				list = append(list, o)
-			}
-		}
-	}
-	return list
 }
 
 // replace starts a subscription, and ends the former one with its filter, which may be nil.

@@ -1,0 +1,96 @@
+package mqttserver
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A filter may match all retained messages, and many devices may subscribe at once. So a long list takes only one
+// place among a sender's waiting messages. The sender takes a few at a time from it, as the client reads them.
+
+const (
+	// longList is the number of retained messages beyond which a filter's list waits in one place. That place
+	// counts as so many messages.
+	longList = 256
+	// listStep is how many messages a sender takes from a long list at a time.
+	listStep = 64
+)
+
+// retainedList is the rest of a long list. The sender's mutex guards it.
+type retainedList struct {
+	all  iter.Seq[outgoing]
+	next func() (outgoing, bool) // nil until the first step
+	stop func()
+}
+
+// appendRetained appends the messages that are retained for a subscription now.
+func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing {
+	var snapshot iter.Seq[*devices.Retained]
+	c.server.Store.View(func(t *topology.State) { snapshot = t.Devices(c.vhost).Retained(s.key) })
+	all, before := copiesFor(s, snapshot), len(list)
+	for o := range all {
+		if len(list)-before == longList {
+			clear(list[before:])
+			return append(list[:before], outgoing{retained: &retainedList{all: all}, size: longList * outgoingSize})
+		}
+		list = append(list, o)
+	}
+	return list
+}
+
+// copiesFor yields what a subscription gets of some retained messages.
+func copiesFor(s *subscription, retained iter.Seq[*devices.Retained]) iter.Seq[outgoing] {
+	matched := []*subscription{s}
+	return func(yield func(outgoing) bool) {
+		for r := range retained {
+			m := parseMessage(r.Message)
+			if m == nil {
+				continue
+			}
+			m.uid = 0 // This copy is not the one that a queue may hold.
+			o, wanted := outgoingFor(m, matched)
+			o.retain, o.size = true, outgoingSize // The payload is in memory anyway.
+			if wanted && !yield(o) {
+				return
+			}
+		}
+	}
+}
+
+// sizeOf returns the sum of the messages' sizes.
+func sizeOf(list []outgoing) (size int) {
+	for i := range list {
+		size += list[i].size
+	}
+	return size
+}
+
+// takeStep puts the next messages of a long list before it, and removes a list that has ended.
+// REQUIRES: the sender's mutex is held, and the list is the first waiting message that is not admitted.
+func (s *sender) takeStep(l *retainedList) {
+	if l.next == nil {
+		l.next, l.stop = iter.Pull(l.all)
+	}
+	step, end := make([]outgoing, 0, listStep), s.mu.admitted
+	for len(step) < listStep {
+		o, more := l.next()
+		if !more {
+			s.mu.bytes -= s.mu.waiting[end].size
+			end++
+			break
+		}
+		step = append(step, o)
+	}
+	s.mu.waiting = slices.Replace(s.mu.waiting, s.mu.admitted, end, step...)
+	s.mu.bytes += sizeOf(step)
+}
+
+// abandon frees a list that the client won't get. The list may be nil.
+func (l *retainedList) abandon() {
+	if l != nil && l.stop != nil {
+		l.stop()
+	}
+}
