@@ -119,10 +119,15 @@ func (o *outbox) sendHeartbeat() {
 func (o *outbox) sendInTurn(size int, encode Encode) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.putSegment(segment{inTurn: encode}, size)
+}
+
+// putSegment queues a segment that keeps so many bytes in memory. REQUIRES: mu held.
+func (o *outbox) putSegment(s segment, size int) {
 	if o.mu.dead || o.mu.ending {
 		return
 	}
-	o.mu.next.segments = append(o.mu.next.segments, segment{inTurn: encode})
+	o.mu.next.segments = append(o.mu.next.segments, s)
 	o.mu.next.ends += 1 + size/endBytes
 	o.checkUncredited()
 	o.signal()

@@ -33,11 +33,12 @@ type outgoing struct {
 	tally tally
 }
 
-// segment is a run of control bytes, a run of deliveries (a count), or an argument of SendInTurn.
+// segment is a run of control bytes, a run of deliveries (a count), or the arguments of SendInTurn or SendBody.
 // Invariant: exactly one field is set.
 type segment struct {
 	control, deliveries int
 	inTurn              Encode
+	body                *bodyOutput
 }
 
 // Len and At implement gateway.UpcomingBodies. They have pointer receivers, so the conversion to

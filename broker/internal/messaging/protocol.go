@@ -98,4 +98,6 @@ type Delivery struct {
 	Body, LargeBody []byte
 	// IsEncoded says that the body is the result of Puller.Encode, because the message has large Sections.
 	IsEncoded bool
+
+	of *delivery // see KeepBody
 }

@@ -142,11 +142,11 @@ func (w *writer) write(out *outgoing) error {
 func (w *writer) writeSegments(out *outgoing) error {
 	control, deliveries := out.control, out.deliveries
 	for _, s := range out.segments {
-		for control := control[:s.control]; len(control) > 0; {
-			n := min(len(control), writeBytes)
-			w.buffer = append(w.buffer, control[:n]...)
-			control = control[n:]
-			if err := w.flushFull(); err != nil {
+		if err := w.appendBytes(control[:s.control]); err != nil {
+			return err
+		}
+		if s.body != nil {
+			if err := w.appendBody(s.body); err != nil {
 				return err
 			}
 		}
@@ -232,7 +232,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
 		Queue: to.channelQueue.queue.ID, Message: d.message, Handout: Handout{to.channelQueue.queue, d.epoch},
 		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
-		Properties: content.Properties, Size: len(content.Body), IsEncoded: d.isEncoded(&content),
+		Properties: content.Properties, Size: len(content.Body), IsEncoded: d.isEncoded(&content), of: d,
 	}
 	if next.Size < largeBody {
 		next.Body = content.Body

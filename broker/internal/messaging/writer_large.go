@@ -57,7 +57,8 @@ type loadedBody struct {
 type unfinished struct {
 	delivery   *delivery
 	tag        uint64
-	from, size int // how much of the body is appended, and its size
+	from, size int  // how much of the body is appended, and its size
+	isBare     bool // the body needs no framing, and its delivery is counted already: see body.go
 }
 
 var errChanged = errors.New("a message has another size after it was loaded again")
@@ -104,12 +105,23 @@ func (w *writer) appendLargeBody(u unfinished) error {
 				return err // The client has part of the message, so the connection can't continue.
 			}
 		}
-		var n int
-		w.buffer, n = channel.sink.AppendPiece(w.buffer, w.large.bytes[u.from:])
-		u.from += n
+		u.from += w.appendPiece(&u, w.large.bytes[u.from:])
 	}
-	w.encoded = append(w.encoded, encoded{u.delivery, u.tag, len(w.buffer), len(w.buffer)})
+	if !u.isBare {
+		w.encoded = append(w.encoded, encoded{u.delivery, u.tag, len(w.buffer), len(w.buffer)})
+	}
 	return nil
+}
+
+// appendPiece appends the beginning of a body's rest, and returns how many bytes it took.
+func (w *writer) appendPiece(u *unfinished, rest []byte) (n int) {
+	if u.isBare {
+		n = min(len(rest), writeBytes)
+		w.buffer = append(w.buffer, rest[:n]...)
+	} else {
+		w.buffer, n = u.delivery.to.channel.sink.AppendPiece(w.buffer, rest)
+	}
+	return n
 }
 
 // writeUnfinished continues the unfinished deliveries. The groups requeue those of closed channels.

@@ -41,6 +41,9 @@ func TestNeighbours(t *testing.T) {
 		{"STOMP never reads a stream", func(n neighbourhood) { n.unreadStream(n.stallStream) }},
 		{"STOMP never reads a topic", neighbourhood.unreadTopic},
 		{"MQTT never acknowledges retained messages", neighbourhood.unacknowledgedRetained},
+		{"clean sessions never read", func(n neighbourhood) { n.unreadPayloads("clean=1") }},
+		{"lasting sessions never read", func(n neighbourhood) { n.unreadPayloads("session-expiry=3600") }},
+		{"MQTT sends large messages", neighbourhood.largePublishers},
 		{"AMQP 1.0 sends large messages", neighbourhood.largeSenders},
 	} {
 		t.Run(run.name, func(t *testing.T) {
@@ -191,6 +194,35 @@ func (n neighbourhood) unacknowledgedRetained() {
 	last := connect().Subscribe("state/#:0")
 	for range topics {
 		last.Receive("retain=1")
+	}
+}
+
+func (n neighbourhood) unreadPayloads(session string) {
+	connect := func(i int) *mqtttest.Client {
+		return mqtttest.Dial(n.t, n.mqtt, 5).Connect(fmt.Sprint(session, " client=c", i)).Subscribe("news:1")
+	}
+	reader := connect(0)
+	for i := range 50 * n.times {
+		testsupport.Must(n.t, connect(1+i).Socket.(*net.TCPConn).SetReadBuffer(64<<10))
+	}
+	publisher := mqtttest.Dial(n.t, n.mqtt, 5).Connect("clean=1")
+	for range 2 {
+		publisher.Publish("qos=1 topic=news payload=" + strings.Repeat("x", 12<<20))
+		reader.Receive("topic=news")
+	}
+}
+
+func (n neighbourhood) largePublishers() {
+	packet := mqtttest.Parse("PUBLISH qos=1 id=1 topic=news payload=" + strings.Repeat("x", 8<<20)).Encode(5)
+	publishers := make([]*mqtttest.Client, 12*n.times)
+	for i := range publishers {
+		publishers[i] = mqtttest.Dial(n.t, n.mqtt, 5).Connect("clean=1")
+	}
+	for _, p := range publishers {
+		go func() { _, _ = p.Socket.Write(packet) }() // A failed write shows as a missing PUBACK.
+	}
+	for _, p := range publishers {
+		p.Expect("PUBACK id=1")
 	}
 }
 

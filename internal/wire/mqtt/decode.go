@@ -58,6 +58,7 @@ type Publish struct {
 	ID          uint16 // 0 for QoS 0
 	Properties  Properties
 	Payload     []byte
+	Following   int // the payload has so many more bytes, which the caller of Append sends itself
 }
 
 // Publish decodes the packet.

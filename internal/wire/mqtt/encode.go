@@ -43,7 +43,7 @@ func AppendConnAck(dst []byte, v Version, present bool, r Reason, p Properties) 
 }
 
 func (m *Publish) length(v Version) int {
-	return 2 + len(m.Topic) + 2*int(min(m.QoS, 1)) + m.Properties.size(v) + len(m.Payload)
+	return 2 + len(m.Topic) + 2*int(min(m.QoS, 1)) + m.Properties.size(v) + len(m.Payload) + m.Following
 }
 
 // Size returns the bytes of the encoded packet.

@@ -139,7 +139,7 @@ func TestPacketsAreEncoded(t *testing.T) {
 		"90 05 0001 00 0287":             AppendResults(nil, V5, KindSubAck, 1, results),
 		"b0 02 0001":                     AppendResults(nil, V311, KindUnsubAck, 1, results),
 		"d0 00":                          AppendPingResp(nil),
-		"3d 0a 000174 0007 03 0bac02 ff": (&Publish{[]byte("t"), 2, true, true, 7, Properties(nil).WithNumber(SubscriptionID, 300), []byte{0xff}}).Append(nil, V5),
+		"3d 0a 000174 0007 03 0bac02 ff": (&Publish{[]byte("t"), 2, true, true, 7, Properties(nil).WithNumber(SubscriptionID, 300), []byte{0xff}, 0}).Append(nil, V5),
 	} {
 		if !bytes.Equal(got, fromHex(t, want)) {
 			t.Errorf("got %x, want %s", got, want)
@@ -179,4 +179,18 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%x became %x with the size %d; a client got %v and the error %v, want the same message", input, output, m.Size(v), got, err)
 		}
 	})
+}
+
+func TestAHeadAnnouncesItsWholePacket(t *testing.T) {
+	whole := Publish{Topic: []byte("t"), Payload: make([]byte, 70_000)}
+	head := Publish{Topic: []byte("t"), Following: 70_000}
+	packet, beginning := whole.Append(nil, V5), head.Append(nil, V5)
+	if len(beginning) != len(packet)-70_000 || string(packet[:len(beginning)]) != string(beginning) {
+		t.Fatalf("the head is %x, want all of the packet before its payload", beginning)
+	}
+	for bytes, want := range map[int]int{0: 0, 1: 0, 3: 0, 4: len(packet)} {
+		if got := AnnouncedSize(beginning[:bytes]); got != want {
+			t.Errorf("%d bytes announce the size %d, want %d", bytes, got, want)
+		}
+	}
 }

@@ -121,6 +121,19 @@ func Cut(b []byte, most int) (p Packet, size int, err error) {
 	return p, size, nil
 }
 
+// AnnouncedSize returns the size of the packet with which the input begins, or 0 if its length has not arrived.
+// REQUIRES: Cut has no error for the input.
+func AnnouncedSize(b []byte) int {
+	if len(b) < 2 {
+		return 0
+	}
+	length, n := binary.Uvarint(b[1:min(len(b), 5)])
+	if n == 0 {
+		return 0
+	}
+	return 1 + n + int(length)
+}
+
 func flagsOf(k Kind) byte {
 	if k == KindPubRel || k == KindSubscribe || k == KindUnsubscribe {
 		return 2

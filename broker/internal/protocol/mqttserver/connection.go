@@ -45,6 +45,7 @@ type connection struct {
 	aliases       map[uint32][]byte
 	inbound       inbound
 	batch         batch
+	large         large
 
 	matched   []*subscription // see hub.Take
 	isOffered bool
@@ -88,6 +89,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	} else {
 		err = c.read(requests)
 	}
+	c.Discard(&c.large.Assembly)
 	c.leaveHub(ctx)
 	c.Finish(err)
 	c.sender.close()
@@ -98,8 +100,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 // read handles packets. It returns nil if the connection ends in order.
 func (c *connection) read(ctx context.Context) error {
 	for {
-		p, size, err := mqtt.Cut(c.Input.Unread(), c.server.maxPacket())
-		c.Input.Discard(size)
+		p, size, err := c.cut()
 		if err == nil && !c.Admit(nextOf(p.Kind), size) {
 			err = errDisconnect
 		} else if err == nil && size > 0 {
@@ -118,7 +119,7 @@ func (c *connection) read(ctx context.Context) error {
 			c.report(err)
 			return nil
 		}
-		if err := c.Await(); err != nil {
+		if err := c.await(); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,7 @@
 // mqttsteward looks after the sessions that have no connection.
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
-//	the reader's loop                        connection.go
+//	the reader's loop                        connection.go, input.go
 //	PUBLISH from a client, and its answer    publish.go, answers.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go

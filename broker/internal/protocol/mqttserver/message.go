@@ -27,6 +27,7 @@ const encodedType, encodedContentType = "amqp-1.0", "message/vnd.rabbitmq.amqp"
 // message is an application message. Once it is offered to a client it is immutable, because clients share it.
 type message struct {
 	topic, payload []byte
+	kept           *messaging.Body // stands for the payload of a large message from a queue
 	properties     mqtt.Properties // see Properties.Content
 	uid            uint64          // random for QoS 2, and otherwise 0
 	origin         uint64          // the hash of the sender's client id, if the sender has asked for No Local
@@ -139,6 +140,29 @@ func messageOf(d *messaging.Delivery) (m *message) {
 	m.payload = payload
 	return m
 }
+
+// queuedMessageOf is like messageOf, but leaves a large payload in its queue.
+func queuedMessageOf(d *messaging.Delivery) *message {
+	if d.LargeBody == nil {
+		return messageOf(d)
+	}
+	head := *d
+	head.LargeBody, head.Size = nil, 0
+	m := messageOf(&head)
+	m.kept = d.KeepBody()
+	return m
+}
+
+// payloadSize also counts a payload that is kept in its queue.
+func (m *message) payloadSize() int {
+	if m.kept != nil {
+		return m.kept.Size()
+	}
+	return len(m.payload)
+}
+
+// isLarge reports whether the payload is sent without a copy, after its packet's head.
+func (m *message) isLarge() bool { return m.kept != nil || len(m.payload) >= largePacket }
 
 // appendTopic appends a key with slashes for its dots. It can work in place.
 func appendTopic(dst, key []byte) []byte {

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
 
 // outgoing is a message on its way to one client.
@@ -73,7 +74,7 @@ func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 		return figures.MQTTNoTopic, true
 	}
 	// outgoingSize exceeds all fixed parts of a packet, and a subscription's identifier takes at most 5 bytes.
-	upperBound := outgoingSize + len(o.topic) + len(o.properties) + len(o.payload) + 5*len(o.ids)
+	upperBound := outgoingSize + len(o.topic) + len(o.properties) + o.payloadSize() + 5*len(o.ids)
 	if upperBound <= int(s.conn.maxSize) { // Most messages need no exact size.
 		return 0, false
 	}
@@ -84,6 +85,9 @@ func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 // packetOf returns a message's packet, without an alias.
 func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	p := mqtt.Publish{Topic: o.topic, QoS: o.qos, Retain: o.retain, Dup: o.dup && o.qos > 0, Payload: o.payload}
+	if o.isLarge() {
+		p.Payload, p.Following = nil, o.payloadSize()
+	}
 	if o.slashed {
 		p.Topic = appendTopic(nil, p.Topic)
 	}
@@ -104,8 +108,8 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	return p
 }
 
-// appendPublish appends a message. The first topics get aliases. A message of QoS 0 is settled now, because no
-// acknowledgement will come. REQUIRES: mu held.
+// appendPublish appends a message, without a large payload. The first topics get aliases. A message of QoS 0 is
+// settled as soon as its payload is loaded, because no acknowledgement will come. REQUIRES: mu held.
 func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	p := s.packetOf(o)
 	const aliasSize = 3 + 2 // the property, and what it may add to two lengths
@@ -118,10 +122,37 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
 		}
 	}
-	if o.flight == nil {
-		s.settleSoon(o.from, messaging.Acked)
-	} else {
+	if o.flight != nil {
 		o.flight.isWritten = true
+	} else if o.kept == nil {
+		s.settleSoon(o.from, messaging.Acked)
 	}
 	return p.Append(dst, s.conn.version)
+}
+
+// writeLarge sends a message with a large payload. REQUIRES: mu held.
+func (s *sender) writeLarge(o *outgoing) {
+	head, body := s.appendPublish(nil, o), o.kept
+	if body == nil {
+		body = messaging.SharedBody(o.payload)
+	}
+	if s.conn.IsWeb() {
+		head = websocket.Wrap(head, 0, body.Size(), false)
+	}
+	var loaded func()
+	if o.flight == nil && o.kept != nil {
+		loaded = s.settler(o.from)
+	}
+	s.conn.SendBody(head, body, loaded)
+	s.mu.unwritten += len(head) + body.Size()
+	s.mu.bytes -= o.size
+}
+
+// settler returns a function that acks a delivery. It takes the mutex.
+func (s *sender) settler(from source) func() {
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.settleSoon(from, messaging.Acked)
+	}
 }

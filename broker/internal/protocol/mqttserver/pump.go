@@ -87,10 +87,16 @@ func (s *sender) isReady(i int) bool {
 }
 
 // writeReady appends ready messages to the connection's output while that has room. It returns their number.
+// A large message goes alone.
 func (s *sender) writeReady() (written int) {
+	isLarge := func(o *outgoing) bool { return o.message != nil && o.isLarge() }
+	if first := &s.mu.waiting[0]; isLarge(first) {
+		s.writeLarge(first)
+		return 1
+	}
 	s.conn.send(func(dst []byte) []byte {
 		dst = slices.Grow(dst, s.expectedOutput())
-		for s.isReady(written) && s.mu.unwritten < maxUnwritten {
+		for s.isReady(written) && s.mu.unwritten < maxUnwritten && !isLarge(&s.mu.waiting[written]) {
 			o := &s.mu.waiting[written]
 			if o.message != nil {
 				before := len(dst)

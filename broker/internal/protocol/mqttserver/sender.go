@@ -85,7 +85,7 @@ func (s *sender) remove(sub *subscription) (needed bool) {
 
 // offerQueued takes a delivery from a queue. The queue's prefetch bounds these messages.
 func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
-	m := messageOf(d)
+	m := queuedMessageOf(d)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	matched := s.appendMatched(make([]*subscription, 0, 4), ch, d)
@@ -181,6 +181,9 @@ func (s *sender) written(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.unwritten = max(s.mu.unwritten-n, 0) // The bytes include other packets.
+	if n >= maxUnwritten {                    // The client takes a large message.
+		s.mu.stuck = time.Time{}
+	}
 	s.pump()
 }
 
@@ -188,7 +191,7 @@ func (s *sender) written(n int) {
 func (s *sender) isStuck(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.stuck.IsZero() || s.mu.bytes <= stuckBytes {
+	if s.mu.stuck.IsZero() || s.mu.bytes+s.mu.unwritten <= stuckBytes {
 		s.mu.stuck = now
 	}
 	return now.Sub(s.mu.stuck) >= stuckTime

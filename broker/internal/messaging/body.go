@@ -1,0 +1,87 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A protocol may have to send a message later than its sink gets it. It then keeps no copy of a large body, but a
+// Body. The writer loads that when its turn has come, with memory reserved as for any delivery.
+
+// Body is a large body that waits for Connection.SendBody. It is immutable.
+type Body struct {
+	shared   []byte    // nil unless the body is in memory anyway
+	delivery *delivery // nil if shared is set
+	size     int
+}
+
+// SharedBody returns a Body for bytes that many clients get, and that never change.
+func SharedBody(bytes []byte) *Body { return &Body{shared: bytes, size: len(bytes)} }
+
+// KeepBody returns the delivery's LargeBody. Its queue has it only until the message is settled. Only
+// Sink.AppendDelivery may call it. REQUIRES: LargeBody is set, and the consumer acks messages of a queue.
+func (d *Delivery) KeepBody() *Body { return &Body{delivery: new(*d.of), size: d.Size} }
+
+// Size returns the body's size in bytes.
+func (b *Body) Size() int { return b.size }
+
+// bodyOutput holds the arguments of SendBody.
+type bodyOutput struct {
+	head   []byte
+	body   *Body
+	loaded func()
+}
+
+// SendBody queues the head, and directly after it the body. The writer calls loaded, unless that is nil, once it
+// no longer needs the message in its queue. If it can't load the body, the connection closes. Safe from any goroutine.
+func (c *Connection) SendBody(head []byte, body *Body, loaded func()) {
+	c.outbox.sendBody(&bodyOutput{head, body, loaded})
+}
+
+// sendBody queues nothing behind the connection's close.
+func (o *outbox) sendBody(out *bodyOutput) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.mu.closing {
+		o.putSegment(segment{body: out}, len(out.head))
+	}
+}
+
+// appendBody appends the output of SendBody.
+func (w *writer) appendBody(out *bodyOutput) error {
+	d := out.body.delivery
+	if d == nil {
+		w.buffer = append(w.buffer, out.head...)
+		return w.appendBytes(out.body.shared)
+	}
+	u := unfinished{delivery: d, size: out.body.size, isBare: true}
+	if err := w.flush(); err != nil { // Flush first: the reservation may take long.
+		return err
+	}
+	if err := w.reserveBody(int(d.ref.Size), w.client.heartbeat/2); err != nil || !w.life.isRunning() {
+		return err
+	}
+	if err := w.reloadBody(&u); err != nil {
+		q := d.to.queue
+		w.life.forceClosed(amqp.ConnectionForced("a message of queue '%s' in vhost '%s' can't be read any more: %v", q.Name, q.Vhost, err))
+		return nil
+	}
+	w.buffer = append(w.buffer, out.head...)
+	err := w.appendLargeBody(u)
+	if err == nil && out.loaded != nil {
+		out.loaded()
+	}
+	return err
+}
+
+// appendBytes appends any number of bytes, and writes the buffer whenever it is full.
+func (w *writer) appendBytes(bytes []byte) error {
+	for len(bytes) > 0 {
+		n := min(len(bytes), writeBytes)
+		w.buffer = append(w.buffer, bytes[:n]...)
+		bytes = bytes[n:]
+		if err := w.flushFull(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
