@@ -216,3 +216,19 @@ func TestStateAboveALoweredLimitStaysAndFitsAnEqualBroker(t *testing.T) {
 		t.Errorf("an equal broker has restored %d messages, want all 4", got.Retained)
 	}
 }
+
+func TestRetainedMessagesHaveTheirOwnSetting(t *testing.T) {
+	t.Parallel()
+	b, large := startSmall(t, settings("max_retained_bytes=10000000")), " qos=1 retain=1 payload="+strings.Repeat("x", 3<<20)
+	p := b.clean()
+	for _, topic := range []string{"a", "b", "c"} { // That is above the default of 8 MiB.
+		p.Publish("topic=" + topic + large)
+	}
+	p.Send("PUBLISH id=1 topic=d" + large)
+	if why := p.Expect("DISCONNECT reason=0x97").Get("why"); !strings.Contains(why, "10000000 bytes") {
+		t.Errorf("the reason is %q, want the limit of the setting", why)
+	}
+	if answer := bt.RestoreTo(t, startSmall(t).Broker, "", bt.BackupOf(t, b.Broker, ""), 409); !strings.Contains(answer, "mqtt.max_retained_bytes") {
+		t.Errorf("a broker with the default has answered %s, want a refusal that names the setting", answer)
+	}
+}

@@ -59,6 +59,7 @@ type MQTT struct {
 	MaxAliases       uint32
 	MaxPacket        uint32 // in bytes; 0 for the broker's limit on messages
 	CertificateLogin bool   // as in STOMP
+	MaxRetained      int64  // bounds the memory of all retained messages, in bytes; 0 for a share of the watermark
 }
 
 // Stream holds the settings of the stream protocol.
@@ -106,6 +107,7 @@ func (c *Config) setters() map[string]func(string) error {
 		"mqtt.prefetch":                            number(&m.Prefetch, 1, 1000),
 		"mqtt.topic_alias_maximum":                 number(&m.MaxAliases, 0, math.MaxUint16),
 		"mqtt.max_packet_size_authenticated":       number(&m.MaxPacket, 1, math.MaxUint32),
+		"mqtt.max_retained_bytes":                  byteCount(&m.MaxRetained),
 		"mqtt.ssl_cert_login":                      either(&m.CertificateLogin, "true", "false"),
 		"web_mqtt.ws_path":                         path(&c.WebMQTT.Path),
 
@@ -206,6 +208,17 @@ func number(field *uint32, least, most uint32) func(string) error {
 		} else if err != nil || *field < least || *field > most {
 			return fmt.Errorf("want a number from %d to %d", least, most)
 		}
+		return nil
+	}
+}
+
+func byteCount(field *int64) func(string) error {
+	return func(v string) error {
+		n, err := strconv.ParseInt(v, 10, 64)
+		if err != nil || n < 1 {
+			return errors.New("want a number of bytes from 1 on, without a unit")
+		}
+		*field = n
 		return nil
 	}
 }

@@ -22,7 +22,7 @@ func TestParseNamesEachWrongKeyAndNoPassword(t *testing.T) {
 	wrong := map[string]string{
 		"stomp.default_user": "", "stomp.default_vhost": strings.Repeat("v", 256), "stomp.implicit_connect": "yes",
 		"web_stomp.ws_path": "ws", "web_stomp.ws_frame": "true", "stomp.default_password": "secret",
-		"stream.advertised_host": "a:1", "stream.advertised_port": "0",
+		"stream.advertised_host": "a:1", "stream.advertised_port": "0", "mqtt.max_retained_bytes": "0",
 	}
 	_, err := Parse(wrong)
 	for key := range wrong {

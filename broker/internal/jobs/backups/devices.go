@@ -82,7 +82,7 @@ func checkDeviceLimits(more deviceBytes, limits devices.Limits, now *topology.St
 	const refusal = "the %s would exceed their limit of %d bytes: raise %s"
 	switch used := now.DevicesUsage(); {
 	case !devices.Fits(used.RetainedBytes, more.retained, limits.Retained):
-		return apitypes.Refused(refusal, "retained messages", limits.Retained, "the memory watermark")
+		return apitypes.Refused(refusal, "retained messages", limits.Retained, "mqtt.max_retained_bytes")
 	case !devices.Fits(used.LastingBytes, more.sessions, limits.Sessions):
 		return apitypes.Refused(refusal, "lasting MQTT sessions", limits.Sessions, "the memory watermark")
 	case !devices.Fits(now.SessionQueuesSize(), more.queues, limits.Queues):

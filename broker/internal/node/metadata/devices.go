@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/mirrormq/mirrormq/internal/model/devices"
@@ -9,9 +10,15 @@ import (
 
 // The methods in this file serve the state of package devices.
 
-// DeviceLimits returns this broker's limits on MQTT's state.
+// DeviceLimits returns this broker's limits on MQTT's state. One device with ever new ids can fill all of them.
+// Together the defaults then just fit below the memory watermark, so they must not grow.
 func (m *Store) DeviceLimits() devices.Limits {
-	return devices.Limits{Retained: m.MaxTopology / 2, Sessions: m.MaxTopology / 2, Queues: m.MaxTopology}
+	half := m.MaxTopology / 2
+	limits := devices.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
+	if m.FormatLevel() < topology.DeviceLimitsLevel { // A broker of 0.4.0 needs far more memory for each topic.
+		limits.Retained = min(limits.Retained, half)
+	}
+	return limits
 }
 
 // withLimits adds limits to a submission, if all brokers can read them.

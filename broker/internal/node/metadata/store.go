@@ -29,6 +29,8 @@ type Config struct {
 	// MaxTopology is the topology's size limit in bytes, as measured by topology.State.Size; 0 means
 	// no limit.
 	MaxTopology int64
+	// MaxRetained bounds the memory of all retained messages, in bytes; 0 selects the default of DeviceLimits.
+	MaxRetained int64
 	// Gateways holds the gateway to every group. Groups holds this broker's copies of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
