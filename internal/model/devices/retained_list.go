@@ -90,7 +90,8 @@ func (l *retainedList) delete(key string) {
 
 // setPage replaces a page. It drops an empty one, and splits one that is too long.
 func (l *retainedList) setPage(i int, page []*Retained) {
-	switch half := len(page) / 2; {
+	half := len(page) / 2
+	switch {
 	case len(page) == 0:
 		*l = slices.Delete(*l, i, i+1)
 	case len(page) > maxPage: // The halves share no array, which would keep deleted messages in memory.
