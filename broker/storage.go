@@ -113,7 +113,7 @@ func (d diskCopies) Open(id entry.GroupID) error {
 	b := d.broker
 	streams, err := streamfiles.Open(streamfiles.Config{
 		Files: b.config.files(), Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
-		OnDamage: func() { b.counters.StreamDamage.Add(1) },
+		Probe: b.bodies.ProbeCopies, OnDamage: func() { b.counters.StreamDamage.Add(1) },
 	}, state.Streams(), state.Applied())
 	if err != nil {
 		return err

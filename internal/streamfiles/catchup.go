@@ -14,7 +14,8 @@ import (
 // is at the given index of the log. Readers see nothing new until Reset.
 //
 // CatchUp first removes what the checkpoint no longer has, so the files never need more room than the result.
-// It keeps what an earlier call has fetched, also one before a restart.
+// It keeps what an earlier call has fetched, also one before a restart. It leaves a gap only where all other
+// copies have answered that they lack the chunks.
 func (c *Copy) CatchUp(streams Streams, index uint64) error {
 	if len(streams) == 0 {
 		return nil
@@ -29,6 +30,7 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 		if err := c.writeTarget(streams, index); err != nil {
 			return err
 		}
+		c.await(streams)
 		for q, s := range base.InKeyOrder(streams) {
 			for _, g := range s.Segments {
 				key := segmentKey{q, g.First}
@@ -51,8 +53,16 @@ func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	if c.mu.index > index {
 		return false
 	}
+	c.mu.awaited = nil
 	c.enqueue(func() error { return c.dropExpired(streams) })
 	return true
+}
+
+// await lets Probe answer for the segments of a checkpoint. REQUIRES: dropExpired has run for that checkpoint.
+func (c *Copy) await(streams Streams) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.awaited = streams
 }
 
 // dropExpired removes the segments that a later checkpoint doesn't have. That checkpoint is committed, so
@@ -90,7 +100,7 @@ func (c *Copy) resume(streams Streams, t target) error {
 	for q, s := range streams {
 		for _, g := range s.Segments[c.dropped(t, q, s):] {
 			key := segmentKey{q, g.First}
-			if c.isShort(key, g) {
+			if c.isShort(key, g) || c.isMarked(key) {
 				c.suspect(key)
 			}
 		}

@@ -39,6 +39,9 @@ type Config struct {
 	// Fetch gets chunks from another copy, beginning exactly at the query's hint. If the index is not 0, it
 	// asks a copy that has applied that entry, and returns ErrGone if the copy has removed the segment.
 	Fetch func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error)
+	// Probe asks the group's other copies, until one has the chunk. It returns the answers, and an error if a copy
+	// has not answered. With ErrNoProbes, or if Probe is nil, the copy accepts no gap.
+	Probe func(ctx context.Context, g entry.GroupID, p chunks.Probe) ([]chunks.Finding, error)
 	// OnFailure is called once, if a write or a sync fails. Such a failure is final.
 	OnFailure func(error)
 	// OnDamage is called when a repair finds a damaged segment, or a read finds a damaged index. It may be nil.
@@ -57,7 +60,9 @@ type Copy struct {
 	mu struct {
 		sync.Mutex
 		streams Streams // what is written, and so can be read
-		index   uint64  // the newest entry of the log whose changes are written or queued
+		awaited Streams // the lists of a catch-up that has begun, until the copy changes in another way
+		gaps    map[segmentKey][]chunks.Gap
+		index   uint64 // the newest entry of the log whose changes are written or queued
 		waiting map[entry.QueueID]chan struct{}
 		// A writer runs while done < queued. Both count the jobs so far.
 		jobs         []func() error
@@ -96,6 +101,7 @@ func open(config Config, index uint64, takeOver func(*Copy) error) (*Copy, error
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
+	c.mu.gaps = make(map[segmentKey][]chunks.Gap)
 	c.mu.index = index
 	if err := takeOver(c); err != nil {
 		c.Close()
@@ -138,7 +144,7 @@ func (c *Copy) Apply(changes []chunks.Change, index uint64) {
 		for c.mu.pending > maxPending {
 			c.progress.Wait()
 		}
-		c.mu.index = index
+		c.mu.index, c.mu.awaited = index, nil
 		c.mu.pending += cap(change.Chunk)
 		c.enqueue(func() error { return c.change(change) })
 	}
@@ -247,6 +253,7 @@ func (c *Copy) delete(q entry.QueueID) {
 	c.wake(q)
 	c.mu.Unlock()
 	c.remove(c.streamDirectory(q))
+	c.forgetGaps(func(key segmentKey) bool { return key.queue == q })
 }
 
 // wake wakes the readers that wait for a stream. REQUIRES: mu held.
@@ -263,7 +270,7 @@ func (c *Copy) reset(streams Streams) error {
 	for q, s := range streams {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			if c.isShort(key, g) {
+			if c.isShort(key, g) || c.isMarked(key) {
 				c.suspect(key)
 			}
 			if err := c.cutBack(key, g); err != nil {
@@ -278,7 +285,7 @@ func (c *Copy) reset(streams Streams) error {
 func (c *Copy) list(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.streams = streams
+	c.mu.streams, c.mu.awaited = streams, nil
 	c.scrubLater()
 	for q := range c.mu.waiting {
 		c.wake(q)

@@ -43,7 +43,8 @@ type broker struct {
 	// nothing orders the test's writes before a later timer. So those need the mutex.
 	fetching sync.Mutex
 	peer     *broker
-	fetched  []uint64 // the offsets that were asked of the peer
+	fetched  []uint64  // the offsets that were asked of the peer
+	others   []*broker // the copies that get probes, with nil for one that is down; without any, gaps are not allowed
 }
 
 // newBroker returns a broker whose stream has n chunks.
@@ -81,7 +82,7 @@ func (b *broker) open(checkpoint state) {
 	}
 	b.list, b.index = checkpoint.list(), checkpoint.index
 	c, err := Open(Config{
-		Files: b.disk, Data: b.data, Group: 1, Logger: slog.New(slog.DiscardHandler), Fetch: b.fetch,
+		Files: b.disk, Data: b.data, Group: 1, Logger: slog.New(slog.DiscardHandler), Fetch: b.fetch, Probe: b.probe,
 		OnFailure: func(err error) { b.failure = err },
 		OnDamage:  func() { b.damages.Add(1) },
 	}, checkpoint.lists(), checkpoint.index)

@@ -18,10 +18,10 @@ func (c *Copy) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 {
 	return map[string]uint64{path + segmentSuffix: g.Bytes, path + indexSuffix: g.Chunks * recordSize}
 }
 
-// absent returns how many of a stream's oldest segments have no file.
+// absent returns how many of a stream's oldest segments have no file, and are not known as a gap.
 func (c *Copy) absent(q entry.QueueID, s *chunks.Stream) int {
 	for i, g := range s.Segments {
-		if !c.isAbsent(segmentKey{q, g.First}) {
+		if key := (segmentKey{q, g.First}); !c.isAbsent(key) || c.isMarked(key) {
 			return i
 		}
 	}
@@ -81,11 +81,12 @@ func (c *Copy) removeAllBut(streams Streams) error {
 	for q, s := range streams {
 		wanted[c.streamDirectory(q)] = true
 		for _, g := range s.Segments {
-			for path := range c.sizesOf(segmentKey{q, g.First}, g) {
-				wanted[path] = true
+			for _, suffix := range suffixes {
+				wanted[c.path(segmentKey{q, g.First})+suffix] = true
 			}
 		}
 	}
+	c.forgetGaps(func(key segmentKey) bool { return !wanted[c.path(key)+gapSuffix] })
 	return c.walk(c.directory(), func(path string) {
 		if !wanted[path] {
 			c.remove(path)
@@ -101,6 +102,8 @@ func (c *Copy) remove(path string) {
 }
 
 func (c *Copy) removeSegment(key segmentKey) {
-	c.remove(c.path(key) + segmentSuffix)
-	c.remove(c.path(key) + indexSuffix)
+	for _, suffix := range suffixes {
+		c.remove(c.path(key) + suffix)
+	}
+	c.forgetGaps(func(other segmentKey) bool { return other == key })
 }

@@ -1,7 +1,8 @@
 // Package streamfiles owns the files of a group's streams on one broker. Package chunks has the format of a chunk.
 //
-//	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, without gaps
+//	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, one after the other
 //	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
+//	DATA/streams/GROUP/QUEUE/FIRST.gap       empty; it exists while the segment has a gap
 //	DATA/streams/GROUP/catch-up              the checkpoint of the last catch-up, as lines of text
 //
 //	record = offset after the chunk(8) | time(8) | position(4) | CRC-32 of these(4), all big-endian
@@ -27,6 +28,16 @@
 // it fetches the new ones. If it restarts before it has installed the checkpoint, the file "catch-up" tells Open
 // to cut nothing back. The fetched chunks are committed, so they are right for the next catch-up, and also for
 // a replay of the log.
+//
+// # Gaps
+//
+// A gap is a series of chunks that no copy can supply. The other chunks keep their places, and the gap's bytes
+// stay as they are, so a read there fails like any read of damage. The gap's records all hold its end and its
+// position. The file FIRST.gap makes Open start a repair, which then probes the other copies until one has the chunks.
+//
+// A catch-up accepts a gap only if every other copy has answered that it lacks those chunks. So a gap never
+// stands in for a chunk that the group still has. The rule has no exception for a broker that is down: the group
+// could later drop that broker's copy without a successor, for example when the number of copies is lowered.
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
 // open between two calls.

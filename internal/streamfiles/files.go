@@ -17,12 +17,16 @@ import (
 const (
 	segmentSuffix = ".segment"
 	indexSuffix   = ".index"
+	gapSuffix     = ".gap"
 	// recordSize is the size of a chunk's record in the index, in bytes.
 	recordSize = 24
 	// writeBackBytes is the size of the pieces in which a file goes to the disk while it grows. Otherwise Sync
 	// would write all chunks since the last checkpoint at once, and the log's fsyncs would wait behind them.
 	writeBackBytes = 1 << 20
 )
+
+// suffixes lists the files that a segment can have.
+var suffixes = [...]string{gapSuffix, segmentSuffix, indexSuffix}
 
 // segmentKey names a segment by its stream and its first offset.
 type segmentKey struct {
@@ -47,12 +51,21 @@ func (c *Copy) path(key segmentKey) string {
 func appendRecords(dst []byte, run chunks.Run) []byte {
 	for one, rest, position := chunks.Chunk(nil), run.Data, run.Position; len(rest) > 0; position += uint64(len(one)) {
 		one, rest = chunks.Split(rest)
-		start := len(dst)
-		dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, one.Next()), uint64(one.Time()))
-		dst = binary.BigEndian.AppendUint32(dst, uint32(position))
-		dst = binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[start:]))
+		dst = appendRecord(dst, one.Next(), one.Time(), position)
 	}
 	return dst
+}
+
+func appendRecord(dst []byte, next uint64, time int64, position uint64) []byte {
+	start := len(dst)
+	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, next), uint64(time))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(position))
+	return binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[start:]))
+}
+
+// isIntact verifies a record's checksum.
+func isIntact(r [recordSize]byte) bool {
+	return crc32.ChecksumIEEE(r[:20]) == binary.BigEndian.Uint32(r[20:])
 }
 
 // write writes a run's records to the index, and perhaps its chunks to the segment.

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"sort"
@@ -143,7 +142,7 @@ func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chun
 
 // readRecord reads and verifies a record of an index.
 func readRecord(index io.ReaderAt, slot uint64) (r [recordSize]byte, err error) {
-	if _, err = index.ReadAt(r[:], int64(slot*recordSize)); err == nil && crc32.ChecksumIEEE(r[:20]) != binary.BigEndian.Uint32(r[20:]) {
+	if _, err = index.ReadAt(r[:], int64(slot*recordSize)); err == nil && !isIntact(r) {
 		err = errRecord
 	}
 	return r, err

@@ -18,6 +18,7 @@ const (
 	// repairDelay lets a broker that starts reach the others, and replay its log. The replay may remove the segment.
 	repairDelay = 3 * time.Second
 	// repairRetry is the pause after a failed repair. It then doubles, because each attempt reads the segment.
+	// The probes for a known gap keep this pause.
 	repairRetry = 30 * time.Second
 	// scrubHours is the time in which scrub checks each segment once.
 	scrubHours = 7 * 24
@@ -27,8 +28,13 @@ const (
 var ErrGone = errors.New("streamfiles: the segment was removed")
 
 // Repair checks the whole segment in which Read has found damage. It fetches the damaged chunks from another
-// copy, and rebuilds the index.
-func (c *Copy) Repair(ctx context.Context, d *Damage) error { return c.repair(ctx, d.segment) }
+// copy, and rebuilds the index. It fails if a gap is left, but repairs the rest.
+func (c *Copy) Repair(ctx context.Context, d *Damage) error {
+	if _, known := c.GapOf(d); known && !c.mayShrink(ctx, d.segment) {
+		return fmt.Errorf("%v: %w", d, errGap)
+	}
+	return c.repair(ctx, d.segment)
+}
 
 // RepairSoon is like Repair, but works in the background, and retries until it succeeds.
 func (c *Copy) RepairSoon(d *Damage) { c.suspect(d.segment) }
@@ -47,18 +53,20 @@ func (c *Copy) suspectLocked(key segmentKey) {
 }
 
 func (c *Copy) repairSuspects() {
-	var due []segmentKey
+	var keys []segmentKey
+	due := make(map[segmentKey]bool)
 	c.mu.Lock()
 	for key, rounds := range c.mu.suspects {
 		c.mu.suspects[key]++
-		if bits.OnesCount(rounds) <= 1 {
-			due = append(due, key)
-		}
+		keys, due[key] = append(keys, key), bits.OnesCount(rounds) <= 1
 	}
 	c.mu.Unlock()
 	// A fixed order keeps the simulation reproducible.
-	base.Sort(due, func(a, b segmentKey) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.first, b.first)) })
-	for _, key := range due {
+	base.Sort(keys, func(a, b segmentKey) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.first, b.first)) })
+	for _, key := range keys {
+		if !due[key] && !c.mayShrink(c.context, key) {
+			continue
+		}
 		if err := c.repair(c.context, key); c.context.Err() != nil {
 			return
 		} else if err != nil {
@@ -66,13 +74,15 @@ func (c *Copy) repairSuspects() {
 			continue
 		}
 		c.mu.Lock()
-		delete(c.mu.suspects, key)
+		if len(c.mu.gaps[key]) == 0 { // A catch-up may have found one meanwhile.
+			delete(c.mu.suspects, key)
+		}
 		c.mu.Unlock()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.timer = nil
-	if len(c.mu.suspects) > 0 {
+	if len(c.mu.suspects) > 0 && c.context.Err() == nil {
 		c.mu.timer = time.AfterFunc(repairRetry, c.repairSuspects)
 	}
 }
@@ -137,23 +147,37 @@ func (c *Copy) repair(ctx context.Context, key segmentKey) error {
 		if damage != nil && c.config.OnDamage != nil {
 			c.config.OnDamage()
 		}
-		if err == nil && damage != nil {
-			c.config.Logger.Warn("repaired a stream's file from another copy", "damage", damage)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			err = c.Sync()
-		}
-		return err
+		return c.endRepair(key, damage)
 	})
 }
 
+// endRepair syncs a segment that fill has checked. It fails if a gap is left. The damage is nil if fill has found none.
+func (c *Copy) endRepair(key segmentKey, damage error) error {
+	if err := c.Sync(); err != nil {
+		return err
+	}
+	if len(c.gapsOf(key)) > 0 {
+		return fmt.Errorf("%s: %w", c.path(key)+segmentSuffix, errGap)
+	}
+	if damage != nil {
+		c.config.Logger.Warn("repaired a stream's file from another copy", "damage", damage)
+	}
+	c.remove(c.path(key) + gapSuffix)
+	return nil
+}
+
 // fill makes a segment's files right, from the end of the part "have" up to the end of the part "want".
+// A catch-up passes its checkpoint's index, and a repair passes 0.
 func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, index uint64, found func(error)) error {
 	q := chunks.Query{
 		Queue: key.queue, Offset: max(have.Next, key.first), MaxBytes: repairBytes,
 		Hint: chunks.Place{Segment: key.first, Slot: have.Chunks, Position: have.Bytes},
 	}
 	var buffer []byte
+	var gaps []chunks.Gap
 	for q.Hint.Position < want.Bytes {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -161,10 +185,19 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		run, damage := c.readAt(key, want, q.Hint, q, buffer)
 		if damage != nil {
 			found(damage)
-			var err error
-			if run, err = c.config.Fetch(ctx, c.config.Group, q, index); err != nil {
+			got, err := c.obtain(ctx, key, want, q, index)
+			if err != nil {
 				return fmt.Errorf("%v; fetching it from another copy: %w", damage, err)
 			}
+			if len(got.Data) == 0 {
+				if err := c.writeGap(key, got.Gap); err != nil {
+					return err
+				}
+				gaps = append(gaps, got.Gap)
+				q.Offset, q.Hint = got.Gap.To.Offset, got.Gap.To.Place
+				continue
+			}
+			run = chunks.Run{Place: q.Hint, Data: got.Data}
 		}
 		if err := c.write(key.queue, run, damage != nil); err != nil {
 			return err // This is not final: the log doesn't rely on these bytes, and a deletion may have removed the directory.
@@ -172,5 +205,26 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		buffer = run.Data
 		q.Offset, q.Hint = run.Tail()
 	}
+	c.noteGaps(key, have.Bytes, want.Bytes, gaps)
 	return nil
+}
+
+// obtain gets the chunks at a query's hint from another copy, or finds the gap that begins there.
+//
+// The end of a catch-up lets the group delete the copy that this one replaces. So a catch-up needs the answers of
+// all copies. A repair lets nothing be deleted, and goes on with those that it gets.
+func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, index uint64) (chunks.Finding, error) {
+	run, failure := c.config.Fetch(ctx, c.config.Group, q, index)
+	if failure == nil || errors.Is(failure, ErrGone) {
+		return chunks.Finding{Data: run.Data}, failure
+	}
+	catchesUp := index > 0
+	found, err := c.search(ctx, key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset}, catchesUp)
+	if _, there := c.listed(key); !there && !catchesUp { // Retention has overtaken the repair, and that is no gap.
+		return chunks.Finding{}, ErrGone
+	}
+	if errors.Is(err, ErrNoProbes) {
+		err = failure
+	}
+	return found, err
 }

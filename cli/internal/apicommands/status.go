@@ -181,6 +181,7 @@ func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []ap
 		}
 		if n.Log != nil && n.Log.StreamBytes > 0 {
 			p.Line("Streams      %s on disk", bytesize.Format(n.Log.StreamBytes))
+			printGaps(p, s, n.Log)
 		}
 		if len(n.Groups) == 0 || !groups {
 			continue
@@ -195,6 +196,16 @@ func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []ap
 		p.Table([]string{"GROUP", "ROLE", "LEADER", "TERM", "COMMIT", "APPLIED", "LAST"}, rows)
 	}
 	return p.Err
+}
+
+// printGaps prints the gaps in a broker's streams.
+func printGaps(p *ui.Lines, s ui.Style, log *apitypes.Log) {
+	if log.StreamMissing > 0 {
+		p.Line("             %s", s.Alarm("DAMAGED: no running copy has "+ui.Plural(log.StreamMissing, "message")))
+	}
+	for _, gap := range log.StreamGaps {
+		p.Line("             %s", gap)
+	}
 }
 
 func ratesText(m *apitypes.MessageStats) string {

@@ -28,6 +28,19 @@ const clusterAnswer = `{"name":"b1","ack_quorum":"majority","format_level":1,"br
 {"group":0,"when":"2026-01-01T00:00:00Z","from":"","to":"b1","term":1,"reason":"started","clean":true,"leaderless_ms":300,"positions":[]}],
 "promotions_total":2,"promotions_unclean":1}`
 
+func TestStatusNamesTheGapsInStreams(t *testing.T) {
+	log := &apitypes.Log{StreamBytes: 1, StreamMissing: 5, StreamGaps: []apitypes.StreamGap{{Vhost: "/", Queue: "s", First: 10, Last: 14}}}
+	var out strings.Builder
+	if err := printStatus(&out, &apitypes.Overview{Node: "b1"}, nil, []apitypes.Node{{Name: "b1", Log: log}}, false); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"DAMAGED: no running copy has 5 messages", `stream "s" in vhost "/" lacks the offsets 10 to 14`} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got\n%s\nwant %q in it", out.String(), want)
+		}
+	}
+}
+
 func TestStatusOfACluster(t *testing.T) {
 	var v apitypes.Cluster
 	if err := json.Unmarshal([]byte(clusterAnswer), &v); err != nil {

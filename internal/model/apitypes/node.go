@@ -1,6 +1,9 @@
 package apitypes
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Node describes the responding broker.
 type Node struct {
@@ -74,6 +77,21 @@ type Log struct {
 	// damage was found in them.
 	StreamBytes  int64  `json:"stream_bytes"`
 	StreamDamage uint64 `json:"stream_damage"`
+	// StreamMissing counts the messages in the gaps of this broker's copies. StreamGaps lists the first gaps.
+	StreamMissing uint64      `json:"stream_missing_messages"`
+	StreamGaps    []StreamGap `json:"stream_gaps,omitempty"`
+}
+
+// StreamGap names consecutive messages that a stream lacks.
+type StreamGap struct {
+	Vhost string `json:"vhost"`
+	Queue string `json:"queue"`
+	First uint64 `json:"first_offset"`
+	Last  uint64 `json:"last_offset"`
+}
+
+func (g StreamGap) String() string {
+	return fmt.Sprintf("stream %q in vhost %q lacks the offsets %d to %d", g.Queue, g.Vhost, g.First, g.Last)
 }
 
 // RoleNone is the role of a broker that has no copy of a group.

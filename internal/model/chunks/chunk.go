@@ -11,7 +11,8 @@ import (
 const (
 	// HeaderSize is the size of a chunk's header in bytes.
 	HeaderSize = 48
-	magic      = 0x50
+	// Magic is the first byte of a chunk.
+	Magic = 0x50
 )
 
 var (
@@ -65,7 +66,7 @@ func Size(b []byte) (int, error) {
 	switch {
 	case len(b) < HeaderSize:
 		return 0, ErrShort
-	case b[0] != magic || Chunk(b).headerSum() != binary.BigEndian.Uint32(b[16:]) || Chunk(b).size() < HeaderSize:
+	case b[0] != Magic || Chunk(b).headerSum() != binary.BigEndian.Uint32(b[16:]) || Chunk(b).size() < HeaderSize:
 		return 0, ErrChecksum
 	}
 	return Chunk(b).size(), nil
@@ -160,7 +161,7 @@ func (b *Builder) Seal(first uint64, millis int64) Chunk {
 		b.filter[0] |= 1
 	}
 	c := Chunk(append(b.data, b.filter...))
-	c[0] = magic
+	c[0] = Magic
 	binary.BigEndian.PutUint16(c[2:], uint16(b.entries))
 	binary.BigEndian.PutUint32(c[4:], b.records)
 	binary.BigEndian.PutUint64(c[8:], uint64(millis))

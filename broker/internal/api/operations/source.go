@@ -32,6 +32,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -186,9 +187,24 @@ func (s *Source) Log() apitypes.Log {
 	for _, g := range s.QueueGroups.All() {
 		if files := g.Streams(); files != nil {
 			log.StreamBytes += files.Bytes()
+			s.addGaps(&log, files)
 		}
 	}
 	return log
+}
+
+// maxShownGaps bounds apitypes.Log.StreamGaps.
+const maxShownGaps = 20
+
+func (s *Source) addGaps(log *apitypes.Log, files *streamfiles.Copy) {
+	for _, m := range files.Missing() {
+		log.StreamMissing += m.Next - m.First
+		s.View(func(state *topology.State) {
+			if q := state.QueueByID(m.Queue); q != nil && len(log.StreamGaps) < maxShownGaps {
+				log.StreamGaps = append(log.StreamGaps, apitypes.StreamGap{Vhost: q.Vhost, Queue: q.Name, First: m.First, Last: m.Next - 1})
+			}
+		})
+	}
 }
 
 func (s *Source) Exchanges() (exchanges []apitypes.Exchange) {

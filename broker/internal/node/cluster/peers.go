@@ -241,6 +241,12 @@ func (c *Cluster) ReachableCopies(g entry.GroupID) []string {
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return !c.Trusted(name) })
 }
 
+// OtherCopies implements bodies.Peers. It reads the version first, so the brokers are at least as new.
+func (c *Cluster) OtherCopies(g entry.GroupID) (brokers []string, version uint64) {
+	version = c.Layout.Members().Version
+	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return name == c.Layout.self }), version
+}
+
 // Reaches reports whether the given broker is this one or a trusted peer.
 func (c *Cluster) Reaches(number uint64) bool {
 	b := c.Layout.Members().Member(number)

@@ -24,7 +24,8 @@
 // the Backlog requests the messages piece by piece from another broker (gateway.MsgCopy).
 //
 // A StreamReader reads a stream's chunks from this broker's files (package streamfiles). If the broker has no
-// copy, or a damaged one, the reader fetches them, also with gateway.MsgFetch.
+// copy, or a damaged one, the reader fetches them, also with gateway.MsgFetch. If no copy sends a chunk, a probe
+// asks each copy where its next good chunk begins (probe.go).
 //
 // Package cluster creates the Source of a clustered broker and passes the fetch messages to that
 // Source. Package bodies reads from the groups of package queuegroup. Package gateway provides the

@@ -19,7 +19,9 @@ const (
 func (s *Source) Serve(to string, m *gateway.Message) {
 	s.Spawn(func() {
 		var err error
-		if request, ofStream := m.ChunkRequest(); ofStream {
+		if probe, isProbe := m.ProbeRequest(); isProbe {
+			err = s.sendFinding(to, m, probe)
+		} else if request, ofStream := m.ChunkRequest(); ofStream {
 			err = s.sendRun(to, m, request)
 		} else if s.beginServing() {
 			defer s.endServing()

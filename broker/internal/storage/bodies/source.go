@@ -43,6 +43,9 @@ type Peers interface {
 	gateway.Remote
 	// ReachableCopies returns the reachable brokers that have a copy of a group.
 	ReachableCopies(entry.GroupID) []string
+	// OtherCopies returns all other brokers that have a copy of a group, or are getting one. It also returns
+	// the version of the member list that says so.
+	OtherCopies(entry.GroupID) (brokers []string, version uint64)
 	// IsVoter reports whether this broker's copy of a group is complete.
 	IsVoter(entry.GroupID) bool
 	// KeepsCopy reports whether this broker will keep its copy of a group. A copy that is being dropped

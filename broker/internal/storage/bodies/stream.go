@@ -30,6 +30,7 @@ type StreamReader struct {
 	query   chunks.Query
 	end     uint64 // the stream has reached this offset
 	attempt int    // how many requests to other brokers have failed in a row
+	gaps    int    // how many have met a gap since the last chunk
 }
 
 // StreamReader returns a reader that begins with the first chunk that ends after the offset, and is not older than
@@ -71,7 +72,7 @@ func (r *StreamReader) Await(ctx context.Context) error {
 // Read returns the next chunks, in the buffer unless that is too small. It returns none if it would have to wait
 // for a publish, or if another broker has failed to answer.
 //
-// Errors: *streamfiles.Damage, if no copy that can be reached has the next chunk.
+// Errors: *streamfiles.Damage or *GapError, if no copy that can be reached has the next chunk.
 func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
 	run, err := r.read(ctx, buffer)
 	r.end = run.End
@@ -97,13 +98,13 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 			return run, nil
 		}
 	}
-	run, answered := r.readRemote(ctx, gateway.ChunkRequest{Query: r.query})
+	run, failure := r.readRemote(ctx, gateway.ChunkRequest{Query: r.query})
 	damage, damaged := errors.AsType[*streamfiles.Damage](err)
 	if !damaged {
-		return run, nil
+		return run, r.gapOfAll(failure)
 	}
 	files.RepairSoon(damage)
-	if answered {
+	if failure == nil {
 		return run, nil
 	}
 	_ = files.Repair(ctx, damage) // It can rebuild an index alone. The next read reports what is left.
@@ -113,8 +114,21 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 	return run, err
 }
 
+// gapOfAll returns the result of readRemote if that is a gap, and each other copy has had its turn. Otherwise it
+// returns nil, so that the reader tries again.
+func (r *StreamReader) gapOfAll(failure error) error {
+	if _, isGap := errors.AsType[*GapError](failure); !isGap {
+		return nil
+	}
+	r.gaps++
+	if r.gaps < len(r.source.Peers.ReachableCopies(r.group)) {
+		return nil
+	}
+	return failure
+}
+
 // readRemote asks one other broker: the leader, or after failures the other copies in turn. It pauses after a failure.
-func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, answered bool) {
+func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, err error) {
 	s, err := r.source, errLinkBroken
 	if s.Peers != nil {
 		if from := s.chooseBroker(r.group, r.attempt); from != "" {
@@ -124,18 +138,24 @@ func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequ
 	if err != nil {
 		r.attempt++
 		_ = base.Sleep(ctx, pieceTimeout/10)
-		return chunks.Run{}, false
+		return chunks.Run{}, err
+	}
+	if len(run.Data) > 0 {
+		r.gaps = 0
 	}
 	if len(run.Data) == 0 && run.End <= request.Offset {
 		r.attempt = 0 // That copy may be cut off from the leader.
 	}
-	return run, true
+	return run, nil
 }
 
 func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, request gateway.ChunkRequest) (chunks.Run, error) {
 	a, err := s.ask(ctx, from, gateway.NewFetchChunks(g, s.lastCall.Add(1), request), 0, runTimeout)
 	if err != nil {
 		return chunks.Run{}, fmt.Errorf("%s: %w", from, err)
+	}
+	if gap, isGap := a.last.Gap(chunks.Edge{}); isGap {
+		return chunks.Run{}, fmt.Errorf("%s: %w", from, &GapError{gap.To.Offset})
 	}
 	run := a.last.Run(a.bytes)
 	if len(run.Data) > 0 {
@@ -195,13 +215,22 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 	run, err := files.Read(request.Query, nil)
 	if damage, damaged := errors.AsType[*streamfiles.Damage](err); damaged {
 		files.RepairSoon(damage)
-	}
-	for from := 0; err == nil; from += pieceBytes {
-		end := min(from+pieceBytes, len(run.Data))
-		err = s.sendPiece(to, gateway.NewRunPiece(m, run, from, end))
-		if end == len(run.Data) {
-			break
+		if gap, known := files.GapOf(damage); known {
+			return s.sendPiece(to, gateway.NewGapPiece(m, gap))
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return s.sendPieces(to, m, run)
+}
+
+// sendPieces sends a run, which may be empty.
+func (s *Source) sendPieces(to string, m *gateway.Message, run chunks.Run) error {
+	for from := 0; ; from += pieceBytes {
+		end := min(from+pieceBytes, len(run.Data))
+		if err := s.sendPiece(to, gateway.NewRunPiece(m, run, from, end)); err != nil || end == len(run.Data) {
+			return err
+		}
+	}
 }

@@ -51,6 +51,8 @@ var examples = map[string]*Message{
 	"reassigned":           NewReassigned(2, 3, someRanges),
 	"cancelled":            NewCancelled(2),
 	"turn":                 NewTurn(2, Turn{Name: "n", Partition: 3, Joined: 4, Active: true}),
+	"probe":                NewProbe(2, 3, ProbeRequest{chunks.Probe{Queue: 4, Oldest: 5, At: chunks.Edge{Place: someRun.Place, Offset: 6}}, 7}),
+	"gap-piece":            NewGapPiece(someChunkFetch, chunks.Gap{To: chunks.Edge{Place: someRun.Place, Offset: 6}, Time: 7}),
 	"reclaim":              NewReclaim(2, true),
 	"read-index":           NewReadIndex(),
 	"read-index-reply":     NewReadIndexReply(3),

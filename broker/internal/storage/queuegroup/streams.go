@@ -21,6 +21,9 @@ const trimPause = time.Second
 // Streams returns the files of the group's streams, or nil for an in-memory group. Safe from any goroutine.
 func (g *Group) Streams() *streamfiles.Copy { return g.config.Streams }
 
+// AllowsGaps reports whether the cluster's format level lets streams have gaps. Safe from any goroutine.
+func (g *Group) AllowsGaps() bool { return g.hasLevel(chunks.GapLevel) }
+
 // applyToStreams passes an entry's effects to the files.
 func (g *Group) applyToStreams(fx *queue.Effects, index uint64) {
 	if g.config.Streams == nil || len(fx.Streams) == 0 {

@@ -1,0 +1,91 @@
+package bodies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+)
+
+var errStaleMembers = errors.New("broker: the broker that asks has an outdated list of members")
+
+// ProbeCopies implements streamfiles.Config.Probe. It also asks the brokers that are giving up their copy.
+func (s *Source) ProbeCopies(ctx context.Context, g entry.GroupID, p chunks.Probe) (found []chunks.Finding, silence error) {
+	if group := s.Groups.Get(g); group == nil || !group.AllowsGaps() {
+		return nil, streamfiles.ErrNoProbes
+	}
+	if s.Peers == nil {
+		return nil, nil
+	}
+	others, version := s.Peers.OtherCopies(g)
+	for _, from := range others {
+		finding, err := s.probe(ctx, from, g, gateway.ProbeRequest{Probe: p, Members: version})
+		if err != nil {
+			silence = errors.Join(silence, fmt.Errorf("%s: %w", from, err))
+			continue
+		}
+		found = append(found, finding)
+		if len(finding.Data) > 0 {
+			break
+		}
+	}
+	return found, silence
+}
+
+func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gateway.ProbeRequest) (chunks.Finding, error) {
+	if s.Context.Err() != nil || !s.Peers.Trusted(from) {
+		return chunks.Finding{}, errLinkBroken
+	}
+	a, err := s.ask(ctx, from, gateway.NewProbe(g, s.lastCall.Add(1), r), 0, runTimeout)
+	if err != nil {
+		return chunks.Finding{}, err
+	}
+	if gap, isGap := a.last.Gap(r.At); isGap {
+		return chunks.Finding{Gap: gap}, nil
+	}
+	data, err := streamfiles.Verified(a.bytes)
+	if err == nil && chunks.Chunk(data).First() != r.At.Offset {
+		return chunks.Finding{}, gateway.ErrMalformed
+	}
+	return chunks.Finding{Data: data}, err
+}
+
+// sendFinding answers another broker's probe. That broker must know all copies that this one knows, because
+// it may accept a gap once those that it knows have answered.
+func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeRequest) error {
+	group := s.Groups.Get(m.Group)
+	if group == nil || group.Streams() == nil {
+		return errIncompleteCopy
+	}
+	if _, version := s.Peers.OtherCopies(m.Group); version > r.Members {
+		return errStaleMembers
+	}
+	if !s.beginServing() {
+		return errLinkBroken
+	}
+	defer s.endServing()
+	found, err := group.Streams().Probe(r.Probe)
+	if err != nil {
+		return err
+	}
+	if len(found.Data) == 0 {
+		return s.sendPiece(to, gateway.NewGapPiece(m, found.Gap))
+	}
+	return s.sendPieces(to, m, chunks.Run{Place: r.At.Place, Data: found.Data})
+}
+
+// GapError is a reader's error at messages that no running copy has.
+type GapError struct {
+	Next uint64 // the offset after these messages
+}
+
+func (e *GapError) Error() string {
+	return fmt.Sprintf("the stream has a gap before offset %d", e.Next)
+}
+
+// NextOffset returns the offset at which a reader can continue.
+func (e *GapError) NextOffset() uint64 { return e.Next }

@@ -1,0 +1,126 @@
+package streams
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// awaitGap waits until a broker shows exactly one gap, and returns it.
+func awaitGap(t *testing.T, b *broker.Broker, name string) (gap apitypes.StreamGap) {
+	t.Helper()
+	wait.For(t, "a gap at "+name, func() bool {
+		gaps := bt.Get[apitypes.Node](t, b, "nodes/"+name).Log.StreamGaps
+		if len(gaps) == 1 {
+			gap = gaps[0]
+		}
+		return len(gaps) == 1
+	})
+	return gap
+}
+
+// expectAllBut reads the messages 0…199. It expects an error at the gap, which must tell where to go on.
+func expectAllBut(t *testing.T, b *broker.Broker, gap apitypes.StreamGap) {
+	t.Helper()
+	connection := bt.Dial(t, b.AMQPAddr().String())
+	closed := connection.NotifyClose(make(chan *amqp091.Error, 1))
+	ch := bt.OpenChannel(t, connection)
+	bt.Must(t, ch.Qos(1000, 0, false))
+	deliveries, err := ch.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
+	bt.Must(t, err)
+	for offset := range gap.First {
+		bt.ExpectNext(t, deliveries, fmt.Sprint(offset))
+	}
+	var e *amqp091.Error
+	wait.For(t, "the reader's error", func() bool {
+		select {
+		case e = <-closed:
+		default:
+		}
+		return e != nil
+	})
+	if d, more := <-deliveries; more {
+		t.Fatalf("BROKEN PROMISE: got %q, want no message after the gap", d.Body)
+	}
+	if want := fmt.Sprint("read from offset ", gap.Last+1); e.Code != 541 || !strings.HasSuffix(e.Reason, want) {
+		t.Fatalf("got %v, want the error 541 with %q", e, want)
+	}
+	readFrom(t, b, int(gap.Last+1)).expect(int(gap.Last+1), 199)
+}
+
+func TestABrokerThatReturnsCopiesAllButAGap(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
+	c.Stop("b3")
+	fill(bt.NewClient(t, c.Brokers["b1"]))
+	awaitEqualFiles(c, t, "b1", "b2")
+	c.Stop("b1", "b2") // The checkpoints now hold the stream, and the logs don't.
+	segment := func(name string) string { return files(t, c.Configs[name].Data, ".segment")[1] }
+	good := bt.ValueOf[[]byte](t)(os.ReadFile(segment("b1")))
+	flip(t, segment("b1"))
+	flip(t, segment("b2"))
+	c.Start(c.Names...)
+	gap := awaitGap(t, c.Brokers["b3"], "b3")
+	if gap.Queue != "s" || gap.Last-gap.First >= 5 {
+		t.Fatalf("got %+v, want one chunk of the stream", gap)
+	}
+	_, metrics := bt.Fetch(t, bt.Guest, "GET", "http://"+c.Brokers["b3"].HTTPAddr().String()+"/metrics", "")
+	if want := fmt.Sprintln("\nmirrormq_stream_missing_messages", gap.Last-gap.First+1); !strings.Contains(metrics, want) {
+		t.Errorf("the metrics lack %q", want)
+	}
+
+	c.Stop("b1") // The group now needs the copy with the gap.
+	publish(bt.NewClient(t, c.Brokers["b3"]), 200, 209)
+	expectAllBut(t, c.Brokers["b3"], gap)
+
+	c.Stop("b3")
+	bt.Must(t, os.WriteFile(segment("b1"), good, 0o600))
+	c.Start("b1")
+	c.Start("b3")
+	awaitEqualFiles(c, t, "b1", "b3")
+	readFrom(t, c.Brokers["b3"], "first").expect(0, 209)
+}
+
+func TestABrokerWithoutACopyNamesAGapToItsReaders(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Copies, c.Groups = 1, 1 })
+	outsider, leader := c.Outsider(1), c.Leader(1)
+	fill(bt.NewClient(t, c.Brokers[leader]))
+	readFrom(t, c.Brokers[leader], 199).expect(199, 199)
+	bt.Must(t, os.Remove(files(t, c.Configs[leader].Data, ".segment")[1]))
+	c.Stop(leader)
+	c.Start(leader)
+	expectAllBut(t, c.Brokers[outsider], awaitGap(t, c.Brokers[leader], leader))
+}
+
+func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
+	fill(bt.NewClient(t, c.Brokers["b1"]))
+	awaitEqualFiles(c, t, c.Names...)
+	c.Stop(c.Names...)
+	for _, name := range []string{"b1", "b2"} {
+		flip(t, files(t, c.Configs[name].Data, ".segment")[1])
+	}
+	c.Start("b1", "b2")
+	c.Join("b4")
+	c.Eventually("b4 to be active", func() bool { return c.Member("b1", "b4").State == "active" }) // So b3 gets a successor.
+	c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 200)
+	// The failed fetches of b4 make b1 check its own copy.
+	awaitGap(t, c.Brokers["b1"], "b1")
+	if c.IsRemoved("b3", "b1") || !slices.Contains(c.Group("b1", 1).Members, "b3") {
+		t.Fatal("BROKEN PROMISE: the group has dropped the only good copy of a chunk")
+	}
+	c.Start("b3")
+	c.AwaitRemoval("b3")
+	readFrom(t, c.Brokers["b4"], "first").expect(0, 199)
+}

@@ -1,0 +1,164 @@
+package streamfiles
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+var (
+	// ErrNoProbes is returned by Config.Probe below the format level chunks.GapLevel.
+	ErrNoProbes = errors.New("streamfiles: the cluster's format level has no gaps")
+
+	errGap = errors.New("no copy that answers has some of its chunks")
+)
+
+// Missing names the messages of a stream that no running copy had at the last attempt.
+type Missing struct {
+	Queue       entry.QueueID
+	First, Next uint64 // the offsets of the first message, and after the last one
+}
+
+// Missing returns the known gaps in order, and joins adjacent ones. After Open, the first repair finds them again.
+func (c *Copy) Missing() (joined []Missing) {
+	var all []Missing
+	c.mu.Lock()
+	for key, gaps := range c.mu.gaps {
+		g, _ := segmentOf(c.mu.streams, key)
+		for _, gap := range gaps {
+			if gap.From.Offset < g.Next {
+				all = append(all, Missing{key.queue, gap.From.Offset, gap.To.Offset})
+			}
+		}
+	}
+	c.mu.Unlock()
+	base.Sort(all, func(a, b Missing) int { return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.First, b.First)) })
+	for _, m := range all {
+		if last := len(joined) - 1; last >= 0 && joined[last].Queue == m.Queue && joined[last].Next == m.First {
+			joined[last].Next = m.Next
+		} else {
+			joined = append(joined, m)
+		}
+	}
+	return joined
+}
+
+// GapOf returns the known gap that has caused a read's error, if there is one.
+func (c *Copy) GapOf(d *Damage) (_ chunks.Gap, known bool) {
+	if d.File != c.path(d.segment)+segmentSuffix {
+		return chunks.Gap{}, false
+	}
+	for _, gap := range c.gapsOf(d.segment) {
+		if gap.From.Position <= d.Position && d.Position < gap.To.Position {
+			return gap, true
+		}
+	}
+	return chunks.Gap{}, false
+}
+
+// gapsOf returns a segment's known gaps. The caller must not change them.
+func (c *Copy) gapsOf(key segmentKey) []chunks.Gap {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.gaps[key]
+}
+
+// search probes all copies, including this one. It returns the chunks of any of them, or else the gap that
+// all have in common. If another copy doesn't answer, a search that needs all answers fails.
+func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at chunks.Edge, needsAll bool) (chunks.Finding, error) {
+	if c.config.Probe == nil {
+		return chunks.Finding{}, ErrNoProbes
+	}
+	others, silence := c.config.Probe(ctx, c.config.Group, chunks.Probe{Queue: key.queue, Oldest: g.Oldest, At: at})
+	if i := slices.IndexFunc(others, func(f chunks.Finding) bool { return len(f.Data) > 0 }); i >= 0 {
+		return others[i], nil
+	}
+	if errors.Is(silence, ErrNoProbes) || ctx.Err() != nil {
+		return chunks.Finding{}, cmp.Or(ctx.Err(), silence)
+	}
+	if silence != nil && needsAll {
+		return chunks.Finding{}, fmt.Errorf("a copy that doesn't answer may have the chunk: %w", silence)
+	}
+	for _, other := range others { // This copy need only look as far as the shortest gap.
+		if to := other.Gap.To; to.Position < g.Bytes {
+			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
+		}
+	}
+	return c.look(key, g, at)
+}
+
+// mayShrink reports whether a copy may now have a chunk of a segment's known gaps. It reads no good chunks
+// between them, so it is far cheaper than a repair.
+func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
+	g, _ := c.listed(key)
+	return slices.ContainsFunc(c.gapsOf(key), func(gap chunks.Gap) bool {
+		if gap.From.Position >= g.Bytes { // It belongs to a catch-up that has not ended.
+			return false
+		}
+		found, err := c.search(ctx, key, g, gap.From, false)
+		return err == nil && (len(found.Data) > 0 || found.Gap.To.Position < gap.To.Position)
+	})
+}
+
+// writeGap marks a segment, and gives a gap's chunks their records. It never writes to the segment itself. All
+// these records lead a search to the gap's beginning, where the read fails.
+func (c *Copy) writeGap(key segmentKey, gap chunks.Gap) error {
+	if err := c.writeAt(c.path(key)+gapSuffix, nil, 0); err != nil {
+		return err
+	}
+	const atOnce = repairBytes / recordSize
+	record := appendRecord(nil, gap.To.Offset, gap.Time, gap.From.Position)
+	for slot := gap.From.Slot; slot < gap.To.Slot; slot += atOnce {
+		records := slices.Repeat(record, int(min(gap.To.Slot-slot, atOnce)))
+		if err := c.writeAt(c.path(key)+indexSuffix, records, slot*recordSize); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteGaps replaces the known gaps that begin in the bytes from…to of a segment. It logs the new ones.
+func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []chunks.Gap) {
+	before := c.gapsOf(key)
+	for _, gap := range found {
+		if !slices.Contains(before, gap) {
+			c.config.Logger.Error("a stream has a gap: no running copy has these messages",
+				"file", c.path(key)+segmentSuffix, "first", gap.From.Offset, "last", gap.To.Offset-1)
+		}
+	}
+	gaps := slices.DeleteFunc(slices.Clone(before), func(gap chunks.Gap) bool { return from <= gap.From.Position && gap.From.Position < to })
+	gaps = append(gaps, found...)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(gaps) == 0 {
+		delete(c.mu.gaps, key)
+		return
+	}
+	c.mu.gaps[key] = gaps
+	if _, suspected := c.mu.suspects[key]; !suspected {
+		c.suspectLocked(key)
+	}
+}
+
+// forgetGaps forgets the gaps of the segments that are removed.
+func (c *Copy) forgetGaps(removed func(segmentKey) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key := range c.mu.gaps {
+		if removed(key) {
+			delete(c.mu.gaps, key)
+		}
+	}
+}
+
+// isMarked reports whether a segment had a gap when it was last checked, perhaps before a restart.
+func (c *Copy) isMarked(key segmentKey) bool {
+	_, err := c.config.Files.Stat(c.path(key) + gapSuffix)
+	return err == nil
+}

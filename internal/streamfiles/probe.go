@@ -1,0 +1,148 @@
+package streamfiles
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+)
+
+// This file finds out which chunks a copy lacks. Another copy may accept a gap because of the answer, and this
+// copy may then be deleted. So every doubt is an error.
+
+var (
+	errNotReached = errors.New("this copy has not reached the chunk, or has removed its segment")
+	errUnindexed  = errors.New("a good chunk follows the damage, but the index doesn't list it")
+)
+
+// Probe returns the chunks at an edge, or the gap that begins there. A copy that is catching up answers too.
+// Otherwise two such copies would wait for each other.
+func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
+	key := segmentKey{p.Queue, p.At.Segment}
+	c.mu.Lock()
+	listed, _ := segmentOf(c.mu.streams, key)
+	awaited, _ := segmentOf(c.mu.awaited, key)
+	c.mu.Unlock()
+	for _, g := range [...]chunks.Segment{listed, awaited} {
+		if g.Oldest == p.Oldest && p.At.Position < g.Bytes {
+			return c.look(key, g, p.At)
+		}
+	}
+	return chunks.Finding{}, errNotReached
+}
+
+// provesLoss reports whether a read has found wrong bytes, or none. After another error, such as too many open
+// files, the chunk may be good.
+func provesLoss(err error) bool {
+	return errors.Is(err, chunks.ErrChecksum) || errors.Is(err, chunks.ErrShort) || errors.Is(err, errOffset) || errors.Is(err, fs.ErrNotExist)
+}
+
+// look answers a probe from a segment's files. It may read all bytes of the gap.
+func (c *Copy) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
+	run, err := c.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, nil)
+	if !provesLoss(err) {
+		return chunks.Finding{Data: run.Data}, err
+	}
+	end := chunks.Edge{Place: chunks.Place{Segment: g.First, Slot: g.Chunks, Position: g.Bytes}, Offset: g.Next}
+	rest := chunks.Gap{From: at, To: end, Time: g.Newest}
+	f, err := files.Open(c.config.Files, c.path(key)+segmentSuffix)
+	if errors.Is(err, fs.ErrNotExist) {
+		return chunks.Finding{Gap: rest}, nil
+	}
+	if err != nil {
+		return chunks.Finding{}, err
+	}
+	defer f.Close()
+	if gap, known := gapByHeader(f, rest); known {
+		return chunks.Finding{Gap: gap}, nil
+	}
+	gap := c.gapByIndex(key, f, rest)
+	if err := checkEmpty(f, gap); err != nil {
+		return chunks.Finding{}, fmt.Errorf("%s after byte %d: %w", c.path(key)+segmentSuffix, at.Position, err)
+	}
+	return chunks.Finding{Gap: gap}, nil
+}
+
+// headerAt returns the header at a position of a segment, and the size of its chunk. It returns nil for a bad header.
+func headerAt(segment io.ReaderAt, position uint64) (header chunks.Chunk, size uint64) {
+	header = make(chunks.Chunk, chunks.HeaderSize)
+	n, _ := segment.ReadAt(header, int64(position)) // Size refuses a short header.
+	whole, err := chunks.Size(header[:n])
+	if err != nil {
+		return nil, 0
+	}
+	return header, uint64(whole)
+}
+
+// gapByHeader narrows a gap to its first chunk, if that chunk's header is good.
+func gapByHeader(segment io.ReaderAt, gap chunks.Gap) (_ chunks.Gap, known bool) {
+	from := gap.From
+	header, size := headerAt(segment, from.Position)
+	if header == nil || header.First() != from.Offset || from.Position+size > gap.To.Position {
+		return gap, false
+	}
+	to := chunks.Place{Segment: from.Segment, Slot: from.Slot + 1, Position: from.Position + size}
+	return chunks.Gap{From: from, To: chunks.Edge{Place: to, Offset: header.Next()}, Time: header.Time()}, true
+}
+
+// gapByIndex ends a gap at the next chunk that has a good record and a good header. It ignores errors, because
+// checkEmpty verifies the result.
+func (c *Copy) gapByIndex(key segmentKey, segment io.ReaderAt, gap chunks.Gap) chunks.Gap {
+	index, err := files.Open(c.config.Files, c.path(key)+indexSuffix)
+	if err != nil {
+		return gap
+	}
+	defer index.Close()
+	first := gap.From.Slot + 1
+	records := bufio.NewReader(io.NewSectionReader(index, int64(first*recordSize), int64((gap.To.Slot-first)*recordSize)))
+	var r [recordSize]byte
+	for slot := first; slot < gap.To.Slot; slot++ {
+		if _, err := io.ReadFull(records, r[:]); err != nil {
+			break
+		}
+		position := uint64(binary.BigEndian.Uint32(r[16:]))
+		if !isIntact(r) || position <= gap.From.Position {
+			continue
+		}
+		if header, _ := headerAt(segment, position); header != nil && header.Next() == binary.BigEndian.Uint64(r[:]) {
+			to := chunks.Place{Segment: key.first, Slot: slot, Position: position}
+			return chunks.Gap{From: gap.From, To: chunks.Edge{Place: to, Offset: header.First()}, Time: header.Time()}
+		}
+	}
+	return gap
+}
+
+// checkEmpty fails if the header of one of a gap's later chunks lies anywhere in the gap's bytes.
+func checkEmpty(segment io.ReaderAt, gap chunks.Gap) error {
+	buffer := make([]byte, min(repairBytes, gap.To.Position-gap.From.Position)+chunks.HeaderSize)
+	for position := gap.From.Position; position < gap.To.Position; position += repairBytes {
+		n, err := segment.ReadAt(buffer[:min(uint64(len(buffer)), gap.To.Position-position)], int64(position))
+		if hasHeaderOf(gap, buffer[:n]) {
+			return errUnindexed
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func hasHeaderOf(gap chunks.Gap, data []byte) bool {
+	for at := bytes.IndexByte(data, chunks.Magic); at >= 0; at = bytes.IndexByte(data, chunks.Magic) {
+		header := chunks.Chunk(data[at:])
+		if _, err := chunks.Size(header); err == nil && header.First() > gap.From.Offset && header.First() < gap.To.Offset {
+			return true
+		}
+		data = data[at+1:]
+	}
+	return false
+}
