@@ -1,7 +1,10 @@
 package streams
 
 import (
+	"bytes"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -12,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -34,23 +38,28 @@ func expectAllBut(t *testing.T, b *broker.Broker, gap apitypes.StreamGap) {
 	connection := bt.Dial(t, b.AMQPAddr().String())
 	closed := connection.NotifyClose(make(chan *amqp091.Error, 1))
 	ch := bt.OpenChannel(t, connection)
-	bt.Must(t, ch.Qos(1000, 0, false))
+	bt.Must(t, ch.Qos(1, 0, false)) // The client library drops the deliveries that it holds at the error.
 	deliveries, err := ch.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
 	bt.Must(t, err)
 	for offset := range gap.First {
-		bt.ExpectNext(t, deliveries, fmt.Sprint(offset))
+		d := bt.Next(t, deliveries)
+		if string(d.Body) != fmt.Sprint(offset) {
+			t.Fatalf("got %q, want message %d", d.Body, offset)
+		}
+		bt.Must(t, d.Ack(false))
 	}
 	var e *amqp091.Error
 	wait.For(t, "the reader's error", func() bool {
 		select {
 		case e = <-closed:
+		case d, more := <-deliveries:
+			if more {
+				t.Fatalf("BROKEN PROMISE: got %q, want no message after the gap", d.Body)
+			}
 		default:
 		}
 		return e != nil
 	})
-	if d, more := <-deliveries; more {
-		t.Fatalf("BROKEN PROMISE: got %q, want no message after the gap", d.Body)
-	}
 	if want := fmt.Sprint("read from offset ", gap.Last+1); e.Code != 541 || !strings.HasSuffix(e.Reason, want) {
 		t.Fatalf("got %v, want the error 541 with %q", e, want)
 	}
@@ -100,6 +109,51 @@ func TestABrokerWithoutACopyNamesAGapToItsReaders(t *testing.T) {
 	c.Stop(leader)
 	c.Start(leader)
 	expectAllBut(t, c.Brokers[outsider], awaitGap(t, c.Brokers[leader], leader))
+}
+
+func gapsIn(t *testing.T, saved []byte) apitypes.StreamGaps {
+	t.Helper()
+	r := bt.ValueOf[*backupfile.Reader](t)(backupfile.NewReader(bytes.NewReader(saved)))
+	return bt.ValueOf[*backupfile.Summary](t)(r.Summarize(func(uint64) {})).Gaps
+}
+
+func TestABackupSavesAllButAGapAndItsRestoreKeepsTheOffsets(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Copies, c.Groups = 1, 1 })
+	outsider, leader := c.Brokers[c.Outsider(1)], c.Leader(1)
+	client := bt.NewClient(t, c.Brokers[leader])
+	fill(client)
+	client.Declare("q", nil)
+	client.PublishRange("q", 0, 3)
+	readFrom(t, c.Brokers[leader], 199).expect(199, 199)
+	bt.Must(t, os.Remove(files(t, c.Configs[leader].Data, ".segment")[1]))
+	saved := bt.BackupOf(t, outsider, "?gaps=true")
+	gap := awaitGap(t, c.Brokers[leader], leader)
+	want := apitypes.StreamGaps{gap}
+	if got := gapsIn(t, saved); !slices.Equal(got, want) {
+		t.Fatalf("the backup has the gaps %v, want %v", got, want)
+	}
+
+	answer := bt.ValueOf[*http.Response](t)(http.Get("http://guest:guest@" + outsider.HTTPAddr().String() + "/api/backup"))
+	defer answer.Body.Close()
+	if text, err := io.ReadAll(answer.Body); err == nil || !bytes.Contains(text, []byte(gap.String())) {
+		t.Fatalf("got %v without gaps=true, want a broken backup that names the gap", err)
+	}
+
+	data := t.TempDir()
+	to := bt.StartIn(t, data)
+	restored := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, to, "", saved, 200))
+	if n := 203 - (gap.Last - gap.First + 1); restored.Messages != n || !slices.Equal(restored.Gaps, want) {
+		t.Fatalf("got %+v, want %d messages and the gaps %v", restored, n, want)
+	}
+	expectAllBut(t, to, gap)
+	if got := gapsIn(t, bt.BackupOf(t, to, "?gaps=true")); !slices.Equal(got, want) {
+		t.Fatalf("a backup of the restored stream has the gaps %v, want %v", got, want)
+	}
+	bt.StopBroker(t, to)
+	if r := verify(t, data); len(r.Damaged) > 0 {
+		t.Errorf("got %v, want files that can be copied", r.Damaged)
+	}
 }
 
 func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {

@@ -2,11 +2,14 @@ package apicommands
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/url"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -18,12 +21,16 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // streamSilence is the default idle timeout of a backup or a restore.
 const streamSilence = 5 * time.Minute
+
+// gapsSuffix extends the name of a backup with gaps, if the file exists already.
+const gapsSuffix = ".with-gaps"
 
 // BackupCommand returns the command "backup".
 func BackupCommand() *cli.Command {
@@ -40,6 +47,9 @@ Exclusive, auto-delete and non-durable queues are left out.
 FILE appears only when it is complete. Use - for standard output. A backup contains
 the clients' messages, so protect it like the brokers' disks. --check lists the
 contents of a file, and exits with code 9 if the file is damaged or incomplete.
+
+If no running copy has some messages of a stream, the backup saves the rest, names
+the gap, and exits with code 9. If FILE exists, it writes FILE.with-gaps instead.
 
 Examples:
    mirrormq backup monday.backup
@@ -90,18 +100,47 @@ func selectedPart(c *cli.Context) url.Values {
 
 func makeBackup(c *cli.Context, path string) error {
 	if path == "-" {
-		_, err := receiveBackup(c, c.App.Writer)
-		return err
+		summary, err := receiveBackup(c, c.App.Writer)
+		if err != nil {
+			return err
+		}
+		return reportGaps(c, "the backup", summary.Gaps)
 	}
 	var summary *backupfile.Summary
-	err := files.WriteAtomically(path, func(file io.Writer) (err error) {
+	write := func(file io.Writer) (err error) {
 		summary, err = receiveBackup(c, file)
 		return err
-	})
-	if err != nil {
+	}
+	name := func(target string) string {
+		if _, err := os.Stat(target); len(summary.Gaps) == 0 || errors.Is(err, fs.ErrNotExist) {
+			return target
+		}
+		path = target + gapsSuffix // The earlier backup may have the last copy of the missing messages.
+		return path
+	}
+	if err := files.WriteAndName(path, write, name); err != nil {
 		return err
 	}
-	return ui.Report(c, summary, "%s: %s", path, inWords(summary))
+	if err := ui.Report(c, summary, "%s: %s", path, inWords(summary)); err != nil {
+		return err
+	}
+	return reportGaps(c, path, summary.Gaps)
+}
+
+// reportGaps names a backup's gaps, and returns an error if there are any.
+func reportGaps(c *cli.Context, path string, gaps apitypes.StreamGaps) error {
+	if len(gaps) == 0 {
+		return nil
+	}
+	warnOfGaps(c, gaps)
+	return exit.Errorf(exit.Damaged, "it can be restored, but keep the earlier backups: they may have the missing messages",
+		"%s has all messages except %s in its streams", path, ui.Plural(len(gaps), "gap"))
+}
+
+func warnOfGaps(c *cli.Context, gaps apitypes.StreamGaps) {
+	for _, gap := range gaps {
+		ui.Say(c, "warning: %v", gap)
+	}
 }
 
 // inWords describes the contents of a backup.
@@ -124,10 +163,9 @@ func devicesInWords(sessions, retained int) string {
 func receiveBackup(c *cli.Context, w io.Writer) (summary *backupfile.Summary, err error) {
 	ctx, moved, stop := withIdleTimeout(c)
 	defer stop()
-	path := "backup"
-	if part := selectedPart(c).Encode(); part != "" {
-		path += "?" + part
-	}
+	query := selectedPart(c)
+	query.Set("gaps", "true")
+	path := "backup?" + query.Encode()
 	err = api.TryEach(ctx, c, func(ctx context.Context, a *api.Client) error {
 		answer, err := a.Send(ctx, http.MethodGet, path, nil, 0)
 		if err != nil {
@@ -230,7 +268,7 @@ func checkBackup(c *cli.Context, path string) error {
 		return asDamaged(path, err)
 	}
 	if c.Bool("json") {
-		return ui.PrintJSON(c.App.Writer, summary)
+		return cmp.Or(ui.PrintJSON(c.App.Writer, summary), reportGaps(c, path, summary.Gaps))
 	}
 	var rows [][]string
 	for _, q := range summary.Queues {
@@ -238,6 +276,9 @@ func checkBackup(c *cli.Context, path string) error {
 	}
 	if err := ui.Table(c.App.Writer, []string{"VHOST", "QUEUE", "MESSAGES", "SIZE"}, rows); err != nil {
 		return err
+	}
+	if len(summary.Gaps) > 0 {
+		return reportGaps(c, path, summary.Gaps)
 	}
 	ui.Say(c, "%s is intact: %s, made %s by %s of release %s", path, inWords(summary), summary.Created.Local().Format(time.DateTime), summary.Broker, summary.Version)
 	return nil

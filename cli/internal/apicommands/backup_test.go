@@ -1,6 +1,7 @@
 package apicommands
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
@@ -73,6 +75,30 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	clitest.Run(t, "", "restore", filepath.Join(dir, "none"), "--api", other).Want(t, exit.NotFound)
 	clitest.Run(t, "", "backup", file, "--queue", "none", "--api", other).Want(t, exit.NotFound, `there is no queue "none" in vhost "/"`)
 	clitest.Run(t, "", "backup", "-", "--json", "--api", other).Want(t, exit.Usage)
+}
+
+func TestABackupWithAGapExitsWithAnErrorAndReplacesNoFile(t *testing.T) {
+	t.Parallel()
+	data, file := t.TempDir(), filepath.Join(t.TempDir(), "saved")
+	from, api := clitest.StartBrokerIn(t, data)
+	clitest.Shell{URL: from}.Run(t, "", "queue", "declare", "s", "--type", "stream").Want(t, exit.OK)
+	for _, body := range []string{"first", "second", "third"} {
+		clitest.Shell{URL: from}.Run(t, "", "publish", "s", body).Want(t, exit.OK)
+	}
+	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.OK)
+	segments, _ := filepath.Glob(filepath.Join(data, "streams", "*", "*", "*.segment"))
+	content, err := os.ReadFile(segments[0])
+	testsupport.Must(t, err)
+	testsupport.Must(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("second"), []byte("sekond"), 1), 0o600))
+
+	const gap = `warning: stream "s" in vhost "/" lacks the offsets 1 to 1`
+	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.Damaged, gap, file+".with-gaps: 2 messages in 1 queue")
+	clitest.Run(t, "", "backup", "--check", file).Want(t, exit.OK, " is intact: 3 messages")
+	clitest.Run(t, "", "backup", "--check", file+".with-gaps").Want(t, exit.Damaged, gap)
+	clitest.Run(t, "", "backup", "-", "--api", api).Want(t, exit.Damaged, gap)
+	clitest.Run(t, "", "backup", file+"2", "--api", api).Want(t, exit.Damaged, gap)
+	_, other := clitest.StartBroker(t)
+	clitest.Run(t, "", "restore", file+"2", "--api", other).Want(t, exit.OK, gap, "restored 2 messages")
 }
 
 // An interrupted backup creates no file, and leaves an existing file unchanged.

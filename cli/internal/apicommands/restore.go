@@ -71,6 +71,7 @@ func restore(c *cli.Context, path string) error {
 	for _, d := range restored.Dropped {
 		warnDropped(c, d.Vhost, d.Queue, d.Messages, "restore", d.Reason)
 	}
+	warnOfGaps(c, restored.Gaps)
 	more := devicesInWords(restored.Sessions, restored.Retained)
 	if restored.Kept > 0 {
 		more += "; " + ui.Thousands(restored.Kept) + " vhosts, queues and other objects were there already"

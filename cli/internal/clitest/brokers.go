@@ -40,8 +40,14 @@ const URLVariable = "MIRRORMQ_TEST_URL"
 // StartBroker runs a MirrorMQ broker until the test ends.
 func StartBroker(t *testing.T) (amqpURL, apiURL string) {
 	t.Helper()
+	return StartBrokerIn(t, t.TempDir())
+}
+
+// StartBrokerIn is like StartBroker, with a given data directory.
+func StartBrokerIn(t *testing.T, data string) (amqpURL, apiURL string) {
+	t.Helper()
 	b, err := broker.Start(context.Background(), broker.Config{
-		Name: "b1", Data: t.TempDir(), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0",
+		Name: "b1", Data: data, AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,12 @@ import (
 // WriteAtomically lets the callback fill a temporary file, and then renames the file to path. Only
 // the file's owner may read it. If path is a pipe or a device, WriteAtomically writes to it directly.
 func WriteAtomically(path string, write func(io.Writer) error) error {
+	return WriteAndName(path, write, func(path string) string { return path })
+}
+
+// WriteAndName is like WriteAtomically, but lets the callback "name" choose the final path once the file is written.
+// The callback gets the path that would be replaced. It is not called for a pipe or a device.
+func WriteAndName(path string, write func(io.Writer) error, name func(path string) string) error {
 	if IsDirectory(path) {
 		return exit.Usagef("%s is a directory: name a file", path)
 	}
@@ -45,7 +51,7 @@ func WriteAtomically(path string, write func(io.Writer) error) error {
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	return os.Rename(file.Name(), path)
+	return os.Rename(file.Name(), name(path))
 }
 
 // OpenInput opens a file. If path is "-", it returns standard input.

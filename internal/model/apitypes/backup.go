@@ -1,5 +1,7 @@
 package apitypes
 
+import "slices"
+
 // Restored counts the objects that a restore created.
 type Restored struct {
 	Vhosts      int    `json:"vhosts"`
@@ -17,6 +19,25 @@ type Restored struct {
 	Kept int `json:"kept"`
 	// Dropped lists the messages that the restored queues removed on their own during the restore.
 	Dropped []Dropped `json:"dropped,omitempty"`
+	// Gaps lists the messages that the backup could not save. The restored streams lack them too.
+	Gaps StreamGaps `json:"gaps,omitempty"`
+}
+
+// StreamGaps lists gaps. Those of one stream are adjacent, and in the order of their offsets.
+type StreamGaps []StreamGap
+
+// With appends a gap, or joins it to the last one.
+func (all StreamGaps) With(gap StreamGap) StreamGaps {
+	if n := len(all); n > 0 && all[n-1].Vhost == gap.Vhost && all[n-1].Queue == gap.Queue && all[n-1].Last+1 == gap.First {
+		all[n-1].Last = gap.Last
+		return all
+	}
+	return append(all, gap)
+}
+
+// Without removes the gaps of one stream.
+func (all StreamGaps) Without(vhost, queue string) StreamGaps {
+	return slices.DeleteFunc(all, func(gap StreamGap) bool { return gap.Vhost == vhost && gap.Queue == queue })
 }
 
 // Dropped counts the messages that one queue removed for one reason.

@@ -16,7 +16,8 @@
 //	     4 end       messages(v) | bytes(v): the message count and the total content size
 //	     5 broken    text: why the backup failed; written instead of the end section
 //	     6 stream    a chunks.Part: some chunks of a stream, or its stored offsets and producers.
-//	                 These sections precede all messages, and don't count in the end section
+//	                 These sections precede all messages, and don't count in the end section.
+//	                 A part with a lost chunk is a gap; release 0.4.0 refuses it as malformed
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
 //	   129 devices   { vhost size(v) | vhost | 0(1) and a devices.Change, or 1(1) and a devices.Retained }…;

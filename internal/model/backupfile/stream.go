@@ -3,7 +3,9 @@ package backupfile
 import (
 	"bytes"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // streamMark begins a part of a stream on its way between brokers. No encoded messages begin like this, because
@@ -17,6 +19,23 @@ func AppendStreamPart(dst []byte, p *chunks.Part) []byte {
 
 // IsStreamPart reports whether AppendStreamPart has written the bytes.
 func IsStreamPart(encoded []byte) bool { return bytes.HasPrefix(encoded, []byte(streamMark)) }
+
+// GapPart returns the part that AppendStreamPart has written, if it is a gap. Otherwise it returns nil.
+func GapPart(encoded []byte) *chunks.Part {
+	const maxGapBytes = 2 * chunks.HeaderSize // Parsing a larger part would verify all its chunks in vain.
+	if !IsStreamPart(encoded) || len(encoded) > maxGapBytes {
+		return nil
+	}
+	if p, err := chunks.ParsePart(encoded[len(streamMark):]); err == nil && p.IsGap() {
+		return p
+	}
+	return nil
+}
+
+// GapOf describes a stream's part that is a gap.
+func GapOf(q *topology.Queue, p *chunks.Part) apitypes.StreamGap {
+	return apitypes.StreamGap{Vhost: q.Vhost, Queue: q.Name, First: p.First, Last: p.Next - 1}
+}
 
 // NextStreamPart returns the next part of a stream, which is valid until the next call, or nil after the last
 // one. Call it until then before Next. The errors are the same as for NewReader.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -21,6 +22,8 @@ type Summary struct {
 	// Sessions and Retained count MQTT's lasting sessions and retained messages.
 	Sessions int `json:"mqtt_sessions,omitempty"`
 	Retained int `json:"mqtt_retained_messages,omitempty"`
+	// Gaps lists the messages of streams that no running copy had. The counts leave them out.
+	Gaps apitypes.StreamGaps `json:"gaps,omitempty"`
 }
 
 // Queue is a queue of a backup.
@@ -94,8 +97,13 @@ func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progres
 		if q := byID[p.Queue]; q != nil {
 			if p.First != next { // A restore drops the stream's earlier parts.
 				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages-q.Messages, s.Bytes-q.Bytes, 0, 0
+				s.Gaps = s.Gaps.Without(q.Vhost, q.Name)
 			}
-			s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages+n, s.Bytes+size, q.Messages+n, q.Bytes+size
+			if p.IsGap() {
+				s.Gaps = s.Gaps.With(GapOf(r.Topology.QueueByID(p.Queue), p))
+			} else {
+				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages+n, s.Bytes+size, q.Messages+n, q.Bytes+size
+			}
 		}
 		next, read = p.Next, read+n
 		progress(read)

@@ -17,6 +17,28 @@ type Gap struct {
 	Time     int64 // no chunk of the gap is newer, and no later chunk of the segment is older
 }
 
+// Lost returns a chunk without entries, which takes the offsets of messages that a backup could not save. It is
+// stored and copied like any chunk, but a reader gets an error. It needs GapLevel. REQUIRES: records > 0.
+func Lost(first uint64, records uint32, millis int64) Chunk {
+	b := Builder{data: make([]byte, HeaderSize), records: records}
+	return b.Seal(first, millis)
+}
+
+// IsLost reports whether the chunk stands for lost messages.
+func (c Chunk) IsLost() bool { return len(c.Entries()) == 0 }
+
+// BeforeLost returns the verified chunks that precede the first lost one.
+func BeforeLost(run []byte) []byte {
+	for rest := run; len(rest) > 0; {
+		c, after := Split(rest)
+		if c.IsLost() {
+			return run[:len(run)-len(rest)]
+		}
+		rest = after
+	}
+	return run
+}
+
 // Probe asks a copy what its files hold at the beginning of a chunk.
 type Probe struct {
 	Queue entry.QueueID

@@ -15,6 +15,8 @@ var errPart = errors.New("a malformed part of a stream")
 //
 // A part begins where the previous one ends, unless retention has overtaken the backup. The stream then no
 // longer had the earlier parts either, so a restore drops them, and no reader sees a gap.
+//
+// A lost chunk has a part of its own.
 type Part struct {
 	Queue       entry.QueueID
 	First, Next uint64 // the offsets of the first message, and after the last one; equal if there are no chunks
@@ -50,13 +52,24 @@ func ParsePart(b []byte) (*Part, error) {
 	return p, r.Done(errPart)
 }
 
+// IsGap reports whether the part stands for messages that the backup could not save.
+func (p *Part) IsGap() bool { return len(p.Chunks) > 0 && Chunk(p.Chunks).IsLost() }
+
+// fitsPart reports whether a part whose chunks have this many bytes may hold the chunk.
+func (c Chunk) fitsPart(size int) bool {
+	if c.IsLost() {
+		return c.Records() > 0 && size == HeaderSize
+	}
+	return c.wellFormed()
+}
+
 // ReadPart reads what Part.AppendFields wrote.
 func ReadPart(r *varint.Reader, q entry.QueueID) *Part {
 	p := &Part{Queue: q, First: r.AtMost(math.MaxInt64), Chunks: r.Bytes()}
 	p.Next = p.First
 	for rest, newest := p.Chunks, int64(0); len(rest) > 0; {
 		c, after, err := Cut(rest)
-		if err != nil || !c.wellFormed() || c.First() != p.Next || c.Time() < newest || c.Time() > math.MaxInt64/1_000_000 {
+		if err != nil || !c.fitsPart(len(p.Chunks)) || c.First() != p.Next || c.Time() < newest || c.Time() > math.MaxInt64/1_000_000 {
 			r.Fail("chunk of a stream")
 			break
 		}

@@ -49,7 +49,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	defer out.close()
 	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
 	started := time.Now()
-	err := s.makeBackup(r.Context(), selected, out)
+	err := s.makeBackup(r.Context(), selected, isSet(r, "gaps"), out)
 	switch {
 	case err != nil && out.written == 0:
 		writeFailure(w, err)
@@ -76,6 +76,9 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
 	if err == nil {
 		s.config.Logger.Info("a backup was restored", "by", by, "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
+		for _, gap := range restored.Gaps {
+			s.config.Logger.Warn("a restored stream has a gap", "vhost", gap.Vhost, "queue", gap.Queue, "first", gap.First, "last", gap.Last)
+		}
 		writeJSON(w, restored)
 		return
 	}
@@ -87,13 +90,16 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 }
 
-func (s *Server) makeBackup(ctx context.Context, selected topology.Selection, w io.Writer) error {
+func (s *Server) makeBackup(ctx context.Context, selected topology.Selection, withGaps bool, w io.Writer) error {
 	jobs, err := s.servingJobs()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := untilStopped(ctx, jobs.Life)
 	defer cancel()
+	if withGaps {
+		return jobs.Backups.BackupWithGaps(ctx, selected, w)
+	}
 	return jobs.Backups.Backup(ctx, selected, w)
 }
 

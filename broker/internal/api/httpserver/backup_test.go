@@ -17,7 +17,10 @@ import (
 )
 
 // fakeBackups uses a fixed text as its backup. Tests trigger failures by selecting certain vhosts.
-type fakeBackups struct{ restored string }
+type fakeBackups struct {
+	Backups
+	restored string
+}
 
 var manyBytes = strings.Repeat("0123456789abcdef", 1<<16)
 

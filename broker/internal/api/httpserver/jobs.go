@@ -40,6 +40,7 @@ type Migrations interface {
 // Backups is the part of backups.Store that the handlers use.
 type Backups interface {
 	Backup(ctx context.Context, selected topology.Selection, w io.Writer) error
+	BackupWithGaps(ctx context.Context, selected topology.Selection, w io.Writer) error
 	Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error)
 }
 

@@ -39,8 +39,17 @@ func isPassing(err error) bool { return errors.Is(err, errSwitched) || errors.Is
 // Backup writes a backup of the selection to w while the cluster keeps running. If an error occurs
 // after writing has begun, Backup also writes the error to w, which marks the backup as invalid.
 //
-// Errors: apitypes.ErrNotFound, apitypes.ErrRefused, errors from w, and errors for unreachable brokers.
+// Errors: apitypes.ErrNotFound, apitypes.ErrRefused, errors from w, and errors for unreachable brokers and gaps.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
+	return s.backup(ctx, selected, w, false)
+}
+
+// BackupWithGaps is like Backup, but a gap in a stream is no error. The backup names the gap, and has the rest.
+func (s *Store) BackupWithGaps(ctx context.Context, selected topology.Selection, w io.Writer) error {
+	return s.backup(ctx, selected, w, true)
+}
+
+func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Writer, allowsGaps bool) error {
 	backlogs, err := s.captureAll(ctx, selected)
 	for attempt := 1; isPassing(err) && attempt < captureAttempts && base.Sleep(ctx, capturePause) == nil; attempt++ {
 		backlogs, err = s.captureAll(ctx, selected)
@@ -81,7 +90,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	if err != nil {
 		return err
 	}
-	if err := s.write(ctx, out, backlogs); err != nil {
+	if err := s.write(ctx, output{out, state, allowsGaps}, backlogs); err != nil {
 		out.Break(err)
 		return err
 	}
@@ -226,7 +235,7 @@ func (s *Store) capture(
 
 // write writes the streams of all groups, and then their messages. A restore then has filled the streams
 // before a restored message can be dead-lettered into one.
-func (s *Store) write(ctx context.Context, out *backupfile.Writer, backlogs []bodies.Backlog) error {
+func (s *Store) write(ctx context.Context, out output, backlogs []bodies.Backlog) error {
 	first := make([][]byte, len(backlogs)) // each backlog's first messages, or nil if it has none
 	for i, b := range backlogs {
 		piece, err := nextOf(b)
@@ -254,8 +263,8 @@ func (s *Store) write(ctx context.Context, out *backupfile.Writer, backlogs []bo
 }
 
 // writeAndRead writes one piece of a backlog, and returns the next one.
-func (s *Store) writeAndRead(ctx context.Context, out *backupfile.Writer, piece []byte, b bodies.Backlog) ([]byte, error) {
-	if err := cmp.Or(out.Messages(piece), context.Cause(ctx)); err != nil {
+func (s *Store) writeAndRead(ctx context.Context, out output, piece []byte, b bodies.Backlog) ([]byte, error) {
+	if err := cmp.Or(out.piece(piece), context.Cause(ctx)); err != nil {
 		return nil, err
 	}
 	if alarm := s.DiskAlarm(); alarm != "" {

@@ -67,8 +67,15 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 		}
 		if p.First > to.next { // The stream drops the earlier parts.
 			e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages-to.messages, e.done.Bytes-to.bytes, 0, 0
+			e.done.Gaps = e.done.Gaps.Without(to.Vhost, to.Name)
 		}
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
+		if p.IsGap() {
+			if err := e.noteGap(to.Queue, p); err != nil {
+				return err
+			}
+			n, size = 0, 0
+		}
 		e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages+n, e.done.Bytes+size, to.messages+n, to.bytes+size
 		next := p.Next
 		appendOp := func(ops []byte, _ []entry.QueueID) []byte { return queue.AppendRestoreStream(ops, to.ID, to.next, p) }

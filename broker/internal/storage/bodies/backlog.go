@@ -1,10 +1,12 @@
 package bodies
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -175,9 +177,10 @@ func (b *localBacklog) nextOfStream() (_ []byte, err error) {
 	s := &b.streams[0]
 	part := chunks.Part{Queue: s.Last.Queue}
 	if s.First < s.Last.Next {
-		if b.run, err = b.readStream(chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes}); err != nil {
+		if b.run, err = b.readStream(chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes}, s.Last.Next); err != nil {
 			return nil, fmt.Errorf("group %d: %w", b.id, err)
 		}
+		b.run.Data = firstPart(b.run.Data)
 		// Chunks from after the capture stay out, because the producers' highest ids don't cover them.
 		for rest := b.run.Data; len(rest) > 0 && chunks.Chunk(rest).First() < s.Last.Next; {
 			s.First = chunks.Chunk(rest).Next()
@@ -194,18 +197,41 @@ func (b *localBacklog) nextOfStream() (_ []byte, err error) {
 	return b.encoded, nil
 }
 
-// readStream returns no chunks only if retention or a deletion has removed them.
-func (b *localBacklog) readStream(q chunks.Query) (chunks.Run, error) {
+// firstPart returns as many chunks as one part can take. A lost chunk has a part of its own.
+func firstPart(run []byte) []byte {
+	if good := chunks.BeforeLost(run); len(good) > 0 || len(run) == 0 {
+		return good
+	}
+	lost, _ := chunks.Split(run)
+	return lost
+}
+
+// readStream returns no chunks only if retention or a deletion has removed those before the offset "end". For a
+// gap, it returns a lost chunk.
+func (b *localBacklog) readStream(q chunks.Query, end uint64) (chunks.Run, error) {
 	if err := b.files.Flush(); err != nil {
 		return chunks.Run{}, err
 	}
 	run, err := b.files.Read(q, b.run.Data)
-	if damage, damaged := errors.AsType[*streamfiles.Damage](err); damaged {
-		if err = b.files.Repair(b.source.Context, damage); err == nil {
-			return b.files.Read(q, nil)
-		}
+	damage, damaged := errors.AsType[*streamfiles.Damage](err)
+	if !damaged {
+		return run, err
 	}
-	return run, err
+	failure := b.files.Repair(b.source.Context, damage) // It may fail because of another chunk.
+	run, err = b.files.Read(q, nil)
+	if damage, damaged = errors.AsType[*streamfiles.Damage](err); !damaged {
+		return run, err
+	}
+	gap, known := b.files.GapOf(damage)
+	if !known || gap.To.Offset <= q.Offset {
+		return chunks.Run{}, cmp.Or(failure, err)
+	}
+	first := max(gap.From.Offset, q.Offset)
+	if first >= end {
+		return chunks.Run{}, nil
+	}
+	records := min(min(gap.To.Offset, end)-first, math.MaxUint32)
+	return chunks.Run{Data: chunks.Lost(first, uint32(records), gap.Time)}, nil
 }
 
 // take reads the next message, and records every queue that holds this message.

@@ -85,6 +85,10 @@ func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) 
 		}
 		return nil, nil
 	}
+	if first := chunks.Chunk(run.Data); first.IsLost() {
+		return nil, &GapError{first.Next()}
+	}
+	run.Data = chunks.BeforeLost(run.Data)
 	r.query.Offset, r.query.Hint = run.Tail()
 	r.query.Time = 0
 	return run.Data, nil
