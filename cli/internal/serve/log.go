@@ -102,7 +102,7 @@ func logError(err error) error {
 
 const damagedHint = "if the broker has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; otherwise restore a copy of the directory"
 
-const damagedStreamHint = "delete the damaged files and start the broker: it rebuilds an index, and fetches a segment from a mirror. Without a mirror, keep a damaged segment, or restore a backup"
+const damagedStreamHint = "delete the damaged files and start the broker: it rebuilds an index, and fetches a segment from a mirror. Without a mirror, or if mirrormq status shows a gap, keep a damaged segment, or restore a backup"
 
 // recordView is a record as JSON.
 type recordView struct {
