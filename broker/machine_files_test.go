@@ -16,8 +16,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // onDisk returns the configuration of a small broker without listeners, as a new process on a disk in memory.
@@ -106,6 +108,52 @@ func TestADiskInMemoryRaisesAndEndsTheAlarm(t *testing.T) {
 				t.Errorf("with %d free bytes and a limit of %d, the condition is %q", free, config.DiskFreeLimit, got)
 			}
 		}
+	})
+}
+
+func TestAStartOnAFullDiskWritesItsStreamsBeforeItsReserve(t *testing.T) {
+	const messages, size, reserve = 48, 128 << 10, 1 << 20
+	disk := memdisk.New(1)
+	first := disk.Mount()
+	config := broker.Config{Name: "b1", Data: "/data", AMQP: "127.0.0.1:0", HTTP: "-"}
+	config.Machine = broker.Machine{Files: first, Scale: broker.Scale{SegmentBytes: reserve}}
+	b, err := broker.Start(t.Context(), config)
+	bt.Must(t, err)
+	defer stopKilled(b)
+	c := bt.NewClient(t, b)
+	c.Declare("s", amqp091.Table{"x-queue-type": "stream"})
+	for range messages {
+		c.PublishConfirmed("s", amqp091.Publishing{Body: make([]byte, size)})
+	}
+	awaitFile(t, first, "/data/log/wal/spare-release")
+	first.Detach()
+
+	// The stream's writer was behind when the disk filled up. The log's old reserves are enough for the rest.
+	second := disk.Mount()
+	streams := bt.ValueOf[[]fs.DirEntry](t)(second.ReadDir("/data/streams/1"))
+	segment := filepath.Join("/data/streams/1", streams[0].Name(), "00000000000000000000.segment")
+	bt.Must(t, files.Truncate(second, segment, messages*size-reserve/2))
+	disk.SetFree(0)
+	config.Machine.Files = second
+	b, err = broker.Start(t.Context(), config)
+	bt.Must(t, err)
+	defer stopKilled(b)
+	c = bt.NewClient(t, b)
+	bt.Must(t, c.Qos(messages, 0, false))
+	deliveries, err := c.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
+	bt.Must(t, err)
+	for range messages {
+		bt.Next(t, deliveries)
+	}
+	disk.SetFree(1 << 30)
+	awaitFile(t, second, "/data/log/wal/spare-start")
+}
+
+func awaitFile(t *testing.T, system files.System, path string) {
+	t.Helper()
+	wait.Until(t, path, func() error {
+		_, err := system.Stat(path)
+		return err
 	})
 }
 

@@ -106,6 +106,9 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 		return setting.AboutFlag("backbone", err)
 	}
 	b.life.Spawn(b.cluster.Run)
+	// The streams' files were cut back to their checkpoints, and the replay of the log writes the rest again. On a
+	// full disk, a new reserve would take that room.
+	b.alarms.DelayReserve(b.hasStreamFiles())
 	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.cluster.SetAlarm) })
 	b.running = true
 	for l := range b.loops {
@@ -123,6 +126,10 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 		}
 		return errors.Join(err, b.life.Failure())
 	}
+	if err := b.flushStreams(); err != nil {
+		return err
+	}
+	b.alarms.DelayReserve(false)
 	member.AnnounceAddress(ctx)
 	return nil
 }

@@ -83,6 +83,25 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	return nil
 }
 
+// hasStreamFiles reports whether the data directory has ever held a stream's message.
+func (b *Broker) hasStreamFiles() bool {
+	_, err := b.config.files().Stat(streamfiles.Root(b.config.Data))
+	return err == nil
+}
+
+// flushStreams waits until the streams' files have all applied entries.
+func (b *Broker) flushStreams() error {
+	for _, g := range b.groups.All() {
+		if g.Streams() == nil {
+			continue
+		}
+		if err := g.Streams().Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // diskCopies implements membership.Copies with the broker's log.
 type diskCopies struct {
 	broker *Broker

@@ -77,9 +77,12 @@ type Copy struct {
 	progress sync.Cond // signals a finished job
 }
 
+// Root returns where the streams of all groups lie.
+func Root(data string) string { return filepath.Join(data, "streams") }
+
 // Directory returns where a group's streams lie.
 func Directory(data string, g entry.GroupID) string {
-	return filepath.Join(data, "streams", strconv.FormatUint(uint64(g), 10))
+	return filepath.Join(Root(data), strconv.FormatUint(uint64(g), 10))
 }
 
 // Open takes over the files and the lists of the group's checkpoint, which is at the given index of the log. It

@@ -57,6 +57,7 @@ type Config struct {
 type Monitor struct {
 	Config
 	memory, disk               atomic.Bool
+	delaysReserve              atomic.Bool
 	usedMemory, freeDisk       atomic.Int64
 	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
 	checks                     chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
@@ -78,6 +79,9 @@ func (m *Monitor) SetMemoryLimit(bytes int64) { m.memoryLimit.Store(bytes) }
 
 // SetDiskFreeLimit changes the minimum free disk space, in bytes.
 func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.diskFreeLimit.Store(bytes) }
+
+// DelayReserve keeps the log from creating its reserve files, or lets it create them.
+func (m *Monitor) DelayReserve(delay bool) { m.delaysReserve.Store(delay) }
 
 // CheckNow makes Watch check at once, and waits until the alarms reflect the current limits.
 func (m *Monitor) CheckNow(ctx context.Context) error {
@@ -192,7 +196,9 @@ func (m *Monitor) check() (changed bool) {
 	disk := m.disk.Load()
 	if free, err := m.Files.FreeSpace(m.Data); err == nil {
 		m.freeDisk.Store(free)
-		m.Log.KeepReserve(free)
+		if !m.delaysReserve.Load() {
+			m.Log.KeepReserve(free)
+		}
 		disk = free < m.diskFreeLimit.Load()
 	}
 	if disk && time.Since(m.freedAt) >= freeSpaceInterval {
