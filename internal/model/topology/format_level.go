@@ -75,6 +75,7 @@ import (
 //	    the call gateway.MsgReadIndex
 //	    the op queue.KeptLetter
 //	    limits on MQTT's state in a submission (device_limits.go)
+//	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
 const FormatLevel = 5
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
