@@ -65,6 +65,9 @@ func TestReceiversWithClosedWindowsKeepTheirConnections(t *testing.T) {
 		for i, s := range sessions {
 			var encoded []byte
 			for _, part := range s.takeInSteps(firsts[i]) {
+				if len(part.Payload) == 0 {
+					t.Fatal("a transfer has no payload, which rhea can't read")
+				}
 				encoded = append(encoded, part.Payload...)
 			}
 			var m azure.Message
@@ -150,17 +153,26 @@ func TestTheWindowFollowsTheSizeOfTheFrames(t *testing.T) {
 	expectWindow("a large frame", 41)
 }
 
-// The credit stands behind a whole window of messages, and only it can end the alarm.
+// The credit stands behind whole windows of messages, and only it can end the alarm.
 func TestDuringAnAlarmAClientWithinItsWindowStillReceives(t *testing.T) {
 	b, _, c := start(t)
 	c.send("/queues/q", message("before"))
-	s := dialRaw(t, b).begin(0, wide)
-	l, window := s.sender("/exchanges/amq.direct", settled)
+	connection, windows := dialRaw(t, b), make([]uint32, 24)
+	sessions := make([]*rawSession, len(windows))
+	for i := range sessions {
+		sessions[i] = connection.begin(0, wide)
+		_, windows[i] = sessions[i].sender("/exchanges/amq.direct", settled)
+	}
+	s := sessions[0]
 	receiver := s.receiver("/queues/q", settled)
 	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, 1<<60), 200, 204)
-	s.expect(wire.Flow)
-	for range window {
-		s.transfer(l, presettled, data(strings.Repeat("x", 130_000)))
+	for _, s := range sessions {
+		s.expect(wire.Flow)
+	}
+	for i, s := range sessions {
+		for range windows[i] {
+			s.transfer(0, presettled, data(strings.Repeat("x", 130_000)))
+		}
 	}
 	s.credit(receiver, 0, 1, 0)
 	s.expectMessage("before")

@@ -232,6 +232,10 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 		s.session.unsettled.add(delivered{t.id, s.link, d.Tag})
 	}
 	t.more = d.LargeBody != nil
+	if t.more && d.IsEncoded { // The first piece begins the message, because rhea fails at a transfer without a payload.
+		o.unfinished, s.large = s.link, t
+		return dst
+	}
 	dst = o.appendHead(dst, t)
 	payload := len(dst)
 	var gaps convert.Gaps
@@ -253,6 +257,7 @@ func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
 	o := &s.session.out
 	n := min(len(rest), s.conn.frameSize-transferOverhead)
 	t := s.large
+	s.large.first = false
 	t.more = n < len(rest)
 	head := o.appendHead(dst, t)
 	frame := s.gaps.AppendBody(head, rest[:n])

@@ -1,5 +1,7 @@
 package amqp10server
 
+import "cmp"
+
 // A window counts frames, whatever their size, and an alarm can't take it back. So a session gets only as many
 // frames as fit into its share of maxAlarmBytes, if they are as large as its recent ones. During an alarm the
 // broker reads those, and so still reaches the acks and the credit behind them.
@@ -25,20 +27,21 @@ func (g *grant) note(payload int) {
 	}
 }
 
+// expected returns the payload's size that the next frames may have.
+func (g *grant) expected() int {
+	return cmp.Or(max(g.largest, g.largestBefore), maxFrame) // At first nothing is known of the client.
+}
+
 // fitting returns how many frames fit into so many bytes.
 func (g *grant) fitting(bytes int) uint32 {
-	largest := max(g.largest, g.largestBefore)
-	if largest == 0 { // Nothing is known of the client yet.
-		largest = maxFrame
-	}
-	return uint32(min(max(bytes/largest, minWindow), window))
+	return uint32(min(max(bytes/g.expected(), minWindow), window))
 }
 
 // renew opens a window for so many bytes at the given transfer, and returns its size.
 func (g *grant) renew(next uint32, bytes int) uint32 {
 	g.size = g.fitting(bytes)
 	g.limit = next + g.size
-	g.frameBytes = max(bytes/int(g.size), g.largest, g.largestBefore)
+	g.frameBytes = max(bytes/int(g.size), g.expected())
 	return g.size
 }
 
