@@ -16,11 +16,19 @@ import (
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
 
-// littleMemory lets all clients hold 4 MiB together. The limit of the memory alarm stays out of reach.
+// littleMemory is like start, but all clients may hold only 4 MiB together. The test's process alone exceeds such a
+// broker's watermark, so the alarm's limit is raised first.
 func littleMemory(t *testing.T) (*broker.Broker, bt.Client, client) {
-	b, old, c := start(t, func(c *broker.Config) { c.MaxMessageSize, c.MemoryLimit = 2<<20, 16<<20 })
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.MaxMessageSize, c.MemoryLimit = 2<<20, 16<<20 })
 	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":1000000000000}}`, 200, 204)
-	return b, old, c
+	wait.For(t, "the alarm to end", func() bool {
+		status, _ := bt.Try(t, b, bt.Guest, "GET", "health/checks/alarms", "")
+		return status == 200
+	})
+	old := bt.NewClient(t, b)
+	old.Declare("q", nil)
+	return b, old, connect(t, b, azure.ConnOptions{})
 }
 
 // numbered returns a text of about 1.5 MB, in which no part can stand for another.
