@@ -271,3 +271,19 @@ func (m *Machine) release(index uint64, n uint32, fx *Effects) {
 	m.forgetTime(index)
 	fx.Released = append(fx.Released, index)
 }
+
+// HasQueuesOf reports whether all queues exist that the ops of one submission name.
+func (m *Machine) HasQueuesOf(ops []byte) bool {
+	var op Op
+	for b := batchOfOps(ops); b.NextOp(&op); {
+		if op.Queue != 0 && m.find(op.Queue) == nil {
+			return false
+		}
+		for i := range op.Queues() {
+			if m.find(op.QueueAt(i)) == nil {
+				return false
+			}
+		}
+	}
+	return true
+}

@@ -19,7 +19,8 @@ import (
 // A publish whose refresh fails is blind, and the broker promises nothing for it.
 //
 // A publish that names its queue needs no refresh, because no binding can add another queue. If its group no
-// longer has that queue, a refresh follows: see namedRoutes.
+// longer has that queue, a refresh follows: see namedRoutes. That doesn't hold for a queue whose group may miss its
+// end: see topology.Queue.MayOutliveName.
 
 const (
 	// shortPatience is how long a publish waits for a refresh if its connection closes, or its broker is cut off.
@@ -63,7 +64,7 @@ func (ch *Channel) refreshRoute(hasMoreKeys bool) (err error) {
 	in, r := &ch.incoming, ch.incoming.route
 	switch {
 	case !ch.needsFreshRoutes():
-	case len(r.exchange) == 0 && r.fanout == 1 && !hasMoreKeys:
+	case len(r.exchange) == 0 && r.fanout == 1 && !r.mayOutliveName && !hasMoreKeys:
 		in.named = r
 	default:
 		// A publish to a durable queue would wait for a majority anyway.

@@ -21,6 +21,8 @@ type route struct {
 	fanout       uint64          // number of queues
 	movable      int             // number of queues that can be relocated: those on disk
 	counts       *exchangeCounts // nil if the exchange isn't counted
+	// mayOutliveName is set if topology.Queue.MayOutliveName holds for one of the queues.
+	mayOutliveName bool
 	// deduplicated is the op that precedes each enqueue, if the route passes deduplicating exchanges.
 	deduplicated []byte
 }

@@ -189,6 +189,7 @@ func (rt *router) make(exchange []byte, m topology.Message) (*route, error) {
 // addQueue adds a queue to a route, in the target of the queue's group.
 func (rt *router) addQueue(r *route, q *topology.Queue) error {
 	r.relocating = r.relocating || q.Next != 0
+	r.mayOutliveName = r.mayOutliveName || q.MayOutliveName()
 	b := rt.submitter.buffer(q.Group)
 	if b == nil {
 		return notHere(q)

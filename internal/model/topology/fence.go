@@ -19,12 +19,13 @@ var ErrFenced = errors.New("another broker has taken over")
 // between its decision and the write. So it writes the fence before its ops, and the state machine skips
 // those ops if the epoch is over. The zero Fence always holds.
 //
-//	opFence | kind 1 | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker
+//	opFence | kind 1 | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker | for queues: vhost
 type Fence struct {
 	kind   fenceKind
 	epoch  uint64
 	link   LinkID
 	broker string
+	vhost  string
 }
 
 // fenceKind says which epoch a fence names. The numbers are stored in logs.
@@ -34,6 +35,7 @@ const (
 	termFence   fenceKind = 1
 	linkFence   fenceKind = 2
 	repairFence fenceKind = 3
+	queuesFence fenceKind = 4 // Its epoch is a sum of hashes: see QueuesOnDisk.
 )
 
 // TermFence holds in the entries of one raft term. It fences the decisions of the topology's leader.
@@ -63,6 +65,9 @@ func (s *State) Holds(f Fence) bool {
 		return a.Broker == f.broker && (a.Number == f.epoch || a.Revoked)
 	case repairFence:
 		return s.repairEpoch == f.epoch
+	case queuesFence:
+		_, now := s.QueuesOnDisk(f.vhost)
+		return now == f
 	}
 	return true
 }
@@ -74,8 +79,11 @@ func AppendFence(dst []byte, f Fence, level uint64) []byte {
 		return dst
 	}
 	dst = binary.AppendUvarint(append(dst, byte(opFence), byte(f.kind)), f.epoch)
-	if f.kind == linkFence {
+	switch f.kind {
+	case linkFence:
 		dst = appendTexts(dst, f.link.Vhost, f.link.Kind, f.link.Name, f.link.Upstream, f.broker)
+	case queuesFence:
+		dst = appendTexts(dst, f.vhost)
 	}
 	return dst
 }
@@ -87,6 +95,8 @@ func parseFence(r *varint.Reader) op {
 	case linkFence:
 		f.link = LinkID{r.Text(), r.Text(), r.Text(), r.Text()}
 		f.broker = r.Text()
+	case queuesFence:
+		f.vhost = r.Text()
 	default:
 		r.Fail("unknown kind of fence")
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -52,6 +53,32 @@ func TestAFenceStopsTheWritesOfAFormerEpoch(t *testing.T) {
 	testsupport.Must(t, err)
 	expectFence(t, s, "before a repair", before, Fenced)
 	expectFence(t, s, "after a repair", after, OK)
+}
+
+func TestAFenceSeesEachChangeOfAVhostsQueuesOnDisk(t *testing.T) {
+	d := newDriver(t)
+	q := d.queue("first")
+	for _, c := range []struct {
+		what   string
+		change func()
+		want   Code
+	}{
+		{"a queue in memory", func() { d.declare(Queue{Name: "memory", Group: entry.Volatile, Broker: "b1"}) }, OK},
+		{"a restart", d.restart, OK},
+		{"a new queue", func() { d.queue("second") }, Fenced},
+		{"a replaced queue", func() {
+			d.do(AppendDeleteQueue(nil, "/", "second", 0))
+			d.queue("second")
+		}, Fenced},
+		{"a move", func() {
+			held := Home{Group: 1, Next: 2}
+			d.do(AppendRelocateQueue(AppendRelocateQueue(nil, q.ID, q.Home(), held), q.ID, held, Home{Group: 2, Former: 1}))
+		}, Fenced},
+	} {
+		_, unchanged := d.state.QueuesOnDisk("/")
+		c.change()
+		expectCode(t, c.what, d.do(AppendPutVhost(AppendFence(nil, unchanged, FenceLevel), Vhost{Name: "other"})), c.want)
+	}
 }
 
 func TestNoFenceIsWrittenBelowItsLevel(t *testing.T) {

@@ -135,8 +135,10 @@ func CheckNewQueueName(name string) *amqp.Error { return checkReserved(QueueKind
 // RabbitMQ checks the name only if the exchange does not exist.
 func CheckNewExchangeName(name string) *amqp.Error { return checkReserved(ExchangeKind, name) }
 
+const reservedPrefix = "amq."
+
 func checkReserved(kind ResourceKind, name string) *amqp.Error {
-	if strings.HasPrefix(name, "amq.") {
+	if strings.HasPrefix(name, reservedPrefix) {
 		return amqp.AccessRefused("%s name '%s' contains reserved prefix 'amq.*'", kind, name)
 	}
 	return nil

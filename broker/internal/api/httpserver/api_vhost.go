@@ -191,5 +191,7 @@ func (s *Server) deleteVhost(w http.ResponseWriter, r *http.Request, args []stri
 		writeError(w, http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '"+args[0]+"' because it is protected from deletion")
 		return
 	}
-	s.apply(w, r, "vhost deleted over http", args[0], edit{ops: topology.AppendDeleteVhost(nil, args[0])})
+	s.change(w, r, "vhost deleted over http", args[0], func(r *http.Request) (bool, error) {
+		return false, s.topology.DeleteVhost(r.Context(), args[0])
+	})
 }

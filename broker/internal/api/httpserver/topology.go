@@ -19,6 +19,8 @@ type Topology interface {
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// Add is like Change, for ops that create objects. It returns ErrRefused if the topology is full.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	// DeleteVhost fails like Change. It returns ErrNotFound if there is no such vhost.
+	DeleteVhost(ctx context.Context, name string) error
 	FormatLevel() uint64
 	// AwaitLinkLevel waits briefly until the topology can record owners. It returns the format level.
 	AwaitLinkLevel(ctx context.Context) uint64

@@ -48,6 +48,14 @@ func (l *localTopology) Change(_ context.Context, ops []byte) ([]topology.OpResu
 	return fx.Results[0].Ops, nil
 }
 
+func (l *localTopology) DeleteVhost(ctx context.Context, name string) error {
+	results, err := l.Change(ctx, topology.AppendDeleteVhost(nil, name))
+	if err == nil && results[0].Code == topology.Missing {
+		return apitypes.ErrNotFound
+	}
+	return err
+}
+
 // must applies an op that a test needs.
 func (l *localTopology) must(op []byte) {
 	if results, err := l.Change(context.Background(), op); err != nil || results[0].Code != topology.OK {

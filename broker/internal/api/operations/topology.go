@@ -49,23 +49,31 @@ func (s *Source) AwaitLinkLevel(ctx context.Context) uint64 {
 }
 
 func (s *Source) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	return s.propose(ctx, s.Metadata.Change, ops)
+	return propose(ctx, s, s.Metadata.Change, ops)
 }
 
 func (s *Source) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	return s.propose(ctx, s.Metadata.Add, ops)
+	return propose(ctx, s, s.Metadata.Add, ops)
 }
 
-// propose submits ops while the broker serves clients, and words the error for the HTTP API.
-func (s *Source) propose(ctx context.Context, submit func(context.Context, []byte) ([]topology.OpResult, error), ops []byte) (
-	[]topology.OpResult, error,
+func (s *Source) DeleteVhost(ctx context.Context, name string) error {
+	existed, err := propose(ctx, s, s.Metadata.DeleteVhost, name)
+	if err == nil && !existed {
+		return apitypes.ErrNotFound
+	}
+	return err
+}
+
+// propose submits a change while the broker serves clients, and words the error for the HTTP API.
+func propose[Change, Result any](ctx context.Context, s *Source, submit func(context.Context, Change) (Result, error), change Change) (
+	result Result, err error,
 ) {
 	if err := s.Serving(); err != nil {
-		return nil, err
+		return result, err
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
-	results, err := submit(ctx, ops)
+	result, err = submit(ctx, change)
 	var full *amqp.Error
 	switch {
 	case errors.As(err, &full):
@@ -73,7 +81,7 @@ func (s *Source) propose(ctx context.Context, submit func(context.Context, []byt
 	case err != nil:
 		err = fmt.Errorf("%w: %w", errNoMajority, cmp.Or(context.Cause(ctx), err))
 	}
-	return results, err
+	return result, err
 }
 
 var errNoMajority = errors.New("no majority of the brokers has stored the change yet, and it may take effect later")

@@ -203,11 +203,12 @@ func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
 	s.results = s.results[:0]
 }
 
-// submit hands a submission to the loop.
+// submit hands a submission to the loop. The report of a weak quorum has no results. So a submission for a
+// deleted queue gets none, and its Client learns of the deletion at the commit.
 func (s *Session) submit(m *Message) {
 	sub, weak := m.submission(s.id)
 	sub.Done = func(o raftgroup.Outcome) { s.report(sub.Seq, o) }
-	if weak {
+	if weak && s.server.handler.HasQueuesOf(m) {
 		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
 	}
 	s.server.loop.Submit(sub)

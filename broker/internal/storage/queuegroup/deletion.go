@@ -89,6 +89,9 @@ func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) 
 	}
 }
 
+// HasQueuesOf implements gateway.Handler.
+func (g *Group) HasQueuesOf(m *gateway.Message) bool { return g.state.HasQueuesOf(m.SubmittedOps()) }
+
 // Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads
 // the group. It first finishes the dead letters of all earlier rejections, requeues and publishes.
 // Safe from any goroutine.
