@@ -137,3 +137,13 @@ func TestADrainedBrokerGetsACopyOfANewGroupThatNeedsIt(t *testing.T) {
 		return b3.Copies == before+1 && b3.Leads == 0 && b3.MayStop
 	})
 }
+
+// Regression: the leader of an added group took all other brokers for down, so it couldn't hand over.
+func TestTheLeaderOfAnAddedGroupCanHandOver(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	c.Post("b1", "settings", map[string]int{"groups": 2}, 200)
+	for _, to := range c.Names {
+		c.Transfer(2, to)
+	}
+}

@@ -69,9 +69,9 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 		if err := e.elector.SetVoters(now, voters); err != nil {
 			e.cluster.Logger.Error("the elector refused the group's new voters", "group", e.group, "voters", voters, "err", err)
 		}
-		for _, name := range e.cluster.others() {
-			e.elector.PeerUp(now, name) // The elector assumes that a new voter is down.
-		}
+	}
+	for _, name := range e.cluster.others() {
+		e.elector.PeerUp(now, name) // The elector takes each voter for down until it is told otherwise.
 	}
 }
 

@@ -76,6 +76,7 @@ func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 }
 
 func (e *election) newElector(now time.Time) (err error) {
+	e.told = membershipVersion{} // The next tick tells the elector which brokers are up.
 	e.elector, err = elect.New(elect.Config{
 		Group: e.group, Self: e.cluster.Layout.self, Voters: e.voters, Jitter: e.cluster.Jitter, BalanceLimiter: e.cluster.balanceLimiter,
 	}, now)
