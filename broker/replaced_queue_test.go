@@ -1,6 +1,10 @@
 package broker_test
 
 import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -9,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Regression: the broker confirmed such a message, and dropped it with the deleted queue. Here the late broker also
@@ -58,4 +63,32 @@ func TestALateLeaderConfirmsNoMessageForAReplacedQueue(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Regression: each new queue failed the deletion's fence, so the deletion never ended.
+func TestAVhostIsDeletedWhileClientsKeepDeclaringQueues(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, func(c *broker.Config) { c.Groups = 6 })
+	for _, b := range c.Brokers {
+		bt.AwaitFormed(t, b)
+	}
+	var declared atomic.Int64
+	var declaring sync.WaitGroup
+	for i := range 12 {
+		store := c.Brokers[c.Names[i%3]].Metadata()
+		declaring.Go(func() {
+			for err := error(nil); err == nil; {
+				name := fmt.Sprint(declared.Add(1))
+				_, _, err = store.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true, Type: "classic"})
+			}
+		})
+	}
+	c.Eventually("the clients to declare queues", func() bool { return declared.Load() > 50 })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	existed, err := c.Brokers["b2"].Metadata().DeleteVhost(ctx, "/")
+	if !existed || err != nil {
+		t.Fatalf("the deletion returned %t and the error %v, want true and none", existed, err)
+	}
+	declaring.Wait()
 }

@@ -22,10 +22,10 @@ func (m *Store) DeleteVhost(ctx context.Context, vhost string) (existed bool, er
 	if err := m.Refresh(ctx); err != nil {
 		return false, err
 	}
-	for {
-		existed, err = m.tryDeleteVhost(ctx, vhost)
-		if !errors.Is(err, topology.ErrFenced) {
-			break
+	existed, err = m.tryDeleteVhost(ctx, vhost)
+	for errors.Is(err, topology.ErrFenced) {
+		if err = m.forbidNewQueues(ctx, vhost); err == nil {
+			existed, err = m.tryDeleteVhost(ctx, vhost)
 		}
 	}
 	if err != nil {
@@ -53,6 +53,12 @@ func (m *Store) tryDeleteVhost(ctx context.Context, vhost string) (existed bool,
 		return false, topology.ErrFenced
 	}
 	return results[0].Code == topology.OK, nil
+}
+
+// forbidNewQueues stops the clients that would otherwise fail each attempt with another declare.
+func (m *Store) forbidNewQueues(ctx context.Context, vhost string) error {
+	_, err := m.Change(ctx, topology.AppendPutLimit(raftgroup.TakeOps(), topology.LimitOf{Name: vhost}, topology.MaxQueues, 0))
+	return err
 }
 
 func (m *Store) queuesOnDisk(vhost string) (queues []*topology.Queue, unchanged topology.Fence) {
