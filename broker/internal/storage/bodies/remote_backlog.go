@@ -168,7 +168,9 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 		return s.sendPiece(key.to, gateway.NewBacklogSize(m, size))
 	}
 	whole, err := s.readServed(key)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if errors.Is(err, io.EOF) {
+		s.closeServed(key) // The reader's Close has no answer, so the next backup could overtake it.
+	} else if err != nil {
 		return err
 	}
 	for sent := 0; ; sent += pieceBytes {
