@@ -65,8 +65,11 @@ export const Failed = ({ why }: { why: string }) =>
     </p>
   ) : null;
 
-/** startingVhost returns the virtual host that a form preselects. */
-export const startingVhost = (vhosts: string[]): string => (vhosts.includes("/") ? "/" : (vhosts[0] ?? "/"));
+/** useVhost is a form's virtual host. Until the user chooses one, it follows the list, which may arrive late. */
+export function useVhost(vhosts: string[], given?: string): [string, (vhost: string) => void] {
+  const [chosen, choose] = useState(given);
+  return [chosen ?? (vhosts.includes("/") ? "/" : (vhosts[0] ?? "/")), choose];
+}
 
 /** useAction runs changes one at a time. It stores and returns the error message of a failed change. */
 export function useAction(): { busy: boolean; failure: string; run: (f: () => Promise<void>) => Promise<string> } {

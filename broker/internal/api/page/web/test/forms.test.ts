@@ -97,6 +97,27 @@ test("a queue gets a TTL and a dead-letter exchange by keyboard, and shows them 
   await page.getByText("Message TTL 1 min x-message-ttl").waitFor();
 });
 
+test("a form that opens before the list of virtual hosts takes the user's one", options, async () => {
+  const list = /\/api\/vhosts(\?|$)/;
+  let release = () => {};
+  const released = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  await page.route(list, (route) => released.then(() => route.continue()));
+  await page.goto(`${url}/#/queues`);
+  await page.reload();
+  await button("New queue").click();
+  await field("Name").fill("early");
+  const arrived = page.waitForResponse(list);
+  release();
+  await (await arrived).finished();
+  await page.unrouteAll({ behavior: "wait" });
+  await page.evaluate("new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
+  await button("Create the queue").click();
+  await closed();
+  assert.deepEqual(await argumentsOf("queues/forms/early"), {});
+});
+
 test("a bad value stops the form, and an unknown argument only warns", options, async () => {
   await openForm("queues", "New queue");
   await field("Name").fill("checked");

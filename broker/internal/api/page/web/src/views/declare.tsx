@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
 import { useApp } from "../app";
-import { Check, Choice, Dialog, Field, Form, startingVhost } from "../form";
+import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import { argumentsOf, useCatalogue } from "../settings/catalogue";
 import { Settings, useDraft } from "../settings/settings";
@@ -12,7 +12,7 @@ const usualForStreams = ["x-max-age", "x-max-length-bytes", "x-stream-max-segmen
 
 export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () => void; done: () => void }) {
   const [name, setName] = useState("");
-  const [vhost, setVhost] = useState(startingVhost(vhosts));
+  const [vhost, setVhost] = useVhost(vhosts);
   const [type, setType] = useState("");
   const [durable, setDurable] = useState(true);
   const [autoDelete, setAutoDelete] = useState(false);
@@ -81,7 +81,7 @@ const exchangeTypes: Record<string, string[]> = {
 export function NewExchange({ close, done }: { close: () => void; done: () => void }) {
   const { rights } = useApp();
   const vhosts = rights.permissions.map((p) => p.vhost);
-  const [vhost, setVhost] = useState(startingVhost(vhosts));
+  const [vhost, setVhost] = useVhost(vhosts);
   const [name, setName] = useState("");
   const [type, setType] = useState("topic");
   const [durable, setDurable] = useState(true);

@@ -1,7 +1,7 @@
 // The form for shovels and federation upstreams, which are both parameters.
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
-import { Choice, Dialog, Field, Form, startingVhost } from "../form";
+import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import type { Table, Vhost } from "../types";
 import { Loaded } from "../ui";
@@ -69,10 +69,9 @@ function parsed(k: Key, text: string, vhost: string): unknown {
 /** EditLink creates or changes a shovel or an upstream. A key that the user doesn't change keeps its value. */
 export function EditLink({ edited, close, done }: { edited: Edited; close: () => void; done: () => void }) {
   const vhosts = (usePoll<Vhost[]>("vhosts?columns=name", 60_000).data ?? []).map((v) => v.name);
-  const [chosen, choose] = useState(edited.vhost);
+  const [vhost, choose] = useVhost(vhosts, edited.vhost);
   const [name, setName] = useState(edited.name ?? "");
   const [typed, type] = useState<Record<string, string>>({});
-  const vhost = chosen ?? startingVhost(vhosts);
   const path = at`parameters/${edited.component}/${vhost}/${name}`;
   const stored = usePoll<Parameter>(edited.name ? path : undefined, 60_000);
   if (edited.name && !stored.data && !stored.failure) return null;

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
-import { Check, Choice, Dialog, Field, Form, startingVhost } from "../form";
+import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
 import { stringify } from "../json";
 import { policyKeys, type Setting, takes, useCatalogue } from "../settings/catalogue";
 import { Settings, useDraft } from "../settings/settings";
@@ -48,7 +48,7 @@ export function EditPolicy({
 }: Edited & { vhosts: string[]; all: Policy[]; close: () => void; done: () => void }) {
   const operator = kind !== "policies";
   const [typedName, setName] = useState(p.name ?? "");
-  const [vhost, setVhost] = useState(p.vhost ?? startingVhost(vhosts));
+  const [vhost, setVhost] = useVhost(vhosts, p.vhost);
   const [pattern, setPattern] = useState(p.pattern ?? "");
   const [to, setTo] = useState(p["apply-to"] ?? "queues");
   const [priority, setPriority] = useState(String(p.priority ?? 0));

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
-import { Choice, Dialog, Field, Form } from "../form";
+import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import type { Column } from "../table";
 import { Empty } from "../ui";
@@ -82,7 +82,7 @@ function Edit({
   done: () => void;
 }) {
   const [user, setUser] = useState(p.user ?? users[0] ?? "");
-  const [vhost, setVhost] = useState(p.vhost ?? vhosts[0] ?? "/");
+  const [vhost, setVhost] = useVhost(vhosts, p.vhost);
   const [exchange, setExchange] = useState(p.exchange ?? "amq.topic");
   const [write, setWrite] = useState(p.write ?? ".*");
   const [read, setRead] = useState(p.read ?? ".*");

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
 import { useApp } from "../app";
-import { Choice, Dialog, Field, Form } from "../form";
+import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import type { Column } from "../table";
 import type { Account, Vhost } from "../types";
@@ -185,7 +185,7 @@ function EditPermission({
   done: () => void;
 }) {
   const [user, setUser] = useState(p.user ?? users[0] ?? "");
-  const [vhost, setVhost] = useState(p.vhost ?? vhosts[0] ?? "/");
+  const [vhost, setVhost] = useVhost(vhosts, p.vhost);
   const [configure, setConfigure] = useState(p.configure ?? ".*");
   const [write, setWrite] = useState(p.write ?? ".*");
   const [read, setRead] = useState(p.read ?? ".*");
