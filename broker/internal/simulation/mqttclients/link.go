@@ -125,11 +125,8 @@ func (l *link) close() {
 func isCausedByAFault(p packet) bool {
 	const oldUnavailable = 3 // before version 5
 	reasons := map[string][]mqtt.Reason{
-		"CONNACK": {oldUnavailable, mqtt.Unavailable, mqtt.BrokerError},
-		"DISCONNECT": {
-			mqtt.BrokerError, mqtt.ShuttingDown, mqtt.KeepAliveTimeout, mqtt.TakenOver, mqtt.QuotaExceeded,
-			mqtt.AdministrativeClose, // If the session's queue is really deleted, the next CONNACK shows that.
-		},
+		"CONNACK":    {oldUnavailable, mqtt.Unavailable, mqtt.BrokerError},
+		"DISCONNECT": {mqtt.BrokerError, mqtt.ShuttingDown, mqtt.KeepAliveTimeout, mqtt.TakenOver, mqtt.QuotaExceeded},
 	}
 	return slices.Contains(reasons[p.Kind()], reasonOf(p))
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // slowly is a helper that simulates a slow link. It passes a peer's messages to the leader one at a
@@ -181,6 +182,33 @@ func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 			b1.settle(false, 1)
 			u.expectLeft(0, 0)
 		})
+	}
+}
+
+// Regression: a broker that had been paused was the first to report its consumer to the next leader.
+// That leader then cancelled the consumer's successor, because one of the two was exclusive.
+func TestADismissedConsumerDoesNotDisplaceItsSuccessor(t *testing.T) {
+	for _, exclusive := range [][2]bool{{true, true}, {true, false}, {false, true}} {
+		u, b1, b2 := newLeaderWithTwoPeers(t)
+		u.setConsensus(&laterConsensus{u.consensus, 1})
+		b2.consume(9, func(c *queue.Consumer) { c.Exclusive = exclusive[0] })
+		u.run()
+		b2.mute, b2.deaf = true, true
+		u.BrokerLost("b2")
+		u.run()
+		b1.consume(2, func(c *queue.Consumer) { c.Exclusive = exclusive[1] })
+		u.run()
+		u.leadsAnew("b1", "b2")
+		b2.mute, b2.deaf = false, false
+		b2.SetLeader("leader", 2)
+		u.run()
+		b1.SetLeader("leader", 2)
+		u.run()
+		if b1.cancels != 0 || b2.cancels != 1 {
+			t.Fatalf("exclusive %v: the successor was cancelled %d times and the dismissed consumer %d times, want 0 and 1", exclusive, b1.cancels, b2.cancels)
+		}
+		u.publish(1)
+		b1.expect("1")
 	}
 }
 
