@@ -59,6 +59,7 @@ type Channel struct {
 
 	prefetch       atomic.Uint32 // for consumers created from now on
 	globalPrefetch atomic.Uint32 // see SetSharedPrefetch
+	awaitsRoom     atomic.Bool   // see window.admits
 	freed          int           // deliveries settled since the last call of freePrefetch
 
 	groups        []*groupBuffer // the groups that know the channel's id

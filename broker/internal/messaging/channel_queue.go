@@ -32,7 +32,8 @@ type channelQueue struct {
 	early        bool // settlements may take effect before their fsync, under these policies
 	policies     *topology.Applied
 
-	pace ackPace // guarded by the mutex of channel.unacked
+	window *window // set before the first delivery
+	pace   ackPace // guarded by the mutex of channel.unacked
 
 	// Messages that are settled but not yet submitted, by outcome.
 	acked, requeued, nacked, released []entry.Range

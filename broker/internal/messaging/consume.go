@@ -113,6 +113,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.Load(), arguments: keptArguments(m.Arguments),
 		identities: identitiesFor(m.Arguments), stream: stream,
 	}
+	s.channelQueue.window = s.newWindow()
 	if stream != nil {
 		s.noAck, s.channelQueue.stream = stream.chunks || m.NoAck, stream
 		ch.run(ctx, func(ctx context.Context) error { return s.attachToStream(ctx, started) })

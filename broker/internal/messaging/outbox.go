@@ -323,7 +323,7 @@ func (o *outbox) awaitDrained() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	last := o.mu.takes // the last batch to wait for
-	if len(o.mu.next.segments) > 0 {
+	if len(o.mu.next.segments) > 0 || o.mu.recheckStale {
 		last++
 	}
 	for o.mu.takes < last || o.mu.takes == last && o.mu.writing {

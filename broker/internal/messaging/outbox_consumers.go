@@ -126,10 +126,11 @@ func (o *outbox) freePrefetch(ch *Channel, n int) {
 	ch.out.sharedPrefetch.settled(n, o)
 }
 
-// sendParked queues the deliveries of a consumer that its channel's sharedPrefetch has parked.
+// sendParked queues the deliveries of a consumer that a prefetch has stopped.
 func (o *outbox) sendParked(s *consumer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.liftWindow(s)
 	s.channel.out.sharedPrefetch.sendAllTo(s, o)
 }
 
@@ -147,6 +148,7 @@ func (o *outbox) finishCancel(s *consumer, answer bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.unregister(s.id)
+	o.liftWindow(s)
 	s.channel.out.sharedPrefetch.sendAllTo(s, o)
 	if answer {
 		o.putDelivery(delivery{to: s, isEnd: true})
@@ -176,6 +178,7 @@ func (o *outbox) endWithoutQueue(s *consumer) {
 	if out.tags[s.tag] != s {
 		return // The client cancelled the consumer at the same time, or it was replaced.
 	}
+	o.liftWindow(s)
 	out.sharedPrefetch.remove(s.tag)
 	delete(out.tags, s.tag)
 	if out.deleting == s.queue.ID {
@@ -214,6 +217,7 @@ func (o *outbox) closeChannel(ch *Channel) {
 	defer o.mu.Unlock()
 	for _, s := range ch.out.tags {
 		o.unregister(s.id)
+		o.liftWindow(s) // The writer then drops what it holds back.
 	}
 	ch.out.tags = nil
 	ch.out.sharedPrefetch.parked = nil

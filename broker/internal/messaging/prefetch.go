@@ -90,8 +90,12 @@ func (s *sharedPrefetch) remove(tag string) (removed []delivery) {
 }
 
 // freePrefetch tells the shared prefetch how many deliveries were settled since the
-// last call.
+// last call. It also wakes a writer that waits for room in a window.
 func (ch *Channel) freePrefetch() {
+	if ch.awaitsRoom.Load() {
+		ch.awaitsRoom.Store(false)
+		ch.conn.Resume()
+	}
 	n := ch.freed
 	ch.freed = 0
 	if n == 0 || ch.globalPrefetch.Load() == 0 {

@@ -95,6 +95,7 @@ func (s *consumer) followQueue() {
 		noAck: s.noAck, exclusive: s.exclusive, prefetch: s.prefetch, arguments: s.arguments, maxUnwritten: s.maxUnwritten,
 		channelQueue: ch.newChannelQueue(q, b, s.channelQueue.subscription.consumer, s.arguments),
 	}
+	next.channelQueue.window = s.channelQueue.window
 	if s.identities != nil {
 		next.identities = new(identities)
 	}
@@ -161,6 +162,7 @@ func (s *consumer) retarget(err error) bool {
 		return false
 	}
 	to := s.channel.newChannelQueue(q, b, s.id, s.arguments)
+	to.window = s.channelQueue.window
 	c.outbox.setPlace(s, q, to)
 	return true
 }

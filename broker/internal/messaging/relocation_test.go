@@ -116,6 +116,40 @@ func TestNoDeliveryOfAMovedQueueFollowsItsCancel(t *testing.T) {
 	})
 }
 
+// Regression: the new group delivered a whole prefetch, while the client still held the former group's messages.
+func TestAConsumerKeepsItsPrefetchWhenItsQueueMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newMovingQueue(t)
+		c := u.ch.conn
+		w := newWriter(t.Context(), c)
+		expectLast := func(when string, want entry.MessageID) {
+			t.Helper()
+			batch, _ := c.outbox.take(outgoing{})
+			testsupport.Must(t, w.write(&batch))
+			if got := u.received.Message; got != want {
+				t.Fatalf("%s, the client's last message is %d, want %d", when, got, want)
+			}
+		}
+		u.ch.SetPrefetch(2)
+		testsupport.Must(t, u.ch.Consume(t.Context(), ConsumerSpec{Queue: "q", Tag: "c"}, func(string) {}))
+		u.ch.Await()
+		u.deliver(1)
+		u.move()
+		c.supervisor.followRelocatedQueues()
+		defer c.supervisor.stop()
+
+		g := &u.groups[2]
+		for id := entry.MessageID(2); id <= 5; id++ {
+			g.receiver.Deliver([]queue.Delivery{{Consumer: g.consumer.ID, Queue: 1, Message: id}}, 0)
+		}
+		expectLast("after the move", 2)
+		testsupport.Must(t, u.ch.Settle(1, false, Acked))
+		expectLast("after an ack", 3)
+		u.ch.Cancel("c", true)
+		expectLast("after the cancel", 5)
+	})
+}
+
 // An exactly-once link recognizes the messages that it has passed by their identities.
 func TestAConsumerKeepsItsTermsWhenItsQueueMoves(t *testing.T) {
 	for _, spec := range []ConsumerSpec{

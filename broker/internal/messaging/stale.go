@@ -89,6 +89,7 @@ func (w *writer) writeStale() error {
 	w.bodies.Expect(&outgoing{deliveries: stale})
 	for i := range stale {
 		stale[i].to.stale = 0
+		stale[i].to.channelQueue.window.reopen()
 	}
 	for i := range stale {
 		if err := w.encode(&stale[i]); err != nil {

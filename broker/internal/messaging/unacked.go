@@ -95,6 +95,7 @@ func (u *unacked) put(tag uint64, e unackedDelivery, now int64) {
 	c.live |= 1 << (tag % unackedChunk)
 	c.entries[tag%unackedChunk] = e
 	e.channelQueue.pace.delivered++
+	e.channelQueue.window.count(1)
 	u.mu.count++
 }
 
@@ -129,7 +130,9 @@ func (u *unacked) chunk(tag uint64) *chunk {
 // clear removes an entry, and the chunks that became empty. REQUIRES: mu held.
 func (u *unacked) clear(c *chunk, word, bit uint64) {
 	c.live &^= 1 << bit
-	c.entries[bit].channelQueue.pace.settled++
+	from := c.entries[bit].channelQueue
+	from.pace.settled++
+	from.window.count(-1)
 	c.entries[bit] = unackedDelivery{}
 	u.mu.count--
 	if c.live != 0 {

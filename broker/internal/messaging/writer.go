@@ -181,7 +181,7 @@ func (w *writer) encode(d *delivery) error {
 	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
 		return nil
 	}
-	if channel.link != nil && !channel.link.HasRoom() {
+	if channel.link != nil && !channel.link.HasRoom() || !to.channelQueue.window.admits(channel) {
 		w.holdBack(d)
 		return nil
 	}

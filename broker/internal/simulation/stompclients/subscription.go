@@ -56,8 +56,7 @@ func (s *session) subscribe(q *ledger.Queue, headers string, o outcome, got func
 	s.receivers[sub.id] = func(f frame) {
 		sub.held = append(sub.held, delivery{got(f), ackHeader(s.version, f)})
 		sub.unsettled++
-		// After a move or a new leader, the group may not count the messages that the consumer holds.
-		if sub.unsettled > sub.prefetch*(1+s.Faults()) {
+		if sub.unsettled > sub.prefetch {
 			s.Failf("has %d unacked messages of %s, but a prefetch of %d", sub.unsettled, q.Name, sub.prefetch)
 		}
 	}

@@ -1,0 +1,62 @@
+package messaging
+
+import "sync/atomic"
+
+// window keeps a consumer to its prefetch when its group can't. The group doesn't count the messages that the
+// client holds from the queue's former group, or that a new leader has not assigned to this consumer. So it
+// delivers too many, and the writer holds those back until the client has settled others.
+//
+// A consumer passes its window on to its replacement. The nil window has no limit.
+type window struct {
+	limit   int32
+	unacked atomic.Int32
+	lifted  atomic.Bool
+	// holds is set while a delivery is held back. A replacement's deliveries must not pass it. The writer owns it.
+	holds bool
+}
+
+// newWindow returns nil for a consumer without a prefetch, and for one that keeps its own account.
+func (s *consumer) newWindow() *window {
+	if s.prefetch == 0 || s.noAck || s.stream != nil || s.channel.link != nil {
+		return nil
+	}
+	return &window{limit: int32(min(s.prefetch, 1<<31-1))}
+}
+
+func (w *window) count(n int32) {
+	if w != nil {
+		w.unacked.Add(n)
+	}
+}
+
+func (w *window) hasRoom() bool { return w.unacked.Load() < w.limit || w.lifted.Load() }
+
+// admits reports whether the writer may append a delivery. If not, the channel's next settlement wakes the writer.
+func (w *window) admits(ch *Channel) bool {
+	if w == nil || !w.holds && w.hasRoom() {
+		return true
+	}
+	ch.awaitsRoom.Store(true)
+	w.holds = w.holds || !w.hasRoom() // A settlement may just have missed the flag.
+	return !w.holds
+}
+
+// reopen is called before the writer offers the held-back deliveries again.
+func (w *window) reopen() {
+	if w != nil {
+		w.holds = false
+	}
+}
+
+// liftWindow lets all deliveries of an ending consumer pass, because they must precede its end. REQUIRES: mu held.
+func (o *outbox) liftWindow(s *consumer) {
+	w := s.channelQueue.window
+	if w == nil {
+		return
+	}
+	w.lifted.Store(true)
+	if s.channel.awaitsRoom.Load() {
+		o.mu.recheckStale = true
+		o.signal()
+	}
+}
