@@ -35,7 +35,7 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 			for _, g := range s.Segments {
 				key := segmentKey{q, g.First}
 				have, _ := c.listed(key)
-				if err := c.fill(ctx, key, have, g, index, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
+				if err := c.fill(ctx, key, have, g, purpose{index: index, needsAll: true}, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
 					return err
 				}
 			}

@@ -27,13 +27,41 @@ const (
 // ErrGone is returned by Config.Fetch for a segment that retention or a deletion has removed.
 var ErrGone = errors.New("streamfiles: the segment was removed")
 
+// purpose says why a segment is filled. A repair passes the zero value.
+type purpose struct {
+	index uint64 // the index of a catch-up's checkpoint
+	// needsAll is set if success lets the group delete another copy. A gap then needs the answers of all copies.
+	needsAll bool
+}
+
+// Complete reads all segments, and repairs them. After it has succeeded, no other copy has a chunk that
+// this one lacks. So the group may delete another copy without a successor.
+func (c *Copy) Complete(ctx context.Context) error {
+	var keys []segmentKey
+	c.mu.Lock()
+	for q, s := range base.InKeyOrder(c.mu.streams) {
+		for _, g := range s.Segments {
+			keys = append(keys, segmentKey{q, g.First})
+		}
+	}
+	c.mu.Unlock()
+	for _, key := range keys {
+		err := c.repair(ctx, key, purpose{needsAll: true})
+		if err != nil && !errors.Is(err, errGap) {
+			c.suspect(key) // A plain repair shows the gap meanwhile.
+			return err
+		}
+	}
+	return nil
+}
+
 // Repair checks the whole segment in which Read has found damage. It fetches the damaged chunks from another
 // copy, and rebuilds the index. It fails if a gap is left, but repairs the rest.
 func (c *Copy) Repair(ctx context.Context, d *Damage) error {
 	if _, known := c.GapOf(d); known && !c.mayShrink(ctx, d.segment) {
 		return fmt.Errorf("%v: %w", d, errGap)
 	}
-	return c.repair(ctx, d.segment)
+	return c.repair(ctx, d.segment, purpose{})
 }
 
 // RepairSoon is like Repair, but works in the background, and retries until it succeeds.
@@ -67,7 +95,7 @@ func (c *Copy) repairSuspects() {
 		if !due[key] && !c.mayShrink(c.context, key) {
 			continue
 		}
-		if err := c.repair(c.context, key); c.context.Err() != nil {
+		if err := c.repair(c.context, key, purpose{}); c.context.Err() != nil {
 			return
 		} else if err != nil {
 			c.config.Logger.Error("a stream's file is damaged, and can't be repaired yet", "err", err)
@@ -128,14 +156,14 @@ func (c *Copy) exclusively(ctx context.Context, f func(context.Context) error) e
 	return f(ctx)
 }
 
-func (c *Copy) repair(ctx context.Context, key segmentKey) error {
+func (c *Copy) repair(ctx context.Context, key segmentKey, why purpose) error {
 	return c.exclusively(ctx, func(ctx context.Context) error {
 		g, there := c.listed(key)
 		if !there {
 			return nil
 		}
 		var damage error
-		err := c.fill(ctx, key, chunks.Segment{}, g, 0, func(found error) {
+		err := c.fill(ctx, key, chunks.Segment{}, g, why, func(found error) {
 			if damage == nil {
 				damage = found
 			}
@@ -170,8 +198,7 @@ func (c *Copy) endRepair(key segmentKey, damage error) error {
 }
 
 // fill makes a segment's files right, from the end of the part "have" up to the end of the part "want".
-// A catch-up passes its checkpoint's index, and a repair passes 0.
-func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, index uint64, found func(error)) error {
+func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, why purpose, found func(error)) error {
 	q := chunks.Query{
 		Queue: key.queue, Offset: max(have.Next, key.first), MaxBytes: repairBytes,
 		Hint: chunks.Place{Segment: key.first, Slot: have.Chunks, Position: have.Bytes},
@@ -185,7 +212,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		run, damage := c.readAt(key, want, q.Hint, q, buffer)
 		if damage != nil {
 			found(damage)
-			got, err := c.obtain(ctx, key, want, q, index)
+			got, err := c.obtain(ctx, key, want, q, why)
 			if err != nil {
 				return fmt.Errorf("%v; fetching it from another copy: %w", damage, err)
 			}
@@ -210,16 +237,13 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 }
 
 // obtain gets the chunks at a query's hint from another copy, or finds the gap that begins there.
-//
-// The end of a catch-up lets the group delete the copy that this one replaces. So a catch-up needs the answers of
-// all copies. A repair lets nothing be deleted, and goes on with those that it gets.
-func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, index uint64) (chunks.Finding, error) {
-	run, failure := c.config.Fetch(ctx, c.config.Group, q, index)
+func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, why purpose) (chunks.Finding, error) {
+	run, failure := c.config.Fetch(ctx, c.config.Group, q, why.index)
 	if failure == nil || errors.Is(failure, ErrGone) {
 		return chunks.Finding{Data: run.Data}, failure
 	}
-	catchesUp := index > 0
-	found, err := c.search(ctx, key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset}, catchesUp)
+	catchesUp := why.index > 0
+	found, err := c.search(ctx, key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset}, why.needsAll)
 	if _, there := c.listed(key); !there && !catchesUp { // Retention has overtaken the repair, and that is no gap.
 		return chunks.Finding{}, ErrGone
 	}

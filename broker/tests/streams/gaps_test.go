@@ -158,13 +158,7 @@ func TestABackupSavesAllButAGapAndItsRestoreKeepsTheOffsets(t *testing.T) {
 
 func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {
 	t.Parallel()
-	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
-	fill(bt.NewClient(t, c.Brokers["b1"]))
-	awaitEqualFiles(c, t, c.Names...)
-	c.Stop(c.Names...)
-	for _, name := range []string{"b1", "b2"} {
-		flip(t, files(t, c.Configs[name].Data, ".segment")[1])
-	}
+	c := damagedButAtB3(t)
 	c.Start("b1", "b2")
 	c.Join("b4")
 	c.Eventually("b4 to be active", func() bool { return c.Member("b1", "b4").State == "active" }) // So b3 gets a successor.
@@ -177,4 +171,46 @@ func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {
 	c.Start("b3")
 	c.AwaitRemoval("b3")
 	readFrom(t, c.Brokers["b4"], "first").expect(0, 199)
+}
+
+// damagedButAtB3 returns a stopped cluster of three, in which only b3 has one of the stream's chunks.
+func damagedButAtB3(t *testing.T) *bt.Cluster {
+	t.Helper()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
+	fill(bt.NewClient(t, c.Brokers["b1"]))
+	awaitEqualFiles(c, t, c.Names...)
+	c.Stop(c.Names...)
+	for _, name := range []string{"b1", "b2"} {
+		flip(t, files(t, c.Configs[name].Data, ".segment")[1])
+	}
+	return c
+}
+
+func TestTheOnlyGoodChunkOutlivesFewerCopies(t *testing.T) {
+	t.Parallel()
+	c := damagedButAtB3(t)
+	c.Start(c.Names...)
+	c.Post("b1", "settings", apitypes.ClusterSettings{Copies: 1}, 200)
+	c.AwaitCopies(1)
+	if c.HasCopy("b3", 1) {
+		t.Fatal("b3 has kept its copy, so the test proves nothing")
+	}
+	readFrom(t, c.Brokers["b3"], "first").expect(0, 199)
+}
+
+func TestTheOnlyGoodChunkOutlivesARemovalWithoutASuccessor(t *testing.T) {
+	t.Parallel()
+	c := damagedButAtB3(t)
+	c.Start("b1", "b2")
+	c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 200)
+	c.Eventually("a gap, or the removal", func() bool {
+		if c.IsRemoved("b3", "b1") {
+			t.Fatal("BROKEN PROMISE: the group has dropped the only good copy of a chunk")
+		}
+		leader := c.Leader(1)
+		return len(bt.Get[apitypes.Node](t, c.Brokers[leader], "nodes/"+leader).Log.StreamGaps) > 0
+	})
+	c.Start("b3")
+	c.AwaitRemoval("b3")
+	readFrom(t, c.Brokers["b1"], "first").expect(0, 199)
 }

@@ -121,7 +121,7 @@ func (e *election) proposeChange(now time.Time) {
 //     maxLearnerLag entries.
 //  4. A member that should no longer have a copy is removed, once its successors can vote and a
 //     majority is reachable without that member. If that member is the leader, it transfers
-//     leadership first.
+//     leadership first. A member without a successor also waits for mayShrink.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
@@ -157,7 +157,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 		case name == "" || wanted[name] == id:
 		case id == layout.id:
 			e.transferLeadership(now, wanted)
-		case !e.canSpare(id, m):
+		case !e.canSpare(id, m) || !e.mayShrink(now, id):
 		default:
 			return raftpb.ConfChangeRemoveNode, id, true
 		}

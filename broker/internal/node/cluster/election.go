@@ -57,6 +57,8 @@ type election struct {
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
 	// was last called.
 	transferredAt, reportedAt time.Time
+	// completion is the latest attempt that mayShrink has started, or nil.
+	completion *completion
 }
 
 // AddGroup registers a group for elections and checkpoint transfers. It must be called before the
