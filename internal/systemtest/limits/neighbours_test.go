@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,6 +46,7 @@ func TestNeighbours(t *testing.T) {
 		{"lasting sessions never read", func(n neighbourhood) { n.unreadPayloads("session-expiry=3600") }},
 		{"MQTT sends large messages", neighbourhood.largePublishers},
 		{"AMQP 1.0 sends large messages", neighbourhood.largeSenders},
+		{"devices with wills lose their sockets at once", neighbourhood.outage},
 	} {
 		t.Run(run.name, func(t *testing.T) {
 			at, err := freeport.Addresses(2)
@@ -243,4 +245,27 @@ func (n neighbourhood) largeSenders() {
 	}
 	all.Wait()
 	testsupport.Must(n.t, errors.Join(errs...))
+}
+
+func (n neighbourhood) outage() {
+	n.declare("wills", true, nil)
+	testsupport.Must(n.t, n.QueueBind("wills", "gone.#", "amq.topic", false, nil))
+	devices := make([]*mqtttest.Client, size(8000, 2000))
+	number := 0
+	for batch := range slices.Chunk(devices, 100) {
+		for i := range batch {
+			number++
+			batch[i] = mqtttest.Dial(n.t, n.mqtt, 5)
+			batch[i].Send(fmt.Sprintf("CONNECT clean=1 client=d%d will-qos=1 will-topic=gone/%[1]d will-payload=x", number))
+			batch[i].Send(fmt.Sprintf("SUBSCRIBE id=1 filter=orders/%d:1", number))
+		}
+		for _, d := range batch {
+			d.Expect("CONNACK")
+			d.Expect("SUBACK")
+		}
+	}
+	for _, d := range devices {
+		d.Socket.Close()
+	}
+	wait.For(n.t, "all wills", func() bool { return int(n.queue("wills").Ready) == len(devices) })
 }
