@@ -3,7 +3,7 @@ package messaging
 import "sync/atomic"
 
 // window keeps a consumer to its prefetch when its group can't. The group doesn't count the messages that the
-// client holds from the queue's former group, or that a new leader has not assigned to this consumer. So it
+// client holds from the queue's former group, or that it has taken back from a broker that was cut off. So it
 // delivers too many, and the writer holds those back until the client has settled others.
 //
 // A consumer passes its window on to its replacement. The nil window has no limit.

@@ -134,9 +134,10 @@ type channel struct {
 	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
-	// The field "by" holds, for each queue, the consumer that received all of the unacked messages. The
-	// value is 0 if several consumers received them, or if a basic.get received any of them.
-	by map[entry.QueueID]queue.ConsumerID
+	// The field "by" holds, for each queue, the consumer that received the unacked messages, except for those
+	// in the field "others". The consumer 0 stands for basic.get.
+	by     map[entry.QueueID]queue.ConsumerID
+	others map[entry.QueueID]map[entry.MessageID]queue.ConsumerID // has no empty maps
 }
 
 func NewClient(config Config) *Client {

@@ -61,8 +61,8 @@ func (c *Client) needsAck(n Settlement) bool {
 	if ch == nil || ch.prefetch > 0 { // A channel's shared prefetch also covers other queues.
 		return true
 	}
-	f := c.mu.consumers.all[ch.by[n.Queue]] // This is nil for basic.get, and for several consumers.
-	if f == nil || f.NoAck {
+	f := c.mu.consumers.all[ch.by[n.Queue]] // This is nil for basic.get.
+	if f == nil || f.NoAck || ch.others[n.Queue] != nil {
 		return true
 	}
 	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), c.mu.held.messages

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -25,13 +26,16 @@ func (c *Client) delivered(d *queue.Delivery, got bool) {
 		s = &idset.Set{}
 		ch.unacked[d.Queue] = s
 	}
-	if s.Empty() {
-		ch.by[d.Queue] = d.Consumer
-	} else if ch.by[d.Queue] != d.Consumer {
-		ch.by[d.Queue] = 0
-	}
+	receiver := d.Consumer
 	if got {
-		ch.by[d.Queue] = 0
+		receiver = 0
+	}
+	if s.Empty() {
+		ch.by[d.Queue] = receiver
+	} else if ch.by[d.Queue] != receiver {
+		others := ch.others[d.Queue]
+		base.Put(&others, d.Message, receiver)
+		base.Put(&ch.others, d.Queue, others)
 	}
 	s.Add(d.Message)
 }
@@ -57,10 +61,32 @@ func (ch *channel) remove(q entry.QueueID, r entry.Range) {
 		return
 	}
 	s.Remove(r)
+	if others := ch.others[q]; others != nil {
+		for id := r.First; id <= r.Last && len(others) > 0; id++ {
+			delete(others, id)
+		}
+		if len(others) == 0 {
+			delete(ch.others, q)
+		}
+	}
 	if s.Empty() && len(ch.unacked) > keptQueues {
 		delete(ch.unacked, q)
 		delete(ch.by, q)
 	}
+}
+
+// byReceiver returns a queue's unacked messages by the consumers that received them.
+func (ch *channel) byReceiver(q entry.QueueID) map[queue.ConsumerID][]entry.Range {
+	rest := ch.unacked[q].Clone()
+	held := make(map[queue.ConsumerID][]entry.Range)
+	for id, receiver := range base.InKeyOrder(ch.others[q]) {
+		held[receiver] = entry.AppendID(held[receiver], id)
+		rest.Remove(entry.Range{First: id, Last: id})
+	}
+	if !rest.Empty() {
+		held[ch.by[q]] = rest.Ranges()
+	}
+	return held
 }
 
 // forgetClosed forgets a closed channel that has nothing unacked, and reports whether it

@@ -42,6 +42,7 @@ func (c *Client) endGone() {
 	c.mu.consumers = consumerTable{}
 	for id, ch := range c.mu.channels {
 		ch.unacked, ch.by = make(map[entry.QueueID]*idset.Set), make(map[entry.QueueID]queue.ConsumerID)
+		ch.others = nil
 		c.forgetClosed(id)
 	}
 	c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -165,22 +166,20 @@ func (c *Client) sendConsumers() {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
-	sent := make(map[queue.ChannelID]map[entry.QueueID]bool)
+	unreported := c.unackedByReceiver()
+	attached := make(map[queue.ChannelID]bool)
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
 		if f.detached {
 			continue // Messages not yet written to this consumer's socket are reported below, with the consumer's channel.
 		}
 		var held []entry.Range
-		switch ch := c.mu.channels[f.Channel]; {
-		case f.NoAck:
+		if f.NoAck {
 			held = slices.Clone(f.unwritten.Ranges())
-		case ch != nil && ch.by[f.Queue] == id && ch.unacked[f.Queue] != nil:
-			held = slices.Clone(ch.unacked[f.Queue].Ranges())
-			if sent[f.Channel] == nil {
-				sent[f.Channel] = make(map[entry.QueueID]bool)
-			}
-			sent[f.Channel][f.Queue] = true
+		} else if of := unreported[OwnershipKey{f.Channel, f.Queue}]; of[id] != nil {
+			held = of[id]
+			delete(of, id)
+			attached[f.Channel] = true
 		}
 		m := NewAttach(f.Consumer, f.uncredited, held)
 		m.Call = attaching[id]
@@ -189,17 +188,29 @@ func (c *Client) sendConsumers() {
 			c.toLeader(NewTurn(id, f.turn.Turn))
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.mu.channels)) {
-		ch := c.mu.channels[id]
-		if _, any := sent[id]; ch.prefetch > 0 || !any { // The leader has to learn that the channel is open.
+	for id, ch := range base.InKeyOrder(c.mu.channels) {
+		if ch.prefetch > 0 || !attached[id] { // The leader has to learn that the channel is open.
 			c.toLeader(NewLimit(id, ch.prefetch))
 		}
 		for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
-			if s := ch.unacked[q]; !s.Empty() && !sent[id][q] {
-				m := NewUnacked(id, q, slices.Clone(s.Ranges()))
+			for _, held := range base.InKeyOrder(unreported[OwnershipKey{id, q}]) {
+				m := NewUnacked(id, q, held)
 				m.Consumer.OfLink = ch.ofLink // The channel may have no consumer that says so.
 				c.toLeader(m)
 			}
 		}
 	}
+}
+
+// unackedByReceiver lets a new leader count each message towards the prefetch of its consumer. REQUIRES: mu held.
+func (c *Client) unackedByReceiver() map[OwnershipKey]map[queue.ConsumerID][]entry.Range {
+	all := make(map[OwnershipKey]map[queue.ConsumerID][]entry.Range)
+	for id, ch := range c.mu.channels {
+		for q, s := range ch.unacked {
+			if !s.Empty() {
+				all[OwnershipKey{id, q}] = ch.byReceiver(q)
+			}
+		}
+	}
+	return all
 }

@@ -212,6 +212,30 @@ func TestADismissedConsumerDoesNotDisplaceItsSuccessor(t *testing.T) {
 	}
 }
 
+// Regression: each new leader gave a whole prefetch to the consumers of a channel whose messages had several receivers.
+func TestANewLeaderCountsEachConsumersMessages(t *testing.T) {
+	u, b1, _ := newLeaderWithTwoPeers(t)
+	u.setConsensus(&laterConsensus{u.consensus, 1})
+	u.publish(9)
+	b1.ask()
+	b1.expect("1")
+	b1.consume(1, prefetch(2))
+	b1.expect("2 3")
+	b1.consume(2, prefetch(1))
+	b1.expect("4")
+	for term := uint64(2); term <= 3; term++ {
+		u.leadsAnew("b1")
+		b1.SetLeader("leader", term)
+		b1.expect("")
+	}
+	b1.settle(false, 1)
+	b1.expect("")
+	b1.settle(false, 4)
+	b1.expect("5")
+	b1.settle(false, 2, 3)
+	b1.expect("6 7")
+}
+
 // Regression: a leader recorded b2's session in the log because of a consumer that held no messages.
 // That leader was lost before b2 had finished reporting its unacked messages. The next leader then
 // trusted b2's stale claims to messages.
