@@ -13,6 +13,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // ledger records which messages were confirmed and which were acked.
@@ -56,7 +58,7 @@ func TestChurnLosesAndDuplicatesNoMessages(t *testing.T) {
 		seed = s
 	}
 	t.Logf("seed %d", seed)
-	_, address := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 3 })
+	b, address := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 3 })
 	url := "amqp://guest:guest@" + address + "/"
 	const queues, publishers, consumers, each = 5, 3, 6, 400
 	setup := bt.OpenChannel(t, bt.Dial(t, address))
@@ -95,6 +97,10 @@ func TestChurnLosesAndDuplicatesNoMessages(t *testing.T) {
 	publishing.Wait()
 	close(done)
 	consuming.Wait()
+	// A dropped connection keeps its messages until the broker has noticed its end.
+	wait.For(t, "the consumers' connections to end", func() bool {
+		return len(bt.Get[[]apitypes.Connection](t, b, "connections")) == 1+publishers
+	})
 	drain(t, setup, l, queues)
 	l.mu.Lock()
 	defer l.mu.Unlock()
