@@ -68,10 +68,22 @@ func (c *raw) nextFrame() *wire.Frame {
 	return f
 }
 
-// expectOn reads the next frame, which must have the channel and the performative.
+// nextPerformative skips heartbeats. The broker sends them whenever a connection has waited for some seconds.
+func (c *raw) nextPerformative() *wire.Frame {
+	c.t.Helper()
+	for began := time.Now(); time.Since(began) < bt.Timeout; {
+		if f := c.nextFrame(); f.Descriptor != heartbeat {
+			return f
+		}
+	}
+	c.t.Fatalf("got only heartbeats for %v", bt.Timeout)
+	return nil
+}
+
+// expectOn reads the next performative, which must be the given one, on the given channel.
 func (c *raw) expectOn(channel uint16, performative uint64) *wire.Frame {
 	c.t.Helper()
-	f := c.nextFrame()
+	f := c.nextPerformative()
 	if f.Channel != channel || f.Descriptor != performative {
 		c.t.Fatalf("got the performative %#x on channel %d with %v, want %#x on %d", f.Descriptor, f.Channel, f.Fields[:7], performative, channel)
 	}

@@ -29,10 +29,7 @@ func TestTheBrokerSettlesAnOutcomeOnlyWhenItIsStored(t *testing.T) {
 		t.Fatal(bt.BrokenPromise + "the broker has answered an outcome without a majority")
 	}
 	cluster.Start(mirrors...)
-	f := s.nextFrame()
-	for f.Descriptor == heartbeat {
-		f = s.nextFrame()
-	}
+	f := s.nextPerformative()
 	if f.Descriptor != wire.Disposition || !f.Fields[3].IsTrue() {
 		t.Errorf("got the performative %#x with %v, want a disposition that settles", f.Descriptor, f.Fields[:5])
 	}
