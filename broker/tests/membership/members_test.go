@@ -24,7 +24,9 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	c.Start("b1")
 	c.Eventually("b1 and b2 to have 4 queue groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
 	p := bt.Confirming(t, c.Address("b2"))
-	c.Leader(bt.FirstGroup + 3) // A group gets new queues only once it has a leader.
+	for g := range entry.GroupID(4) {
+		c.Leader(bt.FirstGroup + g) // A group gets new queues only once it has a leader.
+	}
 	for n := range 8 {
 		p.Declare(fmt.Sprint(n), bt.DurableQueue)
 		p.Publish("", fmt.Sprint(n), "1")
