@@ -51,11 +51,17 @@ func TestALateLeaderConfirmsNoMessageForAReplacedQueue(t *testing.T) {
 			resume := stallLoop(t, c.Brokers[late].Metadata().Loop())
 			one.remove(t, c.Brokers[leader], late)
 			bt.Request(t, c.Brokers[leader], bt.Guest, "PUT", "queues/%2F/q", one.declaration, 201)
+			for _, mirror := range c.Others(late) {
+				c.dropRaftFrom(mirror, late) // Otherwise the commit may come before the weak quorum.
+			}
 			confirm, err := publisher.PublishWithDeferredConfirm("", "q", false, false, amqp091.Publishing{Body: []byte("late")})
 			bt.Must(t, err)
 			select {
 			case <-confirm.Done():
 			case <-time.After(200 * time.Millisecond): // A right answer needs the topology, so it may wait.
+			}
+			for _, mirror := range c.Others(late) {
+				c.acceptRaftFrom(mirror, late)
 			}
 			resume()
 			if confirm.Wait() && bt.NewClient(t, c.Brokers[leader]).Messages("q") != 1 {
