@@ -326,10 +326,15 @@ func (e *Elector) Leads() bool { return e.local.Role == Leader && e.leader.name 
 // refusal ends when the leader is heard again.
 func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 
-// DisablesElectionTimeout reports whether raft's ticks must not start elections. That is the case
-// if the group's smallest ack quorum requires fenced positions (see the package documentation),
-// because raft would elect a mirror without comparing those positions.
-func (e *Elector) DisablesElectionTimeout() bool { return e.local.Role != Leader && e.needsFences() }
+// DisablesElectionTimeout reports whether raft's ticks must not start elections. There are two reasons:
+//   - The group's smallest ack quorum requires fenced positions (see the package documentation), and
+//     raft would elect a mirror without comparing those positions.
+//   - The leader is quiescent, and sends raft no heartbeats. This holds only for a voter, whose elector
+//     notices if that leader is lost. A broker that is being removed has only raft's timeout for that,
+//     and refuses its vote until then.
+func (e *Elector) DisablesElectionTimeout() bool {
+	return e.local.Role != Leader && e.needsFences() || e.self >= 0 && e.LeaderQuiescent()
+}
 
 func (e *Elector) voter(name string) *voter {
 	for i := range e.voters {

@@ -134,6 +134,22 @@ func TestWhenAMirrorMayQuiesce(t *testing.T) {
 	}
 }
 
+// Regression: a broker that was being removed waited for ever for a lost leader, and refused that
+// leader its vote after a restart. In a cluster of two, nobody could lead.
+func TestOnlyAVoterDisablesRaftsTimeoutForAQuiescentLeader(t *testing.T) {
+	l := newLone(t)
+	l.Beat(l.now, "b1", quiet)
+	if !l.DisablesElectionTimeout() {
+		t.Error("a voter keeps raft's timeout, although the leader sends raft no heartbeats")
+	}
+	if err := l.SetVoters(l.now, []string{"b1", "removed"}); err != nil {
+		t.Fatal(err)
+	}
+	if l.DisablesElectionTimeout() {
+		t.Error("a removed broker would never forget its leader")
+	}
+}
+
 // A leader's silence counts from its last beat, even if only the Watch received that beat.
 func TestResumedMirrorDetectsSilentLeaderOnTime(t *testing.T) {
 	l := newLone(t)

@@ -120,7 +120,7 @@ func (e *election) AfterRound(ticked bool) {
 	}
 	e.reportState(now)
 	e.elector.Tick(now)
-	e.node.DisableElectionTimeout(e.elector.DisablesElectionTimeout() || e.elector.LeaderQuiescent())
+	e.node.DisableElectionTimeout(e.elector.DisablesElectionTimeout())
 	e.actions = e.elector.Actions(e.actions[:0])
 	for i := range e.actions {
 		e.perform(now, &e.actions[i])

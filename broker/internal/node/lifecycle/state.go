@@ -148,6 +148,9 @@ func (s *State) CutOff() error {
 			away = append(away, p.Name)
 		}
 	}
+	if len(away) == 0 { // Peers doesn't list such a broker.
+		away = []string{"a broker that is being removed"}
+	}
 	err := fmt.Errorf("%s has no majority of the brokers: it can't reach %s", c.Layout.Self(), strings.Join(away, ", "))
 	return apitypes.WithKind(apitypes.KindNoMajority, err)
 }
