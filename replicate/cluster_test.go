@@ -95,6 +95,24 @@ func TestProposeReturnsEntryIndex(t *testing.T) {
 	}
 }
 
+// A removed voter with a longer log than the last voter's would block that voter's election.
+func TestTheSecondVoterGetsNoEntryAfterItsRemoval(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	leader := c.elect(t)
+	removal := &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(2))}
+	testsupport.Must(t, leader.node.ProposeConfChange(removal))
+	_, err := leader.node.Propose([]byte("early"))
+	testsupport.ExpectError(t, "a proposal during the removal", err, ErrBusy)
+	testsupport.ExpectError(t, "the repeated removal", leader.node.ProposeConfChange(removal), ErrBusy)
+	c.exchange(t)
+	index, err := leader.node.Propose([]byte("late"))
+	testsupport.Must(t, err)
+	c.exchange(t)
+	if applied, removed := leader.position().Index, c[1].node.Status().Last.Index; applied != index || removed != index-1 {
+		t.Errorf("the leader has applied entry %d, and the removed voter's log ends at %d; want %d and %d", applied, removed, index, index-1)
+	}
+}
+
 // A candidate may win with the other members' votes before its own vote and entries are synced.
 func TestLeaderCountsItsOwnDiskOnlyAfterASync(t *testing.T) {
 	c := newCluster(t, 5, Config{})

@@ -116,6 +116,15 @@ func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 // restart with the old configuration and need the removed member's vote again.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
+// mayLoseSecondVoter reports whether this leader has one other voter, and may have an unapplied
+// change of the members. It then proposes nothing. Otherwise the other voter could apply its own
+// removal, and store a later entry that the leader loses in a crash. That voter could then neither
+// campaign nor give its vote, which the restarted leader needs.
+func (n *Node) mayLoseSecondVoter() bool {
+	end := n.storage.terms.last + n.proposed
+	return len(n.storage.members.Voters) == 2 && n.applied.Index < min(n.membersChangedAt, end)
+}
+
 // ProposeConfChange proposes a change of the group's members. If an earlier change is not applied
 // yet, raft appends an empty entry instead of the new change.
 //
@@ -126,6 +135,9 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 	}
 	if n.role != Leader {
 		return ErrNotLeader
+	}
+	if n.mayLoseSecondVoter() {
+		return ErrBusy
 	}
 	defer n.recoverRaft(&err)
 	n.dirty = true

@@ -15,8 +15,8 @@ var (
 	// ErrNotLeader is returned for a proposal to a member that does not lead, or is
 	// transferring leadership.
 	ErrNotLeader = errors.New("replicate: not the leader of the group")
-	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted. The caller should try
-	// again after the next Advance that applies an entry.
+	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted, and while a group of two
+	// voters changes its members. The caller should try again after the next Advance that applies an entry.
 	ErrBusy = errors.New("replicate: too many bytes are proposed and not yet applied")
 	// ErrInstalling is returned by Install while an earlier checkpoint is being
 	// installed, or when an Advance is due.
@@ -191,7 +191,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.role != Leader {
 		return 0, ErrNotLeader
 	}
-	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted {
+	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted || n.mayLoseSecondVoter() {
 		return 0, ErrBusy
 	}
 	defer n.recoverRaft(&err)
