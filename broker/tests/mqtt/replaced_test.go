@@ -106,3 +106,30 @@ func TestAMessageThatAnAlarmHasHeldUpSparesTheWill(t *testing.T) {
 		t.Errorf("the metrics lack %s", want)
 	}
 }
+
+// Regression: the DISCONNECT waited behind the reading, so each return of the sensor published its will.
+func TestASensorThatLeavesInOrderDuringAnAlarmHasNoWill(t *testing.T) {
+	b := start(t)
+	readings, wills := b.clean().Subscribe("reading:0"), b.clean().Subscribe("state:1")
+	b.put("broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, 1<<60))
+	isBlocked := func() bool {
+		return slices.ContainsFunc(b.connections(), func(d apitypes.Connection) bool { return d.State == "blocked" })
+	}
+	hasWill := func() bool {
+		return strings.Contains(bt.Request(t, b.Broker, bt.Guest, "GET", sessionsPath, "", 200), `"has_will":true`)
+	}
+	const rounds = 2
+	for range rounds {
+		sensor := b.connect("clean=1 client=c" + willOn("state"))
+		sensor.Send("PUBLISH topic=reading payload=r")
+		wait.For(t, "the sensor to be blocked", func() bool { return isBlocked() && hasWill() })
+		sensor.Send("PUBLISH topic=reading payload=r", "DISCONNECT") // These stay in the socket.
+		sensor.Socket.Close()
+		wait.For(t, "the broker to delete the will", func() bool { return !hasWill() })
+	}
+	b.put("broker/settings", `{"disk_free_limit":{"bytes":1}}`)
+	for range 2 * rounds {
+		readings.Receive("payload=r")
+	}
+	b.expectOnly(wills, "state", "")
+}

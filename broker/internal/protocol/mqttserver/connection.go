@@ -87,6 +87,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	if err = c.accept(requests, connect); err != nil {
 		c.report(err)
 	} else {
+		c.OnAbandon(func() { c.spareWill(ctx) })
 		err = c.read(requests)
 	}
 	c.Discard(&c.large.Assembly)

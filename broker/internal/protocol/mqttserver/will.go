@@ -25,6 +25,33 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
 }
 
+// spareWill deletes the will of a client that has left in order, while its last messages wait for an alarm's end.
+// The reader gets to that DISCONNECT only afterwards, and the client's next CONNECT would find the will due.
+func (c *connection) spareWill(ctx context.Context) {
+	session := c.server.Sessions.Session(c.vhost, c.client)
+	if session == nil || len(session.Will) == 0 || !c.endsInOrder(c.Rest()) {
+		return
+	}
+	c.WaitFor(func() {
+		_ = c.server.Sessions.Change(ctx, c.vhost, c.changeOf(devices.WillPart)) // The DISCONNECT tries again.
+	})
+}
+
+// endsInOrder reports whether the packets lead to a DISCONNECT that asks for no will.
+func (c *connection) endsInOrder(input []byte) bool {
+	for {
+		p, size, err := mqtt.Cut(input, c.server.maxPacket())
+		if err != nil || size == 0 {
+			return false
+		}
+		if p.Kind == mqtt.KindDisconnect {
+			reason, _, err := p.Disconnect(c.version)
+			return err == nil && reason == mqtt.Success
+		}
+		input = input[size:]
+	}
+}
+
 // PublishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
 // will, so that it is published again. If the session has another holder by now, the will is left to that holder.
 func (s *Server) PublishWill(ctx context.Context, vhost string, held *devices.Session) error {

@@ -1,13 +1,16 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -154,6 +157,37 @@ func (c *Conn) Admit(next Next, size int) bool {
 		return false
 	}
 	return c.Plain.TakesLatePublishes() && !c.Socket.IsEvicted()
+}
+
+// maxRest bounds what Rest reads ahead. It is what the limit on connections assumes for each one.
+const maxRest = 16 << 10
+
+// OnAbandon sets a function that the reader calls once, if the client leaves while its input waits.
+func (c *Conn) OnAbandon(f func()) {
+	c.ending.OnRelease = func() {
+		if c.State() == messaging.Abandoned {
+			f()
+		}
+	}
+}
+
+// Rest returns the input that the reader has yet to handle, or its beginning if it is long. The reader still gets
+// all of it, and the frame that it has cut stays valid. Only the function of OnAbandon may call Rest.
+func (c *Conn) Rest() []byte {
+	source := io.Reader(c.Socket.Conn)
+	if c.web != nil {
+		source = c.web
+	}
+	c.Socket.Conn.SetReadDeadline(time.Now().Add(NoticeTime)) // This takes back an interrupt. No read will wait.
+	var ahead bytes.Buffer
+	limited := io.LimitReader(source, maxRest)
+	for err := websocket.ErrNoData; err == websocket.ErrNoData; {
+		_, err = ahead.ReadFrom(limited)
+	}
+	rest := slices.Concat(c.Input.Unread(), ahead.Bytes())
+	c.Input.Open(io.MultiReader(&ahead, source))
+	c.Input.SetSlot(c.Turn())
+	return rest
 }
 
 // largeInput is the size from which an incomplete frame counts as held memory.
