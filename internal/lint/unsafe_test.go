@@ -7,6 +7,7 @@ import (
 
 // mayUseUnsafe lists the production files that may import unsafe, and why.
 var mayUseUnsafe = map[string]string{
+	"internal/streamfiles/large.go":         "a weak pointer can name only the first byte of a slice",
 	"internal/host/files/syncdata_linux.go": "passes structs to io_submit(2), which golang.org/x/sys does not wrap",
 }
 

@@ -90,7 +90,7 @@ func (c *Copy) dropExpired(later Streams) error {
 // beginsAs reports whether a file begins with a segment's first chunk. The file's name doesn't prove that,
 // because a stream can be deleted, and recreated under its id.
 func (c *Copy) beginsAs(key segmentKey, g chunks.Segment) bool {
-	data, err := c.readChunks(c.path(key)+segmentSuffix, 0, g.Bytes, 0, nil)
+	data, err := c.readChunks(c.path(key)+segmentSuffix, 0, g.Bytes, 0, readInto{})
 	return err == nil && chunks.Chunk(data).Time() == g.Oldest
 }
 

@@ -20,10 +20,6 @@ import (
 // maxPending is how many bytes of chunks may wait for the writer before Apply waits too.
 const maxPending = 32 << 20
 
-// Only maxLargeReads reads of a chunk above largeChunk bytes run at a time. All readers of a stream wake for the
-// same new chunk, and each needs its own buffer.
-const largeChunk, maxLargeReads = 512 << 10, 2
-
 // ErrClosed is returned for a read from a copy that is closed.
 var ErrClosed = errors.New("streamfiles: the copy is closed")
 
@@ -50,12 +46,12 @@ type Config struct {
 
 // Copy is a broker's copy of a group's streams. Its methods are safe from any goroutine.
 type Copy struct {
-	config     Config
-	context    context.Context
-	cancel     context.CancelFunc
-	repairing  chan struct{}  // holds an element during a repair
-	largeReads chan struct{}  // holds an element for each read of a large chunk
-	syncing    longlock.Mutex // makes a Sync wait for files that an earlier Sync has taken
+	config    Config
+	context   context.Context
+	cancel    context.CancelFunc
+	repairing chan struct{} // holds an element during a repair
+	large     *largeChunks
+	syncing   longlock.Mutex // makes a Sync wait for files that an earlier Sync has taken
 
 	mu struct {
 		sync.Mutex
@@ -100,7 +96,7 @@ func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 
 func open(config Config, index uint64, takeOver func(*Copy) error) (*Copy, error) {
 	config.Files = files.OrOS(config.Files)
-	c := &Copy{config: config, repairing: make(chan struct{}, 1), largeReads: make(chan struct{}, maxLargeReads)}
+	c := &Copy{config: config, repairing: make(chan struct{}, 1), large: newLargeChunks()}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)

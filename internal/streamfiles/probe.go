@@ -45,7 +45,7 @@ func provesLoss(err error) bool {
 
 // look answers a probe from a segment's files. It may read all bytes of the gap.
 func (c *Copy) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
-	run, err := c.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, nil)
+	run, err := c.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, readInto{})
 	if !provesLoss(err) {
 		return chunks.Finding{Data: run.Data}, err
 	}

@@ -62,10 +62,14 @@ func (c *Copy) Await(ctx context.Context, q entry.QueueID, offset uint64) error 
 	}
 }
 
-// Read answers a query. The run lies in the buffer, unless that is too small.
+// Read answers a query. The run lies in the buffer, unless that is too small. The caller must not change
+// the run, but may pass it as the next buffer.
 //
 // Errors: ErrClosed; *Damage, for which the caller should call Repair or RepairSoon.
 func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
+	if cap(buffer) > largeChunk { // Other readers may share it.
+		buffer = nil
+	}
 	for c.context.Err() == nil {
 		g, end, found := c.find(q)
 		if !found || q.MaxBytes == 0 {
@@ -76,7 +80,7 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		var run chunks.Run
 		inIndex := err != nil
 		if err == nil {
-			run, err = c.readAt(key, g, at, q, buffer)
+			run, err = c.readAt(key, g, at, q, readInto{buffer: buffer, shares: true})
 		}
 		run.End = end
 		if err == nil {
@@ -162,10 +166,16 @@ func (c *Copy) endOfChunk(key segmentKey, g chunks.Segment, slot uint64) uint64 
 	return binary.BigEndian.Uint64(r[:])
 }
 
+// readInto says where a read puts its chunks.
+type readInto struct {
+	buffer []byte
+	shares bool // a large chunk may come from another reader's memory, and so proves nothing about the file
+}
+
 // readAt reads and verifies chunks. It fails only if the first of them is damaged.
-func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, buffer []byte) (chunks.Run, error) {
+func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, into readInto) (chunks.Run, error) {
 	path := c.path(key) + segmentSuffix
-	data, err := c.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, buffer)
+	data, err := c.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, into)
 	if err == nil {
 		first := chunks.Chunk(data)
 		if first.Next() <= q.Offset || q.Time == 0 && first.First() > max(q.Offset, g.First) {
@@ -179,36 +189,44 @@ func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunk
 }
 
 // readChunks returns the good chunks at a position of a file, at least one. The file should have so many more bytes.
-func (c *Copy) readChunks(path string, position, more uint64, maxBytes int, buffer []byte) ([]byte, error) {
+func (c *Copy) readChunks(path string, position, more uint64, maxBytes int, into readInto) ([]byte, error) {
 	f, err := files.Open(c.config.Files, path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	data := buffer[:0]
-	fill := func(size int) error {
+	fill := func(data []byte, size int) ([]byte, error) {
 		size = int(min(uint64(size), more))
 		data = slices.Grow(data, size-len(data))
 		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
-		data = data[:len(data)+n]
 		if errors.Is(err, io.EOF) {
-			return nil
+			err = nil
 		}
-		return err
+		return data[:len(data)+n], err
 	}
-	if err := fill(max(maxBytes, chunks.HeaderSize)); err != nil {
+	data, err := fill(into.buffer[:0], max(maxBytes, chunks.HeaderSize))
+	if err != nil {
 		return nil, err
 	}
-	if size, _ := chunks.Size(data); size > len(data) {
-		if size > largeChunk {
-			c.largeReads <- struct{}{}
-			defer func() { <-c.largeReads }()
-		}
-		if err := fill(size); err != nil {
+	size, _ := chunks.Size(data)
+	if size <= len(data) {
+		return Verified(data)
+	}
+	finish := func(beginning []byte) ([]byte, error) {
+		whole, err := fill(beginning, size)
+		if err != nil {
 			return nil, err
 		}
+		return Verified(whole)
 	}
-	return Verified(data)
+	if size <= largeChunk {
+		return finish(data)
+	}
+	readLarge := func() ([]byte, error) { return finish(nil) } // Thousands of readers may wait, so none keeps its beginning.
+	if into.shares {
+		return c.large.share(filePlace{path, position}, readLarge)
+	}
+	return c.large.read(readLarge)
 }
 
 // Verified returns the good chunks with which the bytes begin. It fails if there is none.

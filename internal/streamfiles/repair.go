@@ -209,7 +209,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		run, damage := c.readAt(key, want, q.Hint, q, buffer)
+		run, damage := c.readAt(key, want, q.Hint, q, readInto{buffer: buffer})
 		if damage != nil {
 			found(damage)
 			got, err := c.obtain(ctx, key, want, q, why)

@@ -120,5 +120,5 @@ func Dropped(data string, group entry.GroupID, streams Streams, index uint64) ma
 // ofStoppedBroker returns a Copy that can only look at its files.
 func ofStoppedBroker(data string, group entry.GroupID) *Copy {
 	config := Config{Files: files.OS, Data: data, Group: group, Logger: slog.New(slog.DiscardHandler)}
-	return &Copy{config: config, largeReads: make(chan struct{}, maxLargeReads)}
+	return &Copy{config: config, large: newLargeChunks()}
 }

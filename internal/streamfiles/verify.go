@@ -57,7 +57,7 @@ func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 	}
 	var run chunks.Run
 	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
-		if run, err = c.readAt(key, g, q.Hint, q, run.Data); err != nil {
+		if run, err = c.readAt(key, g, q.Hint, q, readInto{buffer: run.Data}); err != nil {
 			return append(damaged, err)
 		}
 		if len(damaged) > 0 { // The index is missing, or its first wrong record is known.

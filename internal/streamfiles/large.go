@@ -1,0 +1,80 @@
+package streamfiles
+
+import (
+	"sync"
+	"unsafe"
+	"weak"
+)
+
+// A chunk above largeChunk bytes gets a buffer of its own, and only maxLargeReads such reads run at a time.
+const largeChunk, maxLargeReads = 512 << 10, 2
+
+// largeChunks lets readers share the large chunks that were read last. All readers of a stream wake for the same
+// new chunk, and a copy for each would make garbage faster than the collector frees it. It is safe for concurrent use.
+type largeChunks struct {
+	reads chan struct{} // holds an element for each read
+	mu    struct {
+		sync.Mutex
+		recent [8]sharedChunk
+		next   int // the index in recent that the next chunk gets
+	}
+}
+
+// sharedChunk is a verified chunk. It lasts while a reader keeps any part of it.
+type sharedChunk struct {
+	at    filePlace
+	first weak.Pointer[byte] // A pointer to a slice would end at each collection, while the bytes are in use.
+	size  int
+}
+
+type filePlace struct {
+	path     string
+	position uint64
+}
+
+func newLargeChunks() *largeChunks { return &largeChunks{reads: make(chan struct{}, maxLargeReads)} }
+
+// read calls the function when a read may begin.
+func (l *largeChunks) read(read func() ([]byte, error)) ([]byte, error) {
+	l.reads <- struct{}{}
+	defer func() { <-l.reads }()
+	return read()
+}
+
+// share is like read, but may return the result of an earlier call for the same place. Nobody may change it.
+func (l *largeChunks) share(at filePlace, read func() ([]byte, error)) ([]byte, error) {
+	if data := l.find(at); data != nil {
+		return data, nil
+	}
+	return l.read(func() ([]byte, error) {
+		if data := l.find(at); data != nil { // Another reader was faster.
+			return data, nil
+		}
+		data, err := read()
+		if err == nil {
+			l.keep(at, data)
+		}
+		return data, err
+	})
+}
+
+func (l *largeChunks) find(at filePlace) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, one := range l.mu.recent {
+		if one.at != at {
+			continue
+		}
+		if first := one.first.Value(); first != nil {
+			return unsafe.Slice(first, one.size)
+		}
+	}
+	return nil
+}
+
+func (l *largeChunks) keep(at filePlace, data []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.recent[l.mu.next] = sharedChunk{at, weak.Make(&data[0]), len(data)}
+	l.mu.next = (l.mu.next + 1) % len(l.mu.recent)
+}
