@@ -132,15 +132,14 @@ type memoryCheck struct {
 }
 
 // check returns the memory use that measure reports, and whether the alarm is on. It collects garbage
-// before it raises the alarm, and then once in collectEvery checks.
-func (c *memoryCheck) check(limit int64, measure func() int64, collect func()) (used int64, alarm bool) {
+// before it raises the alarm, and then once in collectEvery checks. collect returns the use that remains.
+func (c *memoryCheck) check(limit int64, measure, collect func() int64) (used int64, alarm bool) {
 	mark := limit
 	if c.lasted > 0 {
 		mark -= limit / clearFraction
 	}
 	if used = measure(); limit > 0 && used > mark && c.lasted%collectEvery == 0 {
-		collect()
-		used = measure()
+		used = collect()
 	}
 	c.lasted, c.within = c.lasted+1, c.within+1
 	if used > limit {
@@ -191,7 +190,7 @@ func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
 
 // check measures memory and disk, and reports whether an alarm was raised or cleared.
 func (m *Monitor) check() (changed bool) {
-	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, runtime.GC)
+	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, collectGarbage)
 	m.usedMemory.Store(used)
 	disk := m.disk.Load()
 	if free, err := m.Files.FreeSpace(m.Data); err == nil {
@@ -244,6 +243,16 @@ func (m *Monitor) Alarm() apitypes.Alarm {
 		return apitypes.LowOnDisk
 	}
 	return apitypes.NoAlarm
+}
+
+// collectGarbage returns the memory use without the objects that were made after the collection had marked the
+// live ones. Readers of large messages can make 100 MiB of garbage in that time, which must block no publisher.
+func collectGarbage() int64 {
+	runtime.GC()
+	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}
+	metrics.Read(sample)
+	newer := int64(sample[0].Value.Uint64()) - int64(sample[1].Value.Uint64())
+	return memoryInUse() - max(newer, 0)
 }
 
 // memoryInUse returns the bytes that the runtime has mapped, minus the heap memory that is free or

@@ -27,7 +27,7 @@ func TestTheMemoryAlarmIgnoresGarbageAndEndsWithAMargin(t *testing.T) {
 		collections := 0
 		for i := range step.checks {
 			used := step.live + step.garbage
-			if _, alarm := c.check(limit, func() int64 { return used }, func() { collections++; used = step.live }); alarm != step.alarm {
+			if _, alarm := c.check(limit, func() int64 { return used }, func() int64 { collections++; return step.live }); alarm != step.alarm {
 				t.Fatalf("%s, check %d: the alarm is on: %v, want %v", step.what, i, alarm, step.alarm)
 			}
 		}
