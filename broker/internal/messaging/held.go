@@ -49,7 +49,8 @@ type heldMemory struct {
 	limit    int64 // Config.MaxHeld
 	bytes    atomic.Int64
 	contents sharedWindow
-	bodies   bodyMemory // bodies being delivered; they have a separate budget of MaxHeld
+	bodies   bodyMemory   // bodies being delivered; they have a separate budget of MaxHeld
+	batches  atomic.Int64 // bytes of the streams' batches that wait for their clients: see batchLimit
 	closing  struct {
 		sync.Mutex
 		checked time.Time // when closeQuietHolders last ran

@@ -44,7 +44,7 @@ func (o *outbox) register(s *consumer) {
 	}
 	o.mu.consumers[s.id] = s
 	out.tags[s.tag] = s
-	o.crowd.Add(1)
+	o.crowd.Add(s.weight())
 }
 
 // unregister forgets a consumer's id, but not its tag. REQUIRES: mu held.
@@ -54,7 +54,7 @@ func (o *outbox) unregister(id queue.ConsumerID) {
 			s.stream.end()
 		}
 		delete(o.mu.consumers, id)
-		o.crowd.Add(-1)
+		o.crowd.Add(-s.weight())
 	}
 }
 

@@ -62,11 +62,22 @@ func (q *quota) removeChannel() { q.changeUse(0, -1, noLimit) }
 // during a memory alarm, a broker with crowdedTotal of them lets no connection grow beyond crowdedShare.
 const crowdedTotal, crowdedShare = 1 << 16, 8
 
+// streamWeight is what a stream's consumer counts toward crowdedTotal. It has a goroutine, and takes about 9 KiB.
+const streamWeight = 16
+
+func (s *consumer) weight() int64 {
+	if s.stream != nil {
+		return streamWeight
+	}
+	return 1
+}
+
 // checkCrowded returns an error if the connection may add neither a channel nor a consumer.
 func (q *quota) checkCrowded() *amqp.Error {
 	crowded := q.service.memoryAlarm.Load() && q.service.crowd.Load() >= crowdedTotal
 	if crowded && q.channels.countOpen()+q.outbox.countConsumers() >= crowdedShare {
-		return amqp.ResourceError("low on memory: the broker has %d or more channels and consumers", crowdedTotal)
+		return amqp.ResourceError("low on memory: the broker has %d or more channels and consumers, if a stream's consumer counts as %d",
+			crowdedTotal, streamWeight)
 	}
 	return nil
 }

@@ -12,14 +12,23 @@ import (
 // memory. Such a batch gets copies of its small messages, and only weak pointers to the large ones. The writer
 // reserves memory for a large message as for a queue's, and reads it again if the garbage collector has taken it.
 
-const (
-	// largeCursor is the memory of a cursor from which its batches don't keep it.
-	largeCursor = 512 << 10
-	// maxCopied bounds the copies of such a batch, in bytes, give or take one message.
-	maxCopied = 256 << 10
-	// rereads bounds the attempts to get a chunk again. Each may ask another broker.
-	rereads = 20
-)
+// batchLimit says how much memory a batch may keep, in bytes.
+type batchLimit struct {
+	cursor int // a batch keeps a cursor only up to this size
+	copies int // otherwise it keeps this many copies, give or take one message
+}
+
+// batchLimit returns a tight limit once the broker's batches have used up their budget. Readers can't wait for
+// that memory, because a client that never reads never frees its batch.
+func (h *heldMemory) batchLimit() batchLimit {
+	if h.batches.Load() > h.limit/2 {
+		return batchLimit{cursor: 0, copies: 16 << 10}
+	}
+	return batchLimit{cursor: 512 << 10, copies: 256 << 10}
+}
+
+// rereads bounds the attempts to get a chunk again. Each may ask another broker.
+const rereads = 20
 
 var errOvertaken = errors.New("retention has removed the message, or no copy of the stream answers")
 
@@ -30,8 +39,6 @@ func (at *cursor) size() int {
 	}
 	return cap(at.buffer) + at.unpackedBytes
 }
-
-func (at *cursor) isLarge() bool { return at.size() > largeCursor }
 
 // detach returns a cursor with the same batch, which does not keep this cursor's memory.
 func (at *cursor) detach() *cursor {

@@ -15,7 +15,8 @@ import (
 
 // largeChunk returns a chunk at an offset with a small and two large messages, and these messages.
 func largeChunk(first uint64) (chunks.Chunk, [][]byte) {
-	messages := [][]byte{[]byte("small"), bytes.Repeat([]byte("a"), largeCursor), bytes.Repeat([]byte("b"), largeCursor)}
+	const size = 512 << 10
+	messages := [][]byte{[]byte("small"), bytes.Repeat([]byte("a"), size), bytes.Repeat([]byte("b"), size)}
 	var b chunks.Builder
 	for _, m := range messages {
 		b.Add(append(binary.BigEndian.AppendUint32(nil, uint32(len(m))), m...), nil, 1)
@@ -69,6 +70,27 @@ func TestAnOvertakenDeliveryGetsNoLaterMessage(t *testing.T) {
 		w, deliveries := collectedBatch(t, wantsChunks, 3)
 		if got, err := w.storedOf(&deliveries[len(deliveries)-1]); !errors.Is(err, errOvertaken) {
 			t.Errorf("got %.9q and the error %v, want errOvertaken", got, err)
+		}
+	}
+}
+
+func TestBatchesShrinkOnceTheBrokersBatchesHaveUsedTheirBudget(t *testing.T) {
+	const messages, size = 200, 1000
+	var b chunks.Builder
+	for range messages {
+		b.Add(append(binary.BigEndian.AppendUint32(nil, size), make([]byte, size)...), nil, 1)
+	}
+	chunk := b.Seal(0, 0)
+	for held, want := range map[int64]int{0: messages, defaultMaxHeld: 17} {
+		s := newTestService(nil, nil)
+		s.held.batches.Store(held)
+		r := new(streamConsumer)
+		r.credit.Store(messages)
+		to := &consumer{channel: &Channel{conn: newClient(s, nil)}, queue: &topology.Queue{}, stream: r}
+		queued, err := (&pump{consumer: to, reader: &oneChunk{chunk: chunk}}).deliverBatch(t.Context())
+		testsupport.Must(t, err)
+		if got := len(queued.batch); got != want || want < messages && queued.size() > want*size {
+			t.Errorf("beside %d bytes, a batch keeps %d messages in %d bytes, want %d messages", held, got, queued.size(), want)
 		}
 	}
 }

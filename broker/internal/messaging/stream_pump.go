@@ -107,6 +107,11 @@ func (p *pump) fail(err error) {
 func (p *pump) endRead(at *cursor) {
 	c, r := p.channel.conn, p.stream
 	release := func() { <-c.streamReads }
+	if at != nil {
+		size := int64(at.size())
+		c.service.held.batches.Add(size)
+		defer c.service.held.batches.Add(-size)
+	}
 	for heldBack := r.heldBack; at != nil; {
 		select {
 		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
@@ -147,10 +152,11 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		}
 	}
 	at.batch, at.deliveries, at.smallBytes = at.batch[:0], at.deliveries[:0], 0
-	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())))
+	limit := p.channel.conn.service.held.batchLimit()
+	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())), limit)
 	p.replay.work += len(at.batch) * deliveryBytes
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
-	if at.isLarge() {
+	if at.size() > limit.cursor {
 		at = at.detach()
 	}
 	if len(at.batch) > 0 && p.queueBatch(ctx, at) {
@@ -160,7 +166,7 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 }
 
 // collect fills the batch with up to n deliveries.
-func (p *pump) collect(at *cursor, n int) {
+func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 	add := func(stored []byte, offset uint64, records uint32) {
 		ref := entry.Ref{Index: uint64(len(at.batch)), Size: uint32(len(stored))}
 		at.deliveries = append(at.deliveries, delivery{to: p.consumer, message: entry.MessageID(offset), ref: ref, remaining: records})
@@ -171,7 +177,7 @@ func (p *pump) collect(at *cursor, n int) {
 	}
 	for unpacked := false; len(at.batch) < n; {
 		switch {
-		case at.smallBytes >= maxCopied && at.isLarge():
+		case at.smallBytes >= limit.copies && at.size() > limit.cursor:
 			return
 		case p.stream.marks.isDue(p.offset):
 			add(p.stream.marks.take(p.queue.ID, p.offset), p.offset, 0)

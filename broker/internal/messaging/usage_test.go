@@ -34,3 +34,18 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 		}
 	}
 }
+
+func TestConsumersOfStreamsCrowdABrokerSooner(t *testing.T) {
+	s := newTestService(nil, nil)
+	s.SetMemoryAlarm(true)
+	ch := &Channel{conn: newClient(s, nil)}
+	for i := range 4096 {
+		if refusal := ch.conn.quota.checkCrowded(); refusal != nil {
+			t.Fatalf("consumer %d is refused: %v", i, refusal)
+		}
+		ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, stream: new(streamConsumer)})
+	}
+	if ch.conn.quota.checkCrowded() == nil {
+		t.Error("a further consumer is accepted, want a refusal")
+	}
+}
