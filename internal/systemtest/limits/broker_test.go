@@ -53,7 +53,10 @@ func startCluster(t *testing.T, binary string, n int, bytes int64, files int, ar
 		go func() { watched <- b.cage.watch(b.Process) }()
 		t.Cleanup(func() {
 			if err := errors.Join(b.stop(t), <-watched); err != nil {
-				t.Errorf("%v\n%s", err, b.Tail(4096))
+				t.Error(err)
+			}
+			if t.Failed() {
+				t.Logf("the broker's log ends with:\n%s", b.Tail(4096))
 			}
 		})
 	}

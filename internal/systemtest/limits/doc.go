@@ -8,9 +8,11 @@
 // The cases of large_test.go are as large as real deployments, and each gets a broker with 8 GiB.
 // The runs of growth_test.go fill a broker of 512 MiB with keys, pauses, histories, consumers and delays.
 // neighbours_test.go plays slow and large clients of the other protocols, also in 512 MiB.
+// table_test.go lets each kind of bad neighbour (rows_test.go) speak each protocol (columns_test.go), in 512 MiB.
 // cluster_test.go uses three brokers. vanish_test.go breaks 10,000 connections at once (make measure NAME=vanish).
 //
 // A plain `go test` runs nothing. The flag `-suite` runs everything (make suite NAME=limits); to select cases,
 // add a flag such as `-run Cases/metrics`. CI uses `-suite -short`, which runs smaller versions of the
-// cases, all at once, and gives the runs of growth_test.go a tenth of their input.
+// cases, all at once, and gives the runs of growth_test.go a tenth of their input. Of the table, it runs
+// enough cells that any two of their properties meet.
 package limits

@@ -26,8 +26,43 @@ import (
 // neighbourhood is a broker with 512 MiB, and a channel to it.
 type neighbourhood struct {
 	growth
-	ctx         context.Context // ends when the run takes too long
-	stomp, mqtt string
+	ctx                 context.Context // ends when the run takes too long
+	stomp, mqtt, stream string
+	bystander           *bystander
+}
+
+func newNeighbourhood(t *testing.T) neighbourhood {
+	at, err := freeport.Addresses(3)
+	testsupport.Must(t, err)
+	b := start(t, systemtest.Binary(t), 512<<20, "--memory-high-watermark", "205MiB", "--stomp", at[0], "--mqtt", at[1], "--stream", at[2])
+	connection, channel, err := b.channel()
+	testsupport.Must(t, err)
+	s, err := standBy(t.Context(), b, "bystander")
+	testsupport.Must(t, err)
+	t.Cleanup(s.end)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
+	t.Cleanup(cancel)
+	context.AfterFunc(ctx, func() { _ = connection.CloseDeadline(time.Now()) }) // A blocked publish ignores its context.
+	return neighbourhood{growth{broker: b, Channel: channel, t: t, times: size(10, 1)}, ctx, at[0], at[1], at[2], s}
+}
+
+// checkBystander fails unless the bystander has made steady progress, and still does.
+func (n neighbourhood) checkBystander() {
+	var passed int
+	var longest time.Duration
+	for round := 0; round < 2; {
+		more, gap, err := n.bystander.since()
+		passed, longest = passed+more, max(longest, gap)
+		if err != nil || longest > maxGap {
+			n.t.Fatalf("the bystander has a gap of %v and the error %v, want steady progress", longest, err)
+		}
+		if round == 0 || more > 0 {
+			round++
+		}
+		pause(n.t, 10*pace)
+	}
+	n.t.Logf("the bystander passed %d messages, with a gap of at most %v; %d alarms; %d MiB resident at most",
+		passed, longest.Round(time.Millisecond), n.lines("alarm: publishers are blocked"), resident(n.PID(), "VmHWM:")>>20)
 }
 
 // TestNeighbours plays clients that are slow or large. None may kill the broker, or block the bystander.
@@ -49,26 +84,10 @@ func TestNeighbours(t *testing.T) {
 		{"devices with wills lose their sockets at once", neighbourhood.outage},
 	} {
 		t.Run(run.name, func(t *testing.T) {
-			at, err := freeport.Addresses(2)
-			testsupport.Must(t, err)
-			b := start(t, systemtest.Binary(t), 512<<20, "--memory-high-watermark", "205MiB", "--stomp", at[0], "--mqtt", at[1])
-			connection, channel, err := b.channel()
-			testsupport.Must(t, err)
-			defer connection.Close()
-			s, err := standBy(t.Context(), b, "bystander")
-			testsupport.Must(t, err)
-			defer s.end()
-			ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-			defer cancel()
-			context.AfterFunc(ctx, func() { _ = connection.CloseDeadline(time.Now()) }) // A blocked publish ignores its context.
-			run.play(neighbourhood{growth{broker: b, Channel: channel, t: t, times: size(10, 1)}, ctx, at[0], at[1]})
+			n := newNeighbourhood(t)
+			run.play(n)
 			pause(t, time.Second)
-			passed, longest, err := s.since()
-			if err != nil || longest > maxGap {
-				t.Errorf("the bystander has a gap of %v and the error %v, want steady progress", longest, err)
-			}
-			t.Logf("the bystander passed %d messages, with a gap of at most %v; %d alarms; %d MiB resident at most",
-				passed, longest, b.lines("alarm: publishers are blocked"), resident(b.PID(), "VmHWM:")>>20)
+			n.checkBystander()
 		})
 	}
 }
