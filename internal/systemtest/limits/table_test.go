@@ -60,9 +60,13 @@ func (c cell) String() string {
 // crowd is the number of neighbours in a cell. If the broker held all their messages, that would be over 1 GiB.
 const crowd = 50
 
-// mayBlock reports whether the neighbours may block publishers until they leave. Each client that doesn't read keeps
-// its write buffer, which no budget counts. So ten times the crowd can raise the alarm, although it only consumes.
-func (c cell) mayBlock() bool { return c.publishes || c.neighbours > crowd }
+// mayBlock reports whether the neighbours may block publishers until they leave. That includes two kinds that only
+// consume, because no budget counts their memory in total: see "Slow readers" and "Slow subscribers" in limits.md.
+func (c cell) mayBlock() bool {
+	manyWriteBuffers := c.neighbours > crowd
+	manyTemporaryQueues := c.row.name == "subscribes-to-everything" && c.target == retained
+	return c.publishes || manyWriteBuffers || manyTemporaryQueues
+}
 
 func allCells() (cells []cell) {
 	for _, column := range columns {
