@@ -51,8 +51,10 @@ func TestALateLeaderConfirmsNoMessageForAReplacedQueue(t *testing.T) {
 			resume := stallLoop(t, c.Brokers[late].Metadata().Loop())
 			one.remove(t, c.Brokers[leader], late)
 			bt.Request(t, c.Brokers[leader], bt.Guest, "PUT", "queues/%2F/q", one.declaration, 201)
-			for _, mirror := range c.Others(late) {
-				c.dropRaftFrom(mirror, late) // Otherwise the commit may come before the weak quorum.
+			if name == "weak quorum" { // The commit must not overtake that quorum. The other cases need the commit.
+				for _, mirror := range c.Others(late) {
+					c.dropRaftFrom(mirror, late)
+				}
 			}
 			confirm, err := publisher.PublishWithDeferredConfirm("", "q", false, false, amqp091.Publishing{Body: []byte("late")})
 			bt.Must(t, err)
