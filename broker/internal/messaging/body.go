@@ -54,10 +54,7 @@ func (w *writer) appendBody(out *bodyOutput) error {
 		return w.appendBytes(out.body.shared)
 	}
 	u := unfinished{delivery: d, size: out.body.size, isBare: true}
-	if err := w.flush(); err != nil { // Flush first: the reservation may take long.
-		return err
-	}
-	if err := w.reserveBody(int(d.ref.Size), w.client.heartbeat/2); err != nil || !w.life.isRunning() {
+	if goesOn, err := w.prepareBody(d); !goesOn {
 		return err
 	}
 	if err := w.reloadBody(&u); err != nil {

@@ -57,13 +57,13 @@ func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))
 // interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
 func (h *holding) awaitContents(size int, turn *readerTurn, out *outbox) (reserved bool) {
 	contents := &h.service.held.contents
-	count := func() {
+	count := func(bool) { // A client that has left needs no room, because it sends no more than its socket holds.
 		h.contents.Add(int64(size))
 		contents.bytes.Add(int64(size))
 	}
 	reserved = contents.hasRoom()
 	if reserved || h.contents.Load() > 0 {
-		count()
+		count(reserved)
 	} else {
 		turn.wait(func() { out.awaitRoom(&waiter{out: out}, contents, 0, count) })
 		reserved = true

@@ -57,13 +57,14 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 // awaitRoom blocks until a shared window has room, mustNotWait is true, or the connection is
 // ending. It then calls the function take, which claims the room before the next waiter is woken. A
 // timeout of 0 means no timeout. On timeout awaitRoom returns false, and w keeps its place in line.
-func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func()) bool {
+func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func(hasRoom bool)) bool {
 	o.mu.Lock()
 	until := time.Now().Add(timeout)
 	if timeout > 0 {
 		defer time.AfterFunc(timeout, o.wake).Stop()
 	}
-	for !shared.hasRoom() && !o.mustNotWait() && !o.mu.ending {
+	hasRoom := shared.hasRoom()
+	for !hasRoom && !o.mustNotWait() && !o.mu.ending {
 		if timeout > 0 && !time.Now().Before(until) {
 			o.mu.Unlock()
 			return false
@@ -71,8 +72,9 @@ func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duratio
 		if !shared.enlist(w) {
 			o.room.Wait()
 		}
+		hasRoom = shared.hasRoom()
 	}
-	take()
+	take(hasRoom)
 	o.mu.Unlock()
 	shared.leave(w)
 	return true

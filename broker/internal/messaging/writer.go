@@ -186,14 +186,8 @@ func (w *writer) encode(d *delivery) error {
 		return nil
 	}
 	if d.ref.Size >= largeBody {
-		if err := w.flush(); err != nil { // Flush first: reserveBody may block for a long time.
+		if goesOn, err := w.prepareBody(d); !goesOn || !channel.IsOpen() {
 			return err
-		}
-		if err := w.reserveBody(int(d.ref.Size), w.client.heartbeat/2); err != nil {
-			return err
-		}
-		if !channel.IsOpen() || !w.life.isRunning() {
-			return nil
 		}
 	}
 	content, err := w.load(d)

@@ -61,7 +61,10 @@ type unfinished struct {
 	isBare     bool // the body needs no framing, and its delivery is counted already: see body.go
 }
 
-var errChanged = errors.New("a message has another size after it was loaded again")
+var (
+	errChanged = errors.New("a message has another size after it was loaded again")
+	errNoRoom  = errors.New("the connection has ended while a large message waited for memory")
+)
 
 // isEncoded reports whether load returns the whole message as the body. Only a consumer that pulls gets the
 // sections, and they can be as large as a body.
@@ -166,22 +169,34 @@ func (w *writer) growBody(size int) {
 
 // reserveBody waits until there is room to load a large body, and counts the body in bodyMemory. No
 // other goroutine writes to the socket, so reserveBody must send the heartbeats while it waits: one
-// for each beat, unless that is 0.
+// for each beat, unless that is 0. It may free the previous body.
+//
+// It returns errNoRoom if the connection ends first. Hundreds of clients can leave at once, so their writers
+// must not load their bodies without room.
 func (w *writer) reserveBody(size int, beat time.Duration) error {
 	memory := &w.service.held.bodies
-	count := func() { w.growBody(size) }
-	if w.large.reserved > 0 || memory.hasRoom() {
-		count()
+	if size <= w.large.reserved || memory.hasRoom() {
+		w.growBody(size)
 		return nil
+	}
+	w.freeBody() // Two writers could otherwise wait for each other's memory.
+	w.bodies.Release()
+	count := func(hasRoom bool) {
+		if hasRoom {
+			w.growBody(size)
+		}
 	}
 	memory.awaited.Add(1)
 	defer memory.awaited.Add(-1)
 	memory.watch()
 	place := &waiter{out: w.outbox}
 	for {
-		counted := false
-		w.stalls.wait(&w.slot, func() { counted = w.outbox.awaitRoom(place, &memory.sharedWindow, beat, count) })
-		if counted {
+		isOver := false
+		w.stalls.wait(&w.slot, func() { isOver = w.outbox.awaitRoom(place, &memory.sharedWindow, beat, count) })
+		if isOver && w.large.reserved == 0 {
+			return errNoRoom
+		}
+		if isOver {
 			return nil
 		}
 		w.buffer = w.peer.AppendHeartbeat(w.buffer)
@@ -190,6 +205,19 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 			return err
 		}
 	}
+}
+
+// prepareBody flushes, and reserves the memory for a delivery that has not begun. It reports whether the delivery
+// can go on. If the broker is closing the connection, the delivery is skipped, so that the client gets the reason.
+func (w *writer) prepareBody(d *delivery) (goesOn bool, err error) {
+	if err := w.flush(); err != nil { // Flush first: the reservation may take long.
+		return false, err
+	}
+	err = w.reserveBody(int(d.ref.Size), w.client.heartbeat/2)
+	if err == errNoRoom && !w.life.isRunning() {
+		return false, nil
+	}
+	return err == nil && w.life.isRunning(), err
 }
 
 // freeBody frees the writer's large body and the memory reserved for the body, if there is any.

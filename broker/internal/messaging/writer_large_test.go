@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // oneBody returns the same body for every message, and counts the reads.
@@ -158,7 +159,7 @@ func TestNoHeartbeatInterruptsAWholeBody(t *testing.T) {
 			w := newWriter(t.Context(), c)
 			w.bodies = &oneBody{}
 			time.AfterFunc(3*time.Second, func() { memory.bytes.Add(-1); memory.wakeNext() })
-			testsupport.Must(t, w.reloadBody(&unfinished{delivery: &delivery{to: &consumer{channelQueue: &channelQueue{buffer: &groupBuffer{}}}}}))
+			testsupport.Must(t, w.reloadBody(&unfinished{delivery: &delivery{ref: entry.Ref{Size: largeBody}, to: &consumer{channelQueue: &channelQueue{buffer: &groupBuffer{}}}}}))
 			if got := out.Len() > 0; got != want {
 				t.Errorf("WholeBodies is %t, and the writer sent %q while it waited for memory", whole, out)
 			}
@@ -211,8 +212,8 @@ func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 			writers[i] = newWriter(t.Context(), c)
 			go func() {
 				waits[i] = true
-				_ = writers[i].reserveBody(100_000, writers[i].client.heartbeat/2)
-				_ = writers[i].reserveBody(200_000, writers[i].client.heartbeat/2) // A writer that already holds a body doesn't wait.
+				_ = writers[i].reserveBody(200_000, writers[i].client.heartbeat/2)
+				_ = writers[i].reserveBody(100_000, writers[i].client.heartbeat/2) // The next body fits into the reservation.
 				waits[i] = false
 			}()
 			synctest.Wait()
@@ -236,5 +237,47 @@ func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 		if waits[2] {
 			t.Error("the last writer is still waiting, want it to proceed")
 		}
+	})
+}
+
+// Regression test: when hundreds of stalled clients left, all their writers loaded their bodies at once.
+func TestAnEndingConnectionLoadsNoBodyWithoutRoom(t *testing.T) {
+	for name, end := range map[string]func(*Connection){
+		"the client leaves":    (*Connection).NoticeHangup,
+		"the broker closes it": func(c *Connection) { c.Fail(amqp.ConnectionForced("stop")) },
+		"its socket breaks":    func(c *Connection) { c.Abort(io.EOF) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, message := newTestService(nil, nil), &oneBody{body: make([]byte, 1<<20)}
+			s.held.bodies.maxBytes = 1
+			client, done := writeLargeMessage(t, s, message, pipePair, 4<<10)
+			defer client.Close()
+			synctest.Wait()
+			other := newWriter(t.Context(), newClient(s, io.Discard))
+			testsupport.Must(t, other.reserveBody(1<<20, 0)) // This frees the stalled client's body.
+			go io.Copy(io.Discard, client)
+			synctest.Wait()
+			end(s.First())
+			if err, reads := <-done, message.reads.Load(); err != errNoRoom || reads != 1 {
+				t.Errorf("%s: the writer has loaded the body %d times and returned %v, want once and errNoRoom", name, reads, err)
+			}
+		})
+	}
+}
+
+func TestASmallReservationAdmitsNoLargerBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(nil, nil)
+		s.held.bodies.maxBytes = 1 << 20
+		first, second := newWriter(t.Context(), newClient(s, io.Discard)), newWriter(t.Context(), newClient(s, io.Discard))
+		testsupport.Must(t, errors.Join(first.reserveBody(largeBody, 0), second.reserveBody(12<<20, 0)))
+		done := make(chan error)
+		go func() { done <- first.reserveBody(12<<20, 0) }()
+		synctest.Wait()
+		if got := s.held.bodies.bytes.Load(); got != 12<<20 {
+			t.Errorf("%d bytes are reserved, want only the second writer's", got)
+		}
+		second.freeBody()
+		testsupport.Must(t, <-done)
 	})
 }
