@@ -154,6 +154,7 @@ func (s *Server) noRoom() {
 // Opened records that a connection has passed its handshake.
 func (s *Server) Opened(socket net.Conn, c *messaging.Connection) {
 	s.limit.Keep(socket)
+	boundUnsent(socket)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, accepted := s.mu.sockets[socket]; accepted {

@@ -52,3 +52,15 @@ func inspect(socket net.Conn) (s socketState) {
 	})
 	return s
 }
+
+// maxUnsent bounds the output that the kernel holds for a client before it can send it, in bytes. By default that
+// grows to 4 MiB for each client that stops reading, and counts towards a container's memory. Bytes in flight
+// don't count, so a distant client keeps its rate.
+const maxUnsent = 64 << 10
+
+// boundUnsent applies maxUnsent.
+func boundUnsent(socket net.Conn) {
+	control(socket, func(fd int) {
+		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) // Only TCP has this option.
+	})
+}

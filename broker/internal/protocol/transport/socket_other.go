@@ -11,3 +11,6 @@ func hungUp(net.Conn) bool { return false }
 func inspect(net.Conn) socketState { return socketState{} }
 
 func hangUp(socket net.Conn) { socket.Close() }
+
+// boundUnsent works only on Linux.
+func boundUnsent(net.Conn) {}
