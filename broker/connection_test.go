@@ -218,7 +218,9 @@ func (damagedContents) Session(entry.GroupID, entry.Ref) (entry.SessionID, error
 
 func (damagedContents) Expect(gateway.UpcomingBodies) {}
 
-func (damagedContents) Release() {}
+func (damagedContents) Release()          {}
+func (damagedContents) Size() int         { return 0 }
+func (damagedContents) StopReadingAhead() {}
 
 func TestUnreadableMessageIsReportedToClient(t *testing.T) {
 	t.Parallel()

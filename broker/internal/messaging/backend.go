@@ -124,6 +124,10 @@ type Bodies interface {
 	// Release frees the memory that is kept for the next call of Content. It is called before an idle
 	// period.
 	Release()
+	// Size returns the bytes that Release would free.
+	Size() int
+	// StopReadingAhead is like Release. Until the next Expect, Content then reads only its own message.
+	StopReadingAhead()
 }
 
 // StreamReader reads a stream's chunks in order, for one goroutine: see bodies.StreamReader.

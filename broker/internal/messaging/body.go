@@ -73,7 +73,7 @@ func (w *writer) appendBody(out *bodyOutput) error {
 // appendBytes appends any number of bytes, and writes the buffer whenever it is full.
 func (w *writer) appendBytes(bytes []byte) error {
 	for len(bytes) > 0 {
-		n := min(len(bytes), writeBytes)
+		n := min(len(bytes), w.width.write)
 		w.buffer = append(w.buffer, bytes[:n]...)
 		bytes = bytes[n:]
 		if err := w.flushFull(); err != nil {

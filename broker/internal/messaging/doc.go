@@ -149,7 +149,7 @@
 //
 // The group stops delivering to a consumer once consumer.maxUnwritten deliveries are waiting to be
 // written to the socket. The writer waits for memory before it reads a large body (writer_large.go,
-// stream_large.go, body.go).
+// stream_large.go, body.go). It keeps less for each client while many don't read (output_memory.go).
 // A connection that is being closed never waits.
 //
 // The socket is not read while the reader waits, so a timer checks whether the client has closed the

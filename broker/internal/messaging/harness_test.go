@@ -50,17 +50,17 @@ func (textPeer) Traffic() (received, sent uint64)    { return 0, 0 }
 func (textPeer) Describe(*apitypes.Connection)       {}
 func (textPeer) Failed(error)                        {}
 
-func (textPeer) AppendHeartbeat(dst []byte) []byte               { return word(dst, "heartbeat") }
-func (textPeer) AppendBlocked(dst []byte, _ string) []byte       { return dst }
-func (textPeer) AppendClose(dst []byte, _ *amqp.Error) []byte    { return word(dst, "close") }
-func (textPeer) AppendAck(dst []byte, _ uint64, _ bool) []byte   { return word(dst, "ack") }
-func (textPeer) AppendNack(dst []byte, _ uint64) []byte          { return word(dst, "nack") }
-func (textPeer) AppendReturn(dst []byte, _ entry.Content) []byte { return word(dst, "return") }
-func (textPeer) AppendDelivery(dst []byte, d Delivery) []byte    { return word(dst, "%s", d.Body) }
-func (textPeer) AppendPiece(dst, rest []byte) ([]byte, int)      { return append(dst, rest[0]), 1 }
-func (textPeer) AppendEmpty(dst []byte) []byte                   { return word(dst, "empty") }
-func (textPeer) AppendEnded(dst []byte, _ string) []byte         { return word(dst, "ended") }
-func (textPeer) AppendCancelled(dst []byte, _ string) []byte     { return word(dst, "cancelled") }
+func (textPeer) AppendHeartbeat(dst []byte) []byte                 { return word(dst, "heartbeat") }
+func (textPeer) AppendBlocked(dst []byte, _ string) []byte         { return dst }
+func (textPeer) AppendClose(dst []byte, _ *amqp.Error) []byte      { return word(dst, "close") }
+func (textPeer) AppendAck(dst []byte, _ uint64, _ bool) []byte     { return word(dst, "ack") }
+func (textPeer) AppendNack(dst []byte, _ uint64) []byte            { return word(dst, "nack") }
+func (textPeer) AppendReturn(dst []byte, _ entry.Content) []byte   { return word(dst, "return") }
+func (textPeer) AppendDelivery(dst []byte, d Delivery) []byte      { return word(dst, "%s", d.Body) }
+func (textPeer) AppendPiece(dst, rest []byte, _ int) ([]byte, int) { return append(dst, rest[0]), 1 }
+func (textPeer) AppendEmpty(dst []byte) []byte                     { return word(dst, "empty") }
+func (textPeer) AppendEnded(dst []byte, _ string) []byte           { return word(dst, "ended") }
+func (textPeer) AppendCancelled(dst []byte, _ string) []byte       { return word(dst, "cancelled") }
 
 // newClient returns a connection of the user guest that is neither listed nor started.
 func newClient(s *Service, to io.Writer) *Connection {

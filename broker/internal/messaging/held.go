@@ -46,16 +46,20 @@ var errUnread = errors.New("client does not read confirms and returns, and their
 // Config.MaxHeld, and are guaranteed: if Config.MaxHeld is exceeded, closeHolders closes connections
 // that hold unreserved memory. A heldMemory is safe for concurrent use.
 type heldMemory struct {
-	limit    int64 // Config.MaxHeld
-	bytes    atomic.Int64
-	contents sharedWindow
-	bodies   bodyMemory   // bodies being delivered; they have a separate budget of MaxHeld
-	batches  atomic.Int64 // bytes of the streams' batches that wait for their clients: see batchLimit
-	closing  struct {
+	limit     int64 // Config.MaxHeld
+	bytes     atomic.Int64
+	contents  sharedWindow
+	bodies    bodyMemory // bodies being delivered; they have a separate budget of MaxHeld
+	output    outputMemory
+	readAhead atomic.Int64 // bytes of the log's entries and the streams' batches that wait for their clients
+	closing   struct {
 		sync.Mutex
 		checked time.Time // when closeQuietHolders last ran
 	}
 }
+
+// mayReadAhead reports whether a client may keep more in memory than its next few messages.
+func (h *heldMemory) mayReadAhead() bool { return h.readAhead.Load() <= h.limit/2 }
 
 // addHuge counts the given number of bytes in h.contents, if that number is at least hugeContent.
 func (h *heldMemory) addHuge(size int) {

@@ -17,6 +17,9 @@ type holding struct {
 	arrived      atomic.Uint64 // bytes of large contents received so far
 
 	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
+
+	writeSteps atomic.Uint64 // the beginnings and the ends of writes to the socket; odd during a write
+	writes     progress      // records when holding.writeSteps last grew; owned by closeStalledReaders
 }
 
 // add implements Connection.Hold.
@@ -103,6 +106,15 @@ func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
 	contents := h.contents.Load()
 	least := max(leastProgress, uint64(contents)/progressParts)
 	return h.receives.stalledFor(h.arrived.Load(), least, now, contents > 0 && !stalled)
+}
+
+func (h *holding) beginWrite() { h.writeSteps.Add(1) }
+func (h *holding) endWrite()   { h.writeSteps.Add(1) }
+
+// writeBlockedFor returns for how long its calls have seen the same unfinished write.
+func (h *holding) writeBlockedFor(now time.Time) time.Duration {
+	steps := h.writeSteps.Load()
+	return h.writes.stalledFor(steps, 1, now, steps%2 == 1)
 }
 
 // progress records when a counter last grew significantly.

@@ -60,9 +60,9 @@ type Sink interface {
 	// pause of the process, the writer may discard them.
 	AppendDelivery(dst []byte, d Delivery) []byte
 	// AppendPiece appends the beginning of the rest of a large body, and returns how many bytes it took:
-	// at least 1 and at most MaxPiece. The calls directly follow AppendDelivery, until no rest remains,
+	// from 1 to the limit. The calls directly follow AppendDelivery, until no rest remains,
 	// or Puller.HasRoomForPiece interrupts them.
-	AppendPiece(dst, rest []byte) (extended []byte, taken int)
+	AppendPiece(dst, rest []byte, limit int) (extended []byte, taken int)
 	// AppendEmpty answers a Get that found no message.
 	AppendEmpty(dst []byte) []byte
 	// AppendEnded answers Cancel.

@@ -21,7 +21,7 @@ type batchLimit struct {
 // batchLimit returns a tight limit once the broker's batches have used up their budget. Readers can't wait for
 // that memory, because a client that never reads never frees its batch.
 func (h *heldMemory) batchLimit() batchLimit {
-	if h.batches.Load() > h.limit/2 {
+	if !h.mayReadAhead() {
 		return batchLimit{cursor: 0, copies: 16 << 10}
 	}
 	return batchLimit{cursor: 512 << 10, copies: 256 << 10}

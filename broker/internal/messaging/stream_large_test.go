@@ -83,7 +83,7 @@ func TestBatchesShrinkOnceTheBrokersBatchesHaveUsedTheirBudget(t *testing.T) {
 	chunk := b.Seal(0, 0)
 	for held, want := range map[int64]int{0: messages, defaultMaxHeld: 17} {
 		s := newTestService(nil, nil)
-		s.held.batches.Store(held)
+		s.held.readAhead.Store(held)
 		r := new(streamConsumer)
 		r.credit.Store(messages)
 		to := &consumer{channel: &Channel{conn: newClient(s, nil)}, queue: &topology.Queue{}, stream: r}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -13,18 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/log"
 )
-
-const (
-	// writeBytes is how many bytes are collected for one write to the socket.
-	writeBytes = 64 << 10
-	// maxPooledWrite is the largest capacity of a buffer that goes back to the pool.
-	maxPooledWrite = 256 << 10
-)
-
-var writeBuffers = sync.Pool{New: func() any {
-	b := make([]byte, 0, MaxPiece+pieceSlack)
-	return &b
-}}
 
 // writer is the second goroutine of a connection: it lets the protocol encode the deliveries in the
 // outbox, and writes all output. It also reads the message bodies, from disk if necessary, so that
@@ -36,11 +23,14 @@ type writer struct {
 	life    *lifecycle
 	outbox  *outbox
 	stalls  *stalls
+	holding *holding
 	context context.Context // see newWriter
 
 	bodies  Bodies
 	slot    slots.Slot
+	width   *width    // of the current batch
 	buffer  []byte    // output that is not written yet
+	counted int       // see countBuffer
 	encoded []encoded // the deliveries that are in the buffer
 	large   loadedBody
 	// unfinished lists the large deliveries whose rest waits for its client's window (see writer_large.go).
@@ -70,6 +60,8 @@ type encoded struct {
 // brokers.
 func newWriter(ctx context.Context, c *Connection) *writer {
 	w := &writer{service: c.service, client: &c.clientInfo, peer: c.peer, life: &c.life, outbox: &c.outbox, stalls: &c.stalls}
+	w.holding = &c.holding
+	w.width = wide
 	w.context = ctx
 	w.slot.Of = c.service.slots
 	w.bodies = c.service.config.Bodies(ctx, &w.slot)
@@ -100,9 +92,11 @@ func (w *writer) run() {
 
 // write writes one batch from the outbox and gives credit for its deliveries.
 func (w *writer) write(out *outgoing) error {
-	pooled := writeBuffers.Get().(*[]byte)
+	w.width = w.service.held.width()
+	pooled := w.width.takeBuffer()
 	w.buffer, w.tally = (*pooled)[:0], &out.tally
 	*pooled = nil // If the buffer grows, a blocked write must not keep the smaller one too.
+	w.countBuffer()
 	if len(out.deliveries) > 0 || len(w.stale) > 0 {
 		w.now = time.Now().UnixNano()
 	}
@@ -121,14 +115,10 @@ func (w *writer) write(out *outgoing) error {
 	if err == nil {
 		err = w.flush()
 	}
-	if cap(w.buffer) <= maxPooledWrite {
-		*pooled = w.buffer[:0]
-		writeBuffers.Put(pooled)
-	}
-	w.buffer = nil
-	if len(out.deliveries) > 0 || out.recheckStale {
-		w.bodies.Release()
-	}
+	*pooled, w.buffer = w.buffer, nil
+	w.width.giveBuffer(pooled)
+	w.countBuffer()
+	w.bodies.Release()
 	w.freeBody()
 	if cap(w.encoded) > idleDeliveries {
 		w.encoded = nil
@@ -185,7 +175,7 @@ func (w *writer) encode(d *delivery) error {
 		w.holdBack(d)
 		return nil
 	}
-	if d.ref.Size >= largeBody {
+	if int(d.ref.Size) >= w.width.write {
 		if goesOn, err := w.prepareBody(d); !goesOn || !channel.IsOpen() {
 			return err
 		}
@@ -197,7 +187,7 @@ func (w *writer) encode(d *delivery) error {
 	case err != nil:
 		return w.unreadable(d, err)
 	}
-	if len(content.Body) >= largeBody {
+	if len(content.Body) >= w.width.write {
 		// A large body is written immediately and can't be held back later, so check one last time
 		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
 		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
@@ -228,13 +218,13 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
 		Properties: content.Properties, Size: len(content.Body), IsEncoded: d.isEncoded(&content), of: d,
 	}
-	if next.Size < largeBody {
+	if next.Size < w.width.write {
 		next.Body = content.Body
 	} else {
 		next.LargeBody = content.Body
 	}
 	w.buffer = channel.sink.AppendDelivery(w.buffer, next)
-	if next.Size >= largeBody {
+	if next.LargeBody != nil {
 		w.large.bytes = content.Body
 		return w.appendLargeBody(unfinished{delivery: d, tag: e.tag, size: next.Size})
 	}
@@ -314,7 +304,7 @@ func (w *writer) skip(to *consumer) {
 
 // flushFull writes the buffer when it is full enough for one write.
 func (w *writer) flushFull() error {
-	if len(w.buffer) < writeBytes {
+	if len(w.buffer) < w.width.write {
 		return nil
 	}
 	return w.flush()

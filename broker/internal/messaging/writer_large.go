@@ -18,14 +18,12 @@ import (
 //
 // A client that pulls may also close its window within a body. The writer then frees the body, goes on with
 // other output, and loads the body again when the window opens.
+//
+// A narrow writer sends smaller bodies in pieces too (output_memory.go). Those need no reservation.
 
 const (
 	// A writer must reserve memory before it loads a body of largeBody bytes or more.
 	largeBody = 64 << 10
-	// MaxPiece is the most bytes that Sink.AppendPiece may take at once. This keeps the writer's buffer small.
-	MaxPiece = 128 << 10
-	// pieceSlack is the buffer's room beside one piece, for frames' heads and for a short remainder.
-	pieceSlack = 8 << 10
 	// bodyTime is how long a write may block before its body is freed for other writers. The time
 	// doubles whenever a body is loaded again, up to maxBodyTime.
 	bodyTime    = 50 * time.Millisecond
@@ -98,7 +96,7 @@ func (w *writer) appendLargeBody(u unfinished) error {
 			u.delivery.to.noteHeldBack()
 			return nil
 		}
-		if u.size-u.from >= pieceSlack/2 { // A short remainder is written together with the previous piece.
+		if u.size-u.from >= w.width.write/16 { // A short remainder is written together with the previous piece.
 			if err := w.flushFull(); err != nil {
 				return err
 			}
@@ -119,10 +117,10 @@ func (w *writer) appendLargeBody(u unfinished) error {
 // appendPiece appends the beginning of a body's rest, and returns how many bytes it took.
 func (w *writer) appendPiece(u *unfinished, rest []byte) (n int) {
 	if u.isBare {
-		n = min(len(rest), writeBytes)
+		n = min(len(rest), w.width.write)
 		w.buffer = append(w.buffer, rest[:n]...)
 	} else {
-		w.buffer, n = u.delivery.to.channel.sink.AppendPiece(w.buffer, rest)
+		w.buffer, n = u.delivery.to.channel.sink.AppendPiece(w.buffer, rest, w.width.piece)
 	}
 	return n
 }
@@ -174,6 +172,9 @@ func (w *writer) growBody(size int) {
 // It returns errNoRoom if the connection ends first. Hundreds of clients can leave at once, so their writers
 // must not load their bodies without room.
 func (w *writer) reserveBody(size int, beat time.Duration) error {
+	if size < largeBody {
+		return nil
+	}
 	memory := &w.service.held.bodies
 	if size <= w.large.reserved || memory.hasRoom() {
 		w.growBody(size)
@@ -230,16 +231,6 @@ func (w *writer) freeBody() {
 	memory.bytes.Add(-int64(w.large.reserved))
 	w.large.reserved, w.large.bytes = 0, nil
 	memory.wakeNext()
-}
-
-// writeBuffer writes the buffer to the socket. The writer's large body may be freed meanwhile.
-func (w *writer) writeBuffer() error {
-	if w.large.reserved > 0 {
-		memory := &w.service.held.bodies
-		memory.beginWrite(w)
-		defer memory.endWrite(w)
-	}
-	return w.peer.Write(w.buffer, &w.slot)
 }
 
 func (m *bodyMemory) beginWrite(w *writer) {

@@ -69,8 +69,8 @@ func writeLargeMessage(t *testing.T, s *Service, message *oneBody, connect socke
 			err = w.flush()
 		}
 		w.freeBody()
-		if cap(w.buffer) > maxPooledWrite {
-			t.Errorf("the writer's buffer has %d bytes, want at most %d", cap(w.buffer), maxPooledWrite)
+		if most := 256 << 10; cap(w.buffer) > most {
+			t.Errorf("the writer's buffer has %d bytes, want at most %d", cap(w.buffer), most)
 		}
 		done <- err
 	}()
@@ -85,8 +85,8 @@ type pieces struct {
 
 func (pieces) AppendDelivery(dst []byte, _ Delivery) []byte { return dst }
 
-func (p pieces) AppendPiece(dst, rest []byte) ([]byte, int) {
-	n := min(len(rest), p.size)
+func (p pieces) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
+	n := min(len(rest), p.size, limit)
 	return append(dst, rest[:n]...), n
 }
 

@@ -98,6 +98,8 @@ func (NamedBodies) Content(_ entry.GroupID, ref entry.Ref) (entry.Content, error
 func (NamedBodies) Session(entry.GroupID, entry.Ref) (entry.SessionID, error) { return 1, nil }
 
 func (NamedBodies) Expect(gateway.UpcomingBodies) {}
+func (NamedBodies) Size() int                     { return 0 }
+func (NamedBodies) StopReadingAhead()             {}
 func (NamedBodies) Release()                      {}
 
 // MemoryGroup returns the in-memory group of the first broker.

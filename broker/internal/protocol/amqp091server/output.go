@@ -68,8 +68,8 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return amqp.AppendBody(dst, number, s.ch.conn.session.frameMax, d.Body)
 }
 
-func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
-	n := min(len(rest), amqp.MaxBody(min(s.ch.conn.session.frameMax, messaging.MaxPiece)))
+func (s sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
+	n := min(len(rest), amqp.MaxBody(min(s.ch.conn.session.frameMax, uint32(limit))))
 	return amqp.AppendFrame(dst, amqp.FrameBody, s.ch.number, rest[:n]), n
 }
 

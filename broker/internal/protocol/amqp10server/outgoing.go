@@ -253,9 +253,9 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return o.endTransfer(dst, start, payload, t)
 }
 
-func (s sink) AppendPiece(dst, rest []byte) ([]byte, int) {
+func (s sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 	o := &s.session.out
-	n := min(len(rest), s.conn.frameSize-transferOverhead)
+	n := min(len(rest), s.conn.frameSize-transferOverhead, limit)
 	t := s.large
 	s.large.first = false
 	t.more = n < len(rest)

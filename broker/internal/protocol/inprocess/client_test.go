@@ -49,7 +49,7 @@ func newService(t *testing.T, g *gettingGroup) *messaging.Service {
 }
 
 func TestGetReturnsTheWholeBody(t *testing.T) {
-	for _, size := range []int{0, 10, 3*messaging.MaxPiece + 1} {
+	for _, size := range []int{0, 10, 6*messaging.MaxWrite + 1} {
 		g := &gettingGroup{body: bytes.Repeat([]byte("0123456"), size)[:size]}
 		testsupport.Must(t, Run(t.Context(), newService(t, g), guest, func(c *Client) error {
 			d, err := c.Get("q", false)

@@ -97,8 +97,8 @@ func (o *output) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return o.appendIfWhole(dst)
 }
 
-func (o *output) AppendPiece(dst, rest []byte) ([]byte, int) {
-	n := min(len(rest), messaging.MaxPiece)
+func (o *output) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
+	n := min(len(rest), limit)
 	if o.recipient != nil { // It has seen the whole body.
 		return dst, n
 	}

@@ -139,7 +139,7 @@ func (s *sender) dropCopies(uid uint64) {
 	kept := slices.DeleteFunc(s.mu.waiting[s.mu.admitted:], func(o outgoing) bool {
 		isCopy := o.message != nil && o.uid == uid && o.isOnce()
 		if isCopy {
-			s.mu.bytes -= o.size
+			s.uncount(&o)
 			s.settleSoon(o.from, messaging.Acked)
 		}
 		return isCopy

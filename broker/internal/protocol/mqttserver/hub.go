@@ -177,7 +177,7 @@ func (h *hub) Take(d *messaging.Delivery) {
 	clear(h.touched)
 	h.touched = h.touched[:0]
 	h.passed += outgoingSize + len(m.payload)
-	if h.passed >= maxUnwritten {
+	if h.passed >= messaging.MaxWrite {
 		h.Flush()
 	}
 }

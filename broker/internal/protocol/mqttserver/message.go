@@ -161,9 +161,6 @@ func (m *message) payloadSize() int {
 	return len(m.payload)
 }
 
-// isLarge reports whether the payload is sent without a copy, after its packet's head.
-func (m *message) isLarge() bool { return m.kept != nil || len(m.payload) >= largePacket }
-
 // appendTopic appends a key with slashes for its dots. It can work in place.
 func appendTopic(dst, key []byte) []byte {
 	for _, c := range key {

@@ -85,7 +85,7 @@ func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 // packetOf returns a message's packet, without an alias.
 func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	p := mqtt.Publish{Topic: o.topic, QoS: o.qos, Retain: o.retain, Dup: o.dup && o.qos > 0, Payload: o.payload}
-	if o.isLarge() {
+	if s.isLarge(o) {
 		p.Payload, p.Following = nil, o.payloadSize()
 	}
 	if o.slashed {
@@ -145,7 +145,7 @@ func (s *sender) writeLarge(o *outgoing) {
 	}
 	s.conn.SendBody(head, body, loaded)
 	s.mu.unwritten += len(head) + body.Size()
-	s.mu.bytes -= o.size
+	s.uncount(o)
 }
 
 // settler returns a function that acks a delivery. It takes the mutex.

@@ -142,8 +142,8 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return dst
 }
 
-func (sink) AppendPiece(dst, rest []byte) ([]byte, int) {
-	return dst, min(len(rest), messaging.MaxPiece)
+func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
+	return dst, min(len(rest), limit)
 }
 
 // AppendCancelled ends the connection, because MQTT can't say that a subscription has ended.

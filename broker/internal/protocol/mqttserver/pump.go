@@ -13,7 +13,7 @@ import (
 //	state      means                                              until
 //	offered    it has no packet id yet                            the client's window has room; QoS 0 needs none
 //	admitted   it has a flight, unless its QoS is 0               the reader has saved the flight: see sender.finish
-//	ready      it is admitted, and no save is outstanding         fewer than maxUnwritten bytes wait for the socket
+//	ready      it is admitted, and no save is outstanding         fewer than writeSize bytes wait for the socket
 //	written    its packet is in the output, and it leaves the list
 //
 // Only a flight of QoS 2 in a lasting session needs a save. If its PUBLISH went first, the next connection could
@@ -24,9 +24,13 @@ import (
 // pump moves the waiting messages on as far as they can go. Each event that ends a wait must call it: a new message,
 // an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
 func (s *sender) pump() {
+	defer s.holdOutput()
 	for s.isSending() && len(s.mu.waiting) > 0 {
+		if s.mu.unwritten == 0 {
+			s.mu.writeSize = s.conn.WriteSize()
+		}
 		s.admitOffered()
-		if !s.isReady(0) || s.mu.unwritten >= maxUnwritten {
+		if !s.isReady(0) || s.mu.unwritten >= s.mu.writeSize {
 			return
 		}
 		written := s.writeReady()
@@ -86,24 +90,28 @@ func (s *sender) isReady(i int) bool {
 	return f == nil || f.isSaved
 }
 
+// isLarge reports whether a payload is sent without a copy, after its packet's head.
+func (s *sender) isLarge(o *outgoing) bool {
+	return o.message != nil && (o.kept != nil || len(o.payload) >= s.mu.writeSize)
+}
+
 // writeReady appends ready messages to the connection's output while that has room. It returns their number.
 // A large message goes alone.
 func (s *sender) writeReady() (written int) {
-	isLarge := func(o *outgoing) bool { return o.message != nil && o.isLarge() }
-	if first := &s.mu.waiting[0]; isLarge(first) {
+	if first := &s.mu.waiting[0]; s.isLarge(first) {
 		s.writeLarge(first)
 		return 1
 	}
 	s.conn.send(func(dst []byte) []byte {
 		dst = slices.Grow(dst, s.expectedOutput())
-		for s.isReady(written) && s.mu.unwritten < maxUnwritten && !isLarge(&s.mu.waiting[written]) {
+		for s.isReady(written) && s.mu.unwritten < s.mu.writeSize && !s.isLarge(&s.mu.waiting[written]) {
 			o := &s.mu.waiting[written]
 			if o.message != nil {
 				before := len(dst)
 				dst = s.appendPublish(dst, o)
 				s.mu.unwritten += len(dst) - before
 			}
-			s.mu.bytes -= o.size
+			s.uncount(o)
 			written++
 		}
 		return dst
@@ -115,7 +123,7 @@ func (s *sender) writeReady() (written int) {
 func (s *sender) expectedOutput() int {
 	const packetHead = 32 // a guess for a packet's bytes beside its properties and its payload
 	contents := s.mu.bytes - len(s.mu.waiting)*outgoingSize
-	return min(contents+len(s.mu.waiting)*packetHead, maxUnwritten)
+	return min(contents+len(s.mu.waiting)*packetHead, s.mu.writeSize)
 }
 
 // removeWritten removes the first n messages from the list. An idle sender gives a long list to spareLists, so

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// maxUnwritten bounds the encoded packets that wait for the socket, in bytes, give or take one packet.
-	maxUnwritten = 64 << 10
 	// These constants bound the bytes of the messages that wait for a client of a clean session. Beyond the
 	// first, messages of QoS 0 are dropped. Beyond the second, the session ends.
 	maxWaitingQoS0, maxWaiting = 4 << 20, 32 << 20
@@ -42,7 +40,10 @@ type sender struct {
 		waiting   []outgoing
 		admitted  int       // the length of the admitted beginning of waiting
 		bytes     int       // the sizes of the waiting messages
+		queued    int       // the part of those bytes that comes from queues
 		unwritten int       // the bytes of packets that wait for the socket
+		writeSize int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
+		held      int       // see holdOutput
 		stuck     time.Time // when isStuck was first called since the last message was sent
 		paused    bool
 		closed    bool
@@ -57,6 +58,7 @@ func (s *sender) init(c *connection, window, aliases uint32) {
 	s.conn = c
 	s.window = int(window)
 	s.maxAliases = int(aliases)
+	s.mu.writeSize = messaging.MaxWrite
 	s.mu.paused = true
 }
 
@@ -150,6 +152,17 @@ func (s *sender) push(o outgoing) {
 	}
 	s.mu.waiting = append(s.mu.waiting, o)
 	s.mu.bytes += o.size
+	if o.from.ch != nil {
+		s.mu.queued += o.size
+	}
+}
+
+// uncount takes a message off the waiting bytes. REQUIRES: mu held.
+func (s *sender) uncount(o *outgoing) {
+	s.mu.bytes -= o.size
+	if o.from.ch != nil {
+		s.mu.queued -= o.size
+	}
 }
 
 // spareLists holds the empty lists, of type *[]outgoing, that idle senders have given up.
@@ -181,7 +194,7 @@ func (s *sender) written(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.unwritten = max(s.mu.unwritten-n, 0) // The bytes include other packets.
-	if n >= maxUnwritten {                    // The client takes a large message.
+	if n >= s.mu.writeSize {                  // The client takes a large message.
 		s.mu.stuck = time.Time{}
 	}
 	s.pump()
@@ -210,4 +223,19 @@ func (s *sender) close() {
 	s.mu.waiting = nil
 	s.mu.admitted = 0
 	s.mu.closed = true
+	s.holdOutput()
+}
+
+// holdOutput tells package messaging how much the sender keeps for this client alone. Clean sessions share their
+// waiting messages, and the sender has no copy of a large payload. REQUIRES: mu held.
+func (s *sender) holdOutput() {
+	const step = 4 << 10 // Most messages then need not touch the broker's counter.
+	held := 0
+	if !s.mu.closed {
+		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize)) / step * step
+	}
+	if held != s.mu.held {
+		s.conn.HoldOutput(held - s.mu.held)
+		s.mu.held = held
+	}
 }

@@ -141,9 +141,9 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return c.wrap(dst, from, d.LargeBody)
 }
 
-func (sink) AppendPiece(dst, rest []byte) ([]byte, int) {
-	if len(rest) > messaging.MaxPiece {
-		return append(dst, rest[:messaging.MaxPiece]...), messaging.MaxPiece
+func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
+	if len(rest) > limit {
+		return append(dst, rest[:limit]...), limit
 	}
 	return append(append(dst, rest...), stomp.End...), len(rest)
 }

@@ -95,7 +95,7 @@ func (*channel) AppendAck(dst []byte, _ uint64, _ bool) []byte          { return
 func (*channel) AppendNack(dst []byte, _ uint64) []byte                 { return dst }
 func (*channel) AppendDelivery(dst []byte, _ messaging.Delivery) []byte { return dst }
 
-func (*channel) AppendPiece(dst, rest []byte) ([]byte, int) {
-	n := min(len(rest), messaging.MaxPiece)
+func (*channel) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
+	n := min(len(rest), limit)
 	return append(dst, rest[:n]...), n
 }

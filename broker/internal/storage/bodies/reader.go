@@ -44,10 +44,12 @@ type Reader struct {
 	upcoming gateway.UpcomingBodies
 	passed   int
 	// fetched holds the bodies that were last fetched from another broker. r.fetchedOf is their group.
-	fetched   map[entry.Ref][]byte
-	fetchedOf entry.GroupID
-	order     readOrder
-	session   entrySession // the last result of Session
+	fetched      map[entry.Ref][]byte
+	fetchedOf    entry.GroupID
+	fetchedBytes int
+	readsParts   bool // see StopReadingAhead
+	order        readOrder
+	session      entrySession // the last result of Session
 }
 
 func noGroup(g entry.GroupID) error { return fmt.Errorf("no group %d on this broker", g) }
@@ -82,11 +84,24 @@ func (s *Source) has(g entry.GroupID) bool {
 }
 
 // Expect announces the deliveries that will be read next, in roughly that order.
-func (r *Reader) Expect(upcoming gateway.UpcomingBodies) { r.upcoming, r.passed = upcoming, 0 }
+func (r *Reader) Expect(upcoming gateway.UpcomingBodies) {
+	r.upcoming, r.passed = upcoming, 0
+	r.readsParts = false
+}
+
+// Size returns the bytes that the reader keeps in memory. Other readers may share some of them.
+func (r *Reader) Size() int { return max(cap(r.buffer), len(r.payload)) + r.fetchedBytes }
+
+// StopReadingAhead is like Release. Until the next Expect, the reader then reads and fetches single messages.
+func (r *Reader) StopReadingAhead() {
+	r.Release()
+	r.readsParts = true
+}
 
 // Release frees the reader's buffers while its connection is idle.
 func (r *Reader) Release() {
 	r.index, r.payload, r.upcoming, r.fetched, r.session = 0, nil, nil, nil, entrySession{}
+	r.fetchedBytes = 0
 	if r.buffer != nil {
 		buffer := r.buffer
 		buffersFor(cap(buffer)).Put(&buffer)
@@ -94,12 +109,14 @@ func (r *Reader) Release() {
 	}
 }
 
-// readLocal reads a message from this broker's copy of the group. Without delays it always reads whole
+// readLocal reads a message from this broker's copy of the group. Without delays it prefers whole
 // entries: a requeue or a second queue also steps backwards, but the next messages are neighbours.
 func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	scattered := r.order.isScattered(g, ref.Index)
 	if r.index != ref.Index || r.group != g {
-		if group := r.source.Groups.Get(g); scattered && group != nil && group.UsesDelays() && group.Applied() >= ref.Index {
+		group := r.source.Groups.Get(g)
+		wantsPart := group != nil && (r.readsParts || scattered && group.UsesDelays())
+		if wantsPart && group.Applied() >= ref.Index {
 			if _, recent := group.Bodies.Recent(ref.Index); !recent {
 				return r.readPart(group, ref)
 			}
@@ -200,7 +217,9 @@ func (r *Reader) readRemote(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 		return nil, err
 	}
 	r.fetchedOf, r.fetched = g, make(map[entry.Ref][]byte, len(refs))
+	r.fetchedBytes = 0
 	for i, body := range bodies {
+		r.fetchedBytes += len(body)
 		r.fetched[refs[i]] = body
 	}
 	return bodies[0], nil

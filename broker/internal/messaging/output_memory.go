@@ -1,0 +1,114 @@
+package messaging
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A client that stops reading keeps the output that the broker has encoded for it. Other clients can't wait for
+// that memory, because it may never be freed. So beyond a budget they go on with narrow buffers instead. Only
+// if thousands of those exceed the limit does the broker end the connections whose clients take nothing.
+
+// width says how much output a writer collects. All sizes are in bytes.
+type width struct {
+	write   int // a buffer with so much is written, and a body of this size goes in pieces
+	piece   int // the most that Sink.AppendPiece may take at once
+	buffer  int // a new buffer's capacity; one that has grown to twice as much is not reused
+	buffers sync.Pool
+}
+
+// MaxWrite is the highest result of Connection.WriteSize.
+const MaxWrite = 64 << 10
+
+var (
+	wide   = &width{write: MaxWrite, piece: 128 << 10, buffer: 136 << 10}
+	narrow = &width{write: 4 << 10, piece: 8 << 10, buffer: 14 << 10}
+)
+
+func (w *width) takeBuffer() *[]byte {
+	if pooled, has := w.buffers.Get().(*[]byte); has {
+		return pooled
+	}
+	return new(make([]byte, 0, w.buffer))
+}
+
+func (w *width) giveBuffer(b *[]byte) {
+	if cap(*b) < 2*w.buffer {
+		w.buffers.Put(b)
+	}
+}
+
+// outputMemory counts the encoded output of all connections. It is safe for concurrent use.
+type outputMemory struct {
+	bytes   atomic.Int64
+	watched atomic.Bool // whether a call of closeStalledReaders is scheduled or runs
+}
+
+// width returns the width for new output.
+func (h *heldMemory) width() *width {
+	if h.output.bytes.Load() > h.limit/4 {
+		return narrow
+	}
+	return wide
+}
+
+// WriteSize returns how many bytes of messages a protocol may encode ahead of its socket now. Safe from any goroutine.
+func (c *Connection) WriteSize() int { return c.service.held.width().write }
+
+// HoldOutput adds n bytes to the messages that a protocol keeps for its client; n may be negative. The sum
+// must return to 0. Safe from any goroutine, and under any lock.
+func (c *Connection) HoldOutput(n int) { c.service.holdOutput(n) }
+
+func (s *Service) holdOutput(n int) {
+	output := &s.held.output
+	if output.bytes.Add(int64(n)) > s.held.limit && output.watched.CompareAndSwap(false, true) {
+		time.AfterFunc(watchInterval, s.closeStalledReaders)
+	}
+}
+
+var errStalled = errors.New("client has stopped reading, and the memory of its output is needed")
+
+// closeStalledReaders runs every watchInterval while the output exceeds its limit.
+func (s *Service) closeStalledReaders() {
+	now := time.Now()
+	for _, c := range s.connections.list() {
+		if c.holding.writeBlockedFor(now) >= quietTime && s.held.output.bytes.Load() > s.held.limit {
+			c.GiveUp(errStalled) // The client wouldn't read the reason.
+		}
+	}
+	s.held.output.watched.Store(false)
+	s.holdOutput(0)
+}
+
+// countBuffer brings the writer's share of outputMemory up to date.
+func (w *writer) countBuffer() {
+	if grown := cap(w.buffer) - w.counted; grown != 0 {
+		w.service.holdOutput(grown)
+		w.counted += grown
+	}
+}
+
+// writeBuffer writes the buffer to the socket. That may take any time, so it counts all memory that the writer
+// keeps meanwhile. The body that the writer has loaded last may be freed.
+func (w *writer) writeBuffer() error {
+	w.countBuffer()
+	held, kept := &w.service.held, w.bodies.Size()
+	switch {
+	case w.large.reserved > 0:
+		w.growBody(kept)
+		held.bodies.beginWrite(w)
+		defer held.bodies.endWrite(w)
+	case kept == 0:
+	case held.mayReadAhead():
+		held.readAhead.Add(int64(kept))
+		defer held.readAhead.Add(int64(-kept))
+	default:
+		w.bodies.StopReadingAhead()
+		w.large.bytes = nil
+	}
+	w.holding.beginWrite()
+	defer w.holding.endWrite()
+	return w.peer.Write(w.buffer, &w.slot)
+}

@@ -1,0 +1,111 @@
+package messaging
+
+import (
+	"bytes"
+	"io"
+	"math/rand/v2"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// entryBodies keeps an entry of 512 KiB for its one message. It wipes the body when it frees that entry.
+type entryBodies struct {
+	oneBody
+	loaded []byte
+}
+
+func (b *entryBodies) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
+	b.loaded = append(make([]byte, 0, 512<<10), b.body...)
+	return entry.Content{Properties: []byte{0, 0}, Body: b.loaded}, nil
+}
+
+func (b *entryBodies) Size() int         { return cap(b.loaded) }
+func (b *entryBodies) StopReadingAhead() { b.Release() }
+
+func (b *entryBodies) Release() {
+	clear(b.loaded)
+	b.loaded = nil
+}
+
+// bareBodies is a protocol that writes bodies of any size, and nothing else.
+type bareBodies struct{ pieces }
+
+func (bareBodies) AppendDelivery(dst []byte, d Delivery) []byte { return append(dst, d.Body...) }
+
+// stalledReader is a client whose writer is blocked within a message.
+type stalledReader struct {
+	net.Conn
+	connection *Connection
+	bodies     *entryBodies
+}
+
+func stallReader(t *testing.T, s *Service, body []byte) stalledReader {
+	client, socket := net.Pipe()
+	t.Cleanup(func() { client.Close() })
+	c := newClient(s, socket)
+	s.connections.add(c)
+	ch := &Channel{conn: c, sink: bareBodies{pieces{size: len(body)}}}
+	q := &topology.Queue{Name: "q"}
+	to := &consumer{channel: ch, queue: q, maxUnwritten: 512, channelQueue: &channelQueue{buffer: &groupBuffer{}, channel: ch, queue: q}}
+	bodies := &entryBodies{oneBody: oneBody{body: body}}
+	w := newWriter(c.life.start(t.Context()), c)
+	w.bodies = bodies
+	go func() {
+		w.slot.Begin()
+		defer w.slot.End()
+		one := delivery{to: to, ref: entry.Ref{Size: uint32(len(body))}}
+		_ = w.write(&outgoing{deliveries: []delivery{one}, segments: []segment{{deliveries: 1}}}) // The test may close the socket.
+	}()
+	synctest.Wait()
+	return stalledReader{client, c, bodies}
+}
+
+func TestManyStalledReadersKeepLittleAndMissNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, body := newTestService(nil, nil), make([]byte, 60_000)
+		s.held.limit = 4 << 20
+		_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+		readers, entries := make([]stalledReader, 100), 0
+		for i := range readers {
+			readers[i] = stallReader(t, s, body)
+			entries += readers[i].bodies.Size()
+		}
+		if buffers := s.held.output.bytes.Load(); buffers > 3<<20 || entries > 3<<20 {
+			t.Errorf("the readers keep %d bytes of buffers and %d of entries, want at most 3 MiB of each", buffers, entries)
+		}
+		<-time.After(2 * quietTime)
+		for i := len(readers) - 1; i >= 0; i-- { // The first ones keep the budget used up.
+			if r := readers[i]; r.connection.HasLeft() || !bytes.Equal(readBody(t, r, len(body)), body) {
+				t.Errorf("reader %d is disconnected or has a wrong body, want it to get its message", i)
+			}
+		}
+		synctest.Wait()
+		if left := s.held.output.bytes.Load() + s.held.readAhead.Load(); left != 0 {
+			t.Errorf("%d bytes still count, want 0", left)
+		}
+	})
+}
+
+func TestBeyondTheLimitOfOutputOnlyStalledReadersAreClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, body := newTestService(nil, nil), make([]byte, 60_000)
+		s.held.limit = 1
+		stalled, slow, idle := stallReader(t, s, body), stallReader(t, s, body), newClient(s, io.Discard)
+		s.connections.add(idle)
+		for range 3 {
+			if stalled.connection.HasLeft() {
+				t.Error("the stalled reader is closed early, want it to have quietTime")
+			}
+			<-time.After(quietTime / 2)
+			readBody(t, slow, narrow.piece)
+		}
+		if got := [3]bool{stalled.connection.HasLeft(), slow.connection.HasLeft(), idle.HasLeft()}; got != [3]bool{true, false, false} {
+			t.Errorf("the stalled, the slow and the idle client are closed: %v, want only the first", got)
+		}
+	})
+}
