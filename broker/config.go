@@ -119,7 +119,7 @@ type Config struct {
 	// ReplayRate limits the readers of streams' old messages while queues get messages, in bytes per second
 	// and processor. Default 32 MiB. A negative value means no limit.
 	ReplayRate int64
-	// SubscriberLimit is how many bytes of messages may wait in a queue that the broker makes for a subscription of
+	// SubscriberLimit is how many bytes of messages may wait in the queues that the broker makes for one connection of
 	// STOMP or AMQP 1.0. Beyond it, the subscriber is disconnected. Default 32 MiB. A negative value means no limit.
 	SubscriberLimit int64
 	// FrameMax is the maximum frame size in bytes that the broker proposes in connection.tune. Default

@@ -168,17 +168,19 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
-		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(),
+		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }
 
 // subscriberBound returns messaging.Config.Bound.
-func (b *Broker) subscriberBound() func(entry.QueueID, func(uint64, int64)) {
+func (b *Broker) subscriberBound() func(string, entry.QueueID, func([]entry.QueueID, uint64, int64)) {
 	if b.config.SubscriberLimit < 0 {
 		return nil
 	}
-	return func(q entry.QueueID, exceeded func(uint64, int64)) {
-		bound := queuegroup.Bound{Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory, Exceeded: exceeded}
+	return func(subscriber string, q entry.QueueID, exceeded func([]entry.QueueID, uint64, int64)) {
+		bound := queuegroup.Bound{
+			Subscriber: subscriber, Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory, Exceeded: exceeded,
+		}
 		b.groups.Get(b.metadata.MemoryGroup()).Bound(q, bound)
 	}
 }

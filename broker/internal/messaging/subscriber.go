@@ -1,12 +1,13 @@
 package messaging
 
 import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // The broker makes a queue in memory for some subscriptions. If such a subscriber stalls, its queue would grow
-// until an alarm blocks every publisher. So the queue has a bound, at which its connection ends. Dropping only
+// until an alarm blocks every publisher. So a connection's queues share a bound, at which it ends. Dropping only
 // some messages would be gentler, but the subscriber could not notice that.
 
 // boundSubscription gives a new queue that bound. REQUIRES: the queue is exclusive to the connection.
@@ -15,21 +16,31 @@ func (c *Connection) boundSubscription(q *topology.Queue) {
 	if s.config.Bound == nil {
 		return
 	}
-	s.config.Bound(q.ID, func(messages uint64, bytes int64) {
+	s.config.Bound(c.id, q.ID, func(queues []entry.QueueID, messages uint64, bytes int64) {
 		s.counts.slowSubscribers.Add(1)
 		s.counts.slowMessages.Add(messages)
-		go c.endSlowSubscriber(q, messages, bytes)
+		go c.endSlowSubscriber(queues, messages, bytes)
 	})
 }
 
-// endSlowSubscriber deletes the queue at once, because a stalled connection takes seconds to end.
-func (c *Connection) endSlowSubscriber(q *topology.Queue, messages uint64, bytes int64) {
+// endSlowSubscriber deletes the queues at once, because a stalled connection takes seconds to end.
+func (c *Connection) endSlowSubscriber(queues []entry.QueueID, messages uint64, bytes int64) {
 	c.log.Warn("a subscriber is too slow, so its connection is closed and its messages are dropped",
-		"queue", q.Name, "vhost", q.Vhost, "messages", messages, "bytes", bytes)
+		"user", c.user, "vhost", c.vhost, "queues", len(queues), "messages", messages, "bytes", bytes)
 	c.life.forceClosed(amqp.ResourceError(
-		"the subscriber is too slow: %d messages with %d bytes wait in its queue '%s', and are dropped. A durable queue can hold more",
-		messages, bytes, q.Name))
+		"the subscriber is too slow: %d messages with %d bytes wait in its temporary queues, and are dropped. A durable queue can hold more",
+		messages, bytes))
 	ctx, cancel := c.service.releaseContext()
 	defer cancel()
-	_, _ = c.service.metadata.DeleteQueue(ctx, q, false, false) // If this fails, the queue goes with the connection.
+	for _, id := range queues {
+		var q *topology.Queue
+		c.service.metadata.View(func(t *topology.State) { q = t.QueueByID(id) })
+		if q == nil {
+			continue
+		}
+		if _, err := c.service.metadata.DeleteQueue(ctx, q, false, false); err != nil {
+			c.log.Debug("a slow subscriber's queues will end with its connection", "err", err)
+			return
+		}
+	}
 }

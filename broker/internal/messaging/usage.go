@@ -43,8 +43,10 @@ func (s *Service) use(of topology.LimitOf) topology.Use {
 // SetMemoryAlarm records whether any broker of the cluster is low on memory.
 func (s *Service) SetMemoryAlarm(on bool) { s.memoryAlarm.Store(on) }
 
-// IsLowOnMemory reports what SetMemoryAlarm has recorded.
-func (s *Service) IsLowOnMemory() bool { return s.memoryAlarm.Load() }
+// IsLowOnMemory reports whether any broker has a memory alarm, or this one is near it. Stalled subscribers then end.
+func (s *Service) IsLowOnMemory() bool {
+	return s.memoryAlarm.Load() || s.config.IsNearWatermark != nil && s.config.IsNearWatermark()
+}
 
 // LimitedUses returns this broker's counts for the vhosts and users that have connection or channel
 // limits.

@@ -88,3 +88,22 @@ func TestSomeSubscriptionsHaveNoBound(t *testing.T) {
 		})
 	}
 }
+
+func TestTheSubscriptionsOfAConnectionShareItsBound(t *testing.T) {
+	b := start(t, subscriberLimit(1<<20))
+	greedy, modest := b.login(), b.login()
+	const subscribe = "SUBSCRIBE destination:/topic/news ack:client prefetch-count:1 id:"
+	modest.Do(subscribe + "a")
+	for _, id := range []string{"a", "b", "c"} {
+		greedy.Do(subscribe + id)
+	}
+	b.publishNews(3)
+	for range 3 {
+		greedy.Expect("MESSAGE")
+	}
+	b.expectMetrics("slow_subscribers_total 0")
+	b.publishNews(1)
+	expectFatal(greedy, "too slow")
+	b.awaitQueues(1)
+	b.expectMetrics("slow_subscribers_total 1", "slow_subscriber_messages_total 12")
+}

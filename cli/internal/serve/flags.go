@@ -77,7 +77,7 @@ func serveFlags() []cli.Flag {
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
 		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
 		duration("consumer-timeout", 0, "longest `TIME` that a consumer may hold a message, unless the consumer, its queue or a policy sets a time; 0s for no limit"),
-		text("subscriber-limit", "32MiB", "disconnect a subscriber of STOMP or AMQP 1.0 if more than `SIZE` waits in its temporary queue; 0 for no limit"),
+		text("subscriber-limit", "32MiB", "disconnect a subscriber of STOMP or AMQP 1.0 if more than `SIZE` waits in its temporary queues; 0 for no limit"),
 		text("replay-rate", "32MiB", "while queues get messages, the replays of streams share `SIZE` a second for each processor; 0 for no limit"),
 		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
 		&cli.IntFlag{Name: "channel-max", EnvVars: envName("channel-max"), Value: 2047, Usage: "offer clients up to `N` channels per connection"},

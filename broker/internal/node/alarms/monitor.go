@@ -107,6 +107,12 @@ func (m *Monitor) CheckMemory(ctx context.Context) {
 	}
 }
 
+// IsNearWatermark reports whether the last check has found over three quarters of the memory's limit in use.
+func (m *Monitor) IsNearWatermark() bool {
+	limit := m.memoryLimit.Load()
+	return limit > 0 && m.usedMemory.Load() > limit/4*3
+}
+
 // Resources describes a broker's memory and disk usage.
 type Resources struct {
 	MemoryUsed, MemoryLimit int64

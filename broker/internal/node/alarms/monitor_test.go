@@ -36,3 +36,16 @@ func TestTheMemoryAlarmIgnoresGarbageAndEndsWithAMargin(t *testing.T) {
 		}
 	}
 }
+
+func TestTheWatermarkIsNearAboveThreeQuarters(t *testing.T) {
+	for _, c := range []struct {
+		used, limit int64
+		want        bool
+	}{{75, 100, false}, {76, 100, true}, {101, 100, true}, {76, 0, false}} {
+		m := New(Config{MemoryLimit: c.limit})
+		m.usedMemory.Store(c.used)
+		if got := m.IsNearWatermark(); got != c.want {
+			t.Errorf("with %d of %d bytes in use, IsNearWatermark is %t, want %t", c.used, c.limit, got, c.want)
+		}
+	}
+}

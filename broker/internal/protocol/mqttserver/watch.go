@@ -55,7 +55,7 @@ func (s *Server) disconnectAll(why error) {
 	}
 }
 
-// freeMemory disconnects the stuck clients during a memory alarm. Their waiting messages could keep it on.
+// freeMemory disconnects the stuck clients while the memory is low. Their waiting messages could raise the alarm.
 func (s *Server) freeMemory(now time.Time) {
 	if !s.Transport.Service.IsLowOnMemory() {
 		return

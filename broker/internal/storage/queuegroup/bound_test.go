@@ -28,7 +28,7 @@ func newBoundUnderTest(t *testing.T) *boundUnderTest {
 	u.Bound(linkQueue, Bound{
 		Bytes:         1 << 20,
 		IsLowOnMemory: func() bool { return u.isLow },
-		Exceeded:      func(messages uint64, _ int64) { u.reported = append(u.reported, messages) },
+		Exceeded:      func(_ []entry.QueueID, messages uint64, _ int64) { u.reported = append(u.reported, messages) },
 	})
 	u.peers[0].consume(1)
 	return u

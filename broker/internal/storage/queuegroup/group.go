@@ -33,10 +33,11 @@ type Group struct {
 	followers []*Capture
 	// retained is set after a restart, once the group has dropped the entries that it released before
 	// that restart.
-	retained  bool
-	traffic   map[entry.QueueID]*gateway.QueueTraffic
-	inherited map[entry.QueueID]inheritedTotals // nil at a mirror
-	bounds    map[entry.QueueID]*boundQueue
+	retained    bool
+	traffic     map[entry.QueueID]*gateway.QueueTraffic
+	inherited   map[entry.QueueID]inheritedTotals // nil at a mirror
+	bounds      map[entry.QueueID]*boundQueue
+	subscribers map[string]*subscriber
 
 	// The remaining fields exist only in the leader's memory. Invariant: dispatcher and sessions are
 	// nil while another broker leads.
