@@ -17,10 +17,36 @@ func (s *Service) Block(reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock() // Keep the lock, so that consecutive alarms reach each connection in order.
 	r.mu.blocked = reason
+	if reason == "" {
+		s.passed[LatePublishes].Store(0)
+		s.passed[Wills].Store(0)
+	}
 	for _, c := range r.mu.open {
 		c.outbox.block(reason)
 	}
 }
+
+// Passage is a kind of messages that can't wait for an alarm's end. Each kind has an allowance for one alarm.
+type Passage uint8
+
+// These are the passages.
+const (
+	LatePublishes Passage = iota
+	Wills
+	passages
+)
+
+// PassAlarm counts a message of so many bytes against its allowance, and reports whether it fits. Without an alarm
+// every message fits.
+func (c *Connection) PassAlarm(kind Passage, size int) bool {
+	const overhead = 64 // A message takes memory even without a body.
+	s := c.service
+	return c.BlockState() == NoAlarm || s.passed[kind].Add(int64(size+overhead)) <= s.held.limit/4
+}
+
+// WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client.
+// REQUIRES: the reader has not paused yet.
+func (c *Connection) WhileBlocked(look func()) { c.stalls.look.Store(&look) }
 
 // clientAlarm is what an alarm means for one client. The outbox's mutex guards it.
 type clientAlarm struct {

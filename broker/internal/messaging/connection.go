@@ -173,7 +173,12 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	unread := c.outbox.unread()
 	c.Hold(unread)
 	defer c.Hold(-unread)
+	c.stalls.begin() // The work between the waits must not restart the checks.
+	defer c.stalls.end()
 	for again := true; again; {
+		if c.stalls.mustLook() && !c.HasLeft() {
+			(*c.stalls.look.Load())()
+		}
 		var hungUp bool
 		c.turn.waitIdle(func() { hungUp = c.outbox.awaitReadable() })
 		if hungUp && c.State() == Running && handleFirst() {

@@ -83,6 +83,7 @@ type Service struct {
 	usage       usage
 	crowd       atomic.Int64 // the open channels and the consumers of all connections
 	memoryAlarm atomic.Bool
+	passed      [passages]atomic.Int64 // the bytes that have passed the current alarm
 	counts      churn
 	slots       *slots.Slots
 	exit        slots.Door // for the connections whose sockets have broken

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -23,6 +24,7 @@ type stalls struct {
 	life    *lifecycle
 	outbox  *outbox
 	holding *holding
+	look    atomic.Pointer[func()] // see Connection.WhileBlocked
 
 	mu struct {
 		sync.Mutex
@@ -87,11 +89,22 @@ func (s *stalls) checkHangup(n int) {
 	if hungUp {
 		return
 	}
+	if s.mustLook() {
+		s.outbox.callReader()
+	}
 	if n%checksPerHeartbeat == 0 {
 		// If the client closed its socket with unsent data, this write provokes a TCP reset.
 		s.outbox.sendHeartbeat()
 	}
 	s.service.closeQuietHolders()
+}
+
+// mustLook reports whether the reader must call stalls.look. That may answer pings, so the client must read.
+func (s *stalls) mustLook() bool {
+	if s.look.Load() == nil || !s.life.isRunning() {
+		return false
+	}
+	return s.outbox.blockState() == Blocked && s.outbox.unread() < MaxWrite
 }
 
 func (s *stalls) end() {

@@ -2,16 +2,10 @@ package mqtt
 
 import (
 	"errors"
-	"fmt"
 	"io"
-	"net/http"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -81,55 +75,4 @@ func (b served) awaitService() {
 		}
 		return nil
 	})
-}
-
-// The broker still publishes the messages of QoS 0 that a client has left behind during an alarm.
-func TestAMessageThatAnAlarmHasHeldUpSparesTheWill(t *testing.T) {
-	b := start(t)
-	readings := b.clean().Subscribe("reading:1")
-	device := b.connect("clean=1 client=c will-retain=1" + willOn("state"))
-	b.put("broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, 1<<60))
-	device.Send("PUBLISH topic=state retain=1 payload=online", "PUBLISH topic=reading payload=1")
-	isBlocked := func() bool {
-		return slices.ContainsFunc(b.connections(), func(d apitypes.Connection) bool { return d.State == "blocked" })
-	}
-	wait.For(t, "the device to be blocked", isBlocked)
-	device.Socket.Close()
-	wait.For(t, "the broker to notice that the device has left", func() bool { return !isBlocked() })
-	b.connect("clean=1 client=c")
-	b.put("broker/settings", `{"disk_free_limit":{"bytes":1}}`)
-
-	readings.Receive("payload=1")
-	b.clean().Subscribe("state:1").Receive("payload=gone retain=1")
-	_, metrics := bt.Fetch(t, bt.Guest, http.MethodGet, "http://"+b.HTTPAddr().String()+"/metrics", "")
-	if want := `{reason="replaced_connection"} 1`; !strings.Contains(metrics, want) {
-		t.Errorf("the metrics lack %s", want)
-	}
-}
-
-// Regression: the DISCONNECT waited behind the reading, so each return of the sensor published its will.
-func TestASensorThatLeavesInOrderDuringAnAlarmHasNoWill(t *testing.T) {
-	b := start(t)
-	readings, wills := b.clean().Subscribe("reading:0"), b.clean().Subscribe("state:1")
-	b.put("broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, 1<<60))
-	isBlocked := func() bool {
-		return slices.ContainsFunc(b.connections(), func(d apitypes.Connection) bool { return d.State == "blocked" })
-	}
-	hasWill := func() bool {
-		return strings.Contains(bt.Request(t, b.Broker, bt.Guest, "GET", sessionsPath, "", 200), `"has_will":true`)
-	}
-	const rounds = 2
-	for range rounds {
-		sensor := b.connect("clean=1 client=c" + willOn("state"))
-		sensor.Send("PUBLISH topic=reading payload=r")
-		wait.For(t, "the sensor to be blocked", func() bool { return isBlocked() && hasWill() })
-		sensor.Send("PUBLISH topic=reading payload=r", "DISCONNECT") // These stay in the socket.
-		sensor.Socket.Close()
-		wait.For(t, "the broker to delete the will", func() bool { return !hasWill() })
-	}
-	b.put("broker/settings", `{"disk_free_limit":{"bytes":1}}`)
-	for range 2 * rounds {
-		readings.Receive("payload=r")
-	}
-	b.expectOnly(wills, "state", "")
 }

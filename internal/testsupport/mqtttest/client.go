@@ -93,6 +93,13 @@ func (w *webSocket) Read(b []byte) (int, error) {
 	return n, nil
 }
 
+// CloseWeb sends the close of a WebSocket, and leaves the socket open, as a browser does. REQUIRES: Upgrade made c.
+func (c *Client) CloseWeb() {
+	c.T.Helper()
+	_, err := c.Socket.(*webSocket).Conn.Write(ws.MustCompileFrame(ws.MaskFrame(ws.NewCloseFrame(nil))))
+	testsupport.Must(c.T, err)
+}
+
 // Send sends packets in one write.
 func (c *Client) Send(packets ...string) {
 	c.T.Helper()

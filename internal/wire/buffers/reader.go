@@ -131,6 +131,19 @@ func (r *Reader) Shrink() {
 	}
 }
 
+// Detach keeps the discarded bytes valid across all later calls. It copies the unread ones to another buffer, and
+// leaves the old one to the garbage collector.
+func (r *Reader) Detach() {
+	if r.start == 0 {
+		return
+	}
+	unread, to := r.Unread(), takeBuffer(0)
+	for len(to.bytes) < len(unread) {
+		to = to.larger()
+	}
+	r.buffer, r.start, r.end = to, 0, copy(to.bytes, unread)
+}
+
 // Release returns the buffer to its pool and drops any unread bytes.
 func (r *Reader) Release() {
 	if r.buffer != nil {

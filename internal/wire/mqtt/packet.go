@@ -134,6 +134,9 @@ func AnnouncedSize(b []byte) int {
 	return 1 + n + int(length)
 }
 
+// AnnouncedKind returns the kind of the packet with which the input begins. REQUIRES: the input is not empty.
+func AnnouncedKind(b []byte) Kind { return Kind(b[0] >> 4) }
+
 func flagsOf(k Kind) byte {
 	if k == KindPubRel || k == KindSubscribe || k == KindUnsubscribe {
 		return 2

@@ -157,6 +157,14 @@ func Cut(b []byte, limit int) (f Frame, used int, err error) {
 	return f, used, nil
 }
 
+// AnnouncedSize returns the size of the frame with which b begins, or 0 if its length has not arrived.
+func AnnouncedSize(b []byte) int {
+	if len(b) < 4 {
+		return 0
+	}
+	return 4 + int(binary.BigEndian.Uint32(b))
+}
+
 // AppendFrame appends a frame of version 1.
 func AppendFrame(dst []byte, key Key, fields ...any) []byte {
 	from := len(dst)

@@ -58,7 +58,7 @@ func (c *connection) admitClaim(ctx context.Context, began time.Time) (old prede
 func (c *connection) awaitPredecessor(ctx context.Context, began time.Time) (old predecessor, err error) {
 	for {
 		c.server.Store.View(func(t *topology.State) { old, err = findPredecessor(t, c.vhost, c.client) })
-		if err != nil || time.Since(began) >= old.timeToLeave() {
+		if err != nil || time.Since(began) >= old.timeToLeave(c.BlockState()) {
 			return old, err
 		}
 		if err := base.Sleep(ctx, pollTime); err != nil {
@@ -67,10 +67,12 @@ func (c *connection) awaitPredecessor(ctx context.Context, began time.Time) (old
 	}
 }
 
-func (p *predecessor) timeToLeave() time.Duration {
+func (p *predecessor) timeToLeave(alarm messaging.BlockState) time.Duration {
 	switch {
 	case p.Tidying:
 		return tidyTime
+	case p.Broker != "" && alarm != messaging.NoAlarm:
+		return blockedLeaveTime
 	case p.Broker != "":
 		return leaveTime
 	}

@@ -45,7 +45,6 @@ type connection struct {
 	aliases       map[uint32][]byte
 	inbound       inbound
 	batch         batch
-	large         large
 
 	matched   []*subscription // see hub.Take
 	isOffered bool
@@ -90,7 +89,6 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 		c.OnAbandon(func() { c.spareWill(ctx) })
 		err = c.read(requests)
 	}
-	c.Discard(&c.large.Assembly)
 	c.leaveHub(ctx)
 	c.Finish(err)
 	c.sender.close()
@@ -101,8 +99,10 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 // read handles packets. It returns nil if the connection ends in order.
 func (c *connection) read(ctx context.Context) error {
 	for {
-		p, size, err := c.cut()
+		p, size, err := mqtt.Cut(c.Unread(), c.server.maxPacket())
+		c.Take(size)
 		if err == nil && !c.Admit(nextOf(p.Kind), size) {
+			c.countUnread(p)
 			err = errDisconnect
 		} else if err == nil && size > 0 {
 			err = c.handle(ctx, p)
@@ -120,7 +120,7 @@ func (c *connection) read(ctx context.Context) error {
 			c.report(err)
 			return nil
 		}
-		if err := c.await(); err != nil {
+		if err := c.AwaitFrame(mqtt.AnnouncedSize); err != nil {
 			return err
 		}
 	}

@@ -4,12 +4,12 @@
 // mqttsteward looks after the sessions that have no connection.
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
-//	the reader's loop                        connection.go, input.go
+//	the reader's loop                        connection.go
 //	PUBLISH from a client, and its answer    publish.go, answers.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
 //	the client's answer to that              flights.go, flights_saved.go
-//	a connection that was replaced           fence.go
+//	a connection that was replaced           fence.go, alarm.go
 //	the limits on replicated state           limits.go
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go

@@ -38,7 +38,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if err != nil || p.QoS > 0 && c.State() != messaging.Running { // The client misses the answer, and so knows.
 		return err
 	}
-	if p.Retain && !c.holdsSession() { // The commit would end the connection, with the messages that an alarm has held up.
+	if c.dropsAsReplaced(&p) {
 		c.server.dropped[figures.MQTTReplaced].Add(1)
 		return nil
 	}

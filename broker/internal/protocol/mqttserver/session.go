@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -27,6 +28,9 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 	if p.Will != nil {
 		if mine.Will, err = c.encodeWill(p.Will); err != nil {
 			return false, err
+		}
+		if !c.PassAlarm(messaging.Wills, len(mine.Will)) {
+			return false, errTooManyWills
 		}
 		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)
 	}

@@ -79,8 +79,8 @@ func (c *connection) serve(ctx context.Context, socket net.Conn) {
 
 // cut moves the next frame from the input into c.request, and returns its length: 0 if it is incomplete.
 func (c *connection) cut(limit int) (used int, err error) {
-	f, used, err := proto.Cut(c.Input.Unread(), limit)
-	c.Input.Discard(used)
+	f, used, err := proto.Cut(c.Unread(), limit)
+	c.Take(used)
 	if used > 0 {
 		err = c.request.Parse(f)
 	}
@@ -102,7 +102,7 @@ func (c *connection) read(ctx context.Context) error {
 		c.takeNews()
 		switch {
 		case used == 0:
-			if err := c.Await(); err != nil {
+			if err := c.AwaitFrame(proto.AnnouncedSize); err != nil {
 				return err
 			}
 		case c.request.Key == proto.Close: // Answer last: the client may reconnect at once, and must not hit a limit then.
@@ -110,6 +110,9 @@ func (c *connection) read(ctx context.Context) error {
 			return nil
 		default:
 			c.handle(ctx)
+		}
+		if used >= transport.LargeInput { // An idle connection must not keep that frame.
+			c.request = proto.Request{}
 		}
 	}
 }

@@ -1,16 +1,11 @@
 package transport
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -27,6 +22,7 @@ import (
 //	for { cut a frame from Input; Admit it; handle it, or Await more input }
 //	Finish, Leave
 //
+// A protocol whose frames announce their sizes uses Unread, Take and AwaitFrame instead of Input and Await.
 // The goroutine that calls these methods owns the fields.
 type Conn struct {
 	*messaging.Connection // nil until Connect
@@ -42,7 +38,10 @@ type Conn struct {
 	name   string
 	web    *websocket.Reader // nil without WebSocket
 	held   int               // the bytes of Input's buffer that count as held memory
+	large  largeFrame
 	ending Ending
+	// hasReadAhead says that Input may have frames which the protocol has not seen.
+	hasReadAhead bool
 }
 
 // Open takes a socket, and runs the handshakes of TLS and, unless web is nil, of WebSocket. It returns the
@@ -108,6 +107,9 @@ func (c *Conn) Begin(ctx context.Context) context.Context {
 	ctx = c.Start(ctx)
 	c.Heartbeat.Start(c.Connection, &c.Socket)
 	c.ending.Start(c.server, c.Connection, &c.Socket, c.Log, NoticeTime)
+	if c.web != nil {
+		c.WhileBlocked(c.noticeWebClose)
+	}
 	c.Turn().Begin()
 	c.Input.SetSlot(c.Turn())
 	return ctx
@@ -118,6 +120,7 @@ func (c *Conn) Finish(err error) {
 	c.Flush()
 	c.Input.Release()
 	c.Hold(-c.held)
+	c.Discard(&c.large.Assembly)
 	c.End(err, func() {
 		c.Heartbeat.Stop()
 		c.Socket.Conn.SetWriteDeadline(time.Now().Add(CloseTimeout))
@@ -159,9 +162,6 @@ func (c *Conn) Admit(next Next, size int) bool {
 	return c.Plain.TakesLatePublishes() && !c.Socket.IsEvicted()
 }
 
-// maxRest bounds what Rest reads ahead. It is what the limit on connections assumes for each one.
-const maxRest = 16 << 10
-
 // OnAbandon sets a function that the reader calls once, if the client leaves while its input waits.
 func (c *Conn) OnAbandon(f func()) {
 	c.ending.OnRelease = func() {
@@ -169,48 +169,4 @@ func (c *Conn) OnAbandon(f func()) {
 			f()
 		}
 	}
-}
-
-// Rest returns the input that the reader has yet to handle, or its beginning if it is long. The reader still gets
-// all of it, and the frame that it has cut stays valid. Only the function of OnAbandon may call Rest.
-func (c *Conn) Rest() []byte {
-	source := io.Reader(c.Socket.Conn)
-	if c.web != nil {
-		source = c.web
-	}
-	c.Socket.Conn.SetReadDeadline(time.Now().Add(NoticeTime)) // This takes back an interrupt. No read will wait.
-	var ahead bytes.Buffer
-	limited := io.LimitReader(source, maxRest)
-	for err := websocket.ErrNoData; err == websocket.ErrNoData; {
-		_, err = ahead.ReadFrom(limited)
-	}
-	rest := slices.Concat(c.Input.Unread(), ahead.Bytes())
-	c.Input.Open(io.MultiReader(&ahead, source))
-	c.Input.SetSlot(c.Turn())
-	return rest
-}
-
-// largeInput is the size from which an incomplete frame counts as held memory.
-const largeInput = 64 << 10
-
-// Await submits what the frames so far have asked for, and waits for more input or an interrupt.
-func (c *Conn) Await() error {
-	if c.Unflushed() {
-		c.Flush()
-	}
-	held := 0
-	if len(c.Input.Unread()) > largeInput {
-		held = c.Input.Size()
-	} else if c.held > 0 {
-		c.Input.Shrink()
-	}
-	if held != c.held {
-		c.Hold(held - c.held)
-		c.held = held
-	}
-	if err := c.Fill(); !errors.Is(err, os.ErrDeadlineExceeded) {
-		return err
-	}
-	c.ending.Interrupted()
-	return nil
 }
