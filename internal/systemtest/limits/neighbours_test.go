@@ -20,7 +20,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/streamtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	"github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
 
 // neighbourhood is a broker with 512 MiB, and a channel to it.
@@ -80,6 +82,8 @@ func TestNeighbours(t *testing.T) {
 		{"clean sessions never read", func(n neighbourhood) { n.unreadPayloads("clean=1") }},
 		{"lasting sessions never read", func(n neighbourhood) { n.unreadPayloads("session-expiry=3600") }},
 		{"MQTT sends large messages", neighbourhood.largePublishers},
+		{"the stream protocol sends large frames", neighbourhood.largeFrames},
+		{"thousands never read", neighbourhood.unreadBacklogs},
 		{"AMQP 1.0 sends large messages", neighbourhood.largeSenders},
 		{"devices with wills lose their sockets at once", neighbourhood.outage},
 	} {
@@ -245,6 +249,44 @@ func (n neighbourhood) largePublishers() {
 	for _, p := range publishers {
 		p.Expect("PUBACK id=1")
 	}
+}
+
+// largeFrames has all frames unfinished at once, as slow networks do.
+func (n neighbourhood) largeFrames() {
+	n.declare("stream", true, amqp091.Table{"x-queue-type": "stream"})
+	frame := publishStream(place{}, 0, "", filler[:1_000_000])
+	publishers := make([]*streamtest.Client, size(500, 100))
+	for i := range publishers {
+		publishers[i] = streamtest.Open(n.t, n.stream, "guest", "guest")
+		publishers[i].Call(streamproto.OK, streamproto.DeclarePublisher, uint8(0), "", "stream")
+	}
+	for _, p := range publishers {
+		go func() { // A failed write shows as a missing confirm.
+			for piece := range slices.Chunk(frame, 100_000) {
+				_, _ = p.Socket.Write(piece)
+				pause(n.t, 50*time.Millisecond)
+			}
+		}()
+	}
+	for _, p := range publishers {
+		p.Expect(streamproto.PublishConfirm)
+	}
+}
+
+// unreadBacklogs gives each consumer messages that need no reservation, from other entries of the log than the rest.
+func (n neighbourhood) unreadBacklogs() {
+	const prefetch = 10
+	consumers, m := size(2000, 1000), amqp091.Publishing{Body: []byte(filler[:60_000])}
+	n.declare("backlog", true, nil)
+	for range consumers * prefetch {
+		testsupport.Must(n.t, n.PublishWithContext(n.ctx, "", "backlog", false, false, m))
+	}
+	testsupport.Must(n.t, publishOne(n.ctx, n.Channel, "", "backlog", m.Body))
+	for range consumers {
+		n.stallSTOMP(fmt.Sprint("destination:/amq/queue/backlog ack:client prefetch-count:", prefetch))
+	}
+	wait.For(n.t, "each neighbour to hold its messages", func() bool { return int(n.queue("backlog").Unacked) == consumers*prefetch })
+	n.expectMessage("backlog", nil)
 }
 
 func (n neighbourhood) largeSenders() {

@@ -15,7 +15,7 @@ import (
 // may close a neighbour's socket.
 type row struct {
 	name      string
-	publishes bool
+	publishes bool // only such neighbours may block publishers, until they leave
 	play      func(ctx context.Context, n neighbour)
 }
 

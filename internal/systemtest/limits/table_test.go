@@ -60,14 +60,6 @@ func (c cell) String() string {
 // crowd is the number of neighbours in a cell. If the broker held all their messages, that would be over 1 GiB.
 const crowd = 50
 
-// mayBlock reports whether the neighbours may block publishers until they leave. That includes two kinds that only
-// consume, because no budget counts their memory in total: see "Slow readers" and "Slow subscribers" in limits.md.
-func (c cell) mayBlock() bool {
-	manyWriteBuffers := c.neighbours > crowd
-	manyTemporaryQueues := c.row.name == "subscribes-to-everything" && c.target == retained
-	return c.publishes || manyWriteBuffers || manyTemporaryQueues
-}
-
 func allCells() (cells []cell) {
 	for _, column := range columns {
 		for _, row := range rows {
@@ -149,12 +141,12 @@ func (c cell) run(n neighbourhood) {
 	if c.alarm {
 		n.consumeBallast()
 	}
-	if c.mayBlock() {
+	if c.publishes {
 		leave()
 	}
 	c.feed(n)
 	n.expectLargeMessage()
-	if c.alarm || c.mayBlock() { // The bystander may have waited.
+	if c.alarm || c.publishes { // The bystander may have waited.
 		_, _, _ = n.bystander.since()
 	} else if alarms := n.lines("alarm: publishers are blocked"); alarms > 0 {
 		n.t.Errorf("neighbours that only consume have raised %d alarms", alarms)
