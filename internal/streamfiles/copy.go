@@ -60,6 +60,8 @@ type Copy struct {
 		gaps    map[segmentKey][]chunks.Gap
 		index   uint64 // the newest entry of the log whose changes are written or queued
 		waiting map[entry.QueueID]chan struct{}
+		// Invariant: each is its stream's newest job, has not begun, and is followed only by other appendJobs.
+		joinable map[entry.QueueID]*appendJob
 		// A writer runs while done < queued. Both count the jobs so far.
 		jobs         []func() error
 		queued, done uint64
@@ -100,6 +102,7 @@ func open(config Config, index uint64, takeOver func(*Copy) error) (*Copy, error
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
+	c.mu.joinable = make(map[entry.QueueID]*appendJob)
 	c.mu.gaps = make(map[segmentKey][]chunks.Gap)
 	c.mu.index = index
 	if err := takeOver(c); err != nil {
@@ -144,8 +147,11 @@ func (c *Copy) Apply(changes []chunks.Change, index uint64) {
 			c.progress.Wait()
 		}
 		c.mu.index, c.mu.awaited = index, nil
-		c.mu.pending += cap(change.Chunk)
-		c.enqueue(func() error { return c.change(change) })
+		if change.Chunk != nil {
+			c.enqueueChunk(change)
+		} else {
+			c.enqueueRemoval(change.Queue, change.Segment)
+		}
 	}
 }
 
@@ -157,8 +163,14 @@ func (c *Copy) Reset(streams Streams, index uint64) {
 	c.enqueue(func() error { return c.reset(streams) })
 }
 
-// enqueue adds a job, and starts a writer if none runs. REQUIRES: mu held.
+// enqueue adds a job that no later chunk overtakes. REQUIRES: mu held.
 func (c *Copy) enqueue(job func() error) {
+	clear(c.mu.joinable)
+	c.addJob(job)
+}
+
+// addJob adds a job, and starts a writer if none runs. REQUIRES: mu held.
+func (c *Copy) addJob(job func() error) {
 	if c.mu.done == c.mu.queued {
 		go c.work()
 	}
@@ -212,38 +224,36 @@ func (c *Copy) Flush() error {
 	return c.mu.err
 }
 
-func (c *Copy) change(change chunks.Change) (err error) {
-	key, g, size := segmentKey{change.Queue, change.Segment.First}, change.Segment, cap(change.Chunk)
-	if g.Chunks == 0 {
-		c.delete(change.Queue)
-		return nil
-	}
-	if change.Chunk != nil {
-		at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(change.Chunk))}
-		err = c.write(change.Queue, chunks.Run{Place: at, Data: change.Chunk}, true)
-		change.Chunk.Recycle()
-	}
-	c.mu.Lock()
-	c.mu.pending -= size
-	s := c.mu.streams[change.Queue]
-	if s == nil {
-		s = new(chunks.Stream)
-		c.mu.streams[change.Queue] = s
+// stream returns a stream's list, which it adds if necessary. REQUIRES: mu held.
+func (c *Copy) stream(q entry.QueueID) *chunks.Stream {
+	if c.mu.streams[q] == nil {
+		c.mu.streams[q] = new(chunks.Stream)
 		c.scrubLater()
 	}
-	switch {
-	case err != nil || c.mu.err != nil:
-	case change.Chunk != nil:
-		s.Put(g)
-		c.wake(change.Queue)
-	case len(s.Segments) > 0 && s.Segments[0].First == g.First: // A failed CatchUp may have dropped it already.
+	return c.mu.streams[q]
+}
+
+// enqueueRemoval adds a job that removes a segment, or the whole stream if the segment is zero. REQUIRES: mu held.
+func (c *Copy) enqueueRemoval(q entry.QueueID, g chunks.Segment) {
+	c.enqueue(func() error {
+		if g.Chunks == 0 {
+			c.delete(q)
+		} else {
+			c.removeOldest(segmentKey{q, g.First})
+		}
+		return nil
+	})
+}
+
+func (c *Copy) removeOldest(key segmentKey) {
+	c.mu.Lock()
+	s := c.stream(key.queue)
+	listed := len(s.Segments) > 0 && s.Segments[0].First == key.first // A failed CatchUp may have dropped it already.
+	if listed && c.mu.err == nil {
 		s.Segments = s.Segments[1:]
 	}
 	c.mu.Unlock()
-	if change.Chunk == nil {
-		c.removeSegment(key)
-	}
-	return err
+	c.removeSegment(key)
 }
 
 func (c *Copy) delete(q entry.QueueID) {

@@ -125,18 +125,23 @@ func (b *broker) apply(change chunks.Change) {
 
 func (b *broker) add(n int) {
 	for range n {
-		var open chunks.Builder
-		open.Add(chunks.Entry{0, 0, 0, 1, 'a'}, nil, 16)
-		open.Add(chunks.Entry{0, 0, 0, 1, 'b'}, nil, 16)
-		c := open.Seal(b.list.Next, b.began+5*int64(b.list.Next))
-		g := chunks.Segment{First: c.First(), Oldest: c.Time()}
-		if n := len(b.list.Segments); n > 0 && b.list.Segments[n-1].Chunks < segmentSlots {
-			g = b.list.Segments[n-1]
-		}
-		g.Next, g.Newest, g.Chunks, g.Bytes = c.Next(), c.Time(), g.Chunks+1, g.Bytes+chunkBytes
-		b.list.Put(g)
-		b.apply(chunks.Change{Queue: stream, Chunk: c, Segment: g})
+		b.apply(b.nextChunk())
 	}
+}
+
+// nextChunk adds a chunk to the list, and returns the change for the files.
+func (b *broker) nextChunk() chunks.Change {
+	var open chunks.Builder
+	open.Add(chunks.Entry{0, 0, 0, 1, 'a'}, nil, 16)
+	open.Add(chunks.Entry{0, 0, 0, 1, 'b'}, nil, 16)
+	c := open.Seal(b.list.Next, b.began+5*int64(b.list.Next))
+	g := chunks.Segment{First: c.First(), Oldest: c.Time()}
+	if n := len(b.list.Segments); n > 0 && b.list.Segments[n-1].Chunks < segmentSlots {
+		g = b.list.Segments[n-1]
+	}
+	g.Next, g.Newest, g.Chunks, g.Bytes = c.Next(), c.Time(), g.Chunks+1, g.Bytes+chunkBytes
+	b.list.Put(g)
+	return chunks.Change{Queue: stream, Chunk: c, Segment: g}
 }
 
 func (b *broker) trim() {

@@ -1,0 +1,85 @@
+package streamfiles
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// A write opens two files, which costs far more than a small chunk does in the log. So a chunk joins its stream's
+// waiting write. The further the writer is behind, the less each chunk costs. Keeping the files open instead
+// would need two descriptors for each stream, and still two system calls for each chunk.
+
+const (
+	// maxJoined bounds the bytes of a write with several chunks. Beyond it, copying saves little.
+	maxJoined = 64 << 10
+	// smallChunk is the size in bytes up to which a chunk may be copied out of a larger buffer.
+	smallChunk = 4 << 10
+)
+
+// appendJob writes consecutive chunks to the end of a segment. Copy.mu guards it until the writer begins it.
+type appendJob struct {
+	queue   entry.QueueID
+	run     chunks.Run
+	segment chunks.Segment // as it is after the write
+}
+
+// enqueueChunk adds a chunk to its stream's waiting job, or to a new one. REQUIRES: mu held.
+func (c *Copy) enqueueChunk(change chunks.Change) {
+	g, chunk := change.Segment, change.Chunk
+	job := c.mu.joinable[change.Queue]
+	if job != nil && job.segment.First == g.First && len(job.run.Data)+len(chunk) <= maxJoined {
+		c.mu.pending -= cap(job.run.Data)
+		job.run.Data = append(job.run.Data, chunk...)
+		c.mu.pending += cap(job.run.Data)
+		job.segment = g
+		chunk.Recycle()
+		return
+	}
+	if c.mu.pending > maxPending/4 { // A writer that keeps up saves this allocation.
+		chunk = shrink(chunk)
+	}
+	at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(chunk))}
+	next := &appendJob{queue: change.Queue, run: chunks.Run{Place: at, Data: chunk}, segment: g}
+	c.mu.pending += cap(chunk)
+	c.mu.joinable[change.Queue] = next
+	c.addJob(func() error { return c.appendChunks(next) })
+}
+
+// shrink moves a small chunk out of a large recycled buffer. A few dozen such buffers would reach maxPending.
+func shrink(chunk chunks.Chunk) chunks.Chunk {
+	if len(chunk) > smallChunk || cap(chunk) <= smallChunk {
+		return chunk
+	}
+	small := slices.Clone(chunk)
+	chunk.Recycle()
+	return small
+}
+
+// appendChunks runs a job, and lets readers see its chunks.
+func (c *Copy) appendChunks(job *appendJob) error {
+	c.mu.Lock()
+	if c.mu.joinable[job.queue] == job {
+		delete(c.mu.joinable, job.queue)
+	}
+	c.mu.Unlock()
+
+	err := c.write(job.queue, job.run, true)
+	size := cap(job.run.Data)
+	chunks.Chunk(job.run.Data).Recycle()
+	job.run.Data = nil // The writer holds its finished jobs for a while.
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.pending > maxPending {
+		c.progress.Broadcast() // Apply must not wait for all other jobs too.
+	}
+	c.mu.pending -= size
+	s := c.stream(job.queue)
+	if err == nil && c.mu.err == nil {
+		s.Put(job.segment)
+		c.wake(job.queue)
+	}
+	return err
+}
