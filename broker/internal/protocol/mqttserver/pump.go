@@ -50,12 +50,12 @@ func (s *sender) admitOffered() {
 	for s.mu.admitted < len(s.mu.waiting) {
 		next := &s.mu.waiting[s.mu.admitted]
 		switch {
+		case next.qos > 0 && s.mu.active >= s.window: // A list waits too, because it takes memory once it has begun.
+			return
 		case next.retained != nil && s.mu.admitted >= listStep:
 			return
 		case next.retained != nil:
 			s.takeStep(next.retained)
-		case next.qos > 0 && s.mu.active >= s.window:
-			return
 		default:
 			s.admit(next)
 			s.mu.admitted++

@@ -12,9 +12,10 @@ import (
 // place among a sender's waiting messages. The sender takes a few at a time from it, as the client reads them.
 
 const (
-	// longList is the number of retained messages beyond which a filter's list waits in one place. That place
-	// counts as so many messages.
-	longList = 256
+	// longList is the number of retained messages beyond which a filter's list waits in one place.
+	longList = 16
+	// maxCounted bounds the messages of one list that count towards maxWaiting.
+	maxCounted = 256
 	// listStep is how many messages a sender takes from a long list at a time.
 	listStep = 64
 )
@@ -30,15 +31,18 @@ type retainedList struct {
 func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing {
 	var snapshot iter.Seq[*devices.Retained]
 	c.server.Store.View(func(t *topology.State) { snapshot = t.Devices(c.vhost).Retained(s.key) })
-	all, before := copiesFor(s, snapshot), len(list)
-	for o := range all {
-		if len(list)-before == longList {
-			clear(list[before:])
-			return append(list[:before], outgoing{retained: &retainedList{all: all}, size: longList * outgoingSize})
+	counted := 0
+	for range snapshot {
+		counted++
+		if counted == maxCounted {
+			break
 		}
-		list = append(list, o)
 	}
-	return list
+	all := copiesFor(s, snapshot)
+	if counted <= longList {
+		return slices.AppendSeq(list, all)
+	}
+	return append(list, outgoing{retained: &retainedList{all: all}, qos: s.Options.QoS(), size: counted * outgoingSize})
 }
 
 // copiesFor yields what a subscription gets of some retained messages.
