@@ -196,7 +196,7 @@ func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
 
 // check measures memory and disk, and reports whether an alarm was raised or cleared.
 func (m *Monitor) check() (changed bool) {
-	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, collectGarbage)
+	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, m.collect)
 	m.usedMemory.Store(used)
 	disk := m.disk.Load()
 	if free, err := m.Files.FreeSpace(m.Data); err == nil {
@@ -249,6 +249,15 @@ func (m *Monitor) Alarm() apitypes.Alarm {
 		return apitypes.LowOnDisk
 	}
 	return apitypes.NoAlarm
+}
+
+// collect collects twice before it lets an alarm begin, because the pools' unused buffers survive one collection.
+func (m *Monitor) collect() int64 {
+	used := collectGarbage()
+	if used > m.memoryLimit.Load() && !m.memory.Load() {
+		return collectGarbage()
+	}
+	return used
 }
 
 // collectGarbage returns the memory use without the objects that were made after the collection had marked the
