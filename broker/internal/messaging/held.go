@@ -20,7 +20,7 @@ const (
 	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
 	// reason is that each connection may have one submission in flight even if the group's window is
 	// full. Without the reservation, many huge submissions could fill the memory before an alarm fires.
-	hugeContent = 4 << 20
+	hugeContent = 512 << 10
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
 	smallContent = 1 << 10
@@ -49,7 +49,7 @@ type heldMemory struct {
 	limit     int64 // Config.MaxHeld
 	bytes     atomic.Int64
 	contents  sharedWindow
-	bodies    bodyMemory // bodies being delivered; they have a separate budget of MaxHeld
+	bodies    bodyMemory // bodies being delivered; they have a separate budget of half of MaxHeld
 	output    outputMemory
 	readAhead atomic.Int64 // bytes of the log's entries and the streams' batches that wait for their clients
 	closing   struct {
@@ -59,7 +59,7 @@ type heldMemory struct {
 }
 
 // mayReadAhead reports whether a client may keep more in memory than its next few messages.
-func (h *heldMemory) mayReadAhead() bool { return h.readAhead.Load() <= h.limit/2 }
+func (h *heldMemory) mayReadAhead() bool { return h.readAhead.Load() <= h.limit/4 }
 
 // addHuge counts the given number of bytes in h.contents, if that number is at least hugeContent.
 func (h *heldMemory) addHuge(size int) {

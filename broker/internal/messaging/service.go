@@ -111,7 +111,7 @@ func New(metadata Metadata, config Config) *Service {
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetCopies(config.Copies)
 	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
-	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit
+	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit/2
 	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
 	return s
 }
