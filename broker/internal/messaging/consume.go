@@ -146,6 +146,7 @@ func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
 func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	c := s.channel.conn
 	c.outbox.addConsumer(s)
+	s.economize()
 	c.supervisor.watch(s.timeout())
 	var err error
 	for again := true; again; again = s.retarget(err) {
@@ -173,6 +174,19 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		return topology.QueueInExclusiveUse(s.queue.Vhost, s.queue.Name)
 	}
 	return orNoSuchQueue(err, s.queue)
+}
+
+// economize keeps a connection's further consumers small, while the broker has many consumers or much unread output.
+func (s *consumer) economize() {
+	c := s.channel.conn
+	isCongested := c.service.held.width() == narrow
+	isCrowded := c.service.crowd.Load() > c.service.crowdBudget()/4
+	if (isCongested || isCrowded) && c.outbox.countConsumers() > 1 {
+		s.maxUnwritten = minUnwritten
+	}
+	if isCongested {
+		c.outbox.countUnreadConsumer()
+	}
 }
 
 // keptArguments returns the arguments that stay in memory with a consumer.

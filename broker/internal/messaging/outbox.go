@@ -28,6 +28,7 @@ type outbox struct {
 	peer   Peer
 	client *clientInfo
 	crowd  *atomic.Int64 // Service.crowd
+	weight atomic.Int64  // the part of it that is this connection's consumers
 
 	mu struct {
 		sync.Mutex
@@ -43,9 +44,10 @@ type outbox struct {
 		rests        bool // the writer has no goroutine. Invariant: nothing waits, and neither ending nor dead is set
 
 		// The reasons for which the reader waits, or must not wait.
-		alarm   clientAlarm
-		client  clientState
-		closing bool // the connection has failed, or the client has left and none of its publishes remain
+		alarm           clientAlarm
+		client          clientState
+		unreadConsumers int  // see countUnreadConsumer
+		closing         bool // the connection has failed, or the client has left and none of its publishes remain
 
 		inFlight
 		totals    totals
@@ -243,6 +245,7 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	defer o.mu.Unlock()
 	last.tally.moveTo(&o.mu.totals)
 	o.mu.unwritten, o.mu.writing = 0, false
+	o.mu.unreadConsumers = 0
 	o.room.Broadcast()
 	for len(o.mu.next.segments) == 0 && len(o.mu.confirms) == 0 && !o.mu.dead && !o.mu.recheckStale {
 		if o.mu.ending {
@@ -388,7 +391,8 @@ func (o *outbox) awaitReadable() (left bool) {
 
 // mustNotRead reports whether reading must pause: see awaitReadable. REQUIRES: mu held.
 func (o *outbox) mustNotRead() bool {
-	return o.mu.alarm.stopsReader() || o.mu.next.uncredited()+o.mu.unwritten > maxControlBytes
+	isBehind := o.mu.next.uncredited()+o.mu.unwritten > maxControlBytes || o.mu.unreadConsumers >= crowdedShare
+	return o.mu.alarm.stopsReader() || isBehind
 }
 
 // mustNotWait reports whether the connection is dead, is being closed by this broker, or has to

@@ -25,6 +25,17 @@ func (o *outbox) addConsumer(s *consumer) {
 	s.maxUnwritten = min(max(unwrittenBudget/len(o.mu.consumers), minUnwritten), maxUnwritten)
 }
 
+// countUnreadConsumer counts a new consumer, if the client has yet to read the writer's current batch. After a few
+// of those, the reader pauses until that batch is written.
+func (o *outbox) countUnreadConsumer() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.writing {
+		o.mu.unreadConsumers++
+		o.checkRead.Store(true)
+	}
+}
+
 // withdrawConsumer undoes addConsumer.
 func (o *outbox) withdrawConsumer(s *consumer) {
 	o.mu.Lock()
@@ -45,6 +56,7 @@ func (o *outbox) register(s *consumer) {
 	o.mu.consumers[s.id] = s
 	out.tags[s.tag] = s
 	o.crowd.Add(s.weight())
+	o.weight.Add(s.weight())
 }
 
 // unregister forgets a consumer's id, but not its tag. REQUIRES: mu held.
@@ -55,6 +67,7 @@ func (o *outbox) unregister(id queue.ConsumerID) {
 		}
 		delete(o.mu.consumers, id)
 		o.crowd.Add(-s.weight())
+		o.weight.Add(-s.weight())
 	}
 }
 

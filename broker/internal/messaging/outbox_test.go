@@ -243,3 +243,24 @@ func TestAWriterRestsOnlyWhileItHasLittleToWrite(t *testing.T) {
 		c.outbox.writer.Wait()
 	})
 }
+
+func TestAClientThatDoesNotReadWaitsForFurtherConsumers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &newClient(newTestService(nil, nil), nil).outbox
+		o.send(text("unread"))
+		batch, _ := o.take(outgoing{})
+		for range crowdedShare {
+			o.awaitReadable()
+			o.countUnreadConsumer()
+		}
+		goesOn := make(chan bool, 1)
+		go func() { goesOn <- o.awaitReadable() }()
+		synctest.Wait()
+		if !o.mustPause() || len(goesOn) > 0 {
+			t.Error("the reader goes on, want it to wait for the batch")
+		}
+		o.send(text("next"))
+		o.take(batch)
+		<-goesOn
+	})
+}

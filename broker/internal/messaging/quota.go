@@ -58,28 +58,51 @@ func (q *quota) addChannel() *amqp.Error {
 // removeChannel undoes addChannel.
 func (q *quota) removeChannel() { q.changeUse(0, -1, noLimit) }
 
-// An alarm doesn't stop consumers, because they end it. But channels and consumers take memory too. So
-// during a memory alarm, a broker with crowdedTotal of them lets no connection grow beyond crowdedShare.
-const crowdedTotal, crowdedShare = 1 << 16, 8
+// An alarm doesn't stop consumers, because they end it. But channels and consumers take memory too, so they
+// have a budget. Beyond it, a connection may grow only to its share, so that a greedy one locks nobody out.
+const (
+	crowdedTotal = 1 << 16 // the largest budget during a memory alarm
+	crowdedShare = 8       // so many channels and consumers always fit into a connection's share
+	weightBytes  = 768     // the memory of one channel or consumer, roughly
+)
 
-// streamWeight is what a stream's consumer counts toward crowdedTotal. It has a goroutine, and takes about 9 KiB.
-const streamWeight = 16
+// Some consumers count as several. That of a stream has a goroutine, and that of an exclusive queue has a queue for itself.
+const streamWeight, exclusiveWeight = 16, 8
 
 func (s *consumer) weight() int64 {
-	if s.stream != nil {
+	switch {
+	case s.stream != nil:
 		return streamWeight
+	case s.queue.Exclusive:
+		return exclusiveWeight
 	}
 	return 1
 }
 
+func (s *Service) crowdBudget() int64 { return s.held.limit / 2 / weightBytes }
+
 // checkCrowded returns an error if the connection may add neither a channel nor a consumer.
 func (q *quota) checkCrowded() *amqp.Error {
-	crowded := q.service.memoryAlarm.Load() && q.service.crowd.Load() >= crowdedTotal
-	if crowded && q.channels.countOpen()+q.outbox.countConsumers() >= crowdedShare {
-		return amqp.ResourceError("low on memory: the broker has %d or more channels and consumers, if a stream's consumer counts as %d",
-			crowdedTotal, streamWeight)
+	s := q.service
+	budget, hasAlarm := s.crowdBudget(), s.memoryAlarm.Load()
+	if hasAlarm {
+		budget = min(budget, crowdedTotal)
 	}
-	return nil
+	if s.crowd.Load() < budget {
+		return nil
+	}
+	channels := q.channels.countOpen()
+	if channels+q.outbox.countConsumers() < crowdedShare {
+		return nil
+	}
+	connections, _ := s.Connections()
+	ifAllWereAlike := (int64(channels) + q.outbox.weight.Load()) * int64(connections)
+	if !hasAlarm && ifAllWereAlike < budget/4 {
+		return nil
+	}
+	return amqp.ResourceError(
+		"low on memory: the broker has %d or more channels and consumers, if a stream's consumer counts as %d and an exclusive queue's as %d",
+		budget, streamWeight, exclusiveWeight)
 }
 
 // limited holds a connection's vhost and user, and their limits.

@@ -1,8 +1,10 @@
 package messaging
 
 import (
+	"io"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -22,7 +24,7 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 		with := func(consumers int) *Connection {
 			ch := &Channel{conn: newClient(s, nil)}
 			for i := range consumers {
-				ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch})
+				ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, queue: new(topology.Queue)})
 			}
 			return ch.conn
 		}
@@ -47,5 +49,27 @@ func TestConsumersOfStreamsCrowdABrokerSooner(t *testing.T) {
 	}
 	if ch.conn.quota.checkCrowded() == nil {
 		t.Error("a further consumer is accepted, want a refusal")
+	}
+}
+
+func TestBeyondTheBudgetOnlyGreedyConnectionsAreRefused(t *testing.T) {
+	const budget, connections = 100_000, 10
+	for _, c := range []struct {
+		own, all    int64
+		wantRefusal bool
+	}{{2500, budget, true}, {2499, budget, false}, {2500, budget - 1, false}} {
+		s := newTestService(nil, nil)
+		s.held.limit = 2 * budget * weightBytes
+		for range connections {
+			s.connections.add(newClient(s, io.Discard))
+		}
+		client := s.First()
+		for range c.own {
+			client.outbox.addConsumer(&consumer{id: s.newConsumerID(), channel: new(Channel), queue: new(topology.Queue)})
+		}
+		s.crowd.Store(c.all)
+		if refusal := client.quota.checkCrowded(); (refusal != nil) != c.wantRefusal {
+			t.Errorf("with %d of %d consumers, a connection gets %v, want a refusal: %t", c.own, c.all, refusal, c.wantRefusal)
+		}
 	}
 }

@@ -66,7 +66,8 @@ func faultOf(e *amqp.Error) *fault {
 		}
 	case amqp.CodeNotAllowed:
 		condition = "not-allowed"
-	case amqp.CodeResourceError:
+	case amqp.CodeResourceError: // The broker lacks memory, and even a refused link would take some.
+		ends = ofConnection
 		condition = "resource-limit-exceeded"
 	case amqp.CodeNotImplemented:
 		condition = "not-implemented"
