@@ -138,7 +138,7 @@ data: /var/lib/mirrormq
 # The largest message. The broker needs 16 times this size in memory.
 #max-message-size: 16MiB
 
-# Disconnect a subscriber of STOMP or AMQP 1.0 if more than this size waits in its temporary queue.
+# Disconnect a subscriber of STOMP or AMQP 1.0 if more than this size waits in its temporary queues.
 # 0 means no limit.
 #subscriber-limit: 32MiB
 

@@ -10,6 +10,7 @@
 // neighbours_test.go plays slow and large clients of the other protocols, also in 512 MiB.
 // table_test.go lets each kind of bad neighbour (rows_test.go) speak each protocol (columns_test.go), in 512 MiB.
 // cluster_test.go uses three brokers. vanish_test.go breaks 10,000 connections at once (make measure NAME=vanish).
+// The measurements many-streams and retained have the files of their names.
 //
 // A plain `go test` runs nothing. The flag `-suite` runs everything (make suite NAME=limits); to select cases,
 // add a flag such as `-run Cases/metrics`. CI uses `-suite -short`, which runs smaller versions of the
