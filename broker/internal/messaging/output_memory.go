@@ -5,11 +5,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A client that stops reading keeps the output that the broker has encoded for it. Other clients can't wait for
 // that memory, because it may never be freed. So beyond a budget they go on with narrow buffers instead. Only
 // if thousands of those exceed the limit does the broker end the connections whose clients take nothing.
+// Headers can't go in pieces, so large ones wait until the output is within that limit again.
 
 // width says how much output a writer collects. All sizes are in bytes.
 type width struct {
@@ -35,15 +38,15 @@ func (w *width) takeBuffer() *[]byte {
 }
 
 func (w *width) giveBuffer(b *[]byte) {
-	if cap(*b) < 2*w.buffer {
+	if cap(*b) >= w.buffer && cap(*b) < 2*w.buffer {
 		w.buffers.Put(b)
 	}
 }
 
 // outputMemory counts the encoded output of all connections. It is safe for concurrent use.
 type outputMemory struct {
-	bytes   atomic.Int64
-	watched atomic.Bool // whether a call of closeStalledReaders is scheduled or runs
+	sharedWindow             // its limit is heldMemory.limit
+	watched      atomic.Bool // whether a call of closeStalledReaders is scheduled or runs
 }
 
 // width returns the width for new output.
@@ -58,12 +61,17 @@ func (h *heldMemory) width() *width {
 func (c *Connection) WriteSize() int { return c.service.held.width().write }
 
 // HoldOutput adds n bytes to the messages that a protocol keeps for its client; n may be negative. The sum
-// must return to 0. Safe from any goroutine, and under any lock.
-func (c *Connection) HoldOutput(n int) { c.service.holdOutput(n) }
+// must return to 0. Safe from any goroutine, but not within an Encode.
+func (c *Connection) HoldOutput(n int) {
+	c.holding.output.Add(int64(n))
+	c.service.holdOutput(n)
+}
 
 func (s *Service) holdOutput(n int) {
 	output := &s.held.output
-	if output.bytes.Add(int64(n)) > s.held.limit && output.watched.CompareAndSwap(false, true) {
+	output.bytes.Add(int64(n))
+	output.wakeNext()
+	if !output.hasRoom() && output.watched.CompareAndSwap(false, true) {
 		time.AfterFunc(watchInterval, s.closeStalledReaders)
 	}
 }
@@ -74,12 +82,31 @@ var errStalled = errors.New("client has stopped reading, and the memory of its o
 func (s *Service) closeStalledReaders() {
 	now := time.Now()
 	for _, c := range s.connections.list() {
-		if c.holding.writeBlockedFor(now) >= quietTime && s.held.output.bytes.Load() > s.held.limit {
+		if c.holding.writeBlockedFor(now) >= quietTime && !s.held.output.hasRoom() {
 			c.GiveUp(errStalled) // The client wouldn't read the reason.
 		}
 	}
 	s.held.output.watched.Store(false)
 	s.holdOutput(0)
+}
+
+// lacksRoomForHeaders reports whether a delivery must wait. A writer whose protocol holds output never waits,
+// because only that writer can free it.
+func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
+	areLarge := len(content.Properties)+len(content.Sections) >= narrow.write && !d.isEncoded(content)
+	return areLarge && !w.service.held.output.hasRoom() && w.holding.output.Load() == 0 && !w.client.inProcess
+}
+
+// awaitOutputRoom frees all of the writer's memory, and waits until the output is within its limit.
+func (w *writer) awaitOutputRoom() (goesOn bool, err error) {
+	if err := w.flush(); err != nil {
+		return false, err
+	}
+	w.freeBody()
+	w.bodies.Release()
+	w.buffer = nil
+	w.countBuffer()
+	return w.afterWait(w.awaitRoom(&w.service.held.output.sharedWindow, w.client.heartbeat/2, func() {}))
 }
 
 // countBuffer brings the writer's share of outputMemory up to date.

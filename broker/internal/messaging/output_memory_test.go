@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,12 +17,12 @@ import (
 // entryBodies keeps an entry of 512 KiB for its one message. It wipes the body when it frees that entry.
 type entryBodies struct {
 	oneBody
-	loaded []byte
+	headers, loaded []byte
 }
 
 func (b *entryBodies) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 	b.loaded = append(make([]byte, 0, 512<<10), b.body...)
-	return entry.Content{Properties: []byte{0, 0}, Body: b.loaded}, nil
+	return entry.Content{Properties: b.headers, Body: b.loaded}, nil
 }
 
 func (b *entryBodies) Size() int         { return cap(b.loaded) }
@@ -32,10 +33,12 @@ func (b *entryBodies) Release() {
 	b.loaded = nil
 }
 
-// bareBodies is a protocol that writes bodies of any size, and nothing else.
+// bareBodies is a protocol that writes headers and bodies of any size, and nothing else.
 type bareBodies struct{ pieces }
 
-func (bareBodies) AppendDelivery(dst []byte, d Delivery) []byte { return append(dst, d.Body...) }
+func (bareBodies) AppendDelivery(dst []byte, d Delivery) []byte {
+	return append(append(dst, d.Properties...), d.Body...)
+}
 
 // stalledReader is a client whose writer is blocked within a message.
 type stalledReader struct {
@@ -45,6 +48,10 @@ type stalledReader struct {
 }
 
 func stallReader(t *testing.T, s *Service, body []byte) stalledReader {
+	return stallWithHeaders(t, s, nil, body)
+}
+
+func stallWithHeaders(t *testing.T, s *Service, headers, body []byte) stalledReader {
 	client, socket := net.Pipe()
 	t.Cleanup(func() { client.Close() })
 	c := newClient(s, socket)
@@ -52,7 +59,7 @@ func stallReader(t *testing.T, s *Service, body []byte) stalledReader {
 	ch := &Channel{conn: c, sink: bareBodies{pieces{size: len(body)}}}
 	q := &topology.Queue{Name: "q"}
 	to := &consumer{channel: ch, queue: q, maxUnwritten: 512, channelQueue: &channelQueue{buffer: &groupBuffer{}, channel: ch, queue: q}}
-	bodies := &entryBodies{oneBody: oneBody{body: body}}
+	bodies := &entryBodies{oneBody: oneBody{body: body}, headers: headers}
 	w := newWriter(c.life.start(t.Context()), c)
 	w.bodies = bodies
 	go func() {
@@ -68,7 +75,7 @@ func stallReader(t *testing.T, s *Service, body []byte) stalledReader {
 func TestManyStalledReadersKeepLittleAndMissNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, body := newTestService(nil, nil), make([]byte, 60_000)
-		s.held.limit = 4 << 20
+		s.held.limit, s.held.output.maxBytes = 4<<20, 4<<20
 		_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 		readers, entries := make([]stalledReader, 100), 0
 		for i := range readers {
@@ -94,7 +101,7 @@ func TestManyStalledReadersKeepLittleAndMissNothing(t *testing.T) {
 func TestBeyondTheLimitOfOutputOnlyStalledReadersAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, body := newTestService(nil, nil), make([]byte, 60_000)
-		s.held.limit = 1
+		s.held.limit, s.held.output.maxBytes = 1, 1
 		stalled, slow, idle := stallReader(t, s, body), stallReader(t, s, body), newClient(s, io.Discard)
 		s.connections.add(idle)
 		for range 3 {
@@ -107,5 +114,30 @@ func TestBeyondTheLimitOfOutputOnlyStalledReadersAreClosed(t *testing.T) {
 		if got := [3]bool{stalled.connection.HasLeft(), slow.connection.HasLeft(), idle.HasLeft()}; got != [3]bool{true, false, false} {
 			t.Errorf("the stalled, the slow and the idle client are closed: %v, want only the first", got)
 		}
+	})
+}
+
+// Regression test: thousands of stalled readers got a broker killed before it could close them.
+func TestLargeHeadersWaitForRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, headers, body := newTestService(nil, nil), make([]byte, 100_000), []byte("body")
+		s.held.limit, s.held.output.maxBytes = 1<<20, 1<<20
+		readers := make([]stalledReader, 100)
+		for i := range readers {
+			readers[i] = stallWithHeaders(t, s, headers, body)
+		}
+		if got := s.held.output.bytes.Load(); got > 1<<20+200_000 {
+			t.Errorf("the readers keep %d bytes, want at most the limit and one message", got)
+		}
+		readBody(t, stallReader(t, s, body), len(body)) // A message without large headers doesn't wait.
+		var reading sync.WaitGroup
+		for _, r := range readers {
+			reading.Go(func() {
+				if !bytes.HasSuffix(readBody(t, r, len(headers)+len(body)), body) {
+					t.Error("a reader has a wrong body, want its message")
+				}
+			})
+		}
+		reading.Wait()
 	})
 }

@@ -112,6 +112,7 @@ func New(metadata Metadata, config Config) *Service {
 	s.SetCopies(config.Copies)
 	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
 	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit/2
+	s.held.output.maxBytes = s.held.limit
 	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
 	return s
 }

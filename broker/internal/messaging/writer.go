@@ -187,6 +187,12 @@ func (w *writer) encode(d *delivery) error {
 	case err != nil:
 		return w.unreadable(d, err)
 	}
+	if w.lacksRoomForHeaders(d, &content) {
+		if goesOn, err := w.awaitOutputRoom(); !goesOn {
+			return err
+		}
+		return w.encode(d)
+	}
 	if len(content.Body) >= w.width.write {
 		// A large body is written immediately and can't be held back later, so check one last time
 		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.

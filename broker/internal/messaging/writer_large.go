@@ -182,39 +182,47 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 	}
 	w.freeBody() // Two writers could otherwise wait for each other's memory.
 	w.bodies.Release()
-	count := func(hasRoom bool) {
-		if hasRoom {
-			w.growBody(size)
-		}
-	}
 	memory.awaited.Add(1)
 	defer memory.awaited.Add(-1)
 	memory.watch()
+	return w.awaitRoom(&memory.sharedWindow, beat, func() { w.growBody(size) })
+}
+
+// awaitRoom waits as reserveBody describes. It calls take once the window has room.
+func (w *writer) awaitRoom(window *sharedWindow, beat time.Duration, take func()) (err error) {
+	end := func(hasRoom bool) {
+		if hasRoom {
+			take()
+		} else {
+			err = errNoRoom
+		}
+	}
 	place := &waiter{out: w.outbox}
 	for {
 		isOver := false
-		w.stalls.wait(&w.slot, func() { isOver = w.outbox.awaitRoom(place, &memory.sharedWindow, beat, count) })
-		if isOver && w.large.reserved == 0 {
-			return errNoRoom
-		}
+		w.stalls.wait(&w.slot, func() { isOver = w.outbox.awaitRoom(place, window, beat, end) })
 		if isOver {
-			return nil
+			return err
 		}
 		w.buffer = w.peer.AppendHeartbeat(w.buffer)
 		if err := w.flush(); err != nil {
-			memory.leave(place)
+			window.leave(place)
 			return err
 		}
 	}
 }
 
-// prepareBody flushes, and reserves the memory for a delivery that has not begun. It reports whether the delivery
-// can go on. If the broker is closing the connection, the delivery is skipped, so that the client gets the reason.
+// prepareBody flushes, and reserves the memory for a delivery that has not begun.
 func (w *writer) prepareBody(d *delivery) (goesOn bool, err error) {
 	if err := w.flush(); err != nil { // Flush first: the reservation may take long.
 		return false, err
 	}
-	err = w.reserveBody(int(d.ref.Size), w.client.heartbeat/2)
+	return w.afterWait(w.reserveBody(int(d.ref.Size), w.client.heartbeat/2))
+}
+
+// afterWait takes the result of a wait for memory, and reports whether a delivery may begin. If the broker is closing
+// the connection, the delivery is skipped, so that the client gets the reason.
+func (w *writer) afterWait(err error) (goesOn bool, _ error) {
 	if err == errNoRoom && !w.life.isRunning() {
 		return false, nil
 	}
