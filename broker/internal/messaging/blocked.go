@@ -36,12 +36,15 @@ const (
 	passages
 )
 
+// allowance is in bytes. It doesn't grow with the memory, because the alarm may be the disk's.
+const allowance = 4 << 20
+
 // PassAlarm counts a message of so many bytes against its allowance, and reports whether it fits. Without an alarm
 // every message fits.
 func (c *Connection) PassAlarm(kind Passage, size int) bool {
 	const overhead = 64 // A message takes memory even without a body.
 	s := c.service
-	return c.BlockState() == NoAlarm || s.passed[kind].Add(int64(size+overhead)) <= s.held.limit/4
+	return c.BlockState() == NoAlarm || s.passed[kind].Add(int64(size+overhead)) <= allowance
 }
 
 // WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client.

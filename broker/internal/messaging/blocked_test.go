@@ -7,13 +7,12 @@ import (
 
 func TestEachAlarmLetsOnlyAnAllowancePass(t *testing.T) {
 	s := newTestService(nil, nil)
-	s.held.limit = 4 << 20
 	c := newClient(s, io.Discard)
 	s.connections.add(c)
 	expect := func(kind Passage, want int, when string) {
 		t.Helper()
 		passed := 0
-		for passed < 100 && c.PassAlarm(kind, 100_000) {
+		for passed < 100 && c.PassAlarm(kind, 400_000) {
 			passed++
 		}
 		if passed != want {

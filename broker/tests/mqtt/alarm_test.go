@@ -43,6 +43,7 @@ func TestAMessageThatAnAlarmHasHeldUpSparesTheWill(t *testing.T) {
 	device := b.connect("clean=1 client=c will-retain=1" + willOn("state"))
 	b.raiseDiskAlarm()
 	device.Send("PUBLISH topic=state retain=1 payload=online", "PUBLISH topic=reading payload=1")
+	device.Send("PUBLISH topic=other payload=" + strings.Repeat("x", 20_000)) // Less would pass the alarm at the close.
 	wait.For(t, "the device to be blocked", b.hasBlockedClient)
 	device.Socket.Close()
 	wait.For(t, "the broker to notice that the device has left", func() bool { return !b.hasBlockedClient() })
@@ -75,12 +76,29 @@ func TestASensorThatLeavesInOrderDuringAnAlarmHasNoWill(t *testing.T) {
 	}
 	login := "clean=1 client=c" + willOn("state")
 	visit(b.connectOverWeb(login), (*mqtttest.Client).CloseWeb)
-	returned := b.connect(login)
 	expectReadings()
-	visit(returned, func(c *mqtttest.Client) { c.Socket.Close() })
+	visit(b.connect(login), func(c *mqtttest.Client) { c.Socket.Close() })
+	expectReadings()
 	b.endDiskAlarm()
-	expectReadings()
 	b.expectOnly(wills, "state", "")
+}
+
+func TestTheFewLastMessagesOfADeadDeviceAndItsWillPassAnAlarm(t *testing.T) {
+	for limit, bytes := range map[string]int64{"memory_limit": 1, "disk_free_limit": 1 << 60} {
+		t.Run(limit, func(t *testing.T) {
+			b := start(t)
+			all := b.clean().Subscribe("#:1")
+			device := b.connect("clean=1 client=c" + willOn("state"))
+			b.put("broker/settings", fmt.Sprintf(`{%q:{"bytes":%d}}`, limit, bytes))
+			device.Send("PUBLISH topic=reading retain=1 payload=kept", "PUBLISH topic=reading payload=plain")
+			wait.For(t, "the device to be blocked", b.hasBlockedClient)
+			device.Socket.Close()
+			for _, payload := range []string{"kept", "plain", "gone"} {
+				all.Receive("payload=" + payload)
+			}
+			b.clean().Subscribe("#:1").Receive("payload=kept retain=1")
+		})
+	}
 }
 
 func TestATakeoverCountsTheMessagesOfABlockedConnection(t *testing.T) {

@@ -1,20 +1,31 @@
 package mqttserver
 
 import (
+	"context"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// A device may return during an alarm, while its former connection is blocked. That connection's last messages and
-// its will then pass the alarm, because they must precede the device's new messages.
+// A device may leave and return during an alarm. Its last messages and its will must precede its new messages, so
+// they pass the alarm. A few messages pass when it leaves, and more only when it returns.
 
 // blockedLeaveTime replaces leaveTime during an alarm. A blocked connection looks at its socket once a second.
 const blockedLeaveTime = 1500 * time.Millisecond
 
 var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers, and the broker takes no more wills until it ends")
+
+// afterLeaving runs if the client leaves while its input waits.
+func (c *connection) afterLeaving(ctx context.Context) {
+	rest, isAll := c.Rest()
+	c.spareWill(ctx, rest)
+	if isAll && c.packetSize < transport.LargeInput && c.PassAlarm(messaging.LatePublishes, c.packetSize+len(rest)) {
+		c.ReadDuringAlarms(true)
+	}
+}
 
 // dropsAsReplaced reports whether a message must not be published, because its connection has lost its session.
 // For a retained one, the commit would end the connection, with the other messages that an alarm has held up.

@@ -45,6 +45,7 @@ type connection struct {
 	aliases       map[uint32][]byte
 	inbound       inbound
 	batch         batch
+	packetSize    int // of the packet that is next
 
 	matched   []*subscription // see hub.Take
 	isOffered bool
@@ -86,7 +87,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	if err = c.accept(requests, connect); err != nil {
 		c.report(err)
 	} else {
-		c.OnAbandon(func() { c.spareWill(ctx) })
+		c.OnAbandon(func() { c.afterLeaving(ctx) })
 		err = c.read(requests)
 	}
 	c.leaveHub(ctx)
@@ -101,6 +102,7 @@ func (c *connection) read(ctx context.Context) error {
 	for {
 		p, size, err := mqtt.Cut(c.Unread(), c.server.maxPacket())
 		c.Take(size)
+		c.packetSize = size
 		if err == nil && !c.Admit(nextOf(p.Kind), size) {
 			c.countUnread(p)
 			err = errDisconnect

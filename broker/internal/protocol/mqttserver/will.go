@@ -27,9 +27,9 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 
 // spareWill deletes the will of a client that has left in order, while its last messages wait for an alarm's end.
 // The reader gets to that DISCONNECT only afterwards, and the client's next CONNECT would find the will due.
-func (c *connection) spareWill(ctx context.Context) {
+func (c *connection) spareWill(ctx context.Context, rest []byte) {
 	session := c.server.Sessions.Session(c.vhost, c.client)
-	if session == nil || len(session.Will) == 0 || !c.endsInOrder(c.Rest()) {
+	if session == nil || len(session.Will) == 0 || !c.endsInOrder(rest) {
 		return
 	}
 	c.WaitFor(func() {

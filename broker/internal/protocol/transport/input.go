@@ -127,10 +127,11 @@ func (c *Conn) noticeWebClose() {
 
 // Rest returns the frames that the reader has yet to begin, or their first bytes if they are many. The reader still
 // gets all of them. Only the function of OnAbandon may call Rest.
-func (c *Conn) Rest() []byte {
-	_ = c.readAhead(NoticeTime) // No read will wait, and the reader gets the error again.
-	rest := c.Input.Unread()
-	return rest[min(c.large.missing, len(rest)):]
+func (c *Conn) Rest() (rest []byte, isAll bool) {
+	end := c.readAhead(NoticeTime) // No read will wait, and the reader gets the error again.
+	rest = c.Input.Unread()
+	isAll = end != nil && !errors.Is(end, os.ErrDeadlineExceeded) && !c.large.isNext
+	return rest[min(c.large.missing, len(rest)):], isAll
 }
 
 // DropRest discards the input that has arrived, for at most NoticeTime. It passes the beginning of each frame to
