@@ -173,13 +173,14 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 }
 
 // subscriberBound returns messaging.Config.Bound.
-func (b *Broker) subscriberBound() func(string, entry.QueueID, func([]entry.QueueID, uint64, int64)) {
+func (b *Broker) subscriberBound() func(entry.QueueID, messaging.Subscriber) {
 	if b.config.SubscriberLimit < 0 {
 		return nil
 	}
-	return func(subscriber string, q entry.QueueID, exceeded func([]entry.QueueID, uint64, int64)) {
+	return func(q entry.QueueID, s messaging.Subscriber) {
 		bound := queuegroup.Bound{
-			Subscriber: subscriber, Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory, Exceeded: exceeded,
+			Subscriber: s.ID, IsHeldUp: s.IsHeldUp, Exceeded: s.Exceeded,
+			Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory,
 		}
 		b.groups.Get(b.metadata.MemoryGroup()).Bound(q, bound)
 	}

@@ -18,9 +18,10 @@ type holding struct {
 
 	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
 
-	output     atomic.Int64  // see Connection.HoldOutput
-	writeSteps atomic.Uint64 // the beginnings and the ends of writes to the socket; odd during a write
-	writes     progress      // records when holding.writeSteps last grew; owned by closeStalledReaders
+	output      atomic.Int64  // see Connection.HoldOutput
+	writerWaits atomic.Bool   // see Connection.OutputAwaitsMemory
+	writeSteps  atomic.Uint64 // the beginnings and the ends of writes to the socket; odd during a write
+	writes      progress      // records when holding.writeSteps last grew; owned by closeStalledReaders
 }
 
 // add implements Connection.Hold.

@@ -35,7 +35,7 @@ type Config struct {
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
 	// Bound watches a subscriber's queue in this broker's memory: see queuegroup.Bound. It is nil if there is no bound.
-	Bound func(subscriber string, q entry.QueueID, exceeded func(queues []entry.QueueID, messages uint64, bytes int64))
+	Bound func(entry.QueueID, Subscriber)
 	// IsNearWatermark reports whether this broker's memory alarm may come soon. It may be nil.
 	IsNearWatermark func() bool
 	// Leads is used as topology.Message.IsLocal. It runs while the topology is locked, and may be nil.

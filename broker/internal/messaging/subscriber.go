@@ -10,18 +10,29 @@ import (
 // until an alarm blocks every publisher. So a connection's queues share a bound, at which it ends. Dropping only
 // some messages would be gentler, but the subscriber could not notice that.
 
+// Subscriber is a connection's side of its bound: see queuegroup.Bound.
+type Subscriber struct {
+	ID       string
+	IsHeldUp func() bool
+	Exceeded func(queues []entry.QueueID, messages uint64, bytes int64)
+}
+
 // boundSubscription gives a new queue that bound. REQUIRES: the queue is exclusive to the connection.
 func (c *Connection) boundSubscription(q *topology.Queue) {
 	s := c.service
 	if s.config.Bound == nil {
 		return
 	}
-	s.config.Bound(c.id, q.ID, func(queues []entry.QueueID, messages uint64, bytes int64) {
+	exceeded := func(queues []entry.QueueID, messages uint64, bytes int64) {
 		s.counts.slowSubscribers.Add(1)
 		s.counts.slowMessages.Add(messages)
 		go c.endSlowSubscriber(queues, messages, bytes)
-	})
+	}
+	s.config.Bound(q.ID, Subscriber{ID: c.id, IsHeldUp: c.OutputAwaitsMemory, Exceeded: exceeded})
 }
+
+// OutputAwaitsMemory reports whether the writer waits for memory, which is not the client's fault. Safe from any goroutine.
+func (c *Connection) OutputAwaitsMemory() bool { return c.holding.writerWaits.Load() }
 
 // endSlowSubscriber deletes the queues at once, because a stalled connection takes seconds to end.
 func (c *Connection) endSlowSubscriber(queues []entry.QueueID, messages uint64, bytes int64) {

@@ -200,7 +200,9 @@ func (w *writer) awaitRoom(window *sharedWindow, beat time.Duration, take func()
 	place := &waiter{out: w.outbox}
 	for {
 		isOver := false
+		w.holding.writerWaits.Store(true)
 		w.stalls.wait(&w.slot, func() { isOver = w.outbox.awaitRoom(place, window, beat, end) })
+		w.holding.writerWaits.Store(false)
 		if isOver {
 			return err
 		}

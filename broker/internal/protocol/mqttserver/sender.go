@@ -204,7 +204,7 @@ func (s *sender) written(n int) {
 func (s *sender) isStuck(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.stuck.IsZero() || s.mu.bytes+s.mu.unwritten <= stuckBytes {
+	if s.mu.stuck.IsZero() || s.mu.bytes+s.mu.unwritten <= stuckBytes || s.conn.OutputAwaitsMemory() {
 		s.mu.stuck = now
 	}
 	return now.Sub(s.mu.stuck) >= stuckTime

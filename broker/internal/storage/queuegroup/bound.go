@@ -26,6 +26,7 @@ type Bound struct {
 	Subscriber    string // all its queues together keep to the first one's Bound
 	Bytes         int64  // of the ready and the unacked messages
 	IsLowOnMemory func() bool
+	IsHeldUp      func() bool // the broker itself delays the deliveries, so the subscriber is not stuck
 	// Exceeded gets the queues, their messages and their memory. It runs once, on the loop's goroutine, and must not block.
 	Exceeded func(queues []entry.QueueID, messages uint64, bytes int64)
 }
@@ -129,7 +130,7 @@ func (g *Group) isFull(s *subscriber) bool {
 func (g *Group) checkBound(q entry.QueueID, b *boundQueue) {
 	hasOwnLimit := g.recount(q, b)
 	holdsMuch := g.memoryOf(q) > min(stuckBytes, b.of.Bytes)
-	if !holdsMuch {
+	if !holdsMuch || b.of.IsHeldUp() {
 		b.idleLooks = 0
 	}
 	isStuck := !hasOwnLimit && b.idleLooks >= stuckLooks && b.of.IsLowOnMemory()

@@ -14,6 +14,7 @@ import (
 type boundUnderTest struct {
 	*leaderUnderTest
 	isLow    bool
+	isHeldUp bool
 	timers   []func()
 	reported []uint64 // the numbers of messages
 }
@@ -28,6 +29,7 @@ func newBoundUnderTest(t *testing.T) *boundUnderTest {
 	u.Bound(linkQueue, Bound{
 		Bytes:         1 << 20,
 		IsLowOnMemory: func() bool { return u.isLow },
+		IsHeldUp:      func() bool { return u.isHeldUp },
 		Exceeded:      func(_ []entry.QueueID, messages uint64, _ int64) { u.reported = append(u.reported, messages) },
 	})
 	u.peers[0].consume(1)
@@ -90,4 +92,16 @@ func TestAnAlarmSparesAStuckQueueThatHoldsLittle(t *testing.T) {
 	u.publishBytes(2, 100_000)
 	u.look(2 * stuckLooks)
 	u.expectReports(0, "with 200,000 bytes")
+}
+
+func TestASubscriberThatTheBrokerHoldsUpIsNotStuck(t *testing.T) {
+	u := newBoundUnderTest(t)
+	u.isLow, u.isHeldUp = true, true
+	u.publishBytes(8, 100_000)
+	u.look(2 * stuckLooks)
+	u.isHeldUp = false
+	u.look(stuckLooks - 1)
+	u.expectReports(0, "soon after its deliveries go on")
+	u.look(1)
+	u.expectReports(1, "after it has had its time")
 }
