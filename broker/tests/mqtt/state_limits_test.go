@@ -94,6 +94,8 @@ func TestARefusedMessageOfQoS2IsRetainedWhenItIsRepeated(t *testing.T) {
 		p.Send(packet + " dup=1")
 		p.Expect("PUBREC reason=0x0")
 	}
+	s.Receive("topic=t/refused")
+	s.Receive("topic=t/after")
 	if got := b.retainedTopics("t/#"); !got["t/refused"] || !got["t/after"] {
 		t.Errorf("BROKEN PROMISE: the retained topics are %v, want both that were acknowledged", got)
 	}
