@@ -184,3 +184,21 @@ func TestWaitingDeliveriesEndWithTheirQueueInAnotherBrokersMemory(t *testing.T) 
 	u.conn.outbox.endWithoutQueue(u.a)
 	u.expect("")
 }
+
+// Regression test: the flush before a message with large headers and a small body noticed a pause, and held the
+// earlier deliveries back. That message then overtook them, unchecked.
+func TestAMessageWithLargeHeadersIsHeldBackAfterAPause(t *testing.T) {
+	u := newWriterUnderTest(t)
+	u.put(u.a, 1)
+	u.put(u.a, 2)
+	b := u.take()
+	b.deliveries[1].ref.Size = largeBody
+	u.epoch, u.tally = u.conn.service.config.Pause.Epoch(), new(tally)
+	u.owner = gateway.Unknown
+	u.pause()
+	testsupport.Must(t, u.writeSegments(b))
+	testsupport.Must(t, u.flush())
+	u.expectWritten("")
+	u.owner = gateway.Owned
+	u.expect("1 2")
+}

@@ -175,7 +175,8 @@ func (w *writer) encode(d *delivery) error {
 		w.holdBack(d)
 		return nil
 	}
-	if int(d.ref.Size) >= w.width.write {
+	isLarge := int(d.ref.Size) >= w.width.write
+	if isLarge {
 		if goesOn, err := w.prepareBody(d); !goesOn || !channel.IsOpen() {
 			return err
 		}
@@ -193,7 +194,7 @@ func (w *writer) encode(d *delivery) error {
 		}
 		return w.encode(d)
 	}
-	if len(content.Body) >= w.width.write {
+	if isLarge || len(content.Body) >= w.width.write {
 		// A large body is written immediately and can't be held back later, so check one last time
 		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
 		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
