@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -48,6 +49,10 @@ func (c *Connection) Abort(err error) { c.life.abort(err) }
 
 // HasLeft reports whether the client has closed its socket, as far as is known. Safe from any goroutine.
 func (c *Connection) HasLeft() bool { return c.outbox.hasLeft() }
+
+// CountEndIn makes the connection count as 1 in a counter, once its client has left or End has begun. A call with
+// nil undoes that. Safe from any goroutine.
+func (c *Connection) CountEndIn(ends *atomic.Int64) { c.outbox.countEndIn(ends) }
 
 // leave handles a client that disconnected before all its input was read. It stops counting the client
 // toward connection limits, and calls release. Publishes that are still in the socket are processed once
@@ -120,6 +125,7 @@ func (s *Service) releaseContext() (context.Context, context.CancelFunc) {
 // When End returns, the connection counts toward no limit, and the protocol may write its last words.
 func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.turn.release()
+	c.outbox.beginEnd()
 	if err != nil {
 		c.outbox.clientHasLeft()
 		c.quota.removeConnection() // Do this first: releasing the client's resources may be slow.

@@ -16,11 +16,12 @@ import (
 // with that queue. For example, a consumer is removed and its end is queued in one step, so no delivery follows the end.
 //
 // One mutex guards all of it, so that a batch of deliveries or of confirms costs one lock. Only the outbox's methods
-// take that mutex, and they are safe from any goroutine unless they require it. They stand in three files:
+// take that mutex, and they are safe from any goroutine unless they require it. They stand in four files:
 //
 //	outbox.go             the queue, the writer's side, and the reasons for which the reader pauses
 //	outbox_publishes.go   the submissions in flight, their confirms, and the counters
 //	outbox_consumers.go   the consumers and their deliveries
+//	outbox_leaving.go     a client that has left
 //
 // Control bytes and consumers' ends are bounded in bytes: the broker stops reading from the client
 // that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
@@ -48,6 +49,9 @@ type outbox struct {
 		client          clientState
 		unreadConsumers int  // see countUnreadConsumer
 		closing         bool // the connection has failed, or the client has left and none of its publishes remain
+
+		ends   *atomic.Int64 // see Connection.CountEndIn
+		isOver bool          // the client has left, or the connection has begun to end
 
 		inFlight
 		totals    totals
@@ -469,30 +473,4 @@ func (o *outbox) blockState() BlockState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.mu.alarm.state()
-}
-
-// clientHasLeft tells the reader to release the client's resources.
-func (o *outbox) clientHasLeft() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.mu.client == clientThere {
-		o.mu.client = clientLeft
-		o.checkRead.Store(true)
-		o.room.Broadcast()
-	}
-}
-
-func (o *outbox) hasLeft() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.mu.client != clientThere
-}
-
-// released records that the reader has released the client's resources, as requested
-// by clientHasLeft. mayWait says whether the reader may block again.
-func (o *outbox) released(mayWait bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.mu.client = clientReleased
-	o.mu.closing = o.mu.closing || !mayWait
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -263,4 +264,18 @@ func TestAClientThatDoesNotReadWaitsForFurtherConsumers(t *testing.T) {
 		o.take(batch)
 		<-goesOn
 	})
+}
+
+func TestAnEndingConnectionCountsOnce(t *testing.T) {
+	var ends atomic.Int64
+	c := newClient(newTestService(nil, nil), nil)
+	for i, step := range []struct {
+		do   func()
+		want int64
+	}{{func() { c.CountEndIn(&ends) }, 0}, {c.NoticeHangup, 1}, {c.outbox.beginEnd, 1}, {func() { c.CountEndIn(nil) }, 0}} {
+		step.do()
+		if got := ends.Load(); got != step.want {
+			t.Errorf("after step %d, the counter is %d, want %d", i, got, step.want)
+		}
+	}
 }

@@ -39,6 +39,7 @@ type Server struct {
 
 	limit          *sockets.Limit
 	door           slots.Door
+	churn          churn
 	closingSockets *closingSockets
 	refusedAt      atomic.Int64 // when a refused socket was last logged, in Unix seconds
 
@@ -56,6 +57,7 @@ type Server struct {
 // before the login; nil means no limit.
 func New(service *messaging.Service, limit *sockets.Limit, log *slog.Logger) *Server {
 	s := &Server{Service: service, Log: log, limit: limit, door: slots.NewDoor(), closingSockets: newClosingSockets(service.Slots(), limit)}
+	s.churn.ended = make(chan struct{})
 	s.mu.listeners = make(map[net.Listener]struct{})
 	s.mu.sockets = make(map[net.Conn]*messaging.Connection)
 	s.mu.places = make(map[net.Conn]slots.Place)
@@ -109,6 +111,7 @@ func (s *Server) stopping() bool {
 // Start serves a new connection on a goroutine of its own. While many clients are in their handshakes it
 // waits, and so further clients wait in the kernel's backlog, where they cost nothing.
 func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
+	s.churn.admit()
 	place := s.door.Enter()
 	s.mu.Lock()
 	if s.mu.stopping {
@@ -136,6 +139,7 @@ func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
 			s.limit.Remove(socket)
 		}
 		s.mu.Lock()
+		s.churn.remove(s.mu.sockets[socket])
 		delete(s.mu.sockets, socket)
 		s.leaveDoor(socket)
 		s.mu.Unlock()
@@ -159,6 +163,7 @@ func (s *Server) Opened(socket net.Conn, c *messaging.Connection) {
 	defer s.mu.Unlock()
 	if _, accepted := s.mu.sockets[socket]; accepted {
 		s.mu.sockets[socket] = c
+		c.CountEndIn(&s.churn.ending)
 	}
 	s.leaveDoor(socket)
 }
