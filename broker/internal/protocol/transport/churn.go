@@ -12,6 +12,9 @@ const (
 	maxEnding = 512
 	// churnPatience bounds that wait, because an end may need a majority, or the end of an alarm.
 	churnPatience = 10 * time.Millisecond
+	// acceptsPerTurn is how many sockets a listener accepts before it waits behind the connections that need a CPU.
+	// A broker that is short of CPU time would otherwise accept thousands before it notices that their clients have left.
+	acceptsPerTurn = 16
 )
 
 // churn keeps clients from coming faster than the broker can end their earlier connections. Those count towards

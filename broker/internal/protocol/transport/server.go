@@ -80,7 +80,12 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	pause := time.Duration(0)
-	for {
+	turn := slots.Slot{Of: s.Service.Slots()}
+	for n := 1; ; n++ {
+		if n%acceptsPerTurn == 0 {
+			turn.Begin()
+			turn.End()
+		}
 		socket, err := l.Accept()
 		if err == nil {
 			pause = 0
