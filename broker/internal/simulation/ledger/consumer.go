@@ -85,10 +85,11 @@ func (d Delivery) Message() *Message { return d.message }
 // The message may still come again, because the ack may be lost.
 func (d Delivery) Acked() { d.record("acks", func(f *fate) { f.acked = true }) }
 
-// AckStored records that a broker has promised to have stored the ack, by a commit or a receipt.
+// AckStored records that a broker has promised to have stored the ack, by a commit or a receipt. After a pause of
+// that broker, the message may have followed its queue to another group, which the ack doesn't reach.
 func (d Delivery) AckStored() {
 	d.record("has the promise for its ack of", func(f *fate) {
-		if f.settled == 0 {
+		if f.settled == 0 && !d.consumer.metAPause() {
 			f.settled = d.consumer.l.config.Now()
 		}
 	})
