@@ -339,11 +339,13 @@ func TestASlowClientHoldsUpNobody(t *testing.T) {
 	fast, p := b.clean().Subscribe("t:1"), b.clean()
 	slow, stuck := b.clean().Subscribe("t:0"), b.connect("clean=1 receive-maximum=1").Subscribe("t:1")
 	message := "topic=t qos=1 payload=" + strings.Repeat("x", 1<<20)
-	for range messages {
+	for i := range messages {
 		p.Publish(message)
 		fast.Receive("topic=t")
+		if i == 0 { // The socket doesn't hold that message, and a closing connection waits only seconds for its client.
+			stuck.Expect("PUBLISH")
+		}
 	}
-	stuck.Expect("PUBLISH")
 	stuck.ExpectClosed("0x97")
 	slow.Send("SUBSCRIBE id=1 filter=end:1")
 	got := 0
