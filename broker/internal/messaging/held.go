@@ -58,8 +58,10 @@ type heldMemory struct {
 	}
 }
 
+func (h *heldMemory) readAheadLimit() int64 { return h.limit / 4 }
+
 // mayReadAhead reports whether a client may keep more in memory than its next few messages.
-func (h *heldMemory) mayReadAhead() bool { return h.readAhead.Load() <= h.limit/4 }
+func (h *heldMemory) mayReadAhead() bool { return h.readAhead.Load() <= h.readAheadLimit() }
 
 // addHuge counts the given number of bytes in h.contents, if that number is at least hugeContent.
 func (h *heldMemory) addHuge(size int) {
