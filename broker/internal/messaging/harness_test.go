@@ -46,6 +46,7 @@ func (textPeer) HasHungUp() bool                     { return false }
 func (textPeer) HangUp()                             {}
 func (textPeer) Close()                              {}
 func (textPeer) Addresses() (local, remote net.Addr) { return &net.TCPAddr{}, &net.TCPAddr{} }
+func (textPeer) Arrivals() (arrived, read uint64)    { return 0, 0 }
 func (textPeer) Traffic() (received, sent uint64)    { return 0, 0 }
 func (textPeer) Describe(*apitypes.Connection)       {}
 func (textPeer) Failed(error)                        {}

@@ -39,6 +39,9 @@ type Peer interface {
 	Addresses() (local, remote net.Addr)
 	// Traffic returns the bytes that were received and sent so far.
 	Traffic() (received, sent uint64)
+	// Arrivals returns how many bytes have reached this host, and an upper bound of those that the broker has read.
+	// Both count below TLS, and are 0 if the system doesn't tell.
+	Arrivals() (arrived, read uint64)
 	// Describe adds what only the protocol knows, such as its name and the details of TLS.
 	Describe(*apitypes.Connection)
 

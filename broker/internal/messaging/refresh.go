@@ -14,7 +14,8 @@ import (
 
 // This broker's topology may lack a binding that another broker has confirmed to a client. So before the reader
 // routes a publish that an answer may promise, it refreshes the topology: see Metadata.BeginRefresh. One refresh
-// serves all input that was read before it began. No clock decides whether a route is valid.
+// serves all input that had reached this host before it began.
+// No clock decides whether a route is valid.
 //
 // A publish whose refresh fails is blind, and the broker promises nothing for it.
 //
@@ -35,8 +36,9 @@ var errOutdated = errors.New("this broker was out of touch with the others, and 
 
 // refresh is a connection's latest refresh of the topology. The reader owns it.
 type refresh struct {
-	input uint64 // how many bytes the connection had received when it began
-	done  <-chan struct{}
+	input   uint64 // it covers so many of the bytes that Peer.Traffic counts
+	arrived uint64 // what Peer.Arrivals counted before it began
+	done    <-chan struct{}
 	// The oldest unfinished refresh began at since. All waits count from then, so that a backlog times out together.
 	oldest <-chan struct{}
 	since  time.Time
@@ -82,7 +84,7 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 	r, s := &c.refresh, c.service
 	input, _ := c.peer.Traffic()
 	if input != r.input || input == 0 { // A client within the process counts no input.
-		r.begin(input, s.metadata)
+		r.cover(input, c.peer, s.metadata)
 	}
 	mayWait := func() bool {
 		waited, timeout := time.Since(r.since), s.config.PublishTimeout
@@ -103,8 +105,15 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 	return base.IsClosed(r.done)
 }
 
-func (r *refresh) begin(input uint64, m Metadata) {
-	r.input, r.done = input, m.BeginRefresh()
+// cover begins another refresh, unless the new input was already waiting in the socket when this one began.
+func (r *refresh) cover(input uint64, peer Peer, m Metadata) {
+	r.input = input
+	arrived, read := peer.Arrivals()
+	if read > 0 && read <= r.arrived {
+		return
+	}
+	r.arrived = arrived
+	r.done = m.BeginRefresh()
 	if r.oldest == nil || base.IsClosed(r.oldest) {
 		r.oldest, r.since = r.done, time.Now()
 	}

@@ -55,6 +55,7 @@ func (*output) HangUp()         {}
 func (o *output) Close()        { o.stop(net.ErrClosed) }
 
 func (o *output) Addresses() (local, remote net.Addr) { return inProcess, o.remote }
+func (*output) Arrivals() (arrived, read uint64)      { return 0, 0 }
 func (*output) Traffic() (received, sent uint64)      { return 0, 0 }
 
 func (o *output) Describe(d *apitypes.Connection) {

@@ -85,6 +85,7 @@ func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 // socketState is the kernel's view of a socket.
 type socketState struct {
 	known      bool   // true if the operating system provides the other fields
+	arrived    uint64 // all bytes that the kernel has received
 	unread     uint64 // bytes that have arrived and are not read
 	unanswered bool   // the client's host doesn't acknowledge what the broker sends
 }

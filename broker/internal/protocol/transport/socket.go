@@ -113,6 +113,14 @@ func (s *Socket) HangUp() {
 func (s *Socket) Addresses() (local, remote net.Addr) { return s.Conn.LocalAddr(), s.Conn.RemoteAddr() }
 func (s *Socket) Traffic() (received, sent uint64)    { return s.Input.Received(), s.sent.Load() }
 
+func (s *Socket) Arrivals() (arrived, read uint64) {
+	state := inspect(s.Conn)
+	if state.arrived <= state.unread { // Some kernels and sandboxes don't count.
+		return 0, 0
+	}
+	return state.arrived, state.arrived - state.unread
+}
+
 // innermost returns the socket below TLS and the PROXY protocol.
 func innermost(socket net.Conn) net.Conn {
 	if outer, wraps := socket.(interface{ NetConn() net.Conn }); wraps {

@@ -33,7 +33,7 @@ func hangUp(socket net.Conn) {
 	control(socket, func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_RDWR) }) // Shutdown fails if the socket is already shut down.
 }
 
-// inspect asks the kernel about a TCP socket.
+// inspect asks the kernel about a TCP socket. It counts the unread bytes first, so all of them count as arrived.
 func inspect(socket net.Conn) (s socketState) {
 	control(socket, func(fd int) {
 		unread, err := unix.IoctlGetUint32(fd, unix.SIOCINQ)
@@ -48,7 +48,7 @@ func inspect(socket net.Conn) (s socketState) {
 		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are not
 		// timestamps: they are the times since the last ack was received and the last data was sent.
 		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
-		s = socketState{known: true, unread: uint64(unread), unanswered: unanswered}
+		s = socketState{known: true, unread: uint64(unread), arrived: info.Bytes_received, unanswered: unanswered}
 	})
 	return s
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"testing"
 
@@ -26,5 +27,27 @@ func TestHungUp(t *testing.T) {
 		}
 		client.Close()
 		wait.For(t, name+": hungUp to report that the client has left", func() bool { return hungUp(socket) })
+	}
+}
+
+func TestArrivalsTellWhichInputWasWaiting(t *testing.T) {
+	client, socket := testsupport.TCPPair(t)
+	s := &Socket{Conn: socket}
+	readOne := func() (arrived, read uint64) {
+		_, err := io.ReadFull(socket, make([]byte, 1))
+		testsupport.Must(t, err)
+		return s.Arrivals()
+	}
+	client.Write([]byte("ab"))
+	waiting, _ := readOne()
+	if waiting == 0 {
+		t.Skip("this kernel doesn't count a socket's bytes")
+	}
+	if _, read := readOne(); read > waiting {
+		t.Errorf("the byte that was waiting ends at %d, want at most %d", read, waiting)
+	}
+	client.Write([]byte("c"))
+	if _, read := readOne(); read <= waiting {
+		t.Errorf("a later byte ends at %d, want more than %d", read, waiting)
 	}
 }
