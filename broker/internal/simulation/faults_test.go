@@ -201,6 +201,11 @@ func (r *run) cut(h *host, others ...string) {
 	others = slices.DeleteFunc(others, func(other string) bool { return other == h.Host })
 	length := r.while()
 	r.Fault("%s is cut off from %v for %v", h.Name, others, length)
+	for _, end := range r.hosts {
+		if end == h || slices.Contains(others, end.Host) {
+			r.Ledger.CutOff(end.Name, r.World.Now()+length)
+		}
+	}
 	for _, other := range others {
 		r.World.Cut(h.Host, other)
 	}

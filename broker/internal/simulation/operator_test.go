@@ -28,7 +28,9 @@ func (r *run) anyGroup() int { return 1 + r.IntN(r.plan.groups) }
 
 // moveQueue often adds a fault while the move takes its steps.
 func (r *run) moveQueue(h *host) {
-	request := stage.Object{"vhost": "/", "queue": stage.Pick(r.Actor, r.Queues).Name, "group": r.anyGroup()}
+	queue := stage.Pick(r.Actor, r.Queues)
+	r.Ledger.MayMove(queue)
+	request := stage.Object{"vhost": "/", "queue": queue.Name, "group": r.anyGroup()}
 	r.faulting.Go(func() { r.ask("move", request) })
 	if r.Chance(3) {
 		return
@@ -39,7 +41,10 @@ func (r *run) moveQueue(h *host) {
 }
 
 // addGroup makes the cluster move queues to the new group.
-func (r *run) addGroup(*host) { r.ask("settings", stage.Object{"groups": r.plan.groups + 1}) }
+func (r *run) addGroup(*host) {
+	r.Ledger.MayMove(r.Queues...)
+	r.ask("settings", stage.Object{"groups": r.plan.groups + 1})
+}
 
 func (r *run) transferLeadership(h *host) {
 	r.ask("transfer", stage.Object{"group": r.IntN(r.plan.groups + 1), "to": h.Name})

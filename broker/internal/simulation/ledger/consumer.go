@@ -2,7 +2,7 @@ package ledger
 
 import "time"
 
-// pauseEcho is how long after its pause a broker may not have heard of its successors.
+// pauseEcho is how long after its pause or cut a broker may not have heard of its successors.
 const pauseEcho = 5 * time.Second
 
 // fate is what has happened to a message in one queue.
@@ -46,7 +46,7 @@ func (c *Consumer) Got(body []byte, redelivered bool) Delivery {
 	}
 	l.config.Tell("%s gets %v from %s, redelivered: %t", c.name, m, c.queue.Name, redelivered)
 	f := m.fateIn(c.queue)
-	if c.metAPause() || c.queue.MayDouble {
+	if c.met(l.paused) || c.queue.MayDouble {
 		return Delivery{c, m}
 	}
 	if f.settled > 0 && f.settled < c.began && m.copies == 1 {
@@ -63,9 +63,10 @@ func (c *Consumer) Got(body []byte, redelivered bool) Delivery {
 	return Delivery{c, m}
 }
 
-func (c *Consumer) metAPause() bool {
-	until, paused := c.l.paused[c.broker]
-	return paused && c.began < until+pauseEcho
+// met reports whether the consumer's broker had one of the faults, which end at the given times.
+func (c *Consumer) met(faults map[string]time.Duration) bool {
+	until, had := faults[c.broker]
+	return had && c.began < until+pauseEcho
 }
 
 func (m *Message) fateIn(q *Queue) *fate {
@@ -85,12 +86,14 @@ func (d Delivery) Message() *Message { return d.message }
 // The message may still come again, because the ack may be lost.
 func (d Delivery) Acked() { d.record("acks", func(f *fate) { f.acked = true }) }
 
-// AckStored records that a broker has promised to have stored the ack, by a commit or a receipt. After a pause of
-// that broker, the message may have followed its queue to another group, which the ack doesn't reach.
+// AckStored records that a broker has promised to have stored the ack, by a commit or a receipt. If that broker
+// was absent, the message may have followed its queue to another group, which the ack doesn't reach.
 func (d Delivery) AckStored() {
 	d.record("has the promise for its ack of", func(f *fate) {
-		if f.settled == 0 && !d.consumer.metAPause() {
-			f.settled = d.consumer.l.config.Now()
+		c := d.consumer
+		mayMiss := c.queue.mayMove && c.met(c.l.absent)
+		if f.settled == 0 && !mayMiss {
+			f.settled = c.l.config.Now()
 		}
 	})
 	if d.message != nil {

@@ -40,6 +40,7 @@ type Ledger struct {
 	readers   []*Reader
 	streams   map[*Queue]map[uint64]*Message // each stream's messages, by offset
 	paused    map[string]time.Duration       // when each broker's last pause ends
+	absent    map[string]time.Duration       // when each broker's last pause or cut ends
 	found     []finding                      // broken promises that are not reported yet
 }
 
@@ -58,7 +59,7 @@ type Queue struct {
 	// MayLoseTransient says that the queue delivers a transient message without an ack, as MQTT does with QoS 0.
 	MayLoseTransient bool
 
-	ended bool
+	ended, mayMove bool
 }
 
 // Route is a way to publish. Every protocol reaches it through the exchange amq.topic, with Key.
@@ -74,7 +75,10 @@ type Route struct {
 
 // New returns an empty ledger.
 func New(c Config) *Ledger {
-	return &Ledger{config: c, streams: map[*Queue]map[uint64]*Message{}, paused: map[string]time.Duration{}}
+	return &Ledger{
+		config: c, streams: map[*Queue]map[uint64]*Message{},
+		paused: map[string]time.Duration{}, absent: map[string]time.Duration{},
+	}
 }
 
 // Bind records that a broker has confirmed a binding or a subscription. The queue must get the messages
@@ -97,8 +101,23 @@ func (l *Ledger) End(q *Queue) {
 // Paused records that a broker's clock stands until the given time. The manual allows such a broker to
 // deliver, without the flag, messages that other consumers already have.
 func (l *Ledger) Paused(broker string, until time.Duration) {
+	l.CutOff(broker, until)
 	defer l.lock()()
 	l.paused[broker] = until
+}
+
+// CutOff records that a leader may not hear from a broker until the given time.
+func (l *Ledger) CutOff(broker string, until time.Duration) {
+	defer l.lock()()
+	l.absent[broker] = max(l.absent[broker], until)
+}
+
+// MayMove records that an operator has asked for something that can move the queues to other groups.
+func (l *Ledger) MayMove(queues ...*Queue) {
+	defer l.lock()()
+	for _, q := range queues {
+		q.mayMove = true
+	}
 }
 
 // lock returns the function that unlocks, and then reports the findings.

@@ -101,6 +101,25 @@ var stories = []struct {
 		s.take(s.queue, m, false).AckStored()
 		s.take(s.queue, m, true).Acked()
 	}},
+	{"after a stored ack and a cut", "its ack was stored", func(s *scene) {
+		m := s.promised(s.toQueue)
+		s.CutOff("b1", s.now)
+		s.take(s.queue, m, false).AckStored()
+		s.take(s.queue, m, true).Acked()
+	}},
+	{"after a stored ack and a move", "its ack was stored", func(s *scene) {
+		m := s.promised(s.toQueue)
+		s.MayMove(s.queue)
+		s.take(s.queue, m, false).AckStored()
+		s.take(s.queue, m, true).Acked()
+	}},
+	{"after a stored ack, a cut and a move", "", func(s *scene) {
+		m := s.promised(s.toQueue)
+		s.CutOff("b1", s.now)
+		s.MayMove(s.queue)
+		s.take(s.queue, m, false).AckStored()
+		s.take(s.queue, m, true).Acked()
+	}},
 	{"out of order", "had sent later", func(s *scene) {
 		first, second := s.promised(s.toQueue), s.promised(s.toQueue)
 		c := s.Consumer("c", s.queue, "b1")
