@@ -277,7 +277,7 @@ func (w *writer) unreadable(d *delivery, err error) error {
 	if durable && errors.Is(err, gateway.ErrBodyUnavailable) {
 		w.client.log.Warn("a message is not available on this broker", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		w.life.forceClosed(amqp.ConnectionForced("%s can't get the messages of queue '%s' in vhost '%s' in time: try another broker",
-			w.service.config.Name, q.Name, q.Vhost))
+			w.service.config.Name, q.Name, q.Vhost).OfKind(amqp.KindLagging))
 		return nil
 	}
 	if durable && !errors.Is(err, log.ErrNotFound) {

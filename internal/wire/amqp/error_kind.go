@@ -44,6 +44,8 @@ const (
 	KindWrongUserID Kind = "wrong_user_id"
 	// KindInternalExchange means that a client has published to an internal exchange.
 	KindInternalExchange Kind = "internal_exchange"
+	// KindLagging means that this broker can't get a queue's messages in time, although another one may.
+	KindLagging Kind = "lagging"
 	// KindShutdown means that the broker stops, or that an operator stops its clients.
 	KindShutdown Kind = "shutdown"
 )

@@ -53,7 +53,7 @@ func reasonOf(err error) *mqtt.Error {
 		return mqtt.Errorf(reason, "%v", err)
 	case e.Kind == amqp.KindShutdown:
 		reason = mqtt.ShuttingDown
-	case e.Code == amqp.CodeConnectionForced:
+	case e.Code == amqp.CodeConnectionForced && e.Kind != amqp.KindLagging:
 		reason = mqtt.AdministrativeClose
 	case e.Code == amqp.CodeResourceError || e.Kind == amqp.KindLimitReached:
 		reason = mqtt.QuotaExceeded

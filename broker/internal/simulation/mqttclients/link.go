@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -129,8 +128,7 @@ func isCausedByAFault(p packet) bool {
 		"CONNACK":    {oldUnavailable, mqtt.Unavailable, mqtt.BrokerError},
 		"DISCONNECT": {mqtt.BrokerError, mqtt.ShuttingDown, mqtt.KeepAliveTimeout, mqtt.TakenOver, mqtt.QuotaExceeded},
 	}
-	copyLags := reasonOf(p) == mqtt.AdministrativeClose && strings.HasSuffix(p.Get("why"), "in time: try another broker")
-	return copyLags || slices.Contains(reasons[p.Kind()], reasonOf(p))
+	return slices.Contains(reasons[p.Kind()], reasonOf(p))
 }
 
 func reasonOf(p packet) mqtt.Reason { return mqtt.Reason(p.Number("reason")) }
