@@ -28,6 +28,7 @@ func largeChunk(first uint64) (chunks.Chunk, [][]byte) {
 // stream begins with the chunk at the given offset.
 func collectedBatch(t *testing.T, wantsChunks bool, first uint64) (*writer, []delivery) {
 	s := newTestService(nil, nil)
+	s.held.limit = 16 << 20 // A batch may then keep half of the chunk.
 	s.config.Stream = func(entry.GroupID, entry.QueueID, uint64, int64) StreamReader {
 		chunk, _ := largeChunk(first)
 		return &oneChunk{chunk: chunk}
