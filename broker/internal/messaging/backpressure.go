@@ -20,8 +20,8 @@ const (
 )
 
 // sharedWindow counts the submissions that all connections have in flight to one group. A
-// connection with nothing in flight ignores the bound, so the bound may be exceeded by one
-// submission per connection. Safe from any goroutine.
+// connection with nothing in flight may exceed the bound: always with a small submission, and otherwise
+// up to twice the bytes. Safe from any goroutine.
 type sharedWindow struct {
 	maxBytes     int64 // 0 for maxSharedBytes
 	bytes, count atomic.Int64
@@ -118,7 +118,10 @@ type groupWindow struct {
 	shared *sharedWindow // counts the submissions of all connections to the group
 }
 
-func (g *groupWindow) fits() bool { return g.count == 0 || g.shared.hasRoom() }
+func (g *groupWindow) fits(size int) bool {
+	mayExceed := size <= uncounted || g.shared.bytes.Load() < 2*maxSharedBytes
+	return g.shared.hasRoom() || g.count == 0 && mayExceed
+}
 
 func (g *groupWindow) add(size int) {
 	g.count++

@@ -129,3 +129,17 @@ func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 		expect("other")
 	})
 }
+
+func TestOnlySmallSubmissionsExceedTwiceTheSharedWindow(t *testing.T) {
+	shared := new(sharedWindow)
+	newSender(shared).submit(maxSharedBytes)
+	if !newSender(shared).try(maxSharedBytes) {
+		t.Error("a connection's only submission waits at the bound, want it admitted")
+	}
+	if newSender(shared).try(uncounted + 1) {
+		t.Error("a large submission is admitted at twice the bound, want it to wait")
+	}
+	if !newSender(shared).try(uncounted) {
+		t.Error("a connection's only small submission waits, want it admitted")
+	}
+}

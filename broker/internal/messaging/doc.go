@@ -140,12 +140,13 @@
 //
 //	groupBuffer.submit       while the connection has 8 MiB or 256 submissions in flight, or all
 //	                         connections together have 16 MiB or 1024 submissions in flight to one
-//	                         group (each connection may always have one submission in flight)
+//	                         group (each connection may always have one small submission in flight)
 //	groupBuffer.deadLetter   while too many of the client's rejected messages await dead-lettering
 //	Connection.Pause         while the client has more than 4 MiB of unread confirms, returns and
 //	                         replies, or while an alarm blocks publishers
 //	holding.awaitContents    until there is room for a large message that has begun to arrive
 //	                         (holding.go)
+//	inputBudget.Await        until there is room for the buffer of a frame (input_memory.go)
 //
 // The group stops delivering to a consumer once consumer.maxUnwritten deliveries are waiting to be
 // written to the socket. The writer waits for memory before it reads a large body (writer_large.go,

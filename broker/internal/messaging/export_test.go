@@ -1,6 +1,9 @@
 package messaging
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
+)
 
 // This file serves the tests in package messaging_test, which drive the layer through AMQP 0-9-1.
 
@@ -24,6 +27,12 @@ func (s *Service) LimitHeld(all, contents int64) {
 func (s *Service) Held() (routes, all, contents int64) {
 	return s.routes.Load(), s.held.bytes.Load(), s.held.contents.bytes.Load()
 }
+
+// LimitInputBuffers sets the budget of large buffers for input.
+func (s *Service) LimitInputBuffers(n int64) { s.held.input.maxBytes = n * buffers.LargestBuffer }
+
+// InputBuffers returns how many of them count.
+func (s *Service) InputBuffers() int64 { return s.held.input.bytes.Load() / buffers.LargestBuffer }
 
 // Crowd returns the counted channels and consumers.
 func (s *Service) Crowd() int64 { return s.crowd.Load() }

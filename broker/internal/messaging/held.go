@@ -24,6 +24,8 @@ const (
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
 	smallContent = 1 << 10
+	// uncounted is the size of a buffer or a submission that each connection may have outside all budgets.
+	uncounted = 4 << 10
 	// quietTime is how long a client may send nothing in the middle of a large message while other
 	// clients wait for the memory that the message holds.
 	quietTime = 10 * time.Second
@@ -49,7 +51,8 @@ type heldMemory struct {
 	limit     int64 // Config.MaxHeld
 	bytes     atomic.Int64
 	contents  sharedWindow
-	bodies    bodyMemory // bodies being delivered; they have a separate budget of half of MaxHeld
+	input     sharedWindow // see input_memory.go
+	bodies    bodyMemory   // bodies being delivered; they have a separate budget of half of MaxHeld
 	output    outputMemory
 	readAhead atomic.Int64 // bytes of the log's entries and the streams' batches that wait for their clients
 	closing   struct {
@@ -134,7 +137,8 @@ func (s *Service) closeHolders() {
 // closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
 // quietTime, but only if memory is short. Stalled connections call this method periodically.
 func (s *Service) closeQuietHolders() {
-	if s.held.contents.hasRoom() {
+	lacksContents, lacksInput := !s.held.contents.hasRoom(), !s.held.input.hasRoom()
+	if !lacksContents && !lacksInput {
 		return
 	}
 	s.held.closing.Lock()
@@ -145,8 +149,9 @@ func (s *Service) closeQuietHolders() {
 	}
 	s.held.closing.checked = now
 	for _, c := range s.connections.list() {
-		trickled := c.holding.trickledFor(now, c.isHeldUp())
-		if trickled >= quietTime {
+		keepsContents := lacksContents && c.holding.trickledFor(now, c.isHeldUp()) >= quietTime
+		keepsInput := lacksInput && c.frameTrickledFor(now) >= quietTime
+		if keepsContents || keepsInput {
 			c.Fail(amqp.ResourceError(
 				"client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
 		}

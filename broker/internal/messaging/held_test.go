@@ -37,6 +37,9 @@ func expectNothingHeld(t *testing.T, s server, clients ...*fakes.PipedClient) {
 	if n != 0 || contents != 0 {
 		t.Errorf("%d bytes are counted as held, %d as large contents; want 0 and 0", n, contents)
 	}
+	if n := s.InputBuffers(); n != 0 {
+		t.Errorf("%d buffers of input are still counted, want 0", n)
+	}
 	if n := s.Crowd(); n != 0 {
 		t.Errorf("%d channels and consumers are still counted, want 0", n)
 	}

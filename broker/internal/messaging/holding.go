@@ -17,6 +17,7 @@ type holding struct {
 	arrived      atomic.Uint64 // bytes of large contents received so far
 
 	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
+	input    inputBuffer
 
 	output      atomic.Int64  // see Connection.HoldOutput
 	writerWaits atomic.Bool   // see Connection.OutputAwaitsMemory

@@ -83,10 +83,10 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	properties := amqp.RawProperties(content.Properties)
 	if available {
 		var value [entry.IdentitySize]byte
-		ids.properties = properties.AppendWithBytes(ids.properties[:0], entry.IdentityKey, id.Append(value[:0]))
+		properties = properties.AppendWithBytes(ids.properties[:0], entry.IdentityKey, id.Append(value[:0]))
 	} else {
-		ids.properties = properties.AppendWithout(ids.properties[:0], entry.IdentityKey)
+		properties = properties.AppendWithout(ids.properties[:0], entry.IdentityKey)
 	}
-	content.Properties = ids.properties
+	content.Properties = keepSmall(&ids.properties, properties)
 	return content, nil
 }

@@ -30,7 +30,7 @@ func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	counted.moveTo(&o.mu.totals)
-	if !o.mustNotWait() && !(o.mu.submissions.Fits(size) && to.fits()) {
+	if !o.mustNotWait() && !(o.mu.submissions.Fits(size) && to.fits(size)) {
 		return false
 	}
 	o.mu.submissions.Add(size)
@@ -44,7 +44,7 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 	o.reserve(&o.mu.submissions, size)
 	w := &waiter{out: o}
 	o.mu.Lock()
-	for !to.fits() && !o.mustNotWait() {
+	for !to.fits(size) && !o.mustNotWait() {
 		if !to.shared.enlist(w) {
 			o.room.Wait()
 		}

@@ -67,6 +67,11 @@ func (c *Connection) HoldOutput(n int) {
 	c.service.holdOutput(n)
 }
 
+// HasRoomForHeaders reports whether a protocol may encode headers of so many bytes now. Safe from any goroutine.
+func (c *Connection) HasRoomForHeaders(size int) bool {
+	return size < narrow.write || c.service.held.output.hasRoom()
+}
+
 func (s *Service) holdOutput(n int) {
 	output := &s.held.output
 	output.bytes.Add(int64(n))

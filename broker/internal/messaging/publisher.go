@@ -116,21 +116,23 @@ func (p *publisher) withoutLinkProducer(properties amqp.RawProperties, producer 
 	if !queueargs.IsLinkProducer(producer) && p.client.clientID == "" {
 		return properties
 	}
-	p.linkProperties = queueargs.AppendWithoutProducer(p.linkProperties[:0], properties)
-	return p.linkProperties
+	return keepSmall(&p.linkProperties, queueargs.AppendWithoutProducer(p.linkProperties[:0], properties))
 }
 
 // withNegatedDelay returns the properties with the negated value of x-delay. The result is valid until the next call.
 func (p *publisher) withNegatedDelay(properties amqp.RawProperties, header int64) amqp.RawProperties {
-	p.delayProperties = queueargs.AppendNegatedDelay(p.delayProperties[:0], properties, header)
-	return p.delayProperties
+	return keepSmall(&p.delayProperties, queueargs.AppendNegatedDelay(p.delayProperties[:0], properties, header))
 }
 
 // withSections returns the properties with entry.Content.Sections. The result is valid until the next call.
 func (p *publisher) withSections(properties amqp.RawProperties, sections []byte) amqp.RawProperties {
-	properties = entry.AppendWithSections(p.sectionProperties[:0], properties, sections)
-	if cap(properties) <= largeContent {
-		p.sectionProperties = properties
+	return keepSmall(&p.sectionProperties, entry.AppendWithSections(p.sectionProperties[:0], properties, sections))
+}
+
+// keepSmall returns the properties. It keeps their memory for the next ones, unless that is too much for an idle client.
+func keepSmall(kept *[]byte, properties []byte) []byte {
+	if cap(properties) <= uncounted {
+		*kept = properties
 	}
 	return properties
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -112,6 +113,7 @@ func New(metadata Metadata, config Config) *Service {
 	s.SetCopies(config.Copies)
 	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
 	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit/2
+	s.held.input.maxBytes = max(s.held.limit, minInputBuffers*buffers.LargestBuffer)
 	s.held.output.maxBytes = s.held.limit
 	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
 	return s

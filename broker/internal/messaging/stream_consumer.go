@@ -225,11 +225,8 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	if d.to.channel.link != nil {
 		decode = (*convert.Decoder).DecodeWhole
 	}
-	decoder := &r.decoder
-	if len(stored) >= largeBody { // The consumer must not keep buffers of that size.
-		decoder = new(convert.Decoder)
-	}
-	m := decode(decoder, stored, int64(d.message))
+	m := decode(&r.decoder, stored, int64(d.message))
+	r.decoder.Trim()
 	if m.RoutingKey == nil { // The message came by the stream protocol.
 		m.RoutingKey = []byte(d.to.queue.Name)
 	}

@@ -8,6 +8,7 @@
 // The cases of large_test.go are as large as real deployments, and each gets a broker with 8 GiB.
 // The runs of growth_test.go fill a broker of 512 MiB with keys, pauses, histories, consumers and delays.
 // neighbours_test.go plays slow and large clients of the other protocols, also in 512 MiB.
+// thousands_test.go does that with very many clients, whose messages are too small for a reservation.
 // table_test.go lets each kind of bad neighbour (rows_test.go) speak each protocol (columns_test.go), in 512 MiB.
 // cluster_test.go uses three brokers. vanish_test.go breaks 10,000 connections at once (make measure NAME=vanish).
 // The measurements many-streams and retained have the files of their names.

@@ -5,7 +5,7 @@ import "sync"
 // bufferSizes are the sizes of the readers' buffers. A buffer's tier is its index in this array. The
 // largest buffer holds a frame of the default frame_max (131072) plus the eight extra octets that the
 // reader tolerates. That size is rounded up to 17 allocator pages.
-var bufferSizes = [...]int{4 << 10, 32 << 10, 136 << 10}
+var bufferSizes = [...]int{4 << 10, 32 << 10, LargestBuffer}
 
 const largestTier = len(bufferSizes) - 1
 

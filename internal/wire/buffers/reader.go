@@ -23,15 +23,19 @@ type Reader struct {
 	buffer     *buffer
 	start, end int
 	// tier is the index in bufferSizes of the size that suits the recent reads.
-	tier int
-	slot Slot
+	tier   int
+	slot   Slot
+	budget Budget
 	// received counts the bytes read, including partial frames.
 	received atomic.Uint64
 }
 
 // Open sets the stream. The Reader may read a *net.TCPConn or *net.UnixConn through its file
 // descriptor. Deadlines and Close work as usual.
-func (r *Reader) Open(from io.Reader) { r.source, r.slot = newSource(from), noSlot{} }
+func (r *Reader) Open(from io.Reader) {
+	r.source = newSource(from)
+	r.slot, r.budget = noSlot{}, noBudget{}
+}
 
 // TakeOver takes the unread bytes of another Reader of the same stream, which is not used again.
 // REQUIRES: r has read nothing.
@@ -70,6 +74,11 @@ func (r *Reader) Size() int {
 // Fill reads once. It gets at least one byte or returns an error. At the end of the stream the error is
 // io.EOF, or io.ErrUnexpectedEOF if there are unread bytes. After a deadline, Fill may be called again.
 func (r *Reader) Fill() error {
+	if r.end-r.start >= bufferSizes[0] {
+		r.budget.Await()
+		r.budget.SetIncomplete(true)
+		defer r.budget.SetIncomplete(false)
+	}
 	r.slot.End()
 	r.slot.Begin()
 	n, err := r.source.read(r)
@@ -89,6 +98,9 @@ func (r *Reader) Fill() error {
 func (r *Reader) readSpace(brief bool) []byte {
 	unread := r.end - r.start
 	tier := r.tier
+	if !r.budget.MayReadAhead() {
+		tier, brief = 0, true
+	}
 	if brief = brief && unread < bufferSizes[0]; brief {
 		tier = 0
 	}
@@ -97,7 +109,7 @@ func (r *Reader) readSpace(brief bool) []byte {
 	}
 	switch {
 	case r.buffer == nil:
-		r.buffer = takeBuffer(tier)
+		r.setBuffer(takeBuffer(tier), 0, 0)
 	case unread == len(r.buffer.bytes):
 		r.move(r.buffer.larger())
 	case r.buffer.tier < tier || brief && r.buffer.tier > 0:
@@ -117,7 +129,7 @@ func (r *Reader) readSpace(brief bool) []byte {
 func (r *Reader) move(to *buffer) {
 	n := copy(to.bytes, r.buffer.bytes[r.start:r.end])
 	r.buffer.give()
-	r.buffer, r.start, r.end = to, 0, n
+	r.setBuffer(to, 0, n)
 }
 
 // Shrink releases or shrinks the buffer while the stream is idle.
@@ -141,14 +153,14 @@ func (r *Reader) Detach() {
 	for len(to.bytes) < len(unread) {
 		to = to.larger()
 	}
-	r.buffer, r.start, r.end = to, 0, copy(to.bytes, unread)
+	r.setBuffer(to, 0, copy(to.bytes, unread))
 }
 
 // Release returns the buffer to its pool and drops any unread bytes.
 func (r *Reader) Release() {
 	if r.buffer != nil {
 		r.buffer.give()
-		r.buffer, r.start, r.end = nil, 0, 0
+		r.setBuffer(nil, 0, 0)
 	}
 }
 

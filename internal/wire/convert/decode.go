@@ -64,6 +64,16 @@ func (d *Decoder) Decode(encoded []byte, offset int64) Message {
 	return Message{Exchange: d.route.Exchange, RoutingKey: d.route.RoutingKey, Properties: d.finish(offset), Body: body}
 }
 
+// Trim lets go of the last message, and of buffers that an idle client should not keep. The last result stays valid.
+func (d *Decoder) Trim() {
+	const maxKept = 8 << 10
+	if cap(d.values)+cap(d.headers)+cap(d.encoded)+cap(d.sections) > maxKept {
+		*d = Decoder{}
+	} else if !d.hasLeading {
+		d.properties = amqp.PropertiesView{}
+	}
+}
+
 // cutLeading returns the body of a message that consists of d.leading and one data section.
 func (d *Decoder) cutLeading(encoded []byte) (body []byte, ok bool) {
 	rest, ok := bytes.CutPrefix(encoded, d.leading)

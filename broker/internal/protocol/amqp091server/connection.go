@@ -51,6 +51,8 @@ func (c *connection) serve(ctx context.Context, name string) {
 	c.startEnding()
 	c.Turn().Begin()
 	c.reader.SetSlot(c.Turn())
+	c.reader.SetBudget(c.InputBudget())
+	defer c.reader.Release()
 	err := c.read(ctx)
 	// End comes before close-ok: the client may reconnect at once, and must not hit the connection limit.
 	c.End(err, func() {

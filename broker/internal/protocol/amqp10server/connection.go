@@ -86,6 +86,7 @@ func (c *connection) read(ctx context.Context) error {
 			return nil
 		}
 		if size == 0 { // The frame is incomplete.
+			c.frame = amqp10.Frame{} // The last one would keep the input's old buffer alive.
 			if err := c.Await(); err != nil {
 				return err
 			}

@@ -104,9 +104,7 @@ func (l *link) finishPublish(sections *amqp10.Message) error {
 		l.unconfirmed.Add(l.delivery)
 	}
 	m := l.conn.decoder.Publish(sections)
-	if len(m.Sections) > maxFrame { // The connection must not keep such a buffer.
-		l.conn.decoder = convert.Decoder{}
-	}
+	l.conn.decoder.Trim()
 	l.returned = false // The next two calls may run sink.AppendReturn, which sets it.
 	if err := l.SetPropertiesWith(m.Properties, m.Sections, uint64(len(m.Body))); err != nil {
 		return err

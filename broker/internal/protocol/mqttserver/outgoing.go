@@ -122,6 +122,7 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
 		}
 	}
+	s.mu.properties = max(s.mu.properties, len(p.Properties))
 	if o.flight != nil {
 		o.flight.isWritten = true
 	} else if o.kept == nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
 // A message passes these states in sender.mu.waiting. It never overtakes another one. A message's flight is its
@@ -13,7 +14,7 @@ import (
 //	state      means                                              until
 //	offered    it has no packet id yet                            the client's window has room; QoS 0 needs none
 //	admitted   it has a flight, unless its QoS is 0               the reader has saved the flight: see sender.finish
-//	ready      it is admitted, and no save is outstanding         fewer than writeSize bytes wait for the socket
+//	ready      it is admitted and saved, and its properties fit   fewer than writeSize bytes wait for the socket
 //	written    its packet is in the output, and it leaves the list
 //
 // Only a flight of QoS 2 in a lasting session needs a save. If its PUBLISH went first, the next connection could
@@ -28,13 +29,14 @@ func (s *sender) pump() {
 	for s.isSending() && len(s.mu.waiting) > 0 {
 		if s.mu.unwritten == 0 {
 			s.mu.writeSize = s.conn.WriteSize()
+			s.mu.properties = 0
 		}
 		s.admitOffered()
-		if !s.isReady(0) || s.mu.unwritten >= s.mu.writeSize {
+		if s.mu.unwritten >= s.mu.writeSize || !s.isReady(0) {
 			return
 		}
 		written := s.writeReady()
-		if written == 0 { // The connection takes no more output.
+		if written == 0 { // The connection takes no more output, or another one has taken the room.
 			return
 		}
 		s.removeWritten(written)
@@ -87,7 +89,29 @@ func (s *sender) isReady(i int) bool {
 		return false
 	}
 	f := s.mu.waiting[i].flight
-	return f == nil || f.isSaved
+	return (f == nil || f.isSaved) && s.hasRoomFor(&s.mu.waiting[i])
+}
+
+// roomPoll is how often a message with large properties asks for room again. The hub can't wait for it.
+const roomPoll = 100 * time.Millisecond
+
+// hasRoomFor reports whether the sender may copy a message's properties. If not, it calls pump later. A sender with
+// messages from a queue never waits, because they keep their room until they are written.
+func (s *sender) hasRoomFor(o *outgoing) bool {
+	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 || s.conn.HasRoomForHeaders(len(o.properties)) {
+		return true
+	}
+	s.mu.stuck = time.Time{} // The wait is not the client's fault.
+	if !s.mu.retries {
+		s.mu.retries = true
+		time.AfterFunc(roomPoll, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.mu.retries = false
+			s.pump()
+		})
+	}
+	return false
 }
 
 // isLarge reports whether a payload is sent without a copy, after its packet's head.

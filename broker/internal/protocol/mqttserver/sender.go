@@ -37,18 +37,20 @@ type sender struct {
 	maxAliases int
 	mu         struct {
 		sync.Mutex
-		waiting   []outgoing
-		admitted  int       // the length of the admitted beginning of waiting
-		bytes     int       // the sizes of the waiting messages
-		queued    int       // the part of those bytes that comes from queues
-		unwritten int       // the bytes of packets that wait for the socket
-		writeSize int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
-		held      int       // see holdOutput
-		stuck     time.Time // when isStuck was first called since the last message was sent
-		paused    bool
-		closed    bool
-		aliases   map[string]uint32
-		index     index // the subscriptions of a lasting session, except the shared ones
+		waiting    []outgoing
+		admitted   int       // the length of the admitted beginning of waiting
+		bytes      int       // the sizes of the waiting messages
+		queued     int       // the part of those bytes that comes from queues
+		unwritten  int       // the bytes of packets that wait for the socket
+		writeSize  int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
+		properties int       // the size of the largest properties among the unwritten packets
+		retries    bool      // a timer will call pump
+		held       int       // see holdOutput
+		stuck      time.Time // when isStuck was first called since the last message was sent
+		paused     bool
+		closed     bool
+		aliases    map[string]uint32
+		index      index // the subscriptions of a lasting session, except the shared ones
 		flights
 	}
 }
@@ -232,7 +234,7 @@ func (s *sender) holdOutput() {
 	const step = 4 << 10 // Most messages then need not touch the broker's counter.
 	held := 0
 	if !s.mu.closed {
-		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize)) / step * step
+		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize+s.mu.properties)) / step * step
 	}
 	if held != s.mu.held {
 		s.conn.HoldOutput(held - s.mu.held)

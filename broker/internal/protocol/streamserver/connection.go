@@ -111,9 +111,7 @@ func (c *connection) read(ctx context.Context) error {
 		default:
 			c.handle(ctx)
 		}
-		if used >= transport.LargeInput { // An idle connection must not keep that frame.
-			c.request = proto.Request{}
-		}
+		c.request = proto.Request{} // An idle connection must not keep that frame's buffer alive.
 	}
 }
 

@@ -112,6 +112,7 @@ func (c *Conn) Begin(ctx context.Context) context.Context {
 	}
 	c.Turn().Begin()
 	c.Input.SetSlot(c.Turn())
+	c.Input.SetBudget(c.InputBudget())
 	return ctx
 }
 

@@ -112,6 +112,7 @@ func (c *Conn) readAhead(patience time.Duration) (err error) {
 	c.Socket.Conn.SetReadDeadline(time.Now().Add(patience))
 	defer c.Socket.Interrupt() // The deadline may have taken an interrupt back.
 	for err == nil && len(c.Input.Unread()) < maxRest {
+		c.Input.Grow() // Fill must not wait for the budget, because the reader is in another wait.
 		err = c.Fill()
 	}
 	return err

@@ -1,0 +1,67 @@
+package messaging
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/wire/buffers"
+)
+
+// A reader keeps its buffer while it waits for the rest of a frame, for a group, or for an alarm's end. So the
+// buffers above the smallest size have a budget. Beyond half of it, readers don't read ahead. Beyond all of it,
+// a frame that needs such a buffer waits. Each counts with the largest size, so that nobody waits while holding one.
+
+// minInputBuffers is the smallest budget.
+const minInputBuffers = 64
+
+// inputBuffer is a connection's part of heldMemory.input.
+type inputBuffer struct {
+	isLarge      bool        // owned by the reader
+	isIncomplete atomic.Bool // see buffers.Budget
+	receives     progress    // guarded by heldMemory.closing
+}
+
+// InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its turn.
+func (c *Connection) InputBudget() buffers.Budget { return inputBudget{c} }
+
+type inputBudget struct{ c *Connection }
+
+func (b inputBudget) MayReadAhead() bool {
+	input := &b.c.service.held.input
+	return input.bytes.Load() <= input.maxBytes/2
+}
+
+func (b inputBudget) Await() {
+	c, input := b.c, &b.c.service.held.input
+	// Other readers may keep their buffers until this one has finished its large content.
+	hasReservation := c.holding.contents.Load() > 0
+	if c.holding.input.isLarge || input.hasRoom() || hasReservation {
+		b.Count(true)
+		return
+	}
+	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
+	c.turn.wait(func() { c.outbox.awaitRoom(&waiter{out: &c.outbox}, input, 0, count) })
+}
+
+func (b inputBudget) Count(isLarge bool) {
+	own, input := &b.c.holding.input, &b.c.service.held.input
+	if own.isLarge == isLarge {
+		return
+	}
+	own.isLarge = isLarge
+	if isLarge {
+		input.bytes.Add(buffers.LargestBuffer)
+	} else {
+		input.bytes.Add(-buffers.LargestBuffer)
+		input.wakeNext()
+	}
+}
+
+func (b inputBudget) SetIncomplete(is bool) { b.c.holding.input.isIncomplete.Store(is) }
+
+// frameTrickledFor is like holding.trickledFor, for a frame in a large buffer. REQUIRES: heldMemory.closing is held.
+func (c *Connection) frameTrickledFor(now time.Time) time.Duration {
+	own := &c.holding.input
+	received, _ := c.peer.Traffic()
+	return own.receives.stalledFor(received, leastProgress, now, own.isIncomplete.Load())
+}
