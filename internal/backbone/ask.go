@@ -21,6 +21,14 @@ const (
 // certificate or a wrong cluster name.
 var ErrRefused = errors.New("backbone: refused")
 
+// ErrNoAnswer is wrapped by errors of AskOnce if a broker has accepted the login, but has not answered.
+var ErrNoAnswer = errors.New("backbone: no answer")
+
+// unanswered marks the error of a broker that was reached.
+type unanswered struct{ error }
+
+func (u unanswered) Unwrap() []error { return []error{ErrNoAnswer, u.error} }
+
 // refusal marks an error as permanent.
 type refusal struct{ error }
 
@@ -74,6 +82,11 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 	}
 }
 
+// AskOnce is one attempt of Ask. It doesn't use c.Listen, so the caller may run a backbone there.
+func AskOnce(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
+	return c.carrier().ask(ctx, c.withDefaults(), addresses, request)
+}
+
 func (c Config) validateAsking(addresses []string) error {
 	if !isToken(c.Cluster) {
 		return fmt.Errorf("%w: cluster name %q", ErrConfig, c.Cluster)
@@ -116,7 +129,7 @@ func askRoutes(ctx context.Context, subject string, addresses []string, request 
 		if err == nil {
 			return answer, nil
 		}
-		problems = append(problems, fmt.Errorf("%s: %w", r.address, err))
+		problems = append(problems, fmt.Errorf("%s: %w", r.address, unanswered{err}))
 	}
 	return nil, multiError{problems}
 }
