@@ -36,8 +36,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// ErrNewcomer is the fatal error of a broker that discovers that it has lost its data. The caller
-// should restart the broker, which then comes back as a new member.
+// ErrNewcomer is the fatal error of a broker that discovers that it has lost its data, or that a listed
+// broker has a cluster already. The caller should restart the broker, which then comes back as a new member.
 var ErrNewcomer = cluster.ErrDataLost
 
 // ErrRemoved is the fatal error of a broker that was removed from its cluster. The broker can't
@@ -90,9 +90,10 @@ type Broker struct {
 	messaging    *messaging.Service
 	server       *transport.Server
 
-	running   bool // the groups' loops have been started
-	stopOnce  sync.Once
-	stopError error
+	running    bool // the groups' loops have been started
+	refuseOnce sync.Once
+	stopOnce   sync.Once
+	stopError  error
 }
 
 // tuning holds the parts that this package's tests replace. Zero values select the real ones.
@@ -149,6 +150,9 @@ func (b *Broker) Condition() string {
 //
 // It is meant for a watchdog that calls it every few seconds. It is not safe for concurrent use.
 func (b *Broker) CheckProgress(ctx context.Context) error {
+	if b.life.Cluster() == nil { // No loop runs yet.
+		return b.watchdog.Check(ctx)
+	}
 	var loops []*raftgroup.Loop
 	for l := range b.loops {
 		loops = append(loops, l)

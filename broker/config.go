@@ -140,6 +140,16 @@ type Config struct {
 	// Cluster maps the name of every broker, including this one, to its backbone address. It is empty
 	// for a standalone broker.
 	Cluster map[string]string
+	// Founders says which brokers of Cluster must be there to found it: "all" or "majority". A majority
+	// waits 10 s for the others. It founds a second cluster if a silent broker has data. With "all", a
+	// standalone broker in Cluster keeps its data, and the others join it. Default: "all" with Discover,
+	// else "majority".
+	Founders string
+	// Discover is this broker's backbone address, with a numbered host such as mq-0.brokers:6222. It
+	// replaces Cluster: the brokers have this name and address, with the numbers 0 to ClusterSize - 1.
+	// A broker with a higher number joins them.
+	Discover    string
+	ClusterSize int
 	// Join lists backbone addresses of a running cluster. A broker with an empty data directory joins
 	// that cluster, and reconnects to it on later starts. Cluster must be empty if Join is set.
 	Join []string
@@ -166,7 +176,7 @@ type Config struct {
 	// It is applied before clients are served, unless it has the same content as the last file that
 	// the cluster applied. Default: none.
 	LoadDefinitions string
-	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take a long
+	// OnCutOff is called when Start has to wait for other brokers or an operator, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)
 	// Clock is the wall clock. After a restart, the broker uses it to measure the downtime, during which
@@ -225,6 +235,9 @@ func setDefault[T comparable](field *T, value T) {
 
 // layout returns the part of c that describes the cluster and this broker's place in it.
 func (c Config) layout() cluster.LayoutConfig {
+	if c.beginsAlone() {
+		return cluster.LayoutConfig{Self: c.Name}
+	}
 	return cluster.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Copies: c.Copies, Groups: c.Groups}
 }
 
@@ -269,7 +282,7 @@ func (c Config) withOpened() (Config, error) {
 // peers returns the backbone addresses of all brokers by name, including this broker's current
 // address. It returns none if the broker is alone or has not joined yet.
 func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
-	peers, err := cluster.Peers(c.dataDirectory(), c.Name, c.Cluster, len(c.Join) > 0, logger)
+	peers, err := cluster.Peers(c.dataDirectory(), c.Name, c.Cluster, len(c.Join) > 0 || c.Discover != "", logger)
 	if err != nil || len(c.Join) == 0 || c.NATS != "" {
 		return peers, setting.AboutFlag("data", err)
 	}

@@ -40,6 +40,8 @@ type Scale struct {
 	RecentBytes int64
 	// KeepRelocated is how long a queue's former group keeps the queue after a relocation, at least.
 	KeepRelocated time.Duration
+	// FoundingPatience is how long a majority of founders waits for the silent ones.
+	FoundingPatience time.Duration
 }
 
 // files returns the file system that holds the data directory.

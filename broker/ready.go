@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -24,13 +25,20 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	defer cancel(nil)
 	stop := b.life.OnFailure(cancel)
 	defer stop()
-	b.life.SetNotReady("the brokers have yet to agree on leaders")
+	if err := b.awaitFounders(ctx); err != nil {
+		return err
+	}
 	if err := b.awaitTopology(ctx); err != nil {
 		return err
 	}
 	b.life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
 	if err := retryOnTimeout(func() error { return b.metadata.CatchUp(ctx) }); err != nil {
 		return err
+	}
+	if b.config.mayGrow() {
+		if err := b.member.PrepareGrowth(ctx, b.config.Copies, b.config.Groups); err != nil {
+			return err
+		}
 	}
 	// Groups may have been added or rebalanced while this broker was away.
 	brief, cancelAlign := context.WithTimeout(ctx, leaderTimeout)
@@ -117,22 +125,35 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 // awaitTopology waits until the topology has a leader. If there is no majority after
 // leaderTimeout, the broker refuses clients for the rest of the wait.
 func (b *Broker) awaitTopology(ctx context.Context) error {
-	for refusing := false; ; {
+	if b.cluster.AwaitsReplace() {
+		b.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + b.config.Name)
+		if err := b.awaitOthers(func() error { return b.awaitReplace(ctx) }); err != nil {
+			return err
+		}
+	}
+	b.life.SetNotReady("the brokers have yet to agree on leaders")
+	for {
 		brief, cancel := context.WithTimeout(ctx, leaderTimeout)
 		err := b.gateways.Get(entry.Topology).AwaitLeader(brief)
 		cancel()
 		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if why := b.life.CutOff(); why != nil && !refusing {
-			b.logger.Warn("clients are refused until most brokers can be reached", "err", why)
-			b.listeners.Refuse()
-			refusing = true
-			if b.config.OnCutOff != nil {
-				b.config.OnCutOff(b)
-			}
+		if b.life.CutOff() != nil {
+			b.refuseClients()
 		}
 	}
+}
+
+// awaitReplace waits until the topology's leader has admitted this replacement. The leader itself is known
+// earlier, from its heartbeats.
+func (b *Broker) awaitReplace(ctx context.Context) error {
+	for b.cluster.AwaitsReplace() {
+		if base.Sleep(ctx, raftgroup.TickInterval) != nil {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 // awaitMirrors waits until the local copies have caught up with their leaders. It skips groups without

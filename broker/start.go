@@ -66,6 +66,9 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if b.listeners, err = listeners.Open(c.listeners(), b.certificates.clients); err != nil {
 		return err
 	}
+	if c.Discover != "" { // A pod's probe may be a TCP connection, which must fail until the broker is ready.
+		b.listeners.Refuse()
+	}
 	if b.log, err = c.openLog(registry); err != nil {
 		return err
 	}
@@ -102,7 +105,8 @@ func (b *Broker) start(ctx context.Context) (err error) {
 // run connects to the other brokers, runs the groups and their workers, and waits until the broker
 // has caught up.
 func (b *Broker) run(ctx context.Context, member *membership.Member) error {
-	if err := member.Connect(ctx); err != nil {
+	b.cluster.BeginFounding()
+	if err := b.awaitOthers(func() error { return member.Connect(ctx) }); err != nil {
 		return setting.AboutFlag("backbone", err)
 	}
 	b.life.Spawn(b.cluster.Run)

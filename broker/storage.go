@@ -33,12 +33,8 @@ func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
 // openLayout reads the cluster's members from the data directory. A new broker with Config.Join
 // first joins its cluster.
 func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *log.Log) (*cluster.Layout, error) {
-	if b.config.mustJoin() {
-		b.life.SetNotReady("the cluster has not admitted this broker yet")
-		if err := link.Join(ctx, b.config.Join, store.Incarnation()); err != nil {
-			return nil, setting.AboutFlag("join", err)
-		}
-		b.config.Cluster = link.Config().Peers
+	if err := b.enterCluster(ctx, link); err != nil {
+		return nil, err
 	}
 	lastGroup := -1
 	if logged := store.Groups(); len(logged) > 0 {

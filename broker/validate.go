@@ -25,7 +25,10 @@ func (c Config) Validate() error {
 // complete fills in the defaults and the settings stored in the data directory, and validates the
 // result.
 func (c Config) complete() (Config, error) {
-	c, err := c.withDefaults().withOpened()
+	c, err := c.withDefaults().withDiscovered()
+	if err == nil {
+		c, err = c.withOpened()
+	}
 	if err != nil {
 		return c, err
 	}
@@ -37,7 +40,7 @@ func (c Config) validate() error {
 	var errs []error
 	refuse := func(flag, format string, args ...any) { errs = append(errs, setting.Errorf(flag, format, args...)) }
 	if !membership.ValidName(c.Name) {
-		refuse("name", "name %q: use letters, digits, '-', '_', '.' and '@', at most 64 characters", c.Name)
+		refuse("name", "name %q: use letters, digits, '-', '_', '.' and '@', at most 255 characters", c.Name)
 	}
 	if c.Data == "" {
 		refuse("data", "data directory: none given")
@@ -66,6 +69,9 @@ func (c Config) validate() error {
 		refuse("backbone", "a backbone address or NATS URL is given, but no cluster")
 	}
 	c.validateJoin(refuse)
+	if c.Founders != "" && c.Founders != foundersAll && c.Founders != foundersMajority {
+		refuse("founders", "founders %q: want all or majority", c.Founders)
+	}
 	if c.Groups < 0 || c.Groups > cluster.MaxGroups {
 		refuse("groups", "groups %d: must be from 1 to %d", c.Groups, cluster.MaxGroups)
 	}

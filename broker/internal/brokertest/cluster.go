@@ -52,6 +52,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		config := newConfig(t, name)
 		config.Groups, config.Cluster, config.ClusterSecret = 1, addresses, "of this test"
 		config.PublishTimeout = 20 * Timeout // Avoid nacks on a busy machine.
+		config.Machine.Scale.FoundingPatience = 100 * time.Millisecond
 		for _, f := range change {
 			f(&config)
 		}

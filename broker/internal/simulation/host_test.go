@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ type host struct {
 	slowness  atomic.Int64 // added to each sync
 	leaves    atomic.Bool  // an operator has asked to remove the broker
 	removed   atomic.Bool
+	listed    atomic.Int64 // how many founders the broker lists: 0 for all, -1 for none
 
 	mu       sync.Mutex
 	disk     *memdisk.Disk
@@ -204,12 +206,13 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		Logger:      r.loggerFor(h, p),
 		Machine:     broker.Machine{Files: mount, Network: p, Bus: r.bus.For(p), Scale: small},
 	}
-	if len(r.hosts) == 1 {
+	if len(r.hosts) == 1 || h.listed.Load() < 0 {
 		return c
 	}
 	c.ClusterSecret = "the secret of this simulated cluster"
+	c.Founders = r.plan.founding
 	founders := map[string]string{}
-	for _, founder := range r.hosts[:r.plan.founders] {
+	for _, founder := range r.hosts[:cmp.Or(int(h.listed.Load()), r.plan.founders)] {
 		founders[founder.Name] = founder.Address(backbonePort)
 		c.Join = append(c.Join, founder.Address(backbonePort))
 	}

@@ -13,6 +13,7 @@ import (
 // plan is what a seed decides before its run begins.
 type plan struct {
 	founders, joiners int
+	founding          string // broker.Config.Founders
 	groups            int
 	publishTimeout    time.Duration
 	syncTime          time.Duration // the longest usual one

@@ -45,6 +45,8 @@ type Config struct {
 	Ports map[string]int
 	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
 	DefaultQueueType string
+	// Started answers /startedz. Default: no such path.
+	Started func() error
 	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
 	MaxSockets int
 	Logger     *slog.Logger // nil discards the log
@@ -112,11 +114,14 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 }
 
 // Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz,
-// /ports, /metrics, the steps of a sign-in and /cli/rabbitmqadmin do not.
+// /startedz, /ports, /metrics, the steps of a sign-in and /cli/rabbitmqadmin do not.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
 	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
+	if s.config.Started != nil {
+		mux.HandleFunc("GET /startedz", probe(s.config.Started))
+	}
 	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.config.Logger)))
 	mux.HandleFunc("GET /ports", s.ports)
 	mux.Handle("GET "+waysPath, s.opened(loginWays))
@@ -212,6 +217,7 @@ func index(w http.ResponseWriter, _ *http.Request) {
 
 /healthz       is the broker working
 /readyz        can it serve clients
+/startedz      has it started, so that another broker may stop
 /metrics       Prometheus metrics
 /api/overview  management API (see also /api/queues, /api/connections, /api/nodes)
 /api/cluster   brokers, groups, mirrors and changes of leaders

@@ -229,6 +229,8 @@ var table = []family{
 		{gauge, "link_exactly_once", "", "1 if the link passes each message exactly once; 0 if a failure can make it pass one twice.", each(links, func(l *link) float64 { return boolean(l.ExactlyOnce) })},
 		{counter, "link_messages_total", "", "Messages that the link has passed on this broker since the link's start.", each(links, func(l *link) uint64 { return l.Passed })},
 		{gauge, "broker_up", "", "1 while the named broker is reachable from this one and takes part in the cluster.", each(brokers, func(b *apitypes.Broker) float64 { return boolean(b.Running) })},
+		{gauge, "broker_in_other_cluster", "", "1 while the named broker is refused because it belongs to another cluster.",
+			each(brokers, func(b *apitypes.Broker) float64 { return boolean(b.OtherCluster) })},
 		{counter, "promotions_total", "", "Changes of groups' leaders that this broker has seen since its start.", one(func(s *snapshot) uint64 { return s.cluster().PromotionsTotal })},
 		{counter, "promotions_unclean_total", "", "Leader changes that may have lost a confirmed message whose ack quorum is between 1 and the majority.", one(func(s *snapshot) uint64 { return s.cluster().PromotionsUnclean })},
 		{gauge, "build_info", "", "Always 1. The labels give the broker's name and versions.", labelled(func(s *snapshot, add addSeries) {

@@ -107,7 +107,8 @@ func (s *Source) Cluster() apitypes.Cluster {
 		}
 		number, state, leaves := memberOf(members, p.Name)
 		v.Brokers = append(v.Brokers, apitypes.Broker{
-			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Running: p.Up, Since: p.Since, DataLost: p.Wiped, DeadLink: p.DeadLink, Detour: p.Detour, Alarm: p.Alarm,
+			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Running: p.Up, Since: p.Since,
+			DataLost: p.Wiped, OtherCluster: p.IsForeign, DeadLink: p.DeadLink, Detour: p.Detour, Alarm: p.Alarm,
 			AlarmKinds: p.Alarm.Kinds(),
 		})
 	}

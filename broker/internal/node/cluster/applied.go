@@ -81,7 +81,7 @@ func isBehind(in map[string]uint64, index uint64, names []string) bool {
 }
 
 // AnnounceApplied sends this broker's applied index, flushed index and startup phase to all other
-// brokers. See appliedIndexes.
+// brokers. See appliedIndexes. Only trusted brokers may get it, because founding relies on that (acceptance.go).
 func (c *Cluster) AnnounceApplied(index, flushed uint64, phase Phase) {
 	c.applied.set(c.Layout.self, index, flushed, phase)
 	for _, name := range c.others() {

@@ -81,6 +81,7 @@ type Cluster struct {
 	transfers      *snapshot.Transfers
 	bodies         *bodies.Source
 	missed         missed
+	founding       founding
 
 	// changingPeers is held while the backbone's peers change. c.disconnecting holds the brokers that
 	// were removed from the cluster but are still peers.

@@ -86,6 +86,23 @@ func ReadLayout(data Directory, asked LayoutConfig, identity uint64, logged int,
 	return m, members, nil
 }
 
+// IsNew reports whether a data directory has no layout yet. For one that can't be read, OpenLayout
+// reports the error.
+func IsNew(data Directory) bool {
+	hasState, stateError := data.has(stateFile)
+	hasMembers, membersError := data.has(membersFile)
+	return !hasState && !hasMembers && stateError == nil && membersError == nil
+}
+
+// IsStandalone reports whether a data directory belongs to a standalone broker.
+func IsStandalone(data Directory) bool {
+	if known, err := readMembers(data); known != nil || err != nil {
+		return err == nil && isAlone(known)
+	}
+	content, _ := data.read(membersFile) // OpenLayout reports the error.
+	return len(content) > 0 && len(LayoutConfig{}.merge(string(content), 0).Cluster) == 0
+}
+
 // merge returns the configuration that the cluster was created with, given the content of
 // membersFile. While the log has no group, the requested copies and groups override the file.
 //
@@ -150,7 +167,7 @@ func othersData(names, wanted []string) error {
 	alone := []string{"alone"}
 	switch {
 	case slices.Equal(names, alone):
-		return fmt.Errorf("the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
+		return fmt.Errorf("the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join, or give all brokers --founders all; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
 	case slices.Equal(wanted, alone):
 		return fmt.Errorf("the data belong to a cluster of %s: start the broker with that --cluster, or alone with another data directory", strings.Join(names, ", "))
 	}

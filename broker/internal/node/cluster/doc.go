@@ -9,6 +9,12 @@
 // from their names (placement.go). Later, [Rebalance] or an operator (pin.go) changes the placement.
 // assignment.go answers a different question: which group gets a new queue.
 //
+// # When may empty brokers found a cluster?
+//
+// An empty broker doesn't vote until the other listed brokers have accepted its data directory
+// (acceptance.go). Package membership decides whether it needs all of them, and asks those that don't
+// connect. Brokers of two clusters with the same list refuse each other (other_cluster.go).
+//
 // # How does a joining broker get its copies?
 //
 //  1. A member adds the broker to the member list in the state "joining" ([Join]). The broker gets a

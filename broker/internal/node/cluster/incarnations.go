@@ -22,17 +22,24 @@ func readIncarnations(data Directory) (map[string]uint64, error) {
 // save persists the incarnations. It fsyncs, so it must not be called under a lock or on a group's
 // loop.
 func (p *peers) save() {
+	if err := p.store(); err != nil {
+		p.logger.Error("can't save the incarnations of other brokers", "err", err)
+	}
+}
+
+// store is like save, but returns the error.
+func (p *peers) store() error {
 	p.saving.Lock()
 	defer p.saving.Unlock()
 	incarnations := p.knownIncarnations()
 	if maps.Equal(incarnations, p.saved) {
-		return
+		return nil
 	}
 	if err := p.data.writeJSON(peersFile, incarnations); err != nil {
-		p.logger.Error("can't save the incarnations of other brokers", "err", err)
-		return
+		return err
 	}
 	p.saved = incarnations
+	return nil
 }
 
 func (p *peers) knownIncarnations() map[string]uint64 {

@@ -125,6 +125,9 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 		_, given := asked[name]
 		same = same && given
 	}
+	if member && len(members.Brokers) == 1 && known[self] { // A cluster of one grows: the other listed brokers join it.
+		return peers, nil
+	}
 	if same || !member || len(known) < 2 || !reachable {
 		return asked, nil
 	}

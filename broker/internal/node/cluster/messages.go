@@ -34,7 +34,7 @@ func (c *Cluster) quietBeat() []byte {
 // Datagram handles heartbeats and elector messages.
 func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
-	if c.peers.wiped(from) {
+	if c.peers.wiped(from) || c.IsFounding() {
 		return
 	}
 	now := time.Now()
@@ -123,6 +123,7 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 		if !c.peers.wiped(from) {
 			c.checkLayout(from, a.Copies, a.Groups)
 		}
+		c.acceptedBy(from, a.Index)
 	case gateway.MsgFetched, gateway.MsgCopied:
 		c.bodies.Receive(from, m)
 	case gateway.MsgWiped:

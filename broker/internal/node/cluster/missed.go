@@ -211,3 +211,18 @@ func (c *Cluster) Lives(name string) bool {
 	_, tells := c.missed.mu.links[cutLink{name, c.Layout.self}]
 	return tells || c.Trusted(name)
 }
+
+// ReachedOnlyByOthers returns the brokers to which this one has no direct connection, except those that
+// all living brokers miss.
+func (c *Cluster) ReachedOnlyByOthers() (names []string) {
+	peers := c.Peers()
+	c.missed.mu.Lock()
+	defer c.missed.mu.Unlock()
+	for _, p := range peers {
+		isAway := !p.Up && !p.Wiped && !p.IsForeign
+		if p.Up && p.Detour != "" || isAway && !c.missedByAll(p.Name) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}

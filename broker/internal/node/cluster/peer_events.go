@@ -17,6 +17,7 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	switch {
 	case trusted:
 		c.welcome(name)
+		c.founding.wake()
 	case known == 0:
 		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)

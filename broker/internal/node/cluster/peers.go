@@ -33,6 +33,11 @@ type peer struct {
 	// joined is true if the peer's raft messages show that the peer has not lost its data since it
 	// joined the cluster, although the local member list still has an earlier broker of that name.
 	joined bool
+	// isForeign is true if the peer counts as wiped because it belongs to another cluster.
+	isForeign bool
+	// accepts is true if the peer has accepted this founding broker on its current connection. hasData
+	// says whether the peer had applied any entry then.
+	accepts, hasData bool
 	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
 	// notified is the time at which MsgWiped was last sent to the peer.
@@ -117,6 +122,7 @@ func (p *peers) down(name string) {
 	defer p.mu.Unlock()
 	peer := p.mu.byName[name]
 	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, time.Now(), 0
+	peer.isForeign, peer.accepts = false, false
 }
 
 // admit marks as trusted the wiped brokers that have become members again, and returns their names.
@@ -125,7 +131,7 @@ func (p *peers) admit(m replicate.Members) (admitted []string) {
 	defer p.mu.Unlock()
 	for _, name := range p.layout.Names() {
 		if peer := p.mu.byName[name]; peer.state == peerWiped && (m.Has(peer.incarnation) || peer.incarnation == p.layout.joinedIncarnation(name)) {
-			peer.state, peer.since = peerTrusted, time.Now()
+			peer.state, peer.since, peer.isForeign = peerTrusted, time.Now(), false
 			p.mu.incarnations[name] = peer.incarnation
 			admitted = append(admitted, name)
 		}
@@ -220,6 +226,8 @@ type PeerInfo struct {
 	DeadLink string
 	// Detour is the broker that relays messages while the direct route is cut, or "".
 	Detour string
+	// IsForeign is true if the broker is excluded because it belongs to another cluster.
+	IsForeign bool
 }
 
 // Peers describes all other brokers.
@@ -230,7 +238,10 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 			if class, dead := c.backbone().DeadLink(name); dead {
 				deadLink = class.String()
 			}
-			infos = append(infos, PeerInfo{name, p.state == peerTrusted, p.state == peerWiped, p.since, c.statuses.alarm(name), deadLink, c.backbone().Detour(name)})
+			infos = append(infos, PeerInfo{
+				Name: name, Up: p.state == peerTrusted, Wiped: p.state == peerWiped && !p.isForeign, IsForeign: p.isForeign,
+				Since: p.since, Alarm: c.statuses.alarm(name), DeadLink: deadLink, Detour: c.backbone().Detour(name),
+			})
 		}
 	}
 	return infos

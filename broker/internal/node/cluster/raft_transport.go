@@ -61,7 +61,7 @@ func (c *Cluster) receiveRaft(from string, payload []byte, consumed func()) erro
 		return gateway.ErrMalformed
 	}
 	e := c.elections.Get(entry.GroupID(id))
-	if e == nil {
+	if e == nil || c.IsFounding() {
 		consumed()
 		return nil
 	}

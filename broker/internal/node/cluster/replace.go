@@ -80,24 +80,26 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 	if c.Layout.replaced || incarnation != c.Layout.incarnation() || c.Layout.joinedIncarnation(c.Layout.self) == incarnation {
 		return
 	}
-	for id := range c.Layout.Groups() + 1 {
-		if _, last, _ := c.Log.Bounds(entry.GroupID(id)); last.Index > 0 {
-			c.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
-				"reported by", from, "data", c.Data.Path)
-			return
-		}
-	}
 	members, err := decodeMembers(encoded)
-	if err == nil {
-		err = c.Layout.becomeReplacement(c.Data, members, copies, groups)
-	}
-	if err != nil {
-		c.Broker.Fail(err)
+	if err == nil && c.refuseOtherCluster(from, members) {
 		return
 	}
-	c.Logger.Warn("this broker has lost its data", "reported by", from)
-	c.Broker.Fail(ErrDataLost)
+	if c.hasAnyEntries() {
+		c.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
+			"reported by", from, "data", c.Data.Path)
+		return
+	}
+	if err == nil {
+		err = c.rewrite(func() error { return c.Layout.becomeReplacement(c.Data, members, copies, groups) })
+	}
+	if errors.Is(err, ErrDataLost) {
+		c.Logger.Warn("this broker has lost its data", "reported by", from)
+	}
+	c.Broker.Fail(err)
 }
+
+// AwaitsReplace reports whether this broker is a replacement that has received nothing yet.
+func (c *Cluster) AwaitsReplace() bool { return c.Layout.replaced && !c.hasEntries(entry.Topology) }
 
 // WarnIfNotMember logs a warning if this broker is a replacement that is not admitted yet.
 // Called before the groups' loops run.

@@ -28,6 +28,8 @@ type State struct {
 	spawnMu    sync.RWMutex // prevents Spawn from adding a goroutine after Cancel
 
 	ready          atomic.Bool
+	readySince     atomic.Pointer[time.Time]
+	hasStarted     atomic.Bool // see Started
 	notReadyReason atomic.Pointer[error]
 	cluster        atomic.Pointer[cluster.Cluster]
 
@@ -80,7 +82,11 @@ func (s *State) Wait() { s.goroutines.Wait() }
 func (s *State) Ready() bool { return s.ready.Load() && s.healthy.Err() == nil }
 
 // SetReady records that the broker serves clients. A failed broker never becomes ready.
-func (s *State) SetReady() { s.ready.Store(true) }
+func (s *State) SetReady() {
+	now := time.Now()
+	s.readySince.Store(&now)
+	s.ready.Store(true)
+}
 
 // SetNotReady records the reason why the clients of a starting broker have to wait.
 func (s *State) SetNotReady(reason string) { s.setNotReady(apitypes.KindStarting, reason) }

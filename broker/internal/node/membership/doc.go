@@ -3,6 +3,8 @@
 // list. This package requests changes and carries out their local effects.
 //
 //	link.go         connecting, announcing this broker's address, letting others join a standalone broker
+//	founding.go     whether a listed broker founds a cluster, joins one, or waits
+//	survey.go       asking brokers whether they have a cluster
 //	join.go         the join request, and the answer to it
 //	member.go       reacting to changes of the member list
 //	copies.go       opening and dropping this broker's copies of queue groups

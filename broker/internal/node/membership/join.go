@@ -37,6 +37,8 @@ type joinRequest struct {
 	// Member holds the sender's raft id if the sender does not want to join, but only asks whether it
 	// was removed. In that case, all other fields except Name are ignored.
 	Member uint64 `json:"member,omitempty"`
+	// Founders holds the sender's list of brokers if the request is only a survey. It uses Name and Identity.
+	Founders []string `json:"founders,omitempty"`
 }
 
 type joinAnswer struct {
@@ -48,6 +50,8 @@ type joinAnswer struct {
 	// recovered without the requester.
 	Removed bool `json:"removed,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
+	// Standing answers a survey.
+	Standing *standing `json:"standing,omitempty"`
 }
 
 // Join asks a cluster to admit this broker, which has a new data directory with the given identity.
@@ -58,27 +62,48 @@ func (l *Link) Join(ctx context.Context, at []string, identity uint64) error {
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	request, err := json.Marshal(joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at})
-	if err != nil {
-		return err
-	}
-	config.Peers = map[string]string{config.Name: own}
 	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
-	reply, err := backbone.Ask(ctx, config, at, request)
+	members, err := l.askToJoin(ctx, backbone.Ask, own, at, identity)
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
+	}
+	return l.enter(map[string]string{config.Name: own}, members, identity)
+}
+
+var errRefused = errors.New("the cluster refuses this broker")
+
+// asker is backbone.Ask or backbone.AskOnce.
+type asker func(ctx context.Context, c backbone.Config, addresses []string, request []byte) ([]byte, error)
+
+// askToJoin sends a join request with this broker's own address, and returns the cluster's members.
+func (l *Link) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*topology.Members, error) {
+	config := l.Config()
+	request, err := json.Marshal(joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at})
+	if err != nil {
+		return nil, err
+	}
+	config.Peers = map[string]string{config.Name: own}
+	reply, err := ask(ctx, config, at, request)
+	if err != nil {
+		return nil, err
 	}
 	var answer joinAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil {
-		return fmt.Errorf("join: the cluster's answer: %w", err)
+		return nil, fmt.Errorf("the cluster's answer: %w", err)
 	}
 	if answer.Refusal != "" || answer.Members == nil {
-		return fmt.Errorf("join: the cluster refuses this broker: %s", answer.Refusal)
+		return nil, fmt.Errorf("%w: %s", errRefused, answer.Refusal)
 	}
-	if err := cluster.JoinAs(l.data, config.Name, answer.Members, identity); err != nil {
+	return answer.Members, nil
+}
+
+// enter stores the members of the cluster that has admitted this broker. The given addresses override theirs.
+func (l *Link) enter(given map[string]string, members *topology.Members, identity uint64) (err error) {
+	config := l.Config()
+	if err := cluster.JoinAs(l.data, config.Name, members, identity); err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	config.Peers, err = cluster.Peers(l.data, config.Name, config.Peers, true, config.Logger)
+	config.Peers, err = cluster.Peers(l.data, config.Name, given, true, config.Logger)
 	l.config.Store(&config)
 	return err
 }
@@ -89,9 +114,13 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	var r joinRequest
 	var answer joinAnswer
 	err := json.Unmarshal(request, &r)
-	if err == nil && r.Member != 0 {
+	switch {
+	case err != nil:
+	case len(r.Founders) > 0:
+		answer.Standing = m.answerSurvey(r)
+	case r.Member != 0:
 		answer, err = m.hasRemoved(ctx, r.Member)
-	} else if err == nil {
+	default:
 		answer.Members, err = m.admit(ctx, r)
 	}
 	if errors.Is(err, errNotForThisBroker) || ctx.Err() != nil {
@@ -152,5 +181,5 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 // ValidName reports whether a broker may have the given name.
 func ValidName(name string) bool {
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.@"
-	return name != "" && len(name) <= 64 && strings.Trim(name, allowed) == ""
+	return name != "" && len(name) <= 255 && strings.Trim(name, allowed) == ""
 }

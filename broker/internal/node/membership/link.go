@@ -62,7 +62,9 @@ func (m *Member) Connect(ctx context.Context) error {
 	}
 	m.Life.SetCluster(m.Cluster)
 	if !m.Cluster.Alone() {
-		m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
+		if !m.Cluster.IsFounding() { // An empty broker may have a removed founder's name. It joins again.
+			m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
+		}
 		m.Life.Spawn(m.warnOfLoopback)
 	}
 	return nil

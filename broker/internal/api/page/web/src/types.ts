@@ -330,6 +330,7 @@ export interface Broker {
   leads: number;
   may_stop: boolean;
   data_lost?: boolean;
+  other_cluster?: boolean;
   dead_link?: string;
   detour?: string;
   alarm?: string;

@@ -75,6 +75,7 @@ test("a broker's state says what to do", () => {
   };
   assert.equal(stateOf(broker)[0], "running");
   assert.match(stateOf({ ...broker, running: false })[2], /Start it again/);
+  assert.match(stateOf({ ...broker, running: false, other_cluster: true })[2], /two clusters/);
   assert.match(stateOf({ ...broker, alarm: "low on disk" })[2], /purge queues/);
   assert.match(
     stateOf({ ...broker, state: "draining", copies_ahead: 0 })[2],

@@ -21,6 +21,9 @@ export function advice(alarm: string): string {
 
 /** stateOf returns a broker's state with an explanation. */
 export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
+  if (b.other_cluster) {
+    return ["in another cluster", "bad", "There are two clusters. Keep one, and empty the other's data directories."];
+  }
   if (b.data_lost) {
     return [
       "has lost its data",

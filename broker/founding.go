@@ -1,0 +1,103 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
+)
+
+// The values of Config.Founders.
+const (
+	foundersAll      = "all"
+	foundersMajority = "majority"
+)
+
+// foundingPatience is how long a majority of founders waits for the silent ones.
+const foundingPatience = 10 * time.Second
+
+func (b *Broker) founding() membership.Founding {
+	logged := ""
+	return membership.Founding{
+		NeedsAll: b.config.Founders == foundersAll, Patience: cmp.Or(b.config.Machine.Scale.FoundingPatience, foundingPatience),
+		Service: b.config.discoveryService(), Identity: b.log.Incarnation(),
+		Waits: func(reason string) {
+			b.life.SetNotReady(reason)
+			if reason != logged {
+				b.logger.Info("waiting for other brokers", "why", reason)
+			}
+			logged = reason
+		},
+	}
+}
+
+// awaitFounders returns when a listed broker with an empty log may vote.
+func (b *Broker) awaitFounders(ctx context.Context) error {
+	if !b.cluster.IsFounding() {
+		return nil
+	}
+	b.life.SetNotReady("this broker has no data, and asks the other brokers")
+	return b.awaitOthers(func() error { return b.member.Found(ctx, b.founding()) })
+}
+
+// mayGrow reports whether a single broker opens to the listed ones.
+func (c Config) mayGrow() bool {
+	return c.Founders == foundersAll && len(c.Cluster) > 0 && c.NATS == ""
+}
+
+// beginsAlone reports whether a listed broker begins as a cluster of one, with a standalone broker's layout.
+func (c Config) beginsAlone() bool {
+	if !c.mayGrow() {
+		return false
+	}
+	return cluster.IsStandalone(c.dataDirectory()) || len(c.Cluster) == 1 && cluster.IsNew(c.dataDirectory())
+}
+
+// enterCluster does what needs other brokers before the layout can be read.
+func (b *Broker) enterCluster(ctx context.Context, link *membership.Link) (err error) {
+	switch {
+	case b.config.mustJoin():
+		b.life.SetNotReady("the cluster has not admitted this broker yet")
+		err = setting.AboutFlag("join", b.awaitOthers(func() error { return link.Join(ctx, b.config.Join, b.log.Incarnation()) }))
+	case b.config.beginsAlone():
+		b.life.SetNotReady("this broker asks the other brokers whether they have a cluster")
+		hasData := !cluster.IsNew(b.config.dataDirectory())
+		err = b.awaitOthers(func() error { return link.FoundAlone(ctx, b.founding(), hasData) })
+	default:
+		return nil
+	}
+	b.config.Cluster = link.Config().Peers
+	return err
+}
+
+// awaitOthers runs a step of the start that may wait for ever. After leaderTimeout, it refuses clients.
+func (b *Broker) awaitOthers(step func() error) error {
+	refused := make(chan struct{})
+	timer := time.AfterFunc(leaderTimeout, func() {
+		defer close(refused)
+		b.refuseClients()
+	})
+	err := step()
+	if !timer.Stop() {
+		<-refused
+	}
+	return err
+}
+
+// refuseClients closes the ports for messages until the broker is ready, and tells the broker's owner.
+func (b *Broker) refuseClients() {
+	b.refuseOnce.Do(func() {
+		if why := b.life.CutOff(); why != nil {
+			b.logger.Warn("clients are refused until most brokers can be reached", "err", why)
+		} else {
+			b.logger.Warn("clients are refused while this broker waits", "err", b.life.Readiness())
+		}
+		b.listeners.Refuse()
+		if b.config.OnCutOff != nil {
+			b.config.OnCutOff(b)
+		}
+	})
+}

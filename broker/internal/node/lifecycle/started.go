@@ -1,0 +1,32 @@
+package lifecycle
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// meshTimeout is how long a ready broker waits for direct connections before it counts as started. It
+// outlasts the usual DNS cache of 30 s.
+const meshTimeout = time.Minute
+
+// Started returns nil once another broker may stop: this one has become ready, and directly reaches every
+// broker that its peers reach. It returns nil from then on.
+func (s *State) Started() error {
+	if s.hasStarted.Load() {
+		return nil
+	}
+	if err := s.Readiness(); err != nil {
+		return err
+	}
+	if c := s.Cluster(); c != nil && time.Since(*s.readySince.Load()) < meshTimeout {
+		if names := c.ReachedOnlyByOthers(); len(names) > 0 {
+			err := fmt.Errorf("this broker has no direct connection to %s yet", strings.Join(names, ", "))
+			return apitypes.WithKind(apitypes.KindStarting, err)
+		}
+	}
+	s.hasStarted.Store(true)
+	return nil
+}

@@ -1,0 +1,173 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Founding says when a listed broker may begin a cluster.
+type Founding struct {
+	// NeedsAll is true if every listed broker must agree. Otherwise a majority is enough after Patience.
+	NeedsAll bool
+	Patience time.Duration
+	// Service is a HOST:PORT that resolves to brokers that the list may lack, or "".
+	Service string
+	// Identity is the id of this broker's data directory.
+	Identity uint64
+	// Waits is called with the reason of each wait.
+	Waits func(reason string)
+}
+
+// Found waits until this founding broker may vote. If it finds a cluster that it is no founder of, it joins
+// that one, and returns cluster.ErrDataLost.
+func (m *Member) Found(ctx context.Context, f Founding) error {
+	began := time.Now()
+	due := time.NewTimer(min(surveyInterval, f.Patience))
+	defer due.Stop()
+	for isDue := false; ; {
+		before := m.Cluster.Acceptance()
+		var found survey
+		if isDue || len(before.Missing) == 0 {
+			found = m.Link.survey(ctx, f, before.Away)
+			due.Reset(surveyInterval)
+		}
+		a := m.Cluster.Acceptance()
+		isSurveyed := isDue && slices.Equal(a.Away, before.Away)
+		isUnopposed := isSurveyed && !found.mayHaveData && !a.IsDoubted
+		switch {
+		case ctx.Err() != nil: // The survey was cut short, so its silence means nothing.
+			return context.Cause(ctx)
+		case len(found.clusters) > 0:
+			return m.joinInstead(ctx, f, found.clusters)
+		case a.IsExpected, len(before.Missing) == 0:
+			return m.endFounding()
+		case !f.NeedsAll && isUnopposed && len(a.Agreed) >= len(a.Missing) && time.Since(began) >= f.Patience:
+			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
+				"missing", a.Missing, "to prevent it", "--founders all")
+			return m.endFounding()
+		case isDue && len(a.Missing) > 0:
+			f.Waits("this broker has no data, and founds no cluster without " + strings.Join(a.Missing, ", "))
+		}
+		select {
+		case <-m.Cluster.AcceptanceChanged():
+			isDue = false
+		case <-due.C:
+			isDue = true
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (m *Member) endFounding() error {
+	if err := m.Cluster.EndFounding(); err != nil {
+		return err
+	}
+	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
+	return nil
+}
+
+func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error {
+	if err := m.Cluster.CheckUnused(); err != nil {
+		return err
+	}
+	members, err := m.Link.awaitAdmission(ctx, f, at)
+	if err != nil {
+		return err
+	}
+	return m.Cluster.JoinInstead(members)
+}
+
+// awaitAdmission asks the cluster at the given addresses until it admits this broker. It goes on if that
+// cluster falls silent, because its data may still exist.
+func (l *Link) awaitAdmission(ctx context.Context, f Founding, at []string) (*topology.Members, error) {
+	config := l.Config()
+	own, err := address.Towards(config.Peers[config.Name], at[0])
+	if err != nil {
+		return nil, fmt.Errorf("join: %w", err)
+	}
+	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
+	for {
+		members, err := l.askToJoin(ctx, backbone.AskOnce, own, at, f.Identity)
+		if err == nil {
+			return members, nil
+		}
+		if errors.Is(err, errRefused) {
+			f.Waits(err.Error())
+		} else {
+			f.Waits("this broker has no data, and the existing cluster has not admitted it yet: that needs a majority of its brokers")
+		}
+		if base.Sleep(ctx, surveyInterval) != nil {
+			return nil, context.Cause(ctx)
+		}
+		if found := l.survey(ctx, f, l.listedOthers()); len(found.clusters) > 0 {
+			at = found.clusters
+		}
+	}
+}
+
+func (l *Link) listedOthers() []string {
+	config := l.Config()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(config.Peers)), func(name string) bool { return name == config.Name })
+}
+
+// FoundAlone waits until this broker may open as a cluster of one: all other listed brokers must be empty.
+// It answers no survey meanwhile, so two standalone brokers never both open. If it finds a cluster, a broker
+// without data joins that one.
+func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
+	for {
+		found := l.survey(ctx, f, l.listedOthers())
+		missing := slices.DeleteFunc(l.listedOthers(), func(name string) bool { return slices.Contains(found.empty, name) })
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case len(found.clusters) > 0 && hasData:
+			return fmt.Errorf("the data belong to a standalone broker, and the broker at %s has a cluster already: "+
+				"empty the data directories of one side, which deletes its messages, queues and users", found.clusters[0])
+		case len(found.clusters) > 0:
+			members, err := l.awaitAdmission(ctx, f, found.clusters)
+			if err != nil {
+				return err
+			}
+			return l.enter(l.Config().Peers, members, f.Identity)
+		case len(missing) == 0:
+			return nil
+		}
+		f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))
+		_ = base.Sleep(ctx, surveyInterval) // The next round checks ctx.
+	}
+}
+
+// PrepareGrowth gives a new cluster of one its address, and a cluster's numbers of copies and groups. For
+// both numbers, 0 selects the default. REQUIRES: AnnounceAddress has not been called in this run.
+func (m *Member) PrepareGrowth(ctx context.Context, copies, groups int) error {
+	if known := m.Layout.Members(); len(known.Brokers) > 1 || len(known.Brokers[0].Announced) > 0 {
+		return nil
+	}
+	// The leader first writes the member list, with this broker's current name.
+	for known := m.Metadata.Members(); known == nil || known.Named(m.name) == nil; known = m.Metadata.Members() {
+		if base.Sleep(ctx, 10*time.Millisecond) != nil {
+			return context.Cause(ctx)
+		}
+	}
+	if groups > 0 {
+		groups = max(groups, m.Layout.Groups())
+	}
+	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
+		return cluster.WithBackbone(members, m.Cluster.Address(m.name), copies, groups)
+	})
+	if err != nil {
+		return err
+	}
+	return m.KeepMembers(m.Metadata.Members())
+}

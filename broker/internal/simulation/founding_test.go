@@ -1,0 +1,274 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// outwait outlasts the patience of a majority of founders.
+const outwait = 15 * time.Second
+
+// playFounding plays steps with three listed brokers, which are still switched off.
+func playFounding(t *testing.T, seed uint64, rule string, steps func(*run) []func() error) {
+	p := plan{founders: 3, founding: rule, groups: 1, publishTimeout: 30 * time.Second, syncTime: 8 * time.Millisecond}
+	playScene(t, seed, p, func(r *run) { r.playPhases(steps(r)...) })
+}
+
+// do makes a step that acts on each of the hosts.
+func do(act func(*host), hosts ...*host) func() error {
+	return func() error {
+		for _, h := range hosts {
+			act(h)
+		}
+		return nil
+	}
+}
+
+func (h *host) wipe() {
+	h.losePower()
+	h.insertDisk()
+}
+
+func (r *run) hide(h *host) {
+	for _, other := range r.hosts {
+		if other != h {
+			r.World.Cut(h.Host, other.Host)
+		}
+	}
+}
+
+func (r *run) reveal(h *host) {
+	for _, other := range r.hosts {
+		if other != h {
+			r.World.Heal(h.Host, other.Host)
+		}
+	}
+}
+
+func (r *run) awaitHealth() error { return r.await("a healthy cluster", r.checkHealth) }
+
+// mark declares a queue, which tells the first cluster from any later one.
+func (r *run) mark() error {
+	return r.APIAt(r.hosts[0].Broker, http.MethodPut, "queues/%2F/mark", stage.Object{"durable": true}, nil)
+}
+
+func (r *run) awaitMarks() error {
+	return r.await("the first cluster's queue at all brokers", func() error {
+		err := r.checkHealth()
+		for _, h := range r.hosts {
+			err = errors.Join(err, r.APIAt(h.Broker, http.MethodGet, "queues/%2F/mark", nil, nil))
+		}
+		return err
+	})
+}
+
+// keepWaiting demands that the hosts become neither ready nor open for messages.
+func (r *run) keepWaiting(hosts ...*host) func() error {
+	return func() error {
+		r.wait(outwait)
+		for _, h := range hosts {
+			if socket, err := r.DialAt(h.Broker, stage.AMQP); err == nil {
+				socket.Close()
+				return fmt.Errorf("%s accepts connections (ready: %v), want it to wait", h.Name, h.serves())
+			}
+		}
+		return nil
+	}
+}
+
+func (r *run) awaitServing(h *host) func() error {
+	return func() error {
+		return r.await(h.Name+" to serve", func() error {
+			if !h.serves() {
+				return errors.New("it waits")
+			}
+			return nil
+		})
+	}
+}
+
+func (r *run) awaitView(at, of *host, holds func(apitypes.Broker) bool) func() error {
+	return func() error {
+		return r.await(at.Name+"'s verdict on "+of.Name, func() error {
+			status, err := r.status(at)
+			if err == nil && !slices.ContainsFunc(status.Brokers, func(b apitypes.Broker) bool { return b.Name == of.Name && holds(b) }) {
+				err = fmt.Errorf("it sees %+v", status.Brokers)
+			}
+			return err
+		})
+	}
+}
+
+func (r *run) replace(h *host) { r.insist("replace", stage.Object{"broker": h.Name}, h.serves) }
+
+func TestTwoLostDisksFoundNoSecondCluster(t *testing.T) {
+	for _, c := range []struct{ rule, survivor string }{{"all", "cut"}, {"all", "paused"}, {"all", "down"}, {"majority", "late"}} {
+		t.Run(c.rule+" "+c.survivor, func(t *testing.T) {
+			playFounding(t, 1, c.rule, func(r *run) []func() error {
+				survivor, lost := r.hosts[0], r.hosts[1:]
+				var mend func(*host)
+				return []func() error{
+					do((*host).switchOn, r.hosts...), r.awaitHealth,
+					do(func(h *host) { mend = r.silence(h, c.survivor) }, survivor),
+					do((*host).wipe, lost...), r.keepWaiting(lost...),
+					do(func(h *host) { mend(h) }, survivor), r.keepWaiting(lost...),
+					r.awaitView(survivor, lost[0], func(b apitypes.Broker) bool { return b.DataLost }),
+				}
+			})
+		})
+	}
+}
+
+func (r *run) silence(h *host, how string) (mend func(*host)) {
+	_, l := h.now()
+	switch how {
+	case "cut":
+		r.hide(h)
+		return r.reveal
+	case "paused":
+		l.process.Pause()
+		return func(*host) { l.process.Resume() }
+	case "late":
+		h.stayDown(5 * time.Second)
+	default:
+		h.stayDown(outwait)
+	}
+	h.kill()
+	return func(*host) {}
+}
+
+func TestAMajorityFoundsAClusterThatTheLastBrokerEnters(t *testing.T) {
+	playFounding(t, 1, "", func(r *run) []func() error {
+		return []func() error{
+			do((*host).switchOn, r.hosts[:2]...), r.awaitServing(r.hosts[0]), r.mark,
+			do((*host).switchOn, r.hosts[2]), r.awaitMarks,
+		}
+	})
+}
+
+func TestTwoClustersWithOneListRefuseEachOther(t *testing.T) {
+	playFounding(t, 1, "majority", func(r *run) []func() error {
+		old, pair := r.hosts[0], r.hosts[1:]
+		isRefused := func(b apitypes.Broker) bool { return b.OtherCluster && !b.Running }
+		return []func() error{
+			do((*host).switchOn, r.hosts...), r.awaitHealth,
+			do(r.hide, old), do((*host).wipe, pair...), r.awaitServing(pair[0]),
+			do(r.reveal, old), r.awaitView(old, pair[0], isRefused), r.awaitView(pair[0], old, isRefused),
+			do((*host).wipe, old), r.keepWaiting(old), do(r.replace, old), r.awaitHealth,
+		}
+	})
+}
+
+func TestALongerListGrowsOneBroker(t *testing.T) {
+	for name, listed := range map[string]int{"standalone": -1, "a list of one": 1} {
+		t.Run(name, func(t *testing.T) {
+			playFounding(t, 1, "all", func(r *run) []func() error {
+				first, added := r.hosts[0], r.hosts[1:]
+				first.listed.Store(int64(listed))
+				lengthen := func(h *host) {
+					h.listed.Store(0)
+					h.kill()
+				}
+				return []func() error{
+					do((*host).switchOn, first), r.awaitHealth, r.mark,
+					do(r.hide, first), do((*host).switchOn, added...), r.keepWaiting(added...),
+					do(lengthen, first), do(r.reveal, first), r.awaitMarks,
+					func() error { return r.await("the copies to spread", r.checkMoves) },
+					do((*host).wipe, first), r.keepWaiting(first), do(r.replace, first), r.awaitMarks,
+				}
+			})
+		})
+	}
+}
+
+func TestAMajorityJoinsARunningBrokerWithAShorterList(t *testing.T) {
+	playFounding(t, 1, "majority", func(r *run) []func() error {
+		r.hosts[0].listed.Store(1)
+		return []func() error{do((*host).switchOn, r.hosts[0]), r.awaitHealth, r.mark, do((*host).switchOn, r.hosts[1:]...), r.awaitMarks}
+	})
+}
+
+func TestTwoStandaloneBrokersDoNotBothOpen(t *testing.T) {
+	playFounding(t, 1, "all", func(r *run) []func() error {
+		both := r.hosts[:2]
+		return []func() error{
+			do(func(h *host) { h.listed.Store(-1) }, both...), do((*host).switchOn, both...), r.awaitHealth, r.mark,
+			do(func(h *host) { h.listed.Store(0) }, both...), do((*host).kill, both...), do((*host).switchOn, r.hosts[2]),
+			r.keepWaiting(r.hosts...), do((*host).wipe, both[1]), r.awaitMarks,
+		}
+	})
+}
+
+// The first broker to serve keeps its disk. The others lose theirs at that moment.
+func TestFoundingUnderFaultsMakesOneCluster(t *testing.T) {
+	for seed := range max(*seeds, 3) {
+		playFounding(t, seed+1, "all", func(r *run) []func() error {
+			return []func() error{do((*host).switchOn, r.hosts...), r.disturbFounding}
+		})
+	}
+}
+
+func (r *run) disturbFounding() error {
+	for range 4 {
+		r.Rest(0, 60*time.Millisecond)
+		f, h := stage.Pick(r.Actor, []func(*host){r.cutPower, r.pause, r.cutPair}), r.anyHost()
+		r.faulting.Go(func() { f(h) })
+	}
+	first := -1
+	for end := r.World.Now() + patience; first < 0; first = slices.IndexFunc(r.hosts, (*host).serves) {
+		if r.World.Now() > end {
+			return errors.New("no broker serves, want a cluster after the faults")
+		}
+		r.wait(10 * time.Millisecond)
+	}
+	r.cutPower(r.hosts[first])
+	lost := slices.Delete(slices.Clone(r.hosts), first, first+1)
+	for _, h := range lost {
+		h.wipe()
+	}
+	r.wait(outwait) // The brokers may still be down.
+	return r.keepWaiting(lost...)()
+}
+
+func TestAStartEndsOnlyWithDirectConnections(t *testing.T) {
+	playFounding(t, 1, "all", func(r *run) []func() error {
+		h, other := r.hosts[0], r.hosts[1]
+		expect := func(want string) func() error {
+			return func() error {
+				r.wait(5 * time.Second)
+				if got := r.probe(h, "/startedz"); !strings.Contains(got, want) {
+					return fmt.Errorf("/startedz answers %q, want %q", got, want)
+				}
+				return nil
+			}
+		}
+		return []func() error{
+			do((*host).switchOn, r.hosts...), r.awaitHealth,
+			do(func(h *host) { r.World.Cut(h.Host, other.Host) }, h), do((*host).kill, h), r.awaitServing(h),
+			expect("no direct connection to b2"),
+			do(func(h *host) { r.World.Heal(h.Host, other.Host) }, h), expect("200 OK"),
+			do(r.hide, other), do((*host).kill, h), r.awaitServing(h), expect("200 OK"),
+		}
+	})
+}
+
+// probe returns the whole answer to a GET, or the error's text.
+func (r *run) probe(h *host, path string) string {
+	socket, err := r.DialAt(h.Broker, stage.HTTP)
+	if err != nil {
+		return err.Error()
+	}
+	defer socket.Close()
+	fmt.Fprintf(socket, "GET %s HTTP/1.0\r\n\r\n", path)
+	answer, _ := io.ReadAll(socket) // The caller compares the text.
+	return string(answer)
+}
