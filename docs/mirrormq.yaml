@@ -172,6 +172,14 @@ data: /var/lib/mirrormq
 # All brokers with the addresses at which they reach one another: the same list for each.
 #cluster: [b1=10.0.0.1:6222, b2=10.0.0.2:6222, b3=10.0.0.3:6222]
 
+# Which of the listed brokers must run to found the cluster. Set all: a majority that has lost its
+# disks can found a second cluster.
+#founders: majority
+
+# Or compute the list from this broker's numbered address, and the number of brokers.
+#discover: mq-0.brokers:6222
+#cluster-size: 3
+
 # Or join a running cluster through some of its brokers. This applies only while the data
 # directory is empty.
 #join: [10.0.0.1:6222, 10.0.0.2:6222]

@@ -89,6 +89,8 @@ func onLoopback(v *apitypes.Cluster) []string {
 // BrokerState describes a broker's state as the queried broker sees it.
 func BrokerState(b *apitypes.Broker) string {
 	switch {
+	case b.OtherCluster:
+		return "IN ANOTHER CLUSTER: keep one cluster, and empty the other's data directories"
 	case b.DataLost:
 		return "WITHOUT ITS DATA: kept out, see mirrormq replace"
 	case b.DeadLink != "":

@@ -16,17 +16,20 @@ const (
 	cookie               = "-setcookie"
 )
 
-// maxName is the maximum length of a broker's name.
+// maxName is the length at which a name is cut that comes from the host's name. A higher limit would rename
+// existing brokers.
 const maxName = 64
 
-// peerDiscovery refuses a backend other than the list of nodes. With such a backend, each broker
-// would start alone and look healthy, while clients behind one address see different queues. If only
+// peerDiscovery refuses a backend other than a list, Kubernetes or DNS. With such a backend,
+// each broker would start alone and look healthy, while clients behind one address see different queues. If only
 // a file is translated, not an installation, no broker starts, so the setting just gets a warning.
 func peerDiscovery(t *translator, s Setting) {
-	const why = "brokers don't discover one another, so each would run alone: " +
+	const why = "brokers discover one another only by Kubernetes or DNS, with --rabbitmq-config, so each would run alone: " +
 		"list them in cluster_formation.classic_config.nodes, MIRRORMQ_CLUSTER or MIRRORMQ_JOIN; for a single broker, remove this setting"
 	switch {
 	case strings.HasSuffix(s.Value, "classic_config"):
+	case t.discovers():
+		t.discovery = s
 	case t.clustered():
 		t.leave(s, "the brokers are listed, so they need no discovery")
 	case t.installation == nil:
@@ -37,8 +40,11 @@ func peerDiscovery(t *translator, s Setting) {
 }
 
 // clustered reports whether the broker has peers.
-func (t *translator) clustered() bool {
-	return t.firstGiven("cluster", "join") != "" || len(t.listedNodes()) > 1
+func (t *translator) clustered() bool { return t.hasList() || t.discovers() }
+
+// hasList reports whether a flag or the list of nodes names the broker's peers.
+func (t *translator) hasList() bool {
+	return t.firstGiven("cluster", "join", "discover") != "" || len(t.listedNodes()) > 1
 }
 
 func (t *translator) listedNodes() (nodes []string) {
@@ -81,23 +87,27 @@ func (t *translator) addCluster() {
 // addNode names the broker like RabbitMQ's node, and connects it to the other nodes.
 func (t *translator) addNode() {
 	nodes, from := t.listedNodes(), t.installation.variable("NODENAME")
-	name := cmp.Or(t.given["name"], t.installation.nodeName(nodes))
-	if flag := t.firstGiven("cluster", "join"); flag != "" {
+	name := cmp.Or(t.given["name"], t.installation.nodeName(nodes, t.discovers()))
+	if flag := t.firstGiven("cluster", "join", "discover"); flag != "" {
 		if from.Value != "" {
 			t.set("name", name, from, "")
 		}
 		if len(nodes) > 0 {
 			t.leave(t.nodes[0], "--"+flag+" takes precedence")
 		}
-		t.addSecret()
+		t.addSecret(from)
 		return
 	}
 	t.set("name", name, from, "the name of RabbitMQ's node")
+	if t.discovers() {
+		t.addDiscovery(name)
+		return
+	}
 	if len(nodes) > 0 && !slices.Contains(nodes, name) {
 		t.refuse(t.nodes[0], fmt.Sprintf("the list lacks this node, %s: list all nodes, and give each a fixed host name or RABBITMQ_NODENAME", name))
 	} else if len(nodes) > 1 {
 		t.addBackbone(nodes)
-		t.addSecret()
+		t.addSecret(t.nodes[0])
 	}
 }
 
@@ -113,11 +123,15 @@ func (t *translator) addBackbone(nodes []string) {
 		brokers = append(brokers, node+"="+net.JoinHostPort(hostOf(node), port))
 	}
 	t.set("cluster", strings.Join(brokers, ","), t.nodes[0], "")
+	t.listenForNodes(port)
+}
+
+func (t *translator) listenForNodes(port string) {
 	t.set("backbone", net.JoinHostPort(cmp.Or(t.values[distributionHost], "0.0.0.0"), port), Setting{}, "the address for RabbitMQ's other nodes")
 }
 
-// addSecret makes the Erlang cookie the cluster's secret.
-func (t *translator) addSecret() {
+// addSecret makes the Erlang cookie the cluster's secret. An error names the setting that needs the secret.
+func (t *translator) addSecret(needs Setting) {
 	if t.firstGiven("cluster-secret", "cluster-secret-file") != "" {
 		return
 	}
@@ -127,8 +141,8 @@ func (t *translator) addSecret() {
 		t.errs = append(t.errs, err)
 	case secret.Value != "":
 		t.set("cluster-secret", secret.Value, secret, "better in a file: cluster-secret-file")
-	case t.firstGiven("cluster", "join", "cluster-tls-cert") == "":
-		t.refuse(t.nodes[0], "a cluster needs a secret: give all nodes the same RABBITMQ_ERLANG_COOKIE, or the same file .erlang.cookie in the home directory")
+	case t.firstGiven("cluster", "join", "discover", "cluster-tls-cert") == "":
+		t.refuse(needs, "a cluster needs a secret: give all nodes the same RABBITMQ_ERLANG_COOKIE, or the same file .erlang.cookie in the home directory")
 	}
 }
 
@@ -139,7 +153,7 @@ func (t *translator) refuse(s Setting, why string) {
 
 // nodeName returns the node's name. If the name has no host, nodeName adds this machine's host
 // name, spelled as in the list of nodes.
-func (in *installation) nodeName(nodes []string) string {
+func (in *installation) nodeName(nodes []string, discovers bool) string {
 	name := cmp.Or(in.variable("NODENAME").Value, "rabbit")
 	if strings.Contains(name, "@") {
 		return name
@@ -153,6 +167,9 @@ func (in *installation) nodeName(nodes []string) string {
 		name += "@" + in.host
 	} else {
 		name += "@" + shortHost(in.host)
+	}
+	if discovers {
+		return name
 	}
 	return name[:min(len(name), maxName)]
 }

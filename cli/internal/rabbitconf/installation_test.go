@@ -118,10 +118,20 @@ var installations = map[string]struct {
 
 	"cluster":         {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", ".erlang.cookie": "C\n"}, []string{"--name=rabbit@b", "--cluster=rabbit@a=a:25672,rabbit@b=b:25672", "--backbone=0.0.0.0:25672", "--cluster-secret=C\n"}},
 	"cookie argument": {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", arguments: "-setcookie C -proto_dist inet_tls"}, []string{"--cluster-secret=C\n", "risky " + arguments + ", -proto_dist"}},
-	"discovery":       {files{conf: discovery}, []string{"error rabbitmq.conf line 1", "each would run alone"}},
-	"discovery, join": {files{conf: discovery, "--join": "a:6222"}, []string{"!error", "!notable"}},
-	"not listed":      {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@c"}, []string{"error", "the list lacks this node, rabbit@c"}},
-	"given cluster":   {files{conf: nodes, "--cluster": "x=x:1", "RABBITMQ_ERLANG_COOKIE": "C"}, []string{"!--name", "!--backbone", "--cluster-secret=C\n"}},
+	"discovery":       {files{conf: discovery}, []string{"error rabbitmq.conf line 1", "set cluster_formation.target_cluster_size_hint"}},
+	"consul":          {files{conf: discoveryBackend + " = consul"}, []string{"error rabbitmq.conf line 1", "each would run alone"}},
+	"kubernetes": {
+		files{conf: discovery + "\n" + discoverySize + " = 3", "RABBITMQ_NODENAME": "rabbit@mq-1.nodes.shop", ".erlang.cookie": "C"},
+		[]string{"!error", "--name=rabbit@mq-1.nodes.shop", "--discover=mq-1.nodes.shop:25672", "--cluster-size=3", "--cluster-secret=C\n"},
+	},
+	"dns": {
+		files{conf: discoveryBackend + " = dns\n" + discoveryDomain + " = nodes", "RABBITMQ_NODENAME": "rabbit@mq-1", "--cluster-size": "3", ".erlang.cookie": "C"},
+		[]string{"!error", "--discover=mq-1.nodes:25672"},
+	},
+	"discovery, no cookie": {files{conf: discovery, "--cluster-size": "3"}, []string{"error rabbitmq.conf line 1", "a cluster needs a secret"}},
+	"discovery, join":      {files{conf: discovery, "--join": "a:6222"}, []string{"!error", "!notable"}},
+	"not listed":           {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@c"}, []string{"error", "the list lacks this node, rabbit@c"}},
+	"given cluster":        {files{conf: nodes, "--cluster": "x=x:1", "RABBITMQ_ERLANG_COOKIE": "C"}, []string{"!--name", "!--backbone", "--cluster-secret=C\n"}},
 }
 
 func TestInstallationsAreTranslated(t *testing.T) {

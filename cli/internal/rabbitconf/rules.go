@@ -142,7 +142,11 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "disk_free_limit.absolute", flag: "disk-free-limit", into: size},
 	{key: "disk_free_limit.relative", why: "write disk-free-limit as a size: multiply the machine's memory by this number", notable: true},
 	{key: "cluster_formation.classic_config.nodes.*", do: func(t *translator, s Setting) { t.nodes = append(t.nodes, s) }},
-	{key: "cluster_formation.peer_discovery_backend", do: peerDiscovery},
+	{key: discoveryBackend, do: peerDiscovery},
+	{key: discoverySize, do: clusterSize},
+	{key: discoverySuffix, do: discoveryDetail},
+	{key: discoveryDomain, do: discoveryDetail},
+	{key: "cluster_formation.k8s.*", why: "discovery computes the pods' names, and doesn't ask Kubernetes"},
 	{key: "cluster_formation.*", why: "list all brokers in --cluster, or some running brokers in --join"},
 	{key: distributionHost, do: ignore}, // See addBackbone.
 	{key: distributionPort, do: ignore},

@@ -123,11 +123,12 @@ func (t *translator) addLocalHTTP() {
 
 type translator struct {
 	Translation
-	values map[string]string // all settings, by key
-	tls    []Setting         // see deferTLS
-	nodes  []Setting         // the cluster's nodes
-	seed   []Setting         // the settings about the first user and vhost
-	logins []Setting         // see addLogins
+	discovery Setting           // the backend, if the brokers discover each other
+	values    map[string]string // all settings, by key
+	tls       []Setting         // see deferTLS
+	nodes     []Setting         // the cluster's nodes
+	seed      []Setting         // the settings about the first user and vhost
+	logins    []Setting         // see addLogins
 	// protocols holds the settings for addProtocolSettings.
 	protocols []Setting
 	// certificateLogins is set if clients may log in with a certificate alone.

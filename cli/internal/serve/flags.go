@@ -97,8 +97,26 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, foundingFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+// foundingFlags returns the flags that say how brokers find each other, and when they found a cluster.
+func foundingFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{
+			Name: "founders", EnvVars: envName("founders"), DefaultText: "majority; all with --discover",
+			Usage: "`WHICH` listed brokers must run to found a cluster: all, or majority, which can found a second cluster after lost disks",
+		},
+		&cli.StringFlag{
+			Name: "discover", EnvVars: envName("discover"),
+			Usage: "compute --cluster from this broker's numbered `ADDRESS`, such as mq-0.brokers:6222, and --cluster-size",
+		},
+		&cli.IntFlag{
+			Name: "cluster-size", EnvVars: envName("cluster-size"), DefaultText: "none",
+			Usage: "with --discover, the first `N` brokers found the cluster, and further ones join it",
+		},
+	}
 }
 
 // seedFlags returns the flags for guest, and for the first user and vhost of a new cluster.
@@ -172,6 +190,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
 		DefaultQueueType: cmdline.Keyword(c, "default-queue-type"), ClusterName: c.String("cluster-name"),
+		Founders: cmdline.Keyword(c, "founders"), Discover: c.String("discover"), ClusterSize: c.Int("cluster-size"),
 		Seed: broker.Seed{
 			GuestPassword: c.String("guest-password"), NoGuest: c.Bool("no-guest"), Vhost: c.String("default-vhost"), Tags: c.String("default-tags"),
 			Configure: c.String("default-configure"), Write: c.String("default-write"), Read: c.String("default-read"),

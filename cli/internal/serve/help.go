@@ -12,7 +12,8 @@ var Help = help.Layout{
 	Groups: []help.Group{
 		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
-			"cluster", "join", "cluster-name", "cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "nats",
+			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
+			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "nats",
 		}},
 		{Title: "First user and vhost", Flags: []string{
 			"admin-user", "admin-password-file", "admin-password", "remote-guest", "no-guest", "guest-password",

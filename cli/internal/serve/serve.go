@@ -73,6 +73,9 @@ func serve(c *cli.Context) error {
 	defer systemd.release()
 	for {
 		err := serveOnce(c, config, received, systemd)
+		if staysUp(config, err) {
+			return stayRemoved(c.Context, config, systemd)
+		}
 		if !errors.Is(err, broker.ErrNewcomer) {
 			return file.origins.locate(err)
 		}
@@ -118,14 +121,15 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 			running = false
 		}
 	}
-	if !errors.Is(failed, broker.ErrNewcomer) { // A new member restarts within this process, so don't send STOPPING: systemd would expect the process to exit.
+	goesOn := errors.Is(failed, broker.ErrNewcomer) || staysUp(config, failed)
+	if !goesOn { // If the process goes on, don't send STOPPING: systemd would expect the process to exit.
 		systemd.stopping(c.Duration("stop-timeout"))
 	}
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("stop-timeout"))
 	defer cancel()
 	err = b.Stop(stopping)
 	switch {
-	case errors.Is(failed, broker.ErrNewcomer):
+	case goesOn:
 		return failed
 	case errors.Is(failed, broker.ErrRemoved): // The operator removed the broker. Exit with success, so that a supervisor doesn't restart it.
 		ui.Say(c, "%s is no longer a member of its cluster, and has stopped; its data directory can be deleted", c.String("name"))

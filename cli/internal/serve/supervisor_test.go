@@ -98,6 +98,23 @@ func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	}
 }
 
+// Regression test: such a broker never told systemd anything, and stalled the boot.
+func TestABrokerThatWaitsToJoinCountsAsStarted(t *testing.T) {
+	next := supervise(t)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	clitest.Start(t, "serve", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--backbone", "127.0.0.1:0", "--join", l.Addr().String())
+	const waits = "STATUS=clients have to wait: the cluster has not admitted this broker yet"
+	for _, want := range []string{"READY=1\n" + waits, waits + "\nWATCHDOG=1"} {
+		if got := next(); got != want {
+			t.Fatalf("the supervisor got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestCtrlCWhileWaitingForAMajorityExitsWith130(t *testing.T) {
 	t.Parallel()
 	p := serveWithoutMajority(t)

@@ -1,0 +1,41 @@
+package serve
+
+import (
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+func TestARemovedPodStaysUpAndUnready(t *testing.T) {
+	t.Parallel()
+	members, err := json.Marshal(topology.Members{
+		Version: 2, Cluster: 1, Next: 3, Copies: 1, Founders: []string{"mq-0", "mq-1"},
+		Brokers: []topology.Member{
+			{Number: 1, Name: "mq-0", State: topology.Active, RaftIDs: []uint64{1}},
+			{Number: 2, Name: "mq-1", State: topology.Removed, RaftIDs: []uint64{2}},
+		},
+		Groups: []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1, 2}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
+	})
+	testsupport.Must(t, err)
+	data := t.TempDir()
+	testsupport.Must(t, os.WriteFile(filepath.Join(data, "members.json"), members, 0o600))
+	at, err := freeport.Addresses(1)
+	testsupport.Must(t, err)
+	p := clitest.Start(t, "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", at[0], "--name", "mq-1", "--discover", "mq-1.invalid:0", "--cluster-size", "2")
+	p.Stderr.WaitFor(t, "stays unready")
+	for path, want := range map[string]int{"/healthz": 200, "/startedz": 200, "/readyz": 503} {
+		response, err := http.Get("http://" + at[0] + path)
+		testsupport.Must(t, err)
+		testsupport.Must(t, response.Body.Close())
+		if response.StatusCode != want {
+			t.Errorf("%s answered %d, want %d", path, response.StatusCode, want)
+		}
+	}
+}
