@@ -135,7 +135,7 @@ func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 		name, path string
 		*core.Probe
 	}{
-		{"startup", "/healthz", container.StartupProbe},
+		{"startup", "/startedz", container.StartupProbe},
 		// The liveness probe must not use /readyz. That check fails on all brokers when there is no
 		// majority, and killing the brokers would prolong the outage.
 		{"liveness", "/healthz", container.LivenessProbe},

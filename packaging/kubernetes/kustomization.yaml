@@ -1,4 +1,4 @@
-# Use this as the base of your own kustomization, which sets the image. See docs/start/containers.md.
+# Use this as the base of your own kustomization, which sets the image. See docs/start/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,6 +1,6 @@
-# Three brokers that form a cluster. The number is fixed: --cluster lists them.
+# Three brokers that form a cluster.
 #
-# Create the secret `mirrormq` first (docs/start/containers.md). It holds the brokers' cluster-secret and the
+# Create the secret `mirrormq` first (docs/start/kubernetes.md). It holds the brokers' cluster-secret and the
 # admin-password of the first user, admin.
 
 # Clients connect to this service. Any broker serves every queue.
@@ -36,7 +36,7 @@ spec:
     - {name: backbone, port: 6222, targetPort: backbone}
     - {name: amqp, port: 5672, targetPort: amqp}
 ---
-# A node is drained only while the other two brokers are ready.
+# A node is drained only while all other brokers are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -55,7 +55,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: mirrormq-brokers
-  # The first broker is ready only when there is a second one.
+  # The brokers found their cluster together, so none is ready before all run.
   podManagementPolicy: Parallel
   # Give a restarted broker time to regain leadership before the next one is upgraded.
   minReadySeconds: 10
@@ -108,9 +108,10 @@ spec:
             # - --web-mqtt=0.0.0.0:15675
             # - --stream=0.0.0.0:5552
             - --backbone=0.0.0.0:6222
-            # All brokers use the same list of NAME=HOST:PORT. Clients are given these hosts too.
-            - >-
-              --cluster=mirrormq-0=mirrormq-0.mirrormq-brokers.$(POD_NAMESPACE).svc:6222,mirrormq-1=mirrormq-1.mirrormq-brokers.$(POD_NAMESPACE).svc:6222,mirrormq-2=mirrormq-2.mirrormq-brokers.$(POD_NAMESPACE).svc:6222
+            # The other brokers have this address with another number. Clients are given these hosts too.
+            - --discover=$(POD_NAME).mirrormq-brokers.$(POD_NAMESPACE).svc:6222
+            # Keep this equal to replicas.
+            - --cluster-size=3
             - --stop-timeout=30s
           env:
             - name: POD_NAME
@@ -140,11 +141,13 @@ spec:
             - {name: mqtt, containerPort: 1883}
             - {name: web-mqtt, containerPort: 15675}
             - {name: stream, containerPort: 5552}
-          # A starting broker first reads its log. Killing it would only make it start over.
+          # A broker has started once it has caught up and reaches the others, so that the next may stop.
+          # It may wait for an operator. Killing it would only make it start over, so it gets a day.
           startupProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /startedz, port: http}
             periodSeconds: 2
-            failureThreshold: 900
+            timeoutSeconds: 2
+            failureThreshold: 43200
           # A broker is ready if it can serve clients. Without a majority, all brokers stay unready
           # and keep waiting.
           readinessProbe:

@@ -8,6 +8,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.broker }} is not reached by another broker"
+      - alert: MirrorMQTwoClusters
+        expr: max by (broker) (mirrormq_broker_in_other_cluster) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.broker }} belongs to another cluster: keep one cluster, and empty the other's data directories"
       - alert: MirrorMQNoLeader
         expr: max by (group) (mirrormq_group_leader_known) == 0
         for: 30s

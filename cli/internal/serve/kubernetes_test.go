@@ -26,16 +26,14 @@ func TestServeAcceptsTheKubernetesArguments(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := fmt.Sprintf("mirrormq-%d", i); config.Name != want || len(config.Cluster) != len(all) {
-			t.Errorf("want %s in a cluster of %d brokers, got %s in %v", want, len(all), config.Name, config.Cluster)
+		if want := fmt.Sprintf("mirrormq-%d", i); config.Name != want || config.ClusterSize != len(all) {
+			t.Errorf("want %s in a cluster of %d brokers, got %s in one of %d", want, len(all), config.Name, config.ClusterSize)
 		}
 		if config.Data != pod.Data || config.AdminUser == "" || config.AdminPassword != "secret" || config.ClusterSecret == "" {
 			t.Errorf("pod %s has its data in %s and the administrator %q; want the pod's volume, an administrator and both secrets", pod.Name, config.Data, config.AdminUser)
 		}
-		for _, other := range all {
-			if address := config.Cluster[other.Name]; address != other.Name+"."+other.Service+".shop.svc:6222" {
-				t.Errorf("pod %s lists broker %s at the address %q, want that broker's DNS name", pod.Name, other.Name, address)
-			}
+		if config.Discover != pod.Name+"."+pod.Service+".shop.svc:6222" {
+			t.Errorf("pod %s has the address %q, want its DNS name", pod.Name, config.Discover)
 		}
 	}
 }
