@@ -2,8 +2,10 @@ package rabbitmqctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"regexp"
 	"strconv"
 	"strings"
@@ -32,6 +34,7 @@ var expressions = []expression{
 	{"node().", evalNode},
 	{"rabbit_misc:version().", evalVersion},
 	{"rabbit_mnesia:is_clustered().", evalClustered},
+	{"rabbit_nodes:reached_target_cluster_size().", evalStarted},
 	{"rabbit:is_running().", evalRunning},
 	{"rabbit_nodes:is_running(node(),rabbit).", evalRunning},
 	{"lists:keymember(rabbit,1,application:which_applications()).", evalRunning},
@@ -133,4 +136,16 @@ func evalRunning(ctx context.Context, x *ctl, _ []string) (string, error) {
 		return "", fail(exitUnavailable, "unable to perform an operation on node '%s': %v", x.broker, err)
 	}
 	return strconv.FormatBool(x.api.Probe(ctx, "/readyz") == nil), nil
+}
+
+// evalStarted answers the older startup probe of RabbitMQ's cluster operator.
+func evalStarted(ctx context.Context, x *ctl, _ []string) (string, error) {
+	err := x.api.Probe(ctx, apitypes.StartupProbePath)
+	if answer, is := errors.AsType[*api.ProbeError](err); is && answer.Status == http.StatusServiceUnavailable {
+		return "false", nil
+	}
+	if err != nil {
+		return "", fail(exitUnavailable, "unable to perform an operation on node '%s': %v", x.broker, err)
+	}
+	return "true", nil
 }

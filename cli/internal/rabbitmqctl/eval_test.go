@@ -23,6 +23,7 @@ func TestEvalAnswersTheExpressionsOfProvisioningTools(t *testing.T) {
 		{`rabbit_access_control:check_user_pass_login(list_to_binary("app"), list_to_binary("a\"b\"$\\")).`, refused},
 		{`rabbit_auth_backend_internal:check_user_login(<<"app">>, [{password, <<"">>}]).`, refused},
 		{"node().", "b1"},
+		{"rabbit_nodes:reached_target_cluster_size().", "true"},
 		{"rabbit_misc:version().", `"` + apitypes.FollowedRabbitMQ + `"`},
 		{"rabbit_mnesia:is_clustered().", "false"},
 		{"lists:keymember(rabbit, 1, application:which_applications()).", "true"},
@@ -53,4 +54,11 @@ func TestEvalFailsIfTheBrokerDidNotCheckThePassword(t *testing.T) {
 	t.Setenv("MIRRORMQ_API", server.URL)
 	clitest.Run(t, "", "rabbitmqctl", "eval", `rabbit_access_control:check_user_pass_login(<<"app">>, <<"secret">>).`).
 		Want(t, exitUnavailable, "can't check the password").WantOut(t, "")
+}
+
+func TestTheOlderStartupProbeIsFalseWhileTheBrokerStarts(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
+	defer server.Close()
+	t.Setenv("MIRRORMQ_API", server.URL)
+	run(t, "rabbitmqctl eval rabbit_nodes:reached_target_cluster_size().").Want(t, 0).WantOut(t, "false\n")
 }

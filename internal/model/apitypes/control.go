@@ -27,3 +27,6 @@ const (
 	ClientsSuspended Clients = "suspended" // the AMQP ports are closed; open connections go on
 	ClientsStopped   Clients = "stopped"   // the connections are closed too, and the broker is not ready
 )
+
+// StartupProbePath is the path with which RabbitMQ's cluster operator asks whether a broker has started.
+const StartupProbePath = "/api/health/checks/reached-target-cluster-size"

@@ -112,7 +112,7 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 }
 
 // Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz,
-// /ports, /metrics, the steps of a sign-in and /cli/rabbitmqadmin do not.
+// /ports, /metrics, the startup probe, the steps of a sign-in and /cli/rabbitmqadmin do not.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
@@ -137,6 +137,8 @@ func (s *Server) Handler() http.Handler {
 		switch {
 		case isLogin(r):
 			login.ServeHTTP(w, r)
+		case isStartupProbe(r):
+			s.answerStartupProbe(w)
 		case isAPI(r) && r.Method == http.MethodOptions:
 			router.options(w, r)
 		case isAPI(r):
