@@ -155,6 +155,7 @@ func (r *release) plainContent(p program) ([]layerEntry, v1.Config, error) {
 		link("usr/lib/mirrormq/bin/rabbitmq-queues", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-streams", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-plugins", "/usr/bin/mirrormq"),
+		link("usr/lib/mirrormq/bin/rabbitmq-upgrade", "/usr/bin/mirrormq"),
 	}), plainConfig(), nil
 }
 

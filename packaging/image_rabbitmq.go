@@ -144,7 +144,7 @@ func (r *release) rabbitmqEntries(p program, vendor string, packages []systemPac
 		}
 		entries = append(entries, layerEntry{f.name, f.mode, f.owner, content})
 	}
-	for _, name := range []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-streams", "rabbitmq-plugins"} {
+	for _, name := range []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-streams", "rabbitmq-plugins", "rabbitmq-upgrade"} {
 		entries = append(entries, link("opt/rabbitmq/sbin/"+name, "/usr/bin/mirrormq"))
 	}
 	// Any user may write to these, so that the image works with any --user.

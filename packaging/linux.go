@@ -95,6 +95,7 @@ func (r *release) installed(p program) (files.Contents, error) {
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-queues", Type: files.TypeSymlink},
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-streams", Type: files.TypeSymlink},
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-plugins", Type: files.TypeSymlink},
+		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-upgrade", Type: files.TypeSymlink},
 		{Source: r.source(unitFile), Destination: "/usr/lib/systemd/system/mirrormq.service"},
 		{Source: r.source("docs/mirrormq.yaml"), Destination: "/etc/mirrormq/mirrormq.yaml", Type: files.TypeConfigNoReplace, FileInfo: &files.ContentFileInfo{Mode: 0o640, Group: "mirrormq"}}, // The file may contain passwords.
 		{Source: completion, Destination: "/usr/share/bash-completion/completions/mirrormq"},

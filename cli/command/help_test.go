@@ -65,7 +65,7 @@ func TestAllHelpFits80Columns(t *testing.T) {
 
 func TestTheHelpOfRabbitMQsToolsFits80Columns(t *testing.T) {
 	asked := []string{"rabbitmqadmin --help", "rabbitmqadmin help subcommands", "rabbitmqadmin help config"}
-	for _, tool := range []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-plugins"} {
+	for _, tool := range []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-plugins", "rabbitmq-upgrade"} {
 		asked = append(asked, tool+" help")
 		for command := range strings.FieldsSeq(output(t, tool+" autocomplete")) {
 			asked = append(asked, tool+" help "+command)

@@ -52,6 +52,8 @@ func commandsOf(tool string) []command {
 		return []command{streamStatusCommand}
 	case "rabbitmq-plugins":
 		return pluginCommands
+	case "rabbitmq-upgrade":
+		return upgradeCommands
 	}
 	return nil
 }

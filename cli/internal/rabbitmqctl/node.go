@@ -135,13 +135,18 @@ func (x *ctl) awaitExit(ctx context.Context, awaitProcess func(context.Context))
 	return ctx.Err()
 }
 
-// control sends a request that acts on the connected broker alone. If there are several URLs, --node
-// must name the broker. Otherwise a repeated "stop" would stop one broker after another.
+// control is like askBroker, for a request without a result.
 func (x *ctl) control(ctx context.Context, method, path string, body any) error {
+	return x.askBroker(ctx, method, path, body, nil)
+}
+
+// askBroker sends a request that concerns the connected broker alone. If there are several URLs, --node
+// must name the broker. Otherwise a repeated "stop" would stop one broker after another.
+func (x *ctl) askBroker(ctx context.Context, method, path string, body, result any) error {
 	if strings.Contains(os.Getenv("MIRRORMQ_API"), ",") && !x.isNamed() {
 		return unsupported("MIRRORMQ_API lists several brokers, and this command acts on one: name it, as in --node %s", x.broker)
 	}
-	err := x.api.Do(ctx, method, "broker/"+path, body, nil)
+	err := x.api.Do(ctx, method, "broker/"+path, body, result)
 	err = ifNotFound(err, exitUnavailable, "%s runs a release that lacks this command: upgrade it", x.broker)
 	return asUnavailable(ctx, asInvalid(err))
 }

@@ -1,7 +1,7 @@
 // Package rabbitmqctl accepts the arguments of rabbitmqctl, rabbitmq-diagnostics, rabbitmq-queues,
-// rabbitmq-streams and rabbitmq-plugins, and imitates their output, so that scripts for RabbitMQ keep
-// working. Each topic's file begins with its table of commands, and commands.go assigns the tables
-// to the tools. The commands in replaced.go do nothing but tell the user what to do instead.
+// rabbitmq-streams, rabbitmq-plugins and rabbitmq-upgrade, and imitates their output, so that scripts for
+// RabbitMQ keep working. Each topic's file begins with its table of commands, and commands.go assigns the
+// tables to the tools. The commands in replaced.go do nothing but tell the user what to do instead.
 package rabbitmqctl
 
 import (

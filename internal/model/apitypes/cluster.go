@@ -98,6 +98,8 @@ type Mirror struct {
 	Lag    uint64 `json:"lag"`
 	Heard  bool   `json:"heard"`  // the mirror responded recently
 	Behind bool   `json:"behind"` // the mirror needs discarded entries, so it waits for a checkpoint
+	// Learner is set while a new copy has no vote. Releases before 0.5.0 omit the field.
+	Learner bool `json:"learner,omitempty"`
 }
 
 // Promotion is one change of a group's leader.

@@ -30,3 +30,13 @@ const (
 
 // StartupProbePath is the path with which RabbitMQ's cluster operator asks whether a broker has started.
 const StartupProbePath = "/api/health/checks/reached-target-cluster-size"
+
+// StopCheck is the response to POST /api/broker/stop-check.
+type StopCheck struct {
+	// Obstacle says why a stop of the broker would leave a group without a majority. It is "" if the broker may stop.
+	Obstacle string `json:"obstacle"`
+	// Final is set if the caller should give up, instead of asking again.
+	Final bool `json:"final"`
+	// Alone is set if the broker is its cluster's only member. The check then does not apply.
+	Alone bool `json:"alone"`
+}

@@ -29,6 +29,8 @@ func (s *Server) controlRoutes() []route {
 		{"broker/settings", administrating, map[string]handler{http.MethodPut: s.putSettings}},
 		{"broker/clients", monitoring, onGet(s.clients)},
 		{"broker/stop", administrating, onPost(s.stopBroker)},
+		{"broker/stop-check", administrating, onPost(s.checkStop)},
+		{"broker/stopping", monitoring, onGet(s.tellStopping)},
 		{"broker/collect-garbage", administrating, onPost(collectGarbage)},
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	xrate "golang.org/x/time/rate"
@@ -76,6 +77,8 @@ type Server struct {
 	reporters others        // for the sampler, whose timeouts must not make requests skip a broker
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
 	signInLines xrate.Sometimes
+	// stopRefused is when Server.checkStop last found an obstacle, or nil.
+	stopRefused atomic.Pointer[time.Time]
 
 	done sync.WaitGroup
 }

@@ -72,6 +72,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 		for _, m := range node.Mirrors(nil) {
 			g.Mirrors = append(g.Mirrors, apitypes.Mirror{
 				Name: s.Layout.Name(m.ID), Match: m.Match, Lag: lag(m.Match, status.Last.Index), Heard: m.Heard, Behind: m.NeedsSnapshot,
+				Learner: m.Learner,
 			})
 		}
 	} else {

@@ -19,6 +19,7 @@ services:
             rabbitmqctl enable_feature_flag all
             rabbitmqctl set_policy expire-replies '^reply\.' '{"expires": 60000}' --apply-to queues
             rabbitmq-queues rebalance all
+            rabbitmq-upgrade await_online_quorum_plus_one
     healthcheck:
       test: [CMD, sh, -ec, "rabbitmq-diagnostics -q check_running && rabbitmq-diagnostics -q check_virtual_hosts"]
   setup:
