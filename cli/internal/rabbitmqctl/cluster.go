@@ -3,6 +3,7 @@ package rabbitmqctl
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ var clusterCommands = []command{
 	{"set_cluster_name", "<name>", "sets the cluster's name", 1, 1, 0, connected, setClusterName},
 	{"join_cluster", "[--disc] [--ram] <member>", "checks that the broker has joined; mirrormq serve --join does the joining", 1, 1, 0, connected, joinCluster},
 	{"change_cluster_node_type", "<disc>", "accepts disc, the only type of broker", 1, 1, 0, connected, changeNodeType},
+	{"force_boot", "", "changes nothing, because brokers start in any order", 0, 0, 0, unconnected, forceBoot},
 }
 
 func awaitNodes(ctx context.Context, x *ctl, args []string) error {
@@ -66,4 +68,11 @@ func changeNodeType(_ context.Context, x *ctl, args []string) error {
 		return unsupported("every broker keeps its data on disk: leave this command out")
 	}
 	return badArgument("The node type must be either disc or ram.")
+}
+
+// forceBoot succeeds, because charts call it at each start so that the order of starts doesn't matter. It never
+// lets a minority serve clients: that could lose confirmed messages.
+func forceBoot(_ context.Context, x *ctl, _ []string) error {
+	fmt.Fprintln(x.err, "Nothing to force: brokers start in any order, and wait for a majority; if most of them are lost for good, run mirrormq recover")
+	return nil
 }

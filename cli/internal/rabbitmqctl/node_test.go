@@ -144,3 +144,12 @@ func TestOnlyAdministratorsControlTheBroker(t *testing.T) {
 		run(t, "rabbitmqctl "+line).Want(t, exitUnavailable, "Not administrator")
 	}
 }
+
+func TestAChartsHookPassesAtTheStart(t *testing.T) {
+	const synced = "rabbitmq-diagnostics check_if_new_quorum_queue_replicas_have_finished_initial_sync"
+	t.Setenv("MIRRORMQ_DATA", t.TempDir())
+	run(t, "rabbitmqctl force_boot").Want(t, exit.OK, "mirrormq recover").WantOut(t, "")
+	run(t, synced).Want(t, exitUnavailable, "no broker")
+	defer serveLocally(t).End(t)
+	run(t, synced+" -q").Want(t, exit.OK).WantOut(t, "Node b1 reported no queues with promotable replicas\n")
+}

@@ -11,11 +11,10 @@ import (
 var replacements = []struct{ commands, instead string }{
 	{"reset force_reset", "stop the broker and empty its data directory; take it out of a cluster first, with mirrormq remove BROKER"},
 	{"forget_cluster_node", "run mirrormq remove BROKER"},
-	{"force_boot", "brokers start in any order; if most of them are lost for good, run mirrormq recover"},
 	{"rename_cluster_node", "add a broker with the new name (mirrormq serve --join), then run mirrormq remove BROKER"},
 	{"update_cluster_nodes discover_peers", "a broker remembers its cluster; mirrormq status shows the members"},
 	{"sync_queue cancel_sync_queue", "copies catch up on their own; mirrormq status shows their lag"},
-	{"check_if_new_quorum_queue_replicas_have_finished_initial_sync metadata_store_status schema_info", "mirrormq status shows the groups and the lag of their copies"},
+	{"metadata_store_status schema_info", "mirrormq status shows the groups and the lag of their copies"},
 	{"add_member delete_member add_replica delete_replica", "to move the group that holds the queue, run mirrormq move group GROUP BROKER…"},
 	{"grow", "a new broker gets its share of copies on its own; for more copies, run mirrormq set copies N"},
 	{"shrink", "run mirrormq drain BROKER"},

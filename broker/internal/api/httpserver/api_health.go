@@ -44,6 +44,7 @@ func (s *Server) healthRoutes() []route {
 		add("health/checks/quorum-queues-without-elected-leaders/"+path, s.checkLeaders)
 	}
 	add("health/checks/reached-target-cluster-size", s.checkSize)
+	add("health/checks/initial-sync", s.checkInitialSync)
 	add("healthchecks/node", s.checkLocalAlarms)
 	add("healthchecks/node/*", s.checkLocalAlarms)
 	return routes
@@ -185,6 +186,14 @@ func (s *Server) checkSize([]string) object {
 		return nil
 	}
 	return failed("There are brokers that can't be reached", "nodes", away)
+}
+
+// checkInitialSync fails while this broker has a copy that can't vote yet. RabbitMQ has only a command for this.
+func (s *Server) checkInitialSync([]string) object {
+	if err := s.config.Control.CheckNewCopies(); err != nil {
+		return failed(err.Error())
+	}
+	return nil
 }
 
 // checkLeaders fails if any group has no leader. It ignores the requested vhost and pattern,

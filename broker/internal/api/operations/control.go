@@ -20,6 +20,18 @@ func (s *Source) Clients() apitypes.Clients {
 	return cmp.Or(s.clients.state, apitypes.ClientsServed)
 }
 
+func (s *Source) CheckNewCopies() error {
+	if err := s.Serving(); err != nil || s.Membership.Alone() {
+		return err
+	}
+	for g := range s.Gateways.All() {
+		if s.Layout.HasCopy(s.Name, g) && !s.Membership.IsVoter(g) {
+			return apitypes.NotReady("the new copy of group %d on %s has not caught up yet", g, s.Name)
+		}
+	}
+	return nil
+}
+
 func (s *Source) Adjust(ctx context.Context, to apitypes.Settings) error {
 	if to.LogLevel != nil && s.SetLogLevel == nil {
 		return apitypes.Refused("the program that embeds this broker owns its log")
