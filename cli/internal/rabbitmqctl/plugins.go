@@ -135,15 +135,15 @@ var pluginName = regexp.MustCompile(`^rabbitmq_[a-z0-9_]+$`)
 
 // checkAdded checks for plugins that MirrorMQ lacks. It refuses to add such a plugin to a running
 // broker. Without a broker it only warns, so that a container image still builds; the broker repeats
-// the warning at each start.
-func (x *ctl) checkAdded(p *pluginSet, names []string) error {
+// the warning at each start. It also only warns about the plugins in kept.
+func (x *ctl) checkAdded(p *pluginSet, names, kept []string) error {
 	if unknown := slices.DeleteFunc(slices.Clone(names), pluginName.MatchString); len(unknown) > 0 {
 		return fail(exitFailed, "The following plugins were not found: %s", strings.Join(unknown, ", "))
 	}
 	lacking := strings.Join(without(names, builtInPlugins), ", ")
 	switch {
 	case lacking == "":
-	case p.online || p.path == "":
+	case p.online && len(without(names, slices.Concat(builtInPlugins, kept))) > 0, p.path == "":
 		return unsupported("MirrorMQ does not have %s: leave it out; rabbitmq-plugins list shows what is built in", lacking)
 	default:
 		fmt.Fprintf(x.err, "Warning: MirrorMQ does not have %s, so enabling it has no effect\n", lacking)
@@ -162,7 +162,7 @@ func enablePlugins(ctx context.Context, x *ctl, args []string) error {
 	if x.has("all") {
 		args = builtInPlugins
 	}
-	if err := x.checkAdded(p, args); err != nil {
+	if err := x.checkAdded(p, args, nil); err != nil {
 		return err
 	}
 	return x.changePlugins(p, slices.Concat(p.enabled, without(args, withDependencies(p.enabled))), "enabled")
@@ -186,10 +186,17 @@ func setPlugins(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := x.checkAdded(p, args); err != nil {
+	// RabbitMQ's operator repeats the whole list for each change, with the plugins that the broker started with.
+	if err := x.checkAdded(p, args, p.enabled); err != nil {
 		return err
 	}
-	return x.changePlugins(p, args, "")
+	if err := x.changePlugins(p, args, ""); err != nil {
+		return err
+	}
+	if closed := without(onlyBuiltIn(withDependencies(args)), p.working); len(closed) > 0 {
+		fmt.Fprintf(x.err, "Warning: %s not listening: restart the broker to open the ports\n", subjectOf("plugin", closed))
+	}
+	return nil
 }
 
 // changePlugins saves the explicitly enabled plugins, and reports the change. The last argument is

@@ -92,3 +92,19 @@ func TestTheToolsSeeTheListenersOfSTOMP(t *testing.T) {
 	run(t, "rabbitmq-diagnostics check_protocol_listener Web-STOMP").Want(t, exit.OK)
 	run(t, "rabbitmq-diagnostics check_protocol_listener stomp").Want(t, exitUnavailable)
 }
+
+func TestSetKeepsTheListedPluginsAndNamesThoseThatNeedARestart(t *testing.T) {
+	_, url := clitest.StartBroker(t)
+	t.Setenv("MIRRORMQ_API", url)
+	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
+	const set = "rabbitmq-plugins set rabbitmq_peer_discovery_k8s rabbitmq_top rabbitmq_management "
+	run(t, set+"--offline").Want(t, exit.OK)
+	if r := run(t, set+"rabbitmq_shovel").Want(t, exit.OK, "rabbitmq_top"); strings.Contains(r.Stdout+r.Stderr, "restart") {
+		t.Errorf("set printed %+v, want no restart for a plugin without a port", r)
+	}
+	run(t, "rabbitmq-plugins is_enabled rabbitmq_shovel").Want(t, exit.OK)
+	for range 2 { // The second call finds the plugin in the file.
+		run(t, set+"rabbitmq_mqtt").Want(t, exit.OK, "plugin rabbitmq_mqtt is not listening: restart the broker")
+	}
+	run(t, set+"rabbitmq_sharding").Want(t, exitUnavailable, "rabbitmq_sharding")
+}
