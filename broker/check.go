@@ -153,10 +153,10 @@ func (o *Outlook) checkAddresses() error {
 type flagAddress struct{ flag, address string }
 
 // neededAddresses returns the addresses that the broker must bind to start. It can do without that of the
-// metrics. Of two equal addresses, the later one gets the error.
+// metrics without TLS. Of two equal addresses, the later one gets the error.
 func (o *Outlook) neededAddresses() (all []flagAddress) {
 	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
-		if l.Protocol != protocolconf.ProtocolMetrics {
+		if l.Protocol != protocolconf.ProtocolMetrics || l.TLS {
 			all = append(all, flagAddress{l.Flag, *l.AddressIn(&o.Config)})
 		}
 	}

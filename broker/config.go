@@ -78,6 +78,8 @@ type Config struct {
 	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If the
 	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string
+	// PrometheusTLS is like Prometheus, but with TLS. The start fails if the address is in use. Default none.
+	PrometheusTLS string
 	// Fsync sets when a write counts as durable: "always" (default), "interval" or "never". On power
 	// loss, "interval" loses at most the writes of the last FsyncInterval, and "never" loses all writes
 	// that the operating system had not flushed.

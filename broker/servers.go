@@ -54,7 +54,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		DefaultQueueType: b.config.DefaultQueueType,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
-	for _, l := range set.Of(listeners.Prometheus) {
+	for _, l := range set.Of(listeners.Prometheus, "prometheus-tls") {
 		server.StartOpen(l, metrics.RabbitMQHandler(source, BuildVersion))
 	}
 	return server

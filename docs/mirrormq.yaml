@@ -69,6 +69,7 @@ data: /var/lib/mirrormq
 
 # Metrics under RabbitMQ's names, for its dashboards. They need no password.
 #prometheus: 127.0.0.1:15692
+#prometheus-tls: 127.0.0.1:15691
 
 # Go's profiler. It has no password: give it a loopback address, if any.
 #pprof: 127.0.0.1:6060

@@ -69,7 +69,7 @@ var installations = map[string]struct {
 	"no management":    {files{conf: "management.tcp.port = 8080\nmanagement.ssl.port = 8443"}, []string{"--http=127.0.0.1:8080", "!--https"}},
 	"https, no port":   {files{conf: "management.ssl.certfile = /c", "enabled_plugins": "[rabbitmq_management]."}, []string{"--https=0.0.0.0:15671", "--http=127.0.0.1:15672", "--tls-cert=/c"}},
 	"older https":      {files{conf: "management.listener.ssl = true", "enabled_plugins": "[rabbitmq_management]."}, []string{"--https=0.0.0.0:15672", "--http=-"}},
-	"metrics over TLS": {files{conf: "prometheus.ssl.certfile = /c"}, []string{"risky rabbitmq.conf line 1"}},
+	"metrics over TLS": {files{conf: "prometheus.ssl.certfile = /c"}, []string{"rabbitmq_prometheus is not enabled", "!--prometheus-tls", "!--tls-cert", "!notable :"}},
 	"conf.d wins":      {files{conf: "loopback_users.guest = true", "conf.d/10.conf": "loopback_users.guest = false\nlog.console = true"}, []string{"--remote-guest=true", "!harmless"}},
 	"other files":      {files{"my.conf": "heartbeat = 5", "d/a.conf": "channel_max = 9", "RABBITMQ_CONFIG_FILE": "my", "RABBITMQ_CONFIG_FILES": "d"}, []string{"--heartbeat=5s", "--channel-max=9"}},
 	"missing file":     {files{"RABBITMQ_CONFIG_FILE": "my"}, []string{"notable RABBITMQ_CONFIG_FILE: there is no file"}},

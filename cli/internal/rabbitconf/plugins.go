@@ -122,6 +122,7 @@ func (t *translator) addPlugins() {
 	switch {
 	case !prometheus:
 		t.closePort("prometheus", "rabbitmq_prometheus")
+		t.closePort("prometheus-tls", "rabbitmq_prometheus")
 		t.set("prometheus", "-", Setting{}, "rabbitmq_prometheus is not enabled")
 	case !t.has("prometheus"):
 		t.set("prometheus", "0.0.0.0:15692", Setting{}, "the default of rabbitmq_prometheus: other machines can connect too")
@@ -130,7 +131,7 @@ func (t *translator) addPlugins() {
 
 // closePort removes the flag of a listener whose plugin is not enabled.
 func (t *translator) closePort(flag, plugin string) {
-	if f, found := t.take(flag); found {
+	if f, found := t.take(flag); found && f.From.Place() != "" {
 		t.warn(f.From, "other machines can't connect, because "+plugin+" is not enabled")
 	}
 }

@@ -25,7 +25,7 @@ func listTLSPrefixes() []tlsPrefix {
 			prefixes = append(prefixes, tlsPrefix{p.name + ".ssl.", []string{p.secure}})
 		}
 	}
-	return prefixes
+	return append(prefixes, tlsPrefix{"prometheus.ssl.", []string{"prometheus-tls"}})
 }
 
 type tlsPrefix struct {
@@ -50,7 +50,7 @@ func (t *translator) certificatePrefix() string {
 	for _, p := range tlsPrefixes {
 		switch {
 		case !t.uses(p):
-		case t.listens("https") && strings.HasPrefix(p.prefix, "web_"): // HTTPS has found no certificate of its own.
+		case t.listens("https") && p.prefix != amqpTLS && !slices.Contains(p.flags, "https"): // HTTPS has found no certificate of its own.
 		case p.prefix == amqpTLS || t.values[p.prefix+"certfile"] != "":
 			return p.prefix
 		}
@@ -72,6 +72,28 @@ func (t *translator) addDefaultHTTPS(settings []Setting) {
 		case s.Key == "management.listener.ssl" && s.Value == "true" && !t.has("http"):
 			t.set("https", "0.0.0.0:15672", s, "RabbitMQ's default port")
 		}
+	}
+}
+
+// metricsTLSAddress translates prometheus.ssl.port and .ip. The host alone opens no port.
+func metricsTLSAddress(t *translator, s Setting) {
+	if t.values["prometheus.ssl.port"] == "" && t.values["prometheus.ssl.certfile"] == "" {
+		t.leave(s, "no listener uses it")
+		return
+	}
+	part("prometheus-tls", "15691")(t, s)
+}
+
+// addMetricsTLS opens the default port if the metrics have a certificate but no address. As in RabbitMQ,
+// metrics with TLS have a port without TLS only if a setting names one.
+func (t *translator) addMetricsTLS() {
+	for _, s := range t.tls {
+		if s.Key == "prometheus.ssl.certfile" && !t.has("prometheus-tls") {
+			t.set("prometheus-tls", "0.0.0.0:15691", s, "RabbitMQ's default port")
+		}
+	}
+	if t.has("prometheus-tls") && !t.has("prometheus") {
+		t.set("prometheus", "-", Setting{}, "the metrics have only a port with TLS")
 	}
 }
 
@@ -123,7 +145,7 @@ func (t *translator) addClientCheck(s Setting, p tlsPrefix, option string) {
 	case !required:
 		t.leave(s, "clients need no certificate, so the broker asks for none")
 	case prefix != amqpTLS || !t.uses(p):
-		t.leaveRisky(s, option == "verify", "https and WebSocket let in clients without a certificate")
+		t.leaveRisky(s, option == "verify", "https, metrics and WebSocket let in clients without a certificate")
 	case t.values[prefix+"cacertfile"] == "" && t.given["tls-client-ca"] == "":
 		t.leaveRisky(s, option == "verify", "clients without a certificate get in: name their CA in ssl_options.cacertfile")
 	case option == "cacertfile":

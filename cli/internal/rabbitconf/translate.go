@@ -59,6 +59,7 @@ func (t *translator) translate(settings []Setting) Translation {
 		t.add(s)
 	}
 	t.addDefaultHTTPS(settings)
+	t.addMetricsTLS()
 	t.addPlugins()
 	t.addLogins()
 	t.addProtocols()

@@ -18,7 +18,9 @@ var Help = help.Layout{
 			"admin-user", "admin-password-file", "admin-password", "remote-guest", "no-guest", "guest-password",
 			"default-vhost", "default-tags", "default-configure", "default-write", "default-read",
 		}},
-		{Title: "TLS for clients", Flags: []string{"amqps", "https", "tls-cert", "tls-key", "tls-client-ca", "tls-client-optional", "advertise-amqps"}},
+		{Title: "TLS for clients", Flags: []string{
+			"amqps", "https", "prometheus-tls", "tls-cert", "tls-key", "tls-client-ca", "tls-client-optional", "advertise-amqps",
+		}},
 		{Title: "Protocols beside AMQP", Flags: protocolFlagNames()},
 		{Title: "Logins", Flags: []string{"logins", "proxy-from"}},
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},

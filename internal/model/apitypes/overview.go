@@ -154,6 +154,7 @@ type Context struct {
 // contextNames maps the protocols of HTTP listeners to RabbitMQ's descriptions, by which tools find them.
 var contextNames = map[string]string{
 	"http": "RabbitMQ Management", "https": "RabbitMQ Management", "http/prometheus": "RabbitMQ Prometheus",
+	"https/prometheus": "RabbitMQ Prometheus",
 }
 
 // ContextsOf describes the listeners that serve HTTP.

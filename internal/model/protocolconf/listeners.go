@@ -92,6 +92,10 @@ var Listeners = []Listener{
 		Aliases: "prometheus",
 	},
 	{
+		Flag: "prometheus-tls", Field: "PrometheusTLS", Protocol: ProtocolMetrics, TLS: true,
+		Port: 15691, Plugin: "prometheus", Name: "https/prometheus", Purpose: "Prometheus exporter API over TLS (HTTPS)",
+	},
+	{
 		Flag: "stomp", Field: "STOMP", Protocol: ProtocolSTOMP, Proxy: ProxyByKey,
 		Port: 61613, Plugin: "stomp", Name: "stomp", Purpose: "STOMP",
 		Aliases: "stomp1.0 stomp1.1 stomp1.2 stomp10 stomp11 stomp12",
