@@ -163,6 +163,9 @@ func startAdvice(err error) (code int, hint string) {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return exit.Failure, listenerOf(err) + " listens there; stop it, or choose another --amqp, --http or --backbone, " +
 			"or whichever listener the error names"
+	case errors.Is(err, syscall.EROFS):
+		return exit.Failure, "--data is read-only for the broker. Under systemd, ProtectSystem causes that: add the directory to " +
+			"ReadWritePaths= with systemctl edit mirrormq. In a container, mount a volume there. Otherwise check the disk (see dmesg)"
 	case errors.Is(err, os.ErrPermission):
 		return exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024"
 	}

@@ -92,7 +92,7 @@ func TestDiskErrorsGetAHint(t *testing.T) {
 		syscall.ENOSPC: "make room",
 		syscall.EDQUOT: "make room",
 		syscall.EIO:    "dmesg",
-		syscall.EROFS:  "dmesg",
+		syscall.EROFS:  "ReadWritePaths",
 	} {
 		var f *exit.Error
 		if err := startError(fmt.Errorf("log: open: %w", &os.PathError{Op: "write", Path: "wal", Err: cause})); !errors.As(err, &f) || !strings.Contains(f.Hint, want) || f.Code != exit.Failure {
