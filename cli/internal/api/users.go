@@ -1,9 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
+	"os"
 
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -14,6 +16,26 @@ import (
 func (a *Client) UseAccess(access *localaccess.Access) {
 	a.token = access.Token
 	a.client.Transport = &http.Transport{DialContext: access.Dial}
+}
+
+// LocalData returns the data directory of this machine's broker. The default does not depend on the working directory.
+func LocalData() string { return cmp.Or(os.Getenv("MIRRORMQ_DATA"), "/var/lib/mirrormq") }
+
+// AsLocalOperator returns a client for the same broker that logs in with the token in LocalData. It returns a
+// itself if the user has given a login, or if that directory is not this broker's.
+func (a *Client) AsLocalOperator(ctx context.Context) *Client {
+	access, err := localaccess.Read(LocalData())
+	if err != nil || a.User != "guest" || a.password != "guest" || access.API != a.base.Scheme+"://"+a.Host() {
+		return a
+	}
+	local := *a
+	local.client = &http.Client{CheckRedirect: checkRedirect}
+	local.UseAccess(access)
+	if local.Probe(ctx, "/healthz") != nil { // A crashed broker has left the file, and another one has its port.
+		local.Close()
+		return a
+	}
+	return &local
 }
 
 // As returns a client for the same broker that logs in as another user.

@@ -27,7 +27,8 @@ Data that only this broker had is lost.
 
 First make sure that the data is really gone, and not just on an unmounted disk.
 Then start the broker with its name and an empty --data directory. --url can name
-any other broker of the cluster.
+any other broker of the cluster. On that broker's machine, you need no password if
+you can read its data directory: /var/lib/mirrormq, or MIRRORMQ_DATA.
 
 Examples:
    mirrormq replace b3 --url 10.0.0.7`,
@@ -37,6 +38,8 @@ Examples:
 }
 
 func replace(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	a = a.AsLocalOperator(ctx)
+	defer a.Close()
 	request := apitypes.Member{Broker: name}
 	if err := a.Do(ctx, http.MethodPost, "cluster/replace", request, &request); err != nil {
 		return exit.IfNotFound(err, "see mirrormq status for the list of brokers; a broker can't replace itself", "there is no other broker %q", name)

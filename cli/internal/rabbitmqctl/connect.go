@@ -104,7 +104,7 @@ var errNoBroker = errors.New("no broker")
 
 // localAccess reads the local broker's address and token from its data directory.
 func localAccess() (*localaccess.Access, error) {
-	data := cmp.Or(os.Getenv("MIRRORMQ_DATA"), "/var/lib/mirrormq") // The default must not depend on the working directory.
+	data := api.LocalData()
 	access, err := localaccess.Read(data)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
