@@ -28,6 +28,13 @@ func debs(r *release, out string) ([]string, error) {
 	return r.pack(out, deb.Default, func(info *nfpm.Info) {
 		info.Section, info.Priority = "net", "optional"
 		info.Depends = []string{"adduser"}
+		// The script deb-postinst copies this file to /etc. If the package owned the file there, dpkg would
+		// ask about the administrator's edits whenever a release adds a comment, and stop an unattended upgrade.
+		info.Contents = append(info.Contents, &files.Content{
+			Source: r.source("docs/mirrormq.yaml"), Destination: "/usr/share/mirrormq/mirrormq.yaml", FileInfo: &files.ContentFileInfo{Mode: 0o644},
+		}, &files.Content{
+			Destination: "/etc/mirrormq", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o755},
+		})
 		info.Scripts = nfpm.Scripts{
 			PostInstall: r.source("packaging/linux/deb-postinst"), PreRemove: r.source("packaging/linux/deb-prerm"),
 			PostRemove: r.source("packaging/linux/deb-postrm"),
@@ -42,6 +49,10 @@ func rpms(r *release, out string) ([]string, error) {
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
 		info.RPM.BuildHost = "localhost" // A fixed name keeps the build reproducible.
 		info.RPM.Compression = "zstd"
+		info.Contents = append(info.Contents, &files.Content{
+			Source: r.source("docs/mirrormq.yaml"), Destination: "/etc/mirrormq/mirrormq.yaml", Type: files.TypeConfigNoReplace,
+			FileInfo: &files.ContentFileInfo{Mode: 0o640, Group: "mirrormq"}, // The file may contain passwords.
+		})
 		// The service would create this directory when it first starts, but a user may run
 		// `mirrormq serve --check` before that.
 		info.Contents = append(info.Contents, &files.Content{
@@ -97,7 +108,6 @@ func (r *release) installed(p program) (files.Contents, error) {
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-plugins", Type: files.TypeSymlink},
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-upgrade", Type: files.TypeSymlink},
 		{Source: r.source(unitFile), Destination: "/usr/lib/systemd/system/mirrormq.service"},
-		{Source: r.source("docs/mirrormq.yaml"), Destination: "/etc/mirrormq/mirrormq.yaml", Type: files.TypeConfigNoReplace, FileInfo: &files.ContentFileInfo{Mode: 0o640, Group: "mirrormq"}}, // The file may contain passwords.
 		{Source: completion, Destination: "/usr/share/bash-completion/completions/mirrormq"},
 		{Source: r.source("LICENSE"), Destination: "/usr/share/doc/mirrormq/copyright"},
 	}

@@ -43,7 +43,7 @@ func TestThePackageOnThisMachine(t *testing.T) {
 
 func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	enterLayer(t)
-	apt(t, "install", packages+"/released/mirrormq.deb")
+	apt(t, "install", withConffile(t, packages+"/released/mirrormq.deb"))
 	if other, err := exec.LookPath("rabbitmq-server"); err == nil && exists(enabled) {
 		t.Errorf("the service is enabled although %s is installed and uses the same port", other)
 	}
@@ -86,7 +86,38 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 			t.Errorf("%s still exists after the purge", gone)
 		}
 	}
+	writesItsConfiguration(t)
 	startsWithTheMachine(t)
+}
+
+// withConffile returns a copy of a package in which dpkg owns the configuration, as it did up to release 0.4.0.
+// The file's text differs from today's.
+func withConffile(t *testing.T, deb string) string {
+	t.Helper()
+	const script = `dpkg-deb --raw-extract "$1" tree
+		echo "data: $3" >"tree$2"
+		echo "$2" >tree/DEBIAN/conffiles
+		dpkg-deb -Znone --build tree mirrormq.deb`
+	c := exec.CommandContext(t.Context(), "sh", "-ec", script, "sh", deb, configuration, data)
+	c.Dir = t.TempDir()
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("repacking %s: %v\n%s", deb, err, out)
+	}
+	return filepath.Join(c.Dir, "mirrormq.deb")
+}
+
+// writesItsConfiguration checks that a first installation creates the configuration, and that a purge deletes it.
+func writesItsConfiguration(t *testing.T) {
+	t.Helper()
+	apt(t, "install", packages+"/today/mirrormq.deb")
+	out, err := exec.CommandContext(t.Context(), "stat", "--printf", "%U:%G %a", configuration).CombinedOutput()
+	if want := "root:mirrormq 640"; string(out) != want {
+		t.Errorf("%s has %s (%v), want %s", configuration, out, err, want)
+	}
+	apt(t, "purge", "mirrormq")
+	if exists(configuration) {
+		t.Errorf("%s still exists after the purge", configuration)
+	}
 }
 
 // restartsOnlyAfterACrash checks that the unit restarts the service after a watchdog kill, but not
@@ -160,6 +191,7 @@ func exists(path string) bool {
 func apt(t *testing.T, do, what string) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), "apt-get", do, "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0", what)
+	c.Args = append(c.Args, "-o", "Dpkg::Options::=--refuse-confold,confnew,confdef") // The machine's settings may hide a prompt.
 	c.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
 	out, err := c.CombinedOutput()
 	if err != nil {
