@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	xrate "golang.org/x/time/rate"
@@ -45,7 +46,7 @@ type Config struct {
 	Ports map[string]int
 	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
 	DefaultQueueType string
-	// Started answers /startedz. Default: no such path.
+	// Started answers the startup probes. Default: no such paths.
 	Started func() error
 	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
 	MaxSockets int
@@ -78,6 +79,8 @@ type Server struct {
 	reporters others        // for the sampler, whose timeouts must not make requests skip a broker
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
 	signInLines xrate.Sometimes
+	// stopRefused is when Server.checkStop last found an obstacle, or nil.
+	stopRefused atomic.Pointer[time.Time]
 
 	done sync.WaitGroup
 }
@@ -114,7 +117,7 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 }
 
 // Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz,
-// /startedz, /ports, /metrics, the steps of a sign-in and /cli/rabbitmqadmin do not.
+// /ports, /metrics, the startup probes, the steps of a sign-in and /cli/rabbitmqadmin do not.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
@@ -142,6 +145,8 @@ func (s *Server) Handler() http.Handler {
 		switch {
 		case isLogin(r):
 			login.ServeHTTP(w, r)
+		case s.config.Started != nil && isStartupProbe(r):
+			s.answerStartupProbe(w)
 		case isAPI(r) && r.Method == http.MethodOptions:
 			router.options(w, r)
 		case isAPI(r):
