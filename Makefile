@@ -77,9 +77,9 @@ lint: ## lint the nested Go modules, the scripts and the page; ARGS selects from
 	@STATICCHECK=$(STATICCHECK) .ci/lint $(ARGS)
 
 # make test runs the same tests without -update, and so fails if a page is stale.
-generate: ## regenerate the generated code, and the pages of commands, arguments and metrics
+generate: ## regenerate the generated code, the Kubernetes manifest, and the pages of commands, arguments and metrics
 	$(GO) generate ./...
-	$(GO) test ./cli/command ./internal/model/catalogue ./broker/internal/api/metrics -run TestTheReferenceIsCurrent -update
+	$(GO) test ./cli/command ./internal/model/catalogue ./broker/internal/api/metrics ./internal/systemtest/kubernetes -run TestTheReferenceIsCurrent -update
 
 stress: build ## repeat the tests of whole brokers beside busy loops for DURATION (30m), and list the failures
 	@.ci/stress $(or $(DURATION),30m) $(ARGS)

@@ -60,7 +60,7 @@ func (r *release) archived(p program) ([]file, error) {
 func (r *release) manual() (files []file, _ error) {
 	for _, pattern := range []string{
 		"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/*.*", "docs/*/*.*",
-		"packaging/monitoring/*.*", "packaging/kubernetes/*.*",
+		"packaging/monitoring/*.*", "packaging/kubernetes/*.*", "packaging/chart/*.*", "packaging/chart/templates/*.*",
 	} {
 		names, err := fs.Glob(os.DirFS(r.source(".")), pattern)
 		if err != nil {

@@ -1,6 +1,6 @@
-# Three brokers that form a cluster.
+# Three brokers that form a cluster. `make generate` writes this file from packaging/chart.
 #
-# Create the secret `mirrormq` first (docs/start/kubernetes.md). It holds the brokers' cluster-secret and the
+# Create the secret mirrormq first (docs/start/kubernetes.md). It holds the brokers' cluster-secret and the
 # admin-password of the first user, admin.
 
 # Clients connect to this service. Any broker serves every queue.
@@ -165,8 +165,11 @@ spec:
           resources:
             # Publishers are blocked at 40 % of the memory. There is no CPU limit, because a
             # throttled broker looks dead to the others.
-            requests: {cpu: 500m, memory: 2Gi}
-            limits: {memory: 2Gi}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 500m
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

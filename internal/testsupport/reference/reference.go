@@ -53,14 +53,19 @@ func (p *Page) Table(header []string, rows [][]string) {
 // Check compares the page with the file at path. With -update, it writes the file first.
 func (p *Page) Check(t testing.TB, path string) {
 	t.Helper()
-	want := strings.Join(p.blocks, "\n\n") + "\n"
+	CheckFile(t, path, strings.Join(p.blocks, "\n\n")+"\n")
+}
+
+// CheckFile is Page.Check for any generated text.
+func CheckFile(t testing.TB, path, want string) {
+	t.Helper()
 	if *update {
 		testsupport.Must(t, os.WriteFile(path, []byte(want), 0o644))
 	}
 	got, err := os.ReadFile(path)
 	testsupport.Must(t, err)
 	if string(got) != want {
-		t.Errorf("%s differs from the code: run `make generate` and commit the page", path)
+		t.Errorf("%s differs from its source: run `make generate` and commit the file", path)
 	}
 }
 

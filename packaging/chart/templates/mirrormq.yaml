@@ -1,0 +1,244 @@
+{{- /*
+`make generate` writes packaging/kubernetes/mirrormq.yaml from this file, without Helm. So use only the
+functions that internal/systemtest/kubernetes/chart_test.go defines.
+
+The labels hold only the release's name, because an existing StatefulSet can't change its selector.
+*/ -}}
+{{- $name := .Release.Name }}
+{{- $labels := printf "{app.kubernetes.io/name: %s}" $name }}
+{{- $tls := .Values.tls }}
+{{- $on := .Values.listeners }}
+{{- $plain := list "stomp" "web-stomp" "mqtt" "web-mqtt" "stream" }}
+{{- $secure := list "amqps" "https" "prometheus-tls" "stomps" "web-stomps" "mqtts" "web-mqtts" "streams" }}
+{{- $ports := dict "amqp" 5672 "amqps" 5671 "http" 15672 "https" 15671 "prometheus" 15692 "prometheus-tls" 15691
+      "stomp" 61613 "stomps" 61614 "web-stomp" 15674 "web-stomps" 15673
+      "mqtt" 1883 "mqtts" 8883 "web-mqtt" 15675 "web-mqtts" 15676 "stream" 5552 "streams" 5551 }}
+{{- range $on }}
+  {{- if not (index $ports .) }}{{ fail (printf "listeners: %v is unknown; values.yaml lists the names" .) }}{{ end }}
+  {{- if and (has . $secure) (not $tls.secret) }}{{ fail (printf "listeners: %s needs tls.secret" .) }}{{ end }}
+{{- end -}}
+# Clients connect to this service. Any broker serves every queue.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  selector: {{ $labels }}
+  ports:
+    {{- range $on }}
+    - {name: {{ . }}, port: {{ index $ports . }}, targetPort: {{ . }}}
+    {{- end }}
+    # Uncomment these together with their flags below.
+    {{- range $plain }}{{ if not (has . $on) }}
+    # - {name: {{ . }}, port: {{ index $ports . }}, targetPort: {{ . }}}
+    {{- end }}{{ end }}
+---
+# This service gives each broker a DNS name for other brokers and clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-brokers
+  labels: {{ $labels }}
+spec:
+  clusterIP: None
+  # A broker becomes ready only after it reaches the others, so its name must resolve earlier.
+  publishNotReadyAddresses: true
+  selector: {{ $labels }}
+  ports:
+    - {name: backbone, port: 6222, targetPort: backbone}
+    - {name: amqp, port: 5672, targetPort: amqp}
+---
+# A node is drained only while all other brokers are ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ $labels }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-brokers
+  # The brokers found their cluster together, so none is ready before all run.
+  podManagementPolicy: Parallel
+  # Give a restarted broker time to regain leadership before the next one is upgraded.
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+    spec:
+      # Longer than --stop-timeout, within which a broker hands over its leadership.
+      terminationGracePeriodSeconds: 40
+      automountServiceAccountToken: false
+      # Kubernetes would set variables such as MIRRORMQ_PORT, which look like broker settings.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          # Make this rule required if you always have three or more nodes. If two brokers share a
+          # node, its failure costs the majority.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{ $labels }}
+            - weight: 50
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{ $labels }}
+      {{- if .Values.zones }}
+      # A volume ties its pod to a zone for good, so a pod rather waits than starts in the wrong one.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{ $labels }}
+      {{- end }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - name: mirrormq
+          image: {{ or .Values.image (fail "image: name your image, as REGISTRY/mirrormq:TAG") }}
+          args:
+            - serve
+            - --name=$(POD_NAME)
+            - --data=/var/lib/mirrormq
+            - --amqp={{ if has "amqp" $on }}0.0.0.0{{ else }}127.0.0.1{{ end }}:5672
+            - --http=0.0.0.0:15672
+            - --prometheus=0.0.0.0:15692
+            {{- range $plain }}
+            {{ if not (has . $on) }}# {{ end }}- --{{ . }}=0.0.0.0:{{ index $ports . }}
+            {{- end }}
+            {{- range $secure }}{{ if has . $on }}
+            - --{{ . }}=0.0.0.0:{{ index $ports . }}
+            {{- end }}{{ end }}
+            {{- if $tls.secret }}
+            - --tls-cert=/etc/mirrormq/tls/tls.crt
+            - --tls-key=/etc/mirrormq/tls/tls.key
+            {{- end }}
+            {{- if $tls.brokersSecret }}
+            - --cluster-tls-cert=/etc/mirrormq/brokers-tls/tls.crt
+            - --cluster-tls-key=/etc/mirrormq/brokers-tls/tls.key
+            - --cluster-tls-ca=/etc/mirrormq/brokers-tls/ca.crt
+            {{- end }}
+            - --backbone=0.0.0.0:6222
+            # The other brokers have this address with another number. Clients are given these hosts too.
+            - --discover=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).svc:6222
+            # Keep this equal to replicas.
+            - --cluster-size={{ .Values.replicas }}
+            - --stop-timeout=30s
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # All brokers need the same secret. To change it, delete all pods at once.
+            - name: MIRRORMQ_CLUSTER_SECRET
+              valueFrom: {secretKeyRef: {name: {{ $name }}, key: cluster-secret}}
+            - name: MIRRORMQ_ADMIN_USER
+              value: admin
+            - name: MIRRORMQ_ADMIN_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ $name }}, key: admin-password}}
+            # For commands such as: kubectl exec mirrormq-0 -- mirrormq status. The password must
+            # not contain characters that need URL escaping.
+            - name: MIRRORMQ_API
+              value: http://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:15672
+            - name: MIRRORMQ_URL
+              value: amqp://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:5672/
+            {{- if .Values.zones }}
+            # Kubernetes copies this label from the node. Without the label, the broker has no zone.
+            - name: MIRRORMQ_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- end }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: amqp, containerPort: 5672}
+            - {name: http, containerPort: 15672}
+            - {name: prometheus, containerPort: 15692}
+            - {name: backbone, containerPort: 6222}
+            {{- range $plain }}
+            - {name: {{ . }}, containerPort: {{ index $ports . }}}
+            {{- end }}
+            {{- range $secure }}{{ if has . $on }}
+            - {name: {{ . }}, containerPort: {{ index $ports . }}}
+            {{- end }}{{ end }}
+          # A broker has started once it has caught up and reaches the others, so that the next may stop.
+          # It may wait for an operator. Killing it would only make it start over, so it gets a day.
+          startupProbe:
+            httpGet: {path: /startedz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 43200
+          # A broker is ready if it can serve clients. Without a majority, all brokers stay unready
+          # and keep waiting.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 2
+          # This only detects a hung process. A broker exits by itself if its disk fails, and needs
+          # no restart if it can't reach the others.
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources:
+            # Publishers are blocked at 40 % of the memory. There is no CPU limit, because a
+            # throttled broker looks dead to the others.
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/mirrormq}
+            {{- if $tls.secret }}
+            - {name: tls, mountPath: /etc/mirrormq/tls, readOnly: true}
+            {{- end }}
+            {{- if $tls.brokersSecret }}
+            - {name: brokers-tls, mountPath: /etc/mirrormq/brokers-tls, readOnly: true}
+            {{- end }}
+      {{- if or $tls.secret $tls.brokersSecret }}
+      volumes:
+        {{- with $tls.secret }}
+        - {name: tls, secret: {secretName: {{ . }}}}
+        {{- end }}
+        {{- with $tls.brokersSecret }}
+        - {name: brokers-tls, secret: {secretName: {{ . }}}}
+        {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.class }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
