@@ -101,6 +101,9 @@ type Config struct {
 	// Copies is how many brokers have a copy of each queue. Default: 3, or all brokers if there are
 	// fewer. An existing data directory keeps its number of copies.
 	Copies int
+	// Zone names this broker's failure domain. The cluster spreads each group's copies over the zones.
+	// Default: none.
+	Zone string
 	// MaxMessageSize is the largest body that a publisher may send, in bytes.
 	// Default 16 MiB, at most 512 MiB. Regardless of this setting, a broker refuses bodies larger
 	// than a sixteenth of its machine's memory.

@@ -131,6 +131,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	}
 	b.alarms.DelayReserve(false)
 	member.AnnounceAddress(ctx)
+	member.AnnounceZone(ctx, b.config.Zone)
 	return nil
 }
 

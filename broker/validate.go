@@ -42,6 +42,9 @@ func (c Config) validate() error {
 	if c.Data == "" {
 		refuse("data", "data directory: none given")
 	}
+	if !membership.ValidZone(c.Zone) {
+		refuse("zone", "zone %q: use letters, digits, '-', '_', '.' and '@', at most %d characters", c.Zone, membership.MaxZone)
+	}
 	errs = append(errs, c.listeners().Check(c.clientFiles()))
 	c.validateClusterTLS(refuse)
 	if _, known := fsyncPolicies[c.Fsync]; !known {

@@ -195,6 +195,9 @@ data: /var/lib/mirrormq
 #copies: 3
 #groups: 3
 
+# This broker's failure domain. Each queue's copies are spread over the zones.
+#zone: eu-west-1a
+
 # The addresses announced to clients, for example behind a proxy. - announces none.
 #advertise-amqp: mq1.example.com:5672
 #advertise-amqps: mq1.example.com:5671

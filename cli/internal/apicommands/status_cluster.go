@@ -37,6 +37,7 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 		p.Line("%s", s.Alarm("Other machines can't reach the loopback address of "+strings.Join(names, ", ")+": change it in --backbone or --cluster"))
 	}
 	p.Line("Releases     %s; format level %d", strings.Join(releases(v, nodes), ", "), v.FormatLevel)
+	printZones(p, s, v)
 	if changes := describeChanges(v); changes != "" {
 		p.Line("Changing     %s", changes)
 	}

@@ -87,6 +87,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	if n := v.cluster.PromotionsUnclean; n > 0 {
 		alarm("%s unclean: confirmed messages may be lost", ui.Plural(n, "promotion"))
 	}
+	for _, risk := range v.cluster.ZoneRisks {
+		alarm("%s", describeZoneRisk(risk))
+	}
 	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
 		alarm("%s", line)
 	}

@@ -72,6 +72,7 @@ func serveFlags() []cli.Flag {
 		},
 		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or the stored number"},
 		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
+		text("zone", "", "`NAME` of this broker's failure domain; each queue's copies are spread over the zones"),
 		text("max-message-size", "16MiB", "largest body: `SIZE` up to 512MiB; the broker needs 16 times as much memory"),
 		text("memory-high-watermark", "0.4", "block publishers above this `SHARE` of the machine's or the cgroup's memory, or above a size (2GiB)"),
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
@@ -158,7 +159,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	var errs []error
 	refuse := func(err error) { errs = append(errs, err) }
 	config := broker.Config{
-		Name: c.String("name"), Data: c.String("data"),
+		Name: c.String("name"), Data: c.String("data"), Zone: c.String("zone"),
 		AMQP: c.String("amqp"), AMQPS: strings.TrimPrefix(c.String("amqps"), "-"), HTTP: c.String("http"), HTTPS: strings.TrimPrefix(c.String("https"), "-"),
 		Prometheus:    cmp.Or(c.String("prometheus"), prometheusBeside(c.String("http"))),
 		AdvertiseAMQP: c.String("advertise-amqp"), AdvertiseAMQPS: c.String("advertise-amqps"),

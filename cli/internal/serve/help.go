@@ -12,7 +12,7 @@ var Help = help.Layout{
 	Groups: []help.Group{
 		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
-			"cluster", "join", "cluster-name", "cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "nats",
+			"cluster", "join", "cluster-name", "cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "nats",
 		}},
 		{Title: "First user and vhost", Flags: []string{
 			"admin-user", "admin-password-file", "admin-password", "remote-guest", "no-guest", "guest-password",

@@ -12,6 +12,7 @@ const (
 	ReasonGrowing        = "growing"
 	ReasonNoConsumers    = "no_consumers"
 	ReasonOldMessages    = "old_messages"
+	ReasonZoneRisk       = "zone_risk" // concerns the cluster, so its cases have an empty vhost
 )
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
@@ -22,7 +23,7 @@ type Attention struct {
 	Cases  []Case `json:"cases"`  // those with the most messages first
 }
 
-// Case is a queue, a consumer or an exchange that needs attention.
+// Case is a queue, a consumer, an exchange or a zone that needs attention.
 type Case struct {
 	Vhost string `json:"vhost"`
 	Queue string `json:"queue,omitempty"`
@@ -42,6 +43,9 @@ type Case struct {
 	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be.
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
+	// Zone and Groups come from a ZoneRisk.
+	Zone   string   `json:"zone,omitempty"`
+	Groups []uint32 `json:"groups,omitempty"`
 }
 
 // ClientCases holds the cases that only a client's own broker can see, by reason.

@@ -21,6 +21,8 @@ type Cluster struct {
 	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
 	QueuesRelocating int `json:"queues_moving"`
+	// ZoneRisks lists the zones whose loss would stop a group.
+	ZoneRisks []ZoneRisk `json:"zone_risks,omitempty"`
 
 	FormatLevel       uint64 `json:"format_level"`
 	PromotionsTotal   uint64 `json:"promotions_total"`
@@ -43,6 +45,8 @@ type Broker struct {
 	// removed. Both are absent at format level 0.
 	Number uint64 `json:"number,omitempty"`
 	State  string `json:"state,omitempty"`
+	// Zone is the broker's failure domain, if it has one.
+	Zone string `json:"zone,omitempty"`
 	// The Leaves flag is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
 	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is what that count will be

@@ -49,6 +49,8 @@ type Member struct {
 	// give an address for this broker that differs from Backbone. The list shows whether such an
 	// address is outdated (it is in the list) or is a tunnel that an operator chose (it is not).
 	Announced []string `json:"announced,omitempty"`
+	// Zone is the broker's failure domain, or "" if it has none. It is written from ZoneLevel on.
+	Zone string `json:"zone,omitempty"`
 }
 
 // Placement says which brokers have a copy of a group.

@@ -3,6 +3,7 @@ package httpserver
 import (
 	"net/http"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -17,7 +18,11 @@ func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string
 	for _, v := range read(s.topology, (*topology.State).Vhosts) {
 		shown[v.Name] = in(v.Name)
 	}
-	writeJSON(w, shownTo(viewerOf(r), s.sampler.Attention(shown)))
+	found := shownTo(viewerOf(r), s.sampler.Attention(shown))
+	if len(args) == 0 && viewerOf(r).has(monitoring) {
+		found = append(found, sampling.ZoneAttention(s.config.Source.Cluster().ZoneRisks)...)
+	}
+	writeJSON(w, found)
 }
 
 // shownTo removes from the cases the clients that the viewer may not see.

@@ -111,6 +111,10 @@ func (s *Source) Cluster() apitypes.Cluster {
 			AlarmKinds: p.Alarm.Kinds(),
 		})
 	}
+	for i := range v.Brokers {
+		v.Brokers[i].Zone = members.ZoneOf(v.Brokers[i].Name)
+	}
+	v.ZoneRisks = cluster.ZoneRisks(members)
 	var promotions []elect.Promotion
 	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions()
 	for _, p := range slices.Backward(promotions) {

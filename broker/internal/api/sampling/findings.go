@@ -132,6 +132,18 @@ func (s *Sampler) Attention(vhosts map[string]bool) []apitypes.Attention {
 	return f.withCases()
 }
 
+// ZoneAttention returns the finding for the given risks, or nil if there are none.
+func ZoneAttention(risks []apitypes.ZoneRisk) []apitypes.Attention {
+	if len(risks) == 0 {
+		return nil
+	}
+	a := apitypes.Attention{Reason: apitypes.ReasonZoneRisk, Advice: apitypes.ZoneAdvice, Count: len(risks)}
+	for _, risk := range risks[:min(len(risks), maxShownCases)] {
+		a.Cases = append(a.Cases, apitypes.Case{Zone: risk.Zone, Groups: risk.Groups})
+	}
+	return []apitypes.Attention{a}
+}
+
 // QueueAttention returns the findings of the last round for one queue.
 func (s *Sampler) QueueAttention(name apitypes.QueueName) []apitypes.Attention {
 	s.mu.Lock()

@@ -7,6 +7,7 @@
 // The topology's member list records this as the group's placement, and [Layout] is this broker's
 // view of that list. The founders (the brokers that create a cluster) compute the first placement
 // from their names (placement.go). Later, [Rebalance] or an operator (pin.go) changes the placement.
+// Rebalancing also spreads each group over the brokers' zones (zones.go).
 // assignment.go answers a different question: which group gets a new queue.
 //
 // # How does a joining broker get its copies?

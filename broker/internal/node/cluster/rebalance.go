@@ -9,9 +9,11 @@ import (
 )
 
 // WithGroups adds queue groups to the member list until it has the given number. It returns the new
-// list, or nil if there are enough groups already. A new group goes to the brokers with the fewest
-// copies. Among those brokers, the one that leads the fewest groups becomes the preferred leader. The
-// group's log begins with the current raft ids of the group's brokers. The callback reports whether a
+// list, or nil if there are enough groups already. A new group is spread over the zones, and goes to the
+// brokers with the fewest copies. Among those brokers, the one that leads the fewest groups becomes
+// the preferred leader.
+//
+// The group's log begins with the current raft ids of the group's brokers. The callback reports whether a
 // broker is reachable. Unreachable brokers get a copy only as a last resort, and drained ones after them.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
@@ -33,8 +35,13 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 		}
 		return 1
 	}
-	base.SortStable(all, func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), cmp.Compare(a.copies, b.copies)) })
-	chosen := all[:min(int(m.Copies), len(all))]
+	var chosen []*share
+	var taken []uint64
+	for range min(int(m.Copies), len(all)) {
+		better := byZoneThenCopies(m, taken)
+		best := slices.MinFunc(freeOf(all, taken), func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), better(a, b)) })
+		chosen, taken = append(chosen, best), append(taken, best.number)
+	}
 	base.SortStable(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
 	for _, s := range chosen {
 		p.Brokers = append(p.Brokers, s.number)
@@ -56,6 +63,17 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 type share struct {
 	number        uint64
 	copies, leads int
+}
+
+func byCopies(a, b *share) int { return cmp.Compare(a.copies, b.copies) }
+
+// freeOf returns the shares of all but the given brokers.
+func freeOf(all []*share, brokers []uint64) []*share {
+	return slices.DeleteFunc(slices.Clone(all), func(s *share) bool { return slices.Contains(brokers, s.number) })
+}
+
+func withoutBroker(brokers []uint64, number uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(brokers), func(other uint64) bool { return other == number })
 }
 
 // sharesOf returns the shares of the active brokers, ordered by broker number.
@@ -88,6 +106,7 @@ func sharesOf(m *topology.Members) (all []*share) {
 //   - One of the group's brokers is draining. However, that broker keeps its copy if the broker will
 //     stay in the cluster and no other broker can take the copy.
 //   - The group has too few or too many copies.
+//   - One zone has at least two more of the group's copies than another zone.
 //   - One broker has at least two more copies than another broker, or is the preferred leader of at
 //     least two more groups.
 //
@@ -120,16 +139,37 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	if len(active) == 0 {
 		return nil
 	}
-	byCopies := func(a, b *share) int { return cmp.Compare(a.copies, b.copies) }
-	most, least := slices.MaxFunc(active, byCopies), leastOf(active, up, byCopies)
-	if least != nil && most.copies > least.copies+1 {
-		if g := groupToRebalance(m, most, least); g > 0 {
-			brokers := slices.Clone(m.Groups[g].Brokers)
-			brokers[slices.Index(brokers, most.number)] = least.number
-			return withPlacement(m, g, brokers)
-		}
+	if next := withZonesSpread(m, active, up); next != nil {
+		return next
+	}
+	if next := withCopiesSpread(m, active, up); next != nil {
+		return next
 	}
 	return withLeadersSpread(m, active)
+}
+
+// withCopiesSpread moves one copy from the broker with the most copies to the reachable broker with the
+// fewest. Zones may forbid that, so a cluster with zones also tries the other pairs of brokers. It returns
+// the new member list, or nil if no move helps.
+func withCopiesSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
+	sources := slices.Clone(active)
+	base.SortStable(sources, func(a, b *share) int { return byCopies(b, a) })
+	destinations := slices.DeleteFunc(slices.Clone(active), func(s *share) bool { return !up(s.number) })
+	base.SortStable(destinations, byCopies)
+	for _, from := range sources {
+		for _, to := range destinations {
+			if from.copies <= to.copies+1 {
+				break
+			}
+			if g := groupToRebalance(m, from, to); g > 0 {
+				return withCopyMoved(m, g, from, to)
+			}
+			if !hasZones(m) {
+				return nil
+			}
+		}
+	}
+	return nil
 }
 
 // shouldReverse reports whether a rebalancing step should be reversed. That is the case if a
@@ -168,13 +208,6 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
 	}
-	var free []*share
-	for _, s := range active {
-		if !slices.Contains(brokers, s.number) {
-			free = append(free, s)
-		}
-	}
-	next := leastOf(free, up, func(a, b *share) int { return cmp.Compare(a.copies, b.copies) })
 	leaving := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
 	if leaving < 0 {
 		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
@@ -182,6 +215,14 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	if leaving < 0 {
 		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return !isActive(number) })
 	}
+	staying := brokers
+	if leaving >= 0 {
+		staying = withoutBroker(brokers, brokers[leaving])
+	} else if len(brokers) == int(m.Copies) {
+		return nil
+	}
+	free := freeOf(active, brokers)
+	next := leastOf(free, up, byZoneThenCopies(m, staying))
 	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
 	wanted := slices.Clone(brokers)
 	switch {
@@ -196,16 +237,7 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	case next != nil && len(brokers) < int(m.Copies):
 		wanted = append(wanted, next.number)
 	case leaving < 0 && len(brokers) > int(m.Copies):
-		most := 0 // The broker with the most copies gives up its copy of this group.
-		copies := func(number uint64) int {
-			return active[slices.IndexFunc(active, func(s *share) bool { return s.number == number })].copies
-		}
-		for i, number := range brokers {
-			if copies(number) >= copies(brokers[most]) {
-				most = i
-			}
-		}
-		wanted = slices.Delete(wanted, most, most+1)
+		wanted = withoutBroker(brokers, worstPlaced(m, active, brokers).number)
 	default:
 		return nil
 	}
@@ -213,6 +245,19 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 		return nil // Without a reachable majority, the new placement could not confirm anything.
 	}
 	return wanted
+}
+
+// worstPlaced returns the active broker that should be the first to give up its copy of a group, or nil if none
+// of the group's brokers is active. In the group's fullest zone, it is the last broker with the most copies.
+func worstPlaced(m *topology.Members, active []*share, brokers []uint64) (worst *share) {
+	compare := byZoneThenCopies(m, brokers)
+	for _, number := range brokers {
+		i := slices.IndexFunc(active, func(s *share) bool { return s.number == number })
+		if i >= 0 && (worst == nil || compare(active[i], worst) >= 0) {
+			worst = active[i]
+		}
+	}
+	return worst
 }
 
 // IsMajority reports whether a majority of the given brokers is reachable.
@@ -259,10 +304,14 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 
 // groupToRebalance returns a group that has a copy on the source broker and none on the destination
 // broker, or 0 if there is no such group. It favors groups whose preferred leader is not the source.
+// It skips groups that the move would spread worse over the zones.
 func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
 		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) {
+			continue
+		}
+		if zoneGain(m, brokers, from.number, to.number) < 0 {
 			continue
 		}
 		if found == 0 || brokers[0] != from.number {
@@ -273,6 +322,12 @@ func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 		}
 	}
 	return found
+}
+
+func withCopyMoved(m *topology.Members, g int, from, to *share) *topology.Members {
+	brokers := slices.Clone(m.Groups[g].Brokers)
+	brokers[slices.Index(brokers, from.number)] = to.number
+	return withPlacement(m, g, brokers)
 }
 
 func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {

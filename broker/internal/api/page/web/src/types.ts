@@ -38,9 +38,10 @@ export type Attention =
   | "redelivery_loop"
   | "growing"
   | "no_consumers"
-  | "old_messages";
+  | "old_messages"
+  | "zone_risk";
 
-/** Case is a queue, a consumer or an exchange that needs attention. */
+/** Case is a queue, a consumer, an exchange or a zone that needs attention. */
 export interface Case {
   vhost: string;
   queue?: string;
@@ -53,6 +54,8 @@ export interface Case {
   cause?: string;
   dead_letters?: boolean;
   age?: number;
+  zone?: string;
+  groups?: number[];
 }
 
 export interface Finding {

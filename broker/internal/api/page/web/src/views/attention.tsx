@@ -19,6 +19,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   growing: ["growing", "warn", "Its minimum length has risen for two minutes in a row"],
   no_consumers: ["no consumer", "warn", "It has messages, but no consumer"],
   old_messages: ["old messages", "warn", "The oldest message has waited for more than an hour"],
+  zone_risk: ["depends on a zone", "warn", "The loss of one zone would stop a group"],
 };
 
 function Reason({ reason }: { reason: Attention }) {
@@ -105,6 +106,10 @@ const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
       .
     </>
   ),
+  zone_risk: ({ groups = [] }) => {
+    const names = groups.map((g) => (g === 0 ? "0 (the topology)" : g));
+    return `Losing this zone would stop ${names.length === 1 ? "group" : "groups"} ${names.join(", ")}.`;
+  },
   stuck_consumers: (c) => (
     <>
       <Client of={c} /> holds {plural(c.messages ?? 0, "message")}, and has acknowledged none for {duration(c.age ?? 0)}
@@ -140,8 +145,8 @@ function Row({ finding, ofQueue }: { finding: Finding; ofQueue?: boolean }) {
   const { reason, advice, count: all, cases } = finding;
   const story = stories[reason];
   const lines = (story ? cases : []).map((c) => (
-    <div key={[c.vhost, c.queue, c.exchange, c.channel_details?.name, c.consumer_tag].join("\n")}>
-      {!ofQueue && <Subject of={c} />}
+    <div key={[c.vhost, c.queue, c.exchange, c.channel_details?.name, c.consumer_tag, c.zone].join("\n")}>
+      {!ofQueue && (c.zone ? <code>{c.zone}</code> : <Subject of={c} />)}
       {!ofQueue && ": "}
       {story?.(c)}
     </div>

@@ -1,0 +1,11 @@
+package apitypes
+
+// ZoneRisk names the groups that would have no majority without one zone. Group 0 is the topology.
+type ZoneRisk struct {
+	Zone   string   `json:"zone"`
+	Groups []uint32 `json:"groups"`
+}
+
+// ZoneAdvice tells the operator what to do about a ZoneRisk.
+const ZoneAdvice = "Use at least three zones and three copies, with fewer than half of the brokers in each zone. " +
+	"Copies then move by themselves, unless their group is fixed."
