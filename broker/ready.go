@@ -139,7 +139,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if b.life.CutOff() != nil {
+		if b.life.CutOff() != nil || b.cluster.AwaitsFirstEntry() {
 			b.refuseClients()
 		}
 	}

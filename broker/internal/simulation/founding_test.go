@@ -155,6 +155,14 @@ func TestAMajorityFoundsAClusterThatTheLastBrokerEnters(t *testing.T) {
 	})
 }
 
+func TestAllFoundersWaitWhileTwoAreCutApart(t *testing.T) {
+	playFounding(t, 1, "all", func(r *run) []func() error {
+		r.World.Cut(r.hosts[1].Host, r.hosts[2].Host)
+		heal := func(h *host) { r.World.Heal(r.hosts[1].Host, h.Host) }
+		return []func() error{do((*host).switchOn, r.hosts...), r.keepWaiting(r.hosts...), do(heal, r.hosts[2]), r.awaitHealth}
+	})
+}
+
 func TestTwoClustersWithOneListRefuseEachOther(t *testing.T) {
 	playFounding(t, 1, "majority", func(r *run) []func() error {
 		old, pair := r.hosts[0], r.hosts[1:]

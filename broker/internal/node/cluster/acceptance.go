@@ -154,6 +154,10 @@ func (c *Cluster) rewrite(write func() error) error {
 	return ErrDataLost
 }
 
+// AwaitsFirstEntry reports whether this member's topology is still empty. The others may still be
+// founding, although this broker reaches them.
+func (c *Cluster) AwaitsFirstEntry() bool { return !c.Alone() && !c.hasEntries(entry.Topology) }
+
 func (c *Cluster) hasEntries(g entry.GroupID) bool {
 	_, last, _ := c.Log.Bounds(g)
 	return last.Index > 0
