@@ -29,6 +29,7 @@ type service struct {
 	ReadOnly        bool                                  `yaml:"read_only"`
 	DependsOn       map[string]struct{ Condition string } `yaml:"depends_on"`
 	PostStart       []struct{ Command []string }          `yaml:"post_start"`
+	Restart         string                                `yaml:"restart"`           // The tests restart containers themselves.
 	StopGracePeriod string                                `yaml:"stop_grace_period"` // The tests never kill a stopping container.
 }
 
