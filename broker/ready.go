@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -31,6 +32,12 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := b.awaitTopology(ctx); err != nil {
 		return err
 	}
+	var watching sync.WaitGroup
+	watching.Go(func() { b.watchMajority(ctx) })
+	defer func() {
+		cancel(nil)
+		watching.Wait()
+	}()
 	b.life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
 	if err := retryOnTimeout(func() error { return b.metadata.CatchUp(ctx) }); err != nil {
 		return err
@@ -77,6 +84,15 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// watchMajority refuses clients if the majority is lost before ctx ends. The rest of the start may then wait for ever.
+func (b *Broker) watchMajority(ctx context.Context) {
+	for base.Sleep(ctx, leaderTimeout) == nil {
+		if b.life.CutOff() != nil {
+			b.refuseClients()
+		}
+	}
 }
 
 // retryOnTimeout runs an operation that needs a majority, and retries it on timeout. The majority
