@@ -1,0 +1,60 @@
+# shellcheck shell=bash
+# The shared part of the scripts that run our packages under systemd, Docker and RabbitMQ's operator.
+# Each of them works in namespaces of its own, which .ci/kube makes, and which have no route to the outside.
+set -euo pipefail
+: "${MIRRORMQ:?run this script through make suite}"
+self=$(readlink -f "$0")
+suite=${self##*/}
+cd "${self%/*}/../../.." || exit
+kube=$PWD/.ci/kube
+unset "${!MIRRORMQ_@}" # The caller's variables may name another broker.
+
+say() { echo "$suite: $(date +%T) $*"; }
+fail() { echo "$suite: FAILED: $*" >&2; exit 1; }
+
+# prepare KIND: builds a kind of package from the tested program into $work/dist. If this machine can't run
+# the suite, it skips the suite. After a failure, the script's function "explain" prints the logs.
+prepare() {
+    local why
+    why=$("$kube" check) || { echo "$suite: skipped: $why"; exit 0; }
+    work=$(mktemp -d)
+    export work NAME=mq-$suite-$$
+    trap 'rm -rf --one-file-system "$work"' EXIT
+    "$kube" install
+    SOURCE_DATE_EPOCH=1700000000 "$GO" -C packaging run . -out "$work/dist" -kinds "$1" -platforms linux/amd64 -binary "$MIRRORMQ" >/dev/null
+    trap '[ $? = 0 ] || explain || true; "$kube" down || true; rm -rf --one-file-system "$work"' EXIT
+}
+
+# prints PATTERN COMMAND…: the command must succeed, and a line of its output must match.
+prints() {
+    local output
+    output=$("${@:2}" 2>&1) && grep -qE -- "$1" <<<"$output" || fail "${*:2} should succeed and print \"$1\", but printed: $output"
+}
+
+# eventually COMMAND…: repeats a command until it succeeds. The limit only ends a run that would hang.
+eventually() {
+    local end=$((SECONDS + 400)) output
+    until output=$("$@" 2>&1); do
+        [ $SECONDS -lt $end ] || fail "timed out: $*: $output"
+        sleep 2
+    done
+}
+
+# store LABEL COMMAND…: publishes 100 messages to the queue "orders", and records them if all are confirmed.
+# The command runs mirrormq.
+store() {
+    local messages
+    messages=$(seq -f "$1-%g" 100)
+    "${@:2}" publish --quiet --declare orders <<<"$messages" && echo "$messages" >>"$work/confirmed"
+}
+
+# check_stored COMMAND…: empties the queue, which must hold all messages that were recorded since the last check.
+check_stored() {
+    local lost
+    [ -s "$work/confirmed" ] || fail "no message was confirmed"
+    "$@" consume --quiet orders >"$work/consumed"
+    lost=$(comm -23 <(sort "$work/confirmed") <(sort "$work/consumed"))
+    [ -z "$lost" ] || fail "BROKEN PROMISE: $(wc -l <<<"$lost") confirmed messages are lost, such as ${lost%%$'\n'*}"
+    say "all $(wc -l <"$work/confirmed") confirmed messages have arrived"
+    rm "$work/confirmed"
+}
