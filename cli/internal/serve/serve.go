@@ -71,6 +71,7 @@ func serve(c *cli.Context) error {
 	go memory.Follow(following, config.Logger)
 	systemd := &supervisor{logger: config.Logger}
 	defer systemd.release()
+	systemd.tell(statusStarting)
 	for {
 		err := serveOnce(c, config, received, systemd)
 		if staysUp(config, err) {

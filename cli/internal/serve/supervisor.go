@@ -38,6 +38,9 @@ func (newcomer) Condition() string {
 }
 func (newcomer) CheckProgress(context.Context) error { return nil }
 
+// statusStarting stands until the broker is ready, or has to wait for others.
+const statusStarting = "STATUS=starting: the broker reads its log, and catches up with its cluster"
+
 func (s *supervisor) tell(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		s.logger.Warn("cannot send the broker's status to the supervisor", "err", err)

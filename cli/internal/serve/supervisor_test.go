@@ -54,6 +54,7 @@ func TestTheSupervisorReceivesTheBrokersStatus(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "mirrormq.yaml")
 	save(t, config, "stop-timeout: 20s")
 	cmd := serveApart(t, config, clitest.NewWatched())
+	told(statusStarting)
 	told("READY=1\nSTATUS=clients are served")
 	told("WATCHDOG=1")
 	told("WATCHDOG=1")
@@ -88,7 +89,7 @@ func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	next := supervise(t)
 	p := serveWithoutMajority(t)
 	const waits = "STATUS=clients have to wait: b1 has no majority of the brokers: it can't reach b2, b3"
-	for _, want := range []string{"READY=1\n" + waits, waits + "\nWATCHDOG=1", waits + "\nWATCHDOG=1"} {
+	for _, want := range []string{statusStarting, "READY=1\n" + waits, waits + "\nWATCHDOG=1", waits + "\nWATCHDOG=1"} {
 		if got := next(); got != want {
 			t.Fatalf("the supervisor got %q, want %q", got, want)
 		}
@@ -108,7 +109,7 @@ func TestABrokerThatWaitsToJoinCountsAsStarted(t *testing.T) {
 	defer l.Close()
 	clitest.Start(t, "serve", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--backbone", "127.0.0.1:0", "--join", l.Addr().String())
 	const waits = "STATUS=clients have to wait: the cluster has not admitted this broker yet"
-	for _, want := range []string{"READY=1\n" + waits, waits + "\nWATCHDOG=1"} {
+	for _, want := range []string{statusStarting, "READY=1\n" + waits, waits + "\nWATCHDOG=1"} {
 		if got := next(); got != want {
 			t.Fatalf("the supervisor got %q, want %q", got, want)
 		}
