@@ -12,7 +12,8 @@ const (
 	ReasonGrowing        = "growing"
 	ReasonNoConsumers    = "no_consumers"
 	ReasonOldMessages    = "old_messages"
-	ReasonZoneRisk       = "zone_risk" // concerns the cluster, so its cases have an empty vhost
+	ReasonZoneRisk       = "zone_risk"     // concerns the cluster, so its cases have an empty vhost
+	ReasonOtherCluster   = "other_cluster" // does too
 )
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
@@ -23,7 +24,7 @@ type Attention struct {
 	Cases  []Case `json:"cases"`  // those with the most messages first
 }
 
-// Case is a queue, a consumer, an exchange or a zone that needs attention.
+// Case is a queue, a consumer, an exchange, a zone or a broker that needs attention.
 type Case struct {
 	Vhost string `json:"vhost"`
 	Queue string `json:"queue,omitempty"`
@@ -43,6 +44,8 @@ type Case struct {
 	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be.
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
+	// Broker belongs to another cluster.
+	Broker string `json:"broker,omitempty"`
 	// Zone and Groups come from a ZoneRisk.
 	Zone   string   `json:"zone,omitempty"`
 	Groups []uint32 `json:"groups,omitempty"`

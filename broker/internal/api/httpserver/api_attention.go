@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -20,7 +21,9 @@ func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string
 	}
 	found := shownTo(viewerOf(r), s.sampler.Attention(shown))
 	if len(args) == 0 && viewerOf(r).has(monitoring) {
-		found = append(found, sampling.ZoneAttention(s.config.Source.Cluster().ZoneRisks)...)
+		cluster := s.config.Source.Cluster()
+		found = slices.Insert(found, 0, sampling.OtherClusterAttention(cluster.Brokers)...)
+		found = append(found, sampling.ZoneAttention(cluster.ZoneRisks)...)
 	}
 	writeJSON(w, found)
 }

@@ -132,6 +132,24 @@ func (s *Sampler) Attention(vhosts map[string]bool) []apitypes.Attention {
 	return f.withCases()
 }
 
+// OtherClusterAttention returns the finding for the brokers that belong to another cluster, or nil if none does.
+func OtherClusterAttention(brokers []apitypes.Broker) []apitypes.Attention {
+	a := apitypes.Attention{
+		Reason: apitypes.ReasonOtherCluster,
+		Advice: "Choose the cluster to keep. Back up the other one's messages, and then empty its data directories.",
+	}
+	for _, b := range brokers {
+		if b.OtherCluster {
+			a.Cases = append(a.Cases, apitypes.Case{Broker: b.Name})
+			a.Count++
+		}
+	}
+	if a.Count == 0 {
+		return nil
+	}
+	return []apitypes.Attention{a}
+}
+
 // ZoneAttention returns the finding for the given risks, or nil if there are none.
 func ZoneAttention(risks []apitypes.ZoneRisk) []apitypes.Attention {
 	if len(risks) == 0 {

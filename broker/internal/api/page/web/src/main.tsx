@@ -51,7 +51,6 @@ function Troubles() {
   const { data } = usePoll<ClusterInfo>("cluster", 10_000);
   const brokers = data?.brokers.filter((b) => b.state !== "removed") ?? [];
   const down = brokers.filter((b) => !b.running);
-  const foreign = brokers.filter((b) => b.other_cluster).map((b) => b.name);
   const alarms = new Map<string, string[]>();
   for (const { name, alarm } of brokers) {
     if (alarm) alarms.set(alarm, [...(alarms.get(alarm) ?? []), name]);
@@ -66,11 +65,6 @@ function Troubles() {
           {advice(alarm)}
         </p>
       ))}
-      {foreign.length > 0 && (
-        <p class="trouble" role="alert">
-          <b>Another cluster has {foreign.join(", ")}.</b> Keep one cluster, and empty the other's data directories.
-        </p>
-      )}
       {down.length > 0 && (
         <p class="trouble" role="alert">
           <b>{down.map((b) => b.name).join(", ")} can't be reached.</b>{" "}

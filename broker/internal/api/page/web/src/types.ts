@@ -39,6 +39,7 @@ export type Attention =
   | "growing"
   | "no_consumers"
   | "old_messages"
+  | "other_cluster"
   | "zone_risk";
 
 /** Case is a queue, a consumer, an exchange or a zone that needs attention. */
@@ -56,6 +57,7 @@ export interface Case {
   age?: number;
   zone?: string;
   groups?: number[];
+  broker?: string;
 }
 
 export interface Finding {

@@ -9,6 +9,7 @@ import { FailingShovel, LinksDown, useFailingShovels, useLinksDown } from "./lin
 import { explain } from "./removed";
 
 const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
+  other_cluster: ["second cluster", "bad", "A listed broker belongs to another cluster"],
   unavailable: ["unavailable", "bad", "It has no reachable leader"],
   discarding: ["discards", "bad", "It has discarded messages in the last 15 minutes"],
   broken_dead_letter_exchange: ["broken dead-lettering", "bad", "Its dead letters can reach no queue"],
@@ -106,6 +107,7 @@ const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
       .
     </>
   ),
+  other_cluster: () => "This broker belongs to another cluster.",
   zone_risk: ({ groups = [] }) => {
     const names = groups.map((g) => (g === 0 ? "0 (the topology)" : g));
     return `Losing this zone would stop ${names.length === 1 ? "group" : "groups"} ${names.join(", ")}.`;
@@ -145,8 +147,8 @@ function Row({ finding, ofQueue }: { finding: Finding; ofQueue?: boolean }) {
   const { reason, advice, count: all, cases } = finding;
   const story = stories[reason];
   const lines = (story ? cases : []).map((c) => (
-    <div key={[c.vhost, c.queue, c.exchange, c.channel_details?.name, c.consumer_tag, c.zone].join("\n")}>
-      {!ofQueue && (c.zone ? <code>{c.zone}</code> : <Subject of={c} />)}
+    <div key={[c.vhost, c.queue, c.exchange, c.channel_details?.name, c.consumer_tag, c.zone, c.broker].join("\n")}>
+      {!ofQueue && (c.zone || c.broker ? <code>{c.zone ?? c.broker}</code> : <Subject of={c} />)}
       {!ofQueue && ": "}
       {story?.(c)}
     </div>
