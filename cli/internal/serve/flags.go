@@ -71,9 +71,6 @@ func serveFlags() []cli.Flag {
 			Name: "cluster-name", EnvVars: envName("cluster-name"), DefaultText: "the stored name, or the first broker's",
 			Usage: "`NAME` of the cluster, for federation and metrics; give each broker the same value",
 		},
-		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or the stored number"},
-		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
-		text("zone", "", "`NAME` of this broker's failure domain; each queue's copies are spread over the zones"),
 		text("max-message-size", "16MiB", "largest body: `SIZE` up to 512MiB; the broker needs 16 times as much memory"),
 		text("memory-high-watermark", "0.4", "block publishers above this `SHARE` of the machine's or the cgroup's memory, or above a size (2GiB)"),
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
@@ -99,8 +96,17 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, foundingFlags(), protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, placementFlags(), foundingFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+// placementFlags returns the flags that say where the copies of queues go.
+func placementFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or the stored number"},
+		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
+		&cli.StringFlag{Name: "zone", EnvVars: envName("zone"), Usage: "`NAME` of this broker's failure domain; each queue's copies are spread over the zones"},
+	}
 }
 
 // foundingFlags returns the flags that say how brokers find each other, and when they found a cluster.
