@@ -47,6 +47,7 @@ func TestThousandsPauseWithinAFrame(t *testing.T) {
 				pause(t, visitTime)
 			}
 			wait.For(t, "all messages", func() bool { return n.queue(one.queue()).Ready >= thousands })
+			n.expectLargeMessage()        // That waits for the alarm's end.
 			_, _, _ = n.bystander.since() // It may have waited, because these neighbours publish.
 			n.checkBystander()
 		})
