@@ -50,14 +50,14 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			return context.Cause(ctx)
 		case len(found.clusters) > 0:
 			return m.joinInstead(ctx, f, found.clusters)
-		case a.IsExpected, len(before.Missing) == 0:
+		case a.IsExpected, len(before.Missing)+len(found.unknown) == 0:
 			return m.endFounding()
 		case !f.NeedsAll && isUnopposed && len(a.Agreed) >= len(a.Missing) && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
 				"missing", a.Missing, "to prevent it", "--founders all")
 			return m.endFounding()
-		case isDue && len(a.Missing) > 0:
-			f.Waits("this broker has no data, and founds no cluster without " + strings.Join(a.Missing, ", "))
+		case isDue && len(a.Missing)+len(found.unknown) > 0:
+			f.Waits(found.whyWait(a.Missing))
 		}
 		select {
 		case <-m.Cluster.AcceptanceChanged():
@@ -140,10 +140,13 @@ func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 				return err
 			}
 			return l.enter(l.Config().Peers, members, f.Identity)
-		case len(missing) == 0:
+		case len(missing) > 0:
+			f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))
+		case len(found.unknown) > 0 && !hasData:
+			f.Waits(found.whyWait(nil))
+		default:
 			return nil
 		}
-		f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))
 		_ = base.Sleep(ctx, surveyInterval) // The next round checks ctx.
 	}
 }

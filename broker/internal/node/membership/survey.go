@@ -1,12 +1,14 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -42,6 +44,19 @@ type survey struct {
 	empty []string
 	// mayHaveData is true if a listed broker was reached, and has not said that it is empty.
 	mayHaveData bool
+	// refusal says why a listed broker has refused the login, or is "".
+	refusal string
+	// unknown holds the addresses of the Service's other pods that have not answered. They may have a cluster.
+	unknown []string
+}
+
+// whyWait returns the reason for a wait, given the listed brokers that have not agreed.
+func (s survey) whyWait(missing []string) string {
+	if len(missing) == 0 {
+		return "this broker founds no cluster while other pods of its Service don't answer: " + strings.Join(s.unknown, ", ")
+	}
+	hint := cmp.Or(s.refusal, `if they run, see "Founding" in the manual`)
+	return "this broker has no data, and founds no cluster without " + strings.Join(missing, ", ") + "; " + hint
 }
 
 func (m *Member) answerSurvey(r joinRequest) *standing {
@@ -56,7 +71,11 @@ func (l *Link) survey(ctx context.Context, f Founding, names []string) (s survey
 		return s
 	}
 	asked := make(map[string]string) // names by address; "" for any name
-	for _, at := range lookUp(ctx, f.Service) {
+	pods := lookUp(ctx, f.Service)
+	if len(pods) > 0 && f.NeedsAll {
+		s.unknown = otherPods(pods, lookUp(ctx, config.Peers[config.Name]))
+	}
+	for _, at := range pods {
 		asked[at] = ""
 	}
 	for _, name := range names {
@@ -81,7 +100,13 @@ func (l *Link) survey(ctx context.Context, f Founding, names []string) (s survey
 func (s *survey) add(at, name string, reply []byte, err error) {
 	var answer joinAnswer
 	isListed := name != ""
+	if err == nil {
+		s.unknown = slices.DeleteFunc(s.unknown, func(other string) bool { return other == at })
+	}
 	switch {
+	case isListed && errors.Is(err, backbone.ErrRefused): // The broker runs, with another secret for example.
+		s.mayHaveData = true
+		s.refusal = min(cmp.Or(s.refusal, err.Error()), err.Error()) // The same one in each survey, so that it is logged once.
 	case err != nil && !errors.Is(err, backbone.ErrNoAnswer): // The broker is silent.
 	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil:
 		s.mayHaveData = s.mayHaveData || isListed
@@ -93,6 +118,16 @@ func (s *survey) add(at, name string, reply []byte, err error) {
 	default:
 		s.clusters = append(s.clusters, at)
 	}
+}
+
+// otherPods returns the Service's addresses without this broker's. It returns none if the Service lacks this
+// broker, because its name may then be an ordinary domain.
+func otherPods(pods, own []string) []string {
+	isOwn := func(at string) bool { return slices.Contains(own, at) }
+	if !slices.ContainsFunc(pods, isOwn) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Sorted(slices.Values(pods)), isOwn)
 }
 
 // lookUp returns the addresses behind HOST:PORT. It returns none for "", or if the name doesn't resolve.
