@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
@@ -31,7 +32,7 @@ func (c Config) withDiscovered() (Config, error) {
 	switch {
 	case c.clustered() || c.NATS != "":
 		return c, setting.Errorf("discover", "discover: it can't be combined with cluster, join or nats")
-	case stem == "" || label != stem+strconv.Itoa(own) || own >= maxClusterSize:
+	case !isHostAndPort(host, port) || stem == "" || label != stem+strconv.Itoa(own) || own >= maxClusterSize:
 		return c, setting.Errorf("discover", "discover %q: write this broker's HOST:PORT, with a number from 0 to %d, as in mq-0.brokers:6222",
 			c.Discover, maxClusterSize-1)
 	case nameLabel != label:
@@ -47,6 +48,12 @@ func (c Config) withDiscovered() (Config, error) {
 	setDefault(&c.Founders, foundersAll)
 	setDefault(&c.Backbone, net.JoinHostPort("0.0.0.0", port))
 	return c, nil
+}
+
+// isHostAndPort catches a list, and a variable that was not expanded.
+func isHostAndPort(host, port string) bool {
+	number, err := strconv.ParseUint(port, 10, 16)
+	return err == nil && number > 0 && membership.ValidName(host) && !strings.Contains(host, "..")
 }
 
 // discoveryService returns the HOST:PORT of the headless Service that names the pods, or "".

@@ -23,6 +23,10 @@ func TestDiscoveryComputesTheList(t *testing.T) {
 		{"mq-01", "mq-01.pods:7", 3, "with a number"},
 		{"mq-64", "mq-64.pods:7", 3, "with a number"},
 		{"10", "10.0.0.1:7", 3, "with a number"},
+		{"mq-1", "mq-1.pods:0", 3, "HOST:PORT"},
+		{"mq-1", "mq-1..pods:7", 3, "HOST:PORT"},
+		{"mq-1", "mq-1.$(NS):7", 3, "HOST:PORT"},
+		{"mq-1", "mq-1.pods,mq-2.pods:7", 3, "HOST:PORT"},
 		{"mq-1", "", 3, "only with discover"},
 	} {
 		config, err := Config{Name: c.name, Data: t.TempDir(), Discover: c.at, ClusterSize: c.size}.complete()

@@ -14,6 +14,7 @@ import (
 
 func TestCheckProgressReportsStuckLoop(t *testing.T) {
 	b := StartInMemory(t, 1)
+	b.life.SetCluster(b.cluster) // A real start does that before any loop runs.
 	directory := t.TempDir()
 	l, err := log.Open(directory, log.Options{})
 	testsupport.Must(t, err)

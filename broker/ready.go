@@ -142,6 +142,7 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 // leaderTimeout, the broker refuses clients for the rest of the wait.
 func (b *Broker) awaitTopology(ctx context.Context) error {
 	if b.cluster.AwaitsReplace() {
+		b.listeners.Refuse()
 		b.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + b.config.Name)
 		if err := b.awaitOthers(func() error { return b.awaitReplace(ctx) }); err != nil {
 			return err

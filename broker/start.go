@@ -66,7 +66,9 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if b.listeners, err = listeners.Open(c.listeners(), b.certificates.clients); err != nil {
 		return err
 	}
-	if c.Discover != "" { // A pod's probe may be a TCP connection, which must fail until the broker is ready.
+	// A probe may be a TCP connection, which should fail until the broker is ready. But with the settings of earlier
+	// releases, clients may connect during the start.
+	if c.Discover != "" || c.Founders == foundersAll {
 		b.listeners.Refuse()
 	}
 	if b.log, err = c.openLog(registry); err != nil {

@@ -146,6 +146,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: discoverySize, do: clusterSize},
 	{key: discoverySuffix, do: discoveryDetail},
 	{key: discoveryDomain, do: discoveryDetail},
+	{key: "cluster_formation.k8s.ordinal_start", why: "discovery numbers the pods from 0", risky: unless("0")},
 	{key: "cluster_formation.k8s.*", why: "discovery computes the pods' names, and doesn't ask Kubernetes"},
 	{key: "cluster_formation.*", why: "list all brokers in --cluster, or some running brokers in --join"},
 	{key: distributionHost, do: ignore}, // See addBackbone.
