@@ -17,6 +17,7 @@ var upgradeCommands = []command{
 	{"await_online_synchronized_mirror", "", "does the same as await_online_quorum_plus_one", 0, 0, 2 * time.Minute, connected, awaitSafeStop},
 	{"drain", "", "closes the ports and connections of clients, until revive or a restart", 0, 0, 0, connected, drain},
 	{"revive", "", "serves clients again after drain", 0, 0, 0, connected, revive},
+	{"post_upgrade", "", "changes nothing, because the cluster balances leaders on its own", 0, 0, 0, connected, postUpgrade},
 }
 
 // stopPoll is the time between two checks. Each check asks all brokers.
@@ -57,4 +58,9 @@ func drain(ctx context.Context, x *ctl, _ []string) error {
 func revive(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Will put node %s back into regular operating mode.", x.broker)
 	return x.adjust(ctx, apitypes.Settings{Clients: apitypes.ClientsServed})
+}
+
+func postUpgrade(_ context.Context, x *ctl, _ []string) error {
+	x.say("Nothing to do after the upgrade: the cluster balances leaders on its own.")
+	return nil
 }

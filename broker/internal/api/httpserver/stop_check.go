@@ -94,6 +94,8 @@ func (v survey) checkStop() (check apitypes.StopCheck) {
 	for id, g := range base.InKeyOrder(groups) {
 		switch {
 		case !slices.Contains(g.Members, v.self):
+		case len(g.Members) < 3 && v.views[v.self].RebalancesLeft > 0:
+			return apitypes.StopCheck{Obstacle: fmt.Sprintf("group %d has fewer than 3 copies, and copies are still being placed", id)}
 		case len(g.Members) < 3:
 			check.Obstacle = fmt.Sprintf("group %d has fewer than 3 copies, so it always needs %s", id, v.self)
 			check.Final = true

@@ -62,4 +62,10 @@ func TestAStopNeedsAConnectedMajorityOfTheOthers(t *testing.T) {
 	if got := pair.checkStop(); got.Obstacle == "" || !got.Final {
 		t.Errorf("two brokers: got %+v, want a final obstacle", got)
 	}
+	growing := pair.views["b1"]
+	growing.RebalancesLeft = 1
+	pair.views["b1"] = growing
+	if got := pair.checkStop(); got.Obstacle == "" || got.Final {
+		t.Errorf("a growing cluster: got %+v, want an obstacle that may pass", got)
+	}
 }
