@@ -70,7 +70,7 @@ type survey struct {
 
 // surveyCluster uses only routes that release 0.4.0 has too, because the check runs during upgrades.
 func (s *Server) surveyCluster(w http.ResponseWriter, r *http.Request) survey {
-	own := s.config.Source.Cluster()
+	own := s.config.Source.ClusterWithShares()
 	own.Groups = s.groups()
 	v := survey{self: s.self(), views: map[string]apitypes.Cluster{s.self(): own}, ready: map[string]bool{}}
 	for _, a := range s.askOthers(w, r, "cluster") {
@@ -94,7 +94,7 @@ func (v survey) checkStop() (check apitypes.StopCheck) {
 	for id, g := range base.InKeyOrder(groups) {
 		switch {
 		case !slices.Contains(g.Members, v.self):
-		case len(g.Members) < 3 && v.views[v.self].RebalancesLeft > 0:
+		case len(g.Members) < 3 && v.isGrowing():
 			return apitypes.StopCheck{Obstacle: fmt.Sprintf("group %d has fewer than 3 copies, and copies are still being placed", id)}
 		case len(g.Members) < 3:
 			check.Obstacle = fmt.Sprintf("group %d has fewer than 3 copies, so it always needs %s", id, v.self)
@@ -107,6 +107,13 @@ func (v survey) checkStop() (check apitypes.StopCheck) {
 		}
 	}
 	return check
+}
+
+// isGrowing reports whether groups may get more copies. Their moves are planned only once a broker has joined.
+func (v survey) isGrowing() bool {
+	own := v.views[v.self]
+	isJoining := func(b apitypes.Broker) bool { return b.State == string(topology.Joining) }
+	return own.RebalancesLeft > 0 || slices.ContainsFunc(own.Brokers, isJoining)
 }
 
 // groups returns each group as its newest leader sees it. Leader is "" if no such broker has answered.

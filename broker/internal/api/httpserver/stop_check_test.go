@@ -63,6 +63,11 @@ func TestAStopNeedsAConnectedMajorityOfTheOthers(t *testing.T) {
 		t.Errorf("two brokers: got %+v, want a final obstacle", got)
 	}
 	growing := pair.views["b1"]
+	growing.Brokers[1].State = "joining"
+	if got := pair.checkStop(); got.Obstacle == "" || got.Final {
+		t.Errorf("a joining broker: got %+v, want an obstacle that may pass", got)
+	}
+	growing.Brokers[1].State = "active"
 	growing.RebalancesLeft = 1
 	pair.views["b1"] = growing
 	if got := pair.checkStop(); got.Obstacle == "" || got.Final {
