@@ -70,8 +70,8 @@ func (l *load) loseTwoVolumes(survivor int, isLate bool) {
 	l.run(fmt.Sprintf("kubectl delete --wait=false pod/%s; kubectl delete pvc/data-%s pvc/data-%s pod/%[2]s pod/%[3]s",
 		podName(survivor), podName(a), podName(b)))
 	if isLate {
-		l.awaitRefusal(a, "founds no cluster without "+podName(survivor)+"\n")
-		l.awaitRefusal(b, "founds no cluster without "+podName(survivor)+"\n")
+		l.awaitRefusal(a, "founds no cluster without "+podName(survivor)+";")
+		l.awaitRefusal(b, "founds no cluster without "+podName(survivor)+";")
 		l.expectUnready(foundingTime)
 		l.run(fmt.Sprintf(setFinalizers, ""))
 	}
