@@ -26,9 +26,10 @@ func TestARemovedPodStaysUpAndUnready(t *testing.T) {
 	testsupport.Must(t, err)
 	data := t.TempDir()
 	testsupport.Must(t, os.WriteFile(filepath.Join(data, "members.json"), members, 0o600))
-	at, err := freeport.Addresses(1)
+	at, err := freeport.Addresses(2)
 	testsupport.Must(t, err)
-	p := clitest.Start(t, "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", at[0], "--name", "mq-1", "--discover", "mq-1.invalid:0", "--cluster-size", "2")
+	p := clitest.Start(t, "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", at[0], "--backbone", at[1],
+		"--name", "mq-1", "--discover", "mq-1.invalid:6222", "--cluster-size", "2")
 	p.Stderr.WaitFor(t, "stays unready")
 	for path, want := range map[string]int{"/healthz": 200, "/startedz": 200, "/readyz": 503} {
 		response, err := http.Get("http://" + at[0] + path)
