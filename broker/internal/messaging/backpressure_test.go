@@ -59,8 +59,9 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow
-		full := newSender(&shared)
-		full.submit(maxSharedBytes)
+		full, small := newSender(&shared), newSender(&shared)
+		full.submit(maxSharedBytes - 4)
+		small.submit(4)
 		submitted := make(chan int, 3)
 		waiting := make([]*sender, cap(submitted))
 		for i := range waiting {
@@ -72,15 +73,18 @@ func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 		if len(submitted) > 0 {
 			t.Error("a submission was admitted although the shared window is full")
 		}
-		full.complete(maxSharedBytes)
+		small.complete(4) // That leaves room for one byte. Senders that proceed together could report in any order.
 		synctest.Wait()
-		if len(submitted) != cap(submitted) {
-			t.Fatalf("%d of %d submissions proceeded, want all: there is room", len(submitted), cap(submitted))
+		if n := len(submitted); n != 1 {
+			t.Fatalf("%d submissions proceeded, want one", n)
 		}
-		for i := range waiting {
-			if got := <-submitted; got != i {
-				t.Errorf("sender %d proceeded, want sender %d", got, i)
-			}
+		if got := <-submitted; got != 0 {
+			t.Errorf("sender %d proceeded, want the first one", got)
+		}
+		full.complete(maxSharedBytes - 4)
+		synctest.Wait()
+		if n := len(submitted); n != 2 {
+			t.Fatalf("%d further submissions proceeded, want both: there is room", n)
 		}
 		if len(shared.mu.waiters) > 0 || shared.waiting.Load() > 0 {
 			t.Errorf("%d waiters are left, want none", len(shared.mu.waiters))
