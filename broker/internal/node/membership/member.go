@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
@@ -42,6 +43,7 @@ type Member struct {
 	name           string
 	membersChanged chan struct{} // holds a token after the member list has changed
 	aligning       chan struct{} // holds a token while copies are being opened or closed
+	warnOfRefusal  sync.Once
 }
 
 // New returns a member that is not connected yet.

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -53,8 +54,11 @@ func (m *Member) askOthers(request []byte) []byte {
 	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // Listen elsewhere, because this broker already uses its configured address.
 	ctx, cancel := context.WithTimeout(m.Life.Context(), removalInterval)
 	defer cancel()
-	reply, _ := backbone.Ask(ctx, config, others, request) // After an error, WatchRemoval asks again.
-	return reply
+	reply, err := backbone.Ask(ctx, config, others, request)
+	if errors.Is(err, backbone.ErrRefused) {
+		m.warnOfRefusal.Do(func() { m.Logger.Error("another broker refuses this one", "err", err) })
+	}
+	return reply // After an error, WatchRemoval asks again.
 }
 
 // hasRemoved builds the answer to the question whether the broker with the given raft id was removed
