@@ -119,6 +119,8 @@ var installations = map[string]struct {
 	"cluster":         {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", ".erlang.cookie": "C\n"}, []string{"--name=rabbit@b", "--cluster=rabbit@a=a:25672,rabbit@b=b:25672", "--backbone=0.0.0.0:25672", "--cluster-secret=C\n"}},
 	"cookie argument": {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", arguments: "-setcookie C -proto_dist inet_tls"}, []string{"--cluster-secret=C\n", "risky " + arguments + ", -proto_dist"}},
 	"discovery":       {files{conf: discovery}, []string{"error rabbitmq.conf line 1", "set cluster_formation.target_cluster_size_hint"}},
+	"pods from 0":     {files{conf: "cluster_formation.k8s.ordinal_start = 0"}, []string{"!risky"}},
+	"pods from 1":     {files{conf: "cluster_formation.k8s.ordinal_start = 1"}, []string{"risky rabbitmq.conf line 1", "numbers the pods from 0"}},
 	"consul":          {files{conf: discoveryBackend + " = consul"}, []string{"error rabbitmq.conf line 1", "each would run alone"}},
 	"kubernetes": {
 		files{conf: discovery + "\n" + discoverySize + " = 3", "RABBITMQ_NODENAME": "rabbit@mq-1.nodes.shop", ".erlang.cookie": "C"},

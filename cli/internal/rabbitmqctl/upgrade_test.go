@@ -28,6 +28,7 @@ func TestADrainEndsWithReviveOrWithTheProcess(t *testing.T) {
 	}
 	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
 	run(t, "rabbitmq-upgrade revive").Want(t, exit.OK)
+	run(t, "rabbitmq-upgrade post_upgrade").Want(t, exit.OK)
 	systemtest.Connect(t, s.AMQP)
 
 	run(t, "rabbitmq-upgrade drain").Want(t, exit.OK)
