@@ -146,7 +146,7 @@ type Config struct {
 	// for a standalone broker.
 	Cluster map[string]string
 	// Founders says which brokers of Cluster must be there to found it: "all" or "majority". A majority
-	// waits 10 s for the others. It founds a second cluster if a silent broker has data. With "all", a
+	// waits 10 s for the others. It founds a second cluster if a silent broker has data. A
 	// standalone broker in Cluster keeps its data, and the others join it. Default: "all" with Discover,
 	// else "majority".
 	Founders string

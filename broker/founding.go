@@ -43,9 +43,11 @@ func (b *Broker) awaitFounders(ctx context.Context) error {
 	return b.awaitOthers(func() error { return b.member.Found(ctx, b.founding()) })
 }
 
-// mayGrow reports whether a single broker opens to the listed ones.
+// mayGrow reports whether a single broker opens to the listed ones. A plain list of one keeps the layout
+// that earlier releases gave it.
 func (c Config) mayGrow() bool {
-	return c.Founders == foundersAll && len(c.Cluster) > 0 && c.NATS == ""
+	isPlainListOfOne := len(c.Cluster) == 1 && c.Founders != foundersAll
+	return len(c.Cluster) > 0 && c.NATS == "" && !isPlainListOfOne
 }
 
 // beginsAlone reports whether a listed broker begins as a cluster of one, with a standalone broker's layout.

@@ -38,6 +38,11 @@ func (h *host) wipe() {
 	h.insertDisk()
 }
 
+func (h *host) restartWithFullList() {
+	h.listed.Store(0)
+	h.kill()
+}
+
 func (r *run) hide(h *host) {
 	for _, other := range r.hosts {
 		if other != h {
@@ -182,14 +187,10 @@ func TestALongerListGrowsOneBroker(t *testing.T) {
 			playFounding(t, 1, "all", func(r *run) []func() error {
 				first, added := r.hosts[0], r.hosts[1:]
 				first.listed.Store(int64(listed))
-				lengthen := func(h *host) {
-					h.listed.Store(0)
-					h.kill()
-				}
 				return []func() error{
 					do((*host).switchOn, first), r.awaitHealth, r.mark,
 					do(r.hide, first), do((*host).switchOn, added...), r.keepWaiting(added...),
-					do(lengthen, first), do(r.reveal, first), r.awaitMarks,
+					do((*host).restartWithFullList, first), do(r.reveal, first), r.awaitMarks,
 					func() error { return r.await("the copies to spread", r.checkMoves) },
 					do((*host).wipe, first), r.keepWaiting(first), do(r.replace, first), r.awaitMarks,
 				}
@@ -202,6 +203,34 @@ func TestAMajorityJoinsARunningBrokerWithAShorterList(t *testing.T) {
 	playFounding(t, 1, "majority", func(r *run) []func() error {
 		r.hosts[0].listed.Store(1)
 		return []func() error{do((*host).switchOn, r.hosts[0]), r.awaitHealth, r.mark, do((*host).switchOn, r.hosts[1:]...), r.awaitMarks}
+	})
+}
+
+func TestAMajorityJoinsABrokerThatRestartsWithALongerList(t *testing.T) {
+	for name, listed := range map[string]int{"standalone": -1, "a list of one": 1} {
+		t.Run(name, func(t *testing.T) {
+			playFounding(t, 1, "majority", func(r *run) []func() error {
+				first := r.hosts[0]
+				first.listed.Store(int64(listed))
+				return []func() error{
+					do((*host).switchOn, first), r.awaitHealth, r.mark,
+					do((*host).restartWithFullList, first), do((*host).switchOn, r.hosts[1:]...), r.awaitMarks,
+				}
+			})
+		})
+	}
+}
+
+func TestAStandaloneBrokerOpensBeforeAnEmptyMajorityFounds(t *testing.T) {
+	p := plan{founders: 5, groups: 1, publishTimeout: 30 * time.Second, syncTime: 8 * time.Millisecond}
+	playScene(t, 1, p, func(r *run) {
+		first, majority, last := r.hosts[0], r.hosts[1:4], r.hosts[4]
+		first.listed.Store(-1)
+		r.playPhases(
+			do((*host).switchOn, first), r.awaitHealth, r.mark,
+			do((*host).restartWithFullList, first), do((*host).switchOn, majority...), r.awaitServing(majority[0]),
+			do((*host).switchOn, last), r.awaitMarks,
+		)
 	})
 }
 

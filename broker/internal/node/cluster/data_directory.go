@@ -167,7 +167,7 @@ func othersData(names, wanted []string) error {
 	alone := []string{"alone"}
 	switch {
 	case slices.Equal(names, alone):
-		return fmt.Errorf("the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join, or give all brokers --founders all; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
+		return fmt.Errorf("the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join, or list all brokers in --cluster, without --nats; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
 	case slices.Equal(wanted, alone):
 		return fmt.Errorf("the data belong to a cluster of %s: start the broker with that --cluster, or alone with another data directory", strings.Join(names, ", "))
 	}

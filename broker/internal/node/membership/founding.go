@@ -122,7 +122,8 @@ func (l *Link) listedOthers() []string {
 }
 
 // FoundAlone waits until this broker may open as a cluster of one: all other listed brokers must be empty.
-// It answers no survey meanwhile, so two standalone brokers never both open. If it finds a cluster, a broker
+// It answers no survey meanwhile, so two standalone brokers never both open. Without f.NeedsAll, an empty
+// majority is enough, because that would otherwise found a cluster of its own. If it finds a cluster, a broker
 // without data joins that one.
 func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 	for {
@@ -140,6 +141,8 @@ func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 				return err
 			}
 			return l.enter(l.Config().Peers, members, f.Identity)
+		case !f.NeedsAll && len(found.empty) > len(l.Config().Peers)/2:
+			return nil
 		case len(missing) > 0:
 			f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))
 		case len(found.unknown) > 0 && !hasData:
