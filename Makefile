@@ -54,9 +54,13 @@ build: ## build the static binary ./mirrormq
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./cli/internal/serve ./log ./bench ./elect ./queue
+SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./internal/systemtest/upgrade ./cli/internal/serve ./log ./bench ./elect ./queue
 # `make suite NAME=system` and `make check` run these packages.
-OTHER_TESTS := ./internal/systemtest/testcluster ./internal/systemtest/install ./internal/lint/...
+OTHER_TESTS := ./internal/systemtest/testcluster ./internal/systemtest/crashtest ./internal/systemtest/install ./internal/lint/...
+# `make sim` plays these long simulations, with the same seeds and more.
+LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsCutOff
+# The compiler and the linker save a fifth of their time if they collect garbage less often.
+QUICK_TOOLS := -toolexec 'env GOGC=400'
 # The tests share the build cache of make build, and need no debug information. make check runs vet.
 TESTING := test stress suite sim upgrade
 $(TESTING): export CGO_ENABLED = 0
@@ -64,7 +68,8 @@ $(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath $
 
 test: build ## run the tests
 	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."
-	@$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SLOW_TESTS) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(OTHER_TESTS))")
+	@$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) -timeout 20m -skip '$(LONG_SIMULATIONS)' \
+	$(SLOW_TESTS) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(OTHER_TESTS))")
 
 check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \

@@ -73,7 +73,7 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 // If a confirmed message is only on the leader's disk, it can be lost with that broker, as the table
 // of quorums in docs/operating/clusters.md says. The function simulate checks that nothing else is lost.
 func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
-	const likely = 20 // This seed is known to lose a message, so it is tried first.
+	const likely = 25 // This seed is known to lose a message, so it is tried first.
 	for i := range uint64(40) {
 		seed := (likely + i) % 40
 		plan := drawPlan(seed)
