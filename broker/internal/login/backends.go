@@ -1,7 +1,6 @@
 package login
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 )
 
@@ -77,6 +75,9 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 	if errs != nil {
 		return nil, errors.Join(errs...)
 	}
+	for _, note := range config.Notes {
+		log.Warn("a setting for logins works differently from RabbitMQ's", "setting", note.Key, "how", note.Why)
+	}
 	b := &Backends{config: config, remotes: map[string]*remote{}}
 	secure := func(t loginconf.TLS) *tls.Config {
 		c, err := clientTLS(t)
@@ -87,7 +88,10 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 		return c
 	}
 	if d := config.Directory; d != nil {
-		b.remotes[loginconf.LDAP] = newRemote(ctx, &directory{Directory: d, tls: secure(d.TLS)}, config.CacheTime, log.With("backend", loginconf.LDAP))
+		log := log.With("backend", loginconf.LDAP)
+		r := newRemote(ctx, newDirectory(d, secure(d.TLS), log), config.CacheTime, log)
+		r.ignoresClients = !d.UsesClientID()
+		b.remotes[loginconf.LDAP] = r
 	}
 	if s := config.Service; s != nil {
 		b.remotes[loginconf.HTTP] = newRemote(ctx, service{s, b.newClient(secure(s.TLS), s.Timeout)}, config.CacheTime, log.With("backend", loginconf.HTTP))
@@ -95,6 +99,7 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 	if t := config.Tokens; t != nil {
 		client := b.newClient(secure(t.TLS), providerTime)
 		client.Transport.(*http.Transport).Proxy = http.ProxyFromEnvironment // A provider is often outside the company's network.
+		client.CheckRedirect = checkProviderRedirect
 		keys, err := openKeys(ctx, t, client, log.With("backend", loginconf.OAuth))
 		b.tokens, errs = newTokens(t, keys), append(errs, err)
 	}
@@ -146,29 +151,4 @@ func (b *Backends) newClient(secure *tls.Config, timeout time.Duration) *http.Cl
 	}
 	b.clients = append(b.clients, c)
 	return c
-}
-
-func clientTLS(t loginconf.TLS) (c *tls.Config, err error) {
-	c = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.Unverified}
-	if t.Only13 {
-		c.MinVersion = tls.VersionTLS13
-	}
-	if t.CAFile != "" {
-		if c.RootCAs, err = certificates.ReadAuthorities(t.CAFile); err != nil {
-			return c, fmt.Errorf("logins: %s.cacertfile: %w", t.Prefix, err)
-		}
-	}
-	if t.CertFile != "" {
-		own, err := certificates.Open(certificates.Config{
-			Use: t.Prefix, Files: certificates.Files{Cert: t.CertFile, Key: cmp.Or(t.KeyFile, t.CertFile)}, Logger: slog.New(slog.DiscardHandler),
-		})
-		if err != nil {
-			return c, fmt.Errorf("logins: %s.certfile: %w", t.Prefix, err)
-		}
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			_ = own.Reload() // A renewed file that is invalid leaves the old certificate in use.
-			return own.Certificate(), nil
-		}
-	}
-	return c, nil
 }

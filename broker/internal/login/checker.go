@@ -35,7 +35,8 @@ type Credentials struct {
 	IsToken        bool              // Password is known to be a token, so no other backend gets to see it
 	Certificate    *x509.Certificate // replaces User and Password; the TLS handshake has verified it
 	Remote         net.Addr
-	Client, Vhost  string // only for MQTT: the client id, and the vhost
+	Client         string // the id of an MQTT client
+	Vhost          string // only for MQTT, STOMP and the HTTP API, which name it before the login
 	Origin         string // of the web page that has opened the connection; "" for none
 
 	vouched  bool // a certificate or another backend has proved that the client is User
@@ -163,7 +164,11 @@ func (c *Checker) try(ctx context.Context, step loginconf.Step, given Credential
 	}
 	id := *who
 	if step.Authz != step.Authn {
-		rights, err := c.backend(step.Authz).login(ctx, Credentials{User: who.Name, vouched: true, uncached: given.uncached})
+		proved := Credentials{User: who.Name, Client: given.Client, Vhost: given.Vhost, vouched: true, uncached: given.uncached}
+		if step.Authz == loginconf.HTTP {
+			proved.Password = given.Password
+		}
+		rights, err := c.backend(step.Authz).login(ctx, proved)
 		if err != nil {
 			return nil, fmt.Errorf("the login is right, but %s, which gives the rights of %q, says: %w", step.Authz, who.Name, err)
 		}
@@ -178,6 +183,7 @@ func (c *Checker) try(ctx context.Context, step loginconf.Step, given Credential
 	id.Step, id.rights, id.checker = step, c.backend(step.Authz), c
 	if step != internalStep {
 		id.From = hostOf(given.Remote)
+		id.client = given.Client
 		if step.Authn != loginconf.OAuth {
 			id.Password = given.Password
 		}

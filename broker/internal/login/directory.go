@@ -6,13 +6,15 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
-	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/go-ldap/ldap/v3"
+	"golang.org/x/time/rate"
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 )
@@ -21,12 +23,13 @@ var (
 	errNoEntry   = errors.New("the directory has no such user")
 	errNoBase    = errors.New("the directory has no entry")
 	errAmbiguous = errors.New("the directory has several users of that name")
-	// bindRefusals are the results with which servers refuse a wrong, locked or disabled account.
-	bindRefusals = []uint16{
-		ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInvalidDNSyntax, ldap.LDAPResultNoSuchObject, ldap.LDAPResultUnwillingToPerform,
-		ldap.LDAPResultInappropriateAuthentication, ldap.LDAPResultConstraintViolation, ldap.LDAPResultInsufficientAccessRights,
+	// outages are the results with which a server says that it can't work now.
+	outages = []uint16{ldap.LDAPResultBusy, ldap.LDAPResultUnavailable, ldap.LDAPResultOther}
+	// badSetups are the results of a bind that blame the broker's connection, not the account.
+	badSetups = []uint16{
+		ldap.LDAPResultOperationsError, ldap.LDAPResultProtocolError, ldap.LDAPResultAuthMethodNotSupported,
+		ldap.LDAPResultStrongAuthRequired, ldap.LDAPResultConfidentialityRequired, ldap.LDAPResultTimeLimitExceeded,
 	}
-	placeholder = regexp.MustCompile(`\$\{\w+\}`)
 )
 
 // directory is the backend that asks LDAP servers. It opens a connection for each question, so it never
@@ -35,6 +38,24 @@ type directory struct {
 	*loginconf.Directory
 	tls  *tls.Config
 	good atomic.Int64 // the index of the server that answered last
+	log  *slog.Logger
+	// failedTags limits the log lines about queries for tags that are neither true nor false.
+	failedTags rate.Sometimes
+}
+
+func newDirectory(config *loginconf.Directory, secure *tls.Config, log *slog.Logger) *directory {
+	return &directory{Directory: config, tls: secure, log: log, failedTags: rate.Sometimes{Interval: time.Minute}}
+}
+
+// isAnswer reports whether an error concerns only one request, as a referral or a size limit does. The
+// server then works, and other requests may succeed.
+func isAnswer(err error) bool {
+	result, is := errors.AsType[*ldap.Error](err)
+	if !is || slices.Contains(outages, result.ResultCode) {
+		return false
+	}
+	// The higher codes come from the library, or from extensions that the broker does not use.
+	return result.ResultCode < ldap.LDAPResultOther || result.ResultCode == ldap.ErrorFilterCompile
 }
 
 // variables holds the values for a pattern's ${…}.
@@ -50,12 +71,24 @@ func variablesOf(user string) variables {
 
 // fill replaces the variables of a pattern by their escaped values.
 func (v variables) fill(pattern string, escape func(string) string) string {
-	return placeholder.ReplaceAllStringFunc(pattern, func(p string) string {
+	return loginconf.Placeholder.ReplaceAllStringFunc(pattern, func(p string) string {
 		if value, known := v[p[2:len(p)-1]]; known {
 			return escape(value)
 		}
 		return p
 	})
+}
+
+// check returns an error if a pattern uses a variable that has no value.
+func (v variables) check(patterns []string) error {
+	for _, pattern := range patterns {
+		for _, used := range loginconf.Placeholder.FindAllStringSubmatch(pattern, -1) {
+			if _, known := v[used[1]]; !known {
+				return fmt.Errorf("%w: %s", errNoValue, used[1])
+			}
+		}
+	}
+	return nil
 }
 
 func verbatim(text string) string { return text }
@@ -81,11 +114,19 @@ func (d *directory) login(ctx context.Context, given Credentials) (*Identity, er
 		}
 		v := variablesOf(id.Name)
 		v["user_dn"] = id.DN
+		if given.Vhost != "" {
+			v["vhost"] = given.Vhost
+		}
 		for _, tag := range d.Tags {
-			if has, err := s.holds(tag.Query, v); errors.Is(err, ErrUnavailable) {
+			switch has, err := s.holds(tag.Query, v); {
+			case errors.Is(err, ErrUnavailable):
 				return err
-			} else if has {
+			case has:
 				id.GivenTags = append(id.GivenTags, tag.Value)
+			case isAnswer(err):
+				d.failedTags.Do(func() {
+					d.log.Warn("a tag is not given, because its query failed", "user", id.Name, "tag", tag.Value, "err", err)
+				})
 			}
 		}
 		return nil
@@ -111,7 +152,14 @@ func (d *directory) may(ctx context.Context, id *Identity, q Question) error {
 		v["resource"], v["name"], v["permission"] = string(q.Kind), q.Name, q.Action.String()
 	}
 	if q.Topic {
-		v["resource"], v["routing_key"], v["client_id"] = "topic", q.Key, q.Client
+		v["resource"], v["routing_key"] = "topic", q.Key
+		v["variable_map.username"], v["variable_map.vhost"] = id.Name, q.Vhost
+	}
+	if q.Client != "" {
+		v["client_id"] = q.Client
+		if q.Topic {
+			v["variable_map.client_id"] = q.Client
+		}
 	}
 	return d.withServer(ctx, func(s *session) error {
 		if id.Password != "" && id.Step.Authn == loginconf.LDAP {
@@ -172,7 +220,7 @@ func (s *session) request() (*ldap.Conn, error) {
 		return s.conn, s.socket.SetDeadline(time.Now().Add(s.Timeout))
 	}
 	deadline := time.Now().Add(s.Timeout)
-	socket, err := (&net.Dialer{Deadline: deadline}).DialContext(s.ctx, "tcp", s.address)
+	socket, err := (&net.Dialer{Timeout: s.DialTimeout}).DialContext(s.ctx, "tcp", s.address)
 	if err != nil {
 		return nil, err
 	}
@@ -205,40 +253,49 @@ func (s *session) bind(as *loginconf.Account) error {
 		return nil
 	}
 	conn, err := s.request()
-	if err == nil {
-		_, err = conn.SimpleBind(&ldap.SimpleBindRequest{Username: account.DN, Password: account.Password, AllowEmptyPassword: account.DN == ""})
+	if err != nil {
+		return unavailable{err}
 	}
+	_, err = conn.SimpleBind(&ldap.SimpleBindRequest{Username: account.DN, Password: account.Password, AllowEmptyPassword: account.DN == ""})
 	switch {
 	case err == nil:
 		s.bound = account
 		return nil
-	case as == nil && ldap.IsErrorAnyOf(err, bindRefusals...):
+	case as == nil && isAnswer(err) && !ldap.IsErrorAnyOf(err, badSetups...):
 		return fmt.Errorf("bind as %q: %w", account.DN, err)
 	}
 	return unavailable{fmt.Errorf("bind as %q: %w", account.DN, err)}
 }
 
 // search returns the entries that match a filter, with one attribute. It wraps errNoBase if the base is missing.
+// If the server stops at a limit, search returns the entries so far with the error.
 func (s *session) search(as *loginconf.Account, base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
 	if err := s.bind(as); err != nil {
 		return nil, err
 	}
 	conn, err := s.request()
-	var found *ldap.SearchResult
-	if err == nil {
-		found, err = conn.Search(&ldap.SearchRequest{BaseDN: base, Scope: scope, Filter: filter, Attributes: []string{attribute}, SizeLimit: maxGroups})
+	if err != nil {
+		return nil, unavailable{err}
+	}
+	found, err := conn.Search(&ldap.SearchRequest{BaseDN: base, Scope: scope, Filter: filter, Attributes: []string{attribute}, SizeLimit: maxGroups})
+	var entries []*ldap.Entry
+	if found != nil {
+		entries = found.Entries
 	}
 	switch {
 	case err == nil:
-		return found.Entries, nil
-	case ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax):
+		return entries, nil
+	case ldap.IsErrorWithCode(err, ldap.LDAPResultNoSuchObject):
 		return nil, fmt.Errorf("%w %q", errNoBase, base)
+	case isAnswer(err):
+		return entries, fmt.Errorf("search in %q: %w", base, err)
 	}
 	return nil, unavailable{fmt.Errorf("search in %q: %w", base, err)}
 }
 
+// unlessNoBase drops the error of a search for a user whose base is missing, or is no DN.
 func unlessNoBase(err error) error {
-	if errors.Is(err, errNoBase) {
+	if errors.Is(err, errNoBase) || ldap.IsErrorWithCode(err, ldap.LDAPResultInvalidDNSyntax) {
 		return nil
 	}
 	return err

@@ -20,17 +20,27 @@ const (
 	maxSteps = 1 << 14
 )
 
-var errNoCase = errors.New("no case of a query 'for' applies")
+var (
+	errNoCase  = errors.New("no case of a query 'for' applies")
+	errNoValue = errors.New("a variable of the query has no value for this client or question")
+)
 
 // holds evaluates a query. With an error the result is unknown, so 'not' can't turn it into consent. A
-// missing group is such an error: otherwise a misspelt list of banned users would let everybody in.
+// missing group is such an error: otherwise a misspelt list of banned users would let everybody in. So is
+// a variable without a value.
 func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
+	if err := v.check(q.Texts); err != nil {
+		return false, err
+	}
 	switch q.Kind {
 	case "constant":
 		return q.Texts[0] == "true", nil
 	case "exists":
 		holds, err := s.matches(v.dn(q.Texts[0]), anyEntry)
-		return holds, unlessNoBase(err)
+		if errors.Is(err, errNoBase) {
+			return false, nil
+		}
+		return holds, err
 	case "in_group":
 		return s.matches(v.dn(q.Texts[0]), equality(q.Texts[1], v["user_dn"]))
 	case "in_group_nested":
@@ -50,7 +60,11 @@ func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
 		return q.Kind == "and" && unknown == nil, unknown
 	case "for":
 		for _, c := range q.Cases {
-			if value, known := v[c.Variable]; known && value == c.Value {
+			value, known := v[c.Variable]
+			if !known { // This case may be the one that forbids.
+				return false, fmt.Errorf("%w: %s", errNoValue, c.Variable)
+			}
+			if value == c.Value {
 				return s.holds(c.Query, v)
 			}
 		}
@@ -62,7 +76,7 @@ func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
 // matches reports whether an entry matches a filter.
 func (s *session) matches(dn, filter string) (bool, error) {
 	found, err := s.search(s.OthersAs, dn, ldap.ScopeBaseObject, filter, noAttributes)
-	return len(found) > 0, err
+	return len(found) > 0 && err == nil, err
 }
 
 // compare evaluates equals and match. An attribute may have several values, and any of them may fit.
@@ -94,6 +108,9 @@ func (s *session) compare(q *loginconf.Query, v variables) (bool, error) {
 }
 
 func (s *session) texts(q *loginconf.Query, v variables, escape func(string) string) (values []string, _ error) {
+	if err := v.check(q.Texts); err != nil {
+		return nil, err
+	}
 	if q.Kind == "string" {
 		return []string{v.fill(q.Texts[0], escape)}, nil
 	}
@@ -105,7 +122,8 @@ func (s *session) texts(q *loginconf.Query, v variables, escape func(string) str
 	return values, err
 }
 
-// inNestedGroup searches upwards from a member, through the groups below the directory's GroupBase.
+// inNestedGroup searches upwards from a member, through the groups below the directory's GroupBase. A search
+// that the server cuts short can still prove a membership, but not its absence.
 func (s *session) inNestedGroup(member, group, attribute string, deep bool) (bool, error) {
 	wanted, err := ldap.ParseDN(group)
 	if err != nil || s.GroupBase == "" {
@@ -116,22 +134,27 @@ func (s *session) inNestedGroup(member, group, attribute string, deep bool) (boo
 		scope = ldap.ScopeWholeSubtree
 	}
 	seen := []string{member}
+	var incomplete error
 	for i := 0; i < len(seen); i++ {
 		if i == maxGroups {
 			return false, fmt.Errorf("the user is in more than %d groups", maxGroups)
 		}
 		parents, err := s.search(s.OthersAs, s.GroupBase, scope, equality(attribute, seen[i]), noAttributes)
-		if err != nil {
+		if err != nil && !isAnswer(err) {
 			return false, err
 		}
+		incomplete = cmp.Or(incomplete, err)
 		for _, parent := range parents {
 			if dn, err := ldap.ParseDN(parent.DN); err == nil && dn.EqualFold(wanted) {
 				return true, nil
 			}
-			if !slices.Contains(seen, parent.DN) {
+			if len(seen) <= maxGroups && !slices.Contains(seen, parent.DN) {
 				seen = append(seen, parent.DN)
 			}
 		}
+	}
+	if incomplete != nil {
+		return false, incomplete
 	}
 	_, err = s.matches(group, anyEntry)
 	return false, err

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/go-ldap/ldap/v3"
+
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -45,6 +47,10 @@ func TestQueriesFailClosed(t *testing.T) {
 		want        string
 	}{
 		{own, "a", "accepted"},
+		{`{'not', {equals, "${client_id}", "x"}}`, "a", "refused"},
+		{`{'not', {match, "${name}", "${variable_map.clientid}"}}`, "a", "refused"},
+		{`{'not', {exists, "ou=${ad_domain}"}}`, "a", "refused"},
+		{`{for, [{permision, read, {constant, false}}, {resource, queue, {constant, true}}]}`, "a", "refused"},
 		{own, "b", "refused"},
 		{own, ".*", "refused"},
 		{`{'and', [{equals, "${permission}", "read"}, {'not', {equals, {string, "${vhost}"}, "other"}}]}`, "a", "accepted"},
@@ -62,6 +68,32 @@ func TestQueriesFailClosed(t *testing.T) {
 		q := Question{Vhost: "/", Action: topology.Read, Kind: topology.QueueKind, Name: "a-q"}
 		if err := checker.backend("ldap").may(t.Context(), &Identity{Name: c.user}, q); answerOf(err) != c.want {
 			t.Errorf("%s for %s: got %v, want %s", c.query, c.user, err, c.want)
+		}
+	}
+}
+
+func TestQueriesKnowTheIdOfAnMQTTClient(t *testing.T) {
+	checker, _ := checkerWith(t, map[string]string{
+		"auth_backends.1": "ldap", "auth_ldap.servers.1": "127.0.0.1", "auth_ldap.port": "1",
+		"auth_ldap.queries.vhost_access": `{equals, "${client_id}", "good"}`,
+		"auth_ldap.queries.topic_access": `{'not', {equals, "${routing_key}", "${variable_map.vhost}.${variable_map.username}.${variable_map.client_id}"}}`,
+	})
+	for client, want := range map[string]string{"good": "accepted", "bad": "refused", "": "refused"} {
+		for _, q := range []Question{{Vhost: "v"}, {Vhost: "v", Kind: topology.ExchangeKind, Topic: true, Key: "v.a.bad"}} {
+			if err := checker.backend("ldap").may(t.Context(), &Identity{Name: "a", client: client}, q); answerOf(err) != want {
+				t.Errorf("the client %q asks for %+v: got %v, want %s", client, q, err, want)
+			}
+		}
+	}
+}
+
+func TestOnlySomeResultsAreOutages(t *testing.T) {
+	for code, want := range map[uint16]bool{
+		ldap.LDAPResultReferral: true, ldap.LDAPResultSizeLimitExceeded: true, ldap.LDAPResultInsufficientAccessRights: true,
+		ldap.LDAPResultBusy: false, ldap.LDAPResultUnavailable: false, ldap.ErrorNetwork: false,
+	} {
+		if got := isAnswer(ldap.NewError(code, errDenied)); got != want {
+			t.Errorf("the result %d is an answer: got %t, want %t", code, got, want)
 		}
 	}
 }

@@ -19,6 +19,7 @@ type Identity struct {
 	Name    string
 	Expires time.Time // zero for never
 	claims
+	client  string // the id of an MQTT client
 	rights  backend
 	checker *Checker // nil for an identity from Internal
 }
@@ -128,7 +129,7 @@ func (id *Identity) Renew(ctx context.Context, token string) (*Identity, error) 
 	if id.Step.Authn != loginconf.OAuth {
 		return id, nil
 	}
-	next, err := id.checker.try(ctx, id.Step, Credentials{Password: token, IsToken: true})
+	next, err := id.checker.try(ctx, id.Step, Credentials{Password: token, IsToken: true, Client: id.client})
 	if err != nil {
 		return nil, err
 	}

@@ -1,22 +1,21 @@
 package login
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
@@ -26,73 +25,77 @@ import (
 const (
 	// providerTime is the timeout of a request to the identity provider.
 	providerTime = 4 * time.Second
-	// A token with an unknown key makes the broker fetch the keys, at most once in refetchAfter. The
-	// broker also fetches them every refreshEvery, so that a withdrawn key stops working.
-	refetchAfter = 10 * time.Second
+	// A token with an unknown key makes the broker fetch the keys. After refetchBurst such fetches, tokens
+	// wait for one that they share, every refetchEvery.
+	refetchBurst = 5
+	refetchEvery = time.Second
+	// retryAfter is the pause after a fetch has failed.
+	retryAfter = 10 * time.Second
+	// The broker also fetches the keys every refreshEvery, so that a withdrawn key stops working.
 	refreshEvery = 5 * time.Minute
 	// maxDocument bounds a key's file, and each answer of the provider.
-	maxDocument = 1 << 20
+	maxDocument  = 1 << 20
+	maxRedirects = 5
+	// minSecret is the size of the shortest shared secret, in bytes (RFC 7518, 3.2).
+	minSecret = 32
 )
+
+var errShortSecret = errors.New("a shared secret of fewer than 32 bytes can be guessed: give the provider and the broker a longer one")
 
 // keys holds the keys that sign tokens.
 type keys struct {
-	config   *loginconf.Tokens
-	client   *http.Client
-	log      *slog.Logger
-	stopping context.Context
-	files    []jose.JSONWebKey
-	flights  singleflight.Group
+	config    *loginconf.Tokens
+	client    *http.Client
+	log       *slog.Logger
+	stopping  context.Context
+	given     []jose.JSONWebKey // from the settings
+	refetches *rate.Limiter
+	flights   singleflight.Group
 
 	mu struct {
 		sync.Mutex
 		fetched []jose.JSONWebKey // the last good keys; they stay while the provider is down
 		failure error             // of the last fetch
-		missed  time.Time         // when a fetch for an unknown key last ended
+		retry   time.Time         // until then, no token starts a fetch, because such a fetch has failed
+		// Fetches have numbers. Invariant: applied <= begun.
+		begun, applied uint64
+		skipped        string // why the last answer's unreadable keys were skipped
 	}
 }
 
 func openKeys(stopping context.Context, config *loginconf.Tokens, client *http.Client, log *slog.Logger) (*keys, error) {
-	k := &keys{config: config, client: client, log: log, stopping: stopping}
+	k := &keys{config: config, client: client, log: log, stopping: stopping, refetches: rate.NewLimiter(rate.Every(refetchEvery), refetchBurst)}
 	for id, path := range base.InKeyOrder(config.KeyFiles) {
-		key, err := readKey(path)
+		text, err := savedtext.ReadFile(path, maxDocument)
 		if err != nil {
 			return k, fmt.Errorf("logins: auth_oauth2.signing_keys.%s: %w", id, err)
 		}
-		key.KeyID = id
-		k.files = append(k.files, key)
+		if err := k.add(id, text); errors.Is(err, errShortSecret) { // Release 0.4.0 starts with such a file.
+			log.Warn("a key for tokens is skipped", "file", path, "err", err)
+		} else if err != nil {
+			return k, fmt.Errorf("logins: auth_oauth2.signing_keys.%s: %s: %w", id, path, err)
+		}
+	}
+	for id, text := range base.InKeyOrder(config.KeyTexts) {
+		if err := k.add(id, []byte(text)); err != nil {
+			return k, fmt.Errorf("logins: auth_oauth2.key_config.signing_keys.%s: %w", id, err)
+		}
 	}
 	return k, nil
 }
 
-// readKey reads a public key or a certificate in PEM, or a key in JSON (RFC 7517).
-func readKey(path string) (key jose.JSONWebKey, _ error) {
-	text, err := savedtext.ReadFile(path, maxDocument)
+// add adds a key from the settings.
+func (k *keys) add(id string, text []byte) error {
+	key, err := parseKey(text)
 	if err != nil {
-		return key, err
+		return err
 	}
-	switch block, _ := pem.Decode(bytes.TrimSpace(text)); {
-	case block == nil:
-		if err = key.UnmarshalJSON(text); err != nil {
-			err = errors.New("want a public key or a certificate in PEM, or one key in JSON")
-		} else if public := key.Public(); public.Valid() {
-			key = public
-		}
-	case block.Type == "PUBLIC KEY":
-		key.Key, err = x509.ParsePKIXPublicKey(block.Bytes)
-	case block.Type == "RSA PUBLIC KEY":
-		key.Key, err = x509.ParsePKCS1PublicKey(block.Bytes)
-	case block.Type == "CERTIFICATE":
-		var c *x509.Certificate
-		if c, err = x509.ParseCertificate(block.Bytes); err == nil {
-			key.Key = c.PublicKey
-		}
-	default:
-		err = fmt.Errorf("it holds a %s: want the provider's public key or certificate", block.Type)
+	if secret, is := key.Key.([]byte); is && len(secret) < minSecret {
+		return errShortSecret
 	}
-	if err != nil {
-		return key, fmt.Errorf("%s: %w", path, err)
-	}
-	return key, nil
+	key.KeyID = id
+	k.given = append(k.given, key)
+	return nil
 }
 
 func (k *keys) hasProvider() bool { return k.config.KeysURL != "" || k.config.Discovery != "" }
@@ -100,8 +103,10 @@ func (k *keys) hasProvider() bool { return k.config.KeysURL != "" || k.config.Di
 // find returns the keys that may have signed a token with the given key id.
 func (k *keys) find(ctx context.Context, id string) ([]jose.JSONWebKey, error) {
 	id = cmp.Or(id, k.config.DefaultKey)
-	found, _ := k.known(id)
-	if len(found) == 0 && k.hasProvider() {
+	k.mu.Lock()
+	earlier := k.mu.begun
+	k.mu.Unlock()
+	for k.mustFetch(id, earlier) {
 		select {
 		case <-k.flights.DoChan("", k.refetch):
 		case <-ctx.Done():
@@ -121,18 +126,27 @@ func (k *keys) find(ctx context.Context, id string) ([]jose.JSONWebKey, error) {
 func (k *keys) known(id string) ([]jose.JSONWebKey, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return slices.DeleteFunc(slices.Concat(k.files, k.mu.fetched), func(key jose.JSONWebKey) bool { return id != "" && key.KeyID != id }), k.mu.failure
+	return slices.DeleteFunc(slices.Concat(k.given, k.mu.fetched), func(key jose.JSONWebKey) bool { return id != "" && key.KeyID != id }), k.mu.failure
 }
 
-// refetch fetches the keys, unless it has just done so.
-func (k *keys) refetch() (any, error) {
+// mustFetch reports whether a key is unknown, and a fetch may bring it. The fetches up to the number
+// earlier began before the token came, so they may have missed a new key.
+func (k *keys) mustFetch(id string, earlier uint64) bool {
+	if found, _ := k.known(id); len(found) > 0 || !k.hasProvider() {
+		return false
+	}
 	k.mu.Lock()
-	recent := time.Since(k.mu.missed) < refetchAfter
-	k.mu.Unlock()
-	if !recent {
-		_ = k.update(k.stopping) // The caller finds the error in k.mu.failure.
+	defer k.mu.Unlock()
+	pausing := k.mu.failure != nil && time.Now().Before(k.mu.retry)
+	return k.mu.applied <= earlier && !pausing
+}
+
+// refetch waits for its turn, and fetches the keys. The caller finds an error in k.mu.failure.
+func (k *keys) refetch() (any, error) {
+	_ = k.refetches.Wait(k.stopping) // If the broker stops, the fetch fails too.
+	if k.update(k.stopping) != nil {
 		k.mu.Lock()
-		k.mu.missed = time.Now()
+		k.mu.retry = time.Now().Add(retryAfter)
 		k.mu.Unlock()
 	}
 	return nil, nil
@@ -143,14 +157,23 @@ func (k *keys) follow(ctx context.Context) {
 	for pause := time.Duration(0); k.hasProvider() && base.Sleep(ctx, pause) == nil; {
 		pause = refreshEvery
 		if k.update(ctx) != nil {
-			pause = refetchAfter
+			pause = retryAfter
 		}
 	}
 }
 
 func (k *keys) update(ctx context.Context) error {
+	k.mu.Lock()
+	k.mu.begun++
+	number := k.mu.begun
+	k.mu.Unlock()
 	fetched, err := k.fetch(ctx)
 	k.mu.Lock()
+	if number < k.mu.applied { // A later fetch has overtaken this one.
+		k.mu.Unlock()
+		return err
+	}
+	k.mu.applied = number
 	changed := (err == nil) != (k.mu.failure == nil)
 	k.mu.failure = err
 	if err == nil {
@@ -181,16 +204,46 @@ func (k *keys) fetch(ctx context.Context) (usable []jose.JSONWebKey, _ error) {
 	if err := k.get(ctx, at, &set); err != nil {
 		return nil, err
 	}
-	for _, text := range set.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(text) == nil && key.IsPublic() && key.Use != "enc" {
+	var skipped []string
+	for i, text := range set.Keys {
+		switch key, err := parseWebKey(text); {
+		case err != nil:
+			skipped = append(skipped, fmt.Sprintf("key %d: %v", i+1, err))
+		case !key.IsPublic():
+			skipped = append(skipped, fmt.Sprintf("key %d is a secret, which anybody can read there", i+1))
+		case key.Use != "enc":
 			usable = append(usable, key)
 		}
 	}
+	k.noteSkipped(at, fmt.Sprintf("%.1000s", strings.Join(skipped, "; ")))
 	if usable == nil {
 		return nil, fmt.Errorf("%s: the answer has no public key for signatures", at)
 	}
 	return usable, nil
+}
+
+// noteSkipped logs why keys were skipped, unless the last fetch had the same reasons.
+func (k *keys) noteSkipped(at, why string) {
+	k.mu.Lock()
+	changed := why != k.mu.skipped
+	k.mu.skipped = why
+	k.mu.Unlock()
+	if changed && why != "" {
+		k.log.Warn("a key for tokens is skipped", "url", at, "err", why)
+	}
+}
+
+// checkProviderRedirect lets the requests for public documents follow redirects. A POST carries secrets.
+func checkProviderRedirect(next *http.Request, earlier []*http.Request) error {
+	switch {
+	case earlier[0].Method != http.MethodGet:
+		return http.ErrUseLastResponse
+	case len(earlier) > maxRedirects:
+		return fmt.Errorf("there are more than %d redirects", maxRedirects)
+	case earlier[len(earlier)-1].URL.Scheme == "https" && next.URL.Scheme != "https":
+		return errors.New("a redirect leads to a URL without https://")
+	}
+	return loginconf.CheckProviderURL(next.URL.String())
 }
 
 // endpoints is the part of an OpenID provider's configuration that the broker uses.

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -61,6 +62,8 @@ type remote struct {
 	secret    []byte // the cache's keys are keyed hashes, so that they reveal no password
 	flights   singleflight.Group
 	slots     slots
+	// ignoresClients is set if no answer depends on an MQTT client's id. A user's clients then share answers.
+	ignoresClients bool
 	// failedQueries limits the log lines about queries that are neither true nor false.
 	failedQueries rate.Sometimes
 
@@ -91,6 +94,9 @@ func (r *remote) login(ctx context.Context, given Credentials) (*Identity, error
 	case !isName(given.User):
 		return nil, foreign{errName}
 	}
+	if r.ignoresClients {
+		given.Client = ""
+	}
 	key := r.key("login", given.User, given.Password, given.vouched, given.Client, given.Vhost)
 	if given.uncached {
 		r.remember(key, answer{})
@@ -99,6 +105,10 @@ func (r *remote) login(ctx context.Context, given Credentials) (*Identity, error
 }
 
 func (r *remote) may(ctx context.Context, id *Identity, q Question) error {
+	q.Client = cmp.Or(q.Client, id.client)
+	if r.ignoresClients {
+		q.Client = ""
+	}
 	if !r.waits(q) {
 		return r.backend.may(ctx, id, q)
 	}

@@ -23,14 +23,23 @@ type service struct {
 
 func (s service) login(ctx context.Context, given Credentials) (*Identity, error) {
 	form := url.Values{"username": {given.User}}
-	if !given.vouched {
+	if given.Password != "" {
 		form.Set("password", given.Password)
 	}
 	if given.Client != "" {
 		form.Set("client_id", given.Client)
+	}
+	if given.Vhost != "" {
 		form.Set("vhost", given.Vhost)
 	}
 	tags, err := s.ask(ctx, s.User, form)
+	if errors.Is(err, errDenied) && given.vouched && given.Password != "" {
+		// A service that only gives rights need not know the password, which another backend has checked.
+		form.Del("password")
+		if tags, err = s.ask(ctx, s.User, form); err != nil {
+			err = errDenied // Many services answer a missing field with an error.
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -52,6 +61,8 @@ func (s service) may(ctx context.Context, id *Identity, q Question) error {
 		if q.Client != "" {
 			form.Set("variable_map.client_id", q.Client)
 		}
+	} else if q.Client != "" {
+		form.Set("client_id", q.Client)
 	}
 	_, err := s.ask(ctx, at, form)
 	return err

@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
 
 	"golang.org/x/oauth2"
 
@@ -36,17 +39,72 @@ func (c *Checker) ProviderURL(ctx context.Context, s SignIn) (at string, _ error
 // Redeem trades the provider's code for an access token. REQUIRES: Ways().Provider is set.
 func (c *Checker) Redeem(ctx context.Context, s SignIn, code string) (token string, _ error) {
 	t := c.Backends.tokens
-	err := t.withClient(ctx, s, func(client *oauth2.Config) error {
-		got, err := client.Exchange(context.WithValue(ctx, oauth2.HTTPClient, t.keys.client), code, withParameters(t.Page.TokenParams, oauth2.VerifierOption(s.Verifier))...)
-		if refusal, is := errors.AsType[*oauth2.RetrieveError](err); is { // Its text may repeat the request.
-			return fmt.Errorf("the identity provider gave no token: %s %.64s", refusal.Response.Status, refusal.ErrorCode)
-		} else if err != nil {
-			return unavailable{withoutURL(err)}
-		}
-		token = got.AccessToken
-		return nil
+	err := t.withClient(ctx, s, func(client *oauth2.Config) (err error) {
+		token, err = t.redeem(ctx, client, s, code)
+		return err
 	})
 	return token, err
+}
+
+// redeem sends the header Origin for a client without a secret, as RabbitMQ's page does from the browser.
+// Entra ID demands that header of a single-page application, and forbids it to all others. So after a
+// refusal, redeem tries the other way.
+func (t *tokens) redeem(ctx context.Context, client *oauth2.Config, s SignIn, code string) (string, error) {
+	if client.ClientSecret != "" {
+		return t.exchange(ctx, client, s, code, false)
+	}
+	withOrigin := !t.omitsOrigin.Load()
+	token, refusal := t.exchange(ctx, client, s, code, withOrigin)
+	if refusal == nil || errors.Is(refusal, ErrUnavailable) {
+		return token, refusal
+	}
+	if strings.Contains(strings.ToLower(refusal.Error()), "origin") {
+		t.omitsOrigin.Store(withOrigin) // If the refusal has used the code up, the next sign-in still works.
+	}
+	token, err := t.exchange(ctx, client, s, code, !withOrigin)
+	if err != nil {
+		return "", fmt.Errorf("%w; at the second try, %w", refusal, err)
+	}
+	return token, nil
+}
+
+// exchange asks the provider for the token once.
+func (t *tokens) exchange(ctx context.Context, client *oauth2.Config, s SignIn, code string, withOrigin bool) (string, error) {
+	sender := *t.keys.client
+	if page, err := url.Parse(s.Callback); err == nil && withOrigin {
+		sender.Transport = originTransport{sender.Transport, page.Scheme + "://" + page.Host}
+	}
+	options := withParameters(t.Page.TokenParams, oauth2.VerifierOption(s.Verifier))
+	got, err := client.Exchange(context.WithValue(ctx, oauth2.HTTPClient, &sender), code, options...)
+	if refusal, is := errors.AsType[*oauth2.RetrieveError](err); is {
+		why := without(refusal.ErrorDescription, client.ClientSecret, s.Verifier, code) // It may repeat the request.
+		return "", fmt.Errorf("the identity provider gave no token: %s %.64s %.400q", refusal.Response.Status, refusal.ErrorCode, why)
+	} else if err != nil {
+		return "", unavailable{withoutURL(err)}
+	}
+	return got.AccessToken, nil
+}
+
+// without hides secrets in a text.
+func without(text string, secrets ...string) string {
+	for _, secret := range secrets {
+		if secret != "" {
+			text = strings.NewReplacer(secret, "…", url.QueryEscape(secret), "…").Replace(text)
+		}
+	}
+	return text
+}
+
+// originTransport adds the header Origin to each request.
+type originTransport struct {
+	next   http.RoundTripper
+	origin string
+}
+
+func (t originTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("Origin", t.origin)
+	return t.next.RoundTrip(r)
 }
 
 // withClient calls f with the page's client. Anybody can begin a sign-in, so only some run at a time.

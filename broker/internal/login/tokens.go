@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -33,6 +34,8 @@ type tokens struct {
 	keys       *keys
 	algorithms []jose.SignatureAlgorithm
 	exchanges  slots // for the sign-ins of the page
+	// omitsOrigin is set if the provider has complained about the header Origin: see redeem.
+	omitsOrigin atomic.Bool
 }
 
 func newTokens(config *loginconf.Tokens, k *keys) *tokens {
@@ -65,6 +68,8 @@ func (t *tokens) login(ctx context.Context, given Credentials) (*Identity, error
 		return nil, err
 	case !id.Expires.IsZero() && !now.Before(id.Expires):
 		return nil, fmt.Errorf("%w at %s", errExpired, id.Expires.Format(time.RFC3339))
+	case id.Expires.IsZero() && t.RequireExpiry:
+		return nil, errors.New("the token has no exp, and auth_oauth2.require_exp is set")
 	case begins.After(now.Add(clockTolerance)):
 		return nil, fmt.Errorf("the token is not valid before %s", begins.Format(time.RFC3339))
 	case t.VerifyAudience && !slices.Contains(words(c["aud"]), t.Audience):

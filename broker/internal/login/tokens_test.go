@@ -55,6 +55,22 @@ func TestBadTokensAreRefusedAndNotLogged(t *testing.T) {
 	}
 }
 
+func TestATokenWithoutExpiryCanBeRefused(t *testing.T) {
+	issuer := tl.NewIssuer(t, "k")
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: issuer.Key}, nil)
+	testsupport.Must(t, err)
+	signed, err := signer.Sign([]byte(`{"aud":"rabbitmq"}`))
+	testsupport.Must(t, err)
+	token, err := signed.CompactSerialize()
+	testsupport.Must(t, err)
+	for required, want := range map[string]string{"true": "refused", "false": "accepted"} {
+		checker, _ := checkerWith(t, tl.With(issuer.Settings(), "auth_oauth2.require_exp", required))
+		if _, err := logIn(t, checker, "", token); answerOf(err) != want {
+			t.Errorf("require_exp = %s: got %v, want %s", required, err, want)
+		}
+	}
+}
+
 func TestScopesGiveRights(t *testing.T) {
 	issuer := tl.NewIssuer(t, "k")
 	checker, _ := checkerWith(t, issuer.Settings())
@@ -101,9 +117,10 @@ func TestClaimsHoldNamesAndScopesInSeveralShapes(t *testing.T) {
 	id, err := logIn(t, checker, "ignored", issuer.Token("sub", "tag:a", tl.Claims{
 		"email": "e@example.com", "realm": tl.Claims{"roles": []string{"ops", "other.tag:x", "not rabbitmq.tag:z"}}, "https://a.example/roles": "rabbitmq.tag:c",
 		"rights": []tl.Claims{{"scopes": []string{"rabbitmq.tag:d"}}}, "extra": tl.Claims{"rabbitmq": []string{"tag:e"}, "other": "tag:y"},
+		"authorization": tl.Claims{"permissions": []tl.Claims{{"rsname": "none"}, {"scopes": []string{"rabbitmq.tag:f"}}}},
 	})+"\n")
 	testsupport.Must(t, err)
-	if got, want := fmt.Sprint(id.Name, id.Tags()), "e@example.com[a b c d e]"; got != want {
+	if got, want := fmt.Sprint(id.Name, id.Tags()), "e@example.com[a b c d e f]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -133,18 +150,17 @@ func TestKeysAreFetchedSparinglyAndOutlastAnOutage(t *testing.T) {
 			t.Errorf("key %s: got %v after %d fetches, want %s after %d", i.Key.KeyID, err, fetches.Load(), want, wantFetches)
 		}
 	}
-	setMissed := func(at time.Time) { checker.Backends.tokens.keys.mu.missed = at }
 	expect(first, "accepted", 1)
-	setMissed(time.Now().Add(time.Hour))
-	expect(second, "refused", 1)
+	expect(first, "accepted", 1)
+	expect(second, "refused", 2)
 	published.Store(nil)
-	setMissed(time.Time{})
-	expect(second, "unavailable", 1)
-	expect(first, "accepted", 1)
+	expect(second, "unavailable", 2)
+	expect(first, "accepted", 2)
 	published.Store(second)
-	setMissed(time.Time{})
-	expect(second, "accepted", 2)
-	expect(first, "refused", 2)
+	expect(second, "unavailable", 2)
+	checker.Backends.tokens.keys.mu.retry = time.Time{}
+	expect(second, "accepted", 3)
+	expect(first, "refused", 4)
 }
 
 func FuzzAnEscapedNameMatchesOnlyItself(f *testing.F) {

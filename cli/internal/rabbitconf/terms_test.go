@@ -26,6 +26,7 @@ func TestTermsBecomeTheSettingsOfRabbitMQConf(t *testing.T) {
 		{ldap, `vhost_access_query, {constant, true}`, "auth_ldap.queries.vhost_access={constant, true}"},
 		{ldap, `other_bind, {u, p}`, "auth_ldap.other_bind.user_dn=u auth_ldap.other_bind.password=p"},
 		{ldap, `dn_lookup_bind, {u, p}`, "auth_ldap.dn_lookup_bind.user_dn=u auth_ldap.dn_lookup_bind.password=p"},
+		{"rabbitmq_auth_backend_oauth2", `key_config, [{signing_keys, #{k => {pem, <<"a\nb">>}}}]`, "auth_oauth2.key_config.signing_keys.k.pem=a\nb"},
 		{ldap, `other_bind, anon`, "auth_ldap.other_bind=anon"},
 		{"rabbitmq_auth_backend_cache", `cached_backend, {n, z}`, "auth_cache.cached_backend.authn=n auth_cache.cached_backend.authz=z"},
 		{"rabbit", `cluster_nodes, {[r@a], disc}`, "cluster_formation.classic_config.nodes.1=r@a"},

@@ -2,6 +2,7 @@ package loginconf
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"net"
 	"net/url"
@@ -17,6 +18,7 @@ type Directory struct {
 	UseTLS, StartTLS bool
 	TLS              TLS
 	Timeout          time.Duration // for one request
+	DialTimeout      time.Duration // for opening a socket
 	// UserDN and UserBind are patterns for a user's entry, and for the name with which the user binds.
 	UserDN, UserBind string
 	// If LookupAttribute is set, the user's entry is the one below LookupBase whose attribute equals UserDN.
@@ -28,21 +30,30 @@ type Directory struct {
 	Tags                   []Case // Case.Value is the tag
 }
 
+// UsesClientID reports whether a right may depend on the id of an MQTT client.
+func (d *Directory) UsesClientID() bool {
+	return d.Vhost.usesClientID() || d.Resource.usesClientID() || d.Topic.usesClientID()
+}
+
 // Account is a name and a password for LDAP. The zero value binds anonymously.
 type Account struct{ DN, Password string }
 
 func (r *reader) directory() *Directory {
 	const p = "auth_ldap."
+	const standardTimeout = 2 * time.Second
 	d := &Directory{
 		UseTLS: r.yes(p+"use_ssl", false), StartTLS: r.yes(p+"use_starttls", false), TLS: r.tls(p + "ssl_options"),
-		Timeout: cmp.Or(r.milliseconds(p+"timeout", 0), 2*time.Second), UserDN: cmp.Or(r.text(p+"user_dn_pattern"), "${username}"),
+		Timeout: r.timeout(p+"timeout", standardTimeout), DialTimeout: cmp.Or(r.milliseconds(p+"timeout", 0), standardTimeout),
+		UserDN:          cmp.Or(r.text(p+"user_dn_pattern"), "${username}"),
 		LookupAttribute: r.optional(p + "dn_lookup_attribute"), LookupBase: r.optional(p + "dn_lookup_base"),
 		LookupAs: r.account(p + "dn_lookup_bind"), OthersAs: r.account(p + "other_bind"),
 		Vhost: r.query(p + "queries.vhost_access"), Resource: r.query(p + "queries.resource_access"), Topic: r.query(p + "queries.topic_access"),
 		Tags: r.tagQueries(p + "queries.tags"),
 	}
 	d.UserBind, d.GroupBase = cmp.Or(r.optional(p+"user_bind_pattern"), d.UserDN), cmp.Or(r.optional(p+"group_lookup_base"), d.LookupBase)
-	r.oneOf(p+"anon_auth", "false")
+	if r.yes(p+"anon_auth", false) {
+		r.note(p+"anon_auth", "a client's empty password is still refused; for anonymous queries, set auth_ldap.other_bind to anon")
+	}
 	port := strconv.Itoa(r.number(p+"port", 389, 65535))
 	for _, host := range r.list(p + "servers") {
 		if strings.Contains(host, "/") || strings.Count(host, ":") == 1 {
@@ -86,7 +97,7 @@ func (r *reader) service() *Service {
 	return &Service{
 		Post: r.oneOf(p+"http_method", "get", "post") == "post", TLS: r.tls(p + "ssl_options"),
 		User: path("user"), Vhost: path("vhost"), Resource: path("resource"), Topic: path("topic"),
-		Timeout: cmp.Or(r.milliseconds(p+"request_timeout", 0), 5*time.Second),
+		Timeout: r.timeout(p+"request_timeout", 5*time.Second),
 	}
 }
 
@@ -94,6 +105,7 @@ func (r *reader) service() *Service {
 type Tokens struct {
 	Audience       string
 	VerifyAudience bool
+	RequireExpiry  bool
 	ScopePrefix    string
 	ScopeClaims    []string            // the claims that hold scopes
 	NameClaims     []string            // the claims that may name the user, the preferred one first
@@ -101,6 +113,7 @@ type Tokens struct {
 	Algorithms     []string            // empty for all
 
 	KeyFiles   map[string]string // paths by key id
+	KeyTexts   map[string]string // keys in PEM or JSON, by key id
 	DefaultKey string
 	// Discovery is the URL of the provider's OpenID configuration. KeysURL overrides the one named there.
 	Discovery, KeysURL string
@@ -121,41 +134,84 @@ type Page struct {
 
 const wellKnown = ".well-known/openid-configuration"
 
-// tokens also reads the keys below key_config, where advanced.config has them.
+// keycloakScopes is where Keycloak's authorization services put the scopes that they grant.
+const keycloakScopes = "authorization.permissions.scopes"
+
 func (r *reader) tokens() *Tokens {
-	const p, old = "auth_oauth2.", "auth_oauth2.key_config."
+	const p = "auth_oauth2."
 	t := &Tokens{
-		Audience: r.text(p + "resource_server_id"), VerifyAudience: r.yes(p+"verify_aud", true),
-		ScopeClaims: append([]string{"scope"}, strings.Fields(r.text(p+"additional_scopes_key"))...),
+		Audience: r.text(p + "resource_server_id"), VerifyAudience: r.yes(p+"verify_aud", true), RequireExpiry: r.yes(p+"require_exp", false),
+		ScopeClaims: append([]string{"scope", keycloakScopes}, strings.Fields(r.text(p+"additional_scopes_key"))...),
 		NameClaims:  append(r.list(p+"preferred_username_claims"), "sub", "client_id"),
-		Aliases:     r.aliases(p + "scope_aliases."), Algorithms: append(r.list(p+"algorithms"), r.list(old+"algorithms")...),
-		KeyFiles: r.table(p + "signing_keys."), DefaultKey: r.text(p+"default_key", old+"default_key"),
-		KeysURL: r.url(CheckProviderURL, p+"jwks_uri", p+"jwks_url", old+"jwks_uri", old+"jwks_url"), TLS: r.tls(p+"https", p+"key_config"),
-	}
-	for _, id := range r.below(old + "signing_keys.") {
-		if path := r.text(old + "signing_keys." + id + ".pem_file"); path != "" {
-			t.KeyFiles[id] = path
-		}
+		Aliases:     r.aliases(p + "scope_aliases."),
 	}
 	t.ScopePrefix = t.Audience + "."
 	if r.has(p + "scope_prefix") {
 		t.ScopePrefix = strings.Trim(r.text(p+"scope_prefix"), `'"`)
 	}
+	if t.Audience == "" {
+		r.refuse(p+"resource_server_id", "oauth2 needs the audience for which tokens are issued")
+	}
+	if r.text(p+"resource_server_type") != "" {
+		r.note(p+"resource_server_type", "a token's authorization_details give no rights: let the provider issue scopes")
+	}
+	r.oneOf(p+"scope_pattern_syntax", "wildcard")
+	provider := p
+	if name := r.text(p + "default_oauth_provider"); name != "" {
+		provider = p + "oauth_providers." + name + "."
+	}
+	r.provider(t, provider)
+	t.Page = r.page(t, provider)
+	return t
+}
+
+// provider reads where the keys come from. It also reads the settings below key_config, where
+// advanced.config has them.
+func (r *reader) provider(t *Tokens, p string) {
+	old := p + "key_config."
+	t.Algorithms = append(r.list(p+"algorithms"), r.list(old+"algorithms")...)
+	t.DefaultKey = r.text(p+"default_key", old+"default_key")
+	t.KeysURL = r.url(CheckProviderURL, p+"jwks_uri", p+"jwks_url", old+"jwks_uri", old+"jwks_url")
+	t.TLS = r.tls(p+"https", p+"key_config")
+	t.KeyFiles = r.table(p + "signing_keys.")
+	r.typedKeys(t, old+"signing_keys.")
 	path, query := cmp.Or(r.text(p+"discovery_endpoint_path"), wellKnown), encodeQuery(r.table(p+"discovery_endpoint_params."))
 	if issuer := r.url(CheckProviderURL, p+"issuer"); issuer != "" {
 		t.Discovery = strings.TrimSuffix(issuer, "/") + "/" + strings.TrimPrefix(path, "/") + query
 	}
-	if t.Audience == "" {
-		r.refuse(p+"resource_server_id", "oauth2 needs the audience for which tokens are issued")
-	}
-	if t.Discovery == "" && t.KeysURL == "" && len(t.KeyFiles) == 0 {
+	if t.Discovery == "" && t.KeysURL == "" && len(t.KeyFiles)+len(t.KeyTexts) == 0 {
 		r.refuse(p+"issuer", "oauth2 needs keys: set issuer, jwks_uri or signing_keys")
 	}
 	if slices.ContainsFunc(t.Algorithms, func(name string) bool { return !slices.Contains(Algorithms, name) }) {
 		r.refuseBelow(p+"algorithms", "the algorithms are "+strings.Join(Algorithms, ", "))
 	}
-	t.Page = r.page(t)
-	return t
+}
+
+// typedKeys reads the keys of advanced.config: ID.pem_file, ID.pem, ID.json and ID.map.FIELD. An id may have dots.
+func (r *reader) typedKeys(t *Tokens, prefix string) {
+	t.KeyTexts = map[string]string{}
+	fields := map[string]map[string]string{}
+	for key, value := range r.table(prefix) {
+		dot := max(strings.LastIndexByte(key, '.'), 0)
+		switch id, field, isField := strings.Cut(key, ".map."); {
+		case strings.HasPrefix(value, "encrypted:"):
+			r.refuse(prefix+key, "the value is encrypted: write it in plain text")
+		case key[dot:] == ".pem_file":
+			t.KeyFiles[key[:dot]] = value
+		case key[dot:] == ".pem", key[dot:] == ".json":
+			t.KeyTexts[key[:dot]] = value
+		case !isField:
+			r.refuse(prefix+key, "want {pem, TEXT}, {pem_file, PATH}, {json, TEXT} or {map, FIELDS}")
+		case fields[id] == nil:
+			fields[id] = map[string]string{field: value}
+		default:
+			fields[id][field] = value
+		}
+	}
+	for id, key := range fields {
+		text, _ := json.Marshal(key) // A map of strings can always be encoded.
+		t.KeyTexts[id] = string(text)
+	}
 }
 
 // Algorithms lists the algorithms with which a token may be signed.
@@ -178,9 +234,9 @@ func (r *reader) aliases(prefix string) map[string][]string {
 	return aliases
 }
 
-func (r *reader) page(t *Tokens) *Page {
+func (r *reader) page(t *Tokens, provider string) *Page {
 	const p = "management.oauth_"
-	authorize, token := r.url(CheckProviderURL, "auth_oauth2.authorization_endpoint"), r.url(CheckProviderURL, "auth_oauth2.token_endpoint")
+	authorize, token := r.url(CheckProviderURL, provider+"authorization_endpoint"), r.url(CheckProviderURL, provider+"token_endpoint")
 	if !r.yes(p+"enabled", false) {
 		return nil
 	}
@@ -190,10 +246,12 @@ func (r *reader) page(t *Tokens) *Page {
 		AuthorizeParams: r.table(p + "authorization_endpoint_params."), TokenParams: r.table(p + "token_endpoint_params."),
 		Passwords: !r.yes(p+"disable_basic_auth", true),
 	}
-	if provider := r.url(CheckProviderURL, p+"provider_url"); provider != "" {
-		page.Discovery = cmp.Or(page.Discovery, strings.TrimSuffix(provider, "/")+"/"+wellKnown)
+	if at := r.url(CheckProviderURL, p+"provider_url"); at != "" {
+		page.Discovery = cmp.Or(page.Discovery, strings.TrimSuffix(at, "/")+"/"+wellKnown)
 	}
-	r.oneOf(p+"initiated_logon_type", "sp_initiated")
+	if key := p + "initiated_logon_type"; r.oneOf(key, "sp_initiated", "idp_initiated") == "idp_initiated" {
+		r.refuse(key, "a sign-in begins at the broker: remove the setting, set management.oauth_client_id, and let the portal link to /login/start")
+	}
 	if page.Discovery = cmp.Or(page.Discovery, t.Discovery); page.ClientID == "" || page.Discovery == "" && (authorize == "" || token == "") {
 		r.refuse(p+"enabled", "it needs management.oauth_client_id, and auth_oauth2.issuer or management.oauth_provider_url")
 	}

@@ -42,6 +42,8 @@ type Config struct {
 	Directory *Directory
 	Service   *Service
 	Tokens    *Tokens
+
+	Notes []Problem // the settings that apply, but not exactly as in RabbitMQ
 }
 
 // Step is one element of the chain of backends.
@@ -63,9 +65,9 @@ type Problem struct {
 var (
 	keys = regexp.MustCompile(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
 	// unneeded matches the settings that only tune RabbitMQ, or that have no meaning for a TLS client.
-	unneeded = regexp.MustCompile(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.connection_timeout|` +
+	unneeded = regexp.MustCompile(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.(connection_timeout|authorization_failure_disclosure)|` +
 		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|management\.oauth_response_type)|` +
-		`\.(depth|fail_if_no_peer_cert|log_alert|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
+		`\.(dh|dhfile|ssl_hostname_verification|fail_if_no_peer_cert|log_(alert|level)|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
 )
 
 // IsKey reports whether a key of rabbitmq.conf is one for Parse.
@@ -96,6 +98,7 @@ func Parse(settings map[string]string) (Config, []Problem) {
 		r.refuse(map[bool]string{true: "management.disable_basic_auth", false: "management.oauth_enabled"}[c.TokensOnly], "it needs oauth2 in auth_backends")
 	}
 	r.explainUnused(&c)
+	c.Notes = r.notes
 	base.SortStable(r.problems, func(a, b Problem) int { return cmp.Compare(a.Key, b.Key) })
 	return c, r.problems
 }
@@ -111,14 +114,14 @@ func (r *reader) explainUnused(c *Config) {
 		"auth_cache.cached_backend": true, "management.oauth_": c.Tokens == nil || c.Tokens.Page == nil,
 	}
 	for key := range r.unread {
-		problem := Problem{key, "MirrorMQ has no such setting: check its spelling", false}
+		problem := Problem{key, remedyFor(key), false}
 		if unneeded.MatchString(key) {
 			problem = Problem{key, "the broker does not need it", true}
 		}
 		if prefix, is := strings.CutSuffix(key, ".hostname_verification"); is {
 			problem = Problem{key, "the broker checks the host name anyway: if the certificate has another name, put that name in " + prefix + ".sni", true}
 		}
-		if key == "auth_oauth2.end_session_endpoint" {
+		if strings.HasSuffix(key, ".end_session_endpoint") {
 			problem = Problem{key, "signing out does not end the session at the provider, but the next sign-in asks for the account", true}
 		}
 		for prefix, isIdle := range idle {
@@ -128,6 +131,21 @@ func (r *reader) explainUnused(c *Config) {
 		}
 		r.problems = append(r.problems, problem)
 	}
+}
+
+// remedyFor says what to do about a setting that the broker lacks.
+func remedyFor(key string) string {
+	switch {
+	case strings.HasPrefix(key, "auth_oauth2.oauth_providers."):
+		return "the broker uses one provider: name it in auth_oauth2.default_oauth_provider, and remove the others; or check the spelling"
+	case strings.HasPrefix(key, "auth_oauth2.resource_servers."):
+		return "the broker has one audience: name it in auth_oauth2.resource_server_id, and put its settings directly below auth_oauth2"
+	case strings.HasPrefix(key, "management.oauth_resource_servers."):
+		return "the page signs in with one client: use management.oauth_client_id and management.oauth_scopes"
+	case strings.HasPrefix(key, "auth_backends."):
+		return "a step names one backend, or one in .authn and one in .authz: remove the others"
+	}
+	return "MirrorMQ has no such setting: check its spelling"
 }
 
 func (r *reader) chain() (chain []Step) {
@@ -143,7 +161,7 @@ func (r *reader) chain() (chain []Step) {
 // step reads one backend, or a pair of them. advanced.config numbers the parts of a pair.
 func (r *reader) step(key string) Step {
 	both := r.backend(key)
-	s := Step{cmp.Or(r.backend(key+".authn", key+".1"), both), cmp.Or(r.backend(key+".authz", key+".2"), both)}
+	s := Step{cmp.Or(r.backend(key+".authn", key+".1"), both), cmp.Or(r.backend(key+".authz", key+".2", key+".2.1"), both)}
 	s.Authz = cmp.Or(s.Authz, s.Authn)
 	const cache = "auth_cache.cached_backend"
 	if key != cache && (s.Authn == "cache" || s.Authz == "cache") { // Every remote backend is cached anyway.

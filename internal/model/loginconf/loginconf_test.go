@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // parse takes settings in the form "key=value; key=value".
@@ -66,6 +67,34 @@ func TestASettingThatCannotBeAppliedIsNamed(t *testing.T) {
 		if key, harmless := strings.CutPrefix(want, "harmless "); len(problems) != 1 || problems[0].Key != key || problems[0].Harmless != harmless {
 			t.Errorf("%s: got %v, want one problem: %s", text, problems, want)
 		}
+	}
+}
+
+func TestCommonSettingsApplyAndSayWhatDiffers(t *testing.T) {
+	const named = "auth_backends.1=oauth2; auth_oauth2.resource_server_id=r; auth_oauth2.default_oauth_provider=p; "
+	for _, c := range []struct {
+		text  string
+		notes int
+	}{
+		{withLDAP + `auth_ldap.queries.vhost_access={in_group_nested, "cn=${client_id}", "member", one_level}`, 0},
+		{withLDAP + `auth_ldap.queries.vhost_access={exists, "cn=${variable_map.other}"}`, 1},
+		{withLDAP + "auth_ldap.anon_auth=true", 1},
+		{withLDAP + "auth_ldap.ssl_options.versions.1=tlsv1.1", 1},
+		{withLDAP + "auth_ldap.ssl_options.depth=2; auth_ldap.ssl_options.hostname_verification=wildcard", 0},
+		{withOAuth + "auth_oauth2.resource_server_type=rabbitmq", 1},
+		{named + "auth_oauth2.oauth_providers.p.issuer=https://h; auth_oauth2.oauth_providers.p.https.cacertfile=ca", 0},
+		{"auth_backends.1.1=http; auth_backends.1.2.1=internal", 0},
+	} {
+		if config, problems := parse(c.text); problems != nil || len(config.Notes) != c.notes {
+			t.Errorf("%s: got the problems %v and the notes %v, want only %d notes", c.text, problems, config.Notes, c.notes)
+		}
+	}
+}
+
+func TestAnInfiniteTimeoutIsLongButSkipsADeadHostQuickly(t *testing.T) {
+	c, _ := parse(withLDAP + "auth_ldap.timeout=infinity")
+	if d := c.Directory; d.Timeout != time.Minute || d.DialTimeout != 2*time.Second || len(c.Notes) != 1 {
+		t.Errorf("got %v, %v to connect, and the notes %v; want a minute, 2s and one note", d.Timeout, d.DialTimeout, c.Notes)
 	}
 }
 

@@ -32,10 +32,27 @@ func (q *Query) NeedsDirectory() bool {
 		slices.ContainsFunc(q.Cases, func(c Case) bool { return c.Query.NeedsDirectory() })
 }
 
+// usesClientID reports whether a query may read the id of an MQTT client.
+func (q *Query) usesClientID() bool {
+	names := func(text string) bool { return strings.Contains(text, "client_id") }
+	return slices.ContainsFunc(q.Texts, names) ||
+		slices.ContainsFunc(q.Parts, (*Query).usesClientID) ||
+		slices.ContainsFunc(q.Cases, func(c Case) bool { return names(c.Variable) || c.Query.usesClientID() })
+}
+
 var (
-	placeholder = regexp.MustCompile(`\$\{(\w+)\}`)
-	variables   = []string{"username", "user_dn", "ad_domain", "ad_user", "vhost", "resource", "name", "permission", "routing_key"}
+	// Placeholder matches a variable in a pattern. Its group is the variable's name.
+	Placeholder = regexp.MustCompile(`\$\{([^{}]*)\}`)
+	variables   = []string{
+		"username", "user_dn", "ad_domain", "ad_user", "vhost", "resource", "name", "permission", "routing_key", "client_id",
+		"variable_map.username", "variable_map.vhost", "variable_map.client_id",
+	}
+	groupScopes = []string{"subtree", "single_level", "singlelevel", "one_level", "onelevel"}
 )
+
+func isWord(text string) bool {
+	return text != "" && strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
+}
 
 // term reads a setting that holds one Erlang term.
 func (r *reader) term(key string, parse func(erlang.Term) error) {
@@ -43,9 +60,13 @@ func (r *reader) term(key string, parse func(erlang.Term) error) {
 	if err == nil && len(terms) != 1 {
 		err = errors.New("want one Erlang term")
 	}
-	for _, used := range placeholder.FindAllStringSubmatch(r.text(key), -1) {
-		if !slices.Contains(variables, used[1]) {
-			err = fmt.Errorf("there is no variable %s: want one of %s", used[1], strings.Join(variables, ", "))
+	for _, used := range Placeholder.FindAllStringSubmatch(r.text(key), -1) {
+		switch name := used[1]; {
+		case slices.Contains(variables, name):
+		case isWord(name):
+			err = fmt.Errorf("there is no variable %s: want one of %s", name, strings.Join(variables, ", "))
+		default: // Release 0.4.0 starts with such a query.
+			r.note(key, fmt.Sprintf("there is no variable %q, so the part of the query that uses it allows nothing", name))
 		}
 	}
 	if err == nil {
@@ -109,7 +130,7 @@ func parseQuery(t erlang.Term) (*Query, error) {
 	case "in_group":
 		valid = q.takeTexts(rest, 2, "member")
 	case "in_group_nested":
-		valid = q.takeTexts(rest, 3, "member", "subtree") && slices.Contains([]string{"subtree", "single_level", "onelevel"}, q.Texts[2])
+		valid = q.takeTexts(rest, 3, "member", "subtree") && slices.Contains(groupScopes, q.Texts[2])
 	case "not":
 		valid, err = len(rest) == 1, q.takeParts(rest, parseQuery)
 	case "equals", "match":

@@ -20,6 +20,7 @@ type reader struct {
 	settings map[string]string
 	unread   map[string]string
 	problems []Problem
+	notes    []Problem
 }
 
 func newReader(settings map[string]string) *reader {
@@ -30,6 +31,11 @@ func (r *reader) refuse(key, why string) {
 	delete(r.unread, key)
 	r.problems = slices.DeleteFunc(r.problems, func(p Problem) bool { return p.Key == key })
 	r.problems = append(r.problems, Problem{Key: key, Why: why})
+}
+
+// note records that a setting applies, but not exactly as in RabbitMQ.
+func (r *reader) note(key, how string) {
+	r.notes = append(r.notes, Problem{Key: key, Why: how, Harmless: true})
 }
 
 // refuseBelow refuses the settings whose keys equal or extend the given key.
@@ -120,12 +126,22 @@ func (r *reader) number(key string, standard, most int) int {
 	return n
 }
 
-// milliseconds returns a time. The broker waits for nothing forever, so "infinity" gives the default.
+// milliseconds returns a time. "infinity" gives the default.
 func (r *reader) milliseconds(key string, standard time.Duration) time.Duration {
 	if r.text(key) == "infinity" {
 		return standard
 	}
 	return time.Duration(r.number(key, int(standard.Milliseconds()), 1<<31-1)) * time.Millisecond
+}
+
+// timeout returns the time for a request. Without any bound, a server that hangs would keep its share
+// of the broker's requests for good, and the next server would never be asked.
+func (r *reader) timeout(key string, standard time.Duration) time.Duration {
+	if r.text(key) == "infinity" {
+		r.note(key, "a request ends after a minute: for more, give a number of milliseconds")
+		return time.Minute
+	}
+	return cmp.Or(r.milliseconds(key, 0), standard)
 }
 
 // url returns the URL in the first of the keys that is set, or "".
@@ -157,27 +173,4 @@ func CheckProviderURL(text string) error {
 		}
 	}
 	return errors.New("want a URL that begins with https://, or with http:// for this machine")
-}
-
-// TLS says how the broker connects to a backend with TLS.
-type TLS struct {
-	Prefix                    string // of the settings' keys, for errors
-	CAFile, CertFile, KeyFile string
-	ServerName                string
-	Unverified                bool // the operator has turned the check of the server's certificate off
-	Only13                    bool
-}
-
-// tls reads the TLS options below the first of the prefixes that has any.
-func (r *reader) tls(prefixes ...string) TLS {
-	p := prefixes[max(slices.IndexFunc(prefixes, func(p string) bool { return len(r.below(p+".")) > 0 }), 0)]
-	r.optional(p)
-	r.oneOf(p+".crl_check", "false")
-	versions := r.list(p + ".versions")
-	verify := []string{r.oneOf(p+".verify", "verify_peer", "verify_none"), r.oneOf(p+".peer_verification", "verify_peer", "verify_none")}
-	return TLS{
-		Prefix: p, CAFile: r.text(p + ".cacertfile"), CertFile: r.text(p + ".certfile"), KeyFile: r.text(p + ".keyfile"),
-		ServerName: r.optional(p+".sni", p+".server_name_indication"), Unverified: slices.Contains(verify, "verify_none"),
-		Only13: slices.Equal(versions, []string{"tlsv1.3"}),
-	}
 }

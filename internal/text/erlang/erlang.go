@@ -89,10 +89,19 @@ func (s *scanner) term(depth int) (Term, error) {
 		t.Text = match[3]
 		if match[1]+match[2] != "" {
 			quoted := match[1] + match[2]
-			t.Text = escape.ReplaceAllString(quoted[1:len(quoted)-1], "$1")
+			t.Text = escape.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape)
 		}
 		return t, nil
 	}
+}
+
+// unescape returns the character that a backslash and the next character stand for.
+func unescape(sequence string) string {
+	const letters, characters = "bdefnrstv", "\b\x7f\x1b\f\n\r \t\v"
+	if i := strings.IndexByte(letters, sequence[1]); i >= 0 {
+		return characters[i : i+1]
+	}
+	return sequence[1:]
 }
 
 func (s *scanner) items(kind byte, end string, depth int) (Term, error) {

@@ -64,7 +64,7 @@ func (s *Server) finishSignIn(w http.ResponseWriter, r *http.Request, checker *l
 	}
 	query := r.URL.Query()
 	if query.Has("error") {
-		s.failSignIn(w, r, "refused", fmt.Errorf("the identity provider answered %.64q", query.Get("error")))
+		s.failSignIn(w, r, "refused", fmt.Errorf("the identity provider answered %.64q: %.400q", query.Get("error"), query.Get("error_description")))
 		return
 	}
 	token, err := checker.Redeem(r.Context(), signIn, query.Get("code"))

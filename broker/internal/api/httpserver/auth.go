@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
@@ -72,7 +74,44 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login.I
 	if s.config.Authenticator.Opened() == nil && !s.config.Authenticator.Checker().Ways().Passwords {
 		return nil, errTokensOnly
 	}
-	return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{User: user, Password: password, Remote: remote.Addr(r)})
+	given := login.Credentials{User: user, Password: password, Remote: remote.Addr(r), Vhost: vhostInPath(pathOf(r))}
+	id, err := s.config.Authenticator.Authenticate(r.Context(), given)
+	if err != nil || given.Vhost == "" || !slices.Contains(id.GivenTags, "administrator") {
+		return id, err
+	}
+	// An administrator's links reach all vhosts, so a backend can't give that tag for only one.
+	given.Vhost = ""
+	return s.config.Authenticator.Authenticate(r.Context(), given)
+}
+
+// vhostInPath returns the vhost that a path below /api/ names, or "". RabbitMQ passes it to the backends.
+func vhostInPath(path string) string {
+	segments := strings.Split(strings.TrimSuffix(path, "/"), "/")
+	at := len(segments)
+	switch segments[0] {
+	case "aliveness-test", "bindings", "consumers", "definitions", "exchanges", "operator-policies",
+		"permissions", "policies", "topic-permissions", "vhost-limits", "vhosts":
+		at = 1
+	case "parameters", "stream":
+		at = 2
+	case "shovels", "federation-links":
+		if len(segments) == 2 {
+			at = 1
+		} else if len(segments) > 3 && segments[1] == "vhost" {
+			at = 2
+		}
+	case "queues":
+		if _, is := match([]string{"queues", "quorum", "*", "*", "status"}, segments); is {
+			at = 2
+		} else if !slices.Equal(segments, []string{"queues", "detailed"}) {
+			at = 1
+		}
+	}
+	if at >= len(segments) {
+		return ""
+	}
+	vhost, _ := url.PathUnescape(segments[at]) // A malformed segment has no route.
+	return vhost
 }
 
 // refuseLogin responds to a failed login.

@@ -69,6 +69,9 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 		return err
 	}
 	given := c.credentials(f, request)
+	if given.Certificate == nil { // As in RabbitMQ, the backends get the vhost only with a password.
+		given.Vhost = f.Text("host", c.server.Vhost)
+	}
 	identity, err := c.server.Authenticate(ctx, given)
 	switch {
 	case errors.Is(err, base.ErrLoginUnchecked):
