@@ -135,6 +135,7 @@ func rabbitEnvironment(c Config) []string {
 		"RABBITMQ_MNESIA_BASE=" + c.DataDir(),
 		"RABBITMQ_LOG_BASE=" + filepath.Join(c.Dir, "log"),
 		"RABBITMQ_CONFIG_FILE=" + filepath.Join(c.Dir, "rabbitmq"),
+		"RABBITMQ_ADVANCED_CONFIG_FILE=" + filepath.Join(c.Dir, "advanced.config"),
 		"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(c.Dir, "enabled_plugins"),
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
 		"ERL_EPMD_ADDRESS=127.0.0.1",

@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -29,6 +30,7 @@ func freePort(t *testing.T) int {
 
 // slapd is an LDAP server. Each person's password is "secret". Alice is in the group "staff", which is
 // in the group "everyone", and in "admins". Bob is in no group. The user "reader" may also write.
+// Another server holds ou=far. Carol is in more groups below ou=many than one search returns, except to "reader".
 type slapd struct {
 	*launch.Process
 	dir  string
@@ -40,13 +42,19 @@ func startSlapd(t *testing.T) *slapd {
 	s := &slapd{dir: t.TempDir(), port: freePort(t)}
 	config := "include /etc/ldap/schema/core.schema\ninclude /etc/ldap/schema/cosine.schema\ninclude /etc/ldap/schema/inetorgperson.schema\n" +
 		"modulepath /usr/lib/ldap\nmoduleload back_mdb\nallow bind_anon_dn\n" + // As Active Directory does, it lets an empty password bind.
-		"database mdb\nsuffix dc=x\nrootdn cn=reader,dc=x\ndirectory " + s.dir + "\n"
+		"sizelimit 3\ndatabase mdb\nsuffix dc=x\nrootdn cn=reader,dc=x\ndirectory " + s.dir + "\n"
 	entries := "dn: dc=x\nobjectClass: domain\ndc: x\n"
-	for _, name := range []string{"alice", "bob", "reader"} {
+	for _, name := range []string{"alice", "bob", "carol", "reader"} {
 		entries += fmt.Sprintf("\ndn: cn=%s,dc=x\nobjectClass: inetOrgPerson\ncn: %[1]s\nsn: %[1]s\nmail: %[1]s@x\ndescription: %[1]s-queue\nuserPassword: secret\n", name)
 	}
 	for group, member := range map[string]string{"staff": "alice", "admins": "alice", "everyone": "staff"} {
 		entries += fmt.Sprintf("\ndn: cn=%s,dc=x\nobjectClass: groupOfNames\ncn: %[1]s\nmember: cn=%s,dc=x\n", group, member)
+	}
+	entries += "\ndn: ou=far,dc=x\nobjectClass: referral\nobjectClass: extensibleObject\nou: far\n"
+	entries += fmt.Sprintf("ref: ldap://127.0.0.1:%d/ou=far,dc=y\n", s.port)
+	entries += "\ndn: ou=many,dc=x\nobjectClass: organizationalUnit\nou: many\n"
+	for i := range 5 {
+		entries += fmt.Sprintf("\ndn: cn=%d,ou=many,dc=x\nobjectClass: groupOfNames\ncn: %[1]d\nmember: cn=carol,dc=x\n", i)
 	}
 	must(t, os.WriteFile(s.dir+"/slapd.conf", []byte(config), 0o600))
 	load := exec.CommandContext(t.Context(), "/usr/sbin/slapadd", "-f", s.dir+"/slapd.conf")
@@ -86,13 +94,16 @@ func lines(settings map[string]string) (text string) {
 }
 
 // start starts a broker with a rabbitmq.conf.
-func start(t *testing.T, program launch.Program, settings string) *launch.Broker {
+func start(t *testing.T, program launch.Program, settings string, changes ...func(*launch.Config)) *launch.Broker {
 	c := launch.Config{Dir: t.TempDir(), HTTP: true, Settings: settings, Plugins: []string{
 		"rabbitmq_auth_backend_ldap", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl",
 	}}
 	if _, ours := program.(launch.MirrorMQ); ours {
 		must(t, os.WriteFile(filepath.Join(c.Dir, "rabbitmq.conf"), []byte(settings), 0o600))
 		c.Args = []string{"--rabbitmq-config", c.Dir}
+	}
+	for _, change := range changes {
+		change(&c)
 	}
 	b, err := launch.Start(t.Context(), program, c)
 	must(t, err)
@@ -101,6 +112,25 @@ func start(t *testing.T, program launch.Program, settings string) *launch.Broker
 }
 
 func mirrorMQ(t *testing.T) launch.Program { return launch.MirrorMQ{Binary: systemtest.Binary(t)} }
+
+// onBoth runs a test with our broker, and with RabbitMQ 4.
+func onBoth(t *testing.T, test func(t *testing.T, program launch.Program, ours bool)) {
+	t.Run("mirrormq", func(t *testing.T) { test(t, mirrorMQ(t), true) })
+	t.Run("rabbitmq", func(t *testing.T) {
+		rabbit := peer.RabbitMQ(t)
+		if peer.Major() != "4" {
+			t.Skip("skipped: the test holds the answers of RabbitMQ 4")
+		}
+		test(t, rabbit, false)
+	})
+}
+
+// withAdvanced gives a broker an advanced.config.
+func withAdvanced(t *testing.T, text string) func(*launch.Config) {
+	return func(c *launch.Config) {
+		must(t, os.WriteFile(filepath.Join(c.Dir, "advanced.config"), []byte(text), 0o600))
+	}
+}
 
 func dial(b *launch.Broker, user, password string) (*amqp091.Connection, error) {
 	return amqp091.DialConfig(b.URL(), amqp091.Config{SASL: []amqp091.Authentication{&amqp091.PlainAuth{Username: user, Password: password}}})

@@ -92,7 +92,7 @@ func vhostInPath(path string) string {
 	case "aliveness-test", "bindings", "consumers", "definitions", "exchanges", "operator-policies",
 		"permissions", "policies", "topic-permissions", "vhost-limits", "vhosts":
 		at = 1
-	case "parameters", "stream":
+	case "parameters":
 		at = 2
 	case "shovels", "federation-links":
 		if len(segments) == 2 {
