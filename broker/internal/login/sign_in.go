@@ -58,7 +58,7 @@ func (t *tokens) redeem(ctx context.Context, client *oauth2.Config, s SignIn, co
 	if refusal == nil || errors.Is(refusal, ErrUnavailable) {
 		return token, refusal
 	}
-	if strings.Contains(strings.ToLower(refusal.Error()), "origin") {
+	if blamesOrigin(refusal) {
 		t.omitsOrigin.Store(withOrigin) // If the refusal has used the code up, the next sign-in still works.
 	}
 	token, err := t.exchange(ctx, client, s, code, !withOrigin)
