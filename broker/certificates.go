@@ -7,15 +7,21 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 )
 
-// certificateSources holds the certificates for clients and for other brokers. Each is nil without
-// TLS.
-type certificateSources struct{ clients, cluster *certificates.Source }
+// certificateSources holds the certificates for clients and for other brokers.
+type certificateSources struct {
+	clients listeners.Certificates
+	cluster *certificates.Source // nil without TLS
+}
 
 func (s certificateSources) all() []*certificates.Source {
-	return slices.DeleteFunc([]*certificates.Source{s.clients, s.cluster}, func(s *certificates.Source) bool { return s == nil })
+	if s.cluster == nil {
+		return s.clients.Sources
+	}
+	return append(slices.Clone(s.clients.Sources), s.cluster)
 }
 
 // openCertificates reads all certificate files. On an error, it still returns the sources that it
@@ -23,9 +29,7 @@ func (s certificateSources) all() []*certificates.Source {
 // on as certificates.Config.Joined.
 func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
 	var clientsError, clusterError error
-	if c.TLSCert != "" {
-		s.clients, clientsError = certificates.Open(certificates.Config{Use: "clients", Files: c.clientFiles(), Logger: c.Logger})
-	}
+	s.clients, clientsError = c.listeners().OpenCertificates()
 	if c.clusterTLS() {
 		files := certificates.Files{Cert: c.ClusterTLSCert, Key: c.ClusterTLSKey, CA: c.ClusterTLSCA}
 		config := certificates.Config{Use: "the cluster", Files: files, Joined: joined, Logger: c.Logger}
@@ -36,10 +40,6 @@ func (c Config) openCertificates(joined func() []string) (s certificateSources, 
 		s.cluster, clusterError = certificates.Open(config)
 	}
 	return s, errors.Join(clientsError, clusterError)
-}
-
-func (c Config) clientFiles() certificates.Files {
-	return certificates.Files{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSClientCA}
 }
 
 // hosts returns this broker's backbone host and the hosts of all configured brokers.

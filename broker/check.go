@@ -38,6 +38,8 @@ type Outlook struct {
 	// MaxConnections is how many AMQP connections can be open.
 	MaxConnections int
 	Certificates   []Certificate
+	// TLS says in words what Config.TLSOptions mean for each listener. It is empty without such options.
+	TLS []string
 	// LargestMessage is the largest body that the broker would accept, in bytes. It is less than
 	// Config.MaxMessageSize if the machine has less than MemoryNeeded bytes.
 	LargestMessage, MemoryNeeded int64
@@ -129,22 +131,25 @@ func (o *Outlook) checkAddresses() error {
 		o.Backbone = cmp.Or(c.Backbone, c.Cluster[c.Name])
 	}
 	var errs []error
-	var tried []string
-	for _, l := range o.neededAddresses() {
-		if l.address == "" || l.address == "-" {
+	all := o.addresses()
+	for i, l := range all {
+		earlier := slices.IndexFunc(all[:i], func(other flagAddress) bool { return protocolconf.Collide(other.address, l.address) })
+		if earlier >= 0 {
+			errs = append(errs, setting.Errorf(l.flag, "%s: listen tcp %s: bind: %w by %s; give each listener its own port",
+				l.flag, l.address, syscall.EADDRINUSE, all[earlier].flag))
 			continue
 		}
 		taken, err := c.network().Listen(l.address)
 		switch {
 		case err == nil:
 			defer taken.Close()
-		case o.InUse && errors.Is(err, syscall.EADDRINUSE) && !slices.Contains(tried, l.address): // The running broker holds the address.
+		case o.InUse && errors.Is(err, syscall.EADDRINUSE): // The running broker holds the address.
+		case l.flag == "prometheus": // The broker starts without it.
 		case l.flag == "backbone" && backbone.Awaits(l.address, err):
 			o.Awaited = true
 		default:
 			errs = append(errs, setting.Errorf(l.flag, "%s: %w", l.flag, err))
 		}
-		tried = append(tried, l.address)
 	}
 	return errors.Join(errs...)
 }
@@ -152,17 +157,19 @@ func (o *Outlook) checkAddresses() error {
 // flagAddress is an address with the flag that sets it.
 type flagAddress struct{ flag, address string }
 
-// neededAddresses returns the addresses that the broker must bind to start. It can do without that of the
-// metrics without TLS. Of two equal addresses, the later one gets the error.
-func (o *Outlook) neededAddresses() (all []flagAddress) {
-	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
-		if l.Protocol != protocolconf.ProtocolMetrics || l.TLS {
-			all = append(all, flagAddress{l.Flag, *l.AddressIn(&o.Config)})
+// addresses returns the addresses that the broker would bind. Of two equal ones, the later gets the error.
+func (o *Outlook) addresses() (all []flagAddress) {
+	add := func(flag, list string) {
+		for _, address := range protocolconf.Addresses(list) {
+			all = append(all, flagAddress{flag, address})
 		}
 	}
-	all = append(all, flagAddress{"backbone", o.Backbone})
+	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
+		add(l.Flag, *l.AddressIn(&o.Config))
+	}
+	add("backbone", o.Backbone)
 	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsBesideAMQP) {
-		all = append(all, flagAddress{l.Flag, *l.AddressIn(&o.Config)})
+		add(l.Flag, *l.AddressIn(&o.Config))
 	}
 	return all
 }
@@ -174,8 +181,13 @@ func (o *Outlook) checkCertificates() error {
 	sources, err := c.openCertificates(nil)
 	for _, source := range sources.all() {
 		for _, life := range source.Lives() {
-			o.Certificates = append(o.Certificates, Certificate{life.File, life.Start, life.End})
+			if found := (Certificate{life.File, life.Start, life.End}); !slices.Contains(o.Certificates, found) {
+				o.Certificates = append(o.Certificates, found)
+			}
 		}
+	}
+	if len(c.TLSOptions) > 0 {
+		o.TLS = c.listeners().DescribeTLS()
 	}
 	if !c.clustered() || c.clusterTLS() && sources.cluster == nil {
 		return err

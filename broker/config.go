@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -40,7 +41,8 @@ type Config struct {
 	// Data is the directory for the write-ahead log and the broker's other files. It is created if
 	// absent. Required.
 	Data string
-	// AMQP is the address of the AMQP listener. Default 127.0.0.1:5672; "-" for none.
+	// AMQP is the address of the AMQP listener. Default 127.0.0.1:5672; "-" for none. Each field for a
+	// listener may hold several addresses, with commas between them. The broker advertises the first.
 	AMQP string
 	// AMQPS is the address of the AMQP listener with TLS. Default none.
 	AMQPS string
@@ -65,6 +67,9 @@ type Config struct {
 	// signed, unless TLSClientOptional is set.
 	TLSClientCA       string
 	TLSClientOptional bool
+	// TLSOptions holds further settings for the listeners with TLS, with the keys of rabbitmq.conf, such as
+	// ssl_options.versions.1 or management.ssl.certfile. A listener with a certfile needs no TLSCert.
+	TLSOptions map[string]string
 	// Logins holds the settings for certificates, OAuth 2, LDAP and an HTTP service, with the keys of
 	// rabbitmq.conf, such as auth_backends.1. Default: the cluster's own users, with passwords.
 	Logins map[string]string
@@ -324,7 +329,8 @@ func (c Config) listeners() listeners.Config {
 	protocols, _ := protocolconf.Parse(c.Protocols) // Config.validate reports the error.
 	return listeners.Config{
 		Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Protocols: protocols,
-		ProxyFrom: c.ProxyFrom, OptionalCertificate: c.TLSClientOptional, Network: c.network(), Logger: c.Logger,
+		ProxyFrom: c.ProxyFrom, Network: c.network(), Logger: c.Logger,
+		TLS: tlsconf.Config{Values: c.TLSOptions, Cert: c.TLSCert, Key: c.TLSKey, ClientCA: c.TLSClientCA, ClientOptional: c.TLSClientOptional},
 	}
 }
 

@@ -48,7 +48,7 @@ func (c Config) validate() error {
 	if !membership.ValidZone(c.Zone) {
 		refuse("zone", "zone %q: use letters, digits, '-', '_', '.' and '@', at most %d characters", c.Zone, membership.MaxZone)
 	}
-	errs = append(errs, c.listeners().Check(c.clientFiles()))
+	errs = append(errs, c.listeners().Check())
 	c.validateClusterTLS(refuse)
 	if _, known := fsyncPolicies[c.Fsync]; !known {
 		refuse("fsync", "fsync %q: want always, interval or never", c.Fsync)
@@ -111,7 +111,7 @@ func (c Config) validateContents() error {
 		c.validateSeed(),
 		c.validateDefaults(),
 		setting.AboutFlag("protocols", protocolsError),
-		setting.AboutFlag("logins", login.Check(c.Logins, c.TLSClientCA != "")),
+		setting.AboutFlag("logins", login.Check(c.Logins, c.listeners().AsksForCertificates())),
 		setting.AboutFlag("load-definitions", definitionsError),
 	)
 }

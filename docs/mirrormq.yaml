@@ -25,7 +25,7 @@ data: /var/lib/mirrormq
 # ---- Listeners
 
 # AMQP, and the HTTP API with metrics and health. The defaults accept only local clients. Use
-# 0.0.0.0 to accept remote clients, or - to disable a listener.
+# 0.0.0.0 to accept remote clients, or - to disable a listener. Each listener also takes a list.
 #amqp: 127.0.0.1:5672
 #http: 127.0.0.1:15672
 
@@ -41,6 +41,9 @@ data: /var/lib/mirrormq
 
 # With true, clients without such a certificate may log in with a password.
 #tls-client-optional: false
+
+# Versions, ciphers, revocation lists and further certificates. See docs/operating/tls.md.
+#tls-options: {ssl_options.versions.1: tlsv1.3}
 
 # Logins by certificate, OAuth 2, LDAP or an HTTP service, with the keys of rabbitmq.conf.
 #logins: {auth_backends.1: internal, auth_backends.2: ldap, auth_ldap.servers.1: ldap.example.com}

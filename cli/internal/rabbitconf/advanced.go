@@ -72,6 +72,9 @@ func (p *parser) flatten(s Setting, value erlang.Term) {
 	case s.Key == distributionHost || strings.HasSuffix(s.Key, ".ip"):
 		s.Value = addressOf(value)
 		p.put(s)
+	case strings.Contains(s.Key, ".ciphers."):
+		s.Value = cipherName(value)
+		p.put(s)
 	case isPair && key == "encrypted":
 		s.Value = textOf(value)
 		p.put(s)

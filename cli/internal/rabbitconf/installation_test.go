@@ -62,7 +62,7 @@ var installations = map[string]struct {
 }{
 	"nothing":          {files{}, []string{"--amqp=0.0.0.0:5672", "--http=127.0.0.1:15672", "--prometheus=-", "--name=rabbit@", "!guest", "!harmless"}},
 	"plugins":          {files{"enabled_plugins": "\ufeff[rabbitmq_shovel_management,\r\n rabbitmq_prometheus, rabbitmq_sharding].\r\n"}, []string{"--http=0.0.0.0:15672", "--prometheus=0.0.0.0:15692", "notable enabled_plugins line 2, rabbitmq_sharding"}},
-	"second listener":  {files{conf: "listeners.tcp.a = 1\nlisteners.tcp.b = 2"}, []string{"--amqp=0.0.0.0:1", "notable rabbitmq.conf line 2"}},
+	"second listener":  {files{conf: "listeners.tcp.a = 1\nlisteners.tcp.b = 2"}, []string{"--amqp=0.0.0.0:1,0.0.0.0:2", "!notable"}},
 	"http headers":     {files{conf: "management.csp.policy = a\nmanagement.headers.frame_options = DENY"}, []string{"notable rabbitmq.conf line 1", "notable rabbitmq.conf line 2"}},
 	"plugins file":     {files{"p": "[rabbitmq_management].", "RABBITMQ_ENABLED_PLUGINS_FILE": "p"}, []string{"--http=0.0.0.0:15672"}},
 	"broken plugins":   {files{"enabled_plugins": "rabbitmq_management"}, []string{"error enabled_plugins: line 1: want a list"}},

@@ -2,7 +2,6 @@ package rabbitconf
 
 import (
 	"cmp"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"math"
@@ -12,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
 )
 
 // ProtocolsFlag is the flag that holds the settings of the protocols beside AMQP, as a mapping in JSON or YAML.
@@ -188,7 +188,7 @@ func (t *translator) addProtocols() {
 			case badPort != nil:
 				t.keepClosed(f, "its port is not a number up to 65535")
 			case values[p.name+".proxy_protocol"] == "true" && !t.has("proxy-from") && t.given["proxy-from"] == "":
-				t.keepClosed(f, p.name+".proxy_protocol needs the proxies' addresses in --proxy-from, which also applies to AMQP")
+				t.keepClosed(f, p.name+".proxy_protocol needs the proxies' addresses in --proxy-from")
 			case flag == p.secure:
 				secure = append(secure, f)
 			default:
@@ -223,6 +223,7 @@ func (t *translator) addProtocolSettings() map[string]string {
 			values[s.Key] = s.Value
 		}
 	}
+	t.addProxiesBesideAMQP(values)
 	text, _ := json.Marshal(values)
 	if len(values) > 0 { // A map of strings can always be encoded.
 		t.set(ProtocolsFlag, string(text), Setting{File: cmp.Or(t.protocols[0].File, "the file")}, "the keys are RabbitMQ's")
@@ -268,49 +269,35 @@ func (t *translator) keepClosed(f Flag, because string) {
 	t.warn(f.From, "the listener "+f.Name+" stays closed, because "+because)
 }
 
-// addSecureListener opens a listener with TLS, unless that would stop the start or harm another listener.
+// addSecureListener opens a listener with TLS, unless that would stop the start.
 // To find out, it translates the TLS options without and with the listener.
 func (t *translator) addSecureListener(f Flag, certificateLogins bool) {
 	with := *t
 	with.Flags, with.certificateLogins = append(slices.Clone(t.Flags), f), t.certificateLogins || certificateLogins
-	oldFiles, oldRisks := t.tryTLS()
-	files, risks := with.tryTLS()
-	risks = slices.DeleteFunc(risks, func(key string) bool { return slices.Contains(oldRisks, key) })
-	switch {
-	case len(risks) > 0:
-		t.keepClosed(f, risks[0]+" can't be applied")
-	case files.cert == "" || files.key == "":
-		t.keepClosed(f, "it lacks a certfile or a keyfile")
-	case oldFiles.cert != "" && oldFiles.cert != files.cert:
-		t.keepClosed(f, "its certificate would replace that of another listener; set --"+f.Name+" to accept that")
-	case t.installation != nil && files != oldFiles && !files.areUsable():
-		t.keepClosed(f, "its certificate, key or CA can't be read; the key must not be encrypted")
-	default:
-		t.Flags, t.certificateLogins = with.Flags, with.certificateLogins
+	_, oldRisks := t.tryTLS()
+	config, risks := with.tryTLS()
+	risks = slices.DeleteFunc(risks, func(l Left) bool { return slices.Contains(oldRisks, l) })
+	p := tlsPrefixes[slices.IndexFunc(tlsPrefixes, func(p tlsPrefix) bool { return slices.Contains(p.flags, f.Name) })]
+	options := config.For(p.prefix, f.Value)
+	if len(risks) > 0 {
+		t.keepClosed(f, risks[0].Key+" can't be applied: "+risks[0].Why)
+		return
 	}
+	if options.Files.Cert == "" || options.Files.Key == "" {
+		t.keepClosed(f, "it lacks a certfile or a keyfile")
+		return
+	}
+	if err := t.tryFiles(options.Files, options.Policy); err != nil {
+		t.keepClosed(f, "its files can't be used: "+err.Error())
+		return
+	}
+	t.Flags, t.certificateLogins = with.Flags, with.certificateLogins
 }
 
-// tlsFiles holds the paths of the files for clients' TLS.
-type tlsFiles struct{ cert, key, ca string }
-
-func (f tlsFiles) areUsable() bool {
-	_, err := tls.LoadX509KeyPair(f.cert, f.key)
-	return err == nil && (f.ca == "" || isFile(f.ca))
-}
-
-// tryTLS returns the files that addTLS would choose, and the keys that it would find risky. It doesn't change t.
-func (t *translator) tryTLS() (_ tlsFiles, risks []string) {
+// tryTLS returns the result of addTLS, and the settings that it would find risky. It doesn't change t.
+func (t *translator) tryTLS() (tlsconf.Config, []Left) {
 	trial := *t
 	trial.Translation = Translation{Flags: slices.Clone(t.Flags)}
-	trial.addTLS()
-	for _, l := range trial.Left {
-		if l.Loss == Risky {
-			risks = append(risks, l.Key)
-		}
-	}
-	path := func(flag string) string {
-		f, _ := trial.take(flag)
-		return cmp.Or(t.given[flag], f.Value)
-	}
-	return tlsFiles{path("tls-cert"), path("tls-key"), path("tls-client-ca")}, risks
+	config := trial.addTLS()
+	return config, slices.DeleteFunc(trial.Left, func(l Left) bool { return l.Loss != Risky })
 }

@@ -77,6 +77,8 @@ func (t *translator) translate(settings []Setting) Translation {
 	if !t.has("http") {
 		t.addLocalHTTP()
 	}
+	t.closeSharedMetrics()
+	t.addFurtherListeners()
 	t.addCluster()
 	t.yieldToGiven()
 	base.SortStable(t.Flags, func(a, b Flag) int { return comparePlaces(a.From, b.From) })
@@ -127,6 +129,7 @@ type translator struct {
 	discovery Setting           // the backend, if the brokers discover each other
 	values    map[string]string // all settings, by key
 	tls       []Setting         // see deferTLS
+	further   []Flag            // see addFurtherListeners
 	nodes     []Setting         // the cluster's nodes
 	seed      []Setting         // the settings about the first user and vhost
 	logins    []Setting         // see addLogins
@@ -180,7 +183,7 @@ func (t *translator) set(flag, value string, from Setting, note string) {
 		t.Flags = append(t.Flags, Flag{flag, value, from, note})
 	case t.Flags[i].Value == value:
 		t.leave(from, "there is one "+flag+" only")
-	default: // For example, clients may use a second listener.
+	default:
 		t.warn(from, "there is one "+flag+" only")
 	}
 }
@@ -196,16 +199,6 @@ func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	} else {
 		t.leave(s, why)
 	}
-}
-
-// lists reports whether any key with the given prefix has one of the given values.
-func (t *translator) lists(prefix string, values ...string) bool {
-	for key, value := range t.values {
-		if strings.HasPrefix(key, prefix) && slices.Contains(values, value) {
-			return true
-		}
-	}
-	return false
 }
 
 func comparePlaces(a, b Setting) int {
@@ -283,7 +276,7 @@ func listener(flag string) func(*translator, Setting) {
 			host, port = strings.Trim(s.Value[:colon], "[]"), s.Value[colon+1:]
 		}
 		if t.has(flag) {
-			t.warn(s, "there is one "+flag+" only, so the broker does not listen on this address")
+			t.further = append(t.further, Flag{Name: flag, Value: net.JoinHostPort(host, port), From: s})
 			return
 		}
 		t.set(flag, net.JoinHostPort(host, port), s, "")

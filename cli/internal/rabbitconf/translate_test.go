@@ -68,7 +68,6 @@ func TestUntranslatableSettingsAreListed(t *testing.T) {
 	for text, want := range map[string]string{
 		"cluster_partition_handling = autoheal":          "without a majority",
 		"log.file = /x":                                  "standard error",
-		"listeners.tcp.a = 1\nlisteners.tcp.b = 2":       "one amqp only",
 		"listeners.tcp.u = unix:/run/mq.sock:0":          "TCP only",
 		"default_user = u":                               "no password",
 		"default_user = u\ndefault_pass = encrypted:abc": "encrypted",
@@ -105,9 +104,10 @@ func TestOmittedSettingsThatWeakenSecurityAreMarked(t *testing.T) {
 		{"auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN\nauth_backends.1 = internal", ""},
 		{"auth_backends.1 = amqp\nauth_backends.2 = internal", "auth_backends.1"},
 		{amqps + "ssl_options.versions.1 = tlsv1.3\nssl_options.versions.2 = tlsv1.2", ""},
-		{amqps + "ssl_options.versions.1 = tlsv1.3", "ssl_options.versions.1"},
+		{amqps + "ssl_options.versions.1 = tlsv1.3", ""},
+		{amqps + "ssl_options.ciphers.1 = TLS_AES_256_GCM_SHA384", "ssl_options.ciphers.1"},
 		{amqps + "ssl_options.verify = verify_peer", "ssl_options.verify"},
-		{verified + "ssl_options.crl_check = true", "ssl_options.crl_check"},
+		{verified + "ssl_options.crl_check = maybe", "ssl_options.crl_check"},
 		{https + "management.ssl.verify = verify_peer", "management.ssl.verify"},
 		{"loopback_users.admin = true", "loopback_users.admin"},
 		{"default_password = secret", "default_password"},
@@ -178,7 +178,7 @@ func TestOnlySettingsWithoutEffectOnClientsAreHarmless(t *testing.T) {
 	wantTranslation(t, "default_queue_type = stream", "default-queue-type", "stream", "")
 	wantTranslation(t, "default_queue_type = jms", "default-queue-type", "", "default_queue_type")
 	wantTranslation(t, "hipe_compile = true\nnet_ticktime = 60\nraft.wal_max_entries = 1", "", "", "")
-	wantTranslation(t, "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673", "amqp", "0.0.0.0:5672", "listeners.tcp.2")
+	wantTranslation(t, "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673", "amqp", "0.0.0.0:5672,0.0.0.0:5673", "")
 	for _, key := range []string{
 		"default_limits.vhosts.1.max_queues", "default_policies.operator.a.expires", "cluster_queue_limit", "hartbeat",
 		"management.cors.allow_origins.1", "prometheus.path", "prometheus.return_per_object_metrics",

@@ -39,6 +39,9 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 		return startError(err)
 	}
 	lines := outlook(o, time.Now())
+	for _, line := range o.TLS {
+		lines = append(lines, [2]string{"tls", line})
+	}
 	for given, meant := range misspeltVariables(c) {
 		lines = append(lines, [2]string{"variable", given + " means nothing; did you mean " + meant + "?"})
 	}

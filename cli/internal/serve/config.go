@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
@@ -167,9 +168,14 @@ func checkKey(path string, key *yaml.Node, names []string, seen map[string]int) 
 	return nil
 }
 
-// configValue converts a YAML value to its command-line form. Only two keys accept more than a
-// scalar. The key "cluster" takes a list of b1=HOST:PORT or a mapping of b1: HOST:PORT. The key
-// "join" takes a list of addresses.
+// takesAddresses reports whether a key's value may be a list of addresses.
+func takesAddresses(key string) bool {
+	isListener := slices.ContainsFunc(protocolconf.Listeners, func(l protocolconf.Listener) bool { return l.Flag == key })
+	return isListener || key == "join" || key == "proxy-from"
+}
+
+// configValue converts a YAML value to its command-line form. Most keys accept only a scalar. The key
+// "cluster" takes a list of b1=HOST:PORT or a mapping of b1: HOST:PORT.
 func configValue(key string, value *yaml.Node) (string, error) {
 	switch {
 	case value.Kind == yaml.ScalarNode && value.Tag != "!!null":
@@ -179,7 +185,7 @@ func configValue(key string, value *yaml.Node) (string, error) {
 	case mappingFlags[key] != "":
 		text, err := yaml.Marshal(value)
 		return string(text), err
-	case key != "cluster" && (key != "join" && key != "proxy-from" || value.Kind != yaml.SequenceNode):
+	case key != "cluster" && (!takesAddresses(key) || value.Kind != yaml.SequenceNode):
 		return "", fmt.Errorf("%s needs a single value, not a list", key)
 	}
 	var brokers []string

@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -49,6 +50,7 @@ func serveFlags() []cli.Flag {
 		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
 		text("tls-client-ca", "", "clients of "+certificateFlags()+" must show a certificate that this CA signed: PEM file at `PATH`"),
 		&cli.BoolFlag{Name: "tls-client-optional", EnvVars: envName("tls-client-optional"), Usage: "with --tls-client-ca, also let clients without a certificate log in with a password"},
+		text(tlsconf.Flag, "", "`SETTINGS` for versions, ciphers, revocation and further certificates: a YAML mapping with the keys of rabbitmq.conf"),
 		text("logins", "", "`SETTINGS` for certificates, OAuth 2, LDAP or an HTTP service: a YAML mapping with the keys of rabbitmq.conf; put it into --config"),
 		text("proxy-from", "", "AMQP connections from the addresses and networks in `LIST` must begin with a header of the PROXY protocol"),
 		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqp; set it behind NAT or a proxy; - for none", DefaultText: "same as --amqp; if that is 0.0.0.0, this broker's host in --cluster"},
@@ -150,7 +152,8 @@ const defaultPrometheus = "127.0.0.1:15692"
 // prometheusBeside returns the default of --prometheus. It disables the listener if HTTP has a
 // non-default port, because another broker on this machine may need the metrics port.
 func prometheusBeside(http string) string {
-	if _, port, err := net.SplitHostPort(http); err != nil || port != "15672" {
+	first, _, _ := strings.Cut(http, ",")
+	if _, port, err := net.SplitHostPort(first); err != nil || port != "15672" {
 		return "-"
 	}
 	return defaultPrometheus
@@ -237,6 +240,8 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.Join, config.ProxyFrom, config.TLSClientOptional = splitList(c.String("join")), splitList(c.String("proxy-from")), c.Bool("tls-client-optional")
 	config.Logins, err = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
 	refuse(err)
+	config.TLSOptions, err = parseMapping(tlsconf.Flag, c.String(tlsconf.Flag))
+	refuse(err)
 	refuse(readProtocols(c, &config))
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
@@ -260,7 +265,11 @@ func splitList(list string) (items []string) {
 }
 
 // mappingFlags lists the flags whose value is a mapping with the keys of rabbitmq.conf, each with an example.
-var mappingFlags = map[string]string{rabbitconf.LoginsFlag: "auth_backends.1: ldap", rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop"}
+var mappingFlags = map[string]string{
+	rabbitconf.LoginsFlag:    "auth_backends.1: ldap",
+	rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop",
+	tlsconf.Flag:             "ssl_options.versions.1: tlsv1.3",
+}
 
 // parseMapping parses a flag's mapping in YAML or JSON. Its errors quote no value, which may be a secret.
 func parseMapping(flag, text string) (map[string]string, error) {

@@ -20,7 +20,7 @@ var Help = help.Layout{
 			"default-vhost", "default-tags", "default-configure", "default-write", "default-read",
 		}},
 		{Title: "TLS for clients", Flags: []string{
-			"amqps", "https", "prometheus-tls", "tls-cert", "tls-key", "tls-client-ca", "tls-client-optional", "advertise-amqps",
+			"amqps", "https", "prometheus-tls", "tls-cert", "tls-key", "tls-client-ca", "tls-client-optional", "tls-options", "advertise-amqps",
 		}},
 		{Title: "Protocols beside AMQP", Flags: protocolFlagNames()},
 		{Title: "Logins", Flags: []string{"logins", "proxy-from"}},

@@ -10,7 +10,10 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -46,14 +49,13 @@ func stayRemoved(ctx context.Context, config broker.Config, systemd *supervisor)
 		address  string
 		isSecure bool
 	}{{config.HTTP, false}, {config.HTTPS, true}} {
-		if at.address == "" || at.address == "-" {
-			continue
+		for _, address := range protocolconf.Addresses(at.address) {
+			l, err := listenForProbes(config, address, at.isSecure)
+			if err != nil {
+				return startError(err)
+			}
+			serving.Go(func() { _ = server.Serve(l) }) // If it fails, so do the probes.
 		}
-		l, err := listenForProbes(config, at.address, at.isSecure)
-		if err != nil {
-			return startError(err)
-		}
-		serving.Go(func() { _ = server.Serve(l) }) // If it fails, so do the probes.
 	}
 	config.Logger.Warn("this broker was removed from its cluster, and stays unready: lower the number of replicas, and delete its volume")
 	systemd.ready(ctx, removed{})
@@ -65,9 +67,15 @@ func listenForProbes(config broker.Config, address string, isSecure bool) (net.L
 	if !isSecure {
 		return net.Listen("tcp", address)
 	}
-	certificate, err := tls.LoadX509KeyPair(config.TLSCert, config.TLSKey)
+	all := tlsconf.Config{Values: config.TLSOptions, Cert: config.TLSCert, Key: config.TLSKey, ClientCA: config.TLSClientCA}
+	options := all.For(tlsconf.Section(protocolconf.FindListener("https")), address)
+	source, err := certificates.Open(certificates.Config{Use: "clients", Files: options.Files, Logger: config.Logger})
 	if err != nil {
 		return nil, err
 	}
-	return tls.Listen("tcp", address, &tls.Config{Certificates: []tls.Certificate{certificate}})
+	secure, err := source.Listener(options.Policy)
+	if err != nil {
+		return nil, err
+	}
+	return tls.Listen("tcp", address, secure)
 }

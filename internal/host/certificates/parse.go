@@ -16,7 +16,7 @@ import (
 )
 
 // contents holds the raw text of the files.
-type contents struct{ cert, key, ca string }
+type contents struct{ cert, key, ca, issuers string }
 
 // pair holds the parsed files: a certificate with its key, and the authorities. The certificate or
 // the authorities may be missing.
@@ -45,7 +45,7 @@ func read(f Files) (contents, error) {
 	for _, file := range []struct {
 		path string
 		to   *string
-	}{{f.Cert, &text.cert}, {f.Key, &text.key}, {f.CA, &text.ca}} {
+	}{{f.Cert, &text.cert}, {f.Key, &text.key}, {f.CA, &text.ca}, {f.Issuers, &text.issuers}} {
 		if file.path == "" {
 			continue
 		}
@@ -77,12 +77,19 @@ func (c Config) parse(text contents) (*pair, error) {
 	if err != nil {
 		return nil, setting.AboutFile(c.Files.Cert, err)
 	}
-	key, err := parseKey(c.Files.Key, text.key)
+	key, err := parseKey(c.Files.Key, text.key, c.Files.Password)
 	if err != nil {
 		return nil, setting.AboutFile(c.Files.Key, err)
 	}
 	if p.chain = inOrder(chain, key); p.chain == nil {
 		return nil, setting.AboutFile(c.Files.Key, fmt.Errorf("%s is not the key of the certificate in %s", c.Files.Key, c.Files.Cert))
+	}
+	if c.Files.Issuers != "" {
+		issuers, err := parseCertificates(c.Files.Issuers, text.issuers)
+		if err != nil {
+			return nil, setting.AboutFile(c.Files.Issuers, err)
+		}
+		p.chain = withIssuers(p.chain, issuers)
 	}
 	p.certificate = &tls.Certificate{PrivateKey: key, Leaf: p.chain[0]}
 	for _, certificate := range p.chain {
@@ -207,15 +214,15 @@ func ReadAuthorities(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-func parseKey(path, text string) (crypto.Signer, error) {
+func parseKey(path, text, password string) (crypto.Signer, error) {
 	other := ""
 	for _, block := range blocks(text) {
 		if !strings.HasSuffix(block.Type, "PRIVATE KEY") {
 			other = block.Type
 			continue
 		}
-		if block.Type == "ENCRYPTED PRIVATE KEY" || strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED") {
-			return nil, fmt.Errorf("%s has a passphrase, which a broker can't ask for; remove it: openssl pkey -in OLD -out NEW", path)
+		if isEncrypted(block) {
+			return parseEncrypted(path, block, password)
 		}
 		key, err := parsePrivate(block)
 		if err != nil {
@@ -240,6 +247,10 @@ func parsePrivate(block *pem.Block) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
+	return asSigner(key)
+}
+
+func asSigner(key any) (crypto.Signer, error) {
 	signer, ok := key.(crypto.Signer)
 	if !ok {
 		return nil, fmt.Errorf("a key of the kind %T can't sign", key)

@@ -30,6 +30,10 @@ type Files struct {
 	Cert, Key string
 	// CA holds the authorities that must have signed a peer's certificate.
 	CA string
+	// Issuers holds certificates that complete the chain of Cert. They need not be trusted for peers.
+	Issuers string
+	// Password decrypts Key, if that is encrypted.
+	Password string
 }
 
 // Config describes the files and their purpose.

@@ -7,33 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
-
-// Listener returns the TLS configuration for a server. If there is a CA, the argument says whether
-// clients must or may present a certificate that the CA has signed.
-func (s *Source) Listener(clients tls.ClientAuthType) *tls.Config {
-	var mu sync.Mutex
-	var made *tls.Config
-	var from *pair
-	return &tls.Config{
-		MinVersion: tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			mu.Lock()
-			defer mu.Unlock()
-			// All connections share one configuration, because it holds the keys for session resumption.
-			// When the files change, a new configuration is made, so a new CA invalidates the old sessions.
-			if p := s.current.Load(); p != from {
-				from, made = p, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*p.certificate}}
-				if p.authorities != nil {
-					made.ClientAuth, made.ClientCAs = clients, p.authorities
-				}
-			}
-			return made, nil
-		},
-	}
-}
 
 // Link returns the TLS configuration for both ends of a connection between brokers. Each end
 // presents a certificate signed by the CA. The certificate must also name a broker's host, because

@@ -25,9 +25,9 @@ type Proxy int
 
 // The choices for Listener.Proxy.
 const (
-	ProxyNever  Proxy = iota
-	ProxyAlways       // whenever the broker has proxies
-	ProxyByKey        // if the plugin's key proxy_protocol is true
+	ProxyNever     Proxy = iota
+	ProxyByDefault       // whenever the broker has proxies, unless AMQPProxyKey is false
+	ProxyByKey           // if the plugin's key proxy_protocol is true
 )
 
 // Listener describes a port that a broker can open.
@@ -68,12 +68,12 @@ type Local struct {
 // The local ports for WebSocket are not RabbitMQ's, because those are among the local cluster's ports for HTTP.
 var Listeners = []Listener{
 	{
-		Flag: "amqp", Field: "AMQP", Protocol: ProtocolAMQP, Proxy: ProxyAlways,
+		Flag: "amqp", Field: "AMQP", Protocol: ProtocolAMQP, Proxy: ProxyByDefault,
 		Port: 5672, Name: "amqp", Purpose: "AMQP 0-9-1 and AMQP 1.0",
 		Aliases: "amqp091 amqp0.9.1 amqp0-9-1 amqp0_9_1 amqp10 amqp1.0 amqp1-0 amqp1_0",
 	},
 	{
-		Flag: "amqps", Field: "AMQPS", Protocol: ProtocolAMQP, TLS: true, Proxy: ProxyAlways,
+		Flag: "amqps", Field: "AMQPS", Protocol: ProtocolAMQP, TLS: true, Proxy: ProxyByDefault,
 		Port: 5671, Name: "amqp/ssl", Purpose: "AMQP 0-9-1 and AMQP 1.0 over TLS",
 		Aliases: "amqps",
 	},
@@ -148,13 +148,13 @@ var Listeners = []Listener{
 		Clients: "MQTT clients over WebSocket with TLS",
 	},
 	{
-		Flag: "stream", Field: "Stream", Protocol: ProtocolStream,
+		Flag: "stream", Field: "Stream", Protocol: ProtocolStream, Proxy: ProxyByKey,
 		Port: 5552, Plugin: "stream", Name: "stream", Purpose: "Stream protocol",
 		Clients: "clients of the stream protocol",
 		Local:   Local{Title: "RabbitMQ Stream", Port: 5552, Try: tryStream},
 	},
 	{
-		Flag: "streams", Field: "Streams", Protocol: ProtocolStream, TLS: true,
+		Flag: "streams", Field: "Streams", Protocol: ProtocolStream, TLS: true, Proxy: ProxyByKey,
 		Port: 5551, Plugin: "stream", Name: "stream/ssl", Purpose: "Stream protocol over TLS",
 		Aliases: "streams stream+tls stream+ssl",
 		Clients: "clients of the stream protocol with TLS",

@@ -63,7 +63,9 @@ func TestTheKeyProxyProtocolAppliesToItsOwnPlugin(t *testing.T) {
 	if want := "amqp amqps web-stomp web-stomps mqtt mqtts"; err != nil || got != want {
 		t.Errorf("got %q and %v, want %q", got, err, want)
 	}
-	if IsKey("stream.proxy_protocol") {
-		t.Error("stream.proxy_protocol is a key, but the stream protocol has no such setting")
+	c, err = Parse(map[string]string{"stream.proxy_protocol": "true", AMQPProxyKey: "false"})
+	got = strings.Join(FlagsWhere(c.IsProxied), " ")
+	if want := "stream streams"; err != nil || got != want {
+		t.Errorf("got %q and %v, want %q", got, err, want)
 	}
 }

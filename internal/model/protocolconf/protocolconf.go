@@ -24,12 +24,16 @@ type Config struct {
 	// Anonymous is the login of an AMQP 1.0 client that chooses the mechanism ANONYMOUS. An empty user refuses it.
 	Anonymous Login
 
-	proxied map[string]bool // the key proxy_protocol, by Listener.Plugin
+	proxied    map[string]bool // the key proxy_protocol, by Listener.Plugin
+	directAMQP bool            // AMQPProxyKey is false
 }
+
+// AMQPProxyKey turns the PROXY protocol off for AMQP, so that other protocols can have it alone.
+const AMQPProxyKey = "amqp.proxy_protocol"
 
 // IsProxied reports whether the connections from the broker's proxies to a listener begin with a PROXY header.
 func (c Config) IsProxied(l Listener) bool {
-	return l.Proxy == ProxyAlways || l.Proxy == ProxyByKey && c.proxied[l.Plugin]
+	return l.Proxy == ProxyByDefault && !c.directAMQP || l.Proxy == ProxyByKey && c.proxied[l.Plugin]
 }
 
 // Login is a user with its password.
@@ -118,6 +122,7 @@ func (c *Config) setters() map[string]func(string) error {
 		"stream.frame_max":           number(&c.Stream.FrameMax, 0, math.MaxInt32),
 		"stream.heartbeat":           number(&c.Stream.Heartbeat, 0, math.MaxUint16),
 	}
+	setters[AMQPProxyKey] = either(&c.directAMQP, "false", "true")
 	for _, l := range Listeners {
 		if l.Proxy == ProxyByKey {
 			setters[l.Plugin+".proxy_protocol"] = func(v string) error {

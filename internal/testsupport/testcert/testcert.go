@@ -21,7 +21,8 @@ import (
 // Authority signs a test's certificates. The certificates are valid for an hour, and their files
 // are deleted after the test.
 type Authority struct {
-	CAFile string // the path of the authority's own certificate, in PEM format
+	CAFile  string // the path of the authority's own certificate, in PEM format
+	ListURL string // if set, new certificates name it as the place of their revocation list
 
 	t      testing.TB
 	dir    string
@@ -34,13 +35,15 @@ type Authority struct {
 type Certificate struct {
 	CertFile, KeyFile string
 	TLS               tls.Certificate
+
+	key *ecdsa.PrivateKey
 }
 
 // NewAuthority creates a new self-signed authority.
 func NewAuthority(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: t.TempDir()}
-	ca := a.issue("ca", &x509.Certificate{IsCA: true, KeyUsage: x509.KeyUsageCertSign})
+	ca := a.issue("ca", &x509.Certificate{IsCA: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign})
 	a.CAFile = ca.CertFile
 	return a
 }
@@ -91,6 +94,9 @@ func (a *Authority) issue(name string, template *x509.Certificate) Certificate {
 	if template.NotAfter.IsZero() {
 		template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	}
+	if a.ListURL != "" {
+		template.CRLDistributionPoints = []string{a.ListURL}
+	}
 	template.BasicConstraintsValid = true
 	if a.cert == nil {
 		a.cert, a.key = template, key
@@ -112,7 +118,7 @@ func (a *Authority) issue(name string, template *x509.Certificate) Certificate {
 	}
 	return Certificate{
 		CertFile: a.write(name+".pem", "CERTIFICATE", der), KeyFile: a.write(name+".key", "PRIVATE KEY", private),
-		TLS: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf},
+		TLS: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, key: key,
 	}
 }
 

@@ -18,10 +18,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
-	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
 )
 
 // Kind identifies a row of protocolconf.Listeners by its Flag.
@@ -45,79 +45,84 @@ func (k Kind) row() protocolconf.Listener {
 
 // Config holds the addresses of the listeners.
 type Config struct {
-	// Addresses has an entry for each listener to open.
+	// Addresses has an entry for each kind to open: one address, or several with commas between them.
 	Addresses map[Kind]string
 	// AdvertiseAMQP and AdvertiseAMQPS are described in broker.Config.
 	AdvertiseAMQP, AdvertiseAMQPS string
-	// ProxyFrom lists the addresses and networks whose connections begin with a PROXY header. That holds for
-	// AMQP, and for the protocols whose settings say so.
+	// ProxyFrom lists the addresses and networks whose connections begin with a PROXY header. Protocols
+	// says for which listeners that holds.
 	ProxyFrom []string
 	Protocols protocolconf.Config
-	// OptionalCertificate lets clients in without a certificate, even if there is a CA for them.
-	OptionalCertificate bool
-	Network             network.Network
-	Logger              *slog.Logger
+	TLS       tlsconf.Config
+	Network   network.Network
+	Logger    *slog.Logger
 }
 
-// Check returns the problems of c, given the files for TLS.
-func (c Config) Check(files certificates.Files) error {
+// endpoint is one configured address.
+type endpoint struct {
+	kind    Kind
+	address string
+}
+
+// endpoints returns all addresses, sorted by their kind.
+func (c Config) endpoints() (all []endpoint) {
+	for kind, list := range base.InKeyOrder(c.Addresses) {
+		for _, at := range protocolconf.Addresses(list) {
+			all = append(all, endpoint{kind, at})
+		}
+	}
+	return all
+}
+
+// Check returns the problems of c.
+func (c Config) Check() error {
 	_, err := ParseProxies(c.ProxyFrom)
 	errs := []error{setting.AboutFlag("proxy-from", err)}
 	refuse := func(flag, format string, args ...any) { errs = append(errs, setting.Errorf(flag, format, args...)) }
-	var secure, asking bool // some listener has TLS; some listener asks for certificates
-	for kind, at := range base.InKeyOrder(c.Addresses) {
-		row := kind.row()
+	for _, e := range c.endpoints() {
+		kind, at, row := e.kind, e.address, e.kind.row()
 		if err := address.CheckListening(at); err != nil {
 			refuse(string(kind), "%s address %q: %w", kind, at, err)
-		}
-		if row.TLS && (files.Cert == "" || files.Key == "") {
-			refuse(string(kind), "%s needs a certificate and a key", kind)
 		}
 		if row.Proxy == protocolconf.ProxyByKey && c.Protocols.IsProxied(row) && len(c.ProxyFrom) == 0 {
 			refuse(string(kind), "%s: proxy_protocol needs the proxies' addresses in proxy-from", kind)
 		}
-		secure = secure || row.TLS
-		asking = asking || row.AsksForCertificates()
 	}
 	for flag, at := range base.InKeyOrder(map[string]string{"advertise-amqp": c.AdvertiseAMQP, "advertise-amqps": c.AdvertiseAMQPS}) {
 		if err := address.CheckAdvertised(at); err != nil {
 			refuse(flag, "%s %q: %w", flag, at, err)
 		}
 	}
-	switch {
-	case !asking && files.CA != "":
-		flags := protocolconf.FlagsWhere(protocolconf.Listener.AsksForCertificates)
-		last := len(flags) - 1
-		refuse("tls-client-ca", "a client CA is given, but no %s address, and none for %s or %s",
-			flags[0], strings.Join(flags[1:last], ", "), flags[last])
-	case c.OptionalCertificate && files.CA == "":
-		refuse("tls-client-optional", "tls client optional: no client CA is given")
-	case !secure && (files.Cert != "" || files.Key != ""):
-		refuse("tls-cert", "a certificate or key is given, but no amqps or https address, and no other listener with TLS")
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, c.checkTLS())...)
 }
 
 // Set holds a broker's listeners.
 type Set struct {
 	config       Config
-	certificates *certificates.Source
-	bound        base.Table[Kind, net.Listener]
-	clients      base.Table[Kind, *suspendable] // the underlying sockets of the listeners for messages in Set.bound
+	certificates Certificates
+	bound        base.Table[int, listener] // by the position in Config.endpoints
 	proxies      []netip.Prefix
 	refusing     bool
 }
 
+// listener is a bound endpoint.
+type listener struct {
+	net.Listener
+	endpoint
+	socket *suspendable // lies below Listener; nil unless the listener carries messages
+}
+
 // Open binds all addresses. Those with TLS need certificates. A failure to bind the Prometheus address
 // is only logged, since another broker on this machine often holds that address.
-func Open(c Config, source *certificates.Source) (*Set, error) {
+func Open(c Config, secure Certificates) (*Set, error) {
 	proxies, err := ParseProxies(c.ProxyFrom)
 	if err != nil {
 		return nil, err
 	}
-	s := &Set{config: c, certificates: source, proxies: proxies}
-	for kind, at := range base.InKeyOrder(c.Addresses) {
-		if err := s.bind(kind, at); err != nil && kind == Prometheus {
+	s := &Set{config: c, certificates: secure, proxies: proxies}
+	for i, e := range c.endpoints() {
+		kind, at := e.kind, e.address
+		if err := s.bind(i, e, at); err != nil && kind == Prometheus {
 			c.Logger.Warn("can't serve metrics under RabbitMQ's names: set another address, or - to turn them off", "prometheus", at, "err", err)
 		} else if err != nil {
 			s.Close()
@@ -127,30 +132,24 @@ func Open(c Config, source *certificates.Source) (*Set, error) {
 	return s, nil
 }
 
-func (s *Set) bind(kind Kind, at string) error {
+func (s *Set) bind(position int, e endpoint, at string) error {
 	l, err := s.config.Network.Listen(at)
 	if err != nil {
 		return err
 	}
-	row := kind.row()
+	row := e.kind.row()
+	var socket *suspendable
 	if row.CarriesMessages() {
-		socket := newSuspendable(s.config.Network, l)
-		s.clients.Put(kind, socket)
+		socket = newSuspendable(s.config.Network, l)
 		l = socket
 	}
 	if s.config.Protocols.IsProxied(row) {
 		l = &proxyListener{l, s.proxies}
 	}
-	switch {
-	case !row.TLS:
-	case !row.AsksForCertificates():
-		l = tls.NewListener(l, s.certificates.Listener(tls.NoClientCert))
-	case s.config.OptionalCertificate:
-		l = tls.NewListener(l, s.certificates.Listener(tls.VerifyClientCertIfGiven))
-	default:
-		l = tls.NewListener(l, s.certificates.Listener(tls.RequireAndVerifyClientCert))
+	if row.TLS {
+		l = tls.NewListener(l, s.certificates.configs[e])
 	}
-	s.bound.Put(kind, l)
+	s.bound.Put(position, listener{l, e, socket})
 	return nil
 }
 
@@ -166,18 +165,18 @@ func (s *Set) Close() {
 
 // Of returns the existing listeners of the given kinds.
 func (s *Set) Of(kinds ...Kind) (found []net.Listener) {
-	for _, kind := range kinds {
-		if l := s.bound.Get(kind); l != nil {
-			found = append(found, l)
+	for _, l := range s.bound.All() {
+		if slices.Contains(kinds, l.kind) {
+			found = append(found, l.Listener)
 		}
 	}
 	return found
 }
 
-// Addr returns a listener's address, or nil if there is no such listener.
+// Addr returns the first address of a kind, or nil if there is no such listener.
 func (s *Set) Addr(kind Kind) net.Addr {
-	if l := s.bound.Get(kind); l != nil {
-		return l.Addr()
+	if all := s.Of(kind); all != nil {
+		return all[0].Addr()
 	}
 	return nil
 }
@@ -198,10 +197,14 @@ func (s *Set) Ports() map[string]int {
 func (s *Set) Attr() slog.Attr {
 	var all []slog.Attr
 	for _, row := range protocolconf.Listeners {
-		switch at := s.Addr(Kind(row.Flag)); {
+		var at []string
+		for _, l := range s.Of(Kind(row.Flag)) {
+			at = append(at, l.Addr().String())
+		}
+		switch {
 		case row.Protocol == protocolconf.ProtocolMetrics:
 		case at != nil:
-			all = append(all, slog.String(row.Flag, at.String()))
+			all = append(all, slog.String(row.Flag, strings.Join(at, ",")))
 		case row.IsCore():
 			all = append(all, slog.String(row.Flag, "-"))
 		}
@@ -211,9 +214,9 @@ func (s *Set) Attr() slog.Attr {
 
 // Describe lists the listeners that are not suspended, for the HTTP API, with RabbitMQ's protocol names.
 func (s *Set) Describe(broker string) (all []apitypes.Listener) {
-	for kind, l := range s.bound.All() {
-		if socket := s.clients.Get(kind); socket == nil || !socket.isSuspended() {
-			all = append(all, apitypes.NewListener(broker, kind.row().Name, l.Addr()))
+	for _, l := range s.bound.All() {
+		if l.socket == nil || !l.socket.isSuspended() {
+			all = append(all, apitypes.NewListener(broker, l.kind.row().Name, l.Addr()))
 		}
 	}
 	return all
@@ -221,12 +224,11 @@ func (s *Set) Describe(broker string) (all []apitypes.Listener) {
 
 // CertificateEnds returns the earliest expiry of the listeners' certificates, or zero without TLS.
 func (s *Set) CertificateEnds() (first time.Time) {
-	if s.certificates == nil {
-		return first
-	}
-	for _, life := range s.certificates.Lives() {
-		if first.IsZero() || life.End.Before(first) {
-			first = life.End
+	for _, source := range s.certificates.Sources {
+		for _, life := range source.Lives() {
+			if first.IsZero() || life.End.Before(first) {
+				first = life.End
+			}
 		}
 	}
 	return first
@@ -235,18 +237,20 @@ func (s *Set) CertificateEnds() (first time.Time) {
 // Refuse closes the listeners for messages, so that clients try another broker instead of waiting for
 // an answer. It must not run concurrently with Resume.
 func (s *Set) Refuse() {
-	for _, l := range s.clients.All() {
-		l.Close()
+	for _, l := range s.bound.All() {
+		if l.socket != nil {
+			l.Close()
+		}
 	}
 	s.refusing = true
 }
 
 // Resume reopens the listeners if Refuse has closed them.
 func (s *Set) Resume() error {
-	for kind, l := range s.clients.All() {
-		if s.refusing {
-			if err := s.bind(kind, l.Addr().String()); err != nil {
-				return setting.Errorf(string(kind), "%s: %w", kind, err)
+	for i, l := range s.bound.All() {
+		if s.refusing && l.socket != nil {
+			if err := s.bind(i, l.endpoint, l.Addr().String()); err != nil {
+				return setting.Errorf(string(l.kind), "%s: %w", l.kind, err)
 			}
 		}
 	}
@@ -293,7 +297,8 @@ func (s *Set) advertised(kind Kind, wanted, backbone string) []string {
 		host = strings.Trim(wanted, "[]")
 		_, port, _ = net.SplitHostPort(s.Addr(kind).String())
 	}
-	for _, host := range []string{host, address.Host(s.config.Addresses[kind]), address.Host(backbone)} {
+	first := protocolconf.Addresses(s.config.Addresses[kind])[0]
+	for _, host := range []string{host, address.Host(first), address.Host(backbone)} {
 		if at := net.JoinHostPort(host, port); !address.IsWildcard(at) {
 			return []string{string(kind) + "://" + at}
 		}

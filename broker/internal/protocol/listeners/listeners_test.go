@@ -38,9 +38,9 @@ func TestBrokerAdvertisesTheAddressesThatClientsCanReach(t *testing.T) {
 			Addresses:     map[Kind]string{AMQP: c.config.AMQP, AMQPS: c.config.AMQPS},
 			AdvertiseAMQP: c.config.AdvertiseAMQP, AdvertiseAMQPS: c.config.AdvertiseAMQPS,
 		}}
-		s.bound.Put(AMQP, fakeListener{address: net.TCPAddr{Port: 5}})
+		s.bound.Put(0, listener{Listener: fakeListener{address: net.TCPAddr{Port: 5}}, endpoint: endpoint{kind: AMQP}})
 		if c.config.AMQPS != "" {
-			s.bound.Put(AMQPS, fakeListener{address: net.TCPAddr{Port: 6}})
+			s.bound.Put(1, listener{Listener: fakeListener{address: net.TCPAddr{Port: 6}}, endpoint: endpoint{kind: AMQPS}})
 		}
 		urls := s.Advertised(cmp.Or(c.config.Backbone, "b1.example:6222"))
 		if got := strings.Join(urls, " "); got != c.want {
@@ -56,7 +56,7 @@ func TestBrokerAdvertisesTheAddressesThatClientsCanReach(t *testing.T) {
 
 func TestAWildcardListenerForStreamsHasAnAddressEvenWithoutACluster(t *testing.T) {
 	s := Set{config: Config{Addresses: map[Kind]string{Stream: "0.0.0.0:0"}}}
-	s.bound.Put(Stream, fakeListener{address: net.TCPAddr{Port: 5}})
+	s.bound.Put(0, listener{Listener: fakeListener{address: net.TCPAddr{Port: 5}}, endpoint: endpoint{kind: Stream}})
 	machine, _ := os.Hostname()
 	for backbone, host := range map[string]string{"b1.example:6222": "b1.example", "": machine} {
 		if got, want := strings.Join(s.Advertised(backbone), " "), "stream://"+host+":5"; got != want {

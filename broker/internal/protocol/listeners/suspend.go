@@ -95,11 +95,13 @@ func (l *suspendable) resume() (err error) {
 // a server accepts connections.
 func (s *Set) Suspend(suspend bool) error {
 	var errs []error
-	for _, l := range s.clients.All() {
-		if suspend {
-			errs = append(errs, l.suspend())
-		} else {
-			errs = append(errs, l.resume())
+	for _, l := range s.bound.All() {
+		switch {
+		case l.socket == nil:
+		case suspend:
+			errs = append(errs, l.socket.suspend())
+		default:
+			errs = append(errs, l.socket.resume())
 		}
 	}
 	return errors.Join(errs...)
