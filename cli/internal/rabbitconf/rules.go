@@ -98,8 +98,8 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "management.ssl.ip", do: part("https", "15671")},
 	{key: "management.ssl.*", do: deferTLS},
 	{key: "ssl_options.*", do: deferTLS},
-	{key: erlangVersions, do: deferTLS},
-	{key: erlangVersions + ".*", do: deferTLS},
+	{key: erlangVersions, do: leaveErlangVersions},
+	{key: erlangVersions + ".*", do: leaveErlangVersions},
 	{key: "include", why: "no file matches, so its settings are missing", risky: func(_ *translator, s Setting) bool { return !strings.Contains(s.Value, "*") }},
 	{key: unreadable, do: func(t *translator, s Setting) {
 		t.Left = append(t.Left, Left{Setting{File: s.File, Line: s.Line}, s.Value, Risky})

@@ -12,8 +12,14 @@ const (
 	amqpTLS            = tlsconf.Main
 	managementTLS      = "management.ssl."
 	olderManagementTLS = "management.listener.ssl_opts."
-	erlangVersions     = "ssl.versions" // applies unless ssl_options has versions
 )
+
+// erlangVersions is the key of Erlang's default versions, which RabbitMQ overrides for its listeners.
+const erlangVersions = "ssl.versions"
+
+func leaveErlangVersions(t *translator, s Setting) {
+	t.leave(s, "as in RabbitMQ, only a listener's own option limits its versions, such as ssl_options.versions")
+}
 
 // tlsPrefixes lists the key prefix of each listener's TLS options. The first prefix whose options are in use
 // gives the default certificate, for the listeners without their own.

@@ -25,9 +25,6 @@ func (t *translator) tlsSection(prefix string) tlsSection {
 		if _, overridden := t.values[key]; overridden && key != s.Key {
 			continue
 		}
-		if strings.HasPrefix(key, erlangVersions) && !t.hasKeyBelow(amqpTLS+"versions") {
-			key = amqpTLS + strings.TrimPrefix(key, "ssl.")
-		}
 		if option, found := strings.CutPrefix(key, prefix); found {
 			section[option] = s
 		}

@@ -31,7 +31,7 @@ func TestTLSOptionsAndListenersReachTheBroker(t *testing.T) {
 		"cipher terms": {
 			files{terms: inTerms(`{ciphers, [{ecdhe_rsa, aes_256_gcm, aead, sha384}, {rsa, aes_128_cbc, sha},
 				#{cipher => aes_128_gcm, key_exchange => any, mac => aead, prf => sha256}]}`)},
-			`"TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"|"TLS_RSA_WITH_AES_128_CBC_SHA"|"TLS_AES_128_GCM_SHA256"|"tlsv1.2"`,
+			`"TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"|"TLS_RSA_WITH_AES_128_CBC_SHA"|"TLS_AES_128_GCM_SHA256"|!"tlsv1.2"`,
 		},
 		"crl terms": {
 			files{terms: inTerms(`{verify, verify_peer}, {cacertfile, "/ca"}, {crl_check, true}, {crl_cache, {ssl_crl_hash_dir, {internal, [{dir, "/d"}]}}}`)},

@@ -58,7 +58,7 @@ func TestEachListenerHasItsOwnCertificateAndProxySetting(t *testing.T) {
 		testsupport.ExpectText(t, "the certificate", conn.ConnectionState().PeerCertificates[0].Subject.CommonName, c.want)
 		conn.Close()
 	}
-	for client, want := range map[string]proto.Code{"127.0.0.1": proto.OK, "192.0.2.1": proto.OnlyLoopback} {
+	for client, want := range map[string]proto.Code{"127.0.0.1": proto.OK, "192.0.2.1": proto.LoginRefused} {
 		c := streamtest.Dial(t, free[2])
 		c.Write([]byte("PROXY TCP4 " + client + " 127.0.0.1 1000 5552\r\n"))
 		c.Call(proto.OK, proto.PeerProperties, streamtest.Words("connection_name=test"))

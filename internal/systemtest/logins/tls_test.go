@@ -95,7 +95,7 @@ func TestBothBrokersAcceptTheSameHandshakes(t *testing.T) {
 	own, web := staff.Issue("broker"), staff.Issue("web")
 	v := map[string]string{"brokerCert": own.CertFile, "webCert": web.CertFile, "chain": team.CAFile}
 	v["brokerKey"], _ = staff.Encrypt(own, "secret")
-	_, v["webKey"] = staff.Encrypt(web, "other")
+	v["webKey"], _ = staff.Encrypt(web, "other")
 	settings := companyConf
 	for _, plugin := range []string{"prometheus", "web_mqtt", "web_stomp"} {
 		c := staff.Issue(plugin)
@@ -128,6 +128,7 @@ func TestBothBrokersAcceptTheSameHandshakes(t *testing.T) {
 				{"TLS 1.3", "amqps", alice, &tls.Config{MinVersion: tls.VersionTLS13}, "refused"},
 				{"another cipher", "amqps", alice, &tls.Config{CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}}, "refused"},
 				{"its own options", "https", deep, &tls.Config{}, "web staff ca"},
+				{"its own options", "https", revoked, &tls.Config{}, "web staff ca"},
 				{"no certificate", "https", nobody, &tls.Config{}, "refused"},
 				{"TLS 1.2", "https", alice, &tls.Config{MaxVersion: tls.VersionTLS12}, "refused"},
 				{"its own certificate", "prometheus", nobody, &tls.Config{}, "prometheus staff ca"},
