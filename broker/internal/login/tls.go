@@ -26,9 +26,8 @@ func clientTLS(t loginconf.TLS) (c *tls.Config, err error) {
 		}
 	}
 	if t.CertFile != "" {
-		own, err := certificates.Open(certificates.Config{
-			Use: t.Prefix, Files: certificates.Files{Cert: t.CertFile, Key: cmp.Or(t.KeyFile, t.CertFile)}, Logger: slog.New(slog.DiscardHandler),
-		})
+		files := certificates.Files{Cert: t.CertFile, Key: cmp.Or(t.KeyFile, t.CertFile), Password: t.Password, Issuers: t.CAFile}
+		own, err := certificates.Open(certificates.Config{Use: t.Prefix, Files: files, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			return c, fmt.Errorf("logins: %s.certfile: %w", t.Prefix, err)
 		}

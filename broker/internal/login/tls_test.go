@@ -45,6 +45,15 @@ func TestABackendsNameAndAuthorityAreChecked(t *testing.T) {
 	expectOverTLS(t, server, "protocol version", "verify", "verify_none", "versions.1", "tlsv1.3")
 }
 
+func TestTheBrokerShowsItsChainWithAnEncryptedKey(t *testing.T) {
+	root := testcert.NewAuthority(t)
+	issuing := root.Intermediate("issuing")
+	own := issuing.Issue("broker")
+	key, _ := issuing.Encrypt(own, "secret")
+	server := &tls.Config{Certificates: []tls.Certificate{root.Issue("service").TLS}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: root.Roots()}
+	expectOverTLS(t, server, "<nil>", "cacertfile", issuing.CAFile, "certfile", own.CertFile, "keyfile", key, "password", "secret")
+}
+
 func TestDepthCountsTheIntermediates(t *testing.T) {
 	state := tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{make([]*x509.Certificate, 4)}}
 	for depth, want := range map[int]bool{1: false, 2: true} {

@@ -1,11 +1,15 @@
 package loginconf
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // TLS says how the broker connects to a backend with TLS.
 type TLS struct {
 	Prefix                    string // of the settings' keys, for errors
 	CAFile, CertFile, KeyFile string
+	Password                  string // of KeyFile
 	ServerName                string
 	Unverified                bool // the operator has turned the check of the server's certificate off
 	AnyName                   bool // the operator has turned only the check of its name off
@@ -37,7 +41,10 @@ func (r *reader) tls(prefixes ...string) TLS {
 	r.refuseBelow(p+".cert", "put the certificate into a PEM file, and name it in "+p+".certfile")
 	r.refuseBelow(p+".key", "put the key into a PEM file, and name it in "+p+".keyfile")
 	r.refuseBelow(p+".ciphers", "remove the list, and restrict the ciphers at the server: the broker offers only those with forward secrecy")
-	r.refuseBelow(p+".password", "decrypt the key with openssl pkey, and remove the password")
+	t.Password = r.text(p + ".password")
+	if strings.HasPrefix(t.Password, "encrypted:") {
+		r.refuse(p+".password", "the value is encrypted: write it in plain text")
+	}
 	return t
 }
 
