@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
@@ -102,7 +103,7 @@ type Set struct {
 	certificates Certificates
 	bound        base.Table[int, listener] // by the position in Config.endpoints
 	proxies      []netip.Prefix
-	refusing     bool
+	refusing     atomic.Bool
 }
 
 // listener is a bound endpoint.
@@ -212,10 +213,10 @@ func (s *Set) Attr() slog.Attr {
 	return slog.GroupAttrs("", all...)
 }
 
-// Describe lists the listeners that are not suspended, for the HTTP API, with RabbitMQ's protocol names.
+// Describe lists the listeners that are open, for the HTTP API, with RabbitMQ's protocol names.
 func (s *Set) Describe(broker string) (all []apitypes.Listener) {
 	for _, l := range s.bound.All() {
-		if l.socket == nil || !l.socket.isSuspended() {
+		if l.socket == nil || !s.refusing.Load() && !l.socket.isSuspended() {
 			all = append(all, apitypes.NewListener(broker, l.kind.row().Name, l.Addr()))
 		}
 	}
@@ -242,19 +243,19 @@ func (s *Set) Refuse() {
 			l.Close()
 		}
 	}
-	s.refusing = true
+	s.refusing.Store(true)
 }
 
 // Resume reopens the listeners if Refuse has closed them.
 func (s *Set) Resume() error {
 	for i, l := range s.bound.All() {
-		if s.refusing && l.socket != nil {
+		if s.refusing.Load() && l.socket != nil {
 			if err := s.bind(i, l.endpoint, l.Addr().String()); err != nil {
 				return setting.Errorf(string(l.kind), "%s: %w", l.kind, err)
 			}
 		}
 	}
-	s.refusing = false
+	s.refusing.Store(false)
 	return nil
 }
 
