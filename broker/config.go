@@ -75,6 +75,8 @@ type Config struct {
 	HTTP string
 	// HTTPS is like HTTP, but with TLS. Default none.
 	HTTPS string
+	// HTTPPathPrefix, such as "/mq", makes HTTP and HTTPS also serve all their paths below it. Default none.
+	HTTPPathPrefix string
 	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If the
 	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string

@@ -26,6 +26,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -48,10 +49,11 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
 		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life}
 	}
+	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
-		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started,
+		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, PathPrefix: prefix,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
 	for _, l := range set.Of(listeners.Prometheus, "prometheus-tls") {

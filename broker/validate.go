@@ -102,6 +102,7 @@ func (c Config) validate() error {
 // validateContents checks the users, the defaults, the settings of the protocols and the logins, and the definitions.
 func (c Config) validateContents() error {
 	_, protocolsError := protocolconf.Parse(c.Protocols)
+	_, prefixError := protocolconf.ParsePathPrefix(c.HTTPPathPrefix)
 	var definitionsError error
 	if c.LoadDefinitions != "" {
 		_, definitionsError = c.readDefinitions()
@@ -110,6 +111,7 @@ func (c Config) validateContents() error {
 		setting.AboutFlag("admin-user", login.CheckFirstUser(c.AdminUser, c.AdminPassword)),
 		c.validateSeed(),
 		c.validateDefaults(),
+		setting.AboutFlag("http-path-prefix", prefixError),
 		setting.AboutFlag("protocols", protocolsError),
 		setting.AboutFlag("logins", login.Check(c.Logins, c.TLSClientCA != "")),
 		setting.AboutFlag("load-definitions", definitionsError),

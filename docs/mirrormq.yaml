@@ -67,6 +67,9 @@ data: /var/lib/mirrormq
 # The other settings of these protocols, with the keys of rabbitmq.conf.
 #protocols: {stomp.default_vhost: shop, mqtt.allow_anonymous: false}
 
+# The page and the API also answer below this path, for a proxy.
+#http-path-prefix: /mq
+
 # Metrics under RabbitMQ's names, for its dashboards. They need no password.
 #prometheus: 127.0.0.1:15692
 #prometheus-tls: 127.0.0.1:15691

@@ -179,7 +179,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "management.csp.policy", why: "the broker does not send this policy", notable: true},
 	{key: "management.headers.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.enable_uaa", why: "use management.oauth_enabled", risky: unless("false")},
-	{key: "management.path_prefix", why: "the page and the API are served at /", notable: true},
+	{key: "management.path_prefix", flag: "http-path-prefix", into: pathPrefix},
 	{key: "management.cors.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},

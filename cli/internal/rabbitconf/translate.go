@@ -362,6 +362,14 @@ func queueType(value string) (string, string) {
 	return value, ""
 }
 
+func pathPrefix(value string) (string, string) {
+	prefix, err := protocolconf.ParsePathPrefix(value)
+	if err != nil {
+		return "", err.Error()
+	}
+	return prefix, ""
+}
+
 // level converts a RabbitMQ log level.
 func level(value string) (string, string) {
 	switch value {

@@ -112,6 +112,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
 		addAddress(l.Flag, *l.AddressIn(&c))
 	}
+	addAddress("path prefix", c.HTTPPathPrefix)
 	addAddress("backbone", backbone)
 	for _, l := range protocolListeners {
 		addAddress(l.Flag, *l.AddressIn(&c))

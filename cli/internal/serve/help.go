@@ -10,7 +10,7 @@ var Help = help.Layout{
 	},
 	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "default-queue-type"},
 	Groups: []help.Group{
-		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "advertise-amqp"}},
+		{Title: "Listeners", Flags: []string{"amqp", "http", "http-path-prefix", "prometheus", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
 			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
 			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "nats",

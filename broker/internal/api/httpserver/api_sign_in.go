@@ -85,7 +85,7 @@ func (s *Server) finishSignIn(w http.ResponseWriter, r *http.Request, checker *l
 			s.failSignIn(w, r, "failed", err)
 			return
 		}
-		http.Redirect(w, r, "/", http.StatusFound)
+		http.Redirect(w, r, remote.Prefix(r)+"/", http.StatusFound)
 	}
 }
 
@@ -93,5 +93,5 @@ func (s *Server) finishSignIn(w http.ResponseWriter, r *http.Request, checker *l
 // its own, because anybody could send such a link.
 func (s *Server) failSignIn(w http.ResponseWriter, r *http.Request, word string, err error) {
 	s.signInLines.Do(func() { s.config.Logger.Warn("sign-in to the page failed", "remote", r.RemoteAddr, "err", err) })
-	http.Redirect(w, r, "/?sign-in="+word, http.StatusFound)
+	http.Redirect(w, r, remote.Prefix(r)+"/?sign-in="+word, http.StatusFound)
 }

@@ -42,6 +42,8 @@ type Config struct {
 	// Prove is the handler through which the command-line tool verifies the broker's identity, before
 	// the tool sends the Token. It may be nil.
 	Prove http.HandlerFunc
+	// PathPrefix, such as "/mq", is a second root of all paths. "" means none.
+	PathPrefix string
 	// Ports holds the ports of the broker's listeners, by scheme.
 	Ports map[string]int
 	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
@@ -140,7 +142,7 @@ func (s *Server) Handler() http.Handler {
 	files := webpage.Handler(mux)
 	// API requests bypass the mux, which would redirect unclean paths, such as the path of a queue
 	// named "..".
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return alsoBelow(s.config.PathPrefix, mux, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		switch {
 		case isLogin(r):
@@ -151,13 +153,15 @@ func (s *Server) Handler() http.Handler {
 			router.options(w, r)
 		case isAPI(r):
 			api.ServeHTTP(w, r)
-		case r.URL.Path == "/" && !strings.Contains(r.Header.Get("Accept"), "text/html"): // The client is not a browser.
+		case r.URL.Path == "/" && !isBrowser(r):
 			mux.ServeHTTP(w, r)
 		default:
 			files.ServeHTTP(w, r)
 		}
 	})
 }
+
+func isBrowser(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
 // Start serves on the listeners and samples the counters for rates, until Close. The Server takes
 // ownership of the listeners. Start returns at once.

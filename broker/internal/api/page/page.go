@@ -61,6 +61,9 @@ func load(name string) *file {
 	return &file{kinds[name[strings.LastIndexByte(name, '.')+1:]], text, packed.Bytes(), `"` + hex.EncodeToString(sum[:8]) + `"`}
 }
 
+// Has reports whether the page has a file at a URL's path.
+func Has(path string) bool { return files()[path] != nil }
+
 // Handler serves the page's files without authentication, and passes all other requests to the given
 // handler.
 func Handler(next http.Handler) http.Handler {

@@ -101,7 +101,7 @@ func (s *Sessions) User(r *http.Request, checker *login.Checker) (*login.Identit
 		return nil, errNoSession
 	}
 	key := s.key()
-	cookie, err := r.Cookie(cookieName(key, remote.OverHTTPS(r)))
+	cookie, err := r.Cookie(cookieName(key, r))
 	if key == "" || err != nil {
 		return nil, errNoSession
 	}
@@ -135,11 +135,12 @@ func (s *Sessions) End(ctx context.Context, w http.ResponseWriter, r *http.Reque
 
 // cookieName returns a name that is unique to the cluster, because browsers send a host's cookies
 // to every port of that host. The cookie for HTTPS has a different name, because browsers don't let
-// an HTTP response overwrite a Secure cookie.
-func cookieName(key string, secure bool) string {
-	sum := sha256.Sum256([]byte(key))
+// an HTTP response overwrite a Secure cookie. So has the cookie below a path prefix, because browsers
+// send the root's cookie there too.
+func cookieName(key string, r *http.Request) string {
+	sum := sha256.Sum256([]byte(key + remote.Prefix(r)))
 	name := "mirrormq-" + hex.EncodeToString(sum[:4])
-	if secure {
+	if remote.OverHTTPS(r) {
 		name += "-https"
 	}
 	return name
@@ -147,9 +148,9 @@ func cookieName(key string, secure bool) string {
 
 // setCookie sends the session's cookie. A negative duration deletes it.
 func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lasts time.Duration) {
-	secure := remote.OverHTTPS(r)
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName(key, secure), Value: value, Path: "/", Expires: time.Now().Add(lasts), MaxAge: int(lasts / time.Second),
-		Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: cookieName(key, r), Value: value, Path: remote.Prefix(r) + "/",
+		Expires: time.Now().Add(lasts), MaxAge: int(lasts / time.Second),
+		Secure: remote.OverHTTPS(r), HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
 }

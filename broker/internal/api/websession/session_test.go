@@ -43,7 +43,7 @@ func start(t *testing.T, s *Sessions, before Account) string {
 
 func requestWith(s *Sessions, value string) *http.Request {
 	r := httptest.NewRequest("GET", "/", nil)
-	r.AddCookie(&http.Cookie{Name: cookieName(s.key(), false), Value: value})
+	r.AddCookie(&http.Cookie{Name: cookieName(s.key(), r), Value: value})
 	return r
 }
 

@@ -53,7 +53,7 @@ func TakeSignIn(w http.ResponseWriter, r *http.Request) (login.SignIn, bool) {
 
 // signInOf completes a sign-in's secrets with the callback on the host that the browser has named.
 func signInOf(r *http.Request, state, verifier string) login.SignIn {
-	at := url.URL{Scheme: "http", Host: remote.Host(r), Path: CallbackPath}
+	at := url.URL{Scheme: "http", Host: remote.Host(r), Path: remote.Prefix(r) + CallbackPath}
 	if remote.OverHTTPS(r) {
 		at.Scheme = "https"
 	}
@@ -63,7 +63,7 @@ func signInOf(r *http.Request, state, verifier string) login.SignIn {
 // setSignInCookie uses SameSite=Lax, because the browser comes back from another site.
 func setSignInCookie(w http.ResponseWriter, r *http.Request, value string, lasts time.Duration) {
 	http.SetCookie(w, &http.Cookie{
-		Name: signInCookie, Value: value, Path: CallbackPath, MaxAge: int(lasts / time.Second),
+		Name: signInCookie, Value: value, Path: remote.Prefix(r) + CallbackPath, MaxAge: int(lasts / time.Second),
 		Secure: remote.OverHTTPS(r), HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	})
 }

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer, type Server } from "node:http";
+import { createServer, request, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -48,13 +48,31 @@ async function provider(t: TestContext, broker: string): Promise<string> {
   return issuer;
 }
 
-async function serve(t: TestContext): Promise<string> {
+/** proxy forwards only the paths below the prefix, and returns the URL of that prefix. */
+async function proxy(t: TestContext, origin: string, prefix: string): Promise<string> {
+  const server = createServer((asked, answer) => {
+    if (!asked.url?.startsWith(`${prefix}/`)) {
+      answer.writeHead(404).end();
+      return;
+    }
+    const forwarded = request(origin + asked.url, { method: asked.method, headers: asked.headers }, (got) =>
+      got.pipe(answer.writeHead(got.statusCode ?? 502, got.headers)),
+    );
+    asked.pipe(forwarded.on("error", () => answer.destroy()));
+  });
+  t.after(() => server.close().closeAllConnections());
+  return (await listen(server)) + prefix;
+}
+
+/** serve returns the page's URL, without the last slash. */
+async function serve(t: TestContext, prefix: string): Promise<string> {
   const holder = createServer();
   const origin = await listen(holder);
+  const root = prefix ? await proxy(t, origin, prefix) : origin;
   const logins = {
     "auth_backends.1": "oauth2",
     "auth_oauth2.resource_server_id": "rabbitmq",
-    "auth_oauth2.issuer": await provider(t, origin),
+    "auth_oauth2.issuer": await provider(t, root),
     "auth_oauth2.additional_scopes_key": "roles",
     "auth_oauth2.scope_aliases.ops": "rabbitmq.tag:monitoring rabbitmq.read:*/*",
     "management.oauth_enabled": "true",
@@ -63,7 +81,7 @@ async function serve(t: TestContext): Promise<string> {
   await once(holder.close(), "close");
   const data = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
   const flags = [`--data=${data}`, "--amqp=-", `--http=${new URL(origin).host}`, `--logins=${JSON.stringify(logins)}`];
-  const child = spawn(binary, ["serve", ...flags], { stdio: "ignore" });
+  const child = spawn(binary, ["serve", ...flags, `--http-path-prefix=${prefix}`], { stdio: "ignore" });
   const ended = once(child, "exit");
   t.after(async () => {
     child.kill("SIGKILL");
@@ -71,11 +89,15 @@ async function serve(t: TestContext): Promise<string> {
     await rm(data, { recursive: true });
   });
   await until("the broker is ready", async () => (await fetch(`${origin}/readyz`)).ok);
-  return origin;
+  return root;
 }
 
-test("people sign in through the identity provider, and no token reaches the browser", options, async (t) => {
-  const origin = await serve(t);
+test("people sign in through the identity provider, and no token reaches the browser", options, (t) => signIn(t, ""));
+
+test("people sign in behind a proxy that forwards only the path prefix", options, (t) => signIn(t, "/tools/mq"));
+
+async function signIn(t: TestContext, prefix: string) {
+  const origin = await serve(t, prefix);
   const browser = await open();
   t.after(() => browser.close());
   for (const user of ["alice", "bob"]) {
@@ -104,4 +126,4 @@ test("people sign in through the identity provider, and no token reaches the bro
     seen.push(JSON.stringify(await context.storageState()));
     assert.doesNotMatch(seen.join("\n"), /eyJ[\w-]+\.eyJ/);
   }
-});
+}
