@@ -41,6 +41,8 @@ type Outlook struct {
 	// LargestMessage is the largest body that the broker would accept, in bytes. It is less than
 	// Config.MaxMessageSize if the machine has less than MemoryNeeded bytes.
 	LargestMessage, MemoryNeeded int64
+	// ShovelProblems maps the name of each static shovel that would stay stopped to the reason.
+	ShovelProblems map[string]string
 }
 
 // Certificate describes a certificate that a broker presents, or an authority that it trusts.
@@ -57,7 +59,7 @@ type Certificate struct {
 // broker's next start.
 func Check(c Config) (Outlook, error) {
 	c, err := c.complete()
-	o := Outlook{Config: c, FreeDisk: -1}
+	o := Outlook{Config: c, FreeDisk: -1, ShovelProblems: c.shovelProblems()}
 	if err != nil {
 		return o, err
 	}

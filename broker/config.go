@@ -183,6 +183,9 @@ type Config struct {
 	// It is applied before clients are served, unless it has the same content as the last file that
 	// the cluster applied. Default: none.
 	LoadDefinitions string
+	// Shovels maps the name of each static shovel to its keys, as a JSON object. A cluster runs each name once.
+	// An invalid shovel does not prevent the start: it is logged, and listed as stopped.
+	Shovels map[string]string
 	// OnCutOff is called when Start has to wait for other brokers or an operator, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)

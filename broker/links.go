@@ -23,7 +23,22 @@ func (b *Broker) startLinks() *links.Engine {
 		Copier: copier.Config{Metadata: b.metadata, Definitions: b.newDefinitions(), Parse: httpserver.ReadDefinitionsLeniently},
 	})
 	serves := func() bool { return b.life.Ready() && b.operations.Clients() != apitypes.ClientsStopped }
-	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves, PlanMore: b.migrations.Plan})
+	for name, problem := range b.config.shovelProblems() {
+		b.logger.Warn("a static shovel is invalid, and stays stopped", "name", name, "why", problem)
+	}
+	host := links.HostConfig{Replica: b.metadata, Serves: serves, PlanMore: b.migrations.Plan, Shovels: b.config.Shovels}
+	return links.Start(b.life.Context(), config, host)
+}
+
+// shovelProblems maps the name of each invalid static shovel to the reason.
+func (c Config) shovelProblems() map[string]string {
+	problems := map[string]string{}
+	for name, value := range c.Shovels {
+		if problem := links.CheckStaticShovel(name, value); problem != "" {
+			problems[name] = problem
+		}
+	}
+	return problems
 }
 
 // stopLinks stops this broker's links before their local connections stop working. If the broker is

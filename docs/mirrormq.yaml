@@ -67,6 +67,9 @@ data: /var/lib/mirrormq
 # The other settings of these protocols, with the keys of rabbitmq.conf.
 #protocols: {stomp.default_vhost: shop, mqtt.allow_anonymous: false}
 
+# Static shovels, by name. A cluster runs each one once.
+#shovels: {archive: {src-uri: 'amqp://', src-queue: done, dest-uri: 'amqp://', dest-queue: archive}}
+
 # The page and the API also answer below this path, for a proxy.
 #http-path-prefix: /mq
 

@@ -81,6 +81,16 @@ func fetchShovel(ctx context.Context, c *cli.Context, a *api.Client, name string
 	return apitypes.Link{Vhost: c.String("vhost"), Kind: apitypes.LinkShovel, Name: name}, err
 }
 
+// fetchStaticShovel returns a static shovel's status. Its field Static is false if there is no such shovel.
+func fetchStaticShovel(ctx context.Context, _ *cli.Context, a *api.Client, name string) (apitypes.Link, error) {
+	var list []apitypes.Link
+	err := a.Get(ctx, "links", &list)
+	if i := slices.IndexFunc(list, func(l apitypes.Link) bool { return l.Static && l.Name == name }); i >= 0 {
+		return list[i], nil
+	}
+	return apitypes.Link{Name: name}, err
+}
+
 func shovelList(ctx context.Context, c *cli.Context, a *api.Client) error {
 	list, err := fetchShovels(ctx, c, a)
 	switch {
@@ -94,8 +104,12 @@ func shovelList(ctx context.Context, c *cli.Context, a *api.Client) error {
 	}
 	var rows [][]string
 	for _, l := range list {
+		vhost := ui.PrintableName(l.Vhost)
+		if l.Static {
+			vhost = "(static)"
+		}
 		rows = append(rows, []string{
-			ui.PrintableName(l.Vhost), ui.PrintableName(l.Name), l.State, orDash(l.Node), describeEnd(l.Source), describeEnd(l.Destination),
+			vhost, ui.PrintableName(l.Name), l.State, orDash(l.Node), describeEnd(l.Source), describeEnd(l.Destination),
 			ui.Thousands(l.Passed), fmt.Sprintf("%.0f/s", l.Rate),
 		})
 	}
@@ -127,6 +141,12 @@ func shovelRestart(ctx context.Context, c *cli.Context, a *api.Client, name stri
 	if err == nil {
 		err = a.Do(ctx, http.MethodPost, "links/"+url.PathEscape(c.String("vhost"))+"/shovel/"+url.PathEscape(name)+"/restart", nil, nil)
 	}
+	if exit.IsNotFound(err) {
+		before, _ = fetchStaticShovel(ctx, c, a, name) // After a failure, the first error stands.
+		if before.Static {
+			err = a.Do(ctx, http.MethodPost, "static-shovels/"+url.PathEscape(name)+"/restart", nil, nil)
+		}
+	}
 	if err != nil {
 		return noSuchShovel(c, name, err)
 	}
@@ -134,7 +154,13 @@ func shovelRestart(ctx context.Context, c *cli.Context, a *api.Client, name stri
 }
 
 func shovelDelete(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
-	if err := a.Do(ctx, http.MethodDelete, shovelPath(c, name), nil, nil); err != nil {
+	err := a.Do(ctx, http.MethodDelete, shovelPath(c, name), nil, nil)
+	if exit.IsNotFound(err) {
+		if l, _ := fetchStaticShovel(ctx, c, a, name); l.Static { // After a failure, the first error stands.
+			return exit.Errorf(exit.Failure, "remove it from each broker's configuration, and restart the brokers", "shovel %q is static", name)
+		}
+	}
+	if err != nil {
 		return noSuchShovel(c, name, err)
 	}
 	return ui.Report(c, map[string]string{"name": name, "vhost": c.String("vhost")}, "shovel %q was deleted", name)
@@ -148,8 +174,12 @@ const shovelFinished = "finished"
 func awaitShovel(c *cli.Context, a *api.Client, before apitypes.Link) (apitypes.Link, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("wait")+c.Duration("timeout"))
 	defer cancel()
+	fetch := fetchShovel
+	if before.Static {
+		fetch = fetchStaticShovel
+	}
 	for deadline := time.Now().Add(c.Duration("wait")); ; {
-		l, err := fetchShovel(ctx, c, a, before.Name)
+		l, err := fetch(ctx, c, a, before.Name)
 		if err != nil {
 			return l, err
 		}
@@ -197,6 +227,9 @@ func reportStart(c *cli.Context, a *api.Client, before apitypes.Link, did string
 		}
 	}
 	hint := "the shovel stays stored: see mirrormq shovel list, or run mirrormq shovel delete " + ui.ShellWord(l.Name) + " --vhost " + ui.ShellWord(l.Vhost)
+	if l.Static {
+		hint = "see mirrormq shovel list"
+	}
 	if !l.Down() {
 		return exit.Errorf(exit.Timeout, hint, "shovel %q %s, but has not connected within %v", l.Name, did, c.Duration("wait"))
 	}

@@ -209,6 +209,8 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "queue_index_embed_msgs_below", why: tuned},
 	{key: "proxy_protocol", do: proxyProtocol},
 	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
-	{key: "shovel.*", why: "there are no static shovels: define each shovel as a parameter, for example in the definitions", notable: true},
+	{key: shovelsKey + ".*", do: func(t *translator, s Setting) { t.shovels = append(t.shovels, s) }},
+	{key: "shovel.defaults.*", why: "as in RabbitMQ 4, this has no effect"},
+	{key: "shovel.*", why: "each shovel has its own settings, such as src-predeclared", notable: true},
 	{key: "federation.*", why: "each upstream has its settings in its parameter"},
 })

@@ -51,6 +51,7 @@ var termRules = []termRule{
 	{keyIs("auth_ldap.dn_lookup_bind"), term.hasTwoParts, putParts(".user_dn", ".password")},
 	{keyIs("auth_cache.cached_backend"), term.hasTwoParts, putParts(".authn", ".authz")},
 
+	{keyIs(shovelsKey), term.isList, putShovels},
 	{isClusterNodes, term.hasTwoParts, putNodes},
 	{keyIs("vm_memory_high_watermark"), term.isScalar, putScalar(".relative")},
 	{keyIs("disk_free_limit"), term.isScalar, putScalar(".absolute")},

@@ -65,6 +65,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	t.addProtocols()
 	t.addTLS()
 	t.addUser()
+	t.addShovels()
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return strings.HasPrefix(s.Key, "listeners.tcp.") }); i >= 0 && !t.has("amqp") {
 		t.set("amqp", "-", settings[i], "RabbitMQ had no TCP port")
 	}
@@ -130,6 +131,7 @@ type translator struct {
 	nodes     []Setting         // the cluster's nodes
 	seed      []Setting         // the settings about the first user and vhost
 	logins    []Setting         // see addLogins
+	shovels   []Setting         // see addShovels
 	// protocols holds the settings for addProtocolSettings.
 	protocols []Setting
 	// certificateLogins is set if clients may log in with a certificate alone.

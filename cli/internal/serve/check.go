@@ -38,7 +38,7 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	if err != nil {
 		return startError(err)
 	}
-	lines := outlook(o, time.Now())
+	lines := append(outlook(o, time.Now()), shovelOutlook(o)...)
 	for given, meant := range misspeltVariables(c) {
 		lines = append(lines, [2]string{"variable", given + " means nothing; did you mean " + meant + "?"})
 	}

@@ -57,6 +57,7 @@ func serveFlags() []cli.Flag {
 		text("admin-password-file", "", "read the password of --admin-user from `PATH`"),
 		text("admin-password", "", "the administrator's `PASSWORD`; use the environment variable, because other users can see the command line"),
 		text("load-definitions", "", "import definitions in RabbitMQ's format from the file or directory `PATH`, unless they equal the definitions that the cluster loaded last; deletes nothing"),
+		text("shovels", "", "static `SHOVELS`: a YAML mapping from each name to a shovel's keys; put it into --config"),
 		text("http", "127.0.0.1:15672", "serve the web page, the HTTP API, metrics and health at `ADDRESS`; - for none"),
 		text("http-path-prefix", "", "also serve all of --http and --https below `PATH`, such as /mq, for a proxy"),
 		text("https", "", "serve the same as --http, with TLS, at `ADDRESS`; - for none"),
@@ -239,6 +240,8 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.Logins, err = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
 	refuse(err)
 	refuse(readProtocols(c, &config))
+	config.Shovels, err = parseShovels(c.String(rabbitconf.ShovelsFlag))
+	refuse(err)
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
 	config.FrameMax = int(frameMax)
@@ -260,8 +263,12 @@ func splitList(list string) (items []string) {
 	return items
 }
 
-// mappingFlags lists the flags whose value is a mapping with the keys of rabbitmq.conf, each with an example.
-var mappingFlags = map[string]string{rabbitconf.LoginsFlag: "auth_backends.1: ldap", rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop"}
+// mappingFlags lists the flags whose value is a mapping, each with an example.
+var mappingFlags = map[string]string{
+	rabbitconf.LoginsFlag:    "auth_backends.1: ldap",
+	rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop",
+	rabbitconf.ShovelsFlag:   "north: {src-queue: orders, …}",
+}
 
 // parseMapping parses a flag's mapping in YAML or JSON. Its errors quote no value, which may be a secret.
 func parseMapping(flag, text string) (map[string]string, error) {

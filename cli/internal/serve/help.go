@@ -8,7 +8,7 @@ var Help = help.Layout{
 		"data", "config", "amqp", "http", "name", "cluster", "join", "cluster-secret-file",
 		"admin-user", "admin-password-file", "log-level", "check",
 	},
-	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "default-queue-type"},
+	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "shovels", "default-queue-type"},
 	Groups: []help.Group{
 		{Title: "Listeners", Flags: []string{"amqp", "http", "http-path-prefix", "prometheus", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{

@@ -12,7 +12,7 @@ func TestThePathPrefixOfRabbitMQApplies(t *testing.T) {
 	dir := rabbitDirectory(t, map[string]string{"rabbitmq.conf": "management.path_prefix = tools/mq/"})
 	s := clitest.ServeAt(t, t.TempDir(), "--rabbitmq-config", dir)
 	for _, root := range []string{"", "/tools/mq", "/tools/mq/"} {
-		clitest.Run(t, "", "user", "list", "--api", s.HTTP+root).Want(t, exit.OK, "guest")
+		wantPrinted(t, clitest.Run(t, "", "user", "list", "--api", s.HTTP+root), "guest")
 	}
 	s.End(t)
 	for _, bad := range []string{"/a b", "/a/../b", "https://host/mq", "/a;b"} {

@@ -67,6 +67,8 @@ type Config struct {
 	// HTTP enables RabbitMQ's management plugin, which adds overhead. MirrorMQ always serves the HTTP
 	// API.
 	HTTP bool
+	// PathPrefix tells Start where RabbitMQ's own settings have put its HTTP API.
+	PathPrefix string
 	// Plugins lists further RabbitMQ plugins to enable if HTTP is set.
 	Plugins []string
 	// MQTT opens a listener for MQTT at MQTTAddress.

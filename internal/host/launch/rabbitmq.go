@@ -159,7 +159,7 @@ func (RabbitMQ) ready(ctx context.Context, c Config) error {
 		}
 	}
 	if c.HTTP {
-		return getOK(ctx, fmt.Sprintf("http://127.0.0.1:%d/api/overview", c.HTTPPort))
+		return getOK(ctx, fmt.Sprintf("http://127.0.0.1:%d%s/api/overview", c.HTTPPort, c.PathPrefix))
 	}
 	return nil
 }

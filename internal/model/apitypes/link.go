@@ -15,6 +15,7 @@ type Link struct {
 	Upstream string `json:"upstream,omitempty"` // federation only
 	Node     string `json:"node"`               // the broker that the link is assigned to; "" if none
 	Owner    string `json:"owner"`              // the user whose rights the link has; "" if none
+	Static   bool   `json:"static,omitempty"`   // a shovel from a broker's configuration; it has no vhost
 
 	State  string    `json:"state"`
 	Reason string    `json:"reason,omitempty"` // why the link is not running
@@ -74,6 +75,9 @@ func (l *Link) String() string {
 	if l.Kind == LinkMigration {
 		return "the migration from " + l.Source.URI
 	}
+	if l.Static {
+		return fmt.Sprintf("static shovel '%s'", l.Name)
+	}
 	if l.Upstream != "" {
 		return fmt.Sprintf("federated %s '%s' from '%s' in vhost '%s'", l.Kind, l.Name, l.Upstream, l.Vhost)
 	}
@@ -83,8 +87,8 @@ func (l *Link) String() string {
 // Shovel is the status of a shovel, in RabbitMQ's form. Only a running shovel shows its ends.
 type Shovel struct {
 	Node      string `json:"node"`
-	Timestamp string `json:"timestamp"` // when the shovel entered its state, in UTC
-	Vhost     string `json:"vhost"`
+	Timestamp string `json:"timestamp"`       // when the shovel entered its state, in UTC
+	Vhost     string `json:"vhost,omitempty"` // a static shovel has none
 	Name      string `json:"name"`
 	Type      string `json:"type"`
 	State     string `json:"state"` // "starting", "running" or "terminated"

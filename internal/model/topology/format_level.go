@@ -72,6 +72,7 @@ import (
 //	    the op queue.DeleteOwn
 //	    Member.Zone (zone.go)
 //	    the positions of shovels in streams, in parameters of MoveComponent
+//	    static shovels, in parameters of MoveComponent without a vhost (StaticShovelLevel)
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
 //	    the op queue.KeptLetter

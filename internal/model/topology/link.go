@@ -14,6 +14,10 @@ import (
 // assignments of links. Below this level no link runs.
 const LinkLevel = 3
 
+// StaticShovelLevel is the format level from which parameters of MoveComponent may lack a vhost. They
+// hold static shovels and their positions. Like moves, they appear in no list, export or backup.
+const StaticShovelLevel = 5
+
 // These are the kinds of links.
 const (
 	ShovelLink    = "shovel"

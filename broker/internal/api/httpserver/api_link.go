@@ -19,6 +19,7 @@ func (s *Server) linkRoutes() []route {
 		{"links", managing, onGet(s.links)},
 		{"links/*", managing, onGet(s.links)},
 		{"links/*/*/*/restart", managing, onPost(s.restartLink)},
+		{"static-shovels/*/restart", administrating, onPost(s.restartStaticShovel)},
 		{"health/checks/links", monitoring, onGet(s.checkLinks)},
 		{"health/checks/links/*", monitoring, onGet(s.checkLinks)},
 		{"shovels", monitoring, onGet(s.shovels)},
@@ -61,6 +62,9 @@ func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []stri
 	own := topology.OwnerLabel(v.owner())
 	in, seesAll := shownVhosts(r, args), v.has(monitoring) || v.has(policymaking)
 	visible := func(l *apitypes.Link) bool {
+		if l.Static { // As in RabbitMQ.
+			return len(args) == 0 && v.has(administrating)
+		}
 		return in(l.Vhost) && (seesAll || l.Owner == own || l.Kind == apitypes.LinkMove)
 	}
 	var list []apitypes.Link

@@ -275,7 +275,7 @@ const clusterNameParameter, clusterIDParameter = topology.ClusterNameParameter, 
 
 // keptGlobalParameters returns the global parameters that were set explicitly.
 func (s *Server) keptGlobalParameters() []topology.Parameter {
-	return filter(read(s.topology, (*topology.State).Parameters), func(p *topology.Parameter) bool { return p.Vhost == "" })
+	return filter(read(s.topology, (*topology.State).Parameters), (*topology.Parameter).IsGlobal)
 }
 
 func (s *Server) listGlobalParameters() []topology.Parameter {

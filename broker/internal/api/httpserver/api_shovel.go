@@ -20,6 +20,9 @@ func changedAt(l *apitypes.Link) string {
 // newShovelView shows a link as RabbitMQ does. RabbitMQ has one state for all shovels that are down.
 func newShovelView(l *apitypes.Link) apitypes.Shovel {
 	v := apitypes.Shovel{Node: l.Node, Timestamp: changedAt(l), Vhost: l.Vhost, Name: l.Name, Type: "dynamic", State: l.State}
+	if l.Static {
+		v.Type = "static"
+	}
 	from, to := &l.Source, &l.Destination
 	switch {
 	case l.Down():
@@ -53,6 +56,13 @@ func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
 
 func (s *Server) restartShovel(w http.ResponseWriter, r *http.Request, args []string) {
 	s.restart(w, r, args[0], isShovel(args[1]))
+}
+
+func (s *Server) restartStaticShovel(w http.ResponseWriter, r *http.Request, args []string) {
+	id := topology.LinkID{Kind: apitypes.LinkShovel, Name: args[0]}
+	s.change(w, r, "static shovel restarted over http", id.Name, func(r *http.Request) (bool, error) {
+		return false, s.restartOne(r.Context(), id, viewerOf(r).owner(), true)
+	})
 }
 
 func (s *Server) deleteShovel(w http.ResponseWriter, r *http.Request, args []string) {

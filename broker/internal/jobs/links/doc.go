@@ -4,7 +4,8 @@
 // # Which links exist?
 //
 // [Plan] derives a [Spec] for each link from the topology's parameters and policies. Every broker
-// plans for itself, and only after a definition has changed (view.go).
+// plans for itself, and only after a definition has changed (view.go). The shovels of a broker's
+// configuration get into the topology first (shovel_static.go).
 //
 // # Which broker runs a link?
 //

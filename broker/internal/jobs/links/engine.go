@@ -44,6 +44,8 @@ type HostConfig struct {
 	Serves func() bool
 	// PlanMore, if not nil, returns further links. It has the same duties as Plan.
 	PlanMore func(*topology.State) []Spec
+	// Shovels maps the name of each static shovel of this broker to its keys, in JSON.
+	Shovels map[string]string
 }
 
 // Engine runs the links that are assigned to this broker. On the topology's leader it also assigns
@@ -88,6 +90,7 @@ func start(ctx context.Context, config Config, host HostConfig, plan func(*topol
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		lease: lease{replica: host.Replica}, graceEnds: time.Now().Add(startGrace), released: make(map[topology.LinkID]uint64),
 	}
+	e.views.static = configuredShovels{broker: config.Name, values: host.Shovels}
 	e.mu.runners = make(map[topology.LinkID]*runner)
 	ctx, e.cancel = context.WithCancel(ctx)
 	go e.run(ctx)
@@ -148,7 +151,7 @@ func discardSignal(c <-chan struct{}) {
 // do until the topology changes.
 func (e *Engine) round(ctx context.Context) (busy bool) {
 	v, serves := e.views.current(), e.host.Serves()
-	if len(v.wanted)+len(v.assigned)+len(e.mu.runners) == 0 && !slices.Contains(v.withdrawn, e.config.Name) {
+	if len(v.wanted)+len(v.assigned)+len(e.mu.runners)+len(v.staticUpdates) == 0 && !slices.Contains(v.withdrawn, e.config.Name) {
 		e.lease.drop()
 		return false
 	}
@@ -171,7 +174,7 @@ func (e *Engine) round(ctx context.Context) (busy bool) {
 	} else if len(e.mu.runners) == 0 {
 		e.lease.drop()
 	}
-	ops := e.appendReleases(nil, v, serves)
+	ops := e.appendReleases(slices.Clone(v.staticUpdates), v, serves)
 	changes := e.leader.decide(time.Now(), e.host.Replica.LeadingTerm(), v, e.host.Replica.Unreachable())
 	for _, c := range changes[:min(len(changes), maxChanges)] {
 		ops = topology.AppendAssignLink(ops, c.id, c.replaces, c.broker, c.revoked)
@@ -216,6 +219,9 @@ func (e *Engine) startMissing(v *view, own map[topology.LinkID]uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, id := range base.Sorted(maps.Keys(own), topology.LinkID.Compare) {
+		if v.byID[id].Describe.Static && len(v.staticUpdates) > 0 {
+			continue // The record may be from a former configuration.
+		}
 		if e.mu.runners[id] == nil {
 			e.mu.runners[id] = newRunner(v.byID[id], own[id], &e.config)
 		}

@@ -52,7 +52,7 @@ type Spec struct {
 // Plan returns all links of the cluster. It is deterministic, and the result does not refer to s.
 // The engine calls Plan under the topology's read lock, and only after State.LinksVersion has changed.
 func Plan(s *topology.State) []Spec {
-	return slices.Concat(planShovels(s), planFederation(s), planMoves(s))
+	return slices.Concat(planShovels(s), planStaticShovels(s), planFederation(s), planMoves(s))
 }
 
 // Check returns why the value of a link's parameter is invalid. It returns "" for a valid value, and

@@ -22,16 +22,20 @@ func planShovels(s *topology.State) (specs []Spec) {
 		// files, since the owner's tags may change.
 		parsed, problem := parseShovel(p.Value, true)
 		parsed.revision = s.Revision(p)
-		specs = append(specs, Spec{
-			ID:    topology.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
-			Owner: p.Owner, Settings: p.Value, ReconnectDelay: parsed.reconnectDelay, Problem: problem,
-			Describe: apitypes.Link{Source: parsed.from.describe(), Destination: parsed.to.describe()},
-			Finite:   parsed.deleteAfter != deleteNever || parsed.lifetime > 0,
-			Run:      parsed.run,
-			CleanUp:  forgetPosition,
-		})
+		specs = append(specs, parsed.spec(p, problem))
 	}
 	return specs
+}
+
+func (s *shovel) spec(p topology.Parameter, problem string) Spec {
+	return Spec{
+		ID:    topology.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
+		Owner: p.Owner, Settings: p.Value, ReconnectDelay: s.reconnectDelay, Problem: problem,
+		Describe: apitypes.Link{Static: s.static, Source: s.from.describe(), Destination: s.to.describe()},
+		Finite:   s.deleteAfter != deleteNever || s.lifetime > 0,
+		Run:      s.run,
+		CleanUp:  forgetPosition,
+	}
 }
 
 func (e *shovelEnd) describe() apitypes.LinkEnd {
@@ -51,13 +55,15 @@ type shovelRun struct {
 	began       time.Time
 	movesUserID bool     // see sender.movesUserID
 	position    position // in a stream, as the last attempt has left it
+
+	atSource, atDestination declaredQueues
 }
 
 // run makes one attempt. The count for src-delete-after and the shovel's age are kept across a reconnect,
 // but lost on a restart.
 func (s *shovel) run(ctx context.Context, a *Attempt) error {
 	if *a.kept == nil {
-		*a.kept = &shovelRun{shovel: s, left: s.deleteAfter, began: time.Now()}
+		*a.kept = &shovelRun{shovel: s, left: s.deleteAfter, began: time.Now(), atSource: declaredQueues{}, atDestination: declaredQueues{}}
 	}
 	run := (*a.kept).(*shovelRun)
 	if s.lifetime == 0 {
@@ -84,10 +90,11 @@ func (s *shovelRun) attempt(ctx context.Context, a *Attempt) error {
 		return atDestination(err)
 	}
 	defer func() { to.disconnect() }()
-	p.inexact, p.cautious = s.from.exchange != nil, s.from.exchange == nil
+	isTemporary := s.from.isTemporary()
+	p.inexact, p.cautious = isTemporary, !isTemporary
 	p.oneExchange = s.to.queue != "" || s.to.exchange != nil
 	// A temporary queue must end with the destination, or it would fill the source's memory.
-	if s.reconnectDelay > 0 && s.from.exchange == nil {
+	if s.reconnectDelay > 0 && !isTemporary {
 		p.reconnectDelay, p.redial = s.reconnectDelay, func(ctx context.Context) (destination, error) {
 			next, err := s.openDestination(ctx, a, p)
 			if err == nil {
@@ -126,6 +133,10 @@ func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (t
 		return nil, err
 	}
 	a.Update(func(l *apitypes.Link) { l.Destination.URI = p.To.URI })
+	if _, err := s.atDestination.declare(p.To, s.to.declarations); err != nil {
+		p.To.Close()
+		return nil, err
+	}
 	if s.to.queue != "" {
 		p.Redeclare = func() error {
 			_, declared, err := s.to.ensureQueue(a, p.To)
@@ -133,7 +144,7 @@ func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (t
 			return err
 		}
 		err = p.Redeclare()
-	} else if exchange := orEmpty(s.to.exchange); exchange != "" {
+	} else if exchange := orEmpty(s.to.exchange); exchange != "" && len(s.from.declarations) == 0 { // Those come later, and may declare it.
 		err = p.To.requireExchange(exchange)
 	}
 	if err == nil {
@@ -202,6 +213,15 @@ func (s *shovel) openReceiver(ctx context.Context, a *Attempt, p *Pump) (from so
 
 // declareSource sets the pump's queue, and counts the queue's messages if the shovel needs the number.
 func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
+	lastDeclared, err := s.atSource.declare(p.From, s.from.declarations)
+	if err != nil {
+		return err
+	}
+	if s.from.exchange == nil && s.from.queue == "" {
+		p.Queue = lastDeclared
+		a.Update(func(l *apitypes.Link) { l.Source.Queue = lastDeclared })
+		return nil
+	}
 	length, declared := 0, false
 	if s.from.exchange == nil {
 		p.Queue = s.from.queue
@@ -257,6 +277,7 @@ func (s *shovel) rewriter(a *Attempt) func(*amqp091.Delivery, *Outgoing) bool {
 		return nil // See rewriter10.
 	}
 	hop := s.hop(a)
+	isTemporary := s.from.isTemporary()
 	return func(_ *amqp091.Delivery, out *Outgoing) bool {
 		if s.to.queue != "" {
 			out.ToQueue(s.to.queue)
@@ -270,7 +291,7 @@ func (s *shovel) rewriter(a *Attempt) func(*amqp091.Delivery, *Outgoing) bool {
 		}
 		// A message from a queue has been promised delivery, so it waits until a destination queue takes
 		// it. If the source is an exchange, it is normal that nobody has subscribed to a message.
-		out.Mandatory = s.from.exchange == nil
+		out.Mandatory = !isTemporary
 		for _, overwrite := range s.overwrites {
 			overwrite(&out.Publishing)
 		}
@@ -290,6 +311,11 @@ func (s *shovel) hop(a *Attempt) amqp091.Table {
 	cluster, _ := a.Config.Cluster()
 	hop := amqp091.Table{"shovelled-by": cluster, "shovel-type": "dynamic", "shovel-name": a.ID.Name, "shovel-vhost": a.ID.Vhost}
 	a.Update(func(l *apitypes.Link) { hop["src-uri"], hop["dest-uri"] = l.Source.URI, l.Destination.URI })
+	if s.static {
+		hop["shovel-type"] = "static"
+		delete(hop, "shovel-vhost")
+		return hop
+	}
 	for side, e := range map[string]*shovelEnd{"src": &s.from, "dest": &s.to} {
 		if e.queue != "" {
 			hop[side+"-queue"] = e.queue

@@ -2,6 +2,7 @@ package links
 
 import (
 	"encoding/json"
+	"maps"
 	"math"
 	"time"
 
@@ -39,6 +40,7 @@ type shovel struct {
 	consumerName   string
 	consumerArgs   amqp091.Table
 	revision       uint64 // of the parameter; see topology.State.Revision
+	static         bool   // see shovel_static.go
 
 	addForwardHeaders, addTimestamp bool
 	overwrites                      []func(*amqp091.Publishing) // dest-publish-properties
@@ -53,23 +55,33 @@ type shovelEnd struct {
 	exchange, key *string // nil if absent; "" is the default exchange, and a valid routing key
 	queueArgs     amqp091.Table
 	predeclared   bool
-	address       string // AMQP 1.0 only
+	address       string         // AMQP 1.0 only
+	declarations  []*declaration // static shovels only
 }
 
 // parseShovel accepts RabbitMQ's keys, under both their current and their older names. The returned
 // shovel is never nil.
 func parseShovel(value string, isAdministrator bool) (s *shovel, problem string) {
-	s, k := &shovel{prefetch: shovelPrefetch}, &keyReader{}
+	s = &shovel{}
+	return s, s.parse(value, isAdministrator)
+}
+
+func (s *shovel) parse(value string, isAdministrator bool) (problem string) {
+	s.prefetch = shovelPrefetch
+	k := &keyReader{}
 	if !decodeJSON(value, &k.object) || k.object == nil {
-		return s, "the value of a shovel should be an object"
+		return "the value of a shovel should be an object"
 	}
 	s.from.protocol = k.choice("src-protocol", protocol091, protocol10, protocolLocal)
 	s.to.protocol = k.choice("dest-protocol", protocol091, protocol10, protocolLocal)
 	if k.problem != "" {
-		return s, k.problem // The protocols decide which other keys exist.
+		return k.problem // The protocols decide which other keys exist.
 	}
 	s.from.parse(k, "src", isAdministrator)
 	s.to.parse(k, "dest", isAdministrator)
+	if s.static {
+		s.parseStaticKeys(k)
+	}
 	s.ackMode = ackModes[k.choice("ack-mode", "on-confirm", "on-publish", "no-ack")]
 	s.parseReconnectDelay(k)
 	s.parseSource(k)
@@ -83,7 +95,20 @@ func parseShovel(value string, isAdministrator bool) (s *shovel, problem string)
 	} else {
 		s.parseProperties(k)
 	}
-	return s, k.finish()
+	return k.finish()
+}
+
+// parseStaticKeys reads the keys that RabbitMQ has only for static shovels.
+func (s *shovel) parseStaticKeys(k *keyReader) {
+	if s.from.protocol != protocol10 {
+		s.from.declarations = parseDeclarations(k, "src-declarations")
+		if own := s.from.ownDeclaration(); own != nil && s.from.exchange == nil {
+			s.from.queue = own.queue
+		}
+	}
+	if s.to.protocol != protocol10 {
+		s.to.declarations = parseDeclarations(k, "dest-declarations")
+	}
 }
 
 func (e *shovelEnd) parse(k *keyReader, side string, isAdministrator bool) {
@@ -139,7 +164,7 @@ func (s *shovel) parseReconnectDelay(k *keyReader) {
 func (s *shovel) parseSource(k *keyReader) {
 	if s.from.protocol != protocol10 {
 		s.consumerArgs = k.table("src-consumer-args")
-		if s.from.queue == "" && s.from.exchange == nil {
+		if s.from.queue == "" && !s.from.isTemporary() {
 			k.fail("Must specify 'src-exchange' or 'src-queue'")
 		}
 	}
@@ -192,6 +217,10 @@ func (s *shovel) parseProperties(outer *keyReader) {
 	text("type", func(p *amqp091.Publishing) *string { return &p.Type })
 	text("user_id", func(p *amqp091.Publishing) *string { return &p.UserId })
 	text("app_id", func(p *amqp091.Publishing) *string { return &p.AppId })
+	if s.static && k.object["headers"] != nil {
+		headers := k.table("headers")
+		s.overwrites = append(s.overwrites, func(p *amqp091.Publishing) { p.Headers = maps.Clone(headers) })
+	}
 	k.text("cluster_id") // AMQP 0-9-1 has retired this property, and the library does not send it.
 	number("delivery_mode", math.MaxUint8, func(p *amqp091.Publishing, n int64) { p.DeliveryMode = uint8(n) })
 	number("priority", math.MaxUint8, func(p *amqp091.Publishing, n int64) { p.Priority = uint8(n) })

@@ -64,12 +64,15 @@ type view struct {
 	assigned  map[topology.LinkID]topology.Assignment
 	withdrawn []string
 	members   *topology.Members
+	// staticUpdates holds the result of configuredShovels.updates.
+	staticUpdates []byte
 }
 
 // viewCache builds views. It plans again only after a definition has changed.
 type viewCache struct {
 	metadata Metadata
 	plan     func(*topology.State) []Spec
+	static   configuredShovels
 	spent    atomic.Int64 // nanoseconds of planning since the engine's last pause
 	mu       struct {
 		sync.Mutex
@@ -87,7 +90,8 @@ func (c *viewCache) current() *view {
 		first := v.byID == nil
 		if first || s.LinksVersion() != c.mu.definitions {
 			began := time.Now()
-			v.setLinks(s, c.plan(s))
+			v.setLinks(s, append(c.plan(s), c.static.waiting(s)...))
+			v.staticUpdates = c.static.updates(s)
 			c.spent.Add(int64(time.Since(began)))
 		}
 		if first || s.AssignmentsVersion() != c.mu.assignments {

@@ -277,6 +277,7 @@ export interface LinkEnd {
 }
 
 export interface Link {
+  static?: boolean;
   vhost: string;
   kind: string;
   name: string;

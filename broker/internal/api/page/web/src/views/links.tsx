@@ -42,6 +42,7 @@ const Name = ({ of: l }: { of: Link }) => (
     <b>{titleOf(l)}</b>
     {l.vhost !== "/" && l.vhost !== "" && <span class="muted">in {l.vhost}</span>}
     <Badge>{kinds[l.kind] ?? l.kind}</Badge>
+    {l.static && <Badge title="from a broker's configuration">static</Badge>}
   </span>
 );
 
@@ -72,6 +73,7 @@ function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () =
   const verb = l.owner ? "Restart" : "Start";
   const mayRestart = rights.makesPolicies || l.owner === rights.user.name;
   const source = l.source.queue ?? "";
+  const path = l.static ? at`static-shovels/${l.name}` : at`links/${l.vhost}/${l.kind}/${l.name}`;
   const upstream = l.upstream ? `?${new URLSearchParams({ upstream: l.upstream })}` : "";
   return (
     <span class="actions">
@@ -80,7 +82,7 @@ function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () =
         <Request
           text={verb}
           label={`${verb} ${titleOf(l)}`}
-          send={() => call("POST", at`links/${l.vhost}/${l.kind}/${l.name}/restart` + upstream)}
+          send={() => call("POST", `${path}/restart${upstream}`)}
           said={l.owner ? `“${titleOf(l)}” restarts.` : `“${titleOf(l)}” starts, with your rights.`}
           done={done}
         />
@@ -88,7 +90,7 @@ function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () =
       {l.kind === "move" && (rights.administrates || rights.may("read", l.vhost, source)) && (
         <StopMove move={{ ...l, queue: source }} done={done} />
       )}
-      {l.kind === "shovel" && rights.makesPolicies && (
+      {l.kind === "shovel" && !l.static && rights.makesPolicies && (
         <Buttons
           name={l.name}
           edit={() => edit({ component: "shovel", vhost: l.vhost, name: l.name })}
