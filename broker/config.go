@@ -77,6 +77,10 @@ type Config struct {
 	HTTPS string
 	// HTTPPathPrefix, such as "/mq", makes HTTP and HTTPS also serve all their paths below it. Default none.
 	HTTPPathPrefix string
+	// HTTPSessionTime is how long a session of the web page lasts. Default 8 hours.
+	HTTPSessionTime time.Duration
+	// HSTS is the header Strict-Transport-Security for HTTP and HTTPS. Default none.
+	HSTS string
 	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If the
 	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string

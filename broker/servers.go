@@ -53,7 +53,8 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
-		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, PathPrefix: prefix,
+		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started,
+		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
 	for _, l := range set.Of(listeners.Prometheus, "prometheus-tls") {

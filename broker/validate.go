@@ -120,6 +120,9 @@ func (c Config) validateContents() error {
 
 // validateClients checks the settings of clients' connections.
 func (c Config) validateClients(refuse func(flag, format string, args ...any)) {
+	if c.HTTPSessionTime < 0 {
+		refuse("http-session-time", "session time %v: must not be negative", c.HTTPSessionTime)
+	}
 	if c.ConsumerTimeout < 0 {
 		refuse("consumer-timeout", "consumer timeout %v: must not be negative", c.ConsumerTimeout)
 	}

@@ -73,6 +73,10 @@ data: /var/lib/mirrormq
 # The page and the API also answer below this path, for a proxy.
 #http-path-prefix: /mq
 
+# How long a session of the page lasts, and the header that keeps browsers on HTTPS.
+#http-session-time: 8h
+#hsts: max-age=31536000
+
 # Metrics under RabbitMQ's names, for its dashboards. They need no password.
 #prometheus: 127.0.0.1:15692
 #prometheus-tls: 127.0.0.1:15691

@@ -68,9 +68,12 @@ func definitionsPath(t *translator, s Setting) {
 	}
 }
 
-func shortensSessions(_ *translator, s Setting) bool {
-	minutes, _ := strconv.Atoi(s.Value)
-	return minutes < 8*60
+func sessionTimeout(t *translator, s Setting) {
+	if minutes, err := strconv.ParseUint(s.Value, 10, 26); err != nil || minutes == 0 {
+		t.leaveRisky(s, minutes == 0, "a session lasts 8 hours: write a number of minutes")
+	} else {
+		t.set("http-session-time", s.Value+"m", s, "")
+	}
 }
 
 // These reasons for leaving out a setting are shared by several rules.
@@ -173,9 +176,9 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "collect_statistics_interval", why: "statistics are always current"},
 	{key: "management_agent.*", why: always},
 	{key: "management.rates_mode", why: always},
-	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
+	{key: "management.login_session_timeout", do: sessionTimeout},
 	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
-	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
+	{key: "management.hsts.policy", flag: "hsts"},
 	{key: "management.csp.policy", why: "the broker does not send this policy", notable: true},
 	{key: "management.headers.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.enable_uaa", why: "use management.oauth_enabled", risky: unless("false")},

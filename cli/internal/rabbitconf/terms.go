@@ -79,6 +79,7 @@ var termKeys = withListenerKeys(map[string]string{
 	"rabbit.cluster_nodes":                             "cluster_formation.classic_config.nodes",
 	"rabbitmq_management.tcp_config":                   "management.tcp",
 	"rabbitmq_management.ssl_config":                   "management.ssl",
+	"rabbitmq_management.strict_transport_security":    "management.hsts.policy",
 	"rabbitmq_prometheus.tcp_config":                   "prometheus.tcp",
 	"rabbitmq_prometheus.ssl_config":                   "prometheus.ssl",
 	"kernel.inet_dist_use_interface":                   distributionHost,

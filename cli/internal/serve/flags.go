@@ -57,9 +57,7 @@ func serveFlags() []cli.Flag {
 		text("admin-password-file", "", "read the password of --admin-user from `PATH`"),
 		text("admin-password", "", "the administrator's `PASSWORD`; use the environment variable, because other users can see the command line"),
 		text("load-definitions", "", "import definitions in RabbitMQ's format from the file or directory `PATH`, unless they equal the definitions that the cluster loaded last; deletes nothing"),
-		text("shovels", "", "static `SHOVELS`: a YAML mapping from each name to a shovel's keys; put it into --config"),
 		text("http", "127.0.0.1:15672", "serve the web page, the HTTP API, metrics and health at `ADDRESS`; - for none"),
-		text("http-path-prefix", "", "also serve all of --http and --https below `PATH`, such as /mq, for a proxy"),
 		text("https", "", "serve the same as --http, with TLS, at `ADDRESS`; - for none"),
 		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
 		text("prometheus-tls", "", "serve the same as --prometheus, with TLS, at `ADDRESS`; - for none"),
@@ -98,8 +96,24 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, placementFlags(), foundingFlags(), protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, placementFlags(), foundingFlags(), pageFlags(), linkFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+// pageFlags returns the flags for the web page and the HTTP API.
+func pageFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "http-path-prefix", EnvVars: envName("http-path-prefix"), Usage: "also serve all of --http and --https below `PATH`, such as /mq, for a proxy"},
+		&cli.DurationFlag{Name: "http-session-time", EnvVars: envName("http-session-time"), Value: 8 * time.Hour, Usage: "a session of the web page ends after `TIME`"},
+		&cli.StringFlag{Name: "hsts", EnvVars: envName("hsts"), Usage: "send `POLICY` in the header Strict-Transport-Security, such as max-age=31536000"},
+	}
+}
+
+// linkFlags returns the flags for shovels and federation links.
+func linkFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "shovels", EnvVars: envName("shovels"), Usage: "static `SHOVELS`: a YAML mapping from each name to a shovel's keys; put it into --config"},
+	}
 }
 
 // placementFlags returns the flags that say where the copies of queues go.
@@ -196,7 +210,8 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		Fsync: cmdline.Keyword(c, "fsync"), FsyncInterval: c.Duration("fsync-interval"), AckQuorum: cmdline.Keyword(c, "ack-quorum"),
 		ConsumerTimeout: c.Duration("consumer-timeout"),
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
-		LoadDefinitions: c.String("load-definitions"), HTTPPathPrefix: c.String("http-path-prefix"),
+		LoadDefinitions: c.String("load-definitions"),
+		HTTPPathPrefix:  c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
@@ -312,7 +327,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
 		errs = append(errs, oneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
 	}
-	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout"} {
+	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout", "http-session-time"} {
 		if c.IsSet(flag) && c.Duration(flag) <= 0 {
 			errs = append(errs, badFlag(flag, "--%s %v: must be above 0", flag, c.Duration(flag)))
 		}

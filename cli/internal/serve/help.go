@@ -8,9 +8,9 @@ var Help = help.Layout{
 		"data", "config", "amqp", "http", "name", "cluster", "join", "cluster-secret-file",
 		"admin-user", "admin-password-file", "log-level", "check",
 	},
-	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "shovels", "default-queue-type"},
+	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "default-queue-type"},
 	Groups: []help.Group{
-		{Title: "Listeners", Flags: []string{"amqp", "http", "http-path-prefix", "prometheus", "advertise-amqp"}},
+		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
 			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
 			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "nats",
@@ -25,6 +25,8 @@ var Help = help.Layout{
 		{Title: "Protocols beside AMQP", Flags: protocolFlagNames()},
 		{Title: "Logins", Flags: []string{"logins", "proxy-from"}},
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
+		{Title: "Web page", Flags: []string{"http-path-prefix", "http-session-time", "hsts"}},
+		{Title: "Shovels and federation", Flags: []string{"shovels"}},
 		{Title: "Limits", Flags: []string{
 			"memory-high-watermark", "disk-free-limit", "max-message-size", "max-connections", "consumer-timeout",
 			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",

@@ -44,6 +44,10 @@ type Config struct {
 	Prove http.HandlerFunc
 	// PathPrefix, such as "/mq", is a second root of all paths. "" means none.
 	PathPrefix string
+	// SessionTime is how long a session of the page lasts. 0 means 8 hours.
+	SessionTime time.Duration
+	// HSTS is the value of the header Strict-Transport-Security. "" means no header.
+	HSTS string
 	// Ports holds the ports of the broker's listeners, by scheme.
 	Ports map[string]int
 	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
@@ -144,6 +148,9 @@ func (s *Server) Handler() http.Handler {
 	// named "..".
 	return alsoBelow(s.config.PathPrefix, mux, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
+		if s.config.HSTS != "" {
+			w.Header().Set("Strict-Transport-Security", s.config.HSTS)
+		}
 		switch {
 		case isLogin(r):
 			login.ServeHTTP(w, r)

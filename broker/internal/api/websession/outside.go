@@ -39,8 +39,7 @@ func sealer(key string) cipher.AEAD {
 }
 
 // newOutside returns the value of a cookie, and its lifetime. A session ends with its token.
-func newOutside(key string, id *login.Identity, epoch uint64) (string, time.Duration, error) {
-	ends := time.Now().Add(lifetime)
+func newOutside(key string, id *login.Identity, epoch uint64, ends time.Time) (string, time.Duration, error) {
 	if !id.Expires.IsZero() && id.Expires.Before(ends) {
 		ends = id.Expires
 	}

@@ -1,6 +1,7 @@
 package websession
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -16,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// lifetime is how long a session lasts.
-const lifetime = 8 * time.Hour
+// defaultLifetime is the default of Config.Lifetime.
+const defaultLifetime = 8 * time.Hour
 
 var errNoSession = errors.New("the session has ended")
 
@@ -28,6 +29,8 @@ type Config struct {
 	FormatLevel func() uint64
 	// Change returns once the op is applied, or with the reason why it is not.
 	Change func(ctx context.Context, op []byte) error
+	// Lifetime is how long a new session lasts. 0 means defaultLifetime.
+	Lifetime time.Duration
 }
 
 // Sessions starts, checks and ends the sessions of a cluster. It is safe for concurrent use.
@@ -82,11 +85,13 @@ func (s *Sessions) Start(ctx context.Context, w http.ResponseWriter, r *http.Req
 		}
 	}
 	key := s.key() // Another broker's key may have been stored first.
+	lifetime := cmp.Or(s.config.Lifetime, defaultLifetime)
+	ends := time.Now().Add(lifetime)
 	if id.IsInternal() {
-		setCookie(w, r, key, newSigned(key, before.user, epoch, time.Now()), lifetime)
+		setCookie(w, r, key, newSigned(key, before.user, epoch, ends), lifetime)
 		return nil
 	}
-	value, lasts, err := newOutside(key, id, epoch)
+	value, lasts, err := newOutside(key, id, epoch, ends)
 	if err != nil {
 		return err
 	}
@@ -116,7 +121,7 @@ func (s *Sessions) User(r *http.Request, checker *login.Checker) (*login.Identit
 // without a majority.
 func (s *Sessions) End(ctx context.Context, w http.ResponseWriter, r *http.Request, checker *login.Checker) error {
 	if key := s.key(); key != "" {
-		setCookie(w, r, key, "", -lifetime)
+		setCookie(w, r, key, "", -defaultLifetime)
 	}
 	id, err := s.User(r, checker)
 	switch {

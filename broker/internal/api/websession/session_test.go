@@ -57,11 +57,11 @@ func expectValid(t *testing.T, s *Sessions, what, value string, want bool) {
 func TestASessionNeedsTheClustersKeyAndEndsInTime(t *testing.T) {
 	s := newSessions(t)
 	a := s.Account(admin.Name)
-	expectValid(t, s, "signed before there is a key", newSigned("", a.user, 0, time.Now()), false)
+	expectValid(t, s, "signed before there is a key", newSigned("", a.user, 0, time.Now().Add(time.Hour)), false)
 	expectValid(t, s, "the first session", start(t, s, a), true)
-	expectValid(t, s, "about to expire", newSigned(s.key(), a.user, 0, time.Now().Add(time.Hour-lifetime)), true)
-	expectValid(t, s, "expired", newSigned(s.key(), a.user, 0, time.Now().Add(-lifetime)), false)
-	expectValid(t, s, "signed with another key", newSigned("other", a.user, 0, time.Now()), false)
+	expectValid(t, s, "about to expire", newSigned(s.key(), a.user, 0, time.Now().Add(time.Hour)), true)
+	expectValid(t, s, "expired", newSigned(s.key(), a.user, 0, time.Now()), false)
+	expectValid(t, s, "signed with another key", newSigned("other", a.user, 0, time.Now().Add(time.Hour)), false)
 }
 
 func TestSigningOutEndsAllSessionsOfTheUser(t *testing.T) {
@@ -98,7 +98,7 @@ func TestAnOutsideSessionCookieHasOneSpelling(t *testing.T) {
 	s, r := newSessions(t), httptest.NewRequest("GET", "/api/whoami", nil)
 	seen := map[int]bool{}
 	for name := "a"; len(seen) < 3; name += string(rune('a' + len(name))) {
-		value, _, err := newOutside("key", &login.Identity{Name: name}, 0)
+		value, _, err := newOutside("key", &login.Identity{Name: name}, 0, time.Now().Add(time.Hour))
 		testsupport.Must(t, err)
 		value = strings.TrimPrefix(value, outsideMark)
 		seen[len(value)%4] = true

@@ -33,8 +33,8 @@ func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
 }
 
 // newSigned returns the value of a user's cookie.
-func newSigned(key string, u *topology.User, epoch uint64, now time.Time) string {
-	return signedValue(key, u, epoch, now.Add(lifetime).Unix())
+func newSigned(key string, u *topology.User, epoch uint64, ends time.Time) string {
+	return signedValue(key, u, epoch, ends.Unix())
 }
 
 // signedValue returns the value of a cookie that is valid until the given Unix time.
