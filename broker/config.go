@@ -190,6 +190,8 @@ type Config struct {
 	// Shovels maps the name of each static shovel to its keys, as a JSON object. A cluster runs each name once.
 	// An invalid shovel does not prevent the start: it is logged, and listed as stopped.
 	Shovels map[string]string
+	// LinkTLS holds the default TLS options for the URIs of shovels and federation upstreams, as a URI's query.
+	LinkTLS string
 	// OnCutOff is called when Start has to wait for other brokers or an operator, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)

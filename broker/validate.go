@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
@@ -112,6 +113,7 @@ func (c Config) validateContents() error {
 		c.validateSeed(),
 		c.validateDefaults(),
 		setting.AboutFlag("http-path-prefix", prefixError),
+		setting.AboutFlag("link-tls", links.CheckTLSDefaults(c.LinkTLS)),
 		setting.AboutFlag("protocols", protocolsError),
 		setting.AboutFlag("logins", login.Check(c.Logins, c.TLSClientCA != "")),
 		setting.AboutFlag("load-definitions", definitionsError),

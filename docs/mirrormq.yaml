@@ -70,6 +70,9 @@ data: /var/lib/mirrormq
 # Static shovels, by name. A cluster runs each one once.
 #shovels: {archive: {src-uri: 'amqp://', src-queue: done, dest-uri: 'amqp://', dest-queue: archive}}
 
+# The TLS options of shovels and upstreams whose URIs lack them.
+#link-tls: verify=verify_peer
+
 # The page and the API also answer below this path, for a proxy.
 #http-path-prefix: /mq
 

@@ -332,3 +332,17 @@ func TestAShovelUsesTheTLSOptionsOfItsURI(t *testing.T) {
 		}
 	}
 }
+
+func TestAURIsTLSOptionsOverrideTheBrokersDefaults(t *testing.T) {
+	t.Parallel()
+	ca := testcert.NewAuthority(t)
+	server, client := ca.Issue("server"), ca.Issue("guest")
+	r := newShovelRig(t, func(c *broker.Config) {
+		c.AMQPS, c.TLSCert, c.TLSKey, c.TLSClientCA = "127.0.0.1:0", server.CertFile, server.KeyFile, ca.CAFile
+		c.LinkTLS = "cacertfile=" + ca.CAFile + "&certfile=" + client.CertFile + "&keyfile=" + client.KeyFile
+	})
+	r.put(`"src-queue":"in","dest-uri":"amqps://%s"`, r.broker.AMQPSAddr())
+	r.await(apitypes.LinkRunning, "")
+	r.put(`"src-queue":"in","dest-uri":"amqps://%s?cacertfile=%s"`, r.broker.AMQPSAddr(), testcert.NewAuthority(t).CAFile)
+	r.await(apitypes.LinkTerminated, "unknown authority")
+}

@@ -215,5 +215,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: shovelsKey + ".*", do: func(t *translator, s Setting) { t.shovels = append(t.shovels, s) }},
 	{key: "shovel.defaults.*", why: "as in RabbitMQ 4, this has no effect"},
 	{key: "shovel.*", why: "each shovel has its own settings, such as src-predeclared", notable: true},
+	{key: linkTLSPrefix + "*", do: linkTLS},
+	{key: "amqp10_client.ssl_options.*", why: "move the setting to amqp_client, whose options apply to all links, or into the shovels' URIs", risky: unless()},
 	{key: "federation.*", why: "each upstream has its settings in its parameter"},
 })

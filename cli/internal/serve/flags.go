@@ -113,6 +113,7 @@ func pageFlags() []cli.Flag {
 func linkFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "shovels", EnvVars: envName("shovels"), Usage: "static `SHOVELS`: a YAML mapping from each name to a shovel's keys; put it into --config"},
+		&cli.StringFlag{Name: "link-tls", EnvVars: envName("link-tls"), Usage: "default TLS `OPTIONS` for the URIs of shovels and upstreams, such as cacertfile=ca.pem&certfile=own.pem"},
 	}
 }
 
@@ -210,8 +211,8 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		Fsync: cmdline.Keyword(c, "fsync"), FsyncInterval: c.Duration("fsync-interval"), AckQuorum: cmdline.Keyword(c, "ack-quorum"),
 		ConsumerTimeout: c.Duration("consumer-timeout"),
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
-		LoadDefinitions: c.String("load-definitions"),
-		HTTPPathPrefix:  c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
+		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
+		HTTPPathPrefix: c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),

@@ -26,7 +26,7 @@ var Help = help.Layout{
 		{Title: "Logins", Flags: []string{"logins", "proxy-from"}},
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
 		{Title: "Web page", Flags: []string{"http-path-prefix", "http-session-time", "hsts"}},
-		{Title: "Shovels and federation", Flags: []string{"shovels"}},
+		{Title: "Shovels and federation", Flags: []string{"shovels", "link-tls"}},
 		{Title: "Limits", Flags: []string{
 			"memory-high-watermark", "disk-free-limit", "max-message-size", "max-connections", "consumer-timeout",
 			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",

@@ -176,8 +176,11 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 		if e.tls.namesFiles() && a.remoteName == "" && !a.ownerIsAdministrator() {
 			return nil, errFilesNeedAdministrator
 		}
-		var err error
-		if config, err = e.tls.config(e.host); err != nil {
+		options, err := a.tlsOptions(e)
+		if err != nil {
+			return nil, err
+		}
+		if config, err = options.config(e.host); err != nil {
 			return nil, err
 		}
 	}

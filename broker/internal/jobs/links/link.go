@@ -89,6 +89,8 @@ type Config struct {
 	Connect func(client net.Addr, user string) (net.Conn, error)
 	// Network reaches the brokers that a URI names by their host.
 	Network network.Network
+	// TLSDefaults holds the TLS options that apply unless a URI has its own, as a query. See CheckTLSDefaults.
+	TLSDefaults string
 	// Owner returns the identity of a link's owner.
 	Owner func(owner string) (*login.Identity, error)
 	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It

@@ -5,8 +5,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // maxPEMFile bounds the size of a certificate file or key file.
@@ -35,6 +40,37 @@ func parseTLSOptions(query url.Values) (tlsOptions, error) {
 		o.keyFile = o.certFile // One file may hold both the certificate and the key.
 	}
 	return o, nil
+}
+
+// CheckTLSDefaults checks a value for Config.TLSDefaults, and the files that it names.
+func CheckTLSDefaults(text string) error {
+	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication"}
+	query, err := url.ParseQuery(text)
+	isUnknown := func(name string) bool { return !slices.Contains(known, name) }
+	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(query)), isUnknown) {
+		return fmt.Errorf("link TLS: write NAME=VALUE&NAME=VALUE, with the names %s", strings.Join(known, ", "))
+	}
+	options, err := parseTLSOptions(query)
+	if err == nil {
+		_, err = options.config("")
+	}
+	if err != nil {
+		return fmt.Errorf("link TLS: %w", err)
+	}
+	return nil
+}
+
+// tlsOptions completes a URI's options with Config.TLSDefaults. A migration uses only its own.
+func (a *Attempt) tlsOptions(e *endpoint) (tlsOptions, error) {
+	if a.remoteName != "" || a.ID.Kind == topology.MigrationLink {
+		return e.tls, nil
+	}
+	query, _ := url.ParseQuery(a.Config.TLSDefaults) // CheckTLSDefaults has reported the error.
+	if e.query.Has("certfile") {
+		query.Del("keyfile") // It belongs to the default certificate.
+	}
+	maps.Copy(query, e.query)
+	return parseTLSOptions(query)
 }
 
 func (o tlsOptions) namesFiles() bool { return o.caFile != "" || o.certFile != "" }

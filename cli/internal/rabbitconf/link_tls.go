@@ -1,0 +1,31 @@
+package rabbitconf
+
+import (
+	"net/url"
+	"strings"
+)
+
+// linkTLSPrefix begins the keys with which RabbitMQ's shovels and federation links connect.
+const linkTLSPrefix = "amqp_client.ssl_options."
+
+// linkTLS adds one of those keys to the flag link-tls.
+func linkTLS(t *translator, s Setting) {
+	option, _, _ := strings.Cut(strings.TrimPrefix(s.Key, linkTLSPrefix), ".")
+	switch option {
+	case "cacertfile", "certfile", "keyfile", "verify", "server_name_indication":
+		earlier, _ := t.take("link-tls")
+		t.set("link-tls", strings.TrimPrefix(earlier.Value+"&"+option+"="+url.QueryEscape(s.Value), "&"), s, "")
+	case "fail_if_no_peer_cert", "secure_renegotiate", "reuse_sessions", "honor_cipher_order", "honor_ecc_order", "log_alert", "log_level", "crl_cache":
+		t.leave(s, "links don't need it")
+	case "customize_hostname_check":
+		t.warn(s, "links check host names as HTTPS does, with wildcards")
+	case "versions":
+		t.leaveRisky(s, !t.lists(linkTLSPrefix+option, "tlsv1.2"), "links use TLS 1.2 and 1.3: add tlsv1.2, and let the other broker demand 1.3")
+	case "crl_check":
+		t.leaveRisky(s, s.Value != "false", "links read no revocation lists: remove the setting, and put only the other brokers' own certificates into cacertfile")
+	case "password":
+		t.leaveRisky(s, true, "links need an unencrypted key: convert it with openssl pkey, and remove the setting")
+	default:
+		t.leaveRisky(s, true, "links have only cacertfile, certfile, keyfile, verify and server_name_indication: remove the setting")
+	}
+}
