@@ -92,7 +92,7 @@ func (p *parser) flatten(s Setting, value erlang.Term) {
 	}
 }
 
-// encryptedPrefix begins an encrypted value in rabbitmq.conf. The broker can't decrypt such a value.
+// encryptedPrefix begins an encrypted value in rabbitmq.conf. See encrypted.go.
 const encryptedPrefix = "encrypted:"
 
 func (s Setting) isEncrypted() bool { return strings.HasPrefix(s.Value, encryptedPrefix) }

@@ -107,7 +107,7 @@ var installations = map[string]struct {
 		`"auth_ldap.other_bind.password":"p"`, `"auth_ldap.queries.vhost_access":"{not, {in_group, \"cn=b\"}}"`, "!risky",
 	}},
 	"proxy protocol":     {files{conf: "proxy_protocol = true"}, []string{"--proxy-from=0.0.0.0/0,::/0", "!risky"}},
-	"risky and broken":   {files{terms: "[{rabbit,\n [{ssl_options, [{verify_fun, fun m:f/3}]}]}]."}, []string{"risky advanced.config: these Erlang terms can't be read: line 2"}},
+	"risky and broken":   {files{terms: "[{rabbit,\n [{ssl_options, [{verify_fun, fun(_) -> ok end}]}]}]."}, []string{"risky advanced.config: these Erlang terms can't be read: line 2"}},
 	"broken definitions": {files{terms: `[{rabbit, [{load_definitions "/d"}]}].`}, []string{"risky advanced.config"}},
 	"only broken":        {files{terms: "% ssl\n[{rabbit, [{heartbeat 5}]}]."}, []string{"notable advanced.config", "!risky"}},
 	"arguments": {

@@ -105,7 +105,7 @@ func (t *translator) addPlugins() {
 		prometheus = prometheus || name == "prometheus"
 		switch {
 		case name == "trust_store":
-			t.leaveRisky(s, true, "every certificate that the CA signed is accepted")
+			t.leaveRisky(s, true, "every certificate that the CA signed is accepted: disable the plugin, and use a CA that signs only these clients")
 		case !slices.Contains(builtIn, name):
 			t.warn(s, "MirrorMQ does not have this plugin")
 		}

@@ -44,6 +44,7 @@ func (t *translator) addShovels() {
 		case err != nil:
 			t.warn(s, "this shovel does not run: write its settings as a list")
 		default:
+			t.decryptTerms(s, settings)
 			keys, unused := convertShovel(propertiesOf(settings))
 			if len(unused) > 0 {
 				t.warn(s, "these settings of the shovel have no effect: "+strings.Join(unused, ", "))

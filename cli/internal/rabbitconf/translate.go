@@ -55,6 +55,7 @@ func (t *translator) translate(settings []Setting) Translation {
 		t.tidy(s)
 		t.values[s.Key] = s.Value
 	}
+	t.decryptAll(settings)
 	for _, s := range settings {
 		t.add(s)
 	}
@@ -87,9 +88,9 @@ func (t *translator) translate(settings []Setting) Translation {
 
 var (
 	// freeText matches the keys whose values can hold any character.
-	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
+	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|passphrase|oauth_client_secret)|` + cookie + `)$`)
 	// credential matches the keys of user names and passwords.
-	credential = regexp.MustCompile(`((default|anonymous_login)_(user|pass)|\.password)$`)
+	credential = regexp.MustCompile(`((default|anonymous_login)_(user|pass)|\.pass(word|phrase))$`)
 	// commented matches a number, an address or a word before a comment in the style of INI files.
 	commented = regexp.MustCompile(`^([\w.:]+)\s+;.*`)
 	// switches matches the keys that are translated differently for true and for false.
@@ -251,12 +252,14 @@ func (t *translator) add(s Setting) {
 		return
 	}
 	loss := Notable // An unknown setting may be a limit, or change what clients see.
+	why := "MirrorMQ has no such setting"
 	if aboutSecurity.MatchString(s.Key) {
 		loss = Risky
+		why += ": check its spelling, or remove it"
 	} else if aboutInternals.MatchString(s.Key) {
 		loss = Harmless
 	}
-	t.Left = append(t.Left, Left{s, "MirrorMQ has no such setting", loss})
+	t.Left = append(t.Left, Left{s, why, loss})
 }
 
 // aboutInternals matches the keys that only tune RabbitMQ's runtime and storage.

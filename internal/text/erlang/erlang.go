@@ -4,6 +4,7 @@ package erlang
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -32,10 +33,13 @@ const (
 )
 
 var (
-	space  = regexp.MustCompile(`^` + erlangSpace + `*`)
-	scalar = regexp.MustCompile(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
-	word   = regexp.MustCompile(`^[a-z][a-z_]*$`)
-	escape = regexp.MustCompile(`\\(.)`)
+	space    = regexp.MustCompile(`^` + erlangSpace + `*`)
+	scalar   = regexp.MustCompile(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
+	function = regexp.MustCompile(`^fun\s+\w+:\w+/\d+`)
+	based    = regexp.MustCompile(`^(\d+)#(\w+)`)
+	adjacent = regexp.MustCompile(`^` + Quoted)
+	word     = regexp.MustCompile(`^[a-z][a-z_]*$`)
+	escape   = regexp.MustCompile(`\\(.)`)
 )
 
 // scanner reads terms from a text.
@@ -80,6 +84,12 @@ func (s *scanner) term(depth int) (Term, error) {
 		return s.items('{', "}", depth)
 	case s.take("#{"):
 		return s.items('[', "}", depth)
+	case function.MatchString(s.rest):
+		t.Text = function.FindString(s.rest)
+		s.advance(len(t.Text))
+		return t, nil
+	case based.MatchString(s.rest):
+		return s.basedNumber()
 	default:
 		match := scalar.FindStringSubmatch(s.rest)
 		if match == nil {
@@ -91,8 +101,34 @@ func (s *scanner) term(depth int) (Term, error) {
 			quoted := match[1] + match[2]
 			t.Text = escape.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape)
 		}
+		if depth > 0 && strings.HasPrefix(match[2], `"`) { // At the top, blanks separate terms.
+			t.Text += s.adjacentStrings()
+		}
 		return t, nil
 	}
+}
+
+// basedNumber reads a number such as 16#ff, and returns it in decimal.
+func (s *scanner) basedNumber() (Term, error) {
+	match := based.FindStringSubmatch(s.rest)
+	base, _ := strconv.Atoi(match[1]) // ParseUint refuses a base that is too large.
+	n, err := strconv.ParseUint(match[2], base, 64)
+	if err != nil {
+		return Term{}, s.want("a number")
+	}
+	s.advance(len(match[0]))
+	return Term{Text: strconv.FormatUint(n, 10), Line: s.line}, nil
+}
+
+// adjacentStrings reads the strings that continue a string.
+func (s *scanner) adjacentStrings() string {
+	var text strings.Builder
+	for s.skip() && adjacent.MatchString(s.rest) {
+		quoted := adjacent.FindString(s.rest)
+		s.advance(len(quoted))
+		text.WriteString(escape.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape))
+	}
+	return text.String()
 }
 
 // unescape returns the character that a backslash and the next character stand for.
