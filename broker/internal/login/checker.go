@@ -254,7 +254,7 @@ func (c *Checker) Ways() (w Ways) {
 	config := c.config()
 	w = Ways{Passwords: !config.TokensOnly, Tokens: config.Tokens != nil, Internal: slices.Contains(config.Chain, internalStep)}
 	w.Provider = w.Tokens && config.Tokens.Page != nil
-	w.Form = w.Passwords && (!w.Provider || config.Tokens.Page.Passwords)
+	w.Form = w.Passwords && (!w.Tokens || !config.Tokens.HidesForm)
 	return w
 }
 

@@ -48,6 +48,9 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	if len(config.Logins) > 0 {
 		logins, _ := loginconf.Parse(config.Logins)
 		lines = append(lines, [2]string{"logins", fmt.Sprintf("by %s; backends in order: %v", strings.Join(logins.Mechanisms, ", "), strings.Trim(fmt.Sprint(logins.Chain), "[]"))})
+		for _, note := range logins.Notes {
+			lines = append(lines, [2]string{"logins", note.Key + ": " + note.Why})
+		}
 	}
 	if len(config.Protocols) > 0 { // A value may be a password.
 		lines = append(lines, [2]string{"protocols", "sets " + strings.Join(slices.Sorted(maps.Keys(config.Protocols)), ", ")})

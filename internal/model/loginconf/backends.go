@@ -119,6 +119,7 @@ type Tokens struct {
 	Discovery, KeysURL string
 	TLS                TLS
 	Page               *Page // nil unless people sign in to the page through the provider
+	HidesForm          bool  // the page asks for no password
 }
 
 // Page holds the settings for signing in to the web page.
@@ -161,7 +162,15 @@ func (r *reader) tokens() *Tokens {
 		provider = p + "oauth_providers." + name + "."
 	}
 	r.provider(t, provider)
+	before := len(r.problems)
 	t.Page = r.page(t, provider)
+	t.HidesForm = t.Page != nil && !t.Page.Passwords
+	// Clients don't depend on the page's sign-in, so its problems close only that way in.
+	for _, problem := range r.problems[before:] {
+		r.note(problem.Key, "nobody can sign in to the page through the provider: "+problem.Why)
+		t.Page = nil
+	}
+	r.problems = r.problems[:before]
 	return t
 }
 

@@ -57,7 +57,6 @@ func TestASettingThatCannotBeAppliedIsNamed(t *testing.T) {
 		withOAuth + "auth_oauth2.jwks_uri=http://example.com/keys":          "auth_oauth2.jwks_uri",
 		withOAuth + "auth_oauth2.algorithms.1=none":                         "auth_oauth2.algorithms.1",
 		withOAuth + "auth_oauth2.resource_servers.1.id=other":               "auth_oauth2.resource_servers.1.id",
-		withOAuth + "management.oauth_enabled=true":                         "management.oauth_enabled",
 		withOAuth + "auth_backends.2.authz=oauth2":                          "auth_backends.2.authz",
 		withLDAP + "auth_ldap.log=network":                                  "harmless auth_ldap.log",
 		"auth_ldap.servers.1=h":                                             "harmless auth_ldap.servers.1",
@@ -122,5 +121,19 @@ func TestHostnameVerificationPointsToSNI(t *testing.T) {
 	_, problems := parse(withOAuth + "auth_oauth2.https.hostname_verification=none")
 	if len(problems) != 1 || !problems[0].Harmless || !strings.HasSuffix(problems[0].Why, " auth_oauth2.https.sni") {
 		t.Errorf("got %v, want one warning that names auth_oauth2.https.sni", problems)
+	}
+}
+
+func TestAProblemOfThePagesSignInClosesOnlyThatWay(t *testing.T) {
+	for key, value := range map[string]string{"client_id": "", "provider_url": "http://other", "initiated_logon_type": "idp_initiated"} {
+		settings := map[string]string{
+			"auth_backends.1": "oauth2", "auth_oauth2.resource_server_id": "r", "auth_oauth2.issuer": "https://h",
+			"management.oauth_enabled": "true", "management.oauth_client_id": "c",
+		}
+		settings["management.oauth_"+key] = value
+		c, problems := Parse(settings)
+		if len(problems) > 0 || len(c.Notes) != 1 || c.Tokens.Page != nil || !c.Tokens.HidesForm {
+			t.Errorf("%s: got %v, the notes %v and %+v; want one note, no sign-in and no form", key, problems, c.Notes, c.Tokens)
+		}
 	}
 }
