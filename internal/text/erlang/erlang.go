@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // Term is an Erlang term. Atoms, numbers, strings and binaries are all scalars: only their text is
@@ -35,12 +36,17 @@ const (
 var (
 	space    = regexp.MustCompile(`^` + erlangSpace + `*`)
 	scalar   = regexp.MustCompile(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
-	function = regexp.MustCompile(`^fun\s+\w+:\w+/\d+`)
-	based    = regexp.MustCompile(`^(\d+)#(\w+)`)
-	adjacent = regexp.MustCompile(`^` + Quoted)
+	function = lazily(`^fun\s+\w+:\w+/\d+`)
+	based    = lazily(`^(\d+)#(\w+)`)
+	adjacent = lazily(`^` + Quoted)
 	word     = regexp.MustCompile(`^[a-z][a-z_]*$`)
 	escape   = regexp.MustCompile(`\\(.)`)
 )
+
+// lazily compiles a pattern at its first use, so that a broker without such files keeps no copy.
+func lazily(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
+}
 
 // scanner reads terms from a text.
 type scanner struct {
@@ -84,11 +90,11 @@ func (s *scanner) term(depth int) (Term, error) {
 		return s.items('{', "}", depth)
 	case s.take("#{"):
 		return s.items('[', "}", depth)
-	case function.MatchString(s.rest):
-		t.Text = function.FindString(s.rest)
+	case function().MatchString(s.rest):
+		t.Text = function().FindString(s.rest)
 		s.advance(len(t.Text))
 		return t, nil
-	case based.MatchString(s.rest):
+	case based().MatchString(s.rest):
 		return s.basedNumber()
 	default:
 		match := scalar.FindStringSubmatch(s.rest)
@@ -110,7 +116,7 @@ func (s *scanner) term(depth int) (Term, error) {
 
 // basedNumber reads a number such as 16#ff, and returns it in decimal.
 func (s *scanner) basedNumber() (Term, error) {
-	match := based.FindStringSubmatch(s.rest)
+	match := based().FindStringSubmatch(s.rest)
 	base, _ := strconv.Atoi(match[1]) // ParseUint refuses a base that is too large.
 	n, err := strconv.ParseUint(match[2], base, 64)
 	if err != nil {
@@ -123,8 +129,8 @@ func (s *scanner) basedNumber() (Term, error) {
 // adjacentStrings reads the strings that continue a string.
 func (s *scanner) adjacentStrings() string {
 	var text strings.Builder
-	for s.skip() && adjacent.MatchString(s.rest) {
-		quoted := adjacent.FindString(s.rest)
+	for s.skip() && adjacent().MatchString(s.rest) {
+		quoted := adjacent().FindString(s.rest)
 		s.advance(len(quoted))
 		text.WriteString(escape.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape))
 	}
