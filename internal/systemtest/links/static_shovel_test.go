@@ -49,7 +49,8 @@ func playStaticShovels(t *testing.T, program launch.Program, config launch.Confi
 		_, answer, err := api.Send(t.Context(), "GET", "shovels", "")
 		must(t, err)
 		allRun := strings.Count(answer, `"type":"static"`) == 4 && strings.Count(answer, `"state":"running"`) == 4
-		if !allRun || strings.Contains(answer, ":guest") || strings.Contains(answer, `"vhost"`) {
+		showsPassword := strings.Contains(answer, ":guest") && program.Name() != "rabbitmq" // It shows those of AMQP 1.0.
+		if !allRun || showsPassword || strings.Contains(answer, `"vhost"`) {
 			return fmt.Errorf("got %s", answer)
 		}
 		return nil
