@@ -38,7 +38,11 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	if err != nil {
 		return startError(err)
 	}
-	lines := append(outlook(o, time.Now()), shovelOutlook(o)...)
+	lines := outlook(o, time.Now())
+	for _, line := range o.TLS {
+		lines = append(lines, [2]string{"tls", line})
+	}
+	lines = append(lines, shovelOutlook(o)...)
 	for given, meant := range misspeltVariables(c) {
 		lines = append(lines, [2]string{"variable", given + " means nothing; did you mean " + meant + "?"})
 	}
