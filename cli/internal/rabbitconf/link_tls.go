@@ -12,7 +12,7 @@ const linkTLSPrefix = "amqp_client.ssl_options."
 func linkTLS(t *translator, s Setting) {
 	option, _, _ := strings.Cut(strings.TrimPrefix(s.Key, linkTLSPrefix), ".")
 	switch option {
-	case "cacertfile", "certfile", "keyfile", "verify", "server_name_indication":
+	case "cacertfile", "certfile", "keyfile", "verify", "depth", "server_name_indication":
 		earlier, _ := t.take("link-tls")
 		t.set("link-tls", strings.TrimPrefix(earlier.Value+"&"+option+"="+url.QueryEscape(s.Value), "&"), s, "")
 	case "fail_if_no_peer_cert", "secure_renegotiate", "reuse_sessions", "honor_cipher_order", "honor_ecc_order", "log_alert", "log_level", "crl_cache":
@@ -20,12 +20,21 @@ func linkTLS(t *translator, s Setting) {
 	case "customize_hostname_check":
 		t.warn(s, "links check host names as HTTPS does, with wildcards")
 	case "versions":
-		t.leaveRisky(s, !t.lists(linkTLSPrefix+option, "tlsv1.2"), "links use TLS 1.2 and 1.3: add tlsv1.2, and let the other broker demand 1.3")
+		t.leaveRisky(s, !t.linksAllowTLS12(), "links use TLS 1.2 and 1.3: add tlsv1.2, and let the other broker demand 1.3")
 	case "crl_check":
 		t.leaveRisky(s, s.Value != "false", "links read no revocation lists: remove the setting, and put only the other brokers' own certificates into cacertfile")
 	case "password":
 		t.leaveRisky(s, true, "links need an unencrypted key: convert it with openssl pkey, and remove the setting")
 	default:
-		t.leaveRisky(s, true, "links have only cacertfile, certfile, keyfile, verify and server_name_indication: remove the setting")
+		t.leaveRisky(s, true, "links have only cacertfile, certfile, keyfile, verify, depth and server_name_indication: remove the setting")
 	}
+}
+
+func (t *translator) linksAllowTLS12() bool {
+	for key, value := range t.values {
+		if strings.HasPrefix(key, linkTLSPrefix+"versions.") && value == "tlsv1.2" {
+			return true
+		}
+	}
+	return false
 }

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -24,6 +25,8 @@ type tlsOptions struct {
 	caFile, certFile, keyFile string
 	skipVerify                bool   // verify=verify_none
 	serverName                string // server_name_indication; "disable" turns off the check of the name
+	// maxChain bounds the server's chain, with its own certificate and the root. 0 means no bound.
+	maxChain int
 }
 
 func parseTLSOptions(query url.Values) (tlsOptions, error) {
@@ -44,13 +47,13 @@ func parseTLSOptions(query url.Values) (tlsOptions, error) {
 
 // CheckTLSDefaults checks a value for Config.TLSDefaults, and the files that it names.
 func CheckTLSDefaults(text string) error {
-	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication"}
+	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "depth"}
 	query, err := url.ParseQuery(text)
 	isUnknown := func(name string) bool { return !slices.Contains(known, name) }
 	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(query)), isUnknown) {
 		return fmt.Errorf("link TLS: write NAME=VALUE&NAME=VALUE, with the names %s", strings.Join(known, ", "))
 	}
-	options, err := parseTLSOptions(query)
+	options, err := overlayTLSOptions(query, nil)
 	if err == nil {
 		_, err = options.config("")
 	}
@@ -66,11 +69,26 @@ func (a *Attempt) tlsOptions(e *endpoint) (tlsOptions, error) {
 		return e.tls, nil
 	}
 	query, _ := url.ParseQuery(a.Config.TLSDefaults) // CheckTLSDefaults has reported the error.
-	if e.query.Has("certfile") {
-		query.Del("keyfile") // It belongs to the default certificate.
+	return overlayTLSOptions(query, e.query)
+}
+
+// overlayTLSOptions changes the defaults. Only they can give a depth: stored URIs may have one that never applied.
+func overlayTLSOptions(defaults, own url.Values) (tlsOptions, error) {
+	maxChain := 0
+	if defaults.Has("depth") {
+		intermediates, err := strconv.ParseUint(defaults.Get("depth"), 10, 8)
+		if err != nil {
+			return tlsOptions{}, errors.New("depth must be a number from 0 to 255")
+		}
+		maxChain = int(intermediates) + 2
 	}
-	maps.Copy(query, e.query)
-	return parseTLSOptions(query)
+	if own.Has("certfile") {
+		defaults.Del("keyfile") // It belongs to the default certificate.
+	}
+	maps.Copy(defaults, own)
+	options, err := parseTLSOptions(defaults)
+	options.maxChain = maxChain
+	return options, err
 }
 
 func (o tlsOptions) namesFiles() bool { return o.caFile != "" || o.certFile != "" }
@@ -98,11 +116,11 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 	case "":
 	case "disable":
 		config.ServerName, config.InsecureSkipVerify = "", true
-		if !o.skipVerify {
-			config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs) }
-		}
 	default:
 		config.ServerName = o.serverName
+	}
+	if !o.skipVerify && (o.serverName == "disable" || o.maxChain > 0) {
+		config.VerifyConnection = func(s tls.ConnectionState) error { return o.verifyChain(s.PeerCertificates, config.RootCAs) }
 	}
 	return config, nil
 }
@@ -124,12 +142,16 @@ func (o tlsOptions) clientCertificate() (tls.Certificate, error) {
 }
 
 // verifyChain checks who signed the server's certificate, but not which names the certificate has.
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+func (o tlsOptions) verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
 	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
 	}
-	_, err := chain[0].Verify(options)
+	verified, err := chain[0].Verify(options)
+	fits := func(c []*x509.Certificate) bool { return o.maxChain == 0 || len(c) <= o.maxChain }
+	if err == nil && !slices.ContainsFunc(verified, fits) {
+		return fmt.Errorf("the certificate needs a depth of %d, but the limit is %d", len(verified[0])-2, o.maxChain-2)
+	}
 	return err
 }
 
