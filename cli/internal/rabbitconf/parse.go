@@ -61,7 +61,7 @@ var (
 // file, Parse returns that line as a setting with the key "include".
 func Parse(path, text string) ([]Setting, error) {
 	p, dir := &parser{}, filepath.Dir(path)
-	if filepath.Ext(path) == ".config" && !assignments.MatchString(text) {
+	if strings.EqualFold(filepath.Ext(path), ".config") && !assignments.MatchString(text) {
 		p.parseTerms("", text)
 		return p.settings, nil
 	}

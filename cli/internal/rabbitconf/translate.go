@@ -370,6 +370,7 @@ func pathPrefix(value string) (string, string) {
 
 // level converts a RabbitMQ log level.
 func level(value string) (string, string) {
+	value = strings.ToLower(value)
 	switch value {
 	case "debug", "info", "error":
 		return value, ""
