@@ -26,7 +26,8 @@ func TestAdvancedSettingsApplyOrNameTheirRemedy(t *testing.T) {
 		{`{rabbit, [{heartbeat, 16#1e}, {num_ssl_acceptors, 1}]}`, "heartbeat=30s"},
 		{`{rabbit, [{cluster_name, "a" "b" "c"}, {hook, fun m:f/1}]}`, "cluster-name=abc"},
 		{`{amqp_client, [{ssl_options, [{cacertfile, "a&b"}, {verify, verify_peer}]}]}`, "link-tls=cacertfile=a%26b&verify=verify_peer"},
-		{`{amqp_client, [{ssl_options, [{crl_check, true}]}]}`, "refused: links read no revocation lists: remove"},
+		{`{amqp_client, [{ssl_options, [{crl_cache, {ssl_crl_hash_dir, {internal, [{dir, "d"}]}}}]}]}`, "link-tls=crl_dir=d"},
+		{`{amqp_client, [{ssl_options, [{password, "p"}]}]}`, "refused: links need an unencrypted key: convert"},
 	} {
 		var p parser
 		p.parseTerms("advanced.config", "["+c.terms+"].")

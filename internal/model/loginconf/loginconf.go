@@ -145,7 +145,7 @@ func remedyFor(key string) string {
 	case strings.HasPrefix(key, "auth_backends."):
 		return "a step names one backend, or one in .authn and one in .authz: remove the others"
 	}
-	return "MirrorMQ has no such setting: check its spelling"
+	return "MirrorMQ has no such setting: check its spelling, or remove it"
 }
 
 func (r *reader) chain() (chain []Step) {

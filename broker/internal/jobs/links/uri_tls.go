@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -25,8 +27,8 @@ type tlsOptions struct {
 	caFile, certFile, keyFile string
 	skipVerify                bool   // verify=verify_none
 	serverName                string // server_name_indication; "disable" turns off the check of the name
-	// maxChain bounds the server's chain, with its own certificate and the root. 0 means no bound.
-	maxChain int
+	// chain has further rules for the server's chain, or is nil.
+	chain *certificates.Policy
 }
 
 func parseTLSOptions(query url.Values) (tlsOptions, error) {
@@ -47,7 +49,7 @@ func parseTLSOptions(query url.Values) (tlsOptions, error) {
 
 // CheckTLSDefaults checks a value for Config.TLSDefaults, and the files that it names.
 func CheckTLSDefaults(text string) error {
-	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "depth"}
+	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "depth", "crl_check", "crl_dir"}
 	query, err := url.ParseQuery(text)
 	isUnknown := func(name string) bool { return !slices.Contains(known, name) }
 	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(query)), isUnknown) {
@@ -72,22 +74,40 @@ func (a *Attempt) tlsOptions(e *endpoint) (tlsOptions, error) {
 	return overlayTLSOptions(query, e.query)
 }
 
-// overlayTLSOptions changes the defaults. Only they can give a depth: stored URIs may have one that never applied.
+// parseChainRules reads depth, crl_check and crl_dir. It returns nil if there are no rules.
+func parseChainRules(query url.Values) (*certificates.Policy, error) {
+	if !query.Has("depth") && !query.Has("crl_check") {
+		return nil, nil
+	}
+	check, isKnown := map[string]certificates.Check{
+		"false": certificates.CheckNone, "true": certificates.CheckChain, "peer": certificates.CheckPeer, "best_effort": certificates.CheckBestEffort,
+	}[cmp.Or(query.Get("crl_check"), "false")]
+	if !isKnown {
+		return nil, errors.New("crl_check must be true, peer, best_effort or false")
+	}
+	intermediates, err := strconv.ParseUint(cmp.Or(query.Get("depth"), "255"), 10, 8)
+	if err != nil {
+		return nil, errors.New("depth must be a number from 0 to 255")
+	}
+	lists := certificates.Revocation{Check: check, Directories: query["crl_dir"]}
+	if len(lists.Directories) == 0 {
+		lists.Download = defaultConnectionTimeout / 2
+	}
+	return &certificates.Policy{MaxChain: int(intermediates) + 2, Revocation: lists}, nil
+}
+
+// overlayTLSOptions changes the defaults. Only they give rules for the chain: stored URIs may have some that never applied.
 func overlayTLSOptions(defaults, own url.Values) (tlsOptions, error) {
-	maxChain := 0
-	if defaults.Has("depth") {
-		intermediates, err := strconv.ParseUint(defaults.Get("depth"), 10, 8)
-		if err != nil {
-			return tlsOptions{}, errors.New("depth must be a number from 0 to 255")
-		}
-		maxChain = int(intermediates) + 2
+	chain, err := parseChainRules(defaults)
+	if err != nil {
+		return tlsOptions{}, err
 	}
 	if own.Has("certfile") {
 		defaults.Del("keyfile") // It belongs to the default certificate.
 	}
 	maps.Copy(defaults, own)
 	options, err := parseTLSOptions(defaults)
-	options.maxChain = maxChain
+	options.chain = chain
 	return options, err
 }
 
@@ -119,7 +139,7 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 	default:
 		config.ServerName = o.serverName
 	}
-	if !o.skipVerify && (o.serverName == "disable" || o.maxChain > 0) {
+	if !o.skipVerify && (o.serverName == "disable" || o.chain != nil) {
 		config.VerifyConnection = func(s tls.ConnectionState) error { return o.verifyChain(s.PeerCertificates, config.RootCAs) }
 	}
 	return config, nil
@@ -148,11 +168,10 @@ func (o tlsOptions) verifyChain(chain []*x509.Certificate, roots *x509.CertPool)
 		options.Intermediates.AddCert(c)
 	}
 	verified, err := chain[0].Verify(options)
-	fits := func(c []*x509.Certificate) bool { return o.maxChain == 0 || len(c) <= o.maxChain }
-	if err == nil && !slices.ContainsFunc(verified, fits) {
-		return fmt.Errorf("the certificate needs a depth of %d, but the limit is %d", len(verified[0])-2, o.maxChain-2)
+	if err != nil || o.chain == nil {
+		return err
 	}
-	return err
+	return o.chain.CheckServer(verified, o.caFile)
 }
 
 // readPEMFile refuses pipes and devices, because reading one may never end.

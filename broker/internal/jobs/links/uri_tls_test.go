@@ -4,17 +4,27 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net/url"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-func TestTheDefaultDepthBoundsAServersChain(t *testing.T) {
+func TestTheDefaultDepthAndRevocationListsApplyToAServer(t *testing.T) {
 	root := testcert.NewAuthority(t)
 	middle := root.Intermediate("middle")
 	shown := tls.ConnectionState{PeerCertificates: []*x509.Certificate{middle.Intermediate("server").Own(), middle.Own()}}
-	for depth, want := range map[string]bool{"0": false, "1": true} {
-		options, err := overlayTLSOptions(url.Values{"depth": {depth}}, url.Values{"cacertfile": {root.CAFile}})
+	revoking := func(revoked ...*x509.Certificate) string {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "a.crl"), middle.Revoke(x509.RevocationList{}, revoked...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return "crl_check=peer&crl_dir=" + url.QueryEscape(dir)
+	}
+	for query, want := range map[string]bool{"depth=0": false, "depth=1": true, revoking(): true, revoking(shown.PeerCertificates[0]): false} {
+		defaults, _ := url.ParseQuery(query)
+		options, err := overlayTLSOptions(defaults, url.Values{"cacertfile": {root.CAFile}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +33,7 @@ func TestTheDefaultDepthBoundsAServersChain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := config.VerifyConnection(shown); (err == nil) != want {
-			t.Errorf("depth %s with one intermediate: got %v; want success: %t", depth, err, want)
+			t.Errorf("%s, with one intermediate: got %v; want success: %t", query, err, want)
 		}
 	}
 }
