@@ -256,13 +256,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.Cluster, err = parseCluster(c.String("cluster"))
 	refuse(err)
 	config.Join, config.ProxyFrom, config.TLSClientOptional = splitList(c.String("join")), splitList(c.String("proxy-from")), c.Bool("tls-client-optional")
-	config.Logins, err = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
-	refuse(err)
-	config.TLSOptions, err = parseMapping(tlsconf.Flag, c.String(tlsconf.Flag))
-	refuse(err)
-	refuse(readProtocols(c, &config))
-	config.Shovels, err = parseShovels(c.String(rabbitconf.ShovelsFlag))
-	refuse(err)
+	errs = append(errs, readMappings(c, &config)...)
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
 	config.FrameMax = int(frameMax)
@@ -290,6 +284,15 @@ var mappingFlags = map[string]string{
 	rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop",
 	tlsconf.Flag:             "ssl_options.versions.1: tlsv1.3",
 	rabbitconf.ShovelsFlag:   "north: {src-queue: orders, …}",
+}
+
+// readMappings copies the mappingFlags into a configuration, and returns an error or nil for each.
+func readMappings(c *cli.Context, config *broker.Config) []error {
+	var logins, options, shovels error
+	config.Logins, logins = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
+	config.TLSOptions, options = parseMapping(tlsconf.Flag, c.String(tlsconf.Flag))
+	config.Shovels, shovels = parseShovels(c.String(rabbitconf.ShovelsFlag))
+	return []error{logins, options, readProtocols(c, config), shovels}
 }
 
 // parseMapping parses a flag's mapping in YAML or JSON. Its errors quote no value, which may be a secret.

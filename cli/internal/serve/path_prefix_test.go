@@ -16,6 +16,7 @@ func TestThePagesPrefixSessionTimeAndHSTSApply(t *testing.T) {
 	s := clitest.ServeAt(t, t.TempDir(), "--rabbitmq-config", dir)
 	for _, root := range []string{"", "/tools/mq", "/tools/mq/"} {
 		wantPrinted(t, clitest.Run(t, "", "user", "list", "--api", s.HTTP+root), "guest")
+		clitest.Run(t, "", "shovel", "list", "--vhost", "/", "--api", s.HTTP+root).Want(t, exit.OK) // Its path has %2F.
 	}
 	answer, err := http.PostForm(s.HTTP+"/tools/mq/api/login", url.Values{"username": {"guest"}, "password": {"guest"}})
 	if err != nil {

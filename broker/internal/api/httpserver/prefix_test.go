@@ -15,7 +15,7 @@ func TestEveryPathAnswersWithAndWithoutThePrefix(t *testing.T) {
 			if len(cookies) != 1 || cookies[0].Path != root+"/" {
 				t.Fatalf("prefix %s: signing in gives %d and %v, want one cookie for %s/", prefix, w.Code, cookies, root)
 			}
-			for _, path := range []string{"/", "/icon.svg", "/healthz", "/ports", "/api/whoami", "/api/exchanges/%2F/amq.topic"} {
+			for _, path := range []string{"/", "/icon.svg", "/healthz", "/ports", "/api/whoami"} {
 				expectStatus(t, prefix+": "+root+path, serve(s, with(cookies[0], "GET", root+path)), 200)
 			}
 		}
