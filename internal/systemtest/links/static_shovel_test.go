@@ -48,6 +48,7 @@ func playStaticShovels(t *testing.T, program launch.Program, config launch.Confi
 	wait.Until(t, "four static shovels that run, without a vhost or a password", func() error {
 		_, answer, err := api.Send(t.Context(), "GET", "shovels", "")
 		must(t, err)
+		answer = strings.ReplaceAll(answer, `"flow"`, `"running"`) // RabbitMQ shows that until a sender has credit.
 		allRun := strings.Count(answer, `"type":"static"`) == 4 && strings.Count(answer, `"state":"running"`) == 4
 		showsPassword := strings.Contains(answer, ":guest") && program.Name() != "rabbitmq" // It shows those of AMQP 1.0.
 		if !allRun || showsPassword || strings.Contains(answer, `"vhost"`) {
@@ -67,9 +68,12 @@ func playStaticShovels(t *testing.T, program launch.Program, config launch.Confi
 	bodies := numbered("m", 100)
 	s.publish("amq.topic", "a.b", bodies...)
 	d := expect(t, s.consume("last"), bodies...)
-	got := fmt.Sprintln(d.Exchange, d.RoutingKey, d.DeliveryMode, d.ContentType, d.CorrelationId, d.Headers["n"])
-	if want := "outer third 1 a/b c 7\n"; got != want {
+	got := fmt.Sprintln(d.Exchange, d.RoutingKey, d.DeliveryMode, d.ContentType, d.Headers["n"])
+	if want := "outer third 1 a/b 7\n"; got != want {
 		t.Errorf("got the route and properties %s want %s", got, want)
+	}
+	if d.CorrelationId != "c" && program.Name() != "rabbitmq" { // With RabbitMQ 4.2.5, that property of AMQP 1.0 does not arrive.
+		t.Errorf("the correlation id is %q, want c", d.CorrelationId)
 	}
 	hops := fmt.Sprint(d.Headers["x-shovelled"])
 	if want := "shovel-name:current shovel-type:static shovelled-by:"; !strings.Contains(hops, want) {
