@@ -125,10 +125,16 @@ func (c configuredShovels) updates(s *topology.State) (ops []byte) {
 	if s.FormatLevel() < topology.StaticShovelLevel || !isMember(s, c.broker) {
 		return nil
 	}
-	for _, r := range staticRecords(s) {
+	records := staticRecords(s)
+	for _, r := range records {
 		_, isConfigured := c.values[r.Name]
-		if r.Broker == c.broker && !isConfigured || !isMember(s, r.Broker) {
-			ops = AppendDelete(ops, r.parameter())
+		if isMember(s, r.Broker) && (r.Broker != c.broker || isConfigured) {
+			continue
+		}
+		ops = AppendDelete(ops, r.parameter())
+		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
+		if !isConfigured && !isShared { // The shovel may not run anywhere, and then gets no clean-up.
+			ops = topology.AppendUpdateMove(ops, s.Move("", positionParameter(topology.LinkID{Name: r.Name}).Name), "")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.values)) {
