@@ -80,6 +80,12 @@ type Config struct {
 	HTTP string
 	// HTTPS is like HTTP, but with TLS. Default none.
 	HTTPS string
+	// HTTPPathPrefix, such as "/mq", makes HTTP and HTTPS also serve all their paths below it. Default none.
+	HTTPPathPrefix string
+	// HTTPSessionTime is how long a session of the web page lasts. Default 8 hours.
+	HTTPSessionTime time.Duration
+	// HSTS is the header Strict-Transport-Security for HTTP and HTTPS. Default none.
+	HSTS string
 	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If the
 	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string
@@ -186,6 +192,11 @@ type Config struct {
 	// It is applied before clients are served, unless it has the same content as the last file that
 	// the cluster applied. Default: none.
 	LoadDefinitions string
+	// Shovels maps the name of each static shovel to its keys, as a JSON object. A cluster runs each name once.
+	// An invalid shovel does not prevent the start: it is logged, and listed as stopped.
+	Shovels map[string]string
+	// LinkTLS holds the default TLS options for the URIs of shovels and federation upstreams, as a URI's query.
+	LinkTLS string
 	// OnCutOff is called when Start has to wait for other brokers or an operator, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
@@ -102,6 +103,7 @@ func (c Config) validate() error {
 // validateContents checks the users, the defaults, the settings of the protocols and the logins, and the definitions.
 func (c Config) validateContents() error {
 	_, protocolsError := protocolconf.Parse(c.Protocols)
+	_, prefixError := protocolconf.ParsePathPrefix(c.HTTPPathPrefix)
 	var definitionsError error
 	if c.LoadDefinitions != "" {
 		_, definitionsError = c.readDefinitions()
@@ -110,6 +112,8 @@ func (c Config) validateContents() error {
 		setting.AboutFlag("admin-user", login.CheckFirstUser(c.AdminUser, c.AdminPassword)),
 		c.validateSeed(),
 		c.validateDefaults(),
+		setting.AboutFlag("http-path-prefix", prefixError),
+		setting.AboutFlag("link-tls", links.CheckTLSDefaults(c.LinkTLS)),
 		setting.AboutFlag("protocols", protocolsError),
 		setting.AboutFlag("logins", login.Check(c.Logins, c.listeners().AsksForCertificates())),
 		setting.AboutFlag("load-definitions", definitionsError),
@@ -118,6 +122,9 @@ func (c Config) validateContents() error {
 
 // validateClients checks the settings of clients' connections.
 func (c Config) validateClients(refuse func(flag, format string, args ...any)) {
+	if c.HTTPSessionTime < 0 {
+		refuse("http-session-time", "session time %v: must not be negative", c.HTTPSessionTime)
+	}
 	if c.ConsumerTimeout < 0 {
 		refuse("consumer-timeout", "consumer timeout %v: must not be negative", c.ConsumerTimeout)
 	}

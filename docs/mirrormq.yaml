@@ -70,6 +70,19 @@ data: /var/lib/mirrormq
 # The other settings of these protocols, with the keys of rabbitmq.conf.
 #protocols: {stomp.default_vhost: shop, mqtt.allow_anonymous: false}
 
+# Static shovels, by name. A cluster runs each one once.
+#shovels: {archive: {src-uri: 'amqp://', src-queue: done, dest-uri: 'amqp://', dest-queue: archive}}
+
+# The TLS options of shovels and upstreams whose URIs lack them.
+#link-tls: verify=verify_peer
+
+# The page and the API also answer below this path, for a proxy.
+#http-path-prefix: /mq
+
+# How long a session of the page lasts, and the header that keeps browsers on HTTPS.
+#http-session-time: 8h
+#hsts: max-age=31536000
+
 # Metrics under RabbitMQ's names, for its dashboards. They need no password.
 #prometheus: 127.0.0.1:15692
 #prometheus-tls: 127.0.0.1:15691

@@ -68,9 +68,12 @@ func definitionsPath(t *translator, s Setting) {
 	}
 }
 
-func shortensSessions(_ *translator, s Setting) bool {
-	minutes, _ := strconv.Atoi(s.Value)
-	return minutes < 8*60
+func sessionTimeout(t *translator, s Setting) {
+	if minutes, err := strconv.ParseUint(s.Value, 10, 26); err != nil || minutes == 0 {
+		t.leaveRisky(s, minutes == 0, "a session lasts 8 hours: write a number of minutes")
+	} else {
+		t.set("http-session-time", s.Value+"m", s, "")
+	}
 }
 
 // These reasons for leaving out a setting are shared by several rules.
@@ -100,7 +103,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "ssl_options.*", do: deferTLS},
 	{key: erlangVersions, do: leaveErlangVersions},
 	{key: erlangVersions + ".*", do: leaveErlangVersions},
-	{key: "include", why: "no file matches, so its settings are missing", risky: func(_ *translator, s Setting) bool { return !strings.Contains(s.Value, "*") }},
+	{key: "include", why: "no file matches, so its settings are missing: correct the path", risky: func(_ *translator, s Setting) bool { return !strings.Contains(s.Value, "*") }},
 	{key: unreadable, do: func(t *translator, s Setting) {
 		t.Left = append(t.Left, Left{Setting{File: s.File, Line: s.Line}, s.Value, Risky})
 	}},
@@ -121,7 +124,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "cluster_name", flag: "cluster-name"},
 	{key: "loopback_users", do: remoteGuest("none")},
 	{key: "loopback_users.guest", do: remoteGuest("false")},
-	{key: "loopback_users.*", why: "every user but guest can log in from other machines", risky: unless("false")},
+	{key: "loopback_users.*", why: "every user but guest can log in from other machines: remove the setting, and give that user a strong password", risky: unless("false")},
 	{key: "load_definitions", do: definitionsPath},
 	{key: "management.load_definitions", do: definitionsPath},
 	{key: "definitions.local.path", do: definitionsPath},
@@ -148,7 +151,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: discoverySize, do: clusterSize},
 	{key: discoverySuffix, do: discoveryDetail},
 	{key: discoveryDomain, do: discoveryDetail},
-	{key: "cluster_formation.k8s.ordinal_start", why: "discovery numbers the pods from 0", risky: unless("0")},
+	{key: "cluster_formation.k8s.ordinal_start", why: "discovery numbers the pods from 0: list them in --cluster instead", risky: unless("0")},
 	{key: "cluster_formation.k8s.*", why: "discovery computes the pods' names, and doesn't ask Kubernetes"},
 	{key: "cluster_formation.*", why: "list all brokers in --cluster, or some running brokers in --join"},
 	{key: distributionHost, do: ignore}, // See addBackbone.
@@ -175,20 +178,20 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "collect_statistics_interval", why: "statistics are always current"},
 	{key: "management_agent.*", why: always},
 	{key: "management.rates_mode", why: always},
-	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
-	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
-	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
+	{key: "management.login_session_timeout", do: sessionTimeout},
+	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP: remove the setting, and block those routes in a proxy", risky: unless("false")},
+	{key: "management.hsts.policy", flag: "hsts"},
 	{key: "management.csp.policy", why: "the broker does not send this policy", notable: true},
 	{key: "management.headers.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.enable_uaa", why: "use management.oauth_enabled", risky: unless("false")},
-	{key: "management.path_prefix", why: "the page and the API are served at /", notable: true},
+	{key: "management.path_prefix", flag: "http-path-prefix", into: pathPrefix},
 	{key: "management.cors.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
 	{key: "prometheus.return_per_object_metrics", why: "use /metrics/per-object", notable: true},
 	{key: "prometheus.tcp.listener", do: listener("prometheus")},
-	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password", risky: unless("false")},
+	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password: remove the setting, and protect the port with prometheus.tcp.ip or a proxy", risky: unless("false")},
 	{key: "prometheus.ssl.port", do: metricsTLSAddress},
 	{key: "prometheus.ssl.ip", do: metricsTLSAddress},
 	{key: "prometheus.ssl.*", do: deferTLS},
@@ -198,11 +201,17 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "ssl_allow_poodle_attack", why: "the broker uses TLS 1.2 and 1.3"},
 	{key: "ssl_options", do: onlyIf("none", "TLS options have keys that begin with ssl_options.")},
 	{key: "track_auth_attempt_source", why: "refused logins are logged with their address"},
-	{key: "trust_store.*", why: "every certificate that the CA signed is accepted", risky: unless()},
-	{key: "credential_validator.*", why: "any password that is not empty is accepted", risky: unless("rabbit_credential_validator_accept_everything")},
-	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; existing SHA-512 and MD5 hashes still work", risky: unless("rabbit_password_hashing_sha256", "rabbit_password_hashing_md5")},
+	{key: "trust_store.*", why: "every certificate that the CA signed is accepted: remove the trust store, and use a CA that signs only these clients", risky: unless()},
+	{key: "credential_validator.*", why: "any password that is not empty is accepted: remove the setting, and check passwords where you create users", risky: unless("rabbit_credential_validator_accept_everything")},
+	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; existing SHA-512 and MD5 hashes still work: remove the setting", risky: unless("rabbit_password_hashing_sha256", "rabbit_password_hashing_md5")},
 	{key: "tcp_listen_options.*", why: tuned},
 	{key: "num_acceptors.*", why: tuned},
+	{key: "num_ssl_acceptors", why: tuned},
+	{key: "num_tcp_acceptors", why: tuned},
+	{key: "ssl_apps.*", why: "there is no Erlang runtime"},
+	{key: "tracing.*", why: noPlugin},
+	{key: decoderPrefix + "*", do: ignore}, // See decryptAll.
+	{key: "http_dispatch.auth_backends.*", why: "the HTTP API uses auth_backends: remove the setting, and give tags only to the users of the API", risky: unless()},
 	{key: "raft.*", why: tuned},
 	{key: "quorum_queue.property_equivalence.*", why: "a redeclaration must repeat the queue's type and arguments", notable: true},
 	{key: "quorum_queue.initial_cluster_size", why: "set the number of copies with --copies", notable: true},
@@ -211,6 +220,10 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "queue_index_embed_msgs_below", why: tuned},
 	{key: "proxy_protocol", do: proxyProtocol},
 	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
-	{key: "shovel.*", why: "there are no static shovels: define each shovel as a parameter, for example in the definitions", notable: true},
+	{key: shovelsKey + ".*", do: func(t *translator, s Setting) { t.shovels = append(t.shovels, s) }},
+	{key: "shovel.defaults.*", why: "as in RabbitMQ 4, this has no effect"},
+	{key: "shovel.*", why: "each shovel has its own settings, such as src-predeclared", notable: true},
+	{key: linkTLSPrefix + "*", do: linkTLS},
+	{key: "amqp10_client.ssl_options.*", why: "move the setting to amqp_client, whose options apply to all links, or into the shovels' URIs", risky: unless()},
 	{key: "federation.*", why: "each upstream has its settings in its parameter"},
 })

@@ -51,6 +51,7 @@ var termRules = []termRule{
 	{keyIs("auth_ldap.dn_lookup_bind"), term.hasTwoParts, putParts(".user_dn", ".password")},
 	{keyIs("auth_cache.cached_backend"), term.hasTwoParts, putParts(".authn", ".authz")},
 
+	{keyIs(shovelsKey), term.isList, putShovels},
 	{isClusterNodes, term.hasTwoParts, putNodes},
 	{keyIs("vm_memory_high_watermark"), term.isScalar, putScalar(".relative")},
 	{keyIs("disk_free_limit"), term.isScalar, putScalar(".absolute")},
@@ -78,6 +79,7 @@ var termKeys = withListenerKeys(map[string]string{
 	"rabbit.cluster_nodes":                             "cluster_formation.classic_config.nodes",
 	"rabbitmq_management.tcp_config":                   "management.tcp",
 	"rabbitmq_management.ssl_config":                   "management.ssl",
+	"rabbitmq_management.strict_transport_security":    "management.hsts.policy",
 	"rabbitmq_prometheus.tcp_config":                   "prometheus.tcp",
 	"rabbitmq_prometheus.ssl_config":                   "prometheus.ssl",
 	"kernel.inet_dist_use_interface":                   distributionHost,

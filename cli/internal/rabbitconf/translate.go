@@ -55,6 +55,7 @@ func (t *translator) translate(settings []Setting) Translation {
 		t.tidy(s)
 		t.values[s.Key] = s.Value
 	}
+	t.decryptAll(settings)
 	for _, s := range settings {
 		t.add(s)
 	}
@@ -65,6 +66,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	t.addProtocols()
 	t.addTLS()
 	t.addUser()
+	t.addShovels()
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return strings.HasPrefix(s.Key, "listeners.tcp.") }); i >= 0 && !t.has("amqp") {
 		t.set("amqp", "-", settings[i], "RabbitMQ had no TCP port")
 	}
@@ -88,9 +90,9 @@ func (t *translator) translate(settings []Setting) Translation {
 
 var (
 	// freeText matches the keys whose values can hold any character.
-	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|oauth_client_secret)|` + cookie + `)$`)
+	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|passphrase|oauth_client_secret)|` + cookie + `)$`)
 	// credential matches the keys of user names and passwords.
-	credential = regexp.MustCompile(`((default|anonymous_login)_(user|pass)|\.password)$`)
+	credential = regexp.MustCompile(`((default|anonymous_login)_(user|pass)|\.pass(word|phrase))$`)
 	// commented matches a number, an address or a word before a comment in the style of INI files.
 	commented = regexp.MustCompile(`^([\w.:]+)\s+;.*`)
 	// switches matches the keys that are translated differently for true and for false.
@@ -133,6 +135,7 @@ type translator struct {
 	nodes     []Setting         // the cluster's nodes
 	seed      []Setting         // the settings about the first user and vhost
 	logins    []Setting         // see addLogins
+	shovels   []Setting         // see addShovels
 	// protocols holds the settings for addProtocolSettings.
 	protocols []Setting
 	// certificateLogins is set if clients may log in with a certificate alone.
@@ -242,12 +245,14 @@ func (t *translator) add(s Setting) {
 		return
 	}
 	loss := Notable // An unknown setting may be a limit, or change what clients see.
+	why := "MirrorMQ has no such setting"
 	if aboutSecurity.MatchString(s.Key) {
 		loss = Risky
+		why += ": check its spelling, or remove it"
 	} else if aboutInternals.MatchString(s.Key) {
 		loss = Harmless
 	}
-	t.Left = append(t.Left, Left{s, "MirrorMQ has no such setting", loss})
+	t.Left = append(t.Left, Left{s, why, loss})
 }
 
 // aboutInternals matches the keys that only tune RabbitMQ's runtime and storage.
@@ -355,8 +360,17 @@ func queueType(value string) (string, string) {
 	return value, ""
 }
 
+func pathPrefix(value string) (string, string) {
+	prefix, err := protocolconf.ParsePathPrefix(value)
+	if err != nil {
+		return "", err.Error()
+	}
+	return prefix, ""
+}
+
 // level converts a RabbitMQ log level.
 func level(value string) (string, string) {
+	value = strings.ToLower(value)
 	switch value {
 	case "debug", "info", "error":
 		return value, ""

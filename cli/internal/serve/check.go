@@ -42,6 +42,7 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	for _, line := range o.TLS {
 		lines = append(lines, [2]string{"tls", line})
 	}
+	lines = append(lines, shovelOutlook(o)...)
 	for given, meant := range misspeltVariables(c) {
 		lines = append(lines, [2]string{"variable", given + " means nothing; did you mean " + meant + "?"})
 	}
@@ -51,6 +52,9 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	if len(config.Logins) > 0 {
 		logins, _ := loginconf.Parse(config.Logins)
 		lines = append(lines, [2]string{"logins", fmt.Sprintf("by %s; backends in order: %v", strings.Join(logins.Mechanisms, ", "), strings.Trim(fmt.Sprint(logins.Chain), "[]"))})
+		for _, note := range logins.Notes {
+			lines = append(lines, [2]string{"logins", note.Key + ": " + note.Why})
+		}
 	}
 	if len(config.Protocols) > 0 { // A value may be a password.
 		lines = append(lines, [2]string{"protocols", "sets " + strings.Join(slices.Sorted(maps.Keys(config.Protocols)), ", ")})
@@ -115,6 +119,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	for _, l := range protocolconf.ListenersWhere(protocolconf.Listener.IsCore) {
 		addAddress(l.Flag, *l.AddressIn(&c))
 	}
+	addAddress("path prefix", c.HTTPPathPrefix)
 	addAddress("backbone", backbone)
 	for _, l := range protocolListeners {
 		addAddress(l.Flag, *l.AddressIn(&c))

@@ -98,8 +98,25 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, placementFlags(), foundingFlags(), protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, placementFlags(), foundingFlags(), pageFlags(), linkFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+// pageFlags returns the flags for the web page and the HTTP API.
+func pageFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "http-path-prefix", EnvVars: envName("http-path-prefix"), Usage: "also serve all of --http and --https below `PATH`, such as /mq, for a proxy"},
+		&cli.DurationFlag{Name: "http-session-time", EnvVars: envName("http-session-time"), Value: 8 * time.Hour, Usage: "a session of the web page ends after `TIME`"},
+		&cli.StringFlag{Name: "hsts", EnvVars: envName("hsts"), Usage: "send `POLICY` in the header Strict-Transport-Security, such as max-age=31536000"},
+	}
+}
+
+// linkFlags returns the flags for shovels and federation links.
+func linkFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "shovels", EnvVars: envName("shovels"), Usage: "static `SHOVELS`: a YAML mapping from each name to a shovel's keys; put it into --config"},
+		&cli.StringFlag{Name: "link-tls", EnvVars: envName("link-tls"), Usage: "default TLS `OPTIONS` for the URIs of shovels and upstreams, such as cacertfile=ca.pem&certfile=own.pem"},
+	}
 }
 
 // placementFlags returns the flags that say where the copies of queues go.
@@ -197,8 +214,9 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		Fsync: cmdline.Keyword(c, "fsync"), FsyncInterval: c.Duration("fsync-interval"), AckQuorum: cmdline.Keyword(c, "ack-quorum"),
 		ConsumerTimeout: c.Duration("consumer-timeout"),
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
-		LoadDefinitions: c.String("load-definitions"),
-		Backbone:        c.String("backbone"), NATS: c.String("nats"),
+		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
+		HTTPPathPrefix: c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
+		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
 		DefaultQueueType: cmdline.Keyword(c, "default-queue-type"), ClusterName: c.String("cluster-name"),
@@ -238,11 +256,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.Cluster, err = parseCluster(c.String("cluster"))
 	refuse(err)
 	config.Join, config.ProxyFrom, config.TLSClientOptional = splitList(c.String("join")), splitList(c.String("proxy-from")), c.Bool("tls-client-optional")
-	config.Logins, err = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
-	refuse(err)
-	config.TLSOptions, err = parseMapping(tlsconf.Flag, c.String(tlsconf.Flag))
-	refuse(err)
-	refuse(readProtocols(c, &config))
+	errs = append(errs, readMappings(c, &config)...)
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
 	config.FrameMax = int(frameMax)
@@ -264,11 +278,21 @@ func splitList(list string) (items []string) {
 	return items
 }
 
-// mappingFlags lists the flags whose value is a mapping with the keys of rabbitmq.conf, each with an example.
+// mappingFlags lists the flags whose value is a mapping, each with an example.
 var mappingFlags = map[string]string{
 	rabbitconf.LoginsFlag:    "auth_backends.1: ldap",
 	rabbitconf.ProtocolsFlag: "stomp.default_vhost: shop",
 	tlsconf.Flag:             "ssl_options.versions.1: tlsv1.3",
+	rabbitconf.ShovelsFlag:   "north: {src-queue: orders, …}",
+}
+
+// readMappings copies the mappingFlags into a configuration, and returns an error or nil for each.
+func readMappings(c *cli.Context, config *broker.Config) []error {
+	var logins, options, shovels error
+	config.Logins, logins = parseMapping(rabbitconf.LoginsFlag, c.String(rabbitconf.LoginsFlag))
+	config.TLSOptions, options = parseMapping(tlsconf.Flag, c.String(tlsconf.Flag))
+	config.Shovels, shovels = parseShovels(c.String(rabbitconf.ShovelsFlag))
+	return []error{logins, options, readProtocols(c, config), shovels}
 }
 
 // parseMapping parses a flag's mapping in YAML or JSON. Its errors quote no value, which may be a secret.
@@ -313,7 +337,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
 		errs = append(errs, oneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
 	}
-	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout"} {
+	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout", "http-session-time"} {
 		if c.IsSet(flag) && c.Duration(flag) <= 0 {
 			errs = append(errs, badFlag(flag, "--%s %v: must be above 0", flag, c.Duration(flag)))
 		}

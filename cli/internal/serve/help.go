@@ -25,6 +25,8 @@ var Help = help.Layout{
 		{Title: "Protocols beside AMQP", Flags: protocolFlagNames()},
 		{Title: "Logins", Flags: []string{"logins", "proxy-from"}},
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
+		{Title: "Web page", Flags: []string{"http-path-prefix", "http-session-time", "hsts"}},
+		{Title: "Shovels and federation", Flags: []string{"shovels", "link-tls"}},
 		{Title: "Limits", Flags: []string{
 			"memory-high-watermark", "disk-free-limit", "max-message-size", "max-connections", "consumer-timeout",
 			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",

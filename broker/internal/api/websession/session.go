@@ -1,6 +1,7 @@
 package websession
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -16,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// lifetime is how long a session lasts.
-const lifetime = 8 * time.Hour
+// defaultLifetime is the default of Config.Lifetime.
+const defaultLifetime = 8 * time.Hour
 
 var errNoSession = errors.New("the session has ended")
 
@@ -28,6 +29,8 @@ type Config struct {
 	FormatLevel func() uint64
 	// Change returns once the op is applied, or with the reason why it is not.
 	Change func(ctx context.Context, op []byte) error
+	// Lifetime is how long a new session lasts. 0 means defaultLifetime.
+	Lifetime time.Duration
 }
 
 // Sessions starts, checks and ends the sessions of a cluster. It is safe for concurrent use.
@@ -82,11 +85,13 @@ func (s *Sessions) Start(ctx context.Context, w http.ResponseWriter, r *http.Req
 		}
 	}
 	key := s.key() // Another broker's key may have been stored first.
+	lifetime := cmp.Or(s.config.Lifetime, defaultLifetime)
+	ends := time.Now().Add(lifetime)
 	if id.IsInternal() {
-		setCookie(w, r, key, newSigned(key, before.user, epoch, time.Now()), lifetime)
+		setCookie(w, r, key, newSigned(key, before.user, epoch, ends), lifetime)
 		return nil
 	}
-	value, lasts, err := newOutside(key, id, epoch)
+	value, lasts, err := newOutside(key, id, epoch, ends)
 	if err != nil {
 		return err
 	}
@@ -101,7 +106,7 @@ func (s *Sessions) User(r *http.Request, checker *login.Checker) (*login.Identit
 		return nil, errNoSession
 	}
 	key := s.key()
-	cookie, err := r.Cookie(cookieName(key, remote.OverHTTPS(r)))
+	cookie, err := r.Cookie(cookieName(key, r))
 	if key == "" || err != nil {
 		return nil, errNoSession
 	}
@@ -116,7 +121,7 @@ func (s *Sessions) User(r *http.Request, checker *login.Checker) (*login.Identit
 // without a majority.
 func (s *Sessions) End(ctx context.Context, w http.ResponseWriter, r *http.Request, checker *login.Checker) error {
 	if key := s.key(); key != "" {
-		setCookie(w, r, key, "", -lifetime)
+		setCookie(w, r, key, "", -defaultLifetime)
 	}
 	id, err := s.User(r, checker)
 	switch {
@@ -135,11 +140,12 @@ func (s *Sessions) End(ctx context.Context, w http.ResponseWriter, r *http.Reque
 
 // cookieName returns a name that is unique to the cluster, because browsers send a host's cookies
 // to every port of that host. The cookie for HTTPS has a different name, because browsers don't let
-// an HTTP response overwrite a Secure cookie.
-func cookieName(key string, secure bool) string {
-	sum := sha256.Sum256([]byte(key))
+// an HTTP response overwrite a Secure cookie. So has the cookie below a path prefix, because browsers
+// send the root's cookie there too.
+func cookieName(key string, r *http.Request) string {
+	sum := sha256.Sum256([]byte(key + remote.Prefix(r)))
 	name := "mirrormq-" + hex.EncodeToString(sum[:4])
-	if secure {
+	if remote.OverHTTPS(r) {
 		name += "-https"
 	}
 	return name
@@ -147,9 +153,9 @@ func cookieName(key string, secure bool) string {
 
 // setCookie sends the session's cookie. A negative duration deletes it.
 func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lasts time.Duration) {
-	secure := remote.OverHTTPS(r)
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName(key, secure), Value: value, Path: "/", Expires: time.Now().Add(lasts), MaxAge: int(lasts / time.Second),
-		Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: cookieName(key, r), Value: value, Path: remote.Prefix(r) + "/",
+		Expires: time.Now().Add(lasts), MaxAge: int(lasts / time.Second),
+		Secure: remote.OverHTTPS(r), HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
 }

@@ -52,7 +52,7 @@ type Spec struct {
 // Plan returns all links of the cluster. It is deterministic, and the result does not refer to s.
 // The engine calls Plan under the topology's read lock, and only after State.LinksVersion has changed.
 func Plan(s *topology.State) []Spec {
-	return slices.Concat(planShovels(s), planFederation(s), planMoves(s))
+	return slices.Concat(planShovels(s), planStaticShovels(s), planFederation(s), planMoves(s))
 }
 
 // Check returns why the value of a link's parameter is invalid. It returns "" for a valid value, and
@@ -89,6 +89,8 @@ type Config struct {
 	Connect func(client net.Addr, user string) (net.Conn, error)
 	// Network reaches the brokers that a URI names by their host.
 	Network network.Network
+	// TLSDefaults holds the TLS options that apply unless a URI has its own, as a query. See CheckTLSDefaults.
+	TLSDefaults string
 	// Owner returns the identity of a link's owner.
 	Owner func(owner string) (*login.Identity, error)
 	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It

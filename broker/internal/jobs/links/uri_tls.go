@@ -1,12 +1,20 @@
 package links
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // maxPEMFile bounds the size of a certificate file or key file.
@@ -19,6 +27,8 @@ type tlsOptions struct {
 	caFile, certFile, keyFile string
 	skipVerify                bool   // verify=verify_none
 	serverName                string // server_name_indication; "disable" turns off the check of the name
+	// chain has further rules for the server's chain, or is nil.
+	chain *certificates.Policy
 }
 
 func parseTLSOptions(query url.Values) (tlsOptions, error) {
@@ -35,6 +45,70 @@ func parseTLSOptions(query url.Values) (tlsOptions, error) {
 		o.keyFile = o.certFile // One file may hold both the certificate and the key.
 	}
 	return o, nil
+}
+
+// CheckTLSDefaults checks a value for Config.TLSDefaults, and the files that it names.
+func CheckTLSDefaults(text string) error {
+	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "depth", "crl_check", "crl_dir"}
+	query, err := url.ParseQuery(text)
+	isUnknown := func(name string) bool { return !slices.Contains(known, name) }
+	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(query)), isUnknown) {
+		return fmt.Errorf("link TLS: write NAME=VALUE&NAME=VALUE, with the names %s", strings.Join(known, ", "))
+	}
+	options, err := overlayTLSOptions(query, nil)
+	if err == nil {
+		_, err = options.config("")
+	}
+	if err != nil {
+		return fmt.Errorf("link TLS: %w", err)
+	}
+	return nil
+}
+
+// tlsOptions completes a URI's options with Config.TLSDefaults. A migration uses only its own.
+func (a *Attempt) tlsOptions(e *endpoint) (tlsOptions, error) {
+	if a.remoteName != "" || a.ID.Kind == topology.MigrationLink {
+		return e.tls, nil
+	}
+	query, _ := url.ParseQuery(a.Config.TLSDefaults) // CheckTLSDefaults has reported the error.
+	return overlayTLSOptions(query, e.query)
+}
+
+// parseChainRules reads depth, crl_check and crl_dir. It returns nil if there are no rules.
+func parseChainRules(query url.Values) (*certificates.Policy, error) {
+	if !query.Has("depth") && !query.Has("crl_check") {
+		return nil, nil
+	}
+	check, isKnown := map[string]certificates.Check{
+		"false": certificates.CheckNone, "true": certificates.CheckChain, "peer": certificates.CheckPeer, "best_effort": certificates.CheckBestEffort,
+	}[cmp.Or(query.Get("crl_check"), "false")]
+	if !isKnown {
+		return nil, errors.New("crl_check must be true, peer, best_effort or false")
+	}
+	intermediates, err := strconv.ParseUint(cmp.Or(query.Get("depth"), "255"), 10, 8)
+	if err != nil {
+		return nil, errors.New("depth must be a number from 0 to 255")
+	}
+	lists := certificates.Revocation{Check: check, Directories: query["crl_dir"]}
+	if len(lists.Directories) == 0 {
+		lists.Download = defaultConnectionTimeout / 2
+	}
+	return &certificates.Policy{MaxChain: int(intermediates) + 2, Revocation: lists}, nil
+}
+
+// overlayTLSOptions changes the defaults. Only they give rules for the chain: stored URIs may have some that never applied.
+func overlayTLSOptions(defaults, own url.Values) (tlsOptions, error) {
+	chain, err := parseChainRules(defaults)
+	if err != nil {
+		return tlsOptions{}, err
+	}
+	if own.Has("certfile") {
+		defaults.Del("keyfile") // It belongs to the default certificate.
+	}
+	maps.Copy(defaults, own)
+	options, err := parseTLSOptions(defaults)
+	options.chain = chain
+	return options, err
 }
 
 func (o tlsOptions) namesFiles() bool { return o.caFile != "" || o.certFile != "" }
@@ -62,11 +136,11 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 	case "":
 	case "disable":
 		config.ServerName, config.InsecureSkipVerify = "", true
-		if !o.skipVerify {
-			config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs) }
-		}
 	default:
 		config.ServerName = o.serverName
+	}
+	if !o.skipVerify && (o.serverName == "disable" || o.chain != nil) {
+		config.VerifyConnection = func(s tls.ConnectionState) error { return o.verifyChain(s.PeerCertificates, config.RootCAs) }
 	}
 	return config, nil
 }
@@ -88,13 +162,16 @@ func (o tlsOptions) clientCertificate() (tls.Certificate, error) {
 }
 
 // verifyChain checks who signed the server's certificate, but not which names the certificate has.
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+func (o tlsOptions) verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
 	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
 	}
-	_, err := chain[0].Verify(options)
-	return err
+	verified, err := chain[0].Verify(options)
+	if err != nil || o.chain == nil {
+		return err
+	}
+	return o.chain.CheckServer(verified, o.caFile)
 }
 
 // readPEMFile refuses pipes and devices, because reading one may never end.
