@@ -2,7 +2,7 @@
 // the retained messages. State is a pure state machine. It shares the log of the topology's group, because
 // every broker has a copy of that group, but its changes touch no route and no version of the topology.
 //
-// The state machine knows no MQTT. It changes a session only for the session's holder, which fences a
+// The state machine knows little of MQTT. It changes a session only for the session's holder, which fences a
 // connection whose device has moved on. The changes have these layouts; numbers are uvarints, and texts
 // and bytes have their lengths first:
 //
@@ -168,6 +168,7 @@ type State struct {
 	sessions map[string]*Session
 	queues   queueIndex
 	retained retainedList
+	turns    Turns
 	usage    Usage
 }
 
@@ -221,6 +222,9 @@ func (s *State) Apply(c *Change) (applied bool) {
 	if next != nil {
 		s.usage.count(next, 1)
 		base.Put(&s.sessions, next.Client, next)
+	}
+	if next == nil || next.ID != c.IfHolder {
+		s.turns.forget(c.IfHolder)
 	}
 	s.queues.replace(old, next)
 	return true

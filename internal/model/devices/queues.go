@@ -59,12 +59,12 @@ func IsSharedQueue(name string) bool {
 	return strings.HasPrefix(name, QueuePrefix) && strings.HasSuffix(name, sharedSuffix)
 }
 
-// filters returns the filters of the session's subscriptions. The MQTT server's doc.go has their format.
-func (s *Session) filters() iter.Seq[string] {
-	return func(yield func(string) bool) {
+// filters returns the filters of the session's subscriptions, with their QoS. The MQTT server's doc.go has their format.
+func (s *Session) filters() iter.Seq2[string, byte] {
+	return func(yield func(string, byte) bool) {
 		for r := varint.NewReader(s.Subscriptions); r.Len() > 0; {
-			filter, _, _ := r.Text(), r.Byte(), r.Uvarint()
-			if r.Failed() || !yield(filter) {
+			filter, options, _ := r.Text(), r.Byte(), r.Uvarint()
+			if r.Failed() || !yield(filter, options&3) {
 				return
 			}
 		}

@@ -60,6 +60,9 @@ type MQTT struct {
 	MaxPacket        uint32 // in bytes; 0 for the broker's limit on messages
 	CertificateLogin bool   // as in STOMP
 	MaxRetained      int64  // bounds the memory of all retained messages, in bytes; 0 for a share of the watermark
+	IgnoresColons    bool   // a user name never begins with a vhost
+	// These two choose the routing keys of topics for the whole cluster. nil keeps the cluster's choice.
+	DotsSeparate, Sparkplug *bool
 }
 
 // Stream holds the settings of the stream protocol.
@@ -109,6 +112,9 @@ func (c *Config) setters() map[string]func(string) error {
 		"mqtt.max_packet_size_authenticated":       number(&m.MaxPacket, 1, math.MaxUint32),
 		"mqtt.max_retained_bytes":                  byteCount(&m.MaxRetained),
 		"mqtt.ssl_cert_login":                      either(&m.CertificateLogin, "true", "false"),
+		"mqtt.ignore_colons_in_username":           either(&m.IgnoresColons, "true", "false"),
+		"mqtt.dots_separate_levels":                optional(&m.DotsSeparate),
+		"mqtt.sparkplug":                           optional(&m.Sparkplug),
 		"web_mqtt.ws_path":                         path(&c.WebMQTT.Path),
 
 		"stream.advertised_host":     host(&c.Stream.Host),
@@ -220,6 +226,13 @@ func byteCount(field *int64) func(string) error {
 		}
 		*field = n
 		return nil
+	}
+}
+
+func optional(field **bool) func(string) error {
+	return func(v string) error {
+		*field = new(bool)
+		return either(*field, "true", "false")(v)
 	}
 }
 

@@ -134,6 +134,9 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 	if s.definitions != "" {
 		w.record(AppendNoteDefinitions(w.op, s.definitions))
 	}
+	if s.topicKeys != (TopicKeys{}) {
+		w.record(AppendSetTopicKeys(w.op, s.topicKeys))
+	}
 	if s.sessionKey != "" {
 		w.record(AppendKeepSessionKey(w.op, s.sessionKey))
 	}
@@ -269,7 +272,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 	case opRelocateQueue, opArrival, opRelocation:
 		return s.restoreHome(kind, &r, fx)
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opRaiseRepairEpoch, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
-		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain:
+		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain, opSetTopicKeys:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

@@ -13,6 +13,9 @@ import (
 // DevicesLevel is the format level from which the topology's log also carries the state of package devices.
 const DevicesLevel = 4
 
+// WillUserLevel is the format level from which an MQTT will names its user.
+const WillUserLevel = 5
+
 // Devices returns a vhost's MQTT sessions and retained messages. The caller must not change them.
 func (s *State) Devices(vhost string) *devices.State {
 	if h := s.vhosts[vhost]; h != nil {

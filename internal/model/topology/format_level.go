@@ -76,6 +76,9 @@ import (
 //	    the call gateway.MsgReadIndex
 //	    the op queue.KeptLetter
 //	    limits on MQTT's state in a submission (device_limits.go)
+//	    turns of the writers of retained messages (retained_turns.go)
+//	    the form of the routing keys of MQTT's topics (topic_keys.go)
+//	    the user in an MQTT will (WillUserLevel)
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
 const FormatLevel = 5
 

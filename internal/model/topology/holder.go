@@ -17,8 +17,8 @@ type ifHolder struct {
 	then          op
 }
 
-// AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind or
-// AppendUnbind. The result is InUse unless the session exists and has that holder.
+// AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind, AppendUnbind
+// or an op of retained_turns.go. The result is InUse unless the session exists and has that holder.
 // REQUIRES: the format level is at least HolderLevel.
 func AppendIfHolder(dst []byte, vhost, client string, holder uint64) []byte {
 	return binary.AppendUvarint(appendTexts(append(dst, byte(opIfHolder)), vhost, client), holder)
@@ -29,6 +29,10 @@ func parseIfHolder(r *varint.Reader) op {
 	switch code := opCode(r.Byte()); code {
 	case opRetain, opBind, opUnbind:
 		o.then = parseOp(code, r)
+	case opBeginTurn, opEndTurn:
+		o.then = parseTurn(code, o.vhost, o.holder, r)
+	case opWithdrawRetained:
+		o.then = parseWithdrawRetained(o.vhost, r)
 	default:
 		r.Fail("an op can't depend on a session's holder")
 	}
@@ -38,6 +42,10 @@ func parseIfHolder(r *varint.Reader) op {
 func (o ifHolder) apply(s *State, fx *Effects) OpResult {
 	if session := s.Devices(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
 		return OpResult{Code: InUse, Name: o.client}
+	}
+	if c, is := o.then.(changeDevices); is && c.retained != nil {
+		d := s.Devices(c.vhost)
+		d.Turns().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}
 	return s.carryOut(o.then, fx)
 }

@@ -64,6 +64,11 @@ const (
 	opRelocationStep     opCode = 53
 	opRelocation         opCode = 54 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
 	opDeviceLimits       opCode = 55 // belongs to its whole submission: see AppendDeviceLimits
+	opBeginTurn          opCode = 56 // only after opIfHolder, like the next two
+	opEndTurn            opCode = 57
+	opWithdrawRetained   opCode = 58
+	opSetTopicKeys       opCode = 59
+	opRebindSessions     opCode = 60
 )
 
 // op is one change, decoded.
@@ -171,6 +176,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
 	case opChangeSession, opRetain, opExpireRetained:
 		return parseDevicesOp(code, r)
+	case opSetTopicKeys, opRebindSessions:
+		return parseTopicKeysOp(code, r)
 	case opIfHolder:
 		return parseIfHolder(r)
 	case opFence:

@@ -43,6 +43,7 @@ type State struct {
 	members     *Members
 	definitions string // see Definitions
 	sessionKey  string // see SessionKey
+	topicKeys   TopicKeys
 }
 
 // New returns the state with which every cluster begins. It has the vhost "/" with the predeclared

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -131,9 +132,9 @@ func (s *State) CheckClientTopics(user, client string, action Action, x *Exchang
 	if p == nil {
 		return nil
 	}
-	if client != "" && strings.Contains(p.Write+p.Read, clientVariable) {
+	if more := s.variablesFor(&p.TopicPermission, client); len(more) > 0 {
 		var err error
-		if p, err = newTopicPermission(p.TopicPermission, clientVariable, regexp.QuoteMeta(client)); err != nil {
+		if p, err = newTopicPermission(p.TopicPermission, more...); err != nil {
 			return TopicRefused(key, x.Name, x.Vhost, user)
 		}
 	}
@@ -148,3 +149,31 @@ func (s *State) CheckClientTopics(user, client string, action Action, x *Exchang
 	}
 	return nil
 }
+
+// variablesFor returns the variables, each with its value, for which a permission must be compiled again.
+//
+// With devices.LiteralDots, a name stands in a key as it does for an MQTT topic. The user ann.lee would otherwise get
+// the topics below ann/lee, which are ann's. That holds for the clients of all protocols.
+func (s *State) variablesFor(p *TopicPermission, client string) (pairs []string) {
+	add := func(variable, value string) {
+		if strings.Contains(p.Write, variable) || strings.Contains(p.Read, variable) {
+			pairs = append(pairs, variable, regexp.QuoteMeta(value))
+		}
+	}
+	if s.topicKeys.Form&devices.LiteralDots != 0 && p.Exchange == s.topicKeys.Exchange {
+		client = swapDots(client)
+		if user := swapDots(p.User); user != p.User {
+			add("{username}", user)
+		}
+		if strings.Contains(p.Vhost, ".") { // The vhost "/" keeps its name.
+			add("{vhost}", swapDots(p.Vhost))
+		}
+	}
+	if client != "" {
+		add(clientVariable, client)
+	}
+	return pairs
+}
+
+// swapDots swaps dots and slashes. AppendKey would also turn a plus into a wildcard.
+func swapDots(name string) string { return string(devices.LiteralDots.AppendTopic(nil, []byte(name))) }

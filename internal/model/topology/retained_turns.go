@@ -1,0 +1,53 @@
+package topology
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// TurnsLevel is the format level from which the writers of retained messages take turns: see devices.Turns.
+// Each op of this file must follow AppendIfHolder.
+const TurnsLevel = 5
+
+// AppendBeginTurn begins a turn. The holder's following retained messages belong to it.
+func AppendBeginTurn(dst []byte, number uint64) []byte {
+	return binary.AppendUvarint(append(dst, byte(opBeginTurn)), number)
+}
+
+// AppendEndTurn ends a turn. A change of the session's holder ends it too.
+func AppendEndTurn(dst []byte, number uint64) []byte {
+	return binary.AppendUvarint(append(dst, byte(opEndTurn)), number)
+}
+
+// AppendWithdrawRetained replaces a refused message by the former one of its key, unless a newer one has replaced it.
+func AppendWithdrawRetained(dst []byte, refused, former *devices.Retained) []byte {
+	return former.Append(varint.AppendBytes(append(dst, byte(opWithdrawRetained)), digestOf(refused)))
+}
+
+func digestOf(m *devices.Retained) string {
+	sum := sha256.Sum256(m.Message)
+	return string(sum[:])
+}
+
+func parseTurn(code opCode, vhost string, holder uint64, r *varint.Reader) op {
+	number := r.Uvarint()
+	return changeDevices{vhost: vhost, change: func(d *devices.State, _ *Effects) bool {
+		if code == opBeginTurn {
+			d.Turns().Begin(holder, number)
+		} else {
+			d.Turns().End(holder, number)
+		}
+		return true
+	}}
+}
+
+func parseWithdrawRetained(vhost string, r *varint.Reader) op {
+	digest, former := r.Text(), devices.ParseRetained(r)
+	return changeDevices{vhost: vhost, retained: former, change: func(d *devices.State, _ *Effects) bool {
+		d.Withdraw(func(m *devices.Retained) bool { return m != nil && digestOf(m) == digest }, former)
+		return true
+	}}
+}
