@@ -74,7 +74,6 @@ var protocolRules = slices.Concat(listenerRules(), []rule{
 	{key: "mqtt.subscription_ttl", do: subscriptionTTL, yields: sessionExpiry},
 	{key: "mqtt.max_packet_size_unauthenticated", do: warnUnless("65536", "CONNECT may have 64 KiB")},
 	{key: "mqtt.disconnect_on_unauthorized", do: warnUnless("true", "the broker disconnects a client that lacks a right")},
-	{key: "mqtt.sparkplug", do: warnUnless("false", "the dot in a topic such as spBv1.0 stays a dot in the routing key")},
 	{key: "mqtt.retained_message_store", do: warnUnless("rabbit_mqtt_retained_msg_store_dets", "all brokers store the retained messages on disk")},
 	{key: "mqtt.retained_message_store_dets_sync_interval", why: "all brokers store the retained messages on disk"},
 	{key: "mqtt.durable_queue_type", why: "a session's queues have the default queue type, and all durable queues are replicated"},

@@ -101,7 +101,7 @@ func TestMQTTOpensItsListenersOnlyIfThatIsSafe(t *testing.T) {
 		"no ttl":        {files{conf: "mqtt.subscription_ttl = undefined"}, `"infinity"`},
 		"both ttls":     {files{conf: sessionExpiry + " = 5\nmqtt.subscription_ttl = 1000"}, `:"5"}`},
 		"prefetch":      {files{conf: "mqtt.prefetch = 5000"}, open + "!--protocols|the default applies"},
-		"differences":   {files{conf: "mqtt.disconnect_on_unauthorized = false\nmqtt.max_packet_size_unauthenticated = 9\nmqtt.sparkplug = true"}, open + "disconnects|64 KiB|spBv1.0"},
+		"differences":   {files{conf: "mqtt.disconnect_on_unauthorized = false\nmqtt.max_packet_size_unauthenticated = 9"}, open + "disconnects|64 KiB"},
 		"tuning": {files{conf: "mqtt.num_acceptors.ssl = 1\nmqtt.ssl_cert_login_san_type = dns\nmqtt.durable_queue_type = quorum\nmqtt.mailbox_soft_limit = 1\n" +
 			"mqtt.disconnect_on_unauthorized = true\nmqtt.tcp_listen_options.linger.on = true\nweb_mqtt.cowboy_opts.timeout = 1"}, open + "!notable"},
 		"terms": {files{terms: `[{rabbitmq_mqtt, [{tcp_listeners, [{"127.0.0.1", 1}]}, {default_user, <<"u">>}, {allow_anonymous, false}]},

@@ -3,6 +3,7 @@ package mqtt
 // Connect is a CONNECT packet (3.1).
 type Connect struct {
 	Version              Version // 0 if the packet does not say that it is MQTT
+	IsBridge             bool    // the highest bit of the version is set, as by a bridge of mosquitto
 	CleanStart           bool
 	KeepAlive            uint16 // in seconds
 	ClientID             string
@@ -15,7 +16,10 @@ type Connect struct {
 // Connect decodes the packet. The version is set even with an error, so that the client can be answered.
 func (p Packet) Connect() (c Connect, err error) {
 	d := decoder{rest: p.Body}
-	name, level := string(d.bytes()), Version(d.number(1)&0x7f) // A bridge of mosquitto sets the highest bit.
+	const bridgeBit = 0x80
+	name, level := string(d.bytes()), Version(d.number(1))
+	c.IsBridge = level&bridgeBit != 0
+	level &^= bridgeBit
 	switch {
 	case p.Kind != KindConnect || name != "MQTT" && name != "MQIsdp":
 		return c, Errorf(ProtocolError, "the first packet is no CONNECT of MQTT")

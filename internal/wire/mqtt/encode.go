@@ -34,7 +34,7 @@ func AppendConnAck(dst []byte, v Version, present bool, r Reason, p Properties) 
 		flags = 1
 	}
 	if v < V5 && r != Success {
-		codes := map[Reason]Reason{UnsupportedVersion: 1, BadClientID: 2, Unavailable: 3, BrokerError: 3, ShuttingDown: 3, BadLogin: 4, NotAuthorized: 5, QuotaExceeded: 5}
+		codes := map[Reason]Reason{UnsupportedVersion: 1, BadClientID: 2, Unavailable: 3, BrokerError: 3, ShuttingDown: 3, BadLogin: 4, NotAuthorized: 5, QuotaExceeded: 3}
 		if r = codes[r]; r == 0 {
 			return dst // These versions just close the socket after a malformed packet.
 		}

@@ -48,6 +48,12 @@ func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.
 		if !hasDevices(selected, vhost) {
 			continue
 		}
+		rekeyed, obstacle := now.TopicKeys().Form.Rekey(d.Retained)
+		if obstacle != "" {
+			return apitypes.Refused("the retained message of the topic %q would have no routing key of its own: "+
+				"set mqtt.dots_separate_levels and mqtt.sparkplug as in the backup's cluster", obstacle)
+		}
+		copy(d.Retained, rekeyed)
 		all.add(d)
 		there, count := now.Devices(vhost), len(d.Sessions)+len(d.Retained)
 		d.Sessions = slices.DeleteFunc(d.Sessions, func(s *devices.Session) bool { return there.Session(s.Client) != nil })
@@ -105,6 +111,9 @@ func (j *restoration) addDevices(ctx context.Context) error {
 			d.Retained[i] = nil // The topology has its own copy, and two of each could raise the memory alarm.
 		}
 		j.done.Sessions, j.done.Retained = j.done.Sessions+len(d.Sessions), j.done.Retained+len(d.Retained)
+	}
+	if j.done.Sessions > 0 && j.Metadata.FormatLevel() >= topology.TopicKeysLevel {
+		c.add(topology.AppendRebindSessions(c.ops, j.Clock().UnixMilli()), nil)
 	}
 	return c.flush()
 }

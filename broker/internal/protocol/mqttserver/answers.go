@@ -3,12 +3,14 @@ package mqttserver
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
 // answer is a PUBACK or a PUBREC.
 type answer struct {
 	sequence uint64 // see inbound.sequences
+	retained uint32 // the place in batch.retains, from 1 on; 0 unless the message is retained in a turn
 	id       uint16
 	kind     mqtt.Kind
 	reason   mqtt.Reason
@@ -22,6 +24,9 @@ type answers struct {
 	// The lock of due guards these fields.
 	stored []uint64 // the sequence numbers that were answered since the last call of takeStored
 	broken bool     // a message is not stored and can't be refused, so the connection is about to end
+	// The refusal of a retained message waits until the reader has withdrawn that message, and so do all later answers.
+	refused map[uint32]bool // by answer.retained
+	held    []byte
 }
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
@@ -40,13 +45,20 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 		case isStored:
 		case c.mayRefuse(ch, a):
 			a.reason = errNotStored.Reason
+			if a.retained > 0 {
+				base.Put(&s.refused, a.retained, true)
+			}
 		default:
 			// The answer must stay due. Otherwise answerRepeated could acknowledge the message before the connection ends.
 			s.broken = true
 			go c.fail(errNotStored)
 			return false
 		}
-		dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+		if s.refused == nil {
+			dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+		} else {
+			s.held = mqtt.AppendAck(s.held, c.version, a.kind, a.id, a.reason)
+		}
 		if a.sequence > 0 && len(s.stored) < maxOldInbound {
 			s.stored = append(s.stored, a.sequence)
 		}
@@ -78,4 +90,13 @@ func (s *answers) takeStored() (sequences []uint64) {
 		s.stored = nil
 	})
 	return sequences
+}
+
+// takeRefused returns the refused retained messages, and the answers that wait for their withdrawal.
+func (s *answers) takeRefused() (refused map[uint32]bool, held []byte) {
+	s.due.WithLock(func() {
+		refused, held = s.refused, s.held
+		s.refused, s.held = nil, nil
+	})
+	return refused, held
 }

@@ -28,6 +28,10 @@ type connection struct {
 	holder        uint64    // see devices.Holder
 	origin        uint64    // see message.origin
 	mechanism     string
+	willUser      string // "" unless the topology has the user's rights
+	form          devices.KeyForm
+	hasOldKeys    bool // see mayQueueOtherForms
+	isBridge      bool // see subscription.isNoLocal
 	version       mqtt.Version
 	lasting       bool   // the session has queues, and saves its state
 	maxSize       uint32 // of a packet that the client takes
@@ -45,7 +49,8 @@ type connection struct {
 	aliases       map[uint32][]byte
 	inbound       inbound
 	batch         batch
-	packetSize    int // of the packet that is next
+	cancelTurnEnd context.CancelFunc // see turn.endSoon; nil before the first turn
+	packetSize    int                // of the packet that is next
 
 	matched   []*subscription // see hub.Take
 	isOffered bool
@@ -61,7 +66,8 @@ type batch struct {
 	ops        []byte
 	parts      devices.Parts   // the parts of the session that have changed
 	retained   int64           // by how many bytes the ops grow the retained messages
-	retains    []pendingRetain // one for each of the ops
+	retains    []pendingRetain // in the order of their ops
+	turn       *turn           // nil without retained messages
 	subscribed int64           // by how many bytes the new subscriptions grow the session
 	messages   uint64          // the publishes that wait for the commit
 	catchesUp  bool            // commit even without a change
@@ -204,18 +210,31 @@ func (c *connection) commit(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !c.holdsSession() {
-			c.server.dropped[figures.MQTTReplaced].Add(b.messages)
-			return errTakenOver
+		if b.turn != nil {
+			err = c.routeInTurn(ctx, &b)
+		} else {
+			err = c.runWaiting(&b)
 		}
+		if err != nil {
+			return err
+		}
+	}
+	c.SetSettled(c.inbound.settled) // Not earlier: a client may send PUBREL before its message is published.
+	return cmp.Or(c.sender.finish(ctx, chores), refusal)
+}
+
+// runWaiting does the work that has waited for a batch's commit, if the connection still holds its session.
+func (c *connection) runWaiting(b *batch) error {
+	if !c.holdsSession() {
+		c.server.dropped[figures.MQTTReplaced].Add(b.messages)
+		return errTakenOver
 	}
 	for _, f := range b.then {
 		if err := f(); err != nil {
 			return err
 		}
 	}
-	c.SetSettled(c.inbound.settled) // Not earlier: a client may send PUBREL before its message is published.
-	return cmp.Or(c.sender.finish(ctx, chores), refusal)
+	return nil
 }
 
 // inOrder calls f now, or after the commit if anything waits for one.

@@ -5,7 +5,8 @@
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
 //	the reader's loop                        connection.go
-//	PUBLISH from a client, and its answer    publish.go, answers.go
+//	PUBLISH from a client, and its answer    publish.go, answers.go, turn.go
+//	the routing keys of topics with dots     key_form.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
 //	the client's answer to that              flights.go, flights_saved.go
@@ -52,7 +53,7 @@
 //
 //	envelope        0 (1 byte) | QoS | flags (1 byte): retain, expires | uid | origin | lifetime | born | topic | properties
 //	message         envelope | payload; a retained message, and the last part of a will
-//	will            exchange | message
+//	will            0 (1 byte) | user | exchange | message; the first two only from format level 5 on, and optional
 //	subscriptions   { filter | options | identifier }…
 //	flights         producer | last sequence | count | { id | sequence }… | { id | uid | step }…
 //

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -27,7 +28,7 @@ func TestStoredFormatsStayTheSame(t *testing.T) {
 	flights := withFlights(&flight{id: 1}, &flight{id: 2, uid: 7, step: awaitsRec}, &flight{id: 3, uid: 8, step: awaitsComp}, &flight{uid: 9, step: awaitsCopy})
 	for want, got := range map[string][]byte{
 		"0002030304050603612f620403000174":       sample.appendEnvelope(nil),
-		"03612f230e09":                           appendSubscription(nil, newSubscription(nil, mqtt.Subscription{Filter: "a/#", Options: 14, ID: 9})),
+		"03612f230e09":                           appendSubscription(nil, newSubscription(new(connection), mqtt.Subscription{Filter: "a/#", Options: 14, ID: 9})),
 		"01ac020204ac0205ab02020701030802000903": flights.appendFlights(nil),
 	} {
 		if hex.EncodeToString(got) != want {
@@ -68,8 +69,8 @@ func FuzzEnvelopes(f *testing.F) {
 	f.Fuzz(func(t *testing.T, envelope []byte, key, text string) {
 		key, text = key[:min(len(key), maxKey)], text[:min(len(text), maxKey)]
 		properties := amqp.Properties{ContentType: text, CorrelationID: text, Headers: amqp.Table{envelopeHeader: envelope, responseHeader: text, text: text}}
-		m := messageOf(&messaging.Delivery{RoutingKey: []byte(key), Properties: properties.Append(nil)})
-		if !mqtt.IsContent(m.properties) || m.qos > 2 || m.hasTopic && !mqtt.IsTopic(m.topic) || !bytes.Equal(appendTopic(nil, m.topic), appendTopic(nil, []byte(key))) && m.hasTopic {
+		m := messageOf(&messaging.Delivery{RoutingKey: []byte(key), Properties: properties.Append(nil)}, 0)
+		if !mqtt.IsContent(m.properties) || m.qos > 2 || m.hasTopic && !mqtt.IsTopic(m.topic) || !bytes.Equal(devices.KeyForm(0).AppendTopic(nil, m.topic), devices.KeyForm(0).AppendTopic(nil, []byte(key))) && m.hasTopic {
 			t.Errorf("got %+v, want a valid message with the topic of the key %q", m, key)
 		}
 	})

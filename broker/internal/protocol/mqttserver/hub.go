@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -27,6 +28,7 @@ var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean se
 type hub struct {
 	server  *Server
 	vhost   string
+	form    devices.KeyForm
 	queue   string
 	ready   chan struct{}
 	unused  chan struct{}        // the last member closes it
@@ -57,8 +59,8 @@ func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
 	s := c.server
 	if c.hub == nil {
 		s.mu.Lock()
-		if c.hub = s.mu.hubs[c.vhost]; c.hub == nil {
-			c.hub = s.startHub(c.vhost)
+		if c.hub = s.mu.hubs[c.vhost]; c.hub == nil || c.hub.form != c.form {
+			c.hub = s.startHub(c.vhost, c.form)
 		}
 		c.hub.members[c] = true
 		s.mu.Unlock()
@@ -100,9 +102,9 @@ func (c *connection) leaveHub(ctx context.Context) {
 }
 
 // startHub starts a vhost's hub. REQUIRES: the server's mutex is held.
-func (s *Server) startHub(vhost string) *hub {
+func (s *Server) startHub(vhost string, form devices.KeyForm) *hub {
 	h := &hub{
-		server: s, vhost: vhost, queue: "mqtt-hub-" + rand.Text(),
+		server: s, vhost: vhost, form: form, queue: "mqtt-hub-" + rand.Text(),
 		ready: make(chan struct{}), unused: make(chan struct{}), members: map[*connection]bool{},
 	}
 	h.mu.bindings = map[string]*hubBinding{}
@@ -163,7 +165,7 @@ func (h *hub) Take(d *messaging.Delivery) {
 	if len(h.touched) == 0 {
 		return
 	}
-	m := messageOf(d)
+	m := messageOf(d, h.form)
 	for _, c := range h.touched {
 		if o, wanted := outgoingFor(m, c.matched); wanted {
 			c.sender.offer(o)

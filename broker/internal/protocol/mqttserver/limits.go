@@ -6,7 +6,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
 // Each limit is checked twice. The check before the commit keeps a hopeless change out of the log, and can refuse a
@@ -17,6 +16,7 @@ const maxSubscriptionSize = 4 << 10
 
 // pendingRetain is a retained message in a batch.
 type pendingRetain struct {
+	*devices.Retained
 	then int    // how much of batch.then belongs to earlier packets
 	id   uint16 // the packet id at QoS 2, and otherwise 0
 }
@@ -100,6 +100,9 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 		return nil, err
 	}
 	refusal, err = err, nil
+	if b.turn != nil {
+		accepted-- // The first op begins the turn.
+	}
 	c.dropRefused(b, accepted)
 	if b.parts != 0 {
 		change := c.changeOf(b.parts)
@@ -108,27 +111,17 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	return refusal, err
 }
 
-// dropRefused keeps only the given number of a batch's ops, and the work that precedes the next one.
+// dropRefused keeps only the given number of a batch's retained messages, and the work that precedes the next one.
 func (c *connection) dropRefused(b *batch, accepted int) {
 	if b.subscribed > 0 {
 		b.parts &^= devices.SubscriptionsPart
 	}
 	refused := b.retains[accepted:]
+	b.retains = b.retains[:accepted]
 	if len(refused) > 0 {
 		b.then = b.then[:refused[0].then]
 	}
 	for _, r := range refused { // A repeated PUBLISH with a known id would be acknowledged, but not retained.
 		delete(c.inbound.sequences, r.id)
 	}
-}
-
-// refusalOfConnect adapts a limit's refusal to the older versions, which would report "not authorized".
-func (c *connection) refusalOfConnect(err error) error {
-	if err == nil || c.version == mqtt.V5 {
-		return err
-	}
-	if e := reasonOf(err); e.Reason == mqtt.QuotaExceeded {
-		return mqtt.Errorf(mqtt.Unavailable, "%s", e.Text)
-	}
-	return err
 }

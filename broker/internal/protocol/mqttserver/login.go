@@ -22,9 +22,8 @@ import (
 const (
 	// maxConnect bounds the packet CONNECT, in bytes, as in RabbitMQ.
 	maxConnect = 64 << 10
-	// A transport.Heartbeat waits for at least five half intervals, and each may end 250 ms early. With this share
-	// of the keep-alive and this margin as its interval, it waits for the 1.5 keep-alives that MQTT demands.
-	keepAliveShare, keepAliveMargin = 600 * time.Millisecond, 500 * time.Millisecond
+	// These are Heartbeat.In and Heartbeat.MaxSilence for each second of the keep-alive.
+	keepAliveShare, silenceShare = 750 * time.Millisecond, 1500 * time.Millisecond
 )
 
 var subprotocols = []string{"mqtt", "mqttv3.1"}
@@ -66,6 +65,14 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	if c.server.Store.FormatLevel() < topology.DevicesLevel {
 		return nil, mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
 	}
+	if err := c.server.setForm(ctx); err != nil {
+		return nil, err
+	}
+	keys := c.server.topicKeys()
+	c.form, c.hasOldKeys = keys.Form, c.server.mayQueueOtherForms(keys)
+	if !identity.HasOwnRights() {
+		c.willUser = identity.Name
+	}
 	client := messaging.Client{
 		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client,
 		Properties: amqp.Table{"client_id": c.client, "connection_name": c.client},
@@ -91,14 +98,20 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	case c.client == "":
 		c.client = rand.Text()
 	}
+	c.isBridge = p.IsBridge && c.version < mqtt.V5 // Version 5 has options for the same purpose.
+	c.sendsOrigin = c.isBridge
+	if c.version == mqtt.V5 || c.isBridge {
+		c.origin = topology.StableHash([]byte(c.client)) | 1
+	}
 	if c.version == mqtt.V5 {
-		c.expiry, c.origin = min(p.Properties.Number(mqtt.SessionExpiry, 0), s.MaxExpiry), topology.StableHash([]byte(c.client))|1
+		c.expiry = min(p.Properties.Number(mqtt.SessionExpiry, 0), s.MaxExpiry)
 	} else if !p.CleanStart {
 		c.expiry = s.MaxExpiry
 	}
 	c.sender.init(c, min(p.Properties.Number(mqtt.ReceiveMaximum, s.Prefetch), s.Prefetch), min(p.Properties.Number(mqtt.AliasMaximum, 0), s.MaxAliases))
 	if p.KeepAlive > 0 {
-		c.Heartbeat.In = time.Duration(p.KeepAlive)*keepAliveShare + keepAliveMargin
+		c.Heartbeat.In = time.Duration(p.KeepAlive) * keepAliveShare
+		c.Heartbeat.MaxSilence = time.Duration(p.KeepAlive) * silenceShare
 	}
 	c.Heartbeat.PausesWhileStalled = true // mqtt.js postpones its PINGREQ at each PINGRESP: see peer.AppendHeartbeat.
 	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
@@ -114,7 +127,7 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	_, port, _ := net.SplitHostPort(c.Socket.Conn.LocalAddr().String())
 	c.vhost, c.mechanism = s.mapped("mqtt_port_to_vhost_mapping", port, s.Vhost), "PLAIN"
 	switch colon := strings.LastIndexByte(p.User, ':'); {
-	case colon > 0:
+	case colon > 0 && !s.isWholeName(p.User, p.User[:colon]):
 		c.vhost, given.User = p.User[:colon], p.User[colon+1:]
 	case p.User != "" || p.Password != "":
 	case certificate != nil && s.CertificateLogin:
@@ -137,6 +150,15 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	return identity, nil
 }
 
+// isWholeName reports whether a user name with colons, such as a MAC address, begins with no vhost.
+func (s *Server) isWholeName(name, prefix string) (is bool) {
+	s.Store.View(func(t *topology.State) {
+		_, isVhost := t.Vhost(prefix)
+		is = !isVhost && t.User(name) != nil
+	})
+	return is || s.IgnoresColons
+}
+
 // mapped looks a key up in a global parameter that maps keys to vhosts.
 func (s *Server) mapped(parameter, key, missing string) string {
 	var value string
@@ -157,7 +179,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 	c.Plain = plain.Channel
 	present, err := c.takeSession(ctx, p)
 	if err != nil {
-		return c.refusalOfConnect(err)
+		return err
 	}
 	s := c.server
 	properties := mqtt.Properties(nil).WithNumber(mqtt.ReceiveMaximum, maxInbound).

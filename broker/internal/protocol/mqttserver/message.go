@@ -69,8 +69,8 @@ func parseMessage(b []byte) *message {
 }
 
 // retained returns the message as the retained one of its key. Without a payload, that deletes the former.
-func (m *message) retained() *devices.Retained {
-	r := &devices.Retained{Key: string(appendKey(nil, m.topic))}
+func (m *message) retained(form devices.KeyForm) *devices.Retained {
+	r := &devices.Retained{Key: string(form.AppendKey(nil, m.topic))}
 	if len(m.payload) > 0 {
 		r.Message = append(m.appendEnvelope(nil), m.payload...)
 	}
@@ -84,11 +84,11 @@ func (m *message) retained() *devices.Retained {
 var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).Append(nil), (&amqp.Properties{DeliveryMode: 2}).Append(nil)}
 
 // encodeProperties returns the message's properties for AMQP. The sequence is 0 unless its sender is idempotent.
-func (m *message) encodeProperties(producer, sequence uint64) amqp.RawProperties {
-	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && bytes.IndexByte(m.topic, '.') < 0 {
+func (m *message) encodeProperties(form devices.KeyForm, producer, sequence uint64) amqp.RawProperties {
+	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && !hasDot(m.topic) {
 		return plainProperties[m.qos]
 	}
-	p := m.amqpProperties()
+	p := m.amqpProperties(form)
 	p.Headers[envelopeHeader] = m.appendEnvelope(nil)
 	if sequence > 0 {
 		p.Headers[producerHeader], p.Headers[sequenceHeader] = "mqtt-"+strconv.FormatUint(producer, 16), int64(sequence)
@@ -97,7 +97,7 @@ func (m *message) encodeProperties(producer, sequence uint64) amqp.RawProperties
 }
 
 // amqpProperties returns the properties that RabbitMQ gives a message.
-func (m *message) amqpProperties() *amqp.Properties {
+func (m *message) amqpProperties(form devices.KeyForm) *amqp.Properties {
 	p := &amqp.Properties{DeliveryMode: 1 + min(m.qos, 1), Headers: amqp.Table{}}
 	if m.expires {
 		const tenYears = 315_360_000 // the longest expiration
@@ -112,7 +112,7 @@ func (m *message) amqpProperties() *amqp.Properties {
 		case id == mqtt.CorrelationData:
 			p.Headers[correlationHeader] = string(v.Data)
 		case id == mqtt.ResponseTopic:
-			p.Headers[responseHeader] = string(appendKey(nil, v.Data))
+			p.Headers[responseHeader] = string(form.AppendKey(nil, v.Data))
 		case id != mqtt.UserProperty || len(name) > maxKey || p.Headers[name] != nil:
 		case name != producerHeader && name != sequenceHeader && name != "CC" && name != "BCC": // These would be refused as texts.
 			p.Headers[name] = string(v.Data)
@@ -123,15 +123,15 @@ func (m *message) amqpProperties() *amqp.Properties {
 
 // messageOf copies a delivery. An envelope counts only if it fits the routing key, so that a message that an
 // AMQP client has passed on has the topic that its rights allowed.
-func messageOf(d *messaging.Delivery) (m *message) {
+func messageOf(d *messaging.Delivery, form devices.KeyForm) (m *message) {
 	headers, _ := d.Properties.Headers()
 	if envelope, found := headers.Lookup(envelopeHeader); found {
 		m = parseMessage(bytes.Clone(envelope.Bytes))
 	}
 	texts := append(append(append(make([]byte, 0, len(d.RoutingKey)+d.Size), d.RoutingKey...), d.Body...), d.LargeBody...)
 	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
-	if m == nil || !bytes.Equal(appendKey(nil, m.topic), key) {
-		m = &message{topic: appendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange)}
+	if m == nil || !bytes.Equal(form.AppendKey(nil, m.topic), key) {
+		m = &message{topic: form.AppendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange, form)}
 		m.hasTopic = mqtt.IsTopic(m.topic)
 		if d.Properties.IsPersistent() {
 			m.qos = 1
@@ -142,13 +142,13 @@ func messageOf(d *messaging.Delivery) (m *message) {
 }
 
 // queuedMessageOf is like messageOf, but leaves a large payload in its queue.
-func queuedMessageOf(d *messaging.Delivery) *message {
+func queuedMessageOf(d *messaging.Delivery, form devices.KeyForm) *message {
 	if d.LargeBody == nil {
-		return messageOf(d)
+		return messageOf(d, form)
 	}
 	head := *d
 	head.LargeBody, head.Size = nil, 0
-	m := messageOf(&head)
+	m := messageOf(&head, form)
 	m.kept = d.KeepBody()
 	return m
 }
@@ -159,17 +159,6 @@ func (m *message) payloadSize() int {
 		return m.kept.Size()
 	}
 	return len(m.payload)
-}
-
-// appendTopic appends a key with slashes for its dots. It can work in place.
-func appendTopic(dst, key []byte) []byte {
-	for _, c := range key {
-		if c == '.' {
-			c = '/'
-		}
-		dst = append(dst, c)
-	}
-	return dst
 }
 
 // isPlain reports whether all clients accept a text. Those on mosquitto's library disconnect at a control
@@ -191,7 +180,7 @@ func responseKey(from amqp.RawProperties, exchange []byte) []byte {
 }
 
 // propertiesOf converts the properties of a message that an AMQP client has sent to the exchange.
-func propertiesOf(from amqp.RawProperties, exchange []byte) (p mqtt.Properties) {
+func propertiesOf(from amqp.RawProperties, exchange []byte, form devices.KeyForm) (p mqtt.Properties) {
 	if kind, _ := from.Text(amqp.FlagType); string(kind) == encodedType {
 		p = p.With(mqtt.ContentType, []byte(encodedContentType))
 	} else if text, found := from.Text(amqp.FlagContentType); found && isPlain(text) {
@@ -204,7 +193,7 @@ func propertiesOf(from amqp.RawProperties, exchange []byte) (p mqtt.Properties) 
 		p = p.With(mqtt.CorrelationData, field.Bytes)
 	}
 	if key := responseKey(from, exchange); mqtt.IsTopic(key) && isPlain(key) {
-		p = p.With(mqtt.ResponseTopic, appendTopic(nil, key))
+		p = p.With(mqtt.ResponseTopic, form.AppendTopic(nil, key))
 	}
 	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
 		switch string(name) {

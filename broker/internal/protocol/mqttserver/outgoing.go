@@ -1,7 +1,6 @@
 package mqttserver
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -23,6 +22,7 @@ type outgoing struct {
 	qos      byte   // of this copy; message.qos is the publisher's
 	retain   bool   // of this copy; message.retain is the publisher's
 	dup      bool
+	isListed bool // the entry belongs to the retained messages with which a subscription begins
 	slashed  bool // the client gets the topic with slashes for dots, because only that form matches its filters
 }
 
@@ -38,7 +38,7 @@ type source struct {
 func outgoingFor(m *message, matched []*subscription) (o outgoing, wanted bool) {
 	o.message = m
 	o.size = outgoingSize + len(m.properties) + len(m.payload)
-	o.slashed = bytes.IndexByte(m.topic, '.') >= 0 // until a filter matches the topic as it is
+	o.slashed = hasDot(m.topic) // until a filter matches the topic as it is
 	for _, s := range matched {
 		if !s.refuses(m) {
 			wanted = true
@@ -52,7 +52,7 @@ func outgoingFor(m *message, matched []*subscription) (o outgoing, wanted bool) 
 func (o *outgoing) addSubscription(s *subscription) {
 	granted := min(o.message.qos, s.Options.QoS())
 	o.qos = max(o.qos, granted)
-	if o.message.retain && s.Options.KeepsRetain() {
+	if o.message.retain && s.keepsRetain() {
 		o.retain = true
 	}
 	if o.slashed && s.matches(string(o.topic)) {
@@ -89,7 +89,7 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 		p.Payload, p.Following = nil, o.payloadSize()
 	}
 	if o.slashed {
-		p.Topic = appendTopic(nil, p.Topic)
+		p.Topic = s.conn.form.AppendTopic(nil, s.conn.form.AppendKey(nil, p.Topic))
 	}
 	if o.flight != nil {
 		p.ID = o.flight.id

@@ -99,7 +99,7 @@ func (p peer) Describe(d *apitypes.Connection) {
 	p.DescribeTLS(d)
 }
 
-// keepAlive returns the client's keep-alive in seconds. The margin is less than one share.
+// keepAlive returns the client's keep-alive in seconds.
 func (c *connection) keepAlive() int64 { return int64(c.Heartbeat.In / keepAliveShare) }
 
 // AppendHeartbeat is called while the broker does not read. It answers the PINGREQ that may be waiting.

@@ -66,10 +66,10 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		return c.inOrder(func() error { c.answerRepeated(repeated); return nil })
 	}
 	a.sequence = sequence
-	properties, err := c.server.propertiesFor(m, c.inbound.producer, sequence)
+	properties, err := c.propertiesFor(m, c.inbound.producer, sequence)
 	// The message is retained before it is routed. So a new subscriber gets it in at least one of the two ways.
 	if err == nil && m.retain && !isRepeated {
-		err = c.retain(m, p.ID)
+		err = c.retain(m, &a)
 	}
 	if err != nil {
 		if p.QoS == 2 && !isRepeated {
@@ -118,25 +118,26 @@ func (c *connection) messageFrom(p *mqtt.Publish) message {
 
 // check returns an error unless the client may publish the message. It reports whether anybody subscribes.
 func (c *connection) check(m *message) (routed bool, err error) {
+	key := c.keyOf(m.topic)
 	switch {
-	case len(m.topic) > maxKey:
-		return false, mqtt.Errorf(mqtt.BadTopic, "the topic %.40q… has %d bytes, and the limit is %d", m.topic, len(m.topic), maxKey)
+	case len(key) > maxKey:
+		return false, mqtt.Errorf(mqtt.BadTopic, "the topic %.40q… has %d bytes, and the limit is %d", m.topic, len(key), maxKey)
 	case len(m.payload) > c.server.MaxMessage:
 		return false, mqtt.Errorf(mqtt.TooLarge, "a payload has %d bytes, and the limit is %d", len(m.payload), c.server.MaxMessage)
 	}
-	return c.Plain.IsRouted(c.server.exchange, c.keyOf(m.topic))
+	return c.Plain.IsRouted(c.server.exchange, key)
 }
 
 // keyOf returns a topic's routing key, which is valid until the next call.
 func (c *connection) keyOf(topic []byte) []byte {
-	c.key = appendKey(c.key[:0], topic)
+	c.key = c.form.AppendKey(c.key[:0], topic)
 	return c.key
 }
 
-func (s *Server) propertiesFor(m *message, producer, sequence uint64) (amqp.RawProperties, error) {
-	p := m.encodeProperties(producer, sequence)
-	if len(p) > s.MaxProperties {
-		return nil, mqtt.Errorf(mqtt.TooLarge, "a message's properties take %d bytes, but an AMQP frame holds only %d", len(p), s.MaxProperties)
+func (c *connection) propertiesFor(m *message, producer, sequence uint64) (amqp.RawProperties, error) {
+	p := m.encodeProperties(c.form, producer, sequence)
+	if len(p) > c.server.MaxProperties {
+		return nil, mqtt.Errorf(mqtt.TooLarge, "a message's properties take %d bytes, but an AMQP frame holds only %d", len(p), c.server.MaxProperties)
 	}
 	return p, nil
 }
@@ -190,9 +191,9 @@ func (c *connection) release(id uint16) {
 	_ = c.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
 }
 
-// retain adds a retained message to the batch. id is its packet id.
-func (c *connection) retain(m *message, id uint16) error {
-	r := m.retained()
+// retain adds a retained message to the batch, and notes that in its answer.
+func (c *connection) retain(m *message, a *answer) error {
+	r := m.retained(c.form)
 	if len(r.Message) > maxRetained {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
 	}
@@ -200,9 +201,18 @@ func (c *connection) retain(m *message, id uint16) error {
 	if err != nil {
 		return err
 	}
-	pending := pendingRetain{then: len(c.batch.then)}
+	if len(c.batch.ops) == 0 {
+		c.batch.turn, c.batch.ops = c.server.beginTurn(c.vhost, c.client, c.holder)
+		if c.cancelTurnEnd != nil {
+			c.cancelTurnEnd()
+		}
+	}
+	if c.batch.turn != nil {
+		a.retained = uint32(len(c.batch.retains) + 1)
+	}
+	pending := pendingRetain{Retained: r, then: len(c.batch.then)}
 	if m.qos == 2 {
-		pending.id = id
+		pending.id = a.id
 	}
 	c.batch.retained += growth
 	c.batch.retains = append(c.batch.retains, pending)
@@ -226,14 +236,18 @@ func (c *connection) route(topic []byte, properties amqp.RawProperties, payload 
 		ch = c.confirmed.Channel
 		c.answers.due.Add(a)
 	}
-	return publishOn(ch, c.server.exchange, c.keyOf(topic), properties, payload)
+	return c.publishOn(ch, topic, properties, payload)
 }
 
-func publishOn(ch *messaging.Channel, exchange, key []byte, properties amqp.RawProperties, payload []byte) error {
+func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties amqp.RawProperties, payload []byte) error {
 	if !ch.IsOpen() && !ch.TakesLatePublishes() {
 		return nil
 	}
-	err := ch.BeginPublish(exchange, key, false)
+	err := ch.BeginPublish(c.server.exchange, c.keyOf(topic), false)
+	if err == nil && hasDot(topic) && c.checkForm() != nil { // The key may have missed the converted bindings.
+		c.server.dropped[figures.MQTTReplaced].Add(1)
+		return errFormChanged
+	}
 	if err == nil {
 		err = ch.SetProperties(properties, uint64(len(payload)))
 	}

@@ -42,7 +42,7 @@ func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing
 	if counted <= longList {
 		return slices.AppendSeq(list, all)
 	}
-	return append(list, outgoing{retained: &retainedList{all: all}, qos: s.Options.QoS(), size: counted * outgoingSize})
+	return append(list, outgoing{retained: &retainedList{all: all}, isListed: true, qos: s.Options.QoS(), size: counted * outgoingSize})
 }
 
 // copiesFor yields what a subscription gets of some retained messages.
@@ -56,6 +56,7 @@ func copiesFor(s *subscription, retained iter.Seq[*devices.Retained]) iter.Seq[o
 			}
 			m.uid = 0 // This copy is not the one that a queue may hold.
 			o, wanted := outgoingFor(m, matched)
+			o.isListed = true
 			o.retain, o.size = true, outgoingSize // The payload is in memory anyway.
 			if wanted && !yield(o) {
 				return
@@ -82,14 +83,21 @@ func (s *sender) takeStep(l *retainedList) {
 	for len(step) < listStep {
 		o, more := l.next()
 		if !more {
-			s.mu.bytes -= s.mu.waiting[end].size
+			s.uncount(&s.mu.waiting[end])
 			end++
 			break
 		}
 		step = append(step, o)
 	}
 	s.mu.waiting = slices.Replace(s.mu.waiting, s.mu.admitted, end, step...)
-	s.mu.bytes += sizeOf(step)
+	s.countListed(step)
+}
+
+// countListed adds retained messages to the waiting bytes. REQUIRES: the sender's mutex is held.
+func (s *sender) countListed(list []outgoing) {
+	size := sizeOf(list)
+	s.mu.bytes += size
+	s.mu.listed += size
 }
 
 // abandon frees a list that the client won't get. The list may be nil.

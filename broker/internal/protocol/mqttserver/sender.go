@@ -41,6 +41,7 @@ type sender struct {
 		admitted   int       // the length of the admitted beginning of waiting
 		bytes      int       // the sizes of the waiting messages
 		queued     int       // the part of those bytes that comes from queues
+		listed     int       // the part for retained messages, which must not displace their own updates
 		unwritten  int       // the bytes of packets that wait for the socket
 		writeSize  int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
 		properties int       // the size of the largest properties among the unwritten packets
@@ -89,7 +90,10 @@ func (s *sender) remove(sub *subscription) (needed bool) {
 
 // offerQueued takes a delivery from a queue. The queue's prefetch bounds these messages.
 func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
-	m := queuedMessageOf(d)
+	if s.conn.hasOldKeys {
+		d.RoutingKey = s.conn.presentKey(d)
+	}
+	m := queuedMessageOf(d, s.conn.form)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	matched := s.appendMatched(make([]*subscription, 0, 4), ch, d)
@@ -134,7 +138,7 @@ func (s *sender) offer(o outgoing) {
 	switch {
 	case s.mu.closed:
 		s.conn.server.dropped[figures.MQTTEnded].Add(1)
-	case o.qos == 0 && s.mu.bytes > maxWaitingQoS0:
+	case o.qos == 0 && s.mu.bytes-s.mu.listed > maxWaitingQoS0:
 		s.conn.server.dropped[figures.MQTTSlow].Add(1)
 	case s.mu.bytes > maxWaiting:
 		s.mu.closed = true
@@ -162,6 +166,9 @@ func (s *sender) push(o outgoing) {
 // uncount takes a message off the waiting bytes. REQUIRES: mu held.
 func (s *sender) uncount(o *outgoing) {
 	s.mu.bytes -= o.size
+	if o.isListed {
+		s.mu.listed -= o.size
+	}
 	if o.from.ch != nil {
 		s.mu.queued -= o.size
 	}
@@ -186,7 +193,7 @@ func (s *sender) resume(first []outgoing) {
 		return
 	}
 	s.mu.waiting = slices.Insert(s.mu.waiting, s.mu.admitted, first...)
-	s.mu.bytes += sizeOf(first)
+	s.countListed(first)
 	s.mu.paused = false
 	s.pump()
 }

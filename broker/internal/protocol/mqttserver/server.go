@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -48,12 +50,17 @@ type Server struct {
 	exchange  []byte
 	dropped   [figures.MQTTDrops]atomic.Uint64
 	connected chan struct{}  // gets a value when a client has connected; see Run
-	tasks     sync.WaitGroup // counts the goroutines of the hubs
+	tasks     sync.WaitGroup // counts the goroutines of the hubs, of the turns and of awaitFormSet
+	turns     atomic.Uint64  // the number of the latest turn
+
+	settingForm longlock.Mutex // held while setForm changes the topology
+	isFormSet   atomic.Bool    // setForm has nothing left to do
 
 	mu struct {
 		sync.Mutex
 		holders map[uint64]*connection // the connections that have claimed a session, by their holders' ids
 		hubs    map[string]*hub        // by vhost
+		changed chan struct{}          // see nextChange; nil while nobody waits
 	}
 }
 
@@ -63,6 +70,7 @@ func New(config Config) *Server {
 	s.Sessions = mqttsessions.New(mqttsessions.Config{Store: s.Store, Queues: s.Transport.Service, CallContext: s.CallContext})
 	s.mu.holders = map[uint64]*connection{}
 	s.mu.hubs = map[string]*hub{}
+	s.isFormSet.Store(s.DotsSeparate == nil && s.Sparkplug == nil)
 	s.Store.WatchDevices(s.devicesChanged)
 	return s
 }
@@ -119,6 +127,10 @@ var errTakenOver = mqtt.Errorf(mqtt.TakenOver, "another connection has this clie
 func (s *Server) devicesChanged(formerHolders []uint64, unknown bool) {
 	var suspects []*connection
 	s.mu.Lock()
+	if s.mu.changed != nil {
+		close(s.mu.changed)
+		s.mu.changed = nil
+	}
 	for _, id := range formerHolders {
 		suspects = append(suspects, s.mu.holders[id])
 	}
@@ -130,7 +142,7 @@ func (s *Server) devicesChanged(formerHolders []uint64, unknown bool) {
 	s.mu.Unlock()
 	for _, c := range suspects {
 		if c != nil && !c.holdsSession() {
-			c.fail(errTakenOver)
+			c.fail(cmp.Or(c.checkForm(), errTakenOver))
 		}
 	}
 	s.Sessions.NoteChange(len(formerHolders) > 0 || unknown)

@@ -44,6 +44,9 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		return false, err
 	}
 	c.server.addHolder(c)
+	if err := c.checkForm(); err != nil {
+		return false, err
+	}
 	if !c.holdsSession() {
 		return false, errTakenOver
 	}
@@ -95,7 +98,7 @@ func (c *connection) subscriptionsOf(queues []*topology.Queue) (list []*subscrip
 	c.server.Store.View(func(t *topology.State) {
 		for _, q := range queues {
 			for _, b := range t.BindingsToQueue(c.vhost, q.Name) {
-				given := mqtt.Subscription{Filter: keyToFilter.Replace(b.RoutingKey), Options: mqtt.Options(min(c.qosOfQueue(q.Name), 1))}
+				given := mqtt.Subscription{Filter: c.filterOf(b.RoutingKey), Options: mqtt.Options(min(c.qosOfQueue(q.Name), 1))}
 				if s := newSubscription(c, given); s != nil && b.Source == c.server.Exchange && !s.isShared {
 					list = append(list, s)
 				}

@@ -11,24 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-const maxKey = 255 // bytes of a routing key
+const maxKey = devices.MaxKey
 
-// appendKey appends the routing key of a topic, or the pattern of a filter, as RabbitMQ forms it.
-func appendKey[T string | []byte](dst []byte, topic T) []byte {
-	for i := range len(topic) {
-		switch c := topic[i]; c {
-		case '/':
-			dst = append(dst, '.')
-		case '+':
-			dst = append(dst, '*')
-		default:
-			dst = append(dst, c)
-		}
-	}
-	return dst
+// filterOf returns the filter of a binding's pattern.
+func (c *connection) filterOf(pattern string) string {
+	return strings.ReplaceAll(string(c.form.AppendTopic(nil, []byte(pattern))), "*", "+")
 }
-
-var keyToFilter = strings.NewReplacer(".", "/", "*", "+")
 
 // subscription is one filter of a connection. It is immutable.
 type subscription struct {
@@ -56,7 +44,7 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 			return nil
 		}
 	}
-	if s.key = string(appendKey(nil, s.topics)); s.key == "" || len(s.key) > maxKey {
+	if s.key = c.form.Key(s.topics); s.key == "" || len(s.key) > maxKey {
 		return nil
 	}
 	return s
@@ -83,8 +71,14 @@ func sharedQueues(list []*subscription) (names []string) {
 // refuses reports whether MQTT keeps a message from a subscription whose pattern matches its key.
 func (s *subscription) refuses(m *message) bool {
 	isSystem := len(m.topic) > 0 && m.topic[0] == '$'
-	return isSystem && (s.topics[0] == '#' || s.topics[0] == '+') || s.Options.NoLocal() && m.origin == s.conn.origin
+	return isSystem && (s.topics[0] == '#' || s.topics[0] == '+') || m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal()
 }
+
+// isNoLocal and keepsRetain hold for all of a bridge's own subscriptions. The session doesn't store that: release 0.4.0
+// would take every message for the bridge's own.
+func (s *subscription) isNoLocal() bool { return s.Options.NoLocal() || s.conn.isBridge && !s.isShared }
+
+func (s *subscription) keepsRetain() bool { return s.Options.KeepsRetain() || s.conn.isBridge }
 
 // matches reports whether the filter matches a topic by the rules of MQTT, in which a dot separates nothing.
 func (s *subscription) matches(topic string) bool {
@@ -105,7 +99,7 @@ func appendSubscription(dst []byte, s *subscription) []byte {
 	return binary.AppendUvarint(append(varint.AppendBytes(dst, s.Filter), byte(s.Options)), uint64(s.ID))
 }
 
-// parseSubscriptions decodes a session's subscriptions. c may be nil.
+// parseSubscriptions decodes a session's subscriptions.
 func parseSubscriptions(c *connection, b []byte) (list []*subscription) {
 	for r := varint.NewReader(b); r.Len() > 0 && !r.Failed(); {
 		if s := newSubscription(c, mqtt.Subscription{Filter: r.Text(), Options: mqtt.Options(r.Byte()), ID: uint32(r.Uvarint())}); s != nil {

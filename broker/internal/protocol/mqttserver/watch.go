@@ -19,6 +19,7 @@ const watchTime = time.Second
 // hubs with it. A broker without clients has no timer for this.
 func (s *Server) Run(ctx context.Context) {
 	defer s.tasks.Wait()
+	s.tasks.Go(func() { s.awaitFormSet(ctx) })
 	for {
 		select {
 		case <-ctx.Done():

@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,20 +10,49 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// encodeWill checks a will as if it were published now. The broker publishes it later without the user.
+// encodeWill checks a will as if it were published now.
 func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	m := new(c.messageFrom(p))
 	if _, err := c.check(m); err != nil {
 		return nil, err
 	}
-	if _, err := c.server.propertiesFor(m, 0, 0); err != nil {
+	if _, err := c.propertiesFor(m, 0, 0); err != nil {
 		return nil, err
 	}
-	return append(m.appendEnvelope(varint.AppendBytes(nil, c.server.Exchange)), m.payload...), nil
+	var head []byte
+	if c.willUser != "" && c.server.Store.FormatLevel() >= topology.WillUserLevel {
+		head = varint.AppendBytes([]byte{0}, c.willUser)
+	}
+	return append(m.appendEnvelope(varint.AppendBytes(head, c.server.Exchange)), m.payload...), nil
+}
+
+// will is a session's will that is due.
+type will struct {
+	*message
+	vhost, exchange string
+	user            string // "" if the check at CONNECT is the only one
+	form            devices.KeyForm
+	key             []byte
+}
+
+// parseWill returns nil if the session has no will.
+func (s *Server) parseWill(vhost string, held *devices.Session) *will {
+	r := varint.NewReader(held.Will)
+	w := &will{vhost: vhost, exchange: r.Text(), form: s.topicKeys().Form}
+	if w.exchange == "" {
+		w.user, w.exchange = r.Text(), r.Text()
+	}
+	if w.message = parseMessage(r.Rest()); w.message == nil {
+		return nil
+	}
+	w.born = time.Now().UnixMilli()
+	w.key = w.form.AppendKey(nil, w.topic)
+	return w
 }
 
 // spareWill deletes the will of a client that has left in order, while its last messages wait for an alarm's end.
@@ -55,51 +85,84 @@ func (c *connection) endsInOrder(input []byte) bool {
 // PublishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
 // will, so that it is published again. If the session has another holder by now, the will is left to that holder.
 func (s *Server) PublishWill(ctx context.Context, vhost string, held *devices.Session) error {
-	r := varint.NewReader(held.Will)
-	exchange := r.Bytes()
-	m := parseMessage(r.Rest())
-	if m == nil {
+	w := s.parseWill(vhost, held)
+	if w == nil {
 		return nil
 	}
-	m.born = time.Now().UnixMilli()
-	if m.retain {
-		if err := s.retainWill(ctx, vhost, held, m); err != nil {
-			return err
-		}
-	}
-	if !s.Sessions.Holds(vhost, held.Client, held.ID) {
+	if err := s.checkWill(w, held.Client); err != nil {
+		s.refuseWill(w, err)
 		return nil
 	}
-	return s.routeWill(ctx, vhost, exchange, m)
-}
-
-func (s *Server) retainWill(ctx context.Context, vhost string, held *devices.Session, m *message) error {
-	retained := m.retained()
-	_, err := s.growthBy(vhost, retained, 0)
-	if err == nil {
-		_, err = s.Sessions.RecordWithin(ctx, s.Store.DeviceLimits(), s.retainAs(nil, vhost, held.Client, held.ID, retained))
-	}
-	if !mqttsessions.IsRefusal(err) {
+	t, err := s.retainWill(ctx, held, w)
+	if err != nil || !s.Sessions.Holds(vhost, held.Client, held.ID) {
 		return err
 	}
-	s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",
-		"vhost", vhost, "topic", string(m.topic))
-	return nil
+	err = s.routeWill(ctx, w)
+	if err == nil && t != nil && !held.Tidying { // The steward's turn ends when it leaves the session.
+		return t.end(ctx)
+	}
+	return err
 }
 
-func (s *Server) routeWill(ctx context.Context, vhost string, exchange []byte, m *message) error {
-	client, err := inprocess.Open(ctx, s.Transport.Service, inprocess.Work{Vhost: vhost, Protocol: "MQTT", Purpose: "MQTT will"})
+// checkWill returns an error if the will's user is deleted, or has lost the right to publish it.
+func (s *Server) checkWill(w *will, client string) (err error) {
+	if len(w.key) > maxKey {
+		return errors.New("its routing key is too long with mqtt.sparkplug")
+	}
+	if w.user == "" {
+		return nil
+	}
+	s.Store.View(func(t *topology.State) {
+		refusal := cmp.Or(
+			t.CheckAccess(w.user, w.vhost, topology.Write, topology.ExchangeKind, w.exchange),
+			t.CheckClientTopics(w.user, client, topology.Write, t.Exchange(w.vhost, w.exchange), string(w.key)),
+		)
+		if refusal != nil {
+			err = refusal
+		}
+	})
+	return err
+}
+
+func (s *Server) refuseWill(w *will, why error) {
+	s.dropped[figures.MQTTWillRefused].Add(1)
+	s.Transport.Log.Warn("a will is refused", "vhost", w.vhost, "topic", string(w.topic), "err", why)
+}
+
+// retainWill retains a will that asks for that, and waits for its turn. The turn may be nil.
+func (s *Server) retainWill(ctx context.Context, held *devices.Session, w *will) (*turn, error) {
+	if !w.retain {
+		return nil, nil
+	}
+	retained := w.retained(w.form)
+	t, ops := s.beginTurn(w.vhost, held.Client, held.ID)
+	_, err := s.growthBy(w.vhost, retained, 0)
+	if err == nil {
+		_, err = s.Sessions.RecordWithin(ctx, s.Store.DeviceLimits(), s.retainAs(ops, w.vhost, held.Client, held.ID, retained))
+	}
+	if mqttsessions.IsRefusal(err) {
+		s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",
+			"vhost", w.vhost, "topic", string(w.topic))
+		return nil, nil
+	}
+	if err == nil && t != nil {
+		t.await()
+	}
+	return t, err
+}
+
+func (s *Server) routeWill(ctx context.Context, w *will) error {
+	client, err := inprocess.Open(ctx, s.Transport.Service, inprocess.Work{Vhost: w.vhost, Protocol: "MQTT", Purpose: "MQTT will"})
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	// Only a will of QoS 2 has a uid. It is then a producer's one message, so that a second attempt adds no copy.
-	producer, sequence := m.uid, min(m.uid, 1)
-	err = client.Store(exchange, appendKey(nil, m.topic), m.encodeProperties(producer, sequence), m.payload)
+	producer, sequence := w.uid, min(w.uid, 1)
+	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload)
 	switch {
 	case errors.Is(err, inprocess.ErrRefused):
-		s.dropped[figures.MQTTWillRefused].Add(1)
-		s.Transport.Log.Warn("a will is refused", "vhost", vhost, "topic", string(m.topic), "err", err)
+		s.refuseWill(w, err)
 	case err != nil:
 		return errNotStored
 	}

@@ -69,6 +69,7 @@ func (c *Conn) IsWeb() bool { return c.web != nil }
 // Fill reads once, and answers a ping of WebSocket.
 func (c *Conn) Fill() error {
 	err := c.Input.Fill()
+	c.Heartbeat.noteRead(c.Input.Received())
 	if c.web == nil {
 		return err
 	}

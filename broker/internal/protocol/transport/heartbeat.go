@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -20,6 +21,8 @@ var errHeartbeat = errors.New("missed heartbeats from client")
 type Heartbeat struct {
 	// Out and In are the intervals of the broker's and of the client's heartbeats; 0 for none.
 	Out, In time.Duration
+	// MaxSilence, if set, replaces the two intervals by an exact time. It costs a look at the clock for each read.
+	MaxSilence time.Duration
 	// PausesWhileBlocked says that the client sends nothing, by design, while an alarm blocks it.
 	PausesWhileBlocked bool
 	// PausesWhileStalled says that the heartbeats which the broker sends during a stall may silence the client.
@@ -27,8 +30,12 @@ type Heartbeat struct {
 	// OnSilence ends the connection of a silent client. If it is nil, the socket is just closed.
 	OnSilence func()
 
-	quiet          uint32 // beats since something was received; owned by the timer
-	received, sent uint64 // the socket's traffic at the last beat; owned by the timer
+	began          time.Time
+	heard          time.Duration // the last sign of life, since began; owned by the timer
+	readAt         atomic.Int64  // the last call of noteRead that had new bytes, since began
+	read           atomic.Uint64 // the bytes that were received by then
+	quiet          uint32        // beats since something was received; owned by the timer
+	received, sent uint64        // the socket's traffic at the last beat; owned by the timer
 	mu             struct {
 		sync.Mutex
 		timer *time.Timer // nil unless the heartbeats run
@@ -45,6 +52,8 @@ func (h *Heartbeat) Start(c *messaging.Connection, s *Socket) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.began = time.Now()
+	h.noteRead(s.Input.Received())
 	h.mu.timer = time.AfterFunc(pulse.Within(h.period()), func() { h.beat(c, s) })
 }
 
@@ -58,8 +67,8 @@ func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 	if h.In == 0 || h.isAlive(c, s, stalled) {
 		h.quiet = 0
 	}
-	// Wait for one beat more than two intervals, in case a heartbeat arrives just as the timer fires.
-	if time.Duration(h.quiet)*h.period() > 2*h.In {
+	next, isSilent := h.nextBeat(stalled)
+	if isSilent {
 		switch {
 		case stalled:
 			c.GiveUp(errHeartbeat)
@@ -78,8 +87,39 @@ func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mu.timer != nil {
-		h.mu.timer.Reset(pulse.Within(h.period()))
+		h.mu.timer.Reset(next)
 	}
+}
+
+// noteRead takes the number of all bytes that the reader has got. Only the goroutine that calls Start may call it.
+func (h *Heartbeat) noteRead(received uint64) {
+	if h.MaxSilence > 0 && received != h.read.Load() {
+		h.readAt.Store(int64(time.Since(h.began)))
+		h.read.Store(received)
+	}
+}
+
+// nextBeat returns the time until the next beat, and reports whether the client has been silent for too long.
+func (h *Heartbeat) nextBeat(stalled bool) (next time.Duration, isSilent bool) {
+	next = pulse.Within(h.period())
+	if h.MaxSilence == 0 {
+		// Wait for one beat more than two intervals, in case a heartbeat arrives just as the timer fires.
+		return next, time.Duration(h.quiet)*h.period() > 2*h.In
+	}
+	now := time.Since(h.began)
+	switch {
+	case h.quiet > 0:
+	case stalled: // The stall may last until just before the next beat.
+		h.heard = now + next
+	case h.read.Load() != h.received: // The sign of life was no read with a known time.
+		h.heard = now
+	default:
+		h.heard = max(h.heard, time.Duration(h.readAt.Load()))
+	}
+	// A pause of this process is not the client's silence, so each beat counts for at most one period.
+	h.heard = max(h.heard, now-time.Duration(h.quiet+1)*h.period())
+	left := h.heard + h.MaxSilence - now
+	return min(next, left), left <= 0
 }
 
 // socketState is the kernel's view of a socket.

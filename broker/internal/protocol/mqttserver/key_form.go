@@ -1,0 +1,122 @@
+package mqttserver
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// The form of the routing keys belongs to the cluster: see topology.TopicKeys. A broker whose settings name a form
+// sets it once after its start. A connection keeps the form that it has found, and ends when that changes.
+
+// drainTime is how long a session that has returned may take to read the messages from before a change of the form.
+const drainTime = 24 * time.Hour
+
+var errFormChanged = mqtt.Errorf(mqtt.Unavailable, "mqtt.dots_separate_levels or mqtt.sparkplug has changed: connect again")
+
+func (s *Server) topicKeys() (k topology.TopicKeys) {
+	s.Store.View(func(t *topology.State) { k = t.TopicKeys() })
+	return k
+}
+
+// wantedForm returns a form as this broker's settings change it.
+func (s *Server) wantedForm(form devices.KeyForm) devices.KeyForm {
+	set := func(flag devices.KeyForm, on bool) {
+		form &^= flag
+		if on {
+			form |= flag
+		}
+	}
+	if s.DotsSeparate != nil {
+		set(devices.LiteralDots, !*s.DotsSeparate)
+	}
+	if s.Sparkplug != nil {
+		set(devices.Sparkplug, *s.Sparkplug)
+	}
+	return form
+}
+
+// awaitFormSet sets the form as soon as the cluster has a majority, and no broker of release 0.4.0.
+func (s *Server) awaitFormSet(ctx context.Context) {
+	for !s.isFormSet.Load() && base.Sleep(ctx, watchTime) == nil {
+		_ = s.setForm(ctx) // The next round tries again.
+	}
+}
+
+// setForm gives the cluster the form of this broker's settings, unless it has done so already, or can't yet.
+func (s *Server) setForm(ctx context.Context) error {
+	if s.isFormSet.Load() || s.Store.FormatLevel() < topology.TopicKeysLevel {
+		return nil
+	}
+	if err := s.Sessions.Record(ctx, nil); err != nil { // This broker must know the latest form.
+		return err
+	}
+	s.settingForm.Lock()
+	defer s.settingForm.Unlock()
+	old := s.topicKeys()
+	form := s.wantedForm(old.Form)
+	differs := form != old.Form || form != 0 && old.Exchange != s.Exchange
+	if differs && !s.isFormSet.Load() {
+		if err := s.changeForm(ctx, form); err != nil {
+			return err
+		}
+	}
+	s.isFormSet.Store(true)
+	return nil
+}
+
+func (s *Server) changeForm(ctx context.Context, form devices.KeyForm) error {
+	ctx, cancel := s.CallContext(ctx)
+	defer cancel()
+	keys := topology.TopicKeys{Form: form, Exchange: s.Exchange, Changed: time.Now().UnixMilli()}
+	results, err := s.Store.Change(ctx, topology.AppendSetTopicKeys(nil, keys))
+	if err != nil || len(results) == 0 {
+		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored this broker's settings for topics yet")
+	}
+	log := s.Transport.Log.With("mqtt.dots_separate_levels", form&devices.LiteralDots == 0, "mqtt.sparkplug", form&devices.Sparkplug != 0)
+	if results[0].Code != topology.OK {
+		log.Error("the settings for MQTT topics are not applied, because a topic would have no routing key of its own: "+
+			"delete its retained message or subscription, and restart this broker", "topic", results[0].Name)
+		return nil
+	}
+	log.Warn("this broker has changed the routing keys of MQTT topics for the whole cluster")
+	return nil
+}
+
+// checkForm returns an error if the cluster no longer has the connection's form. Safe from any goroutine.
+func (c *connection) checkForm() *mqtt.Error {
+	if c.server.topicKeys().Form != c.form {
+		return errFormChanged
+	}
+	return nil
+}
+
+// mayQueueOtherForms reports whether a session's queue can still have messages from before a change of the form.
+func (s *Server) mayQueueOtherForms(k topology.TopicKeys) bool {
+	return k.Changed != 0 && time.Since(time.UnixMilli(k.Changed)) < time.Duration(s.MaxExpiry)*time.Second+drainTime
+}
+
+// presentKey converts the key of a message from before a change of the form, so that the message keeps its topic.
+func (c *connection) presentKey(d *messaging.Delivery) []byte {
+	headers, _ := d.Properties.Headers()
+	envelope, found := headers.Lookup(envelopeHeader)
+	if !found {
+		return d.RoutingKey
+	}
+	m := parseMessage(envelope.Bytes)
+	for form := range devices.KeyForms {
+		if m != nil && bytes.Equal(form.AppendKey(nil, m.topic), d.RoutingKey) {
+			return c.form.AppendKey(nil, m.topic)
+		}
+	}
+	return d.RoutingKey
+}
+
+// hasDot reports whether a topic's key depends on the form.
+func hasDot(topic []byte) bool { return bytes.IndexByte(topic, '.') >= 0 }

@@ -1,0 +1,158 @@
+package mqttserver
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A message with RETAIN passes two logs: first the topology's, and then those of its queues. Its writer takes a
+// turn for that, so that they agree: see devices.Turns.
+
+const (
+	// turnTime bounds the wait for earlier writers, whose broker may be lost.
+	turnTime = 2 * time.Second
+	// lingerTime delays the end of a turn that nobody awaits. A busy writer's next turn ends it without a commit.
+	lingerTime = 10 * time.Millisecond
+	// maxWithdrawals is the size in bytes from which withdrawals get a commit of their own.
+	maxWithdrawals = 1 << 20
+)
+
+// turn names a writer's turn.
+type turn struct {
+	server         *Server
+	vhost, client  string
+	holder, number uint64
+}
+
+// beginTurn returns a turn, and the op that begins it. It returns nothing while a broker can't read that op.
+func (s *Server) beginTurn(vhost, client string, holder uint64) (*turn, []byte) {
+	if s.Store.FormatLevel() < topology.TurnsLevel {
+		return nil, nil
+	}
+	t := &turn{s, vhost, client, holder, s.turns.Add(1)}
+	return t, topology.AppendBeginTurn(t.appendFence(nil), t.number)
+}
+
+func (t *turn) appendFence(dst []byte) []byte {
+	return topology.AppendIfHolder(dst, t.vhost, t.client, t.holder)
+}
+
+func (t *turn) ask(question func(*devices.Turns, uint64) bool) (yes bool) {
+	t.server.Store.View(func(state *topology.State) { yes = question(state.Devices(t.vhost).Turns(), t.holder) })
+	return yes
+}
+
+// await waits until the earlier writers of the turn's topics have routed their messages, but at most turnTime.
+func (t *turn) await() {
+	timeout := time.NewTimer(turnTime)
+	defer timeout.Stop()
+	for changed := t.server.nextChange(); t.ask((*devices.Turns).MustWait); changed = t.server.nextChange() {
+		select {
+		case <-changed:
+		case <-timeout.C:
+			return
+		}
+	}
+}
+
+func (t *turn) end(ctx context.Context) error {
+	return t.server.Sessions.Record(ctx, topology.AppendEndTurn(t.appendFence(nil), t.number))
+}
+
+// endSoon ends the turn in the background. It gives up when ctx ends, or the result is called.
+func (t *turn) endSoon(ctx context.Context) context.CancelFunc {
+	ctx, cancel := context.WithCancel(ctx)
+	pause := lingerTime
+	if t.ask((*devices.Turns).IsAwaited) {
+		pause = 0
+	}
+	t.server.tasks.Go(func() {
+		defer cancel()
+		for base.Sleep(ctx, pause) == nil && t.end(ctx) != nil {
+			pause = watchTime
+		}
+	})
+	return cancel
+}
+
+// nextChange returns a channel that is closed at the next change of the devices.
+func (s *Server) nextChange() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.changed == nil {
+		s.mu.changed = make(chan struct{})
+	}
+	return s.mu.changed
+}
+
+// routeInTurn does the work that waits for the commit of a batch with retained messages.
+func (c *connection) routeInTurn(ctx context.Context, b *batch) error {
+	if b.turn.ask((*devices.Turns).MustWait) {
+		c.WaitFor(b.turn.await)
+	}
+	if err := c.runWaiting(b); err != nil {
+		return err
+	}
+	if !c.AwaitConfirms() || c.State() != messaging.Running { // The turn ends with the connection.
+		return nil
+	}
+	if refused, held := c.answers.takeRefused(); len(refused) > 0 {
+		var err error
+		c.WaitFor(func() { err = b.turn.withdraw(ctx, b.retains, refused) })
+		if err != nil {
+			return err
+		}
+		c.send(func(dst []byte) []byte { return append(dst, held...) })
+	}
+	c.cancelTurnEnd = b.turn.endSoon(ctx)
+	return nil
+}
+
+// withdraw gives each topic whose last message is refused the latest one that is not. A deletion stands, because
+// the topology can't tell it from another writer's later deletion. refused has the values of answer.retained.
+func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
+	last, accepted := map[string]*devices.Retained{}, map[string]*devices.Retained{}
+	for i, r := range retains {
+		last[r.Key] = r.Retained
+		if !refused[uint32(i+1)] || len(r.Message) == 0 {
+			accepted[r.Key] = r.Retained
+		}
+	}
+	var ops []byte
+	commit := func() error {
+		_, err := t.server.Sessions.RecordWithin(ctx, t.server.Store.DeviceLimits(), ops)
+		ops = nil
+		return err
+	}
+	for key, m := range base.InKeyOrder(last) {
+		former := cmp.Or(accepted[key], t.replaced(key))
+		if former == nil {
+			return errNotStored
+		}
+		if former != m {
+			ops = topology.AppendWithdrawRetained(t.appendFence(ops), m, former)
+		}
+		if len(ops) >= maxWithdrawals {
+			if err := commit(); err != nil {
+				return err
+			}
+		}
+	}
+	return commit()
+}
+
+// replaced returns what a key had before the turn, or nil if this broker has caught up by a checkpoint since.
+func (t *turn) replaced(key string) (former *devices.Retained) {
+	t.server.Store.View(func(state *topology.State) {
+		if m, known := state.Devices(t.vhost).Turns().Replaced(t.holder, key); known {
+			former = cmp.Or(m, &devices.Retained{Key: key})
+		}
+	})
+	return former
+}
