@@ -3,6 +3,7 @@ package beside
 import (
 	"context"
 	_ "embed"
+	"flag"
 	"fmt"
 	"maps"
 	"slices"
@@ -25,41 +26,68 @@ var (
 	mqttScripts string
 	//go:embed testdata/mosquitto.txt
 	mosquittoScripts string
+	//go:embed testdata/dots.txt
+	dotsScripts string
+	//go:embed testdata/sparkplug.txt
+	sparkplugScripts string
+
+	withMosquitto = flag.Bool("mosquitto", false, "also run the slow tests of MQTT, and those that need mosquitto")
 )
 
 // TestMQTTSessions plays the scripts of testdata/mqtt.txt, which explains their form.
-func TestMQTTSessions(t *testing.T) {
-	playMQTT(t, mqttScripts, func() launch.Program {
-		program := peer.RabbitMQ(t)
-		if !onRabbitMQ4() {
-			t.Skip("the scripts hold the answers of RabbitMQ 4")
-		}
-		return program
-	})
-}
+func TestMQTTSessions(t *testing.T) { playMQTT(t, mqttScripts, startMQTT(t, rabbitMQForMQTT, "")) }
 
 // TestMQTTSessionsBeyondRabbitMQ has mosquitto as its peer.
 func TestMQTTSessionsBeyondRabbitMQ(t *testing.T) {
-	playMQTT(t, mosquittoScripts, func() launch.Program {
-		if err := launch.Installed(launch.Mosquitto{}); err != nil {
-			systemtest.Impossible(t, err.Error())
-		}
-		return launch.Mosquitto{}
-	})
+	playMQTT(t, mosquittoScripts, startMQTT(t, mosquitto, ""))
 }
 
-func playMQTT(t *testing.T, scripts string, thePeer func() launch.Program) {
-	var program launch.Program
-	if *onRabbitMQ {
-		program = thePeer()
-	} else {
-		program = launch.MirrorMQ{Binary: systemtest.Binary(t)}
+func TestMQTTSessionsWithOrdinaryDots(t *testing.T) {
+	playMQTT(t, dotsScripts, startMQTT(t, mosquitto, "mqtt.dots_separate_levels: false"))
+}
+
+func TestMQTTSessionsWithSparkplug(t *testing.T) {
+	playMQTT(t, sparkplugScripts, startMQTT(t, rabbitMQForMQTT, "mqtt.sparkplug: true"))
+}
+
+func rabbitMQForMQTT(t *testing.T) launch.Program {
+	program := peer.RabbitMQ(t)
+	if !onRabbitMQ4() {
+		t.Skip("the scripts hold the answers of RabbitMQ 4")
 	}
+	return program
+}
+
+func mosquitto(t *testing.T) launch.Program {
+	if err := launch.Installed(launch.Mosquitto{}); err != nil {
+		systemtest.Impossible(t, err.Error())
+	}
+	return launch.Mosquitto{}
+}
+
+// startMQTT starts our broker or its peer. All but mosquitto get the setting, which is "" or "KEY: VALUE".
+func startMQTT(t *testing.T, thePeer func(*testing.T) launch.Program, setting string) *launch.Broker {
+	if !*onRabbitMQ {
+		return launchMQTT(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Args: []string{"--protocols", "{" + setting + "}"}})
+	}
+	program := thePeer(t)
+	if _, is := program.(launch.Mosquitto); is {
+		setting = ""
+	}
+	return launchMQTT(t, program, launch.Config{Settings: strings.Replace(setting, ":", " =", 1) + "\n"})
+}
+
+func launchMQTT(t *testing.T, program launch.Program, config launch.Config) *launch.Broker {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()
-	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true, MQTT: true})
+	config.Dir, config.HTTP, config.MQTT = t.TempDir(), true, true
+	b, err := launch.Start(ctx, program, config)
 	testsupport.Must(t, err)
 	t.Cleanup(b.Kill)
+	return b
+}
+
+func playMQTT(t *testing.T, scripts string, b *launch.Broker) {
 	for i, script := range strings.Split(scripts, "\n\n")[1:] {
 		name, lines, _ := strings.Cut(strings.ReplaceAll(script, "@", fmt.Sprint("s", i)), "\n")
 		t.Run(strings.TrimPrefix(name, "# "), func(t *testing.T) {

@@ -165,7 +165,7 @@ func (p Packet) connect(version uint64) []byte {
 	if user := p.Get("user"); user != "" {
 		flags, rest = flags|0xc0, appendText(appendText(rest, user), p.Get("password"))
 	}
-	body := appendNumber(append(appendText(nil, name), byte(version), byte(flags)), p.Number("keep-alive"), 2)
+	body := appendNumber(append(appendText(nil, name), byte(version|p.Number("bridge")<<7), byte(flags)), p.Number("keep-alive"), 2)
 	return append(p.appendProperties(body, version, ""), rest...)
 }
 
