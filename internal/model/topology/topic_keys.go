@@ -78,10 +78,8 @@ func (o rebindSessions) apply(s *State, fx *Effects) OpResult {
 	}
 	for _, p := range plans {
 		p.rebind(s, fx)
-		if len(p.added) > 0 || s.topicKeys.Form != 0 {
-			s.topicKeys.Changed = o.now
-		}
 	}
+	s.topicKeys.Changed = o.now // A backup doesn't say which form the keys of its messages have.
 	return OpResult{}
 }
 
