@@ -235,9 +235,7 @@ func TestAcknowledgementsNeedAMajority(t *testing.T) {
 	for _, client := range clients {
 		client.ExpectSilence()
 	}
-	if why := clients[4].Expect("CONNACK reason=0x88").Get("why"); !strings.Contains(why, "no majority") {
-		t.Errorf("CONNECT was refused with %q, want the missing majority as the cause", why)
-	}
+	clients[4].ExpectEnd() // mqtt.js would give up after a CONNACK.
 }
 
 // The cluster can't know the release of a broker that has never started.

@@ -1,7 +1,7 @@
 package mqtt
 
 import (
-	"errors"
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -70,8 +70,8 @@ func (b served) awaitService() {
 		c := b.dial(5)
 		defer c.Socket.Close()
 		c.Send("CONNECT clean=1")
-		if p := c.Expect("CONNACK"); p.Number("reason") != 0 {
-			return errors.New(p.String())
+		if p, err := c.Read(wait.Patience); err != nil || p.Number("reason") != 0 {
+			return fmt.Errorf("got %v and the error %v", p, err)
 		}
 		return nil
 	})

@@ -116,8 +116,8 @@ func (r *run) awaitMQTT() {
 			c := mqtttest.Dial(r.t, b.MQTT, 5)
 			defer c.Socket.Close()
 			c.Send("CONNECT")
-			if p := c.Expect("CONNACK"); p.Number("reason") != 0 {
-				return errors.New(p.String())
+			if p, err := c.Read(wait.Patience); err != nil || p.Number("reason") != 0 {
+				return fmt.Errorf("got %v and the error %v", p, err)
 			}
 			return nil
 		})

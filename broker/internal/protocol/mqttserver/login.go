@@ -26,6 +26,11 @@ const (
 	keepAliveShare, silenceShare = 750 * time.Millisecond, 1500 * time.Millisecond
 )
 
+var (
+	errOldBrokers = mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
+	errUnchecked  = mqtt.Errorf(mqtt.Unavailable, "the broker can't check the login now: try again")
+)
+
 var subprotocols = []string{"mqtt", "mqttv3.1"}
 
 // maxPacket returns the size of the largest packet that a client may send.
@@ -63,7 +68,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 		return nil, err
 	}
 	if c.server.Store.FormatLevel() < topology.DevicesLevel {
-		return nil, mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
+		return nil, errOldBrokers
 	}
 	if err := c.server.setForm(ctx); err != nil {
 		return nil, err
@@ -141,7 +146,7 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	identity, err := s.Authenticate(ctx, given)
 	switch {
 	case errors.Is(err, base.ErrLoginUnchecked):
-		return nil, base.Logged(mqtt.Errorf(mqtt.Unavailable, "the broker can't check the login now: try again"))
+		return nil, base.Logged(errUnchecked)
 	case err != nil:
 		return nil, base.Logged(mqtt.Errorf(mqtt.BadLogin, "the login was refused: see the broker's log"))
 	case given.Certificate != nil:

@@ -72,10 +72,22 @@ func (c *connection) appendClose(dst []byte, e *mqtt.Error) []byte {
 		}
 		return c.wrap(mqtt.AppendDisconnect(dst, c.version, reason, why), len(dst))
 	}
-	if reason == mqtt.ShuttingDown || reason == mqtt.AdministrativeClose || reason == mqtt.TakenOver {
-		reason = mqtt.Unavailable
+	if isOutage(e) {
+		return dst
 	}
 	return c.wrap(mqtt.AppendConnAck(dst, c.version, false, reason, why), len(dst))
+}
+
+// isOutage reports whether a CONNECT has failed because the broker or its cluster can't serve just now. The socket
+// then closes without CONNACK, as if the broker were down. mqtt.js never reconnects after a refusal with any code.
+func isOutage(e *mqtt.Error) bool {
+	switch e.Reason {
+	case mqtt.Unavailable:
+		return e != errOldBrokers && e != errUnchecked && e != errTooManyWills
+	case mqtt.BrokerError, mqtt.ShuttingDown, mqtt.AdministrativeClose, mqtt.TakenOver:
+		return true
+	}
+	return false
 }
 
 // peer implements messaging.Peer.
