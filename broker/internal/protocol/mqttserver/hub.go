@@ -246,8 +246,11 @@ func (h *hub) forget(s *subscription) *hubBinding {
 	return b
 }
 
-// unbind removes those of the bindings that have found no new user.
+// unbind removes those of the bindings that have found no new user. After a failure it only forgets the rest,
+// because each would wait for the cluster, and hold up the broker's stop. A binding that stays only brings messages
+// that nobody wants.
 func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
+	var err error
 	for _, b := range bindings {
 		if b == nil {
 			continue
@@ -255,7 +258,9 @@ func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
 		b.changing.Lock()
 		if h.isUnused(b, false) {
 			b.isBound = false
-			_ = h.change(ctx, topology.AppendUnbind, b) // A binding that stays only brings messages that nobody wants.
+			if err == nil {
+				err = h.change(ctx, topology.AppendUnbind, b)
+			}
 			h.isUnused(b, true)
 		}
 		b.changing.Unlock()
