@@ -72,10 +72,22 @@ func (c *connection) appendClose(dst []byte, e *mqtt.Error) []byte {
 		}
 		return c.wrap(mqtt.AppendDisconnect(dst, c.version, reason, why), len(dst))
 	}
-	if reason == mqtt.ShuttingDown || reason == mqtt.AdministrativeClose || reason == mqtt.TakenOver {
-		reason = mqtt.Unavailable
+	if isOutage(e) {
+		return dst
 	}
 	return c.wrap(mqtt.AppendConnAck(dst, c.version, false, reason, why), len(dst))
+}
+
+// isOutage reports whether a CONNECT has failed because the broker or its cluster can't serve just now. The socket
+// then closes without CONNACK, as if the broker were down. mqtt.js never reconnects after a refusal with any code.
+func isOutage(e *mqtt.Error) bool {
+	switch e.Reason {
+	case mqtt.Unavailable:
+		return e != errOldBrokers && e != errUnchecked && e != errTooManyWills
+	case mqtt.BrokerError, mqtt.ShuttingDown, mqtt.AdministrativeClose, mqtt.TakenOver:
+		return true
+	}
+	return false
 }
 
 // peer implements messaging.Peer.
@@ -99,7 +111,7 @@ func (p peer) Describe(d *apitypes.Connection) {
 	p.DescribeTLS(d)
 }
 
-// keepAlive returns the client's keep-alive in seconds. The margin is less than one share.
+// keepAlive returns the client's keep-alive in seconds.
 func (c *connection) keepAlive() int64 { return int64(c.Heartbeat.In / keepAliveShare) }
 
 // AppendHeartbeat is called while the broker does not read. It answers the PINGREQ that may be waiting.
