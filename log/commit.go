@@ -17,15 +17,6 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 			return 0, fmt.Errorf("log: write: %w", err)
 		}
 	}
-	if rolled {
-		// Without this sync, a power failure could lose a new segment's name, and with it all its
-		// records. The sync must finish before the compactor can save the previous segment's side index
-		// (the file that lists that segment's records). If Open finds a side index for the newest segment,
-		// it concludes that later segments are missing.
-		if err := w.log.files.SyncDirectory(w.log.mu.dir); err != nil {
-			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
-		}
-	}
 	w.publish()
 	took, err := w.syncIfDue()
 	if err != nil {
@@ -48,11 +39,7 @@ func (w *writer) write() error {
 		if err := w.sealTail(); err != nil {
 			return err
 		}
-		path := filepath.Join(w.log.mu.dir, segmentName(next.first))
-		if err := w.reuseSpare(path); err != nil {
-			return err
-		}
-		if err := w.openTail(path, 0); err != nil {
+		if err := w.beginSegment(next.first); err != nil {
 			return err
 		}
 		from = next.at
@@ -64,6 +51,20 @@ func (w *writer) write() error {
 		return err
 	}
 	return w.preallocate()
+}
+
+// beginSegment creates the next segment, and makes its name durable. That must precede the next segment's
+// creation, or a power failure could leave a gap. It must also precede the previous segment's side index:
+// if Open finds a side index for the newest segment, it concludes that later segments are missing.
+func (w *writer) beginSegment(first uint64) error {
+	path := filepath.Join(w.log.mu.dir, segmentName(first))
+	if err := w.reuseSpare(path); err != nil {
+		return err
+	}
+	if err := w.openTail(path, 0); err != nil {
+		return err
+	}
+	return w.log.files.SyncDirectory(w.log.mu.dir)
 }
 
 // openTail opens or creates the newest segment. The segment's records end at the given offset.

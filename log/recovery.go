@@ -62,7 +62,7 @@ func (r *recovery) run() error {
 func (r *recovery) loadSegments() error {
 	// The previous process may have died before the newest segment's directory entry was durable.
 	// The code below may write the side index of the preceding segment, and that index must not exist
-	// before the directory entry is durable. So sync the directory now. See writeAndSync.
+	// before the directory entry is durable. So sync the directory now. See beginSegment.
 	if err := r.files.SyncDirectory(r.catalog.dir); err != nil {
 		return err
 	}
