@@ -21,6 +21,8 @@ import (
 const (
 	// maxChunkBytes keeps a chunk within the frames that the stream protocol's clients accept.
 	maxChunkBytes = 512 << 10
+	// A chunk with filter values takes no further frame once it has filteredEntries, because filters skip only whole chunks.
+	filteredEntries = 100
 	// MaxSegmentBytes is the largest StreamSettings.SegmentBytes.
 	MaxSegmentBytes = 3_000_000_000
 	// maxStreamNames bounds a stream's stored offsets, and likewise its producers, turns and claims.
@@ -127,7 +129,7 @@ func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects)
 	switch {
 	case q == nil || q.stream == nil:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
-	case op.Kind == Append:
+	case op.Kind == Append, op.Kind == AppendClaimed && len(op.name) == 0:
 		m.applyAppend(q, op, fx)
 	case op.Kind == AppendClaimed && appendRefusal(q, op) != OK:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
@@ -155,8 +157,16 @@ func (m *Machine) applyAppend(q *queueState, op *Op, fx *Effects) {
 			fx.Duplicates++
 			continue
 		}
-		m.builder(q, len(p.Entry), fx).Add(p.Entry, p.Value, int(q.settings.Stream.FilterBytes))
+		b, filterBytes := m.builder(q, len(p.Entry), fx), int(q.settings.Stream.FilterBytes)
+		if op.Kind == AppendClaimed {
+			b.AddAndKeep(p.Entry, p.Value, filterBytes)
+		} else {
+			b.Add(p.Entry, p.Value, filterBytes)
+		}
 		highest.value, known = p.ID, len(op.name) > 0
+	}
+	if open := &q.stream.open; open.KeepsValues() && open.Entries() >= filteredEntries {
+		m.seal(q, fx)
 	}
 	if known {
 		q.stream.producers.set(op.name, namedNumber{highest.value, m.applied})

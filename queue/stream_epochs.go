@@ -20,6 +20,8 @@ func AppendClaimProducer(dst []byte, q entry.QueueID, producer string, claim uin
 
 // AppendClaimedToStream is like AppendToStream. If another claim has taken the name, the op adds nothing, and
 // its result is Full. Otherwise its ids would make the stream drop the successor's messages as duplicates.
+//
+// The op also keeps the entries' filter values. A producer without a name uses it for that, and needs no claim.
 func AppendClaimedToStream(dst []byte, q entry.QueueID, producer string, claim uint64, entries []chunks.Published) []byte {
 	dst = varint.AppendBytes(appendOp(dst, AppendClaimed, q), producer)
 	return appendPublished(binary.AppendUvarint(dst, claim), entries)

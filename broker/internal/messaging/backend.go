@@ -89,6 +89,7 @@ type Group interface {
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
 	EndTurn(id queue.ConsumerID)
 	InSession() bool
+	Known() (leader string, term uint64)
 	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller

@@ -77,6 +77,20 @@ func (c *Connection) Partitions(exchange string) (all []topology.Binding, exists
 	return all, exists
 }
 
+// StreamsFor returns the streams to which an exchange routes a key, oldest first. No permission is needed.
+func (c *Connection) StreamsFor(exchange, key string) (streams []string, exists bool) {
+	c.service.metadata.View(func(s *topology.State) {
+		queues, err := s.Route(c.vhost, []byte(exchange), []byte(key), nil, nil)
+		exists = err == nil
+		for _, q := range queues {
+			if q.IsStream() {
+				streams = append(streams, q.Name)
+			}
+		}
+	})
+	return streams, exists
+}
+
 // AfterDeletion calls f, at least once, when q has left the topology. f must neither block nor call this
 // package.
 func (c *Connection) AfterDeletion(q *topology.Queue, f func()) (stop func()) {

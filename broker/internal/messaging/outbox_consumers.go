@@ -312,6 +312,7 @@ func (o *outbox) deliverFromStream(ctx context.Context, r *streamConsumer, at *c
 		return false
 	}
 	r.batch, r.whole, r.unwritten = at.batch, at.whole, len(at.batch)
+	r.values = at.batchValues
 	r.credit.Add(-int64(len(at.batch)))
 	for i := range at.deliveries {
 		o.putDelivery(at.deliveries[i])

@@ -59,6 +59,7 @@ type streamConsumer struct {
 	// The pump sets these fields before it queues a batch. The writer then owns them until it signals written.
 	batch     [][]byte             // a delivery's ref.Index is its index here
 	whole     weak.Pointer[cursor] // has the large messages that the batch lacks: see stream_large.go
+	values    filterValues
 	unwritten int
 	decoder   convert.Decoder
 }
@@ -232,6 +233,9 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	}
 	if d.to.identities != nil { // A stream gives no identities, and a stored one would be taken for this message's.
 		m.Properties = m.Properties.AppendWithout(nil, entry.IdentityKey)
+	}
+	if value, has := r.values[d.ref.Index]; has {
+		m.Properties = m.Properties.AppendWithText(nil, convert.FilterKey, value)
 	}
 	return entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Sections: m.Sections, Body: m.Body}
 }

@@ -43,10 +43,11 @@ func (at *cursor) size() int {
 // detach returns a cursor with the same batch, which does not keep this cursor's memory.
 func (at *cursor) detach() *cursor {
 	detached := &cursor{
-		buffer:     make([]byte, 0, at.smallBytes),
-		batch:      make([][]byte, len(at.batch)),
-		deliveries: at.deliveries,
-		whole:      weak.Make(at),
+		buffer:      make([]byte, 0, at.smallBytes),
+		batch:       make([][]byte, len(at.batch)),
+		batchValues: at.batchValues,
+		deliveries:  at.deliveries,
+		whole:       weak.Make(at),
 	}
 	for i, stored := range at.batch {
 		if len(stored) < largeBody {

@@ -80,6 +80,20 @@ func (s *Service) awaitMajority(ctx context.Context, g entry.GroupID) bool {
 	return true
 }
 
+// AwaitsLeader reports whether a request to a group would wait, for an election or in awaitMajority. Only the
+// connection's reader may call it.
+func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
+	if c.LacksMajority(g) {
+		return c.service.lastLoss.isRecent()
+	}
+	b := c.submitter.buffer(g)
+	if b == nil {
+		return false
+	}
+	leader, _ := b.group.Known()
+	return leader == ""
+}
+
 // awaitTurn waits while the leader may have replaced a single active consumer without its knowledge. It
 // returns false if ctx ends first.
 func (s *consumer) awaitTurn(ctx context.Context) bool {

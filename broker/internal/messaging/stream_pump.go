@@ -40,12 +40,16 @@ type cursor struct {
 	next, end          uint64
 	isUnpacked         bool // the entry was compressed
 	unpackedBytes      int
+	values             chunks.Values // of the entries after the current one
+	value              chunks.Value  // of the current entry
 
-	batch      [][]byte
-	smallBytes int                  // of the batch's messages below largeBody
-	whole      weak.Pointer[cursor] // see detach
-	deliveries []delivery
-	decoder    convert.Decoder
+	batch       [][]byte
+	batchValues filterValues
+	valueBytes  int                  // of batchValues
+	smallBytes  int                  // of the batch's messages below largeBody
+	whole       weak.Pointer[cursor] // see detach
+	deliveries  []delivery
+	decoder     convert.Decoder
 }
 
 func (s *consumer) newPump(start queueargs.StreamStart) *pump {
@@ -115,7 +119,7 @@ func (p *pump) endRead(at *cursor) {
 	for heldBack := r.heldBack; at != nil; {
 		select {
 		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
-			r.batch, at = nil, nil
+			r.batch, r.values, at = nil, nil, nil
 		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
 			at = nil
 			if c.outbox.awaitQueued() && p.channel.link == nil { // Those of a link may still be held back.
@@ -151,6 +155,8 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 			p.stream.reached.Store(p.reader.End())
 		}
 	}
+	clear(at.batch) // Unpacked messages would stay alive behind a shorter batch.
+	at.batchValues, at.valueBytes = nil, 0
 	at.batch, at.deliveries, at.smallBytes = at.batch[:0], at.deliveries[:0], 0
 	limit := p.channel.conn.service.held.batchLimit()
 	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())), limit)
@@ -177,13 +183,14 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 	}
 	for unpacked := false; len(at.batch) < n; {
 		switch {
-		case at.smallBytes >= limit.copies && at.size() > limit.cursor:
+		case at.smallBytes >= limit.copies && at.size() > limit.cursor, at.valueBytes >= limit.copies:
 			return
 		case p.stream.marks.isDue(p.offset):
 			add(p.stream.marks.take(p.queue.ID, p.offset), p.offset, 0)
 			at.deliveries[len(at.deliveries)-1].isMark = true
 		case len(at.messages) > 0:
 			if at.next >= p.offset && p.selects(at, at.messages[0]) {
+				p.noteValue(at)
 				add(at.messages[0], at.next, 0)
 			}
 			if at.messages, at.next = at.messages[1:], at.next+1; len(at.messages) == 0 {
@@ -195,6 +202,7 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 		case len(at.entries) > 0:
 			var e chunks.Entry
 			e, at.entries, _ = chunks.CutEntry(at.entries)
+			at.value = at.values.Next()
 			if at.end = at.next + uint64(e.Records()); at.end > p.offset {
 				at.unpack(e)
 				unpacked = at.isUnpacked
@@ -213,6 +221,7 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 				p.offset = c.Next()
 			default:
 				at.entries, at.next, p.offset = c.Entries(), c.First(), max(p.offset, c.First())
+				at.values = c.Values()
 			}
 		default:
 			return
@@ -222,11 +231,28 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 
 // unpack makes an entry's messages the next ones.
 func (at *cursor) unpack(e chunks.Entry) {
+	clear(at.unpacked)
 	at.unpacked = e.Messages(at.unpacked[:0])
 	at.messages, at.isUnpacked, at.unpackedBytes = at.unpacked, e.Compressed(), 0
 	for _, m := range at.messages {
 		at.unpackedBytes += len(m)
 	}
+}
+
+// filterValues holds the values that the stream keeps beside a batch's messages, by the message's index.
+type filterValues map[uint64]string
+
+// noteValue gives a link the filter value of the batch's next message, because the link's destination may be a
+// stream. Other clients get the message as it was published.
+func (p *pump) noteValue(at *cursor) {
+	if len(at.value) == 0 || !p.channel.conn.link {
+		return
+	}
+	if at.batchValues == nil {
+		at.batchValues = filterValues{}
+	}
+	at.batchValues[uint64(len(at.batch))] = string(at.value)
+	at.valueBytes += len(at.value)
 }
 
 // selects reports whether the consumer's filter selects a message of a chunk that may match.

@@ -3,6 +3,7 @@ package messaging
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -81,11 +82,15 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 	c.tally.appended(ch, messages, uint64(size))
 	b := c.submitter.buffer(q.Group)
 	quorums := c.service.quorums.Load()
-	if p.claim == 0 {
-		b.prepare(true, quorums.OfQueue(q), false, size+publishOverhead)
+	quorum := quorums.OfQueue(q)
+	if p.claim != 0 {
+		quorum = quorums.OfNamedProducer(q)
+	}
+	b.prepare(true, quorum, false, size+publishOverhead)
+	keepsValues := p.claim != 0 || p.Name == "" && hasValue(entries) && c.service.FormatLevel() >= chunks.ValuesLevel
+	if !keepsValues {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })
 	} else {
-		b.prepare(true, quorums.OfNamedProducer(q), false, size+publishOverhead)
 		b.addOp(func(ops []byte) []byte { return queue.AppendClaimedToStream(ops, q.ID, p.Name, p.claim, entries) })
 	}
 	b.confirmTo(ch, ch.nextTag(), true, nil)
@@ -93,6 +98,10 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}
+}
+
+func hasValue(entries []chunks.Published) bool {
+	return slices.ContainsFunc(entries, func(p chunks.Published) bool { return len(p.Value) > 0 })
 }
 
 // StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer.

@@ -49,10 +49,15 @@ func (c Chunk) Delivered() []byte { return c[:HeaderSize+int(binary.BigEndian.Ui
 // Entries returns the encoded entries: see CutEntry.
 func (c Chunk) Entries() []byte { return c.Delivered()[HeaderSize:] }
 
-func (c Chunk) filter() []byte { return c[len(c.Delivered()):] }
+// trailer returns the filter and the values.
+func (c Chunk) trailer() []byte { return c[len(c.Delivered()):] }
+
+func (c Chunk) filter() []byte { return c.trailer()[:binary.BigEndian.Uint32(c[40:])] }
+
+func (c Chunk) valuesSize() int { return int(binary.BigEndian.Uint32(c[44:])) }
 
 func (c Chunk) size() int {
-	return HeaderSize + int(binary.BigEndian.Uint32(c[36:])) + int(binary.BigEndian.Uint32(c[40:]))
+	return HeaderSize + int(binary.BigEndian.Uint32(c[36:])) + int(binary.BigEndian.Uint32(c[40:])) + c.valuesSize()
 }
 
 func (c Chunk) headerSum() uint32 {
@@ -84,7 +89,7 @@ func Cut(b []byte) (c Chunk, rest []byte, err error) {
 		return nil, b, ErrShort
 	}
 	c = Chunk(b[:size])
-	if crc32.ChecksumIEEE(c.Entries()) != binary.BigEndian.Uint32(c[32:]) || crc32.ChecksumIEEE(c.filter()) != binary.BigEndian.Uint32(c[20:]) {
+	if crc32.ChecksumIEEE(c.Entries()) != binary.BigEndian.Uint32(c[32:]) || crc32.ChecksumIEEE(c.trailer()) != binary.BigEndian.Uint32(c[20:]) {
 		return nil, b, ErrChecksum
 	}
 	return c, b[size:], nil
@@ -116,38 +121,53 @@ type Builder struct {
 	records    uint32
 	filter     []byte
 	unfiltered bool
+	values     keptValues
 }
 
 // Empty reports whether the builder has no entry.
 func (b *Builder) Empty() bool { return b.entries == 0 }
 
+// Entries returns the number of entries.
+func (b *Builder) Entries() int { return b.entries }
+
+// KeepsValues reports whether AddAndKeep has got a value.
+func (b *Builder) KeepsValues() bool { return len(b.values.encoded) > 0 }
+
 // Fits reports whether the chunk stays within the limit if it gets about this many more bytes. An
 // empty chunk takes any entry.
 func (b *Builder) Fits(bytes, limit int) bool {
-	return b.Empty() || b.entries < math.MaxUint16 && len(b.data)+bytes <= limit
+	return b.Empty() || b.entries < math.MaxUint16 && len(b.data)+len(b.values.encoded)+bytes <= limit
 }
 
-func (b *Builder) begin(records uint32) {
+func (b *Builder) begin(records uint32, kept Value) {
 	if b.Empty() {
 		if spare, ok := buffers.Get().(*[]byte); ok {
 			b.data = (*spare)[:0]
 		}
 		b.data = append(b.data, make([]byte, HeaderSize)...)
 	}
+	b.values.add(b.entries, kept)
 	b.entries++
 	b.records += records
 }
 
 // Add adds an entry. The filter has the given size in bytes, which must not change within a chunk.
 func (b *Builder) Add(e Entry, value Value, filterBytes int) {
-	b.begin(e.Records())
+	b.begin(e.Records(), nil)
+	b.data = append(b.data, e...)
+	b.addValue(value, filterBytes)
+}
+
+// AddAndKeep is like Add, and also keeps the value for Chunk.Values. It needs ValuesLevel.
+func (b *Builder) AddAndKeep(e Entry, value Value, filterBytes int) {
+	b.begin(e.Records(), value)
 	b.data = append(b.data, e...)
 	b.addValue(value, filterBytes)
 }
 
 // AddMessage is like Add for one message. The callback appends the message, and returns its filter value.
 func (b *Builder) AddMessage(encode func(dst []byte) ([]byte, Value), filterBytes int) {
-	b.begin(1)
+	b.begin(1, nil)
 	start := len(b.data)
 	var value Value
 	b.data, value = encode(append(b.data, 0, 0, 0, 0))
@@ -161,6 +181,7 @@ func (b *Builder) Seal(first uint64, millis int64) Chunk {
 		b.filter[0] |= 1
 	}
 	c := Chunk(append(b.data, b.filter...))
+	c = append(c, b.values.encoded...)
 	c[0] = Magic
 	binary.BigEndian.PutUint16(c[2:], uint16(b.entries))
 	binary.BigEndian.PutUint32(c[4:], b.records)
@@ -168,9 +189,10 @@ func (b *Builder) Seal(first uint64, millis int64) Chunk {
 	binary.BigEndian.PutUint64(c[24:], first)
 	binary.BigEndian.PutUint32(c[36:], uint32(len(b.data)-HeaderSize))
 	binary.BigEndian.PutUint32(c[40:], uint32(len(b.filter)))
+	binary.BigEndian.PutUint32(c[44:], uint32(len(b.values.encoded)))
 	binary.BigEndian.PutUint32(c[32:], crc32.ChecksumIEEE(c.Entries()))
 	binary.BigEndian.PutUint32(c[16:], c.headerSum())
-	binary.BigEndian.PutUint32(c[20:], crc32.ChecksumIEEE(b.filter))
+	binary.BigEndian.PutUint32(c[20:], crc32.ChecksumIEEE(c.trailer()))
 	*b = Builder{}
 	return c
 }

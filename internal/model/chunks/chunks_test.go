@@ -6,12 +6,33 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
 )
 
 func message(body string) Entry {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
+}
+
+func compressor(kind byte, to io.Writer) io.WriteCloser {
+	switch kind {
+	case gzipped:
+		return gzip.NewWriter(to)
+	case framedSnappy:
+		return s2.NewWriter(to, s2.WriterSnappyCompat())
+	case framedLZ4:
+		return lz4.NewWriter(to)
+	case zstandard:
+		w, _ := zstd.NewWriter(to, zstd.WithEncoderLevel(zstd.SpeedFastest))
+		return w
+	}
+	return nil
 }
 
 func batch(compression byte, bodies ...string) Entry {
@@ -20,9 +41,8 @@ func batch(compression byte, bodies ...string) Entry {
 		plain = append(plain, message(body)...)
 	}
 	packed := plain
-	if compression == gzipped {
-		var b bytes.Buffer
-		w := gzip.NewWriter(&b)
+	var b bytes.Buffer
+	if w := compressor(compression, &b); w != nil {
 		_, _ = w.Write(plain)
 		_ = w.Close()
 		packed = b.Bytes()
@@ -102,13 +122,66 @@ func TestMessagesUnpacksWhatItCan(t *testing.T) {
 	}{
 		{"a message", message("a"), []string{"a"}},
 		{"a batch", batch(uncompressed, "a", "", "c"), []string{"a", "", "c"}},
-		{"gzip", batch(gzipped, "a", "b"), []string{"a", "b"}},
-		{"an unknown compression", batch(4, "a"), []string{"\x00\x00\x00\x01a"}},
+		{"an unknown compression", batch(7, "a"), []string{"\x00\x00\x00\x01a"}},
 		{"a batch that lacks a message", short, []string{"\x00\x00\x00\x01a"}},
 	} {
 		if got := c.entry.Messages([][]byte{[]byte("earlier")}); fmt.Sprintf("%q", got) != fmt.Sprintf("%q", append([]string{"earlier"}, c.want...)) {
 			t.Errorf("%s: got %q, want the earlier message and %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestEachCompressionIsUnpackedUnlessItIsDamaged(t *testing.T) {
+	want := []string{"a", "", strings.Repeat("several blocks ", 10_000)}
+	for kind := byte(gzipped); kind <= zstandard; kind++ {
+		good := batch(kind, want...)
+		flipped := slices.Clone(good)
+		flipped[len(flipped)-1] ^= 0x80
+		for _, bad := range []Entry{flipped, good[:len(good)/2]} {
+			if got := bad.Messages(nil); len(got) != 1 || !bytes.Equal(got[0], bad[batchHead:]) {
+				t.Errorf("compression %d: a damaged batch has %d messages, want its bytes as one", kind, len(got))
+			}
+		}
+		if got := good.Messages(nil); fmt.Sprintf("%s", got) != fmt.Sprint(want) {
+			t.Errorf("compression %d: got %.20q, want %.20q", kind, got, want)
+		}
+	}
+}
+
+func TestABatchIsUnpackedOnlyUpToItsBound(t *testing.T) {
+	half := strings.Repeat("m", maxUnpacked/2-4)
+	for more, want := range map[string]int{"": 2, "m": 1} {
+		if got := len(batch(framedLZ4, half, half+more).Messages(nil)); got != want {
+			t.Errorf("%d bytes above the bound: got %d messages, want %d", len(more), got, want)
+		}
+	}
+}
+
+func TestAChunkKeepsFilterValues(t *testing.T) {
+	var b Builder
+	for _, value := range []string{"", "red", "red", "blue"} {
+		b.AddAndKeep(message("m"), Value(value), 16)
+	}
+	b.Add(message("m"), Value("green"), 16)
+	c, _, err := Cut(b.Seal(0, 0))
+	if err != nil || !(&Filter{Values: []string{"blue"}}).MayMatch(c) {
+		t.Fatalf("got the error %v, want a chunk that matches", err)
+	}
+	if got, want := string(c.Values().rest), "\x00\x01\x03red\x00\x03\x04blue\x00\x04\x00"; got != want {
+		t.Errorf("the values are stored as %q, want %q", got, want)
+	}
+	values := c.Values()
+	for i, want := range []string{"", "red", "red", "blue", ""} {
+		if got := values.Next(); string(got) != want {
+			t.Errorf("entry %d has the value %q, want %q", i, got, want)
+		}
+	}
+	if !(&Part{Chunks: append(sample(), c...)}).KeepsValues() || (&Part{Chunks: sample()}).KeepsValues() {
+		t.Error("want only a part with such a chunk to need the format level")
+	}
+	c[len(c)-1]++
+	if _, _, err := Cut(c); !errors.Is(err, ErrChecksum) {
+		t.Errorf("a changed value got %v, want %v", err, ErrChecksum)
 	}
 }
 
@@ -170,8 +243,11 @@ func FuzzCut(f *testing.F) {
 }
 
 func FuzzEntry(f *testing.F) {
-	for _, e := range []Entry{message("a"), batch(uncompressed), batch(uncompressed, "a", "b"), batch(gzipped, "a", "b"), batch(2, "a")} {
+	for _, e := range []Entry{message("a"), batch(uncompressed), batch(uncompressed, "a", "b")} {
 		f.Add([]byte(e))
+	}
+	for kind := range byte(8) {
+		f.Add([]byte(batch(kind, "a", "b")))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, rest, ok := CutEntry(b)

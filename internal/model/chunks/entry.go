@@ -1,24 +1,13 @@
 package chunks
 
 import (
-	"bytes"
-	"compress/gzip"
 	"encoding/binary"
-	"io"
 	"iter"
 )
 
 const (
 	batchFlag = 0x80
 	batchHead = 11
-	// maxUnpacked bounds the bytes of a batch's messages without compression.
-	maxUnpacked = 16 << 20
-)
-
-// The kinds of compression that Messages can undo.
-const (
-	uncompressed = iota
-	gzipped
 )
 
 // Entry is an encoded entry that CutEntry has accepted.
@@ -50,7 +39,9 @@ func (e Entry) Records() uint32 {
 }
 
 // Compressed reports whether the entry's messages may need much more memory than the entry.
-func (e Entry) Compressed() bool { return e[0]&batchFlag != 0 && e[0]>>4&7 != uncompressed }
+func (e Entry) Compressed() bool { return e[0]&batchFlag != 0 && e.compression() != uncompressed }
+
+func (e Entry) compression() byte { return e[0] >> 4 & 7 }
 
 // Messages appends the entry's messages. If it can't unpack a batch, it appends the batch's bytes as
 // one message, so that a reader still gets them.
@@ -58,7 +49,13 @@ func (e Entry) Messages(dst [][]byte) [][]byte {
 	if e[0]&batchFlag == 0 {
 		return append(dst, e[4:])
 	}
-	messages, rest := dst, e.unpacked()
+	if e.Compressed() {
+		if messages, err := e.unpack(dst); err == nil {
+			return messages
+		}
+		return append(dst, e[batchHead:])
+	}
+	messages, rest := dst, []byte(e[batchHead:])
 	for range e.Records() {
 		inner, after, ok := CutEntry(rest)
 		if !ok || inner[0]&batchFlag != 0 {
@@ -76,6 +73,7 @@ func (c Chunk) Messages(from uint64) iter.Seq2[uint64, []byte] {
 		offset := c.First()
 		for e, rest, ok := CutEntry(c.Entries()); ok; e, rest, ok = CutEntry(rest) {
 			if offset+uint64(e.Records()) > from {
+				clear(messages)
 				messages = e.Messages(messages[:0])
 				for i, m := range messages {
 					if at := offset + uint64(i); at >= from && !yield(at, m) {
@@ -96,21 +94,6 @@ func (c Chunk) wellFormed() bool {
 		records += uint64(e.Records())
 	}
 	return len(rest) == 0 && records > 0 && records == uint64(c.Records())
-}
-
-// unpacked returns a batch's bytes without compression, or nil.
-func (e Entry) unpacked() []byte {
-	switch e[0] >> 4 & 7 {
-	case uncompressed:
-		return e[batchHead:]
-	case gzipped:
-		if r, err := gzip.NewReader(bytes.NewReader(e[batchHead:])); err == nil {
-			if plain, err := io.ReadAll(io.LimitReader(r, maxUnpacked)); err == nil {
-				return plain
-			}
-		}
-	}
-	return nil
 }
 
 // Published is an entry as a client of the stream protocol publishes it.

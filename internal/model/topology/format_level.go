@@ -70,6 +70,7 @@ import (
 //	    the origin in the content of a relocated message (entry.WithOrigin)
 //	    fences in submissions, and the repair epoch (fence.go)
 //	    the op queue.DeleteOwn
+//	    filter values in chunks (chunks.ValuesLevel)
 //	    Member.Zone (zone.go)
 //	    the positions of shovels in streams, in parameters of MoveComponent
 //	    the op queue.Checked, and its checksums in the windows of producers

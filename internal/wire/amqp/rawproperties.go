@@ -100,6 +100,13 @@ func (p RawProperties) AppendWithBytes(dst []byte, key string, value []byte) []b
 	})
 }
 
+// AppendWithText is like AppendWithInteger, for a long string (field type S).
+func (p RawProperties) AppendWithText(dst []byte, key, value string) []byte {
+	return p.appendEdited(dst, []string{key}, func(dst []byte) []byte {
+		return append(binary.BigEndian.AppendUint32(append(appendShort(dst, key), 'S'), uint32(len(value))), value...)
+	})
+}
+
 // AppendWithout appends p to dst, without the given headers. If no header is left, the result has no
 // table of headers. A malformed p is appended unchanged.
 func (p RawProperties) AppendWithout(dst []byte, keys ...string) []byte {

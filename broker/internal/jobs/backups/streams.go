@@ -7,7 +7,9 @@ import (
 	"maps"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -68,6 +70,9 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 		if p.First > to.next { // The stream drops the earlier parts.
 			e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages-to.messages, e.done.Bytes-to.bytes, 0, 0
 			e.done.Gaps = e.done.Gaps.Without(to.Vhost, to.Name)
+		}
+		if p.KeepsValues() && e.Metadata.FormatLevel() < chunks.ValuesLevel {
+			return apitypes.Refused("the filter values of stream '%s' in vhost '%s' need release 0.5.0 on all brokers", to.Name, to.Vhost)
 		}
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		if p.IsGap() {
