@@ -106,7 +106,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
 		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause},
 		Stream: streamserver.Server{
-			Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf,
+			Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
 		},
 	})

@@ -47,7 +47,9 @@ func TestABadFrameEndsTheConnection(t *testing.T) {
 	for frame, want := range map[string]proto.Code{
 		string(proto.AppendFrame(nil, 99)):                                          proto.UnknownFrame,
 		string(proto.AppendFrame(nil, proto.Publish, one, 2, uint64(0), []byte{1})): proto.UnknownFrame,
-		string(proto.Append(nil, 1<<20+1)):                                          proto.FrameTooLarge,
+		string(proto.Append(nil, 1<<30, uint16(proto.Publish))):                     proto.FrameTooLarge,
+		string(proto.AppendFrame(nil, proto.Publish, one, 100_001)):                 proto.FrameTooLarge,
+		string(proto.Append(nil, 1<<20+1, uint16(proto.Metadata))):                  proto.FrameTooLarge,
 	} {
 		c := b.login("guest")
 		c.Call(proto.OK, proto.DeclarePublisher, one, "", "s")

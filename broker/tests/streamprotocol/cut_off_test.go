@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -113,6 +114,25 @@ func TestACutOffBrokerPromisesNothing(t *testing.T) {
 	cluster.heal()
 	c.Call(proto.OK, proto.DeclarePublisher, one, "p", "s")
 	expectFields(t, c.Call(proto.OK, proto.QuerySequence, "p", "s"), uint64(60))
+}
+
+func TestAStreamWithoutALeaderHoldsUpNoOtherRequest(t *testing.T) {
+	cluster := startWired(t, "b1")
+	c := cluster.at("b3").publisher()
+	c.Subscribe(one, "s", first, "")
+	cluster.cut()
+	noticed := time.Now()
+	c.Send(proto.Subscribe, uint32(1), two, "s", first, uint16(1))
+	c.Call(proto.OK, proto.Unsubscribe, one)
+	c.Call(proto.OK, proto.SASLHandshake)
+	if c.HasArrived(proto.Subscribe|proto.Response) && time.Since(noticed) > time.Second { // A quick refusal holds up nothing.
+		t.Error("later requests have waited for the subscription, want them to overtake it")
+	}
+	c.Call(proto.NoSubscription, proto.Unsubscribe, two)
+	if !c.HasArrived(proto.Subscribe | proto.Response) {
+		t.Error("a request has overtaken its own subscription, want it to wait")
+	}
+	c.ExpectFields(proto.Subscribe|proto.Response, uint32(1), proto.StreamUnavailable)
 }
 
 func TestTheLateMessagesOfAReplacedProducerTakeNoIDs(t *testing.T) {

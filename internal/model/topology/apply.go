@@ -134,7 +134,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
 	s.queues[q.ID] = q
-	s.inGroup[q.Group]++
+	s.countInGroup(q, 1)
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
 	// The broker that declared the queue may not have seen all policies, or the current format level.
 	// So configure the queue again.

@@ -110,10 +110,8 @@ func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 func (s *State) replace(old, q *Queue) {
 	s.vhosts[q.Vhost].queues[q.Name] = q
 	s.queues[q.ID] = q
-	s.inGroup[q.Group]++
-	if s.inGroup[old.Group]--; s.inGroup[old.Group] == 0 {
-		delete(s.inGroup, old.Group)
-	}
+	s.countInGroup(q, 1)
+	s.countInGroup(old, -1)
 	delete(s.relocating, q.ID)
 	if !q.Home().IsSettled() {
 		s.relocating[q.ID] = q
@@ -191,4 +189,18 @@ func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
 		}
 	}
 	return r.Done(ErrMalformed)
+}
+
+// countInGroup adds n to the counts of a queue's group.
+func (s *State) countInGroup(q *Queue, n int) {
+	add := func(counts map[entry.GroupID]int) {
+		counts[q.Group] += n
+		if counts[q.Group] == 0 {
+			delete(counts, q.Group)
+		}
+	}
+	add(s.inGroup)
+	if q.IsStream() {
+		add(s.streamsIn)
+	}
 }

@@ -56,6 +56,9 @@ func (s *State) QueueByID(id entry.QueueID) *Queue { return s.queues[id] }
 // QueuesIn returns the number of queues in a group.
 func (s *State) QueuesIn(g entry.GroupID) int { return s.inGroup[g] }
 
+// StreamsIn returns the number of streams in a group.
+func (s *State) StreamsIn(g entry.GroupID) int { return s.streamsIn[g] }
+
 // Relocating lists the queues that are being relocated, in declaration order.
 func (s *State) Relocating() []*Queue {
 	if len(s.relocating) == 0 {

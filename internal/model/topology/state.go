@@ -23,6 +23,8 @@ type State struct {
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
+	// streamsIn is like inGroup, for streams alone.
+	streamsIn map[entry.GroupID]int
 	// relocating holds the queues that are being relocated.
 	relocating map[entry.QueueID]*Queue
 	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
@@ -66,6 +68,7 @@ func empty() *State {
 		sessions:   make(map[entry.SessionID]uint64),
 		queues:     make(map[entry.QueueID]*Queue),
 		owned:      make(map[string]map[entry.QueueID]*Queue),
+		streamsIn:  make(map[entry.GroupID]int),
 		inGroup:    make(map[entry.GroupID]int),
 		parameters: make(map[parameterKey]storedParameter),
 		migration:  make(map[parameterKey]storedParameter),
@@ -174,9 +177,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 func (s *State) forget(q *Queue) {
 	delete(s.queues, q.ID)
 	delete(s.relocating, q.ID)
-	if s.inGroup[q.Group]--; s.inGroup[q.Group] == 0 {
-		delete(s.inGroup, q.Group)
-	}
+	s.countInGroup(q, -1)
 	delete(s.owned[q.Owner], q.ID)
 	if len(s.owned[q.Owner]) == 0 {
 		delete(s.owned, q.Owner)

@@ -107,6 +107,11 @@ func (c *Client) Expect(key proto.Key, into ...any) proto.Frame {
 	}
 }
 
+// HasArrived reports whether a frame with the key has preceded one that the test has expected.
+func (c *Client) HasArrived(key proto.Key) bool {
+	return slices.ContainsFunc(c.early, func(f proto.Frame) bool { return f.Key == key })
+}
+
 // ExpectFields is like Expect, but compares the fields.
 func (c *Client) ExpectFields(key proto.Key, want ...any) {
 	c.T.Helper()

@@ -165,6 +165,14 @@ func AnnouncedSize(b []byte) int {
 	return 4 + int(binary.BigEndian.Uint32(b))
 }
 
+// AnnouncedKey returns the key of the frame with which b begins, or false if it has not arrived.
+func AnnouncedKey(b []byte) (Key, bool) {
+	if len(b) < 6 {
+		return 0, false
+	}
+	return Key(binary.BigEndian.Uint16(b[4:])), true
+}
+
 // AppendFrame appends a frame of version 1.
 func AppendFrame(dst []byte, key Key, fields ...any) []byte {
 	from := len(dst)

@@ -101,6 +101,9 @@ type Entry struct {
 	Bytes []byte
 }
 
+// EntryCount returns how many entries a Publish announces.
+func (r *Request) EntryCount() uint32 { return r.count }
+
 // Entries calls f for each entry of Publish. It returns ErrMalformed after the last valid entry.
 func (r *Request) Entries(f func(Entry)) error {
 	s := scanner{rest: r.entries}

@@ -350,6 +350,12 @@ func (m *Layout) BrokersOf(g entry.GroupID) []string {
 	return nil
 }
 
+// IsDraining reports whether a broker is being drained, or has been.
+func (m *Layout) IsDraining(name string) bool {
+	b := m.Members().Named(name)
+	return b != nil && b.State == topology.Draining
+}
+
 // HasCopy reports whether a broker has a copy of a group.
 func (m *Layout) HasCopy(name string, g entry.GroupID) bool {
 	return slices.Contains(m.BrokersOf(g), name)

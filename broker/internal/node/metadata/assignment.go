@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"math"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -13,7 +14,12 @@ import (
 // would all go to the same group.
 type assignments struct {
 	mu     sync.Mutex
-	queues map[entry.QueueID]entry.GroupID
+	queues map[entry.QueueID]assigned
+}
+
+type assigned struct {
+	group    entry.GroupID
+	isStream bool
 }
 
 // assign chooses the group of a new queue. The caller must call the returned function once the queue is
@@ -27,6 +33,9 @@ type assignments struct {
 // message crosses the network half as often. But if an application declares all its queues over a
 // single connection, one broker should not become the leader of all those queues.
 //
+// Unless a stream is "client-local", only the brokers that lead the fewest streams are considered. A stream never
+// changes its group, and a super stream exists to spread its load.
+//
 // Two brokers that declare at the same time may choose the same group. Preventing that would cost each
 // declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
 func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
@@ -38,9 +47,9 @@ func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	defer p.mu.Unlock()
 	m.eachAssigned([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
 	if p.queues == nil {
-		p.queues = make(map[entry.QueueID]entry.GroupID)
+		p.queues = make(map[entry.QueueID]assigned)
 	}
-	p.queues[q.ID] = chosen
+	p.queues[q.ID] = assigned{chosen, q.IsStream()}
 	return chosen, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -56,21 +65,52 @@ func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, 
 		_, term := m.Gateways.Get(id).Known()
 		led[id] = term > 0
 	}
+	streams := make(map[entry.GroupID]int)
+	count := func(a assigned) {
+		has[a.group]++
+		if a.isStream {
+			streams[a.group]++
+		}
+	}
 	m.View(func(s *topology.State) {
 		for id := range led {
-			has[id] = s.QueuesIn(id)
+			has[id], streams[id] = s.QueuesIn(id), s.StreamsIn(id)
 		}
-		for other, id := range m.assignments.queues {
+		for other, a := range m.assignments.queues {
 			if s.QueueByID(other) == nil { // Registered queues are counted above.
-				has[id]++
+				count(a)
 			}
 		}
 	})
 	for _, q := range queues {
-		chosen := m.Layout.ChooseGroup(queueargs.LeaderLocator(q), func(id entry.GroupID) bool { return led[id] }, func(id entry.GroupID) int { return has[id] })
-		has[chosen]++
+		locator, suits := queueargs.LeaderLocator(q), led
+		if q.IsStream() && locator != "client-local" {
+			suits = m.withFewestStreams(led, streams)
+		}
+		chosen := m.Layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return has[id] })
+		count(assigned{chosen, q.IsStream()})
 		fn(q, chosen)
 	}
+}
+
+// withFewestStreams returns those of the led groups whose preferred leader has the fewest streams.
+func (m *Store) withFewestStreams(led map[entry.GroupID]bool, streams map[entry.GroupID]int) map[entry.GroupID]bool {
+	leaders, ofBroker := make(map[entry.GroupID]string), make(map[string]int)
+	for id, isLed := range led {
+		if isLed {
+			leaders[id] = m.Layout.BrokersOf(id)[0]
+			ofBroker[leaders[id]] += streams[id]
+		}
+	}
+	fewest := math.MaxInt
+	for _, n := range ofBroker {
+		fewest = min(fewest, n)
+	}
+	suits := make(map[entry.GroupID]bool)
+	for id, leader := range leaders {
+		suits[id] = ofBroker[leader] == fewest
+	}
+	return suits
 }
 
 // MemoryGroup is the group of this broker's in-memory queues.

@@ -44,9 +44,12 @@ func (ch *channel) beginClose() {
 	}
 }
 
+// close waits for the leader only if there is one, so that the connection's other streams go on.
 func (ch *channel) close() {
 	ch.beginClose()
-	ch.Await()
+	if g := ch.stream.Group; !ch.conn.LacksMajority(g) && !ch.conn.AwaitsLeader(g) {
+		ch.Await()
+	}
 	ch.Forget()
 }
 

@@ -30,6 +30,7 @@ type connection struct {
 
 	request        proto.Request      // the frame that the reader handles
 	entries        []chunks.Published // empty; publish reuses it
+	postponed      postponed
 	deliverVersion uint16
 	control        *channel // for the requests that concern no publisher or subscription
 	publishers     map[uint8]*publisher
@@ -73,6 +74,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn) {
 		s.unwatch()
 		s.stopWaiting()
 	}
+	c.postponed.stop()
 	c.Finish(err)
 	c.Leave()
 }
@@ -89,8 +91,8 @@ func (c *connection) cut(limit int) (used int, err error) {
 
 // read handles frames. It returns nil if the connection ends in order.
 func (c *connection) read(ctx context.Context) error {
-	for limit := c.server.frameMax(); ; {
-		used, err := c.cut(limit)
+	for {
+		used, err := c.cut(c.server.limitFor(c.Unread()))
 		if errors.Is(err, proto.ErrTooLarge) {
 			c.Fail(&amqp.Error{Code: amqp.CodeFrameError, Text: err.Error()})
 		} else if err != nil {
@@ -109,7 +111,7 @@ func (c *connection) read(ctx context.Context) error {
 			c.Farewell = c.appendAnswer(nil, proto.OK)
 			return nil
 		default:
-			c.handle(ctx)
+			c.dispatch(ctx, used)
 		}
 		c.request = proto.Request{} // An idle connection must not keep that frame's buffer alive.
 	}

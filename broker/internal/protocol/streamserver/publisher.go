@@ -3,6 +3,7 @@ package streamserver
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
@@ -23,6 +24,12 @@ type publisher struct {
 type ids []byte
 
 const idSize = 8
+
+const (
+	// maxEntries bounds the entries of a frame above Server.frameMax. Small ones need far more memory than input.
+	maxEntries   = 100_000
+	minEntrySize = idSize + 4
+)
 
 // maxKeptEntries bounds the list that a connection keeps between two frames.
 const maxKeptEntries = 1024
@@ -95,6 +102,10 @@ func (p *publisher) close() {
 
 // publish stores or refuses a frame as a whole.
 func (c *connection) publish(r *proto.Request) {
+	if n, limit := r.EntryCount(), uint32(max(maxEntries, c.server.frameMax()/minEntrySize)); n > limit {
+		c.Fail(&amqp.Error{Code: amqp.CodeFrameError, Text: fmt.Sprintf("a publish has %d entries, and the limit is %d", n, limit)})
+		return
+	}
 	entries, largest := c.entries, 0
 	err := r.Entries(func(e proto.Entry) {
 		entries, largest = append(entries, chunks.Published{ID: e.ID, Value: e.Filter, Entry: e.Bytes}), max(largest, len(e.Bytes))
@@ -134,7 +145,7 @@ func (p *publisher) check(size int) error {
 	return err
 }
 
-// AppendAck answers each frame with one that is smaller, and so fits the client's limit.
+// AppendAck answers each frame with one that is smaller.
 func (p *publisher) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 	p.frames.Take(tag, multiple, func(all ids) {
 		dst = proto.AppendFrame(dst, proto.PublishConfirm, p.id, len(all)/idSize, proto.Raw(all))

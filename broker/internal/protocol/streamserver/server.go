@@ -8,11 +8,12 @@
 //	subscriptions, single active consumers     subscription.go
 //	streams, super streams, metadata           streams.go
 //	sequences, stored offsets, statistics      queries.go
+//	requests that wait for a leader            postponed.go
 //	the end of publishers and subscriptions    channel.go
 //
 // A connection has a channel for each publisher and each subscription, and one for all other requests. The
-// reader waits for each request, so frames take effect in order. Other goroutines pass their news to the
-// reader with connection.later.
+// reader waits for each request, so frames take effect in order, unless a stream has no leader. Other
+// goroutines pass their news to the reader with connection.later.
 package streamserver
 
 import (
@@ -22,6 +23,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
+	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
 
 // Server serves the connections of a listener.
@@ -33,6 +35,7 @@ type Server struct {
 	Advertised func(scheme string) map[string]string
 	Copies     func(entry.GroupID) []string // returns the brokers that have a copy of the group
 	Leader     func(entry.GroupID) string   // returns "" if the group's leader is unknown
+	IsDrained  func(broker string) bool     // also true while the broker is being drained
 	// Clients choose their features by CompatibleVersion, which is a version of RabbitMQ.
 	CompatibleVersion string
 
@@ -50,9 +53,20 @@ func (s *Server) ServeConn(ctx context.Context, socket net.Conn) {
 	(&connection{server: s}).serve(ctx, socket)
 }
 
-// frameMax returns the limit for the size of a client's frames.
+// aroundMessage is the room that a frame has besides the largest message.
+const aroundMessage = 64 << 10
+
+// limitFor returns the limit for the size of the frame with which the input begins. A publish may exceed
+// frameMax, as in RabbitMQ 4.2, because the Rust client and older versions of rstream don't split their batches.
+func (s *Server) limitFor(input []byte) int {
+	if key, known := proto.AnnouncedKey(input); known && key != proto.Publish {
+		return s.frameMax()
+	}
+	return s.MaxMessage + aroundMessage
+}
+
+// frameMax returns the size of frames that the broker offers.
 func (s *Server) frameMax() int {
-	const aroundMessage = 64 << 10
 	if s.FrameMax == 0 {
 		return s.MaxMessage + aroundMessage
 	}

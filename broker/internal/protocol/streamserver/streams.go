@@ -69,7 +69,7 @@ func (c *connection) delete(ctx context.Context, name string) error {
 }
 
 // metadata says at which brokers clients should use streams. Any broker would do, but the leader saves a
-// publisher one hop, and a copy saves a consumer one. This broker stands in for a leader without an address.
+// publisher one hop, and a copy saves a consumer one. Another broker stands in for a leader that is not listed.
 //
 // Without a stream's majority it names no broker, as RabbitMQ does during an election. Clients then ask again.
 func (c *connection) metadata(ctx context.Context, r *proto.Request) {
@@ -78,7 +78,7 @@ func (c *connection) metadata(ctx context.Context, r *proto.Request) {
 	if slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) == nil }) && c.catchUp(ctx) != nil {
 		missing = proto.StreamUnavailable
 	}
-	addresses := s.Advertised(s.scheme)
+	addresses := s.serving()
 	brokers := slices.Sorted(maps.Keys(addresses))
 	fields := proto.Append(nil, r.Correlation, len(brokers))
 	for i, name := range brokers {
@@ -99,7 +99,7 @@ func (c *connection) metadata(ctx context.Context, r *proto.Request) {
 		}
 		leader := s.Leader(q.Group)
 		if addresses[leader] == "" {
-			leader = s.Broker
+			leader = s.standIn(brokers)
 		}
 		copies := slices.DeleteFunc(slices.Sorted(slices.Values(s.Copies(q.Group))), func(name string) bool { return name == leader || addresses[name] == "" })
 		fields = proto.Append(fields, name, proto.OK, uint16(slices.Index(brokers, leader)), len(copies))
@@ -108,6 +108,25 @@ func (c *connection) metadata(ctx context.Context, r *proto.Request) {
 		}
 	}
 	c.send(proto.Metadata|proto.Response, proto.Raw(fields))
+}
+
+// serving is like Advertised, but leaves out drained brokers, unless there are no others.
+func (s *Server) serving() map[string]string {
+	all := s.Advertised(s.scheme)
+	serving := maps.Clone(all)
+	maps.DeleteFunc(serving, func(name, _ string) bool { return s.IsDrained(name) })
+	if len(serving) == 0 {
+		return all
+	}
+	return serving
+}
+
+// standIn returns one of the listed brokers, if possible this one.
+func (s *Server) standIn(listed []string) string {
+	if len(listed) == 0 || slices.Contains(listed, s.Broker) {
+		return s.Broker
+	}
+	return listed[0]
 }
 
 // find returns a stream on which the user has a permission.

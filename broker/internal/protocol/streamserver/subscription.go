@@ -78,7 +78,7 @@ func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
 
 func (s *subscription) takeTurns(super string) {
 	c := s.conn
-	partitions, _ := c.streamsOf(super, nil)
+	partitions, _ := c.streamsOf(super)
 	partition := slices.Index(partitions, s.stream.Name)
 	if super != "" && partition < 0 {
 		c.warnOnce("a consumer names a super stream that lacks its stream, so it shares no partitions", "stream", s.stream.Name, "super stream", super)

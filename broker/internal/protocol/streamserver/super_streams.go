@@ -93,7 +93,7 @@ func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
 	if err := c.catchUp(ctx); err != nil {
 		return err
 	}
-	streams, exists := c.streamsOf(name, nil)
+	streams, exists := c.streamsOf(name)
 	if !exists {
 		return proto.NoStream
 	}
@@ -116,13 +116,11 @@ func (c *connection) deleteAll(ctx context.Context, exchange string, streams []s
 	return ch.finish(ch.DeleteExchange(ctx, exchange, false, func() {}))
 }
 
-// streamsOf returns a super stream's partitions in order: those with the given key, or for nil all.
-func (c *connection) streamsOf(super string, key *string) (streams []string, exists bool) {
+// streamsOf returns a super stream's partitions in order.
+func (c *connection) streamsOf(super string) (streams []string, exists bool) {
 	bindings, exists := c.Partitions(super)
 	for _, b := range bindings {
-		if key == nil || b.RoutingKey == *key {
-			streams = append(streams, b.Destination)
-		}
+		streams = append(streams, b.Destination)
 	}
 	return streams, exists
 }
@@ -130,16 +128,21 @@ func (c *connection) streamsOf(super string, key *string) (streams []string, exi
 // partitions handles Partitions and Route. Clients keep the answers, and the number of partitions decides
 // where each key goes. They ask for a route for each key, so only an empty route is checked.
 func (c *connection) partitions(ctx context.Context, r *proto.Request) error {
-	var key *string
-	if r.Key == proto.Route {
-		key = &r.Text
+	if len(r.Text) > maxName {
+		return proto.PreconditionFailed
 	}
-	streams, exists := c.streamsOf(r.Stream, key)
-	if key == nil || len(streams) == 0 {
+	lookUp := func() ([]string, bool) {
+		if r.Key == proto.Route {
+			return c.StreamsFor(r.Stream, r.Text)
+		}
+		return c.streamsOf(r.Stream)
+	}
+	streams, exists := lookUp()
+	if r.Key == proto.Partitions || len(streams) == 0 {
 		if err := c.catchUp(ctx); err != nil {
 			return err
 		}
-		streams, exists = c.streamsOf(r.Stream, key)
+		streams, exists = lookUp()
 	}
 	if !exists {
 		return proto.NoStream
