@@ -129,6 +129,9 @@ func TestPermissionsApply(t *testing.T) {
 	c.ExpectFields(proto.PublishError, one, 1, uint64(1), proto.AccessRefused)
 	bt.AddUser(t, b.Broker, "", "^my", "")
 	c.Publish(one, 2, "c")
+	bt.AddUser(t, b.Broker, "", "", "")
+	c.Call(proto.OK, proto.SASLAuthenticate, "PLAIN", st.Plain("u", "u"))
+	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "my-part")
 	bt.Request(t, b.Broker, bt.Guest, "DELETE", "users/u", "", 204)
 	c.ExpectEnd()
 }

@@ -155,7 +155,9 @@ func TestCreatingAndDeleting(t *testing.T) {
 	for name, words := range map[string]string{"s": "max-age=1h", "queue": "", "": "", "amq.s": "", "a": "max-age=soon", "b": "max-length-bytes=many"} {
 		admin.Call(proto.PreconditionFailed, proto.Create, name, st.Words(words))
 	}
-	for _, name := range []string{"queue", "missing", ""} {
+	_, err := bt.OpenChannel(t, bt.Dial(t, b.AMQPAddr().String())).QueueDeclare("exclusive", false, false, true, false, nil)
+	bt.Must(t, err)
+	for _, name := range []string{"queue", "exclusive", "missing", ""} {
 		admin.Call(proto.NoStream, proto.Delete, name)
 		admin.Call(proto.NoStream, proto.DeclarePublisher, one, "", name)
 		admin.Call(proto.NoStream, proto.Subscribe, one, name, first, uint16(1))

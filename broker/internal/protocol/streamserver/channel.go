@@ -62,6 +62,12 @@ func (ch *channel) lost() {
 	})
 }
 
+func (ch *channel) endIfRefused(action topology.Action) {
+	if codeOf(ch.conn.May(ch.stream.Name, action)) == proto.AccessRefused {
+		ch.lost()
+	}
+}
+
 // dropStream tells the client that a stream is unavailable. The client then forgets all its publishers and
 // subscriptions for that name, so the broker does too. It tells the client before it waits for the leader,
 // which may be out of reach.

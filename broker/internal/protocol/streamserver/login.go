@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -123,7 +124,8 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	return nil
 }
 
-// renew handles SASLAuthenticate on an open connection. A refusal ends the connection.
+// renew handles SASLAuthenticate on an open connection. A refusal ends the connection. Otherwise the
+// publishers and subscriptions end whose permissions are gone.
 func (c *connection) renew(ctx context.Context) {
 	given, err := c.credentials()
 	switch {
@@ -145,5 +147,12 @@ func (c *connection) renew(ctx context.Context) {
 	c.answer(codeOf(err))
 	if err != nil {
 		c.Fail(amqp.NotAllowed("the new secret is refused: %v", err))
+		return
+	}
+	for _, p := range base.InKeyOrder(c.publishers) {
+		p.endIfRefused(topology.Write)
+	}
+	for _, s := range base.InKeyOrder(c.subscriptions) {
+		s.endIfRefused(topology.Read)
 	}
 }

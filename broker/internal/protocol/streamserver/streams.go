@@ -2,6 +2,7 @@ package streamserver
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net"
 	"slices"
@@ -134,14 +135,22 @@ func (c *connection) find(ctx context.Context, name string, action topology.Acti
 	if name == "" || len(name) > maxName { // For a channel, "" would name the queue that it has declared last.
 		return nil, proto.NoStream
 	}
-	q, err := c.control.FindStream(name, action)
+	q, err := c.findHere(name, action)
 	if codeOf(err) != proto.NoStream {
 		return q, err
 	}
 	if err := c.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	return c.control.FindStream(name, action)
+	return c.findHere(name, action)
+}
+
+func (c *connection) findHere(name string, action topology.Action) (*topology.Queue, error) {
+	q, err := c.control.FindStream(name, action)
+	if e, is := errors.AsType[*amqp.Error](err); is && e.Code == amqp.CodeResourceLocked { // An exclusive queue is no stream.
+		return nil, proto.NoStream
+	}
+	return q, err
 }
 
 // catchUp must precede the answer NoStream, after which clients give up. This broker may have missed the
