@@ -27,6 +27,7 @@ type connection struct {
 	server          *Server
 	mechanism, user string
 	hasToken        bool
+	isJavaScript    bool // see javaScriptPause
 
 	request        proto.Request      // the frame that the reader handles
 	entries        []chunks.Published // empty; publish reuses it

@@ -44,6 +44,7 @@ func (c *connection) greet(ctx context.Context, client *messaging.Client) error 
 		return nil
 	case r.Key == proto.PeerProperties && !loggedIn:
 		client.Properties = shownProperties(r.Properties)
+		c.isJavaScript = r.Properties["platform"] == "javascript"
 		return c.Socket.WriteNow(c.appendAnswer(nil, proto.OK, map[string]string{
 			"product": "RabbitMQ", "version": s.CompatibleVersion, "broker": "MirrorMQ", "mirrormq_version": s.Version,
 			"platform": runtime.Version(), "cluster_name": s.Transport.Service.Greeting().ClusterName,

@@ -21,6 +21,10 @@ const (
 	maxProperties = 64 << 10
 	// updateTimeout is how long a client may take to answer a ConsumerUpdate. Meanwhile nobody reads the stream.
 	updateTimeout = time.Minute
+	// javaScriptPause lies between the answer to Subscribe and the first chunk. If the JavaScript client reads both
+	// at once, it calls the handler before it has returned the consumer. Its examples use that consumer in the
+	// handler, and work because RabbitMQ's first chunk comes later. No frame tells when the client is ready.
+	javaScriptPause = 50 * time.Millisecond
 )
 
 // subscription is a channel with one consumer.
@@ -60,6 +64,9 @@ func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
 	}
 	c.subscriptions[s.id] = s
 	reading := messaging.StreamSpec{Filter: filterOf(r.Properties), Credit: int(r.Credit), End: &s.end}
+	if c.isJavaScript {
+		reading.Credit = 0
+	}
 	if !single {
 		reading.Start = new(startOf(r.Offset))
 	}
@@ -68,6 +75,9 @@ func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
 	if err := s.finish(s.Consume(ctx, spec, func(string) { s.Send(func(dst []byte) []byte { return append(dst, answer...) }) })); err != nil {
 		s.close()
 		return err
+	}
+	if withheld := int(r.Credit) - reading.Credit; withheld > 0 {
+		time.AfterFunc(javaScriptPause, func() { s.Credit(s.tag, withheld) })
 	}
 	if single {
 		s.takeTurns(r.Properties["super-stream"])
