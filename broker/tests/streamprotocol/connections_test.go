@@ -117,6 +117,7 @@ func TestPermissionsApply(t *testing.T) {
 	c.Call(proto.AccessRefused, proto.QueryOffset, "n", "s")
 	c.Call(proto.AccessRefused, proto.QuerySequence, "n", "s")
 	c.Send(proto.StoreOffset, "n", "s", uint64(1))
+	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "s")
 	c.Call(proto.AccessRefused, proto.DeleteSuperStream, "theirs")
 	c.Call(proto.AccessRefused, proto.CreateSuperStream, "my-super", []string{"my-0", "other"}, []string{"0", "1"}, none)
 	c.Call(proto.NoStream, proto.Stats, "my-0")

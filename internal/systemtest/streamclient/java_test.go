@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -48,7 +49,7 @@ func TestTheJavaClientOutlastsAMinuteWithoutAMajority(t *testing.T) {
 	}
 
 	c.Kill(c.Brokers[1:]...)
-	time.Sleep(time.Minute) // This is the outage.
+	testsupport.Must(t, base.Sleep(t.Context(), time.Minute)) // This is the outage.
 	testsupport.Must(t, c.Restart(t.Context(), c.Brokers[1:]...))
 	fmt.Fprintln(input, "the majority is back")
 	result, _ := io.ReadAll(lines)
