@@ -47,7 +47,9 @@ func TestABadFrameEndsTheConnection(t *testing.T) {
 	for frame, want := range map[string]proto.Code{
 		string(proto.AppendFrame(nil, 99)):                                          proto.UnknownFrame,
 		string(proto.AppendFrame(nil, proto.Publish, one, 2, uint64(0), []byte{1})): proto.UnknownFrame,
-		string(proto.Append(nil, 1<<20+1)):                                          proto.FrameTooLarge,
+		string(proto.Append(nil, 1<<30, uint16(proto.Publish))):                     proto.FrameTooLarge,
+		string(proto.AppendFrame(nil, proto.Publish, one, 100_001)):                 proto.FrameTooLarge,
+		string(proto.Append(nil, 1<<20+1, uint16(proto.Metadata))):                  proto.FrameTooLarge,
 	} {
 		c := b.login("guest")
 		c.Call(proto.OK, proto.DeclarePublisher, one, "", "s")
@@ -115,6 +117,7 @@ func TestPermissionsApply(t *testing.T) {
 	c.Call(proto.AccessRefused, proto.QueryOffset, "n", "s")
 	c.Call(proto.AccessRefused, proto.QuerySequence, "n", "s")
 	c.Send(proto.StoreOffset, "n", "s", uint64(1))
+	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "s")
 	c.Call(proto.AccessRefused, proto.DeleteSuperStream, "theirs")
 	c.Call(proto.AccessRefused, proto.CreateSuperStream, "my-super", []string{"my-0", "other"}, []string{"0", "1"}, none)
 	c.Call(proto.NoStream, proto.Stats, "my-0")
@@ -127,6 +130,9 @@ func TestPermissionsApply(t *testing.T) {
 	c.ExpectFields(proto.PublishError, one, 1, uint64(1), proto.AccessRefused)
 	bt.AddUser(t, b.Broker, "", "^my", "")
 	c.Publish(one, 2, "c")
+	bt.AddUser(t, b.Broker, "", "", "")
+	c.Call(proto.OK, proto.SASLAuthenticate, "PLAIN", st.Plain("u", "u"))
+	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "my-part")
 	bt.Request(t, b.Broker, bt.Guest, "DELETE", "users/u", "", 204)
 	c.ExpectEnd()
 }

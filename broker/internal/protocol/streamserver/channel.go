@@ -44,9 +44,12 @@ func (ch *channel) beginClose() {
 	}
 }
 
+// close waits for the leader only if there is one, so that the connection's other streams go on.
 func (ch *channel) close() {
 	ch.beginClose()
-	ch.Await()
+	if g := ch.stream.Group; !ch.conn.LacksMajority(g) && !ch.conn.AwaitsLeader(g) {
+		ch.Await()
+	}
 	ch.Forget()
 }
 
@@ -57,6 +60,12 @@ func (ch *channel) lost() {
 			ch.conn.dropStream(ch.stream.Name)
 		}
 	})
+}
+
+func (ch *channel) endIfRefused(action topology.Action) {
+	if codeOf(ch.conn.May(ch.stream.Name, action)) == proto.AccessRefused {
+		ch.lost()
+	}
 }
 
 // dropStream tells the client that a stream is unavailable. The client then forgets all its publishers and
