@@ -132,13 +132,13 @@ func TestTransactionsHoldTheirFrames(t *testing.T) {
 	for _, name := range []string{"aborted", "committed", "open"} {
 		c.Do("BEGIN transaction:" + name)
 		c.Send("SEND destination:/queue/out receipt:sent transaction:"+name, name)
-		c.Send("ACK receipt:acked transaction:" + name + id)
+		c.Do("ACK transaction:" + name + id)
 	}
 	c.Do("ABORT transaction:aborted")
 	a.ExpectEmpty("out")
 	b.awaitMessages("q", 0, 1)
 	c.Send("COMMIT transaction:committed receipt:committed")
-	for _, receipt := range []string{"sent", "acked", "committed"} {
+	for _, receipt := range []string{"sent", "committed"} {
 		c.Expect("RECEIPT receipt-id:" + receipt)
 	}
 	c.Do("BEGIN transaction:committed")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
@@ -106,6 +107,8 @@ func (s *stompSession) play(line string) {
 		}
 	case "error":
 		s.client.ExpectError(rest)
+	case "beats":
+		s.expectBeatsWithin(rest)
 	case "quiet":
 		s.client.ExpectSilence()
 	case "end":
@@ -117,4 +120,21 @@ func (s *stompSession) play(line string) {
 	default:
 		s.Fatalf("the verb %q is unknown", verb)
 	}
+}
+
+// expectBeatsWithin waits for two heartbeats that are at most the given time apart. A busy machine may stretch some gaps.
+func (s *stompSession) expectBeatsWithin(duration string) {
+	want, err := time.ParseDuration(duration)
+	s.must(err)
+	var times []time.Time
+	for i := range 20 {
+		if f, err := s.client.Read(); f.Command != "HEARTBEAT" {
+			s.Fatalf("got %v and the error %v, want a heartbeat", f, err)
+		}
+		times = append(times, time.Now())
+		if i > 1 && times[i].Sub(times[i-1]) <= want { // The first one may be only the end of the last frame.
+			return
+		}
+	}
+	s.Errorf("got 20 heartbeats in %v, want one every %v", time.Since(times[0]), want)
 }

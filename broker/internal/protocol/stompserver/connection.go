@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
@@ -26,6 +27,8 @@ type connection struct {
 	vhost     string
 	session   string
 	mechanism string
+	// wantsBeats is the agreed interval of the broker's heartbeats, or 0.
+	wantsBeats time.Duration
 
 	plain         *channel // for messages without receipts
 	confirmed     *channel // for messages with receipts; nil until the first

@@ -76,7 +76,7 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 	case err != nil:
 		return base.Logged(refuse("Bad CONNECT", "Access refused for user '%.255s'", given.User))
 	}
-	client := messaging.Client{User: identity.Name, Identity: identity, Vhost: f.Text("host", c.server.Vhost), Heartbeat: c.Heartbeat.Out}
+	client := messaging.Client{User: identity.Name, Identity: identity, Vhost: f.Text("host", c.server.Vhost), Heartbeat: c.wantsBeats}
 	client.PromisesAll = true // A receipt covers the earlier frames.
 	c.session = "session-" + rand.Text()
 	client.Properties = amqp.Table{"session_id": c.session}
@@ -99,7 +99,7 @@ func (c *connection) negotiate(f *stomp.Frame) error {
 	c.parser.Version = versions[i]
 	beats := f.Text("heart-beat", "0,0")
 	sends, wants, _ := strings.Cut(beats, ",")
-	for field, text := range map[*time.Duration]string{&c.Heartbeat.In: sends, &c.Heartbeat.Out: wants} {
+	for field, text := range map[*time.Duration]string{&c.Heartbeat.In: sends, &c.wantsBeats: wants} {
 		ms, err := strconv.ParseUint(strings.TrimSpace(text), 10, 32)
 		if err != nil {
 			return refuse("Invalid header", "heart-beat %.40q: want two numbers of milliseconds, such as 10000,10000", beats)
@@ -108,6 +108,7 @@ func (c *connection) negotiate(f *stomp.Frame) error {
 			*field = max(time.Duration(ms)*time.Millisecond, time.Second)
 		}
 	}
+	c.Heartbeat.Out = c.wantsBeats / 2 // Some clients, such as stompit, allow a heartbeat almost no delay.
 	return nil
 }
 

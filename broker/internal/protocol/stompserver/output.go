@@ -43,7 +43,7 @@ func (c *connection) appendFrame(dst []byte, command, body string, headers ...st
 }
 
 func (c *connection) appendConnected(dst []byte) []byte {
-	beats := fmt.Sprintf("%d,%d", c.Heartbeat.Out.Milliseconds(), c.Heartbeat.In.Milliseconds())
+	beats := fmt.Sprintf("%d,%d", c.wantsBeats.Milliseconds(), c.Heartbeat.In.Milliseconds())
 	headers := []string{"server", c.server.Product, "session", c.session, "heart-beat", beats, "version", c.parser.Version.String()}
 	if c.server.HideServer {
 		headers = headers[2:]

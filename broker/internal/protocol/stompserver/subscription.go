@@ -175,11 +175,7 @@ func (c *connection) settle(_ context.Context, f *stomp.Frame, r receipt) error 
 		return err
 	}
 	if _, isInTransaction := f.Header("transaction"); isInTransaction {
-		tx, err := c.transactionOf(f)
-		if err == nil {
-			tx.keep(deferred{s, r})
-		}
-		return err
+		return c.settleAtCommit(f, s, r)
 	}
 	if err := s.apply(); err != nil {
 		return err

@@ -15,7 +15,7 @@ type transaction struct {
 	spoiled  bool // one of its frames was refused, so it must not be committed
 }
 
-// deferred is what remains to do for a frame at the commit. Either part may be empty.
+// deferred is what remains to do for a frame at the commit: a settlement, or the receipt of a SEND.
 type deferred struct {
 	settlement
 	receipt
@@ -99,21 +99,24 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 		return errNotStored()
 	}
 	for _, d := range tx.deferred {
-		c.answerDeferred(d)
+		c.answer(d.receipt)
 	}
 	c.answer(r)
 	return nil
 }
 
-// answerDeferred answers a frame of a committed transaction. The receipt of an ACK or NACK also covers the earlier
-// messages outside of the transaction, and a full queue may have refused one of them.
-// REQUIRES: AwaitStored has returned, if the frame settles and wants a receipt.
-func (c *connection) answerDeferred(d deferred) {
-	if d.of != nil && d.wanted && c.takeUnstored() {
-		c.report(errNotStored(), d.receipt)
-		return
+// settleAtCommit handles an ACK or a NACK in a transaction. Its receipt can't wait for COMMIT, because some clients
+// wait for the receipt first. So it covers only the earlier frames outside of transactions.
+func (c *connection) settleAtCommit(f *stomp.Frame, s settlement, r receipt) error {
+	tx, err := c.transactionOf(f)
+	if err != nil {
+		return err
 	}
-	c.answer(d.receipt)
+	tx.keep(deferred{settlement: s})
+	if err := c.confirm(r); err != nil {
+		c.report(err, r) // The error is about another frame, so it must not spoil the transaction.
+	}
+	return nil
 }
 
 func (c *connection) abort(_ context.Context, f *stomp.Frame, r receipt) error {
