@@ -166,6 +166,8 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		for _, r := range op.Ranges {
 			q.drop(r)
 		}
+	case Annotate:
+		m.annotate(q, op, fx)
 	case Die:
 		m.die(q, op)
 	case Remember:
@@ -334,6 +336,9 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	}
 	if q.retries != nil {
 		q.removeRetries(first, last, fx)
+	}
+	if q.annotations != nil {
+		m.removeAnnotations(q, first, last)
 	}
 	if q.keys != nil {
 		q.keys.release(first, last)

@@ -46,6 +46,8 @@ type Backlogged struct {
 	// may be negative. The field Left holds the message's own expiration, which has not begun.
 	Delayed bool
 	DueIn   time.Duration
+	// Annotations are not part of the content at Ref.
+	Annotations entry.Annotations
 }
 
 // backlogCursor iterates over the messages of one priority of a queue.
@@ -148,6 +150,7 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	if m.Dropped = m.Deliveries == droppedCount; m.Dropped {
 		m.Deliveries = 0
 	}
+	m.Annotations = c.queue.annotationsOf(c.id)
 	m.Retry = c.queue.retryState(c.id, b.now)
 	m.Redelivered = m.Deliveries > 0 || m.Retry.Acquired > 0 || c.id <= uint64(c.level.RedeliverTo) || b.recipients && c.id <= uint64(c.level.HighWater)
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {

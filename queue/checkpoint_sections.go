@@ -19,7 +19,8 @@ const (
 	sectionTracked
 	sectionStream
 	sectionStreamEpochs
-	sectionFence = 8
+	sectionFence       = 8
+	sectionAnnotations = 9
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -47,6 +48,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if q.fence.epoch != 0 {
 		sections = append(sections, q.fence)
+	}
+	if q.annotations != nil {
+		sections = append(sections, &annotationsImage{imageOf(&q.annotations.byID)})
 	}
 	return sections
 }
@@ -87,6 +91,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.restoreStreamEpochs(in, q)
 		case sectionFence:
 			q.fence.restore(in)
+		case sectionAnnotations:
+			m.restoreAnnotations(in, q)
 		default:
 			in.fail("tag of a section")
 		}

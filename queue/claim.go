@@ -14,6 +14,7 @@ type Browsed struct {
 	Unacked     bool  // a channel holds the message
 	EnqueuedAt  int64 // see Machine.readySince
 	Due         int64 // set by Machine.BrowseDelayed: when the delay or the pause ends, in Unix nanoseconds
+	Annotations entry.Annotations
 }
 
 // Browse calls fn for a queue's messages in id order, starting at the given id, until fn returns
@@ -32,7 +33,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		m, l := r.message(id), dq.levelOf(id)
 		return fn(Browsed{
 			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.readySince(dq.state, m),
-			Redelivered: l.redelivered(id, r) || dq.state.acquired(id) > 0,
+			Redelivered: l.redelivered(id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),
 		})
 	})
 }

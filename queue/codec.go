@@ -122,6 +122,8 @@ const (
 	Checked Kind = 56
 	// KeptLetter is a DeadLetter whose source keeps the message until all targets have it. See dead_letter.go.
 	KeptLetter Kind = 57
+	// Annotate adds a consumer's annotations to a message. See annotations.go.
+	Annotate Kind = 58
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -131,7 +133,7 @@ func (k Kind) String() string {
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
-		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter"}
+		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

@@ -64,6 +64,8 @@ type Op struct {
 	deduplication deduplicationCache
 	seen          SeenKeys // Remember
 
+	annotations entry.Annotations // Annotate; Number is the message's id
+
 	name      []byte       // the ops that readStreamOp reads
 	turn      KnownTurn    // StoreInTurn
 	skew      int64        // WallClock, in milliseconds
@@ -300,6 +302,8 @@ func (b *Batch) readQueueOp(op *Op) {
 	case Die:
 		op.Cause = Cause(r.AtMost(uint64(Rejected)))
 		op.Death, op.Ranges = Death{Stream: r.Uint64(), Sequence: readSequence(r)}, b.readRanges()
+	case Annotate:
+		op.Number, op.annotations = r.Uvarint(), readAnnotations(r)
 	case DeleteOwn:
 		op.Number = r.Uvarint()
 	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate:

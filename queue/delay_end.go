@@ -15,7 +15,9 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 	if q := m.find(id); q != nil && q.retries != nil {
 		q.retries.ends.each(uint64(from), func(id uint64, end int64) bool {
 			r, _ := q.messages.get(id)
-			more = fn(Browsed{Message: r.message(id), Redelivered: true, EnqueuedAt: m.readySince(q, r.message(id)), Due: end})
+			more = fn(Browsed{
+				Message: r.message(id), Redelivered: true, EnqueuedAt: m.readySince(q, r.message(id)), Due: end, Annotations: q.annotationsOf(id),
+			})
 			return more
 		})
 	}

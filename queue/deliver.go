@@ -20,6 +20,7 @@ type Delivery struct {
 	Acquired    uint16
 	Redelivered bool
 	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written
+	Annotations entry.Annotations
 }
 
 // DispatchPending delivers as many ready messages as the consumers' limits allow. It visits each
@@ -126,6 +127,7 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 		Acquired:    acquired,
 		Redelivered: acquired > 0 || l.redelivered(id, r),
 		NoAck:       c.NoAck,
+		Annotations: dq.state.annotationsOf(id),
 	}
 }
 

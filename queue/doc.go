@@ -49,6 +49,7 @@
 //	a gateway's link breaks, and it resumes         suspend.go: Dispatcher.Suspend, Resume
 //	a new leader learns the unacked messages        dispatcher.go: Dispatcher.RestoreUnacked
 //	a returned message pauses before its retry      retry_state.go: Machine.returnOne
+//	a consumer annotates a message                  annotations.go: Machine.annotate
 //	a checkpoint is written, and read               checkpoint.go, restore.go
 //	a message is delayed, and becomes due           delay.go, due_timers.go
 //	a delayed message is cancelled or released      delay_end.go
@@ -190,6 +191,7 @@
 //	Vacate               55 | queue(8) | epoch(8)
 //	Checked              56 | checksum(v) | an op 10 or 19
 //	KeptLetter           57 | as op 27
+//	Annotate             58 | queue(8) | id(v) | size(v) | entry.Annotations
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -384,6 +386,7 @@
 //	section 4  = keys(v) | { id - previous id(v) | hash of the message's key(8) }…
 //	section 5  = received, for tracked publishes
 //	section 8  = epoch(v) | sealed(1)
+//	section 9  = annotated messages(v) | { id - previous id(v) | size(v) | entry.Annotations }…
 //	received   = forgotten(8) | streams(v) |
 //	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
 //	arrival    = number(8) | since(8) | flags(1): 1 all have arrived, 2 delayed ones will come,

@@ -42,6 +42,8 @@ type Effects struct {
 	// whose pauses may have ended.
 	Paused   []PausedMessages
 	Unpaused []Change
+	// Unannotated lists a queue each time that it lacked room for annotations.
+	Unannotated []entry.QueueID
 	// Purged lists the purges that the entry applied.
 	Purged []Purged
 	// Duplicates counts the publishes that were skipped because their producer had already enqueued
@@ -183,7 +185,7 @@ func (fx *Effects) Reset() {
 	fx.Relocated, fx.Arrived = fx.Relocated[:0], fx.Arrived[:0]
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
-	fx.StaleOffsets = nil
+	fx.StaleOffsets, fx.Unannotated = nil, nil
 	fx.Put = nil // Few entries have this list.
 	clear(fx.Streams)
 	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]

@@ -86,6 +86,7 @@ func featureOps() [][]byte {
 		withKey(AppendProducerSequence(AppendTracked(nil, 5, 1), "/", "u", []byte("device"), 3), "h", 7),
 		withKey(AppendProducerSequence(AppendChecked(nil, 9), "/", "u", []byte("link"), 2), "i", 7),
 		withKey(AppendKeptLetter(nil, Death{3, 2, 1}, 1), "j", 7),
+		AppendAnnotate(nil, 7, 1, annotation("x-a", "\x41")),
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
 		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),

@@ -31,6 +31,7 @@ type Machine struct {
 	needsTime  bool          // true if the entry being applied has messages that expire by a queue's TTL
 	producers  producers
 	streamRuns [origins]int // number of sequence ranges in the records of all queues: see maxStreamRuns
+	annotated  int          // the sum of annotations.bytes in all queues
 	deathPool  pool[loggedDeath]
 	keyPools   *keyPools // nil until a queue deduplicates
 	records    pool[record]
@@ -81,6 +82,8 @@ type queueState struct {
 	delayed  *delayedMessages // nil until a message is delayed
 	keys     *knownKeys       // for deduplication; nil until needed
 	stream   *streamState     // nil unless the queue is a stream
+
+	annotations *annotations // nil unless a message has some
 }
 
 // session is the machine's record of a gateway's session.

@@ -17,7 +17,7 @@ const (
 // MemoryUse estimates the memory of one queue, in bytes.
 type MemoryUse struct {
 	Vhost, Name string
-	// Messages covers the records of all messages. Contents is the size of their contents, which are
+	// Messages covers the records and annotations of all messages. Contents is the size of their contents, which are
 	// in memory only if the group has no log.
 	Messages, Contents int64
 	Keys               int64 // for deduplication
@@ -39,6 +39,7 @@ func (m *Machine) MemoryUse(d *Dispatcher, id entry.QueueID) MemoryUse {
 		return MemoryUse{}
 	}
 	use := MemoryUse{Vhost: q.settings.Vhost, Name: q.settings.Name, Messages: int64(q.length()) * messageBytes, Contents: int64(q.bytes)}
+	use.Messages += int64(q.annotationBytes())
 	use.Keys = int64(m.KnownKeys(id)) * keyBytes
 	if q.delayed != nil {
 		use.Contents += int64(q.delayed.bytes)

@@ -70,6 +70,7 @@ import (
 //	    the origin in the content of a relocated message (entry.WithOrigin)
 //	    fences in submissions, and the repair epoch (fence.go)
 //	    the op queue.DeleteOwn
+//	    the op queue.Annotate, its section in a checkpoint, and queue.Delivery.Annotations
 //	    Member.Zone (zone.go)
 //	    the positions of shovels in streams, in parameters of MoveComponent
 //	    the op queue.Checked, and its checksums in the windows of producers
@@ -96,6 +97,9 @@ const ReadLeaseLevel = 4
 
 // AMQP10Level is the format level from which clients may speak AMQP 1.0.
 const AMQP10Level = 4
+
+// AnnotationsLevel is the format level from which a queue keeps the annotations of its consumers.
+const AnnotationsLevel = 5
 
 // LatecomersLevel is the format level from which a backup takes in the messages that arrive while it
 // captures the groups.

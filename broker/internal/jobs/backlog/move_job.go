@@ -157,7 +157,7 @@ func (j *moveJob) addLetters(p *republish.Publisher) error {
 		if err != nil {
 			return err
 		}
-		l := j.letterTo(j.from, j.to, content)
+		l := j.letterTo(j.from, j.to, queue.Annotated(content, m.Annotations))
 		if l == nil {
 			j.homeless++
 			continue

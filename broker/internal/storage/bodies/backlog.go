@@ -234,16 +234,20 @@ func (b *localBacklog) readStream(q chunks.Query, end uint64) (chunks.Run, error
 	return chunks.Run{Data: chunks.Lost(first, uint32(records), gap.Time)}, nil
 }
 
-// take reads the next message, and records every queue that holds this message.
+// take reads the next message, and records every queue that holds this message. Annotations become part
+// of the content, so copies with other annotations are messages of their own.
 func (b *localBacklog) take() error {
-	ref := b.next.Ref
+	ref, annotations := b.next.Ref, b.next.Annotations
 	content, err := b.content(ref)
+	if err == nil && annotations != "" {
+		content, err = annotated(content, annotations)
+	}
 	if err != nil {
 		b.source.ReadFailed(err)
 		return fmt.Errorf("group %d: %w", b.id, err)
 	}
 	b.message.Content, b.message.Copies = content, b.message.Copies[:0]
-	for b.more && b.next.Ref == ref {
+	for b.more && b.next.Ref == ref && b.next.Annotations == annotations {
 		one := &b.next
 		b.message.Copies = append(b.message.Copies, backupfile.Copy{
 			Queue: one.Queue, Deliveries: one.Deliveries, Redelivered: one.Redelivered, Dropped: one.Dropped, Expires: one.Expires, Left: one.Left,
@@ -252,6 +256,16 @@ func (b *localBacklog) take() error {
 		b.more = b.Capture.Next(one)
 	}
 	return nil
+}
+
+// annotated is queue.Annotated for an encoded content.
+func annotated(encoded []byte, a entry.Annotations) ([]byte, error) {
+	content, err := entry.ParseContent(encoded)
+	if err != nil {
+		return nil, err
+	}
+	content = queue.Annotated(content, a)
+	return content.Append(nil), nil
 }
 
 // due returns the value of backup.Copy.Due. It rounds up, so that no message is early.

@@ -50,6 +50,8 @@ type Message struct {
 	// level 2.
 	Death   queue.Death
 	Settled uint64
+	// Annotations become part of the dead letter.
+	Annotations entry.Annotations
 }
 
 // Source is the queue group in which messages died. It is safe for concurrent use.

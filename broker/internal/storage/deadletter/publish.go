@@ -67,6 +67,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if err != nil {
 		return nil, err
 	}
+	content = queue.Annotated(content, m.Annotations)
 	var p amqp.Properties
 	if err := p.Parse(content.Properties); err != nil {
 		return nil, err

@@ -165,13 +165,7 @@ func (m *Message) Append(dst []byte) []byte {
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Deliveries)))
 	for i := range m.Deliveries {
-		d := &m.Deliveries[i]
-		for _, n := range [...]uint64{
-			uint64(d.Consumer), uint64(d.Channel), uint64(d.Queue), uint64(d.Message), d.Ref.Index,
-			uint64(d.Ref.Offset), uint64(d.Ref.Size), uint64(d.Deliveries), flagBits(d.Redelivered, d.NoAck) | uint64(d.Acquired)<<2,
-		} {
-			dst = binary.AppendUvarint(dst, n)
-		}
+		dst = appendDelivery(dst, &m.Deliveries[i])
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Bodies)))
 	for _, b := range m.Bodies {
@@ -268,6 +262,23 @@ func readRanges(r *varint.Reader) (ranges []entry.Range) {
 	return ranges
 }
 
+// annotatedBit in a delivery's flags says that its annotations follow. No message has any below format level 5.
+const annotatedBit = 1 << 18
+
+func appendDelivery(dst []byte, d *queue.Delivery) []byte {
+	for _, n := range [...]uint64{
+		uint64(d.Consumer), uint64(d.Channel), uint64(d.Queue), uint64(d.Message), d.Ref.Index,
+		uint64(d.Ref.Offset), uint64(d.Ref.Size), uint64(d.Deliveries),
+	} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	bits := flagBits(d.Redelivered, d.NoAck) | uint64(d.Acquired)<<2
+	if d.Annotations == "" {
+		return binary.AppendUvarint(dst, bits)
+	}
+	return varint.AppendBytes(binary.AppendUvarint(dst, bits|annotatedBit), string(d.Annotations))
+}
+
 func readDelivery(r *varint.Reader) (d queue.Delivery) {
 	d.Consumer, d.Channel = queue.ConsumerID(r.Uvarint()), queue.ChannelID(r.Uvarint())
 	d.Queue, d.Message = entry.QueueID(r.Uvarint()), entry.MessageID(r.Uvarint())
@@ -275,5 +286,8 @@ func readDelivery(r *varint.Reader) (d queue.Delivery) {
 	d.Deliveries = uint32(r.Uvarint())
 	bits := r.Uvarint()
 	d.Redelivered, d.NoAck, d.Acquired = bits&1 != 0, bits&2 != 0, uint16(bits>>2)
+	if bits&annotatedBit != 0 {
+		d.Annotations = entry.Annotations(r.Text())
+	}
 	return d
 }

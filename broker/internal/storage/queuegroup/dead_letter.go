@@ -371,7 +371,9 @@ func (g *Group) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Ra
 		for _, r := range ranges {
 			for id := r.First; id <= r.Last; id++ {
 				if m, ok := g.state.Message(q, id); ok {
-					found = append(found, deadletter.Message{Message: m, Death: g.state.Death(q, id), Settled: settled})
+					found = append(found, deadletter.Message{
+						Message: m, Death: g.state.Death(q, id), Settled: settled, Annotations: g.state.Annotations(q, id),
+					})
 				}
 			}
 		}

@@ -67,6 +67,8 @@ type Group struct {
 	ownOps []byte
 	// hadEarly is set if an entry may have been applied before its fsync: see early.go.
 	hadEarly bool
+	// unannotatedAt is when warnOfUnannotated last logged, on the group's clock.
+	unannotatedAt int64
 }
 
 // New returns a group whose loop is not running yet.

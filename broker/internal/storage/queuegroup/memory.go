@@ -2,8 +2,10 @@ package queuegroup
 
 import (
 	"context"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -41,4 +43,15 @@ func (g *Group) warnOfLimited() {
 		g.loop.Logger().Warn("a queue holds back messages, because paused retries and held keys have reached their memory limit",
 			"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", g.loop.Name())
 	}
+}
+
+// warnOfUnannotated logs the first of the queues that have dropped annotations, at most once a minute.
+func (g *Group) warnOfUnannotated(queues []entry.QueueID) {
+	if len(queues) == 0 || g.time()-g.unannotatedAt < int64(time.Minute) {
+		return
+	}
+	g.unannotatedAt = g.time()
+	info, _ := g.state.Queue(queues[0])
+	g.loop.Logger().Warn("annotations of the outcome modified are dropped, because a message, its queue or its group has too many",
+		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", g.loop.Name())
 }

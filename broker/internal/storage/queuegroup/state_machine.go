@@ -78,6 +78,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.countRemoved(fx)
 		g.countDuplicates(fx)
 		g.countRetries(fx)
+		g.warnOfUnannotated(fx.Unannotated)
 		g.noteNewStreams(fx.Created)
 		g.warnOfStaleOffsets(fx.StaleOffsets)
 		g.forecast.applied(fx.Results)

@@ -13,7 +13,8 @@ import (
 // gateway.Client.Expiries returns TTLs in this form.
 func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, retry queue.RetryState, m *entry.Content) []byte {
 	ops = queue.AppendRelocated(queue.AppendRetryState(ops, retry), d.Message, d.Deliveries, d.Redelivered)
-	return appendEnqueue(ops, q, left, m)
+	annotated := queue.Annotated(*m, d.Annotations)
+	return appendEnqueue(ops, q, left, &annotated)
 }
 
 // appendDelayed is appendMessage for a delayed message.

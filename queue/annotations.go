@@ -1,0 +1,153 @@
+package queue
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// A consumer may annotate a message that it returns or rejects. Other queues may share the message's content, so
+// the machine keeps the annotations beside it, in memory. Enqueuing a changed copy would need no memory, but would
+// write the body again at each return.
+
+// These sizes are in bytes. They decide what the op Annotate does, so only a new format level may change them.
+const (
+	maxQueueAnnotations = 4 << 20
+	maxGroupAnnotations = 8 << 20
+	annotatedBytes      = 32 // what an annotated message costs besides its annotations
+)
+
+// annotations holds the annotations of a queue's messages.
+type annotations struct {
+	byID  table[entry.Annotations]
+	bytes int // the sum of their costs
+}
+
+func newAnnotations() *annotations {
+	// A shared pool would keep removed annotations alive.
+	return &annotations{byID: table[entry.Annotations]{pool: new(pool[entry.Annotations])}}
+}
+
+func costOf(a entry.Annotations) int {
+	if a == "" {
+		return 0
+	}
+	return annotatedBytes + len(a)
+}
+
+// AppendAnnotate appends an op that merges annotations into those of a message. The op needs format level 5.
+// REQUIRES: len(a) <= entry.MaxAnnotations.
+func AppendAnnotate(dst []byte, q entry.QueueID, id entry.MessageID, a entry.Annotations) []byte {
+	return appendAnnotations(binary.AppendUvarint(appendOp(dst, Annotate, q), uint64(id)), a)
+}
+
+func appendAnnotations(dst []byte, a entry.Annotations) []byte {
+	return varint.AppendBytes(dst, string(a))
+}
+
+func readAnnotations(r *varint.Reader) entry.Annotations {
+	return entry.Annotations(r.Take(r.AtMost(entry.MaxAnnotations)))
+}
+
+// Annotated returns a content with a message's annotations in it, as consumers, dead letters and backups get it.
+func Annotated(c entry.Content, a entry.Annotations) entry.Content {
+	if a == "" {
+		return c
+	}
+	m := convert.Message{Properties: c.Properties, Sections: c.Sections}
+	m.Annotate(a.All())
+	c.Properties, c.Sections = m.Properties, m.Sections
+	return c
+}
+
+// Annotations returns the annotations of a message, or "".
+func (m *Machine) Annotations(q entry.QueueID, id entry.MessageID) entry.Annotations {
+	if s := m.find(q); s != nil {
+		return s.annotationsOf(uint64(id))
+	}
+	return ""
+}
+
+func (q *queueState) annotationsOf(id uint64) (a entry.Annotations) {
+	if q.annotations != nil {
+		a, _ = q.annotations.byID.get(id)
+	}
+	return a
+}
+
+func (q *queueState) annotationBytes() int {
+	if q.annotations == nil {
+		return 0
+	}
+	return q.annotations.bytes
+}
+
+// annotate applies an Annotate. If the queue or the group has no room, the message keeps its former annotations.
+func (m *Machine) annotate(q *queueState, op *Op, fx *Effects) {
+	id := op.Number
+	former := q.annotationsOf(id)
+	merged, complete := former.Merge(op.annotations)
+	if merged == "" || !q.has(id) {
+		return
+	}
+	growth := costOf(merged) - costOf(former)
+	hasRoom := q.annotationBytes()+growth <= maxQueueAnnotations && m.annotated+growth <= maxGroupAnnotations
+	if !hasRoom || !complete {
+		fx.Unannotated = append(fx.Unannotated, q.id)
+	}
+	if !hasRoom {
+		return
+	}
+	if q.annotations == nil {
+		q.annotations = newAnnotations()
+	}
+	q.annotations.byID.put(id, merged)
+	m.countAnnotations(q, growth)
+}
+
+func (m *Machine) countAnnotations(q *queueState, bytes int) {
+	q.annotations.bytes += bytes
+	m.annotated += bytes
+}
+
+// removeAnnotations forgets the annotations of the messages first…last. REQUIRES: q.annotations is not nil.
+func (m *Machine) removeAnnotations(q *queueState, first, last uint64) {
+	q.annotations.byID.deleteRange(first, last, func(_ uint64, a entry.Annotations) { m.countAnnotations(q, -costOf(a)) })
+	if q.annotations.byID.live == 0 {
+		q.annotations = nil
+	}
+}
+
+// annotationsImage is a snapshot of a queue's annotations, and a section of a checkpoint.
+type annotationsImage struct{ byID tableImage[entry.Annotations] }
+
+func (*annotationsImage) tag() byte { return sectionAnnotations }
+
+func (a *annotationsImage) append(out *blockWriter, b []byte) []byte {
+	return a.byID.append(out, b, appendAnnotations)
+}
+
+// annotationsOf is Machine.Annotations for a snapshot.
+func (q *queueImage) annotationsOf(id uint64) (a entry.Annotations) {
+	for _, s := range q.sections {
+		if image, ok := s.(*annotationsImage); ok {
+			a, _ = image.byID.find(id)
+		}
+	}
+	return a
+}
+
+// restoreAnnotations reads what annotationsImage.append wrote.
+func (m *Machine) restoreAnnotations(in *blockReader, q *queueState) {
+	q.annotations = newAnnotations()
+	readTable(in, &q.annotations.byID, q.has, func() entry.Annotations {
+		a := readAnnotations(in.next())
+		m.countAnnotations(q, costOf(a))
+		return a
+	})
+	if q.annotations.byID.live == 0 {
+		in.fail("annotations")
+	}
+}
