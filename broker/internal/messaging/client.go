@@ -31,6 +31,8 @@ type Client struct {
 	WholeBodies bool
 	// PromisesAll says that an answer may promise earlier publishes without a confirm: see Connection.TakeBlind.
 	PromisesAll bool
+	// HidesClosing leaves the connection out of ListConnections once it is closing.
+	HidesClosing bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
@@ -56,6 +58,7 @@ type clientInfo struct {
 	hearsCancels bool
 	wholeBodies  bool
 	promisesAll  bool
+	hidesClosing bool
 	inProcess    bool
 	essential    bool
 	link         bool // the client is a link: see entry.LinkProperty
@@ -68,6 +71,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 		log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		wholeBodies: client.WholeBodies, promisesAll: client.PromisesAll, inProcess: client.InProcess, essential: client.Essential,
+		hidesClosing: client.HidesClosing,
 	}
 	if info.inProcess {
 		info.id = topology.BrokerOwnerPrefix + info.id

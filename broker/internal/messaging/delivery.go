@@ -3,6 +3,7 @@ package messaging
 import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
 // delivery is a message on its way to a client. It holds only a reference to the body. The writer
@@ -11,6 +12,7 @@ type delivery struct {
 	to          *consumer
 	message     entry.MessageID
 	ref         entry.Ref
+	annotations entry.Annotations
 	deliveries  uint32 // how often the message was requeued before
 	remaining   uint32 // messages left in the queue; only for Get
 	epoch       uint32 // when the delivery arrived, as an epoch of the detector of process pauses
@@ -21,6 +23,11 @@ type delivery struct {
 	isEnd bool
 	// isMark says that a stream's consumer gets a mark instead of a message: see stream_marks.go.
 	isMark bool
+}
+
+// History returns how often the message has come back to its queue. Call it only within Sink.AppendDelivery or Puller.Encode.
+func (d *Delivery) History() convert.History {
+	return convert.History{Redelivered: d.Redelivered, Returns: max(d.of.deliveries, uint32(d.of.acquired)), Failures: d.of.deliveries}
 }
 
 // withCounts adds the headers that count a message's returns, as RabbitMQ's quorum queues do.

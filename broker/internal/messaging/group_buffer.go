@@ -36,6 +36,8 @@ type groupBuffer struct {
 	patient   bool             // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // whether this buffer is in submitter.dirty
+
+	annotations []byte // ops that must precede the settlements, or nil
 }
 
 // markDirty schedules the buffer for the connection's next flush.
@@ -89,6 +91,7 @@ func (b *groupBuffer) confirmTo(to *Channel, tag uint64, mandatory bool, shared 
 
 // flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
+	b.submitAnnotations()
 	var settlements []gateway.Settlement
 	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
 	// requeued message must be redelivered promptly.

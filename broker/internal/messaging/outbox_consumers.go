@@ -85,7 +85,7 @@ func (o *outbox) deliver(deliveries []queue.Delivery, epoch uint32) {
 			}
 		}
 		next := delivery{
-			to: to, message: d.Message, ref: d.Ref, epoch: epoch,
+			to: to, message: d.Message, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
 			deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
 		}
 		if to.noAck || to.channel.globalPrefetch.Load() == 0 {
@@ -121,7 +121,7 @@ func (o *outbox) answerGet(s *consumer, r gateway.GetReply) {
 	d := r.Delivery
 	o.putDelivery(delivery{
 		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
-		remaining: count32(r.Remaining), epoch: r.Epoch,
+		remaining: count32(r.Remaining), epoch: r.Epoch, annotations: d.Annotations,
 	})
 }
 

@@ -33,6 +33,8 @@ type QueueSpec struct {
 	SkipCounts bool
 	// ForSubscriber says that the protocol makes the queue for a subscription. If it is exclusive, it gets a bound.
 	ForSubscriber bool
+	// OtherPrefix begins a generated name in place of "amq.gen-", if the user's rights allow only that.
+	OtherPrefix string
 }
 
 // QueueInfo is the answer to DeclareQueue.
@@ -55,7 +57,7 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	c := ch.conn
 	reserved := topology.CheckNewQueueName(m.Name)
 	if m.Name == "" {
-		m.Name = generatedName("amq.gen-")
+		m.Name = c.generateQueueName(&m)
 	}
 	wanted := ch.wantedQueue(&m)
 	// A conflicting queue may belong to a broker or a connection that is gone.
@@ -106,6 +108,18 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		return ch.declareOrFind(ctx, wanted, m, answer)
 	})
 	return nil
+}
+
+func (c *Connection) generateQueueName(m *QueueSpec) string {
+	name := generatedName("amq.gen-")
+	needs := []topology.Action{topology.Configure}
+	if m.ForSubscriber {
+		needs = append(needs, topology.Read)
+	}
+	if m.OtherPrefix != "" && c.May(name, needs...) != nil {
+		return generatedName(topology.StripName(m.OtherPrefix))
+	}
+	return name
 }
 
 // wantedQueue returns the record that a declare asks for.

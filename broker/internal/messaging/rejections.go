@@ -36,6 +36,7 @@ func (r *rejections) handOver() {
 		if p.waits {
 			p.from.buffer.submitter.awaitDeadLetters()
 		}
+		p.from.buffer.submitAnnotations()
 		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages)
 		p.messages = nil
 	}

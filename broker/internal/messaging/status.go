@@ -16,9 +16,11 @@ import (
 // ListConnections returns all open connections.
 func (s *Service) ListConnections() []apitypes.Connection {
 	connections := s.connections.list()
-	list := make([]apitypes.Connection, len(connections))
-	for i, c := range connections {
-		list[i] = describeConnection(c)
+	list := make([]apitypes.Connection, 0, len(connections))
+	for _, c := range connections {
+		if c.State() == Running || !c.hidesClosing {
+			list = append(list, describeConnection(c))
+		}
 	}
 	return list
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // writer is the second goroutine of a connection: it lets the protocol encode the deliveries in the
@@ -259,6 +260,9 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	}
 	if d.to.lostBodies.Load() { // The queue has ended during the fetch.
 		return entry.Content{}, log.ErrNotFound
+	}
+	if err == nil && d.annotations != "" {
+		content = queue.Annotated(content, d.annotations)
 	}
 	return content, err
 }

@@ -79,7 +79,7 @@ func (w *writer) load(d *delivery) (entry.Content, error) {
 	w.growBody(2 * int(d.ref.Size))
 	content.Body = d.to.channel.link.Encode(Delivery{
 		Redelivered: d.redelivered, Exchange: content.Exchange, RoutingKey: content.RoutingKey,
-		Sections: content.Sections, Properties: d.withCounts(content.Properties), Body: content.Body,
+		Sections: content.Sections, Properties: d.withCounts(content.Properties), Body: content.Body, of: d,
 	})
 	return content, nil
 }

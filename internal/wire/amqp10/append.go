@@ -49,6 +49,15 @@ const (
 // AppendNull appends null.
 func AppendNull(dst []byte) []byte { return append(dst, codeNull) }
 
+// AppendWideBool appends a boolean in its encoding of two bytes. rhea reads that as 0 or 1, and RabbitMQ's client
+// for JavaScript takes only the 1 for true.
+func AppendWideBool(dst []byte, b bool) []byte {
+	if b {
+		return append(dst, codeBool, 1)
+	}
+	return append(dst, codeBool, 0)
+}
+
 // AppendBool appends a boolean.
 func AppendBool(dst []byte, b bool) []byte {
 	if b {

@@ -22,25 +22,49 @@ const (
 	HeaderCorrelation   = "x-correlation-id"
 )
 
+// History says what has happened to a message in its present queue.
+type History struct {
+	Redelivered bool
+	// Returns counts how often the message has come back, and Failures how often that counted as a failure.
+	Returns, Failures uint32
+}
+
 // AppendDelivery appends the sections of a message for a consumer, up to the bytes of m.Body. The caller
 // appends these with Gaps.AppendBody. Unlike the output of AppendAMQP10, this one is never stored.
-func AppendDelivery(dst []byte, m *Message, redelivered bool) ([]byte, Gaps) {
-	e := encoder{delivers: true, redelivered: redelivered}
+func AppendDelivery(dst []byte, m *Message, h History) ([]byte, Gaps) {
+	e := encoder{delivers: true, history: h}
 	e.properties.Load(m.Properties)
 	return e.appendHead(dst, m, false)
 }
 
-// appendAcquisition appends the header's fields first-acquirer and delivery-count.
+// appendAcquisition appends the header's fields first-acquirer and delivery-count. As in RabbitMQ, both cover a
+// dead letter's former queues.
 func (e *encoder) appendAcquisition(dst []byte, f *fields) []byte {
-	dst = amqp10.AppendBool(f.at(dst, 3), !e.redelivered)
 	headers, _ := e.properties.Get(amqp.FlagHeaders)
-	if e.redelivered {
-		if field, ok := amqp.RawTable(headers).Lookup(headerDeliveries); ok {
-			n, _ := field.Integer()
-			dst = amqp10.AppendUint(f.at(dst, 4), uint32(n))
-		}
+	deaths, hasDied := amqp.RawTable(headers).Lookup(headerDeath)
+	dst = amqp10.AppendBool(f.at(dst, 3), !e.history.Redelivered && !hasDied)
+	if failures := e.history.Failures + countRejections(deaths); failures > 0 {
+		dst = amqp10.AppendUint(f.at(dst, 4), failures)
 	}
 	return dst
+}
+
+// countRejections returns how often consumers have rejected a message, by its header x-death.
+func countRejections(deaths amqp.RawField) (n uint32) {
+	if deaths.Type != 'A' {
+		return 0
+	}
+	for death, rest, ok := amqp.CutField(deaths.Bytes); ok; death, rest, ok = amqp.CutField(rest) {
+		if death.Type != 'F' {
+			continue
+		}
+		reason, _ := amqp.RawTable(death.Bytes).Lookup("reason")
+		field, _ := amqp.RawTable(death.Bytes).Lookup("count")
+		if count, _ := field.Integer(); count > 0 && string(reason.Bytes) == "rejected" {
+			n += uint32(count)
+		}
+	}
+	return n
 }
 
 // ofDevice returns the response topic, as a routing key, and the correlation data of a delivery that a client
@@ -78,6 +102,10 @@ func (e *encoder) appendOwnAnnotations(dst []byte, annotations amqp10.Value) (ou
 		switch header {
 		case annotationExchange, annotationRoutingKey, AnnotationOriginal:
 			continue
+		case headerDeliveries:
+			if e.history.Returns > 0 {
+				continue
+			}
 		case annotationDeaths:
 			header = headerDeath
 		}

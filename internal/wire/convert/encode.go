@@ -52,7 +52,8 @@ type encoder struct {
 	// inexact is true once the Decoder could not restore a property or a header from the sections.
 	inexact bool
 	// These are set for AppendDelivery.
-	delivers, redelivered bool
+	delivers bool
+	history  History
 }
 
 // fields writes a section that is a list. It leaves out trailing nulls, and a section without values.
@@ -151,6 +152,10 @@ func (e *encoder) appendAnnotations(dst []byte, m *Message, sent *original, isSe
 	dst = e.appendText(amqp10.AppendSymbol(dst, annotationRoutingKey), m.RoutingKey)
 	dst, keys := e.appendOwnAnnotations(dst, sent.annotations)
 	keys += 2
+	if e.history.Returns > 0 { // Unlike the header of that name, the annotation counts releases too.
+		dst = amqp10.AppendLong(amqp10.AppendSymbol(dst, headerDeliveries), int64(e.history.Returns))
+		keys++
+	}
 	if kind, ok := e.properties.Get(amqp.FlagType); ok && !isSent {
 		dst = e.appendText(amqp10.AppendSymbol(dst, annotationType), kind)
 		keys++

@@ -31,6 +31,7 @@ type connection struct {
 	route      []byte // the exchange and the key of a message that names them itself
 	publishers int    // the sessions that publish
 	alarmBytes int    // see countDuringAlarm
+	hasWarned  bool   // of dropped annotations
 
 	alarmed    atomic.Bool           // an alarm blocks publishers
 	attention  atomic.Bool           // the reader must call attend

@@ -10,6 +10,7 @@
 //	a client's consumer, and settling  outgoing.go, unsettled.go, filters.go
 //	the management node                management.go, requests.go
 //	frames with a message              output.go
+//	errors that clients retry          recovery.go
 //	the positions of fields            fields.go
 //
 // Each link has a channel of package messaging. The broker answers with the channel numbers and the handles that

@@ -71,10 +71,10 @@ func faultOf(e *amqp.Error) *fault {
 		condition = "resource-limit-exceeded"
 	case amqp.CodeNotImplemented:
 		condition = "not-implemented"
-	case amqp.CodeConnectionForced:
-		ends = ofConnection
-		condition = "connection:forced"
-		reason = "Connection forced: " + reason // Clients look for these words.
+	case amqp.CodeConnectionForced, amqp.CodeInternalError:
+		if e.Kind != amqp.KindStreamDamaged { // A new connection would meet the same damage.
+			return forced("%s", reason)
+		}
 	}
 	return faultf(ends, condition, "%s", reason)
 }

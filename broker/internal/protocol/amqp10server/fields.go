@@ -64,6 +64,7 @@ const (
 const (
 	modifiedDeliveryFailed    = 0
 	modifiedUndeliverableHere = 1
+	modifiedAnnotations       = 2
 )
 
 // The fields of a terminus, which is a source or a target (sections 3.5.3 and 3.5.4).

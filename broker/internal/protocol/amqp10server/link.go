@@ -101,6 +101,9 @@ func (l *link) encodeAttach(name string, mode uint8, source, target []byte) []by
 	} else {
 		b = b.Null(1).Ulong(uint64(l.conn.server.MaxMessage))
 	}
+	if l.takesDelays() {
+		b = b.Symbols("DELAYED_DELIVERY") // Without this offer, Qpid JMS refuses to send a delayed message.
+	}
 	if l.manages {
 		properties, start := amqp10.BeginCompound(nil)
 		properties = amqp10.AppendSymbol(properties, "paired")
@@ -178,10 +181,21 @@ func (l *link) fail(f *fault) {
 	l.conn.callAttend()
 }
 
+// dynamicPrefix returns how RabbitMQ begins the name of a dynamic queue. A user's rights may depend on it.
+func (l *link) dynamicPrefix() string {
+	const tooLong = 150
+	container := strings.ToValidUTF8(l.conn.container, "?")
+	if len(container)+len(l.name) >= tooLong {
+		return "amq.dyn.gen-"
+	}
+	return "amq.dyn-" + container + "-" + l.name + "-"
+}
+
 // declareOwn declares a queue with a generated name, which lasts as long as the link.
-func (l *link) declareOwn(ctx context.Context) error {
+func (l *link) declareOwn(ctx context.Context, otherPrefix string) error {
 	spec := messaging.QueueSpec{Exclusive: true, SkipCounts: true, Arguments: amqp.Table{"x-queue-type": "classic"}}
 	spec.ForSubscriber = l.consumes
+	spec.OtherPrefix = otherPrefix
 	return l.finish(l.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { l.own = q.Name }))
 }
 

@@ -30,9 +30,8 @@ const (
 
 // The codes of a SASL outcome.
 const (
-	saslOK        = 0
-	saslRefused   = 1
-	saslTemporary = 4
+	saslOK      = 0
+	saslRefused = 1
 )
 
 // handshake runs the connection until the broker's open. After an error, Farewell has the answer.
@@ -54,7 +53,9 @@ func (c *connection) handshake(ctx context.Context) error {
 		return err
 	}
 	if refusal := c.open(identity); refusal != nil {
-		c.Farewell = appendClose(c.appendOpen(nil), refusal)
+		// Section 2.4.1 wants an open first, but clients would then report success. RabbitMQ sends neither frame.
+		// The close gives some clients the reason.
+		c.Farewell = appendClose(nil, refusal)
 		return refusal
 	}
 	open := c.appendOpen(nil)
@@ -124,7 +125,7 @@ func (c *connection) authenticate(ctx context.Context) (*login.Identity, error) 
 	identity, err := c.server.Authenticate(ctx, given)
 	c.Socket.Conn.SetDeadline(time.Now().Add(transport.LoginTimeout)) // The login may have waited behind other logins.
 	if errors.Is(err, base.ErrLoginUnchecked) {
-		c.Farewell = outcome(saslTemporary)
+		c.Farewell = nil // See recovery.go.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("user %q: %w", given.User, err)
@@ -155,6 +156,7 @@ func (c *connection) open(identity *login.Identity) *fault {
 	properties, _ := convert.ToField(f[9]).(amqp.Table)
 	client := messaging.Client{
 		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out, Properties: properties,
+		HidesClosing: true, // The tests of RabbitMQ's JavaScript client take a closing connection for the new one.
 	}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
 		return faultOf(refusal)

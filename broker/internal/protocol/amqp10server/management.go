@@ -73,8 +73,6 @@ func (r *request) statusOf(f *fault) int {
 		return http.StatusNotFound
 	case f.condition == "amqp:precondition-failed" && r.method == http.MethodPut:
 		return http.StatusConflict
-	case f.condition == "amqp:internal-error":
-		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest
 }

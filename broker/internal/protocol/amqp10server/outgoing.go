@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
@@ -48,7 +49,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		spec.Queue = "amq.rabbitmq.reply-to"
 	case dynamic:
 		l.ignoreFilters(source[sourceFilter])
-		err = l.declareOwn(ctx)
+		err = l.declareOwn(ctx, l.dynamicPrefix())
 		spec.Queue = l.own
 		answer = dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
 	default:
@@ -58,6 +59,9 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		}
 	}
 	l.acks = !spec.NoAck
+	if err == nil {
+		err = l.conn.awaitMajority(ctx, spec.Queue)
+	}
 	if err == nil {
 		err = l.finish(l.Consume(ctx, spec, func(string) {}))
 	}
@@ -87,8 +91,12 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 	if err := l.conn.MayBind(b.Source, b.RoutingKey); err != nil {
 		return "", err
 	}
-	if err := l.declareOwn(ctx); err != nil {
+	if err := l.declareOwn(ctx, ""); err != nil {
 		return "", err
+	}
+	if source[terminusDurable].Or(0) > 0 {
+		l.conn.Log.Warn("a subscription to an exchange is not durable, and ends with its link: bind a durable queue, and use /queues/QUEUE",
+			"link", l.name, "address", string(source[terminusAddress].Bytes))
 	}
 	b.Destination = l.own
 	return l.own, l.finish(l.Bind(ctx, b, func() {}))
@@ -110,7 +118,12 @@ func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpe
 		l.ignoreFilters(source[sourceFilter])
 	}
 	released := amqp10.NewComposite(nil, amqp10.Released).End()
-	b := amqp10.NewComposite(nil, amqp10.Source).Text(string(source[terminusAddress].Bytes)).Uint(source[terminusDurable].Or(0)).Null(4)
+	b := amqp10.NewComposite(nil, amqp10.Source).Text(string(source[terminusAddress].Bytes))
+	if l.own == "" {
+		b = b.Uint(source[terminusDurable].Or(0)).Null(4)
+	} else {
+		b = b.Uint(0).Symbol("link-detach").Null(3) // durable, expiry-policy
+	}
 	b = b.Symbol(mode).Encoded(applied).Encoded(released) // distribution-mode, filter, default-outcome
 	return b.Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), nil
 }
@@ -150,9 +163,17 @@ func (s *session) dispose(f *amqp10.Fields) error {
 	case !settled: // This is no outcome yet.
 		return nil
 	}
+	var annotations entry.Annotations
+	if descriptor == amqp10.Modified {
+		annotations = s.conn.annotationsIn(details[modifiedAnnotations])
+	}
 	for _, d := range s.unsettled.take(first, last) {
 		d.link.Await()
-		if d.link.IsOpen() {
+		switch {
+		case !d.link.IsOpen():
+		case annotations != "":
+			d.link.SettleAnnotated(d.tag, outcome, annotations)
+		default:
 			_ = d.link.Settle(d.tag, false, outcome) // It fails only for a delivery that has timed out.
 		}
 	}
@@ -161,10 +182,37 @@ func (s *session) dispose(f *amqp10.Fields) error {
 	}
 	// The client waits for the broker to settle, and then relies on its outcome.
 	if !s.conn.AwaitStored() {
-		return faultf(ofSession, "internal-error", "the broker can't promise that it has stored an outcome")
+		return forced("the broker can't promise that it has stored an outcome")
 	}
 	s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(state.Encoded()).EndFrame())
 	return nil
+}
+
+// annotationsIn returns those annotations of an outcome that a queue can keep. It logs a connection's first loss.
+func (c *connection) annotationsIn(v amqp10.Value) entry.Annotations {
+	var kept []byte
+	for r := v.Elements(); v.Kind == amqp10.Map && r.More(); {
+		key, _ := r.Next().Text()
+		value, encoded := r.NextEncoded()
+		switch longer, fits := entry.AppendAnnotation(kept, key, encoded); {
+		case c.server.Transport.Service.FormatLevel() < topology.AnnotationsLevel:
+			c.warnOfAnnotation(key, "it needs all brokers of the cluster to be upgraded")
+		case !fits:
+			c.warnOfAnnotation(key, "a message's annotations may have 8 KiB")
+		case !convert.MayAnnotate(key, value):
+			c.warnOfAnnotation(key, "it must be valid as a header, begin with x-, and not be one of the broker's own")
+		default:
+			kept = longer
+		}
+	}
+	return entry.Annotations(kept)
+}
+
+func (c *connection) warnOfAnnotation(key []byte, why string) {
+	if !c.hasWarned {
+		c.hasWarned = true
+		c.Log.Warn("an annotation of the outcome modified is dropped", "key", string(key[:min(len(key), maxName)]), "why", why)
+	}
 }
 
 // releaseUnsettled gives the link's unsettled deliveries the default outcome that its source has announced.
@@ -198,7 +246,7 @@ func (s sink) HasRoomForPiece() bool {
 func (s sink) Encode(d messaging.Delivery) []byte {
 	const added = 1 << 10 // a guess for the header and the annotations
 	m := messageOf(&d)
-	head, gaps := convert.AppendDelivery(make([]byte, 0, len(d.Sections)+len(d.Properties)+len(d.Body)+added), &m, d.Redelivered)
+	head, gaps := convert.AppendDelivery(make([]byte, 0, len(d.Sections)+len(d.Properties)+len(d.Body)+added), &m, d.History())
 	return gaps.AppendBody(head, d.Body)
 }
 
@@ -241,7 +289,7 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	var gaps convert.Gaps
 	if !d.IsEncoded {
 		m := messageOf(&d)
-		dst, gaps = convert.AppendDelivery(dst, &m, d.Redelivered)
+		dst, gaps = convert.AppendDelivery(dst, &m, d.History())
 	}
 	if t.more {
 		o.unfinished = s.link

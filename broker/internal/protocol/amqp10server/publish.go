@@ -22,7 +22,7 @@ func (l *link) attachTarget(ctx context.Context, attach *amqp10.Fields) ([]byte,
 	case attach[attachRcvSettleMode].Or(0) == modeSecond:
 		return nil, faultf(ofLink, "not-implemented", "rcv-settle-mode second is not supported")
 	case target[terminusDynamic].IsTrue():
-		if err := l.declareOwn(ctx); err != nil {
+		if err := l.declareOwn(ctx, l.dynamicPrefix()); err != nil {
 			return nil, err
 		}
 		l.target = &address{key: []byte(l.own), isQueue: true}
@@ -118,6 +118,15 @@ func (l *link) finishPublish(sections *amqp10.Message) error {
 		return faultf(ofLink, "resource-deleted", "queue '%s' in vhost '%s' is deleted", l.target.key, l.conn.vhost)
 	}
 	return nil
+}
+
+// takesDelays reports whether the broker delays the messages that the client sends on the link, if they ask for it.
+func (l *link) takesDelays() bool {
+	if l.sendsToQueue() {
+		q := l.conn.Queue(string(l.target.key))
+		return q != nil && !q.IsStream()
+	}
+	return !l.consumes && !l.manages
 }
 
 func (l *link) sendsToQueue() bool { return l.target != nil && l.target.isQueue }

@@ -140,10 +140,14 @@ func (r *request) renew() error {
 	if r.body.Kind != amqp10.Binary {
 		return badRequest("the token must be a binary")
 	}
-	if refusal := r.conn.Renew(string(r.body.Bytes)); refusal != nil {
+	switch refusal := r.conn.Renew(string(r.body.Bytes)); {
+	case refusal == nil:
+		return nil
+	case refusal.Code == amqp.CodeInternalError: // The token was not checked, so the client should try again.
+		return refusal
+	default:
 		return faultf(ofConnection, "unauthorized-access", "%s", faultOf(refusal).description)
 	}
-	return nil
 }
 
 func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (status int, value []byte, err error) {
@@ -172,9 +176,9 @@ func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (s
 		"vhost":          text(r.conn.vhost),
 		"type":           text(q.Type),
 		"arguments":      convert.AppendTable(nil, q.Arguments),
-		"durable":        amqp10.AppendBool(nil, q.Durable),
-		"exclusive":      amqp10.AppendBool(nil, q.Exclusive),
-		"auto_delete":    amqp10.AppendBool(nil, q.AutoDelete),
+		"durable":        amqp10.AppendWideBool(nil, q.Durable),
+		"exclusive":      amqp10.AppendWideBool(nil, q.Exclusive),
+		"auto_delete":    amqp10.AppendWideBool(nil, q.AutoDelete),
 		"message_count":  amqp10.AppendUlong(nil, uint64(info.Messages)),
 		"consumer_count": amqp10.AppendUint(nil, info.Consumers),
 		"replicas":       amqp10.EndArray(replicas, start, len(brokers)),

@@ -11,9 +11,8 @@ import (
 
 // The codes of a SASL outcome.
 const (
-	saslOK        = 0
-	saslRefused   = 1
-	saslTemporary = 4
+	saslOK      = 0
+	saslRefused = 1
 )
 
 // The positions of the fields of open.
@@ -46,11 +45,7 @@ func dial(a *stage.Actor) *connection {
 }
 
 func (c *connection) login() {
-	switch code := c.authenticate("PLAIN", "\x00guest\x00guest"); code {
-	case saslOK:
-	case saslTemporary:
-		c.interrupted("the broker can't check the login")
-	default:
+	if code := c.authenticate("PLAIN", "\x00guest\x00guest"); code != saslOK {
 		c.failf("the login has the outcome %d", code)
 	}
 }
@@ -104,7 +99,10 @@ func (c *connection) readInHandshake(performative uint64) wire.Fields {
 		c.abandon("loses its connection in the handshake: %v", err)
 		return wire.Fields{}
 	}
-	if f.Descriptor != performative {
+	if f.Descriptor == wire.Close && performative == wire.Open {
+		c.judgeEnd(wire.Close, f.Fields[0], false)
+		c.abandon("is refused")
+	} else if f.Descriptor != performative {
 		c.failf("got the performative %#x in the handshake, want %#x", f.Descriptor, performative)
 	}
 	return f.Fields

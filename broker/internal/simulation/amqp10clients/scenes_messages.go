@@ -70,7 +70,8 @@ func (t *tour) countDeliveries() {
 	t.settle(undeliverable, gets(l, true, 2))
 
 	letters := t.receiverFrom(dead)
-	m := gets(letters, false, 0)
+	m := gets(letters, true, 1)
+	t.expect("the consumer's annotation", text(m.MessageAnnotations.Lookup("x-opt-why")), "busy")
 	t.expect("the reason", text(m.MessageAnnotations.Lookup("x-first-death-reason")), "rejected")
 	t.propose(accepted, m)
 	t.awaitSettlements()

@@ -92,9 +92,6 @@ func (t *tour) request(method, path string, body any) (status int, value wire.Va
 	t.expect("the response's correlation-id", element(response.Properties, propertyCorrelationID).Uint(), t.requested)
 	status, _ = strconv.Atoi(text(element(response.Properties, propertySubject)))
 	_, value, _, _ = wire.CutSection(response.Body)
-	if status == http.StatusServiceUnavailable {
-		t.interrupted("gets 503 for %s %s: %s", method, path, value.Bytes)
-	}
 	return status, value
 }
 

@@ -41,7 +41,7 @@ var (
 	rejected      = composite(wire.Rejected)
 	released      = composite(wire.Released)
 	modified      = composite(wire.Modified)
-	failed        = composite(wire.Modified, true)
+	failed        = composite(wire.Modified, true, false, symbols{"x-opt-why": "busy"})
 	undeliverable = composite(wire.Modified, false, true)
 )
 

@@ -1,0 +1,39 @@
+package amqp10server
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// Clients recover from a lost connection, and from little else:
+//
+//   - RabbitMQ's clients for Java and Go give up a link or a declare that fails during their recovery.
+//   - rhea, and so RabbitMQ's client for JavaScript, reconnects after a close only for connection:forced.
+//   - The Java client and rhea take each failed SASL outcome as final, even the temporary one.
+//
+// So a failure that may pass ends the connection: with connection:forced, or during the login without an answer.
+
+const (
+	// majorityWait is below the 3 s after which RabbitMQ's Go client gives up a link that it recovers.
+	majorityWait = 2 * time.Second
+	majorityPoll = 50 * time.Millisecond
+)
+
+// forced returns the fault after which clients connect again.
+func forced(format string, args ...any) *fault {
+	return faultf(ofConnection, "connection:forced", "Connection forced: "+format, args...) // Clients look for these words.
+}
+
+// awaitMajority fails if this broker can't soon reach a majority of a queue's copies. The queue need not exist.
+func (c *connection) awaitMajority(ctx context.Context, queue string) (err error) {
+	q := c.Queue(queue)
+	for waited := time.Duration(0); err == nil && q != nil && c.LacksMajority(q.Group); waited += majorityPoll {
+		if waited >= majorityWait {
+			return forced("%s can't reach a majority of the copies of queue '%s' in vhost '%s': try another broker", c.server.Broker, q.Name, q.Vhost)
+		}
+		c.WaitFor(func() { err = base.Sleep(ctx, majorityPoll) })
+	}
+	return err
+}
