@@ -94,8 +94,9 @@ func featureOps() [][]byte {
 }
 
 func TestSampleHasEverySection(t *testing.T) {
-	if sections := sampleMachine().find(7).snapshotSections(); len(sections) != sectionTracked {
-		t.Errorf("queue 7 has %d sections, want %d", len(sections), sectionTracked)
+	const want = sectionTracked + 1 // and the annotations
+	if sections := sampleMachine().find(7).snapshotSections(); len(sections) != want {
+		t.Errorf("queue 7 has %d sections, want %d", len(sections), want)
 	}
 }
 

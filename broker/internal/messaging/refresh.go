@@ -138,6 +138,9 @@ func (r *refresh) waitWhile(mayWait func() bool) {
 // doesn't know.
 func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
+// LacksMajority reports whether this broker can't reach a majority of the brokers, so that declares would fail.
+func (s *Service) LacksMajority() bool { return s.isCutOff() }
+
 // namedRoutes lists the routes of a submission's publishes that name their queue. If the group has lost such a
 // queue, a new one may have its name. The message was then meant for that one, and must not be confirmed.
 type namedRoutes struct {

@@ -56,6 +56,12 @@ func TestAnnotationsOutliveTheLeaderAndAMinorityMakesReceiversReconnect(t *testi
 	cluster.Eventually("the loss of the majority", func() bool { return !cluster.Reaches(others[0], others[1]) })
 	_, err := c.NewReceiver(c.context(), "/queues/q", nil)
 	expectCondition(t, err, azure.ErrCondConnectionForced)
+	java := azure.ConnOptions{SASLType: azure.SASLTypeAnonymous(), Properties: map[string]any{"product": "RabbitMQ", "platform": "Java"}}
+	if conn, err := azure.Dial(c.context(), "amqp://"+b.AMQPAddr().String(), &java); err == nil {
+		conn.Close()
+		t.Error("the Java client has connected to a minority, want a refusal")
+	}
+	connect(t, b, azure.ConnOptions{})
 }
 
 func TestAnnotationsStayInTheirQueueThroughBackupsAndMoves(t *testing.T) {

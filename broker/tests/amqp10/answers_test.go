@@ -52,3 +52,28 @@ func TestALoginThatCannotBeCheckedGetsNoOutcome(t *testing.T) {
 		t.Errorf("got %v, want the end of the socket, after which clients try again", err)
 	}
 }
+
+func TestASenderToADeletedExchangeGetsNotFound(t *testing.T) {
+	_, old, c := start(t)
+	old.DeclareExchange("x", "fanout")
+	s := c.sender("/exchanges/x")
+	bt.Must(t, old.ExchangeDelete("x", false, false))
+	expectCondition(t, s.Send(c.context(), message("m"), nil), azure.ErrCondNotFound)
+}
+
+func TestARenewalEndsLinksWhoseRightsAreRevoked(t *testing.T) {
+	b, _, _ := start(t)
+	for _, left := range []struct{ write, read string }{{".*", "^$"}, {"^$", ".*"}} {
+		bt.AddUser(t, b, ".*", ".*", ".*")
+		c := connect(t, b, azure.ConnOptions{SASLType: azure.SASLTypePlain("u", "u")})
+		c.sender("/queues/q")
+		r := c.receiver("/queues/q", azure.ReceiverOptions{})
+		requests := c.sender("/management")
+		c.receiver("/management", azure.ReceiverOptions{Name: requests.LinkName()})
+		bt.AddUser(t, b, ".*", left.write, left.read)
+		renewal := &azure.Message{Properties: &azure.MessageProperties{Subject: new("PUT"), To: new("/auth/tokens")}, Value: []byte("u")}
+		_ = requests.Send(c.context(), renewal, nil) // The client may see the session's end first.
+		_, err := r.Receive(c.context(), nil)
+		expectCondition(t, err, azure.ErrCondUnauthorizedAccess)
+	}
+}

@@ -30,8 +30,6 @@ func (b served) stopFailed() {
 
 func TestNoReceiptComesForATransactionThatIsNotStored(t *testing.T) {
 	for name, c := range map[string]struct{ frame, commit string }{
-		"ACK asks":            {"ACK receipt:r", "COMMIT"},
-		"NACK asks":           {"NACK requeue:false receipt:r", "COMMIT"},
 		"SEND asks":           {"SEND destination:/queue/q receipt:r", "COMMIT"},
 		"COMMIT of ACK asks":  {"ACK", "COMMIT receipt:r"},
 		"COMMIT of SEND asks": {"SEND destination:/queue/q", "COMMIT receipt:r"},

@@ -20,7 +20,8 @@ func TestAMQP10Answers(t *testing.T) {
 	defer cancel()
 	a.expectReturnsAnnotated(ctx)
 	a.expectDynamicQueues(ctx)
-	if conn, err := azure.Dial(ctx, a.amqp, &azure.ConnOptions{HostName: "vhost:missing"}); err == nil {
+	java := map[string]any{"product": "RabbitMQ", "platform": "Java"}
+	if conn, err := azure.Dial(ctx, a.amqp, &azure.ConnOptions{HostName: "vhost:missing", Properties: java}); err == nil {
 		conn.Close()
 		t.Error("the client has connected to a missing vhost, want an error")
 	}
@@ -65,7 +66,11 @@ func (a asked) expectReturnsAnnotated(ctx context.Context) {
 	a.must(work.ModifyMessage(ctx, m, &azure.ModifyMessageOptions{Annotations: azure.Annotations{"x-a": 1, "x-b": 1}}))
 	m = next(work, "first:false failures:0 returns:2 a:1 b:1")
 	a.must(work.ModifyMessage(ctx, m, &azure.ModifyMessageOptions{DeliveryFailed: true, UndeliverableHere: true, Annotations: azure.Annotations{"x-b": 2}}))
-	m = next(dead, "first:false failures:1 returns:<nil> a:1 b:2")
+	returns := "<nil>"
+	if *onRabbitMQ {
+		returns = "1" // RabbitMQ shows the failures until the first return.
+	}
+	m = next(dead, "first:false failures:1 returns:"+returns+" a:1 b:2")
 	a.must(dead.ModifyMessage(ctx, m, &azure.ModifyMessageOptions{DeliveryFailed: true}))
 	next(dead, "first:false failures:2 returns:1 a:1 b:2")
 }

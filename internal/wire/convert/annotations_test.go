@@ -11,14 +11,14 @@ func annotateOnce(m *Message, key, value []byte) {
 	m.Annotate(func(yield func(key, value []byte) bool) { yield(key, value) })
 }
 
-func published() Message {
+func plainMessage() Message {
 	var sections amqp10.Message
 	sections.Parse(amqp10.AppendBinary([]byte(dataSection), []byte("body")))
 	return new(Decoder).Publish(&sections)
 }
 
 func TestRepeatedAnnotatingStaysWithinAFrame(t *testing.T) {
-	m := published()
+	m := plainMessage()
 	for i := range 20 {
 		annotateOnce(&m, fmt.Append(nil, "x-", i), amqp10.AppendBinary(nil, make([]byte, 8000)))
 	}
@@ -36,7 +36,7 @@ func FuzzAnnotate(f *testing.F) {
 		if !ok || !MayAnnotate(key, v) {
 			return
 		}
-		m := published()
+		m := plainMessage()
 		annotateOnce(&m, key, value[:len(value)-len(rest)])
 		head, gaps := AppendDelivery(nil, &m, History{})
 		var got amqp10.Message

@@ -3,6 +3,9 @@ package amqp10server
 // AMQP 1.0 identifies a field by its position in a list. These are the positions, in amqp10.Fields, of the fields
 // that the broker reads.
 
+// A field of open (section 2.7.1).
+const openProperties = 9
+
 // The fields of begin (section 2.7.2).
 const (
 	beginNextOutgoingID = 1

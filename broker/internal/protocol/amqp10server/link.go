@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -39,6 +40,7 @@ type link struct {
 	presettled bool   // all messages are settled by their sender
 	acks       bool   // the client's outcomes reach a queue
 	own        string // the queue that is deleted with the link, or ""
+	source     string // the queue from which the client receives, or ""
 
 	detached bool                  // the broker has sent detach, and waits for the client's
 	failure  atomic.Pointer[fault] // what another goroutine has found
@@ -179,6 +181,31 @@ func (s *session) release(ctx context.Context, links ...*link) {
 func (l *link) fail(f *fault) {
 	l.failure.CompareAndSwap(nil, f)
 	l.conn.callAttend()
+}
+
+// recheckRights ends each session with a link that the user could no longer attach. It costs O(links).
+func (c *connection) recheckRights() {
+	for _, s := range c.sessions {
+		if s == nil {
+			continue
+		}
+		for _, l := range base.InKeyOrder(s.links) {
+			if err := l.checkRights(); hasCode(err, amqp.CodeAccessRefused) {
+				l.fail(c.explain(err))
+			}
+		}
+	}
+}
+
+func (l *link) checkRights() (err error) {
+	switch {
+	case l.detached:
+	case l.source != "":
+		err = l.conn.May(l.source, topology.Read)
+	case l.target != nil && !l.target.bySubject:
+		_, err = l.IsRouted(l.target.exchange, l.target.key)
+	}
+	return err
 }
 
 // dynamicPrefix returns how RabbitMQ begins the name of a dynamic queue. A user's rights may depend on it.

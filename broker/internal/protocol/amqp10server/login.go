@@ -53,12 +53,13 @@ func (c *connection) handshake(ctx context.Context) error {
 		return err
 	}
 	if refusal := c.open(identity); refusal != nil {
-		// Section 2.4.1 wants an open first, but clients would then report success. RabbitMQ sends neither frame.
-		// The close gives some clients the reason.
-		c.Farewell = appendClose(nil, refusal)
+		if !c.isJavaClient() {
+			c.Farewell = c.appendOpen(nil, true)
+		}
+		c.Farewell = appendClose(c.Farewell, refusal)
 		return refusal
 	}
-	open := c.appendOpen(nil)
+	open := c.appendOpen(nil, false)
 	c.Send(func(dst []byte) []byte { return append(dst, open...) })
 	return nil
 }
@@ -152,8 +153,10 @@ func (c *connection) open(identity *login.Identity) *fault {
 		return faultf(ofConnection, "not-allowed", "idle-time-out must be 0, or at least %d ms", minIdleTimeout.Milliseconds())
 	case c.server.Transport.Service.FormatLevel() < topology.AMQP10Level:
 		return faultf(ofConnection, "not-implemented", "AMQP 1.0 begins to work once all brokers of the cluster are upgraded")
+	case c.isJavaClient() && c.server.Transport.Service.LacksMajority():
+		return forced("%s has no majority of the brokers: try another broker", c.server.Broker)
 	}
-	properties, _ := convert.ToField(f[9]).(amqp.Table)
+	properties, _ := convert.ToField(f[openProperties]).(amqp.Table)
 	client := messaging.Client{
 		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out, Properties: properties,
 		HidesClosing: true, // The tests of RabbitMQ's JavaScript client take a closing connection for the new one.
@@ -164,7 +167,7 @@ func (c *connection) open(identity *login.Identity) *fault {
 	return nil
 }
 
-func (c *connection) appendOpen(dst []byte) []byte {
+func (c *connection) appendOpen(dst []byte, refuses bool) []byte {
 	s := c.server
 	pairs := []string{
 		"product", "RabbitMQ", "version", CompatibleVersion, "node", s.Broker, "cluster_name", s.Transport.Service.Greeting().ClusterName,
@@ -174,7 +177,12 @@ func (c *connection) appendOpen(dst []byte) []byte {
 	for pair := range slices.Chunk(pairs, 2) {
 		properties = amqp10.AppendString(amqp10.AppendSymbol(properties, pair[0]), pair[1])
 	}
+	keys := len(pairs) / 2
+	if refuses { // Qpid JMS then waits for the close.
+		properties = amqp10.AppendBool(amqp10.AppendSymbol(properties, "amqp:connection-establishment-failed"), true)
+		keys++
+	}
 	return amqp10.NewFrame(dst, amqp10.FrameAMQP, 0, amqp10.Open).Text(s.Broker).Null(1).Uint(maxFrame).Ushort(maxSessions-1).
 		Uint(uint32(c.Heartbeat.In.Milliseconds())).Null(2).Symbols("LINK_PAIR_V1_0", "ANONYMOUS-RELAY").Null(1).
-		Encoded(amqp10.EndMap(properties, start, len(pairs)/2)).EndFrame()
+		Encoded(amqp10.EndMap(properties, start, keys)).EndFrame()
 }

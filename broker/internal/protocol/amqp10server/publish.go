@@ -88,12 +88,10 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	switch {
 	case err == nil:
 		return l.finishPublish(&sections)
-	case !hasCode(err, amqp.CodeNotFound):
-		return err
-	case l.target == nil: // The missing exchange is only this message's.
+	case hasCode(err, amqp.CodeNotFound) && l.target == nil: // The missing exchange is only this message's.
 		return l.reject(l.conn.explain(err))
 	default:
-		return faultf(ofLink, "resource-deleted", "%s", l.conn.explain(err).description)
+		return err
 	}
 }
 

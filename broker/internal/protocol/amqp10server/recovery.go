@@ -26,6 +26,17 @@ func forced(format string, args ...any) *fault {
 	return faultf(ofConnection, "connection:forced", "Connection forced: "+format, args...) // Clients look for these words.
 }
 
+// isJavaClient reports whether the open in c.frame comes from RabbitMQ's Java client, which needs two exceptions:
+//
+//   - It takes any open for success, so a refusal is only a close. That is against section 2.4.1, and would make
+//     rhea reconnect without end.
+//   - It closes its consumers for good if its new connection ends during a declare. So a broker without a
+//     majority refuses the connection, which the client retries.
+func (c *connection) isJavaClient() bool {
+	properties := c.frame.Fields[openProperties]
+	return string(properties.Lookup("product").Bytes) == "RabbitMQ" && string(properties.Lookup("platform").Bytes) == "Java"
+}
+
 // awaitMajority fails if this broker can't soon reach a majority of a queue's copies. The queue need not exist.
 func (c *connection) awaitMajority(ctx context.Context, queue string) (err error) {
 	q := c.Queue(queue)

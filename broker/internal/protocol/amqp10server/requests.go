@@ -142,6 +142,7 @@ func (r *request) renew() error {
 	}
 	switch refusal := r.conn.Renew(string(r.body.Bytes)); {
 	case refusal == nil:
+		r.conn.recheckRights()
 		return nil
 	case refusal.Code == amqp.CodeInternalError: // The token was not checked, so the client should try again.
 		return refusal

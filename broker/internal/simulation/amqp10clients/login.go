@@ -99,10 +99,7 @@ func (c *connection) readInHandshake(performative uint64) wire.Fields {
 		c.abandon("loses its connection in the handshake: %v", err)
 		return wire.Fields{}
 	}
-	if f.Descriptor == wire.Close && performative == wire.Open {
-		c.judgeEnd(wire.Close, f.Fields[0], false)
-		c.abandon("is refused")
-	} else if f.Descriptor != performative {
+	if f.Descriptor != performative {
 		c.failf("got the performative %#x in the handshake, want %#x", f.Descriptor, performative)
 	}
 	return f.Fields

@@ -64,7 +64,7 @@ func (t *tour) manageBindings() {
 	t.sends(l, wire.Released, "", data("unrouted"))
 	t.refuses(wire.Detach, "unauthorized-access", func() { t.senderTo("/exchanges/" + inner) })
 	t.ask(http.MethodDelete, "/exchanges/"+outer, nil, http.StatusNoContent)
-	t.refuses(wire.Detach, "resource-deleted", func() { l.send(data("too late")) })
+	t.refuses(wire.Detach, "not-found", func() { l.send(data("too late")) })
 }
 
 func (t *tour) sendBadRequests() {
