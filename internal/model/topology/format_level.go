@@ -71,6 +71,7 @@ import (
 //	    fences in submissions, and the repair epoch (fence.go)
 //	    the op queue.DeleteOwn
 //	    filter values in chunks (chunks.ValuesLevel)
+//	    the op queue.Annotate, its section in a checkpoint, and queue.Delivery.Annotations
 //	    Member.Zone (zone.go)
 //	    the positions of shovels in streams, in parameters of MoveComponent
 //	    static shovels, in parameters of MoveComponent without a vhost (StaticShovelLevel)
@@ -101,6 +102,9 @@ const ReadLeaseLevel = 4
 
 // AMQP10Level is the format level from which clients may speak AMQP 1.0.
 const AMQP10Level = 4
+
+// AnnotationsLevel is the format level from which a queue keeps the annotations of its consumers.
+const AnnotationsLevel = 5
 
 // LatecomersLevel is the format level from which a backup takes in the messages that arrive while it
 // captures the groups.
