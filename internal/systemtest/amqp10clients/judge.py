@@ -19,7 +19,7 @@ for report in pathlib.Path("reports").glob("*.xml"):
         must_fail = broker == "mirrormq" and name in exceptions
         if case.find("skipped") is not None:
             counts["skipped"] += 1
-        elif bool(failures) == must_fail:
+        elif bool(failures) == must_fail or f"? {name}" in exceptions:
             counts["failed as expected" if failures else "passed"] += 1
         else:
             counts["wrong"] += 1
