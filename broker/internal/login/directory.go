@@ -199,6 +199,7 @@ type session struct {
 	ctx     context.Context
 	address string
 	user    loginconf.Account // anonymous if the user showed no password
+	negated bool              // the current query stands under an odd number of 'not'
 
 	socket  net.Conn
 	conn    *ldap.Conn

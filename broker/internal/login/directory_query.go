@@ -42,11 +42,13 @@ func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
 		}
 		return holds, err
 	case "in_group":
-		return s.matches(v.dn(q.Texts[0]), equality(q.Texts[1], v["user_dn"]))
+		return s.inGroup(v["user_dn"], v.dn(q.Texts[0]), q.Texts[1])
 	case "in_group_nested":
 		return s.inNestedGroup(v["user_dn"], v.dn(q.Texts[0]), q.Texts[1], q.Texts[2] == "subtree")
 	case "not":
+		s.negated = !s.negated
 		holds, err := s.holds(q.Parts[0], v)
+		s.negated = !s.negated
 		return !holds && err == nil, err
 	case "and", "or":
 		var unknown error
@@ -122,6 +124,24 @@ func (s *session) texts(q *loginconf.Query, v variables, escape func(string) str
 	return values, err
 }
 
+func (s *session) inGroup(member, group, attribute string) (bool, error) {
+	isListed, err := s.matches(group, equality(attribute, member))
+	if isListed || err != nil || !s.negated {
+		return isListed, err
+	}
+	return false, s.proveAbsent(member, group, attribute)
+}
+
+// proveAbsent fails unless the server confirms that a group lacks a member. An empty result is no proof: if
+// the attribute is hidden or misspelt, neither a filter nor its negation matches (RFC 4511, 4.5.1.7).
+func (s *session) proveAbsent(member, group, attribute string) error {
+	isAbsent, err := s.matches(group, "(!"+equality(attribute, member)+")")
+	if isAbsent || err != nil {
+		return err
+	}
+	return fmt.Errorf("the server doesn't confirm that the user is outside %s: check the user's DN, and that the attribute %s may be searched", group, attribute)
+}
+
 // inNestedGroup searches upwards from a member, through the groups below the directory's GroupBase. A search
 // that the server cuts short can still prove a membership, but not its absence.
 func (s *session) inNestedGroup(member, group, attribute string, deep bool) (bool, error) {
@@ -155,6 +175,9 @@ func (s *session) inNestedGroup(member, group, attribute string, deep bool) (boo
 	}
 	if incomplete != nil {
 		return false, incomplete
+	}
+	if s.negated {
+		return false, s.proveAbsent(member, group, attribute)
 	}
 	_, err = s.matches(group, anyEntry)
 	return false, err

@@ -45,6 +45,16 @@ func TestQueriesOutlastReferralsAndLimitsAndKnowTheClient(t *testing.T) {
 	})
 }
 
+func TestAnAttributeThatCannotBeSearchedProvesNoAbsence(t *testing.T) {
+	systemtest.Suite(t)
+	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+`auth_ldap.queries.tags = [`+
+		`{management, {'not', {in_group, "cn=4,ou=many,dc=x"}}}, {monitoring, {'not', {in_group, "cn=staff,dc=x", "membr"}}},`+
+		`{policymaker, {'not', {in_group_nested, "cn=staff,dc=x", "membr"}}}]`+"\n")
+	if got, want := whoIs(t, b, "alice", "secret"), "alice[management]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestAnIncompleteAnswerProvesNoAbsence(t *testing.T) {
 	systemtest.Suite(t)
 	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+`auth_ldap.queries.tags = [`+
