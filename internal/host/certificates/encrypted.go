@@ -19,7 +19,7 @@ func isEncrypted(block *pem.Block) bool {
 // parseEncrypted returns the key in an encrypted block of a file.
 func parseEncrypted(path string, block *pem.Block, password string) (crypto.Signer, error) {
 	if password == "" {
-		return nil, fmt.Errorf("%s has a passphrase: give it in a listener's option such as ssl_options.password, "+
+		return nil, fmt.Errorf("%s has a passphrase: give it in the option password, such as ssl_options.password, "+
 			"or remove it: openssl pkey -in OLD -out NEW", path)
 	}
 	key, err := decrypt(block, []byte(password))

@@ -25,6 +25,7 @@ var errFilesNeedAdministrator = errors.New("only an administrator may use cacert
 // tlsOptions holds the query options of an amqps URI.
 type tlsOptions struct {
 	caFile, certFile, keyFile string
+	password                  string // decrypts keyFile
 	skipVerify                bool   // verify=verify_none
 	serverName                string // server_name_indication; "disable" turns off the check of the name
 	// chain has further rules for the server's chain, or is nil.
@@ -33,7 +34,7 @@ type tlsOptions struct {
 
 func parseTLSOptions(query url.Values) (tlsOptions, error) {
 	o := tlsOptions{
-		caFile: query.Get("cacertfile"), certFile: query.Get("certfile"), keyFile: query.Get("keyfile"),
+		caFile: query.Get("cacertfile"), certFile: query.Get("certfile"), keyFile: query.Get("keyfile"), password: query.Get("password"),
 		skipVerify: query.Get("verify") == "verify_none", serverName: query.Get("server_name_indication"),
 	}
 	switch {
@@ -49,7 +50,7 @@ func parseTLSOptions(query url.Values) (tlsOptions, error) {
 
 // CheckTLSDefaults checks a value for Config.TLSDefaults, and the files that it names.
 func CheckTLSDefaults(text string) error {
-	known := []string{"cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "depth", "crl_check", "crl_dir"}
+	known := []string{"cacertfile", "certfile", "keyfile", "password", "verify", "server_name_indication", "depth", "crl_check", "crl_dir"}
 	query, err := url.ParseQuery(text)
 	isUnknown := func(name string) bool { return !slices.Contains(known, name) }
 	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(query)), isUnknown) {
@@ -102,12 +103,14 @@ func overlayTLSOptions(defaults, own url.Values) (tlsOptions, error) {
 	if err != nil {
 		return tlsOptions{}, err
 	}
+	password := defaults.Get("password") // A URI must not try passwords on the default key.
 	if own.Has("certfile") {
 		defaults.Del("keyfile") // It belongs to the default certificate.
+		password = own.Get("password")
 	}
 	maps.Copy(defaults, own)
 	options, err := parseTLSOptions(defaults)
-	options.chain = chain
+	options.chain, options.password = chain, password
 	return options, err
 }
 
@@ -116,17 +119,18 @@ func (o tlsOptions) namesFiles() bool { return o.caFile != "" || o.certFile != "
 // config reads the files anew for each connection, so that a link picks up renewed certificates.
 func (o tlsOptions) config(host string) (*tls.Config, error) {
 	config := &tls.Config{ServerName: host, InsecureSkipVerify: o.skipVerify}
+	var authorities []byte
 	if o.caFile != "" {
-		pem, err := readPEMFile("cacertfile", o.caFile)
-		if err != nil {
+		var err error
+		if authorities, err = readPEMFile("cacertfile", o.caFile); err != nil {
 			return nil, err
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(authorities) {
 			return nil, errors.New("cacertfile holds no certificate in PEM format")
 		}
 	}
 	if o.certFile != "" {
-		certificate, err := o.clientCertificate()
+		certificate, err := o.clientCertificate(authorities)
 		if err != nil {
 			return nil, err
 		}
@@ -145,7 +149,8 @@ func (o tlsOptions) config(host string) (*tls.Config, error) {
 	return config, nil
 }
 
-func (o tlsOptions) clientCertificate() (tls.Certificate, error) {
+// clientCertificate completes the chain from the authorities, because the server may know only the root.
+func (o tlsOptions) clientCertificate(authorities []byte) (tls.Certificate, error) {
 	chain, err := readPEMFile("certfile", o.certFile)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -154,9 +159,9 @@ func (o tlsOptions) clientCertificate() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	certificate, err := tls.X509KeyPair(chain, key)
+	certificate, err := certificates.KeyPair(chain, key, authorities, o.password)
 	if err != nil {
-		return certificate, fmt.Errorf("certfile and keyfile must hold a certificate and its unencrypted key: %w", err)
+		return certificate, fmt.Errorf("certfile and keyfile must hold a certificate and its key: %w", err)
 	}
 	return certificate, nil
 }

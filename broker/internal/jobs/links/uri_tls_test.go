@@ -6,10 +6,35 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
+
+func TestALinkDecryptsItsKeyAndCompletesItsChain(t *testing.T) {
+	middle := testcert.NewAuthority(t).Intermediate("middle")
+	own := middle.Issue("link")
+	encrypted, _ := middle.Encrypt(own, "sesame")
+	for password, want := range map[string]bool{"sesame": true, "sesame2": false, "": false} {
+		query := url.Values{"cacertfile": {middle.CAFile}, "certfile": {own.CertFile}, "keyfile": {encrypted}, "password": {password}}
+		err := CheckTLSDefaults(query.Encode())
+		if (err == nil) != want || err != nil && strings.Contains(err.Error(), "sesame") {
+			t.Fatalf("the password %q: got %v; want no secret, and success: %t", password, err, want)
+		}
+		if !want {
+			continue
+		}
+		options, _ := overlayTLSOptions(query, url.Values{"password": {"not for this key"}})
+		config, err := options.config("host")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if chain := config.Certificates[0].Certificate; len(chain) < 2 || string(chain[1]) != string(middle.Own().Raw) {
+			t.Errorf("got a chain of %d certificates, want the intermediate as the second", len(chain))
+		}
+	}
+}
 
 func TestTheDefaultDepthAndRevocationListsApplyToAServer(t *testing.T) {
 	root := testcert.NewAuthority(t)
