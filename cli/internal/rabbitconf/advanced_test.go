@@ -27,7 +27,8 @@ func TestAdvancedSettingsApplyOrNameTheirRemedy(t *testing.T) {
 		{`{rabbit, [{cluster_name, "a" "b" "c"}, {hook, fun m:f/1}]}`, "cluster-name=abc"},
 		{`{amqp_client, [{ssl_options, [{cacertfile, "a&b"}, {verify, verify_peer}]}]}`, "link-tls=cacertfile=a%26b&verify=verify_peer"},
 		{`{amqp_client, [{ssl_options, [{crl_cache, {ssl_crl_hash_dir, {internal, [{dir, "d"}]}}}]}]}`, "link-tls=crl_dir=d"},
-		{`{amqp_client, [{ssl_options, [{password, "p"}]}]}`, "refused: links need an unencrypted key: convert"},
+		{`{amqp_client, [{ssl_options, [{password, "p"}]}]}`, "link-tls=password=p"},
+		{`{rabbitmq_management, [{enable_uaa, true}]}, {rabbit, [{heartbeat, 5}]}`, "heartbeat=5s"},
 	} {
 		var p parser
 		p.parseTerms("advanced.config", "["+c.terms+"].")

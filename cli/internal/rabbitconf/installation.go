@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -123,7 +124,20 @@ func (in *installation) readFiles() error {
 			return err
 		}
 	}
-	return in.readTerms(advanced)
+	earlier := slices.Clone(in.settings)
+	err = in.readTerms(advanced)
+	in.noteReplacedTLS(earlier, advanced)
+	return err
+}
+
+// noteReplacedTLS warns of each earlier TLS option that a list in a later file has removed. People expect
+// the two to be merged, and would not notice that verify_peer is gone.
+func (in *installation) noteReplacedTLS(earlier []Setting, file string) {
+	for _, s := range earlier {
+		if _, kept := in.index[s.Key]; !kept && strings.Contains(s.Key, "ssl") {
+			in.left = append(in.left, Left{s, "as in RabbitMQ, " + file + " replaces the whole list of these options: repeat this one there", Notable})
+		}
+	}
 }
 
 // cookie returns the Erlang cookie from a variable, an argument or its file. The value is "" if there

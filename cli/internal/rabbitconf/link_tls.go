@@ -15,7 +15,7 @@ func linkTLS(t *translator, s Setting) {
 		option = "crl_dir"
 	}
 	switch option {
-	case "cacertfile", "certfile", "keyfile", "verify", "depth", "crl_check", "crl_dir", "server_name_indication":
+	case "cacertfile", "certfile", "keyfile", "password", "verify", "depth", "crl_check", "crl_dir", "server_name_indication":
 		earlier, _ := t.take("link-tls")
 		t.set("link-tls", strings.TrimPrefix(earlier.Value+"&"+option+"="+url.QueryEscape(s.Value), "&"), s, "")
 	case "fail_if_no_peer_cert", "secure_renegotiate", "reuse_sessions", "honor_cipher_order", "honor_ecc_order", "log_alert", "log_level":
@@ -26,8 +26,6 @@ func linkTLS(t *translator, s Setting) {
 		t.leaveRisky(s, !t.linksAllowTLS12(), "links use TLS 1.2 and 1.3: add tlsv1.2, and let the other broker demand 1.3")
 	case "crl_cache":
 		t.leaveRisky(s, !strings.HasSuffix(s.Key, ".internal.http"), "links download revocation lists within 5 s; for files, use ssl_crl_hash_dir")
-	case "password":
-		t.leaveRisky(s, true, "links need an unencrypted key: convert it with openssl pkey, and remove the setting")
 	default:
 		t.leaveRisky(s, true, "links have no such TLS option, and use Go's default: remove it")
 	}

@@ -42,7 +42,7 @@ const (
 )
 
 var (
-	errErlang = errors.New("the file has the older format with Erlang terms (rabbitmq.config, advanced.config): terms are read only from files whose names end in .config")
+	errErlang = errors.New("the file has the older format with Erlang terms (rabbitmq.config, advanced.config): terms are read only from files whose names end in .config, so rename it")
 
 	includeLine = regexp.MustCompile(`^include\s+([^=#]+?)\s*(#.*)?$`)
 	firstWord   = regexp.MustCompile(`^[^\s:]*`)

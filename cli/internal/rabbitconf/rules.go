@@ -183,7 +183,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "management.hsts.policy", flag: "hsts"},
 	{key: "management.csp.policy", why: "the broker does not send this policy", notable: true},
 	{key: "management.headers.*", why: "the broker's HTTP headers can't be changed", notable: true},
-	{key: "management.enable_uaa", why: "use management.oauth_enabled", risky: unless("false")},
+	{key: "management.enable_uaa", why: "as in RabbitMQ 4, this has no effect, and the page takes passwords: use management.oauth_enabled", notable: true},
 	{key: "management.path_prefix", flag: "http-path-prefix", into: pathPrefix},
 	{key: "management.cors.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},

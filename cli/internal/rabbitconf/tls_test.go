@@ -27,7 +27,10 @@ func TestTLSOptionsAndListenersReachTheBroker(t *testing.T) {
 				"management.listener.ssl_opts.verify = verify_peer\nmanagement.listener.ssl_opts.cacertfile = /ca"},
 			`--tls-cert=/w|{"management.ssl.cacertfile":"/ca","management.ssl.verify":"verify_peer"}`,
 		},
-		"own versions": {files{terms: inTerms(`{versions, ['tlsv1.3']}`)}, `{"ssl_options.versions.1":"tlsv1.3"}`},
+		"unknown curves":  {files{terms: inTerms(`{eccs, [sect571r1, sect571k1]}`)}, "!--tls-options|notable|other curves"},
+		"disjoint curves": {files{terms: inTerms(`{eccs, [secp384r1]}, {supported_groups, [x25519]}`)}, `{"ssl_options.eccs.1":"secp384r1"}|notable`},
+		"replaced":        {files{conf: verified, terms: inTerms(`{depth, 1}`)}, "notable|advanced.config replaces|!--tls-client-ca"},
+		"own versions":    {files{terms: inTerms(`{versions, ['tlsv1.3']}`)}, `{"ssl_options.versions.1":"tlsv1.3"}`},
 		"cipher terms": {
 			files{terms: inTerms(`{ciphers, [{ecdhe_rsa, aes_256_gcm, aead, sha384}, {rsa, aes_128_cbc, sha},
 				#{cipher => aes_128_gcm, key_exchange => any, mac => aead, prf => sha256}]}`)},

@@ -194,7 +194,7 @@ func (r *reader) backend(keys ...string) string {
 			name = OAuth
 		}
 		if !slices.Contains([]string{Internal, LDAP, HTTP, OAuth, "cache"}, name) {
-			r.refuse(key, "the backends are internal, ldap, http, oauth2 and cache")
+			r.refuse(key, "the backends are internal, ldap, http, oauth2 and cache: move a plugin's rules into a service for the backend http")
 			return "unknown"
 		}
 		return name

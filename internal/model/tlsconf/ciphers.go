@@ -158,8 +158,11 @@ func (r *reader) readCurves(option string) {
 			curves = append(curves, id)
 		}
 	}
-	if curves == nil {
-		r.note(entries[0], Refused, "add x25519, secp256r1, secp384r1 or secp521r1, the same to each list of curves")
+	if curves == nil { // This is no refusal, because RabbitMQ's files with such a list started with earlier releases.
+		for _, e := range entries {
+			r.note(e, Unknown, "the list can't apply, so clients could use other curves: add x25519, secp256r1, secp384r1 or secp521r1, the same to each list")
+		}
+		return
 	}
 	r.Policy.Curves = curves
 }

@@ -62,7 +62,7 @@ type Kind int
 const (
 	Needless Kind = iota // the option has no effect that clients depend on
 	Differs              // the listener is at least as strict as the option asks
-	Unknown              // there is no such option
+	Unknown              // there is no such option, or no such curve
 	Refused              // the listener must not open
 )
 
