@@ -11,6 +11,9 @@ import (
 // topic in the order in which they were retained. All lines follow the log's order, so no two writers wait for each
 // other.
 //
+// A writer stops waiting after a while. When it finishes, the turns before it count as overtaken, and nobody waits
+// for them again. Otherwise one stalled writer would delay each later message of its topics.
+//
 // Turns only advise the writers. No op's result may depend on them, because no checkpoint has them.
 type Turns struct {
 	byHolder map[uint64]*turn
@@ -18,8 +21,9 @@ type Turns struct {
 }
 
 type turn struct {
-	number   uint64
-	replaced map[string]*Retained // by key: the message before the turn, or nil
+	number      uint64
+	replaced    map[string]*Retained // by key: the message before the turn, or nil
+	isOvertaken bool
 }
 
 // Turns returns the writers' turns.
@@ -27,15 +31,35 @@ func (s *State) Turns() *Turns { return &s.turns }
 
 // Begin begins a turn, and ends the holder's former one.
 func (t *Turns) Begin(holder, number uint64) {
-	t.forget(holder)
+	t.finish(holder)
 	base.Put(&t.byHolder, holder, &turn{number: number})
 }
 
 // End ends a turn, unless its holder has begun another.
 func (t *Turns) End(holder, number uint64) {
 	if mine := t.byHolder[holder]; mine != nil && mine.number == number {
-		t.forget(holder)
+		t.finish(holder)
 	}
+}
+
+// finish ends a turn whose writer has routed its messages. The overtaken turns stay in line for Withdraw.
+func (t *Turns) finish(holder uint64) {
+	mine := t.byHolder[holder]
+	if mine == nil {
+		return
+	}
+	for key := range mine.replaced {
+		for _, earlier := range t.before(mine, key) {
+			earlier.isOvertaken = true
+		}
+	}
+	t.forget(holder)
+}
+
+// before returns the turns that precede one in a key's line. REQUIRES: the turn is in that line.
+func (t *Turns) before(mine *turn, key string) []*turn {
+	line := t.lines[key]
+	return line[:slices.Index(line, mine)]
 }
 
 func (t *Turns) forget(holder uint64) {
@@ -62,28 +86,33 @@ func (t *Turns) Join(holder uint64, key string, replaced *Retained) {
 	base.Put(&t.lines, key, append(t.lines[key], mine))
 }
 
-// MustWait reports whether an earlier turn has one of the keys of a holder's turn.
+// MustWait reports whether an earlier turn has one of the keys of a holder's turn, and is not overtaken.
 func (t *Turns) MustWait(holder uint64) bool {
 	mine := t.byHolder[holder]
 	if mine == nil {
 		return false
 	}
 	for key := range mine.replaced {
-		if t.lines[key][0] != mine {
-			return true
+		for _, other := range t.lines[key] {
+			if other == mine {
+				break
+			}
+			if !other.isOvertaken {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// IsAwaited reports whether another turn is in one of the lines of a holder's turn.
+// IsAwaited reports whether a later turn is in one of the lines of a holder's turn.
 func (t *Turns) IsAwaited(holder uint64) bool {
 	mine := t.byHolder[holder]
 	if mine == nil {
 		return false
 	}
 	for key := range mine.replaced {
-		if len(t.lines[key]) > 1 {
+		if line := t.lines[key]; line[len(line)-1] != mine {
 			return true
 		}
 	}

@@ -29,3 +29,28 @@ func TestTwoRefusedWritersLeaveTheMessageBeforeBoth(t *testing.T) {
 		t.Errorf("got %+v, want no turn after the sessions' ends", s.turns)
 	}
 }
+
+func TestAStalledWriterDelaysTheOthersOnce(t *testing.T) {
+	const stalled, leaving, busy, next = 1, 2, 3, 4
+	for name, finish := range map[string]func(*Turns){
+		"an end":     func(turns *Turns) { turns.End(busy, 1) },
+		"a new turn": func(turns *Turns) { turns.Begin(busy, 2) },
+	} {
+		var turns Turns
+		for _, holder := range []uint64{stalled, leaving, busy, next} {
+			turns.Begin(holder, 1)
+			turns.Join(holder, "k", nil)
+		}
+		turns.forget(leaving)
+		if !turns.MustWait(busy) {
+			t.Error("a writer that has only left lets the next one go, want it to wait")
+		}
+		finish(&turns)
+		if turns.MustWait(next) {
+			t.Errorf("after %s, a writer waits for an overtaken one, want it to go on", name)
+		}
+		if _, known := turns.Replaced(stalled, "k"); !known {
+			t.Errorf("after %s, the overtaken writer has no former message, want it kept for a withdrawal", name)
+		}
+	}
+}
