@@ -148,6 +148,23 @@ func TestEachCompressionIsUnpackedUnlessItIsDamaged(t *testing.T) {
 	}
 }
 
+func TestABatchHidesNothingBehindItsLastMessage(t *testing.T) {
+	for kind := byte(uncompressed); kind <= zstandard; kind++ {
+		surplus, padded := batch(kind, "a", "b"), batch(kind, "a", "", "")
+		surplus[2], padded[2] = 1, 1
+		flipped := slices.Clone(padded)
+		flipped[len(flipped)-1] ^= 0x80
+		for _, bad := range []Entry{surplus, flipped} {
+			if got := bad.Messages(nil); len(got) != 1 || !bytes.Equal(got[0], bad[batchHead:]) {
+				t.Errorf("compression %d: got %q, want the batch's bytes", kind, got)
+			}
+		}
+		if got := padded.Messages(nil); fmt.Sprintf("%s", got) != "[a]" {
+			t.Errorf("compression %d: got %q, want the message without the zeros after it", kind, got)
+		}
+	}
+}
+
 func TestABatchIsUnpackedOnlyUpToItsBound(t *testing.T) {
 	half := strings.Repeat("m", maxUnpacked/2-4)
 	for more, want := range map[string]int{"": 2, "m": 1} {

@@ -33,6 +33,7 @@ const (
 var (
 	errCompression = errors.New("the compression is unknown")
 	errTooLarge    = errors.New("the batch is too large without compression")
+	errSurplus     = errors.New("the batch has more messages than it announces")
 )
 
 // unpacking bounds the batches that are being unpacked. A reader can count their memory only afterwards.
@@ -68,8 +69,14 @@ func (e Entry) unpack(dst [][]byte) ([][]byte, error) {
 		}
 		messages = append(messages, message)
 	}
-	if _, err := r.Read(head[:]); err != nil && err != io.EOF { // The checksum follows the last message.
+	rest, err := io.ReadAll(io.LimitReader(r, room+1)) // The decoder verifies its checksum only at the end.
+	switch {
+	case err != nil:
 		return nil, err
+	case int64(len(rest)) > room:
+		return nil, errTooLarge
+	case !isPadding(rest):
+		return nil, errSurplus
 	}
 	return append(dst, messages...), nil
 }

@@ -1,6 +1,7 @@
 package chunks
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
 )
@@ -63,8 +64,14 @@ func (e Entry) Messages(dst [][]byte) [][]byte {
 		}
 		messages, rest = append(messages, inner[4:]), after
 	}
+	if !isPadding(rest) {
+		return append(dst, e[batchHead:])
+	}
 	return messages
 }
+
+// isPadding reports whether a reader misses nothing without the bytes after a batch's last message.
+func isPadding(rest []byte) bool { return len(bytes.TrimLeft(rest, "\x00")) == 0 }
 
 // Messages yields the chunk's messages with their offsets, from the given offset on. See Entry.Messages.
 func (c Chunk) Messages(from uint64) iter.Seq2[uint64, []byte] {
