@@ -181,6 +181,22 @@ func TestTwoClustersWithOneListRefuseEachOther(t *testing.T) {
 	})
 }
 
+func TestASecondClusterIsFoundBesideOneThatWasStandalone(t *testing.T) {
+	playFounding(t, 1, "majority", func(r *run) []func() error {
+		old, pair := r.hosts[0], r.hosts[1:]
+		old.listed.Store(-1)
+		isRefused := func(b apitypes.Broker) bool { return b.OtherCluster && !b.Running }
+		isDown := func(b apitypes.Broker) bool { return !b.OtherCluster && !b.Running }
+		return []func() error{
+			do((*host).switchOn, old), r.awaitHealth, r.mark,
+			do((*host).restartWithFullList, old), do((*host).switchOn, pair...), r.awaitMarks,
+			do(r.hide, old), do((*host).wipe, pair...), r.awaitServing(pair[0]),
+			do(r.reveal, old), r.awaitView(old, pair[0], isRefused), r.awaitView(pair[0], old, isRefused),
+			do(r.hide, old), r.awaitView(pair[0], old, isDown),
+		}
+	})
+}
+
 func TestALongerListGrowsOneBroker(t *testing.T) {
 	for name, listed := range map[string]int{"standalone": -1, "a list of one": 1} {
 		t.Run(name, func(t *testing.T) {

@@ -60,7 +60,7 @@ type Broker struct {
 	MayStop bool `json:"may_stop"`
 	// DataLost is set if the broker came back without its data and is excluded from the cluster.
 	DataLost bool `json:"data_lost,omitempty"`
-	// OtherCluster is set if the broker is excluded because it belongs to another cluster with the same list.
+	// OtherCluster is set if the broker is excluded because it belongs to another cluster.
 	OtherCluster bool `json:"other_cluster,omitempty"`
 	// DeadLink names a link that the responding broker can't open to this member: "beats", "replication",
 	// "gateway" or "transfer". In that case Running is false, although the member is alive.

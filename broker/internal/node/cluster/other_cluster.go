@@ -7,6 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+const otherClusterText = "a listed broker belongs to another cluster: choose the cluster to keep, and empty the data directories of the other"
+
 // refuseOtherCluster compares the member list in a MsgWiped with this broker's, and reports whether the
 // sender belongs to another cluster. The sender then counts as wiped. So it gets a MsgWiped in return,
 // and comes to the same result.
@@ -21,7 +23,7 @@ func (c *Cluster) refuseOtherCluster(name string, members *topology.Members) boo
 		return false
 	}
 	if c.peers.markForeign(name) {
-		c.Logger.Error("a listed broker belongs to another cluster: choose the cluster to keep, and empty the data directories of the other",
+		c.Logger.Error(otherClusterText,
 			"broker", name, "its cluster", fmt.Sprintf("%016x", other), "this cluster", fmt.Sprintf("%016x", own))
 		c.ApplyAlarms()
 	}
@@ -38,4 +40,24 @@ func (p *peers) markForeign(name string) bool {
 	}
 	peer.state, peer.isForeign, peer.level = peerWiped, true, 0
 	return true
+}
+
+// NoteOtherFounders records whether an absent broker runs in a cluster with other founders. That only informs
+// operators: the broker still counts as away.
+func (c *Cluster) NoteOtherFounders(name string, has bool) {
+	if c.peers.markOtherFounders(name, has) {
+		c.Logger.Error(otherClusterText, "broker", name)
+	}
+}
+
+// markOtherFounders sets or clears the mark, and reports whether it is newly set.
+func (p *peers) markOtherFounders(name string, has bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peer := p.mu.byName[name]
+	if peer == nil || peer.state != peerAway || peer.hasOtherFounders == has {
+		return false
+	}
+	peer.hasOtherFounders = has
+	return has
 }

@@ -35,6 +35,8 @@ type peer struct {
 	joined bool
 	// isForeign is true if the peer counts as wiped because it belongs to another cluster.
 	isForeign bool
+	// hasOtherFounders is true if the peer is away because its cluster has other founders.
+	hasOtherFounders bool
 	// accepts is true if the peer has accepted this founding broker on its current connection. hasData
 	// says whether the peer had applied any entry then.
 	accepts, hasData bool
@@ -110,6 +112,7 @@ func (p *peers) up(name string, incarnation uint64) (trusted bool, known uint64)
 	defer p.mu.Unlock()
 	peer := p.mu.byName[name]
 	peer.state, peer.incarnation, peer.joined, peer.since = peerTrusted, incarnation, false, time.Now()
+	peer.hasOtherFounders = false
 	if !first && known != incarnation {
 		peer.state = peerWiped
 	}
@@ -228,6 +231,8 @@ type PeerInfo struct {
 	Detour string
 	// IsForeign is true if the broker is excluded because it belongs to another cluster.
 	IsForeign bool
+	// HasOtherFounders is true if the broker can't connect because it belongs to a cluster with other founders.
+	HasOtherFounders bool
 }
 
 // Peers describes all other brokers.
@@ -241,6 +246,7 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 			infos = append(infos, PeerInfo{
 				Name: name, Up: p.state == peerTrusted, Wiped: p.state == peerWiped && !p.isForeign, IsForeign: p.isForeign,
 				Since: p.since, Alarm: c.statuses.alarm(name), DeadLink: deadLink, Detour: c.backbone().Detour(name),
+				HasOtherFounders: p.hasOtherFounders,
 			})
 		}
 	}

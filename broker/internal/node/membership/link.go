@@ -66,6 +66,7 @@ func (m *Member) Connect(ctx context.Context) error {
 			m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 		}
 		m.Life.Spawn(m.warnOfLoopback)
+		m.Life.Run(m.watchFounders)
 	}
 	return nil
 }
@@ -108,6 +109,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	}
 	m.Link.config.Store(&link)
 	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
+	m.Life.Run(m.watchFounders)
 	m.Logger.Info("other brokers can join this one", "at", o.Backbone)
 	return nil
 }

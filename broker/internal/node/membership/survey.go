@@ -34,6 +34,8 @@ type standing struct {
 	IsEmpty bool `json:"empty,omitempty"`
 	// Expects is true if the sender is a founder of the broker's cluster.
 	Expects bool `json:"expects,omitempty"`
+	// Founders holds the sorted names of the brokers that have founded the broker's cluster.
+	Founders []string `json:"founders,omitempty"`
 }
 
 // survey holds the answers of brokers that are not connected to this one, such as those with another list.
@@ -60,7 +62,10 @@ func (s survey) whyWait(missing []string) string {
 }
 
 func (m *Member) answerSurvey(r joinRequest) *standing {
-	return &standing{Name: m.name, IsEmpty: m.Cluster.IsFounding(), Expects: m.Cluster.Expects(r.Name, r.Founders, r.Identity)}
+	return &standing{
+		Name: m.name, IsEmpty: m.Cluster.IsFounding(), Expects: m.Cluster.Expects(r.Name, r.Founders, r.Identity),
+		Founders: m.Layout.Members().Founders,
+	}
 }
 
 // survey asks the named brokers, and all addresses of f.Service, in parallel. It asks no broker through

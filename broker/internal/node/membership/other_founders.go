@@ -1,0 +1,41 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// foundersInterval is the pause between two rounds of watchFounders.
+const foundersInterval = 10 * time.Second
+
+// watchFounders finds the listed brokers that run in a cluster with other founders, such as one that began as a
+// standalone broker. The backbone never connects them, so they would only seem to be down.
+//
+// It asks only while a second cluster is likely: this broker has no majority, or its founders have never all met.
+// It asks no broker through external NATS, where a broker of any cluster might answer.
+func (m *Member) watchFounders(ctx context.Context) {
+	for m.Link.Config().NATS == "" && base.Sleep(ctx, foundersInterval) == nil {
+		isLikely := !m.Cluster.IsFounding() && (m.Life.CutOff() != nil || m.Layout.Members().Cluster == 0)
+		for _, p := range m.Cluster.Peers() {
+			m.Cluster.NoteOtherFounders(p.Name, isLikely && !p.Up && m.hasOtherFounders(ctx, p.Name))
+		}
+	}
+}
+
+// hasOtherFounders surveys one broker. It returns false without a clear answer.
+func (m *Member) hasOtherFounders(ctx context.Context, name string) bool {
+	own := m.Layout.Members().Founders
+	request, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Founders: own}) // It always encodes.
+	reply, err := backbone.AskOnce(ctx, m.Link.Config(), []string{m.Cluster.Address(name)}, request)
+	var answer joinAnswer
+	if err != nil || json.Unmarshal(reply, &answer) != nil || answer.Standing == nil {
+		return false
+	}
+	s := answer.Standing
+	return s.Name == name && !s.IsEmpty && len(s.Founders) > 0 && !slices.Equal(s.Founders, own)
+}
