@@ -9,7 +9,7 @@ client = sys.argv[1]
 broker = os.environ["BROKER"]
 exceptions = pathlib.Path(__file__).with_name("exceptions").read_text().splitlines()
 
-counts = collections.Counter()
+counts: collections.Counter[str] = collections.Counter()
 for report in pathlib.Path("reports").glob("*.xml"):
     for case in ElementTree.parse(report).iter("testcase"):
         name = case.attrib["name"]
