@@ -87,11 +87,13 @@ func (d Delivery) Message() *Message { return d.message }
 func (d Delivery) Acked() { d.record("acks", func(f *fate) { f.acked = true }) }
 
 // AckStored records that a broker has promised to have stored the ack, by a commit or a receipt. If that broker
-// was absent, the message may have followed its queue to another group, which the ack doesn't reach.
+// was absent, the message may have followed its queue to another group, which the ack doesn't reach. Or the
+// leader may have taken it back, and then makes no dead letter of it.
 func (d Delivery) AckStored() {
 	d.record("has the promise for its ack of", func(f *fate) {
 		c := d.consumer
-		mayMiss := c.queue.mayMove && c.met(c.l.absent)
+		isDeadLetter := f.rejected && c.queue.Dead != nil
+		mayMiss := (c.queue.mayMove || isDeadLetter) && c.met(c.l.absent)
 		if f.settled == 0 && !mayMiss {
 			f.settled = c.l.config.Now()
 		}

@@ -120,6 +120,11 @@ var stories = []struct {
 		s.take(s.queue, m, false).AckStored()
 		s.take(s.queue, m, true).Acked()
 	}},
+	{"after a stored rejection", "its ack was stored", rejectAndTakeAgain},
+	{"after a stored rejection and a cut", "", func(s *scene) {
+		s.CutOff("b1", s.now)
+		rejectAndTakeAgain(s)
+	}},
 	{"out of order", "had sent later", func(s *scene) {
 		first, second := s.promised(s.toQueue), s.promised(s.toQueue)
 		c := s.Consumer("c", s.queue, "b1")
@@ -178,4 +183,12 @@ func TestTheRunHearsOfPromisesForMessagesAndForAcks(t *testing.T) {
 	if promises != 2 {
 		t.Errorf("the run has heard of %d promises, want 2", promises)
 	}
+}
+
+func rejectAndTakeAgain(s *scene) {
+	m := s.promised(s.toQueue)
+	first := s.take(s.queue, m, false)
+	first.Rejected()
+	first.AckStored()
+	s.take(s.queue, m, true).Acked()
 }
