@@ -282,6 +282,11 @@ type simClusterLog struct {
 	disk *simDisk
 }
 
+func (l simClusterLog) Bounds(g entry.GroupID) (first, last entry.Position, ok bool) {
+	first, last = simGroupLog{l.disk}.Bounds(g)
+	return first, last, last.Index > 0
+}
+
 func (l simClusterLog) Pending() (time.Time, time.Duration, bool) { return l.disk.pending() }
 
 // afterFunc is like later, but the returned function cancels the event.
