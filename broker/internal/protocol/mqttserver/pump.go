@@ -26,17 +26,20 @@ import (
 // an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
 func (s *sender) pump() {
 	defer s.holdOutput()
+	if s.mu.unwritten == 0 {
+		s.mu.properties = 0
+	}
 	for s.isSending() && len(s.mu.waiting) > 0 {
 		if s.mu.unwritten == 0 {
 			s.mu.writeSize = s.conn.WriteSize()
-			s.mu.properties = 0
 		}
 		s.admitOffered()
 		if s.mu.unwritten >= s.mu.writeSize || !s.isReady(0) {
 			return
 		}
+		s.holdProperties(&s.mu.waiting[0])
 		written := s.writeReady()
-		if written == 0 { // The connection takes no more output, or another one has taken the room.
+		if written == 0 { // The connection takes no more output.
 			return
 		}
 		s.removeWritten(written)
@@ -98,7 +101,10 @@ const roomPoll = 100 * time.Millisecond
 // hasRoomFor reports whether the sender may copy a message's properties. If not, it calls pump later. A sender with
 // messages from a queue never waits, because they keep their room until they are written.
 func (s *sender) hasRoomFor(o *outgoing) bool {
-	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 || s.conn.HasRoomForHeaders(len(o.properties)) {
+	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 {
+		return true
+	}
+	if size := len(o.properties); size <= s.mu.properties || s.conn.HasRoomForHeaders(size) {
 		return true
 	}
 	s.mu.stuck = time.Time{} // The wait is not the client's fault.
@@ -112,6 +118,15 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 		})
 	}
 	return false
+}
+
+// holdProperties counts a message's properties before they are copied. The copy may wait for the garbage
+// collector, and thousands of senders would see the same room meanwhile.
+func (s *sender) holdProperties(o *outgoing) {
+	if o.message != nil && s.conn.version == mqtt.V5 && len(o.properties) > s.mu.properties {
+		s.mu.properties = len(o.properties)
+		s.holdOutput()
+	}
 }
 
 // isLarge reports whether a payload is sent without a copy, after its packet's head.

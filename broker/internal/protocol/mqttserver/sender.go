@@ -236,12 +236,15 @@ func (s *sender) close() {
 }
 
 // holdOutput tells package messaging how much the sender keeps for this client alone. Clean sessions share their
-// waiting messages, and the sender has no copy of a large payload. REQUIRES: mu held.
+// waiting messages, and the sender has no copy of a large payload. Properties count whole until their last byte is
+// written, because their buffer stays until then. REQUIRES: mu held.
 func (s *sender) holdOutput() {
 	const step = 4 << 10 // Most messages then need not touch the broker's counter.
+	// The connection fills one buffer while it writes the other. Both keep their size until it is idle.
+	const outputBuffers = 2
 	held := 0
 	if !s.mu.closed {
-		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize+s.mu.properties)) / step * step
+		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize) + outputBuffers*s.mu.properties) / step * step
 	}
 	if held != s.mu.held {
 		s.conn.HoldOutput(held - s.mu.held)
