@@ -252,10 +252,15 @@ func FuzzCut(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, _ := Split(b); !bytes.Equal(again, c) || len(c)+len(rest) != len(b) || HeaderSize+len(c.Entries())+len(c.filter()) != len(c) {
+		parts := HeaderSize + len(c.Entries()) + len(c.filter()) + c.valuesSize()
+		if again, _ := Split(b); !bytes.Equal(again, c) || len(c)+len(rest) != len(b) || parts != len(c) {
 			t.Fatalf("%x is cut into %x and %x, want parts that add up", b, c, rest)
 		}
 		(&Filter{Values: []string{"red"}, Unfiltered: true}).MayMatch(c)
+		values := c.Values()
+		for range c.valuesSize() {
+			values.Next()
+		}
 	})
 }
 
