@@ -91,9 +91,14 @@ func (m *compactor) run() {
 	defer close(m.done)
 	defer m.saveIndexes()
 	m.trigger()
+	var calm <-chan time.Time
 	for {
 		select {
 		case <-m.wake:
+		case <-calm:
+			if err := m.log.spares.trim(m.log.files); err != nil {
+				m.log.options.Logger.Warn("spare file not removed", "error", err)
+			}
 		case <-m.quit:
 			return
 		case <-m.log.failure.ch:
@@ -108,6 +113,7 @@ func (m *compactor) run() {
 				break
 			}
 			m.saveIndexes()
+			calm = time.After(calmTime)
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 )
@@ -32,6 +34,28 @@ func passThrough(t testing.TB, l *Log, first, last uint64) {
 			mustCheckpoint(t, l, 1, 1, i, "")
 		}
 	}
+}
+
+func TestOnlyABusyLogKeepsManySpareFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l := mustOpen(t, dir, Options{SlackBytes: 4 * small})
+		const last = 2 * maxSpares * small / 300
+		for i := uint64(1); i <= last; i++ {
+			mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, i, 1, 300)})
+			l.Release(1, i)
+		}
+		mustCheckpoint(t, l, 1, 1, last, "")
+		time.Sleep(calmTime / 2)
+		if n := len(spareFiles(t, dir)); n != maxSpares {
+			t.Errorf("there are %d spare files after a checkpoint, want %d", n, maxSpares)
+		}
+		time.Sleep(calmTime)
+		if n := len(spareFiles(t, dir)); n != calmSpares {
+			t.Errorf("a calm log has %d spare files, want %d", n, calmSpares)
+		}
+		mustClose(t, l)
+	})
 }
 
 func TestNewSegmentsReuseSpareFiles(t *testing.T) {

@@ -6,14 +6,17 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 const (
-	// maxSpares is how many spare files are kept. Two are enough, because compaction drops about one
-	// segment for each new segment.
-	maxSpares   = 2
+	// maxSpares is how many spare files a busy log keeps. One checkpoint frees about that many segments at once.
+	maxSpares = 8
+	// calmSpares is how many of them stay once compaction has dropped no segment for calmTime.
+	calmSpares  = 2
+	calmTime    = 3 * time.Second
 	sparePrefix = "spare-" // tidwall/wal ignores file names that are not a sequence number
 )
 
@@ -52,16 +55,27 @@ func removeSpares(system files.System, dir string) error {
 }
 
 // take returns the path of a file to overwrite, "" if there is none.
-func (s *spares) take() string {
+func (s *spares) take() string { return s.takeBeyond(0) }
+
+// takeBeyond is like take, but leaves the given number of files.
+func (s *spares) takeBeyond(leave int) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := len(s.mu.free) - 1
-	if n < 0 {
+	if n < leave {
 		return ""
 	}
 	path := s.mu.free[n].path
 	s.mu.free = s.mu.free[:n]
 	return path
+}
+
+// trim removes the files that only a busy log needs.
+func (s *spares) trim(system files.System) (err error) {
+	for path := s.takeBeyond(calmSpares); path != ""; path = s.takeBeyond(calmSpares) {
+		err = errors.Join(err, ignoreMissing(system.Remove(path)))
+	}
+	return err
 }
 
 func (s *spares) bytes() (sum int64) {
