@@ -144,7 +144,8 @@ func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error)
 	}
 	after, err := procstat.Of(target.PIDs...)
 	return report.Idle{
-		Measured: time.Duration(now() - start), CPU: after.CPU - before.CPU, Switches: after.Switches - before.Switches, RSS: after.RSS,
+		Measured: time.Duration(now() - start), CPU: after.CPU - before.CPU, Switches: after.Switches - before.Switches,
+		RSS: after.RSS, Anonymous: after.Anonymous,
 	}, err
 }
 

@@ -88,7 +88,7 @@ func TestIdleScenarioMeasuresWithAndWithoutClients(t *testing.T) {
 		t.Errorf("got %+v after %s (error %v), want 2 brokers, 30 connections and 40 queues after 26s", r, took, err)
 	}
 	for _, one := range []report.Idle{r.Alone, r.Connected} {
-		if one.RSS <= 0 || one.Percent() < 0 {
+		if one.Anonymous <= 0 || one.RSS <= one.Anonymous || one.Percent() < 0 {
 			t.Errorf("the idle usage is %+v, want memory and CPU time measured", one)
 		}
 	}

@@ -25,6 +25,8 @@ type Usage struct {
 	// RSS is the resident memory in bytes, and PeakRSS is its peak. For several processes, PeakRSS is
 	// the sum of their peaks.
 	RSS, PeakRSS int64
+	// Anonymous is the part of RSS that no file backs. It leaves out the pages of the program.
+	Anonymous int64
 	// Written is the number of bytes written to disk so far, or -1 if unknown.
 	Written int64
 }
@@ -33,6 +35,7 @@ func (u *Usage) add(other Usage) {
 	u.CPU += other.CPU
 	u.Switches += other.Switches
 	u.RSS += other.RSS
+	u.Anonymous += other.Anonymous
 	u.PeakRSS += other.PeakRSS
 	if other.Written < 0 || u.Written < 0 {
 		u.Written = -1
@@ -129,6 +132,7 @@ func One(pid int) (Usage, error) {
 	}
 	// Sizes are in KiB. A kernel thread or a zombie has none.
 	usage.RSS = max(number(status, "VmRSS:"), 0) << 10
+	usage.Anonymous = max(number(status, "RssAnon:"), 0) << 10
 	usage.PeakRSS = max(number(status, "VmHWM:"), 0) << 10
 	usage.Written, usage.Switches = writtenBytes(pid), switches(pid)
 	return usage, nil

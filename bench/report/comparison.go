@@ -47,6 +47,8 @@ var Figures = []Figure{
 	{"switches/s, no client", "idle_switches", func(r Report) float64 { return r.Alone.SwitchRate() }, "%.0f"},
 	{"memory MiB, no client", "idle_mib", func(r Report) float64 { return r.Alone.MiB() }, "%.0f"},
 	{"memory MiB, idle clients", "connected_mib", func(r Report) float64 { return r.Connected.MiB() }, "%.0f"},
+	{"data MiB, no client", "idle_data_mib", func(r Report) float64 { return mebibytes(r.Alone.Anonymous) }, "%.1f"},
+	{"data MiB, idle clients", "connected_data_mib", func(r Report) float64 { return mebibytes(r.Connected.Anonymous) }, "%.1f"},
 	{"memory MiB, peak", "peak_mib", func(r Report) float64 { return mebibytes(r.PeakRSS) }, "%.0f"},
 	{"memory MiB, after load", "rested_mib", func(r Report) float64 { return mebibytes(r.RestedRSS) }, "%.0f"},
 	{"allocations/msg", "allocations", Report.AllocationsPerMessage, "%.2f"},

@@ -15,6 +15,8 @@ type Idle struct {
 	Switches int64
 	// RSS is the memory at the end of the measurement, in bytes.
 	RSS int64
+	// Anonymous is RSS without the pages of the program and of other files.
+	Anonymous int64
 }
 
 // Percent returns the CPU time as a percentage of one core, or a negative number if unknown.
