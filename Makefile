@@ -54,9 +54,9 @@ build: ## build the static binary ./mirrormq
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./internal/systemtest/upgrade ./cli/internal/serve ./log ./bench ./elect ./queue
+SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./cli/internal/serve ./log ./bench ./elect ./queue
 # `make suite NAME=system` and `make check` run these packages.
-OTHER_TESTS := ./internal/systemtest/testcluster ./internal/systemtest/crashtest ./internal/systemtest/install ./internal/lint/...
+OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
 LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsCutOff
 # The compiler and the linker save a fifth of their time if they collect garbage less often.
