@@ -21,14 +21,18 @@ func (x *ctl) write(items []gjson.Result, columns []column) error {
 	switch formatter := cmp.Or(x.options["formatter"], "table"); formatter {
 	case "json":
 		return x.writeJSON(items, columns)
-	case "csv", "table":
-		return x.writeTable(items, columns, formatter == "csv")
+	case "table":
+		return x.writeTable(items, columns, "\t", ui.VisibleCell) // A tab in a name must not start a new column.
+	case "csv":
+		return x.writeTable(items, columns, ",", spreadsheetCell)
+	case "raw_csv":
+		return x.writeTable(items, columns, ",", quotedCell)
 	case "pretty_table":
 		return x.writeBoxes(items, columns)
 	case "erlang":
 		return x.writeTerms(items, columns)
 	default:
-		return fail(exitUsage, "Formatter %s is not supported: table, pretty_table, csv, json or erlang", formatter)
+		return fail(exitUsage, "Formatter %s is not supported: table, pretty_table, csv, raw_csv, json or erlang", formatter)
 	}
 }
 
@@ -50,7 +54,7 @@ func (x *ctl) writeJSON(items []gjson.Result, columns []column) error {
 	return err
 }
 
-func (x *ctl) writeTable(items []gjson.Result, columns []column, asCSV bool) error {
+func (x *ctl) writeTable(items []gjson.Result, columns []column, separator string, escape func(string) string) error {
 	var rows [][]string
 	if x.headers && len(items) > 0 {
 		var names []string
@@ -66,23 +70,39 @@ func (x *ctl) writeTable(items []gjson.Result, columns []column, asCSV bool) err
 		}
 		rows = append(rows, row)
 	}
-	separator := "\t"
-	if asCSV {
-		separator = ","
-	}
 	for _, row := range rows {
 		for i := range row {
-			if asCSV { // Every cell is quoted.
-				row[i] = `"` + strings.ReplaceAll(row[i], `"`, `""`) + `"`
-			} else {
-				row[i] = ui.VisibleCell(row[i]) // A tab in a name must not start a new column.
-			}
+			row[i] = escape(row[i])
 		}
 		if _, err := io.WriteString(x.out, strings.Join(row, separator)+"\n"); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func quotedCell(text string) string { return `"` + strings.ReplaceAll(text, `"`, `""`) + `"` }
+
+// spreadsheetCell returns a cell of CSV that neither a terminal nor a spreadsheet executes. Any client can choose
+// a name, and quotes alone don't stop a formula.
+func spreadsheetCell(text string) string {
+	text = ui.VisibleCell(text)
+	if isFormula(text) {
+		text = "'" + text
+	}
+	return quotedCell(text)
+}
+
+// isFormula reports whether a spreadsheet may compute the text. Some trim blanks, or accept full-width signs.
+func isFormula(text string) bool {
+	first, _ := utf8.DecodeRuneInString(strings.TrimSpace(text))
+	isNegativeNumber := first == '-' && gjson.Valid(text)
+	return strings.ContainsRune("=+-@＝＋－＠", first) && !isNegativeNumber
+}
+
+// isForPrograms reports whether a formatter's output must have no status lines.
+func isForPrograms(formatter string) bool {
+	return formatter == "json" || formatter == "csv" || formatter == "raw_csv"
 }
 
 // formatCell formats a value as in RabbitMQ's tables: [a, b] for a list, [{"key",value}] for an

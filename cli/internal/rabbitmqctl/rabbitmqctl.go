@@ -140,7 +140,7 @@ func Run(ctx context.Context, name string, args []string, in io.Reader, out, err
 	}
 	x := &ctl{
 		name: name, broker: cmp.Or(options["node"], hostName()), in: in, out: ui.Escaping(out), styled: out, err: errOut, options: options,
-		quiet: options["quiet"]+options["silent"] != "" || options["formatter"] == "json" || options["formatter"] == "csv", headers: options["silent"]+options["no-table-headers"] == "",
+		quiet: options["quiet"]+options["silent"] != "" || isForPrograms(options["formatter"]), headers: options["silent"]+options["no-table-headers"] == "",
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

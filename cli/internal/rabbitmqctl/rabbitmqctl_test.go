@@ -142,7 +142,7 @@ func TestNamesAreEscapedOnTerminalsOnly(t *testing.T) {
 		"/api/vhosts": list, "/api/definitions": `{"vhosts":` + list + `}`, "/api/nodes": `[{"name":"b1"}]`, "/api/overview": `{"cluster_name":` + string(name) + `}`,
 	}))
 	for _, line := range []string{
-		"rabbitmqctl list_vhosts --formatter csv", "rabbitmqctl list_vhosts --formatter json", "rabbitmqctl export_definitions -",
+		"rabbitmqctl list_vhosts --formatter raw_csv", "rabbitmqctl list_vhosts --formatter json", "rabbitmqctl export_definitions -",
 		"rabbitmqctl cluster_status", "rabbitmqctl cluster_status --formatter json", "vhost list --json", "definitions export",
 	} {
 		terminal := &ui.Frame{}

@@ -53,9 +53,9 @@ func Visible(text string) string {
 	return b.String()
 }
 
-// VisibleCell is like Visible, but also escapes newlines and tabs for use in a table.
+// VisibleCell is like Visible, but also escapes line endings and tabs for use in a table.
 func VisibleCell(text string) string {
-	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(Visible(text))
+	return strings.NewReplacer("\n", `\n`, "\r", `\u000d`, "\t", `\t`).Replace(Visible(text))
 }
 
 // Escaping returns a writer that applies Visible, if w is a terminal. Otherwise it returns w
