@@ -215,6 +215,9 @@ func TestTheAPIListsAConnectionsLimits(t *testing.T) {
 	if len(list) != 1 || list[0].ContainerID != "app" || list[0].FrameMax != 4096 || list[0].ChannelMax != 63 || list[0].Timeout != 50 {
 		t.Errorf("got %+v, want the container app with frames of 4096 bytes, channels up to 63 and a timeout of 50 s", list)
 	}
+	if found := bt.Get[struct{ Items []any }](t, b, "connections/username/guest?page=1&client_names=true&name=app"); len(found.Items) != 1 {
+		t.Errorf("the search for the container id found %v, want the connection", found.Items)
+	}
 }
 
 func TestASubscriberWithoutCreditIsToldAndDisconnected(t *testing.T) {

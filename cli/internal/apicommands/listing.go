@@ -39,6 +39,11 @@ func (l *listing[T]) list(ctx context.Context, c *cli.Context, a *api.Client) er
 	if vhost := c.String("vhost"); vhost != "" {
 		path += "/" + url.PathEscape(vhost)
 	}
+	return l.listAt(ctx, c, a, path)
+}
+
+// listAt prints the list at a path of the API.
+func (l *listing[T]) listAt(ctx context.Context, c *cli.Context, a *api.Client, path string) error {
 	raw := []json.RawMessage{}
 	if err := a.Get(ctx, path, &raw); err != nil {
 		return err

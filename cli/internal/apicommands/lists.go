@@ -1,11 +1,14 @@
 package apicommands
 
 import (
+	"context"
+	"net/url"
 	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -62,17 +65,28 @@ func BindingCommand() *cli.Command {
 // ConnectionCommand returns the command "connection".
 func ConnectionCommand() *cli.Command {
 	connections := listing[apitypes.Connection]{
-		"connections", false, []string{"BROKER", "NAME", "USER", "VHOST", "STATE", "TLS"},
+		"connections", false, []string{"BROKER", "NAME", "USER", "VHOST", "STATE", "TLS", "PROTOCOL", "CONTAINER"},
 		func(n *apitypes.Connection) []string {
 			name := n.Name
 			if n.UserName != "" {
 				name += " (" + n.UserName + ")"
 			}
-			return []string{ui.PrintableName(n.Node), ui.PrintableName(name), ui.PrintableName(n.User), ui.PrintableName(n.Vhost), n.State, strconv.FormatBool(n.TLS)}
+			return []string{
+				ui.PrintableName(n.Node), ui.PrintableName(name), ui.PrintableName(n.User), ui.PrintableName(n.Vhost), n.State, strconv.FormatBool(n.TLS),
+				orDash(n.Protocol), ui.PrintableName(orDash(n.ContainerID)),
+			}
 		},
 		func(n *apitypes.Connection) string { return n.Node + " " + n.Name },
 	}
-	return noun("connection", "list the clients' connections", connections.command())
+	list := connections.command()
+	list.Flags = append(list.Flags, &cli.StringFlag{Name: "user", Usage: "limit the list to the connections of `USER`"})
+	list.Action = listAction(func(ctx context.Context, c *cli.Context, a *api.Client) error {
+		if user := c.String("user"); user != "" {
+			return connections.listAt(ctx, c, a, "connections/username/"+url.PathEscape(user))
+		}
+		return connections.list(ctx, c, a)
+	})
+	return noun("connection", "list the clients' connections", list)
 }
 
 // ChannelCommand returns the command "channel".

@@ -29,7 +29,10 @@ func QueuesCommand() *cli.Command {
    mirrormq queues
    mirrormq queues --vhost /
    mirrormq queues orders --json`,
-		Flags: api.Flags(&cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`; defaults to / if NAME is given"}),
+		Flags: api.Flags(
+			&cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`; defaults to / if NAME is given"},
+			&cli.StringFlag{Name: "columns", Usage: "show only the columns with these `TITLES`, such as name,ready"},
+		),
 		Action: func(c *cli.Context) error {
 			return api.With(c, func(ctx context.Context, a *api.Client) error { return queues(ctx, c, a) })
 		},
@@ -42,6 +45,9 @@ func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
 	}
 	if c.NArg() == 1 && c.Args().First() == "" {
 		return exit.Usagef("the queue's name is empty")
+	}
+	if c.IsSet("columns") && c.Bool("json") {
+		return exit.Usagef("--columns applies to the table, not to --json")
 	}
 	path, vhost := "queues", c.String("vhost")
 	if vhost == "" && c.NArg() == 1 {
@@ -76,6 +82,14 @@ func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
 		ui.Say(c, "no queues; create one with: mirrormq queue declare NAME")
 		return nil
 	}
+	if c.IsSet("columns") {
+		return printColumns(c, queueTable(list, true), strings.Split(c.String("columns"), ","))
+	}
+	return printQueues(c, queueTable(list, false))
+}
+
+// queueTable returns a header, and a row for each queue. Unless whole is set, it omits the unused optional columns.
+func queueTable(list []apitypes.Queue, whole bool) [][]string {
 	var rows [][]string
 	for i := range list {
 		q := &list[i]
@@ -87,18 +101,48 @@ func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
 	}
 	header := []string{"VHOST", "NAME", "TYPE", "STATE", "READY", "UNACKED", "SIZE", "CONSUMERS", "PUBLISH/S", "DELIVER/S", "ACK/S", "LEADER"}
 	for _, column := range optionalColumns {
-		if slices.ContainsFunc(list, func(q apitypes.Queue) bool { return column.value(&q) != 0 }) {
+		if whole || slices.ContainsFunc(list, func(q apitypes.Queue) bool { return column.value(&q) != 0 }) {
 			header = append(header, column.title)
 			for i := range list {
 				rows[i] = append(rows[i], column.format(column.value(&list[i])))
 			}
 		}
 	}
-	return printQueues(c, append([][]string{header}, rows...))
+	return append([][]string{header}, rows...)
+}
+
+// printColumns prints the columns with the given titles, in that order. The table's first row is the header.
+func printColumns(c *cli.Context, table [][]string, titles []string) error {
+	chosen := make([][]string, len(table))
+	for _, title := range titles {
+		column := slices.Index(table[0], strings.ToUpper(strings.TrimSpace(title)))
+		if column < 0 {
+			return exit.Usagef("there is no column %q: choose from %s", title, strings.ToLower(strings.Join(table[0], ", ")))
+		}
+		for i, row := range table {
+			chosen[i] = append(chosen[i], row[column])
+		}
+	}
+	return ui.Table(c.App.Writer, chosen[0], chosen[1:])
+}
+
+// minNameWidth is how much of a name even a narrow terminal shows.
+const minNameWidth = 20
+
+// cutNames shortens the names that make a table too wide, and reports whether there were any. Otherwise one long
+// name would wrap every row.
+func cutNames(table [][]string, width int) bool {
+	column, widths := slices.Index(table[0], "NAME"), ui.ColumnWidths(table)
+	others := ui.LineWidth(widths) - widths[column]
+	room := max(width-others, minNameWidth)
+	for _, row := range table {
+		row[column] = ui.Cut(row[column], room)
+	}
+	return widths[column] > room
 }
 
 // printQueues prints the table of queues, whose first row is the header. On a narrow terminal it leaves
-// out the columns that say least.
+// out the columns that say least, and then shortens long names.
 func printQueues(c *cli.Context, table [][]string) error {
 	var hidden []string
 	if ui.IsTerminal(c.App.Writer) {
@@ -110,12 +154,16 @@ func printQueues(c *cli.Context, table [][]string) error {
 				expendable = append(expendable, title)
 			}
 		}
-		expendable = append(expendable, "LEADER", "ACK/S", "DUE-IN", "KEYS-HELD", "SIZE", "TYPE", "RETRIED", "DUPLICATES", "TIMEOUTS")
-		hidden = ui.Narrow(table, ui.SizeOf(c.App.Writer).Width, expendable)
+		expendable = append(expendable, "LEADER", "ACK/S", "DUE-IN", "KEYS-HELD", "SIZE", "TYPE", "RETRIED", "DUPLICATES", "TIMEOUTS", "DELIVER/S", "PUBLISH/S")
+		width := ui.SizeOf(c.App.Writer).Width
+		hidden = ui.Narrow(table, width, expendable)
+		if cutNames(table, width) {
+			hidden = append(hidden, "whole names")
+		}
 	}
 	err := ui.Table(c.App.Writer, table[0], table[1:])
 	if len(hidden) > 0 {
-		ui.Say(c, "a wider terminal also shows %s", strings.Join(hidden, ", "))
+		ui.Say(c, "a wider terminal also shows %s; or choose with --columns", strings.Join(hidden, ", "))
 	}
 	return err
 }

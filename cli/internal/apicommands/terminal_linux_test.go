@@ -24,8 +24,15 @@ func TestATerminalAsksBeforeAPolicyDropsMessages(t *testing.T) {
 func TestTheListOfQueuesFitsTheTerminal(t *testing.T) {
 	run := startShell(t)
 	run("publish --declare orders-of-europe x --delay 1h").Want(t, exit.OK)
+	run("queue declare "+strings.Repeat("long", 25)).Want(t, exit.OK)
 	text := clitest.OnTerminal(t, `NO_COLOR=1 "$0" queue list`, "") // A terminal without a size counts as 80 columns wide.
 	if header, _, _ := strings.Cut(text, "\r\n"); len(header) > 80 || !strings.Contains(header, "DELAYED") || !strings.Contains(text, "also shows VHOST") {
 		t.Errorf("got\n%s\nwant at most 80 columns, the delayed messages, and a note", text)
 	}
+	if !strings.Contains(text, "orders-of-europe ") || !strings.Contains(text, "…") || !strings.Contains(text, "whole names") {
+		t.Errorf("got\n%s\nwant only the long name cut, and a note", text)
+	}
+	run("queue list --columns delayed,retried,name").WantOut(t,
+		"DELAYED  RETRIED  NAME\n0        0        "+strings.Repeat("long", 25)+"\n1        0        orders-of-europe\n")
+	run("queue list --columns nmae").Want(t, exit.Usage, "choose from vhost, name")
 }

@@ -76,9 +76,14 @@ func listConnectionsOf(protocol, id string) action {
 	return listOf(columns, id+" conn_name", func(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 		x.say("Listing %s connections ...", protocol)
 		items, _, err := x.connections(ctx)
+		items = slices.DeleteFunc(items, isOwnMQTT)
 		return slices.DeleteFunc(items, func(c gjson.Result) bool { return !strings.Contains(c.Get("protocol").Str, protocol) }), err
 	})
 }
+
+// isOwnMQTT reports whether a broker has opened the connection itself, for clean sessions or for a will. A client's
+// protocol has a version.
+func isOwnMQTT(c gjson.Result) bool { return c.Get("protocol").Str == "MQTT" }
 
 var listChannels = listOf(channelColumns, "pid user consumer_count messages_unacknowledged", fetchChannels)
 

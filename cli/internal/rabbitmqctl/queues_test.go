@@ -144,6 +144,7 @@ func TestAReplacedCommandFailsWithOneLine(t *testing.T) {
 
 func TestConnectionsAreListedByProtocol(t *testing.T) {
 	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, map[string]string{"/api/connections": `[{"name":"a","protocol":"AMQP 0-9-1"},
+{"name":"MQTT clean sessions","protocol":"MQTT"},
 {"name":"m","protocol":"Web MQTT 5.0","client_properties":{"client_id":"lamp"}},{"name":"s","protocol":"STOMP 1.2","user":"app"}]`}))
 	run(t, "rabbitmqctl list_mqtt_connections").WantOut(t, "Listing MQTT connections ...\nclient_id\tconn_name\nlamp\tm\n")
 	run(t, "rabbitmqctl -s list_stomp_connections conn_name user").WantOut(t, "s\tapp\n")

@@ -71,7 +71,7 @@ func writeRaw(w http.ResponseWriter, status int, body []byte) {
 const clientNames = "client_names"
 
 // givenNames lists the JSON paths at which the API's objects hold client-provided names.
-var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
+var givenNames = []string{"user_provided_name", "container_id", "connection_details.user_provided_name", "channel_details.user_provided_name"}
 
 // writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
 // fields to sort on. The last of these fields must hold the item's name.
