@@ -22,7 +22,7 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 // each look takes a lock.
 func (ch *Channel) noteUnroutable(r *route) {
 	c := ch.conn
-	if r.counts == nil || c.link || isReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
+	if r.counts == nil || c.link || ch.incoming.retained || isReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
 		return
 	}
 	exchange, key, details := string(r.exchange), string(r.key), ch.details()

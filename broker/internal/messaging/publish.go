@@ -31,6 +31,7 @@ const (
 type incoming struct {
 	expects   Part
 	mandatory bool
+	retained  bool // see SetRetained
 	route     *route
 	named     *route                   // the route, if it needs no refresh because it names its queue
 	blind     bool                     // the route may be outdated: see refresh.go
@@ -101,6 +102,10 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
 	return nil
 }
+
+// SetRetained says whether the protocol keeps the begun publish for later subscribers. Such a message needs no
+// attention if it reaches no queue. REQUIRES: the channel expects PropertiesPart.
+func (ch *Channel) SetRetained(retained bool) { ch.incoming.retained = retained }
 
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
 // A route that depends on more than the key counts, as with a federated exchange.

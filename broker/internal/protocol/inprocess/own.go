@@ -63,20 +63,22 @@ func (c *Client) Close() {
 
 // Store publishes a message, and waits until its queues have stored it. No alarm holds it up, so use it only for a
 // message that the broker has accepted earlier. The caller must have checked the sizes of the key and the properties.
+// For the last argument, see messaging.Channel.SetRetained.
 //
 // Store returns ErrNotConfirmed if the message is in doubt, and wraps ErrRefused after a refusal.
-func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body []byte) error {
+func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool) error {
 	var outcome error = ErrNotConfirmed
 	_ = c.do(nil, func() error { // Its error would only say that the connection has ended, before or after the outcome.
-		outcome = c.store(exchange, key, properties, body)
+		outcome = c.store(exchange, key, properties, body, retained)
 		return nil
 	})
 	return outcome
 }
 
-func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body []byte) error {
+func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool) error {
 	err := c.channel.BeginPublish(exchange, key, false)
 	if err == nil {
+		c.channel.SetRetained(retained)
 		err = c.addContent(properties, body)
 	}
 	if err != nil {

@@ -78,11 +78,11 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		return err
 	}
 	if c.batch.isEmpty() { // This saves the closure's memory.
-		return c.route(m.topic, properties, m.payload, a)
+		return c.route(m.topic, properties, m.payload, m.retain, a)
 	}
 	c.batch.messages++
-	topic, payload, later := m.topic, m.payload, a
-	return c.inOrder(func() error { return c.route(topic, properties, payload, later) })
+	topic, payload, retained, later := m.topic, m.payload, m.retain, a
+	return c.inOrder(func() error { return c.route(topic, properties, payload, retained, later) })
 }
 
 func (c *connection) resolveAlias(p *mqtt.Publish) error {
@@ -221,7 +221,7 @@ func (c *connection) retain(m *message, a *answer) error {
 }
 
 // route publishes a message to the exchange. Its confirm is the answer, if the packet has an id.
-func (c *connection) route(topic []byte, properties amqp.RawProperties, payload []byte, a answer) (err error) {
+func (c *connection) route(topic []byte, properties amqp.RawProperties, payload []byte, retained bool, a answer) (err error) {
 	ch := c.Plain
 	if a.id != 0 {
 		if c.State() != messaging.Running {
@@ -236,10 +236,10 @@ func (c *connection) route(topic []byte, properties amqp.RawProperties, payload 
 		ch = c.confirmed.Channel
 		c.answers.due.Add(a)
 	}
-	return c.publishOn(ch, topic, properties, payload)
+	return c.publishOn(ch, topic, properties, payload, retained)
 }
 
-func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties amqp.RawProperties, payload []byte) error {
+func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties amqp.RawProperties, payload []byte, retained bool) error {
 	if !ch.IsOpen() && !ch.TakesLatePublishes() {
 		return nil
 	}
@@ -249,6 +249,7 @@ func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties a
 		return errFormChanged
 	}
 	if err == nil {
+		ch.SetRetained(retained)
 		err = ch.SetProperties(properties, uint64(len(payload)))
 	}
 	if err == nil && len(payload) > 0 {

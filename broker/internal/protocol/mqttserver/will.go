@@ -38,6 +38,8 @@ type will struct {
 	user            string // "" if the check at CONNECT is the only one
 	form            devices.KeyForm
 	key             []byte
+
+	isRetained bool // retainWill has stored it
 }
 
 // parseWill returns nil if the session has no will.
@@ -145,6 +147,7 @@ func (s *Server) retainWill(ctx context.Context, held *devices.Session, w *will)
 			"vhost", w.vhost, "topic", string(w.topic))
 		return nil, nil
 	}
+	w.isRetained = err == nil
 	if err == nil && t != nil {
 		t.await()
 	}
@@ -159,7 +162,7 @@ func (s *Server) routeWill(ctx context.Context, w *will) error {
 	defer client.Close()
 	// Only a will of QoS 2 has a uid. It is then a producer's one message, so that a second attempt adds no copy.
 	producer, sequence := w.uid, min(w.uid, 1)
-	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload)
+	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload, w.isRetained)
 	switch {
 	case errors.Is(err, inprocess.ErrRefused):
 		s.refuseWill(w, err)
