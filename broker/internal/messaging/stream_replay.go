@@ -70,12 +70,14 @@ func (r *replay) giveWay(ctx context.Context, s *Service, offset, end uint64) {
 	r.paidTill = now.Add(pause)
 	if pause > 0 {
 		_ = base.Sleep(ctx, pause) // The pump checks ctx.
+		s.replays.paused.Add(int64(time.Since(now)))
 	}
 }
 
 // replays is what a broker's replays share. Safe for concurrent use.
 type replays struct {
 	pausing atomic.Int64 // A limited replay pauses most of the time, so this counts those that share the rate.
+	paused  atomic.Int64 // the sum of all pauses, in nanoseconds
 	mu      struct {
 		sync.Mutex
 		enqueues uint64    // Config.Enqueues at the last check

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // chunkMessages is the number of messages in each chunk of a madeStream. They fill several limited batches.
@@ -105,6 +106,20 @@ func TestReplaysShareALimitedRateWhileQueuesAreUsed(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheTotalsCountAReplaysPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const length = 10 * chunkMessages
+		service, began := withBusyQueues(), time.Now()
+		readMade(t, service, &madeStream{end: length}, length)
+		service.connections = new(connections)
+		var totals figures.Totals
+		service.Count(&totals)
+		if want := time.Since(began).Seconds(); totals.ReplayPauses != want || want == 0 { // Only pauses take time here.
+			t.Errorf("got pauses of %v s, want %v s, and more than 0", totals.ReplayPauses, want)
+		}
+	})
 }
 
 func TestOtherReadersOfStreamsNeverPause(t *testing.T) {

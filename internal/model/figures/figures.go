@@ -103,6 +103,7 @@ type Totals struct {
 
 	ExchangeTypes map[string]ExchangeTraffic // by type; AMQP's own types are not counted
 	Replayed      uint64                     // messages copied from recent histories to new bindings
+	ReplayPauses  float64                    // seconds for which the replays of streams have given way to queues
 	// SlowSubscribers counts the subscribers that the broker has disconnected at their bound, and SlowMessages their messages.
 	SlowSubscribers, SlowMessages uint64
 

@@ -173,6 +173,7 @@ var table = []family{
 		{counter, "log_compactions_total", "", "Segments that compaction has dropped.", one(func(s *snapshot) uint64 { return s.log().Compactions })},
 		{gauge, "stream_disk_bytes", "", "Bytes of the streams' files on disk.", one(func(s *snapshot) int64 { return s.log().StreamBytes })},
 		{counter, "stream_files_damaged_total", "", "Times that a stream's file was found damaged or missing. The count keeps rising while no other copy has the data.", one(func(s *snapshot) uint64 { return s.log().StreamDamage })},
+		{counter, "stream_replay_paused_seconds_total", "", "Time for which replays of streams have paused for queues, summed over the readers.", total(func(t totals) float64 { return t.ReplayPauses })},
 		{gauge, "stream_missing_messages", "", "Messages of this broker's streams that no running copy has.", one(func(s *snapshot) uint64 { return s.log().StreamMissing })},
 		{gauge, "vhosts", "", "Virtual hosts.", total(func(t totals) int { return t.Vhosts })},
 		{gauge, "exchanges", "", "Exchanges of all vhosts.", total(func(t totals) int { return t.Exchanges })},
