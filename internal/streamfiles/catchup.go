@@ -31,17 +31,53 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 			return err
 		}
 		c.await(streams)
-		for q, s := range base.InKeyOrder(streams) {
-			for _, g := range s.Segments {
-				key := segmentKey{q, g.First}
-				have, _ := c.listed(key)
-				if err := c.fill(ctx, key, have, g, purpose{index: index, needsAll: true}, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
-					return err
-				}
-			}
+		defer c.setProgress(Progress{})
+		if err := c.fillAll(ctx, streams, index); err != nil {
+			return err
 		}
 		return c.Sync()
 	})
+}
+
+// fillAll fetches what the files lack of a checkpoint's segments, and notes its progress.
+func (c *Copy) fillAll(ctx context.Context, streams Streams, index uint64) error {
+	var before, total uint64 // the bytes of the finished segments, and of all
+	for _, s := range streams {
+		for _, g := range s.Segments {
+			total += g.Bytes
+		}
+	}
+	reached := func(position uint64) { c.setProgress(Progress{Done: before + position, Total: total}) }
+	why := purpose{index: index, needsAll: true, reached: reached}
+	for q, s := range base.InKeyOrder(streams) {
+		for _, g := range s.Segments {
+			key := segmentKey{q, g.First}
+			have, _ := c.listed(key)
+			reached(have.Bytes)
+			if err := c.fill(ctx, key, have, g, why, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
+				return err
+			}
+			before += g.Bytes
+		}
+	}
+	return nil
+}
+
+// Progress says how many bytes of a checkpoint's streams a catch-up has passed. Invariant: Done <= Total.
+type Progress struct{ Done, Total uint64 }
+
+// Progress returns the progress of the running CatchUp, or the zero value.
+func (c *Copy) Progress() Progress {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.copying
+}
+
+func (c *Copy) setProgress(p Progress) {
+	p.Done = min(p.Done, p.Total) // A fetch can return chunks that are newer than the checkpoint.
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.copying = p
 }
 
 // beginCatchUp queues the removal of all that a checkpoint doesn't have. It returns false if the log has

@@ -2,6 +2,7 @@ package streamfiles
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io/fs"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 )
@@ -71,6 +73,24 @@ func TestCatchUpFetchesOnlyWhatIsMissing(t *testing.T) {
 	b.expectFetched(18)
 	b.add(1)
 	b.expectFilesOf(peer)
+}
+
+func TestCatchUpShowsItsProgressWhileItRuns(t *testing.T) {
+	b, peer := newBroker(t, 1), newBroker(t, 5)
+	b.setPeer(peer)
+	var got, want []Progress
+	b.config.Fetch = func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error) {
+		got = append(got, b.Progress())
+		q.MaxBytes = 1
+		return b.fetch(ctx, g, q, index)
+	}
+	b.catchUp(peer.checkpoint())
+	for have := uint64(1); have < 5; have++ {
+		want = append(want, Progress{Done: have * chunkBytes, Total: 5 * chunkBytes})
+	}
+	if !slices.Equal(got, want) || b.Progress() != (Progress{}) {
+		t.Errorf("got %v and then %v, want %v and then none", got, b.Progress(), want)
+	}
 }
 
 func TestCatchUpSkipsASegmentThatIsRemovedMeanwhile(t *testing.T) {

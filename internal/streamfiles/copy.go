@@ -55,8 +55,9 @@ type Copy struct {
 
 	mu struct {
 		sync.Mutex
-		streams Streams // what is written, and so can be read
-		awaited Streams // the lists of a catch-up that has begun, until the copy changes in another way
+		streams Streams  // what is written, and so can be read
+		awaited Streams  // the lists of a catch-up that has begun, until the copy changes in another way
+		copying Progress // of the running catch-up
 		gaps    map[segmentKey][]chunks.Gap
 		index   uint64 // the newest entry of the log whose changes are written or queued
 		waiting map[entry.QueueID]chan struct{}

@@ -32,6 +32,8 @@ type purpose struct {
 	index uint64 // the index of a catch-up's checkpoint
 	// needsAll is set if success lets the group delete another copy. A gap then needs the answers of all copies.
 	needsAll bool
+	// reached is told each position up to which the segment is filled. It may be nil.
+	reached func(position uint64)
 }
 
 // Complete reads all segments, and repairs them. After it has succeeded, no other copy has a chunk that
@@ -231,6 +233,9 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		}
 		buffer = run.Data
 		q.Offset, q.Hint = run.Tail()
+		if why.reached != nil {
+			why.reached(q.Hint.Position)
+		}
 	}
 	c.noteGaps(key, have.Bytes, want.Bytes, gaps)
 	return nil

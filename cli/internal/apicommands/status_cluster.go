@@ -41,6 +41,9 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	if changes := describeChanges(v); changes != "" {
 		p.Line("Changing     %s", changes)
 	}
+	for _, line := range describeCopying(nodes) {
+		p.Line("Copying      %s", line)
+	}
 	for _, line := range waits(v) {
 		p.Line("Waiting      %s", line)
 	}

@@ -113,6 +113,9 @@ func (v *watchedStatus) totals() []pictureLine {
 		if changes := describeChanges(v.cluster); changes != "" {
 			add("Changing  %s", changes)
 		}
+		for _, line := range describeCopying(v.nodes) {
+			add("Copying   %s", line)
+		}
 		for _, line := range waits(v.cluster) {
 			add("Waiting   %s", line)
 		}

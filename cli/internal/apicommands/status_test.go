@@ -2,6 +2,7 @@ package apicommands
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -37,6 +38,21 @@ func TestStatusNamesTheGapsInStreams(t *testing.T) {
 	for _, want := range []string{"DAMAGED: no running copy has 5 messages", `stream "s" in vhost "/" lacks the offsets 10 to 14`} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("got\n%s\nwant %q in it", out.String(), want)
+		}
+	}
+}
+
+func TestStatusShowsHowFarABrokerHasCopiedStreams(t *testing.T) {
+	log := &apitypes.Log{StreamCopying: []apitypes.StreamCopying{{Group: 2, Copied: 300 << 20, Total: 900 << 20}}}
+	v := &statusView{cluster: &apitypes.Cluster{}, nodes: []apitypes.Node{{Name: "b1"}, {Name: "b3", Log: log}}}
+	var out strings.Builder
+	if err := printCluster(&out, v.cluster, v.nodes, time.Now(), 0); err != nil {
+		t.Fatal(err)
+	}
+	watched := watchedStatus{statusView: v}
+	for _, got := range []string{out.String(), fmt.Sprint(watched.totals())} {
+		if want := "the streams of group 2 to b3: 300 MiB of 900 MiB"; !strings.Contains(got, want) {
+			t.Errorf("got\n%s\nwant %q in it", got, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // waits returns one line for each obstacle that makes a cluster change wait. The line also says how
@@ -20,6 +21,20 @@ func waits(v *apitypes.Cluster) []string {
 		lines = append(lines, brokerWaits(v, &v.Brokers[i]))
 	}
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
+}
+
+// describeCopying returns a line for each group whose streams a broker is copying.
+func describeCopying(nodes []apitypes.Node) (lines []string) {
+	for i := range nodes {
+		if nodes[i].Log == nil {
+			continue
+		}
+		for _, c := range nodes[i].Log.StreamCopying {
+			lines = append(lines, fmt.Sprintf("the streams of group %d to %s: %s of %s",
+				c.Group, nodes[i].Name, bytesize.Format(int64(c.Copied)), bytesize.Format(int64(c.Total))))
+		}
+	}
+	return lines
 }
 
 // rebalancingWaits describes the obstacle to a group's move between brokers. It returns "" if the

@@ -80,6 +80,15 @@ type Log struct {
 	// StreamMissing counts the messages in the gaps of this broker's copies. StreamGaps lists the first gaps.
 	StreamMissing uint64      `json:"stream_missing_messages"`
 	StreamGaps    []StreamGap `json:"stream_gaps,omitempty"`
+	// StreamCopying lists the groups whose streams this broker is fetching from other brokers.
+	StreamCopying []StreamCopying `json:"stream_copying,omitempty"`
+}
+
+// StreamCopying is the progress of copying a group's streams. Invariant: Copied <= Total.
+type StreamCopying struct {
+	Group  uint32 `json:"group"`
+	Copied uint64 `json:"copied_bytes"`
+	Total  uint64 `json:"total_bytes"`
 }
 
 // StreamGap names consecutive messages that a stream lacks.

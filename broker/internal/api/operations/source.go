@@ -184,10 +184,13 @@ func (s *Source) Log() apitypes.Log {
 		return log
 	}
 	log.StreamDamage = s.Counters.StreamDamage.Load()
-	for _, g := range s.QueueGroups.All() {
+	for id, g := range s.QueueGroups.All() {
 		if files := g.Streams(); files != nil {
 			log.StreamBytes += files.Bytes()
 			s.addGaps(&log, files)
+			if p := files.Progress(); p.Total > 0 {
+				log.StreamCopying = append(log.StreamCopying, apitypes.StreamCopying{Group: uint32(id), Copied: p.Done, Total: p.Total})
+			}
 		}
 	}
 	return log
