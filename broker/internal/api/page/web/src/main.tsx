@@ -108,7 +108,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     <>
       <header class="top">
         <a class="brand" href={link(["queues"])}>
-          MirrorMQ <small>{cluster}</small>
+          MirrorMQ <small title={cluster}>{cluster}</small>
         </a>
         <nav aria-label="Pages">
           {pages.map(([path, title, current]) => (

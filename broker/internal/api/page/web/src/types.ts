@@ -161,6 +161,7 @@ export interface Connection {
   node: string;
   state: string;
   protocol: string;
+  container_id?: string;
   auth_mechanism: string;
   ssl: boolean;
   ssl_protocol: string | null;
@@ -396,7 +397,13 @@ export interface Node {
   disk_free_alarm: boolean;
   sockets_used?: number;
   sockets_total?: number;
-  log?: { disk_bytes: number; live_bytes: number; stream_bytes?: number };
+  log?: { disk_bytes: number; live_bytes: number; stream_bytes?: number; stream_copying?: StreamCopying[] };
+}
+
+export interface StreamCopying {
+  group: number;
+  copied_bytes: number;
+  total_bytes: number;
 }
 
 export interface Account {

@@ -123,6 +123,11 @@ test("many findings name their queues, offer a retry, and leave the queues in si
   assert.equal(await attention.getByRole("link", { name: "unread" }).count(), findings.length);
   const row = await page.getByRole("row", { name: /unread/ }).boundingBox();
   assert.ok(row && row.y + row.height < 768, `the first queue is at ${row?.y} px, want it on the first screen`);
+  const hidden = () => attention.getByRole("list").evaluate((list) => list.scrollHeight - list.clientHeight);
+  assert.equal(await hidden(), 0, "want no reason cut off");
+  await attention.getByRole("button", { name: "Show what to do" }).click();
+  await attention.getByText(advice).last().waitFor();
+  assert.equal(await hidden(), 0, "want no advice cut off");
   await attention.getByRole("link", { name: "Retry…" }).click();
   await page.getByRole("dialog").waitFor();
   await page.close();

@@ -1,4 +1,5 @@
 import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { count, duration, exchangeName, plural } from "../format";
 import { usePoll } from "../poll";
 import { link } from "../route";
@@ -166,20 +167,32 @@ function Row({ finding, ofQueue }: { finding: Finding; ofQueue?: boolean }) {
           </details>
         )}
         {!story && (ofQueue ? `${reasons[reason]?.[2] ?? reason}. ` : <Names finding={finding} />)}
-        <span class="muted">{advice}</span>
+        <span class="muted advice">{advice}</span>
       </div>
     </li>
   );
 }
 
-/** Findings frames the rows. Given their number, it keeps them low enough to leave the queues in sight. */
-const Findings = ({ rows, children }: { rows?: number; children: ComponentChildren }) => (
-  <div class={rows ? "attention low" : "attention"}>
-    <Section title="Needs attention" actions={!!rows && rows > 2 && <span class="muted">{rows} reasons</span>}>
-      <ul>{children}</ul>
-    </Section>
-  </div>
-);
+/** advisedRows is the most rows that show their advice without a click. */
+const advisedRows = 3;
+
+/** Findings frames the rows. It shows every row, but keeps many of them brief, to leave the queues in sight. */
+function Findings({ rows = 0, children }: { rows?: number; children: ComponentChildren }) {
+  const [advised, advise] = useState(false);
+  const many = rows > advisedRows;
+  const toggle = (
+    <button type="button" class="link" aria-expanded={advised} onClick={() => advise(!advised)}>
+      {advised ? "Hide" : "Show"} what to do
+    </button>
+  );
+  return (
+    <div class={many && !advised ? "attention brief" : "attention"}>
+      <Section title="Needs attention" actions={many && toggle}>
+        <ul>{children}</ul>
+      </Section>
+    </div>
+  );
+}
 
 /** NeedsAttention sums up what needs an operator, and says what to do. It shows nothing if all is well. */
 export function NeedsAttention() {

@@ -190,6 +190,14 @@ function BrokerCard({
           ["Disk free", n?.disk_free !== undefined && `${size(n.disk_free)} (alarm below ${size(n.disk_free_limit)})`],
           ["Log", n?.log && `${size(n.log.disk_bytes)}, ${size(n.log.live_bytes)} of it needed`],
           ["Streams", !!n?.log?.stream_bytes && size(n.log.stream_bytes)],
+          [
+            "Copying",
+            n?.log?.stream_copying?.map((c) => (
+              <div key={c.group}>
+                the streams of group {c.group}: {size(c.copied_bytes)} of {size(c.total_bytes)}
+              </div>
+            )),
+          ],
           ["Sockets", n?.sockets_total && `${count(n.sockets_used ?? 0)} of ${count(n.sockets_total)}`],
           ["Version", n?.version],
           ["Address", b.address],

@@ -3,7 +3,7 @@ import { at } from "../api";
 import { useApp } from "../app";
 import { count, duration, moment, rate, size } from "../format";
 import { usePoll } from "../poll";
-import { link, type Route } from "../route";
+import { amend, link, type Route } from "../route";
 import { type Column, Table } from "../table";
 import type { Channel, Connection as ConnectionInfo, Consumer, Overview } from "../types";
 import { Arguments, Badge, Empty, List, Loaded, Section } from "../ui";
@@ -11,7 +11,7 @@ import { ConnectionLink } from "./client";
 import { CloseConnection } from "./close";
 import { NameFilter, Paged, usePages } from "./paged";
 
-const given = (c: ConnectionInfo) => c.user_provided_name ?? "";
+const given = (c: ConnectionInfo) => c.user_provided_name || c.container_id || "";
 // The connections of links have no socket.
 const peer = (c: ConnectionInfo) => (c.peer_port ? `${c.peer_host}:${c.peer_port}` : "inside the broker");
 const client = (c: ConnectionInfo) =>
@@ -30,13 +30,15 @@ const columns: Column<ConnectionInfo>[] = [
     ),
   },
   { title: "User", sort: "user", ascending: true, cell: (c) => c.user },
+  { title: "Protocol", sort: "protocol", ascending: true, cell: (c) => <span class="unbroken">{c.protocol}</span> },
+  { title: "TLS", sort: "ssl", medium: true, cell: (c) => (c.ssl ? "yes" : "no") },
   { title: "Virtual host", sort: "vhost", ascending: true, wide: true, cell: (c) => c.vhost },
   {
     title: "State",
     sort: "state",
     cell: (c) => <Badge tone={c.state === "running" ? "good" : "warn"}>{c.state}</Badge>,
   },
-  { title: "Channels", sort: "channels", number: true, cell: (c) => count(c.channels) },
+  { title: "Channels", sort: "channels", number: true, medium: true, cell: (c) => count(c.channels) },
   {
     title: "From client",
     sort: "recv_oct_details.rate",
@@ -155,6 +157,9 @@ const kinds = { connections: "Connections", channels: "Channels", consumers: "Co
 
 export function Connections({ route }: { route: Route }) {
   const kind = (route.path[0] ?? "connections") as keyof typeof kinds;
+  const { rights } = useApp();
+  const filtersUsers = kind === "connections" && rights.monitors; // Other users see only their own connections.
+  const user = filtersUsers ? (route.query.get("user") ?? "") : "";
   return (
     <>
       <div class="bar">
@@ -167,9 +172,19 @@ export function Connections({ route }: { route: Route }) {
           ))}
         </nav>
         {kind !== "consumers" && <NameFilter query={route.query} />}
+        {filtersUsers && (
+          <input
+            type="search"
+            placeholder="Filter by user"
+            aria-label="Filter by user"
+            spellcheck={false}
+            value={user}
+            onInput={(e) => amend({ user: e.currentTarget.value, page: "" })}
+          />
+        )}
       </div>
       {kind === "connections" && (
-        <Listing key={kind} route={route} kind={kind} columns={columns} rowKey={(c) => c.name} />
+        <Listing key={kind} route={route} kind={kind} user={user} columns={columns} rowKey={(c) => c.name} />
       )}
       {kind === "channels" && (
         <Listing key={kind} route={route} kind={kind} columns={channelColumns} rowKey={(c) => c.name} />
@@ -190,24 +205,28 @@ export function Connections({ route }: { route: Route }) {
 function Listing<T>({
   route: { query },
   kind,
+  user,
   columns,
   rowKey,
 }: {
   route: Route;
   kind: keyof typeof kinds;
+  user?: string;
   columns: Column<T>[];
   rowKey: (row: T) => string;
 }) {
   const { rights } = useApp();
   return (
     <Paged
-      pages={usePages<T>(kind, query, { client_names: "true" })}
+      pages={usePages<T>(user ? at`connections/username/${user}` : kind, query, { client_names: "true" })}
       title={kinds[kind]}
       columns={columns}
       rowKey={rowKey}
       empty={(page) =>
         page.total_count > 0 ? (
           <Empty title="No name matches the filter." />
+        ) : user ? (
+          <Empty title={`“${user}” has no connections.`}>The filter needs the user's whole name.</Empty>
         ) : !rights.monitors ? (
           <Empty title={`You have no ${kind}.`}>You need the tag monitoring to see other users' clients.</Empty>
         ) : (
@@ -264,6 +283,7 @@ export function Connection({ route: { path } }: { route: Route }) {
                     ["Since", `${moment(c.connected_at)} (${duration(Date.now() - c.connected_at)})`],
                     ["Broker", c.node],
                     ["Protocol", `${c.protocol}${c.ssl ? ` with ${c.ssl_protocol}` : ", without TLS"}`],
+                    ["Container id", c.container_id],
                     ["Heartbeat", c.timeout ? `${c.timeout} s` : "none"],
                     ["Largest frame", size(c.frame_max)],
                     ["From the client", `${size(c.recv_oct)}, ${size(c.recv_oct_details.rate)}/s`],
