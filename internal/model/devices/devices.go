@@ -7,7 +7,7 @@
 // and bytes have their lengths first:
 //
 //	Change    client | IfHolder | parts | the parts that are set, in this order:
-//	          ID | Broker | Tidying (1 byte) | Expiry | Left,  Will | WillDelay,  Subscriptions,  Flights
+//	          ID | Broker | Tidying (1 byte) | Expiry | Left,  Will | WillDelay,  Subscriptions,  Flights,  User | Address
 //	Retained  Key | Expires | Message
 package devices
 
@@ -43,6 +43,14 @@ type Session struct {
 	WillDelay     uint32 // in seconds
 	Subscriptions []byte
 	Flights       []byte // the unfinished exchanges of QoS 2
+	Login
+}
+
+// Login describes a session's latest connection, for operators. It is zero if that began below
+// topology.DeviceControlLevel, or if the session comes from a backup.
+type Login struct {
+	User    string
+	Address string // the client's IP address
 }
 
 // Parts is a set of a session's parts.
@@ -54,7 +62,8 @@ const (
 	WillPart
 	SubscriptionsPart
 	FlightsPart
-	AllParts = 1<<iota - 1
+	LoginPart // only from topology.DeviceControlLevel on
+	AllParts  = 1<<iota - 1
 )
 
 // Change sets some parts of a session.
@@ -81,6 +90,9 @@ func (c *Change) Append(dst []byte) []byte {
 	if c.Parts&FlightsPart != 0 {
 		dst = varint.AppendBytes(dst, c.Flights)
 	}
+	if c.Parts&LoginPart != 0 {
+		dst = varint.AppendBytes(varint.AppendBytes(dst, c.User), c.Address)
+	}
 	return dst
 }
 
@@ -100,6 +112,9 @@ func ParseChange(r *varint.Reader) (c Change) {
 	}
 	if c.Parts&FlightsPart != 0 {
 		c.Flights = bytes.Clone(r.Bytes())
+	}
+	if c.Parts&LoginPart != 0 {
+		c.User, c.Address = r.Text(), r.Text()
 	}
 	return c
 }
@@ -152,7 +167,7 @@ const sessionSize, retainedSize = 256, 128
 
 // Size estimates the session's memory, in bytes.
 func (s *Session) Size() int64 {
-	return int64(sessionSize + len(s.Client) + len(s.Will) + len(s.Subscriptions) + len(s.Flights))
+	return int64(sessionSize + len(s.Client) + len(s.Will) + len(s.Subscriptions) + len(s.Flights) + len(s.User) + len(s.Address))
 }
 
 // Size estimates the message's memory, in bytes. m may be nil.
@@ -201,6 +216,9 @@ func (c *Change) resultOn(old *Session) (result *Session, applies bool) {
 	}
 	if c.Parts&FlightsPart != 0 {
 		next.Flights = c.Flights
+	}
+	if c.Parts&LoginPart != 0 {
+		next.Login = c.Login
 	}
 	if c.Parts == 0 || next.ID == 0 {
 		return nil, true

@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // MaxKey is the length of the longest routing key, in bytes.
@@ -85,25 +83,13 @@ func moveNamespace(dst, text []byte, dot, newDot string, separator byte) (_, res
 
 func isNumber(b []byte) bool { return len(b) > 0 && len(bytes.TrimLeft(b, "0123456789")) == 0 }
 
-// topic reads the message's topic from its envelope, which the MQTT server's doc.go draws.
-func (m *Retained) topic() string {
-	r := varint.NewReader(m.Message)
-	for range 3 {
-		r.Byte()
-	}
-	for range 4 {
-		r.Uvarint()
-	}
-	return r.Text()
-}
-
 // Rekey returns a vhost's retained messages in the same order, with their keys in this form. If a topic's key is too
 // long, or belongs to another topic too, Rekey returns only that topic.
 func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 	rekeyed = slices.Clone(all)
 	moved := map[string]*Retained{}
 	for i, m := range all {
-		topic := m.topic()
+		topic := m.Topic()
 		if strings.Contains(topic, ".") && f.Key(topic) != m.Key {
 			rekeyed[i] = &Retained{Key: f.Key(topic), Expires: m.Expires, Message: m.Message}
 			moved[rekeyed[i].Key] = rekeyed[i]
@@ -111,7 +97,7 @@ func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 	}
 	for _, m := range rekeyed {
 		if owner := moved[m.Key]; owner != nil && (owner != m || len(m.Key) > MaxKey) {
-			return nil, owner.topic()
+			return nil, owner.Topic()
 		}
 	}
 	return rekeyed, ""
@@ -121,7 +107,7 @@ func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 // own has the names of the session's own queues.
 func (s *Session) BoundFilters(own [2]string) iter.Seq2[string, string] {
 	return func(yield func(queue, filter string) bool) {
-		for filter, qos := range s.filters() {
+		for filter, qos := range s.Filters() {
 			queue := own[min(qos, 1)]
 			if rest, isShared := strings.CutPrefix(filter, SharePrefix); isShared {
 				queue = SharedQueue(filter)

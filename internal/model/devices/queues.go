@@ -59,8 +59,8 @@ func IsSharedQueue(name string) bool {
 	return strings.HasPrefix(name, QueuePrefix) && strings.HasSuffix(name, sharedSuffix)
 }
 
-// filters returns the filters of the session's subscriptions, with their QoS. The MQTT server's doc.go has their format.
-func (s *Session) filters() iter.Seq2[string, byte] {
+// Filters returns the filters of the session's subscriptions, with their QoS. The MQTT server's doc.go has their format.
+func (s *Session) Filters() iter.Seq2[string, byte] {
 	return func(yield func(string, byte) bool) {
 		for r := varint.NewReader(s.Subscriptions); r.Len() > 0; {
 			filter, options, _ := r.Text(), r.Byte(), r.Uvarint()
@@ -73,7 +73,7 @@ func (s *Session) filters() iter.Seq2[string, byte] {
 
 // CountSubscriptions returns the number of the session's subscriptions.
 func (s *Session) CountSubscriptions() (n int) {
-	for range s.filters() {
+	for range s.Filters() {
 		n++
 	}
 	return n
@@ -81,7 +81,7 @@ func (s *Session) CountSubscriptions() (n int) {
 
 // HasOwnSubscription reports whether the session has a subscription that is not shared.
 func (s *Session) HasOwnSubscription() bool {
-	for filter := range s.filters() {
+	for filter := range s.Filters() {
 		if !strings.HasPrefix(filter, SharePrefix) {
 			return true
 		}
@@ -91,7 +91,7 @@ func (s *Session) HasOwnSubscription() bool {
 
 // SharedQueues returns the names of the queues of the session's shared subscriptions.
 func (s *Session) SharedQueues() (names []string) {
-	for filter := range s.filters() {
+	for filter := range s.Filters() {
 		if strings.HasPrefix(filter, SharePrefix) {
 			names = append(names, SharedQueue(filter))
 		}
@@ -151,6 +151,9 @@ func (x *queueIndex) countLookalike(client string, step int) {
 // Lookalikes returns the sorted ids of the sessions that differ from the given id only by further CRs and LFs.
 // Release 0.4.0 gave them the queues of that id. The caller must not change the result.
 func (s *State) Lookalikes(client string) []string { return s.queues.lookalikes[client] }
+
+// Members returns the number of sessions that have a shared subscription's queue.
+func (s *State) Members(sharedQueue string) int { return s.queues.sessions[sharedQueue] }
 
 // HasQueue reports whether a queue of that name may belong to a session.
 func (s *State) HasQueue(name string) bool {

@@ -16,6 +16,9 @@ const DevicesLevel = 4
 // WillUserLevel is the format level from which an MQTT will names its user.
 const WillUserLevel = 5
 
+// DeviceControlLevel is the format level of devices.LoginPart and of AppendDeleteRetained.
+const DeviceControlLevel = 5
+
 // Devices returns a vhost's MQTT sessions and retained messages. The caller must not change them.
 func (s *State) Devices(vhost string) *devices.State {
 	if h := s.vhosts[vhost]; h != nil {
@@ -81,6 +84,15 @@ func parseDevicesOp(code opCode, r *varint.Reader) op {
 		m := devices.ParseRetained(r)
 		o.retained = m
 		o.change = func(d *devices.State, _ *Effects) bool { d.Retain(m); return true }
+	case opDeleteRetained:
+		key, version := r.Text(), r.Uvarint()
+		o.change = func(d *devices.State, _ *Effects) bool {
+			if m := d.RetainedAt(key); m == nil || m.Version() != version {
+				return false
+			}
+			d.Retain(&devices.Retained{Key: key})
+			return true
+		}
 	default:
 		now := int64(r.Uvarint())
 		o.change = func(d *devices.State, _ *Effects) bool {
@@ -99,6 +111,12 @@ func AppendChangeSession(dst []byte, vhost string, c *devices.Change) []byte {
 // AppendRetain replaces or deletes a retained message.
 func AppendRetain(dst []byte, vhost string, m *devices.Retained) []byte {
 	return m.Append(varint.AppendBytes(append(dst, byte(opRetain)), vhost))
+}
+
+// AppendDeleteRetained deletes a retained message. The result is InUse unless the key has a message of that version.
+// REQUIRES: the format level is at least DeviceControlLevel.
+func AppendDeleteRetained(dst []byte, vhost, key string, version uint64) []byte {
+	return binary.AppendUvarint(appendTexts(append(dst, byte(opDeleteRetained)), vhost, key), version)
 }
 
 // AppendExpireRetained deletes the retained messages that have expired by the given time, in Unix milliseconds.
@@ -120,7 +138,11 @@ func (h *vhost) snapshotDevices() devicesSnapshot {
 func (d *devicesSnapshot) checkpoint(w *checkpointWriter) {
 	byClient := func(a, b *devices.Session) int { return strings.Compare(a.Client, b.Client) }
 	for _, s := range slices.SortedFunc(slices.Values(d.sessions), byClient) {
-		w.record(AppendChangeSession(w.op, d.vhost, &devices.Change{Parts: devices.AllParts, Session: *s}))
+		c := devices.Change{Parts: devices.AllParts, Session: *s}
+		if s.Login == (devices.Login{}) { // Release 0.4.0 can't read that part.
+			c.Parts &^= devices.LoginPart
+		}
+		w.record(AppendChangeSession(w.op, d.vhost, &c))
 	}
 	for m := range d.retained {
 		w.record(AppendRetain(w.op, d.vhost, m))

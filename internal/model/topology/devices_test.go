@@ -14,11 +14,14 @@ import (
 var sampleSession = devices.Session{
 	Client: "c", Holder: devices.Holder{ID: 1, Broker: "b", Tidying: true, Expiry: 2, Left: 3},
 	Will: []byte("will"), WillDelay: 4, Subscriptions: []byte("filters"), Flights: []byte("flights"),
+	Login: devices.Login{User: "u", Address: "::1"},
 }
 
 func appendSampleDevices(dst []byte, vhost string) []byte {
 	dst = AppendChangeSession(dst, vhost, &devices.Change{Parts: devices.AllParts, Session: sampleSession})
 	dst = AppendRetain(dst, vhost, &devices.Retained{Key: "a.", Expires: 9, Message: []byte("stays")})
+	gone := &devices.Retained{Key: "gone", Message: []byte("deleted")}
+	dst = AppendDeleteRetained(AppendRetain(dst, vhost, gone), vhost, gone.Key, gone.Version())
 	return AppendExpireRetained(AppendRetain(dst, vhost, &devices.Retained{Key: "a", Expires: 8, Message: []byte("expires")}), vhost, 8)
 }
 
@@ -49,6 +52,17 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 		t.Errorf("the usage is %+v without the vhost, want none", d.state.DevicesUsage())
 	}
 	expectCode(t, "a change without the vhost", d.do(takeover), NoVhost)
+}
+
+func TestACheckpointKeepsTheOldFormatOfASessionWithoutALogin(t *testing.T) {
+	d := newDriver(t)
+	old := AppendChangeSession(nil, "/", &devices.Change{Parts: devices.AllParts &^ devices.LoginPart, Session: sampleSession})
+	d.apply(old)
+	var saved bytes.Buffer
+	testsupport.Must(t, d.state.Checkpoint(&saved))
+	if !bytes.Contains(saved.Bytes(), old) {
+		t.Error("want the checkpoint to have the record that release 0.4.0 can read")
+	}
 }
 
 // The loop takes the snapshot, so a copy of the retained messages would hold up every declare.

@@ -82,6 +82,7 @@ import (
 //	    turns of the writers of retained messages (retained_turns.go)
 //	    the form of the routing keys of MQTT's topics (topic_keys.go)
 //	    the user in an MQTT will (WillUserLevel)
+//	    the login in an MQTT session, and AppendDeleteRetained (DeviceControlLevel)
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
 const FormatLevel = 5
 

@@ -69,6 +69,7 @@ const (
 	opWithdrawRetained   opCode = 58
 	opSetTopicKeys       opCode = 59
 	opRebindSessions     opCode = 60
+	opDeleteRetained     opCode = 61
 )
 
 // op is one change, decoded.
@@ -174,7 +175,7 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return swapMigration{MigrationFence(r.Text()), r.Text(), r.Text(), r.Text()}
 	case opPutMigrationValue:
 		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
-	case opChangeSession, opRetain, opExpireRetained:
+	case opChangeSession, opRetain, opExpireRetained, opDeleteRetained:
 		return parseDevicesOp(code, r)
 	case opSetTopicKeys, opRebindSessions:
 		return parseTopicKeysOp(code, r)

@@ -150,6 +150,24 @@ func (s *State) CheckClientTopics(user, client string, action Action, x *Exchang
 	return nil
 }
 
+// TopicRule returns a user's present topic permission for an exchange, as a test of routing keys. The test needs no
+// lock, so it suits long lists.
+func (s *State) TopicRule(user string, action Action, vhost, exchange string) func(key string) bool {
+	u, where := s.users[user], topicKey{vhost, exchange}
+	if u == nil || u.topics[where] == nil {
+		return func(string) bool { return u != nil }
+	}
+	given := u.topics[where].TopicPermission
+	p, err := newTopicPermission(given, s.variablesFor(&given, "")...)
+	switch {
+	case err != nil:
+		return func(string) bool { return false }
+	case action == Read:
+		return p.read.matches
+	}
+	return p.write.matches
+}
+
 // variablesFor returns the variables, each with its value, for which a permission must be compiled again.
 //
 // With devices.LiteralDots, a name stands in a key as it does for an MQTT topic. The user ann.lee would otherwise get
