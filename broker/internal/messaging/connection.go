@@ -139,6 +139,9 @@ func (c *Connection) Renew(token string) *amqp.Error {
 // State returns the connection's state. Safe from any goroutine.
 func (c *Connection) State() State { return c.life.now() }
 
+// ListedAs returns the connection's name and user. Safe from any goroutine.
+func (c *Connection) ListedAs() (name, user string) { return c.name, c.user }
+
 // Stalled reports whether the connection waits for something inside this broker, and so doesn't read
 // its socket. Safe from any goroutine.
 func (c *Connection) Stalled() bool { return c.stalls.now() }

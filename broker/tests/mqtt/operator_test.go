@@ -3,6 +3,7 @@ package mqtt
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
@@ -26,6 +27,7 @@ func TestAnOperatorDeletesASessionAtAnyBroker(t *testing.T) {
 	c := startCluster(t)
 	const id = "hall/1"
 	b, path := c.at(2), sessionsPath+"/"+url.PathEscape(id)
+	c.run("clean session", expectCleanBacklog)
 	watcher := c.at(1).connect("clean=1 client=watcher").Subscribe("will:1")
 	device := c.at(1).connect(lasting+id+largeWill(3)).Subscribe("t:1", "$share/g/jobs:1")
 	bt.Request(t, b.Broker, bt.Guest, "DELETE", path, "", 409)
@@ -45,7 +47,7 @@ func TestAnOperatorDeletesASessionAtAnyBroker(t *testing.T) {
 	b.put("permissions/%2f/m", bt.AllPermissions)
 	bt.Request(t, b.Broker, "m:m", "GET", path, "", 200)
 	bt.Request(t, b.Broker, "m:m", "DELETE", path, "", 401)
-	bt.Request(t, b.Broker, "m:m", "DELETE", sessionsPath+"?away_seconds=0", "", 401)
+	bt.Request(t, b.Broker, "m:m", "POST", sessionsDeletion, "", 401)
 
 	b.request("DELETE", path, "")
 	watcher.Receive("topic=will payload=xxx")
@@ -65,14 +67,21 @@ func TestDeletingUnusedSessionsMakesRoomAndSparesTheOthers(t *testing.T) {
 	b.awaitUnused(unused)
 	b.expectRefusal(5, lasting+"a-new-one", "0x97")
 
-	for _, query := range []string{"", "/", "?away_seconds=", "?away_seconds=-1"} {
-		bt.Request(t, b.Broker, bt.Guest, "DELETE", sessionsPath+query, "", 400)
+	nearLimit := func() bool {
+		return slices.ContainsFunc(bt.Get[[]apitypes.Attention](t, b.Broker, "attention"), func(a apitypes.Attention) bool {
+			return a.Reason == apitypes.ReasonMQTTLimit && a.Count == 1 && a.Cases[0].MQTTLimit.Name == "lasting_sessions"
+		})
 	}
-	for _, step := range []struct{ away, deleted, remaining int }{{3000, 0, 0}, {0, 256, unused - 256}, {0, unused - 256, 0}} {
-		answer := bt.Request(t, b.Broker, bt.Guest, "DELETE", fmt.Sprint(sessionsPath, "?away_seconds=", step.away), "", 200)
-		if got := bt.Decode[apitypes.DeletedMQTTSessions](t, answer); got.Deleted != step.deleted || got.Remaining != step.remaining {
-			t.Errorf("got %+v, want %+v", got, step)
-		}
+	if !nearLimit() {
+		t.Error("want the lasting sessions to need attention")
+	}
+	for _, query := range []string{"?away_seconds=", "?away_seconds=-1", "?usr=x", "?user=%zz"} {
+		bt.Request(t, b.Broker, bt.Guest, "GET", sessionsDeletion+query, "", 400)
+	}
+	b.expectDeleted(sessionsDeletion, b.preview(sessionsDeletion+"?away_seconds=3000"), apitypes.MQTTDeleted{})
+	b.expectDeleted(sessionsDeletion, b.preview(sessionsDeletion), apitypes.MQTTDeleted{Deleted: unused})
+	if nearLimit() {
+		t.Error("want no attention after the deletion")
 	}
 	b.connect(lasting + "a-new-one").Publish("topic=t qos=1 payload=1")
 	connected.Receive("payload=1")

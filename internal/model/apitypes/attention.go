@@ -12,6 +12,7 @@ const (
 	ReasonGrowing        = "growing"
 	ReasonNoConsumers    = "no_consumers"
 	ReasonOldMessages    = "old_messages"
+	ReasonMQTTLimit      = "mqtt_limit"    // its cases have only Case.MQTTLimit
 	ReasonZoneRisk       = "zone_risk"     // concerns the cluster, so its cases have an empty vhost
 	ReasonOtherCluster   = "other_cluster" // does too
 )
@@ -44,6 +45,8 @@ type Case struct {
 	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be.
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
+	// MQTTLimit is nearly reached.
+	MQTTLimit *MQTTLimit `json:"mqtt_limit,omitempty"`
 	// Broker belongs to another cluster.
 	Broker string `json:"broker,omitempty"`
 	// Zone and Groups come from a ZoneRisk.

@@ -21,6 +21,7 @@ func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string
 	}
 	found := shownTo(viewerOf(r), s.sampler.Attention(shown))
 	if len(args) == 0 && viewerOf(r).has(monitoring) {
+		found = slices.Insert(found, 0, s.mqttAttention()...)
 		cluster := s.config.Source.Cluster()
 		found = slices.Insert(found, 0, sampling.OtherClusterAttention(cluster.Brokers)...)
 		found = append(found, sampling.ZoneAttention(cluster.ZoneRisks)...)

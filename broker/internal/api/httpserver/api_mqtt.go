@@ -1,132 +1,102 @@
 package httpserver
 
 import (
-	"cmp"
-	"context"
-	"math"
 	"net/http"
-	"slices"
-	"strconv"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// unusedTime is the timeout for deleting one batch of unused sessions.
-const unusedTime = 20 * time.Second
+// Every broker has all sessions and retained messages, and they are immutable. So a handler only copies pointers
+// under the topology's lock, and searches without it.
 
 func (s *Server) mqttRoutes() []route {
 	return []route{
-		{"mqtt/sessions", monitoring, onGet(s.mqttSessions)},
-		{"mqtt/sessions/*", monitoring, map[string]handler{
-			http.MethodGet:    s.mqttSessions,
-			http.MethodDelete: s.only(administrating, s.deleteUnusedMQTTSessions),
-		}},
+		{"mqtt", monitoring, onGet(s.mqttSummary)},
+		{connectedPath, monitoring, onGet(s.withDevices(s.mqttConnected))},
 		{"mqtt/sessions/*/*", monitoring, map[string]handler{
-			http.MethodGet:    s.mqttSession,
-			http.MethodDelete: s.only(administrating, s.deleteMQTTSession),
+			http.MethodGet:    s.withDevices(s.mqttSession),
+			http.MethodDelete: s.only(administrating, s.withDevices(s.deleteMQTTSession)),
 		}},
 	}
 }
 
-// vhostSession is a session with its vhost. The topology never modifies the session.
-type vhostSession struct {
-	vhost string
-	*devices.Session
-}
-
-func (v *vhostSession) name() string { return v.Client }
-
-func (v *vhostSession) view(now time.Time) apitypes.MQTTSession {
-	view := apitypes.MQTTSession{Vhost: v.vhost, ClientID: v.Client, Subscriptions: v.CountSubscriptions(), HasWill: len(v.Will) > 0}
-	if v.Left == 0 {
-		view.Node = apitypes.OrNull(v.Broker)
-	} else {
-		view.AwaySeconds = new(max(0, now.UnixMilli()-v.Left) / 1000) // Another broker's clock may be ahead.
+// mqttSearchRoutes returns the routes whose work grows with the number of devices. They leave the slots for reads
+// to the other views. No broker asks another for them.
+func (s *Server) mqttSearchRoutes() []route {
+	search := func(h deviceHandler) handler { return s.limiters.browses.limitAPI(unlessUnchecked(s.withDevices(h))) }
+	deletion := func(preview, remove deviceHandler) map[string]handler {
+		return map[string]handler{http.MethodGet: search(preview), http.MethodPost: s.limiters.moves.limitAPI(s.withDevices(remove))}
 	}
-	if v.Expiry != math.MaxUint32 {
-		view.ExpirySeconds = new(v.Expiry)
-	}
-	return view
-}
-
-// awayOf parses the parameter away_seconds. On failure it writes the error response.
-func awayOf(w http.ResponseWriter, r *http.Request) (away time.Duration, ok bool) {
-	seconds, err := strconv.ParseUint(r.URL.Query().Get("away_seconds"), 10, 32)
-	if err != nil {
-		badRequest(w, "away_seconds: want the number of seconds for which a session's client must have been away")
-	}
-	return time.Duration(seconds) * time.Second, err == nil
-}
-
-func (s *Server) mqttSessions(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkPath(w, r, args) {
-		return
-	}
-	var list []vhostSession
-	s.topology.View(func(state *topology.State) {
-		for vhost, d := range state.AllDevices() {
-			for session := range d.Sessions() {
-				list = append(list, vhostSession{vhost, session})
-			}
-		}
-	})
-	now, isShown := time.Now(), shownVhosts(r, args)
-	list = filter(list, func(v *vhostSession) bool { return isShown(v.vhost) })
-	if r.URL.Query().Has("away_seconds") {
-		away, ok := awayOf(w, r)
-		if !ok {
-			return
-		}
-		list = slices.DeleteFunc(list, func(v vhostSession) bool { return !v.IsAwaySince(now.Add(-away).UnixMilli()) })
-	}
-	byName := func(a, b vhostSession) int {
-		return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.Client, b.Client))
-	}
-	writeUnsorted(w, r, list, byName, (*vhostSession).name, func(v *vhostSession) apitypes.MQTTSession { return v.view(now) })
-}
-
-func (s *Server) mqttSession(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkPath(w, r, args) {
-		return
-	}
-	session := read(s.topology, func(state *topology.State) *devices.Session { return state.Devices(args[0]).Session(args[1]) })
-	if checkFound(w, session != nil) {
-		writeObject(w, r, (&vhostSession{args[0], session}).view(time.Now()))
+	return []route{
+		{"mqtt/sessions", monitoring, onGet(search(s.mqttSessions))},
+		{"mqtt/sessions/*", monitoring, onGet(search(s.mqttSessions))},
+		{"mqtt/origins", monitoring, onGet(search(s.mqttOrigins))},
+		{"mqtt/origins/*", monitoring, onGet(search(s.mqttOrigins))},
+		{"mqtt/retained/*", managing, onGet(search(s.retainedList))},
+		{"mqtt/retained/*/tree", managing, onGet(search(s.retainedTree))},
+		{"mqtt/retained/*/message", managing, onGet(search(s.retainedMessage))},
+		{"mqtt/deletion/sessions/*", administrating, deletion(s.previewSessions, s.deleteSessions)},
+		{"mqtt/deletion/retained/*", managing, deletion(s.previewRetained, s.deleteRetained)},
 	}
 }
 
-func (s *Server) deleteMQTTSession(w http.ResponseWriter, r *http.Request, args []string) {
-	s.change(w, r, "MQTT session deleted over http", args[0]+" "+args[1], func(r *http.Request) (bool, error) {
+// deviceHandler is a handler that runs only while the broker serves, and if the viewer may access the path's vhost.
+type deviceHandler func(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions)
+
+func (s *Server) withDevices(h deviceHandler) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		jobs, err := s.servingJobs()
 		if err != nil {
-			return false, err
+			writeFailure(w, err)
+		} else if s.checkPath(w, r, args) {
+			h(w, r, args, jobs.MQTTSessions)
 		}
-		return false, jobs.MQTTSessions.EndMQTTSession(r.Context(), args[0], args[1])
-	})
+	}
 }
 
-func (s *Server) deleteUnusedMQTTSessions(w http.ResponseWriter, r *http.Request, args []string) {
-	away, ok := awayOf(w, r)
-	if !ok || !s.checkPath(w, r, args) {
-		return
+func (s *Server) mqttSummary(w http.ResponseWriter, _ *http.Request, _ []string) {
+	usage, err := s.mqttUsage()
+	writeResult(w, err, usage)
+}
+
+func (s *Server) mqttUsage() (apitypes.MQTTUsage, error) {
+	used := read(s.topology, (*topology.State).DevicesUsage)
+	queues := read(s.topology, (*topology.State).SessionQueuesSize)
+	usage := apitypes.MQTTUsage{Sessions: used.Sessions, Retained: used.Retained, Limits: []apitypes.MQTTLimit{}}
+	if used == (devices.Usage{}) && queues == 0 {
+		return usage, nil
 	}
 	jobs, err := s.servingJobs()
 	if err != nil {
-		writeFailure(w, err)
-		return
+		return usage, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), unusedTime)
-	defer cancel()
-	done, err := jobs.MQTTSessions.EndUnusedMQTTSessions(ctx, args[0], away)
-	if done.Deleted > 0 {
-		s.config.Logger.Info("unused MQTT sessions deleted over http", "vhost", args[0], "away", away, "sessions", done.Deleted, "by", viewerOf(r).name)
+	limits := jobs.MQTTSessions.MQTTLimits()
+	usage.Limits = []apitypes.MQTTLimit{
+		{Name: "lasting_sessions", Used: used.BytesOf(true), Limit: limits.Sessions},
+		{Name: "clean_sessions", Used: used.BytesOf(false), Limit: limits.Sessions},
+		{Name: "session_queues", Used: queues, Limit: limits.Queues},
+		{Name: "retained_messages", Used: used.RetainedBytes, Limit: limits.Retained},
 	}
-	if err != nil {
-		writeFailure(w, err)
-		return
+	return usage, nil
+}
+
+// mqttAttention returns the finding for the limits that are nearly reached, or nil if none is.
+func (s *Server) mqttAttention() []apitypes.Attention {
+	a := apitypes.Attention{
+		Reason: apitypes.ReasonMQTTLimit,
+		Advice: "At the limit, the brokers refuse new ones. Find the device that leaves them, and delete those that nobody needs.",
 	}
-	writeJSON(w, done)
+	usage, _ := s.mqttUsage() // A broker that starts or stops reports no limits.
+	for _, limit := range usage.Limits {
+		if limit.IsNear() {
+			a.Cases = append(a.Cases, apitypes.Case{MQTTLimit: &limit})
+			a.Count++
+		}
+	}
+	if a.Count == 0 {
+		return nil
+	}
+	return []apitypes.Attention{a}
 }

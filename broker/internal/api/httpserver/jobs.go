@@ -3,10 +3,10 @@ package httpserver
 import (
 	"context"
 	"io"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -44,10 +44,15 @@ type Backups interface {
 	Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error)
 }
 
-// MQTTSessions ends sessions. Package mqttsteward documents the methods.
+// MQTTSessions is the broker's side of the routes for MQTT. Packages mqttsteward and mqttserver document the methods.
 type MQTTSessions interface {
 	EndMQTTSession(ctx context.Context, vhost, client string) error
-	EndUnusedMQTTSessions(ctx context.Context, vhost string, away time.Duration) (apitypes.DeletedMQTTSessions, error)
+	EndMQTTSessions(ctx context.Context, vhost string, sessions []*devices.Session) (ended []*devices.Session, err error)
+	MQTTConnected(holders []uint64, details bool) map[uint64]apitypes.MQTTConnected
+	MQTTExchange() string
+	MQTTLimits() devices.Limits
+	// CatchUpOnDevices returns when this broker has applied all committed changes.
+	CatchUpOnDevices(ctx context.Context) error
 }
 
 // Life is the part of lifecycle.State that limits how long a call to a job may take.

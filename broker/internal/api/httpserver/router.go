@@ -52,6 +52,7 @@ func (s *Server) routes(withLimits bool) []route {
 		}
 	}
 	routes = append(routes, s.messageRoutes(withLimits)...)
+	routes = append(routes, s.mqttSearchRoutes()...)
 	// Backups are streamed, so their responses are not buffered.
 	routes = append(routes, s.backupRoutes()...)
 	routes = append(routes, route{"login-test", administrating, onPost(s.testLogin)})

@@ -2,21 +2,31 @@ package operations
 
 import (
 	"context"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/mqttsteward"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
 )
 
-// EndMQTTSession implements httpserver.MQTTSessions. REQUIRES: Serving has returned nil.
+// The methods of this file implement httpserver.MQTTSessions. REQUIRES: Serving has returned nil.
+
 func (s *Source) EndMQTTSession(ctx context.Context, vhost, client string) error {
 	return mqttsteward.End(ctx, s.steward(), vhost, client)
 }
 
-// EndUnusedMQTTSessions implements httpserver.MQTTSessions. REQUIRES: Serving has returned nil.
-func (s *Source) EndUnusedMQTTSessions(ctx context.Context, vhost string, away time.Duration) (apitypes.DeletedMQTTSessions, error) {
-	return mqttsteward.EndUnused(ctx, s.steward(), vhost, away)
+func (s *Source) EndMQTTSessions(ctx context.Context, vhost string, sessions []*devices.Session) ([]*devices.Session, error) {
+	return mqttsteward.EndAll(ctx, s.steward(), vhost, sessions)
 }
+
+func (s *Source) MQTTConnected(holders []uint64, details bool) map[uint64]apitypes.MQTTConnected {
+	return s.servers.MQTT.Connected(holders, details)
+}
+
+func (s *Source) MQTTExchange() string { return s.servers.MQTT.Exchange }
+
+func (s *Source) MQTTLimits() devices.Limits { return s.Metadata.DeviceLimits() }
+
+func (s *Source) CatchUpOnDevices(ctx context.Context) error { return s.Metadata.CatchUp(ctx) }
 
 func (s *Source) steward() *mqttsteward.Config {
 	server := s.servers.MQTT

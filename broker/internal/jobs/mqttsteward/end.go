@@ -13,9 +13,6 @@ import (
 // The functions of this file end sessions for an operator, at any broker. They take the steps of an expiry, so a
 // pending will is published, and a steward finishes the work after a failure.
 
-// maxEnded bounds the sessions that one call of EndUnused ends. They run together, and so share their commits.
-const maxEnded = maxTasks
-
 // errMigration protects the messages of a device that has continued its session at the old broker.
 var errMigration = apitypes.Refused("a migration is under way, so a device may use its session at the old broker: finish the migration first")
 
@@ -36,38 +33,25 @@ func End(ctx context.Context, config *Config, vhost, client string) error {
 	return err
 }
 
-// EndUnused ends some of a vhost's sessions whose clients have been away for at least the given time. The caller
-// repeats it while sessions remain. The result holds even after an error.
-func EndUnused(ctx context.Context, config *Config, vhost string, away time.Duration) (done apitypes.DeletedMQTTSessions, err error) {
-	if err := config.Sessions.Record(ctx, nil); err != nil {
-		return done, err
-	}
-	var unused []*devices.Session
-	latest := time.Now().Add(-away).UnixMilli()
-	config.Store.View(func(t *topology.State) {
-		for session := range t.Devices(vhost).Sessions() {
-			if session.IsAwaySince(latest) {
-				unused = append(unused, session)
-			}
-		}
-	})
-	results := make([]error, min(len(unused), maxEnded))
+// EndAll ends those of the given sessions that are unused, and still have the same holders. They run together, and
+// so share their commits. It returns the ended ones, even after an error.
+func EndAll(ctx context.Context, config *Config, vhost string, sessions []*devices.Session) (ended []*devices.Session, err error) {
+	results := make([]error, len(sessions))
 	var tasks sync.WaitGroup
 	for i := range results {
-		tasks.Go(func() { results[i] = end(ctx, config, vhost, unused[i]) })
+		tasks.Go(func() { results[i] = end(ctx, config, vhost, sessions[i]) })
 	}
 	tasks.Wait()
-	done.Remaining = len(unused) - len(results)
-	for _, result := range results {
+	for i, result := range results {
 		switch result {
 		case nil:
-			done.Deleted++
+			ended = append(ended, sessions[i])
 		case errOvertaken: // Its client is back, or the steward has it.
 		default:
 			err = result
 		}
 	}
-	return done, err
+	return ended, err
 }
 
 // end returns errOvertaken, and changes nothing, if the session is in use or has changed its holder.

@@ -42,7 +42,7 @@ type connection struct {
 	pauses        uint32 // see checkAfterPause
 	confirmed     *channel
 	consumers     map[string]*channel      // by the names of their queues
-	subscriptions map[string]*subscription // by their filters
+	subscriptions map[string]*subscription // by their filters; changed under the sender's mutex, for describe
 	hub           *hub
 	sendsOrigin   bool   // the client has a subscription with No Local, or had one
 	key           []byte // see keyOf

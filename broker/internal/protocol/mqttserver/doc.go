@@ -15,6 +15,7 @@
 //	a message's stored form                  message.go
 //	clean sessions' messages                 hub.go
 //	a will                                   will.go
+//	what operators see                       describe.go
 //	a lost majority, a memory alarm          watch.go
 //
 // # Queues

@@ -24,7 +24,7 @@ const (
 
 // takeSession makes the connection the holder of its session. It reports whether the session goes on.
 func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
-	mine := devices.Session{Client: c.client}
+	mine := devices.Session{Client: c.client, Login: c.login()}
 	if p.Will != nil {
 		if mine.Will, err = c.encodeWill(p.Will); err != nil {
 			return false, err

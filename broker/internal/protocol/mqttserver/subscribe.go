@@ -40,7 +40,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 			results[i] = mqtt.NoSubscription
 			continue
 		}
-		delete(c.subscriptions, s.Filter)
+		c.unlist(s)
 		ended = append(ended, s)
 		if c.lasting || s.isShared {
 			c.batch.parts |= devices.SubscriptionsPart
@@ -136,7 +136,15 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	return err
 }
 
+func (c *connection) unlist(s *subscription) {
+	c.sender.mu.Lock()
+	defer c.sender.mu.Unlock()
+	delete(c.subscriptions, s.Filter)
+}
+
 func (c *connection) list(s *subscription) {
+	c.sender.mu.Lock()
+	defer c.sender.mu.Unlock()
 	base.Put(&c.subscriptions, s.Filter, s)
 	c.sendsOrigin = c.sendsOrigin || s.Options.NoLocal()
 }

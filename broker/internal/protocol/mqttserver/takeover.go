@@ -128,6 +128,9 @@ func (t *takeover) do(ctx context.Context, s takeoverStep) error {
 
 func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 	change := devices.Change{IfHolder: t.old.Holder.ID, Parts: devices.HolderPart, Session: t.mine}
+	if t.mine.Login != (devices.Login{}) {
+		change.Parts |= devices.LoginPart
+	}
 	if !t.willIsDue {
 		change.Parts |= devices.WillPart
 	}

@@ -39,10 +39,8 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 		// A member's unacknowledged message goes to another member, so it may arrive twice.
 		s.Options = s.Options.WithQoS(min(s.Options.QoS(), 1))
 	}
-	for level := range strings.SplitSeq(strings.TrimSuffix("/"+s.topics, "/#"), "/") {
-		if level != "+" && strings.ContainsAny(level, "+#") {
-			return nil
-		}
+	if !devices.IsFilter(s.topics) {
+		return nil
 	}
 	if s.key = c.form.Key(s.topics); s.key == "" || len(s.key) > maxKey {
 		return nil

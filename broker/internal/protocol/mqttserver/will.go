@@ -40,16 +40,25 @@ type will struct {
 	key             []byte
 }
 
-// parseWill returns nil if the session has no will.
-func (s *Server) parseWill(vhost string, held *devices.Session) *will {
-	r := varint.NewReader(held.Will)
-	w := &will{vhost: vhost, exchange: r.Text(), form: s.topicKeys().Form}
+// decodeWill returns the stored parts of a will. Its message is nil if there is none.
+func decodeWill(stored []byte) *will {
+	r := varint.NewReader(stored)
+	w := &will{exchange: r.Text()}
 	if w.exchange == "" {
 		w.user, w.exchange = r.Text(), r.Text()
 	}
-	if w.message = parseMessage(r.Rest()); w.message == nil {
+	w.message = parseMessage(r.Rest())
+	return w
+}
+
+// parseWill returns nil if the session has no will.
+func (s *Server) parseWill(vhost string, held *devices.Session) *will {
+	w := decodeWill(held.Will)
+	if w.message == nil {
 		return nil
 	}
+	w.vhost = vhost
+	w.form = s.topicKeys().Form
 	w.born = time.Now().UnixMilli()
 	w.key = w.form.AppendKey(nil, w.topic)
 	return w

@@ -1,0 +1,257 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A preview names its targets with their versions: the holder of a session, or the digest of a retained message. The
+// caller sends them back, to any broker, and the topology's log compares each version as it deletes. So a deletion
+// takes nothing that has changed or appeared since, and no broker keeps a preview. One digest of the whole selection
+// would be shorter, but would never fit while a device goes on flooding.
+
+const (
+	// A preview has at most maxPreviewed targets, whose names have about maxPreviewedBytes at most.
+	maxPreviewed, maxPreviewedBytes = 100_000, 4 << 20
+	// previewedValues is the number of retained messages that a preview shows.
+	previewedValues = 10
+	// deletionTime is the timeout for deleting one batch of targets.
+	deletionTime = 20 * time.Second
+	// maxDigested is the size of the retained messages at which a commit is full. The topology's lock is held
+	// for their digests.
+	maxDigested = 1 << 20
+)
+
+type preview struct {
+	apitypes.MQTTPreview
+	bytes int // of the targets' names
+}
+
+// newPreview refuses unknown parameters, because a misspelt one would select too much. On failure it writes the
+// error response, and returns nil.
+func newPreview(w http.ResponseWriter, r *http.Request, known ...string) *preview {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	for name := range query {
+		if !slices.Contains(known, name) {
+			err = fmt.Errorf("unknown parameter %q: want %s", name, strings.Join(known, ", "))
+		}
+	}
+	if err != nil {
+		badRequest(w, err.Error())
+		return nil
+	}
+	return &preview{MQTTPreview: apitypes.MQTTPreview{Targets: []apitypes.MQTTTarget{}}}
+}
+
+func (p *preview) isFull() bool {
+	return len(p.Targets) == maxPreviewed || p.bytes >= maxPreviewedBytes
+}
+
+func (p *preview) add(name string, version uint64) {
+	p.Targets = append(p.Targets, apitypes.MQTTTarget{Name: name, Version: version})
+	p.bytes += len(name)
+}
+
+// deleteTargets passes a request's targets to remove, whose result holds even after an error. It logs what was done.
+func (s *Server) deleteTargets(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, did, vhost string,
+	remove func(context.Context, []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error),
+) {
+	var body apitypes.MQTTDeletion
+	if !decodeUpTo(w, r, maxPublication, &body) {
+		return
+	}
+	if len(body.Targets) == 0 || len(body.Targets) > apitypes.MaxMQTTTargets {
+		badRequest(w, fmt.Sprintf("targets: want 1 to %d targets of a preview", apitypes.MaxMQTTTargets))
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), deletionTime)
+	defer cancel()
+	var done apitypes.MQTTDeleted
+	err := mqtt.CatchUpOnDevices(ctx) // The preview may be another broker's.
+	if err == nil {
+		done, err = remove(ctx, body.Targets)
+	}
+	if done.Deleted > 0 {
+		s.config.Logger.Info(did, "vhost", vhost, "first", body.Targets[0].Name, "deleted", done.Deleted, "messages", done.Messages,
+			"by", viewerOf(r).name)
+	}
+	if err != nil {
+		s.answerFailure(ctx, w, err)
+		return
+	}
+	done.Changed = len(body.Targets) - done.Deleted
+	writeJSON(w, done)
+}
+
+func (s *Server) previewSessions(w http.ResponseWriter, r *http.Request, args []string, _ MQTTSessions) {
+	p := newPreview(w, r, "client_id", "name", "use_regex", "user", "address", "stem", "away_seconds")
+	if p == nil {
+		return
+	}
+	list, _, ok := s.selectSessions(w, r, args)
+	if !ok {
+		return
+	}
+	base.Sort(list, byClient)
+	var sessions []*devices.Session
+	for _, v := range list {
+		switch {
+		case v.Broker != "":
+			p.Spared++
+		case p.isFull():
+			p.More++
+		default:
+			p.add(v.Client, v.ID)
+			sessions = append(sessions, v.Session)
+			if len(v.Will) > 0 {
+				p.Wills++
+			}
+		}
+	}
+	lengths, incomplete := s.queueLengths(args[0], s.queuesEndingWith(args[0], sessions))
+	p.Incomplete = incomplete
+	for _, messages := range lengths {
+		p.Messages += messages
+	}
+	writeJSON(w, p.MQTTPreview)
+}
+
+// queuesEndingWith returns the sessions' own queues, and the shared ones that have no other member.
+func (s *Server) queuesEndingWith(vhost string, sessions []*devices.Session) (names []string) {
+	leaving := map[string]int{}
+	for _, session := range sessions {
+		names = append(names, s.ownQueues(vhost, session)...)
+		for _, name := range session.SharedQueues() {
+			leaving[name]++
+		}
+	}
+	for name, n := range leaving {
+		members := read(s.topology, func(state *topology.State) int { return state.Devices(vhost).Members(name) })
+		if n >= members {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (s *Server) deleteSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+	vhost := args[0]
+	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error) {
+		var unchanged []*devices.Session
+		for _, target := range targets {
+			if session := s.findSession(vhost, target.Name); session != nil && session.ID == target.Version {
+				unchanged = append(unchanged, session)
+			}
+		}
+		lengths, _ := s.queueLengths(vhost, s.queuesEndingWith(vhost, unchanged))
+		ids := map[string]uint64{}
+		for name := range lengths {
+			ids[name] = s.idOfQueue(vhost, name)
+		}
+		ended, err := mqtt.EndMQTTSessions(ctx, vhost, unchanged)
+		done := apitypes.MQTTDeleted{Deleted: len(ended)}
+		for name, messages := range lengths {
+			if s.idOfQueue(vhost, name) != ids[name] {
+				done.Messages += messages
+			}
+		}
+		return done, err
+	}
+	s.deleteTargets(w, r, mqtt, "MQTT sessions deleted over http", vhost, remove)
+}
+
+// idOfQueue returns 0 if there is no such queue.
+func (s *Server) idOfQueue(vhost, name string) uint64 {
+	if q := read(s.topology, func(state *topology.State) *topology.Queue { return state.Queue(vhost, name) }); q != nil {
+		return uint64(q.ID)
+	}
+	return 0
+}
+
+// deleteMQTTSession deletes a session without a preview.
+func (s *Server) deleteMQTTSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+	s.change(w, r, "MQTT session deleted over http", args[0]+" "+args[1], func(r *http.Request) (bool, error) {
+		return false, mqtt.EndMQTTSession(r.Context(), args[0], args[1])
+	})
+}
+
+func (s *Server) previewRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+	p := newPreview(w, r, "filter", "search")
+	if p == nil {
+		return
+	}
+	filter := r.URL.Query().Get("filter")
+	found := s.searchRetained(r, mqtt, args[0], filter)
+	writable := s.topicRights(r, mqtt, args[0], topology.Write, filter)
+	for m := range found.all {
+		switch {
+		case !writable.allows(m.Key):
+			p.Spared++
+		case p.isFull():
+			p.More++
+		default:
+			p.add(m.Topic(), m.Version())
+			p.Messages++
+			if len(p.Values) < previewedValues {
+				p.Values = append(p.Values, retainedExcerpt(m))
+			}
+		}
+	}
+	writeResult(w, cmp.Or(found.failure(), writable.err), p.MQTTPreview)
+}
+
+func (s *Server) deleteRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+	vhost := args[0]
+	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done apitypes.MQTTDeleted, err error) {
+		if s.topology.FormatLevel() < topology.DeviceControlLevel {
+			return done, apitypes.Refused("deleting retained messages needs release 0.5.0 on all brokers: until then, publish an empty one")
+		}
+		// The result tells whether a version was right, so a user who can't read could guess values.
+		readable := s.topicRights(r, mqtt, vhost, topology.Read, "#")
+		writable := s.topicRights(r, mqtt, vhost, topology.Write, "#")
+		for _, t := range targets {
+			if !readable.allowsTopic(t.Name) || !writable.allowsTopic(t.Name) {
+				return done, cmp.Or(readable.err, writable.err, apitypes.Forbidden("deleting the topic %q needs the rights to read and write it", t.Name))
+			}
+		}
+		for len(targets) > 0 && err == nil {
+			var ops []byte
+			var results []topology.OpResult
+			s.topology.View(func(state *topology.State) { ops, targets = retainedDeletions(state, vhost, targets) })
+			results, err = s.topology.Change(ctx, ops)
+			for _, result := range results {
+				if result.Code == topology.OK {
+					done.Deleted++
+					done.Messages++
+				}
+			}
+		}
+		return done, err
+	}
+	s.deleteTargets(w, r, mqtt, "retained messages deleted over http", vhost, remove)
+}
+
+// retainedDeletions returns the ops of one commit, and the targets that remain.
+func retainedDeletions(state *topology.State, vhost string, targets []apitypes.MQTTTarget) (ops []byte, rest []apitypes.MQTTTarget) {
+	var size int64
+	for i, t := range targets {
+		if size >= maxDigested {
+			return ops, targets[i:]
+		}
+		key := state.TopicKeys().Form.Key(t.Name)
+		ops = topology.AppendDeleteRetained(ops, vhost, key, t.Version)
+		size += state.Devices(vhost).RetainedAt(key).Size()
+	}
+	return ops, nil
+}
