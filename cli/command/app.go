@@ -109,6 +109,7 @@ func commands() []*cli.Command {
 		category("Look at a broker",
 			apicommands.StatusCommand(), apicommands.QueuesCommand(), apicommands.ConsumerCommand(), apicommands.ConnectionCommand(), apicommands.ChannelCommand(), apicommands.LeaderCommand()),
 		category("Administration", apicommands.UserCommand(), apicommands.LoginCommand(), apicommands.VhostCommand(), apicommands.PolicyCommand(), apicommands.MQTTSessionCommand(),
+			apicommands.RetainedCommand(),
 			apicommands.DefinitionsCommand(), apicommands.BackupCommand(), apicommands.RestoreCommand()),
 		category("Change or repair a cluster",
 			apicommands.DrainCommand(), apicommands.RemoveCommand(), apicommands.ReplaceCommand(), apicommands.SetCommand(), apicommands.MoveCommand(), apicommands.TransferCommand(),

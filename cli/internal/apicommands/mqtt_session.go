@@ -3,8 +3,9 @@ package apicommands
 import (
 	"context"
 	"fmt"
-	"net/http"
+	"maps"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -18,60 +19,89 @@ import (
 
 // MQTTSessionCommand returns the command "mqtt-session".
 func MQTTSessionCommand() *cli.Command {
-	away := func() cli.Flag {
-		const usage = "select the sessions whose clients have been away for at least this `DURATION`"
-		return &cli.DurationFlag{Name: "away", Usage: usage, DefaultText: "none"}
-	}
+	anyVhost := func() cli.Flag { return &cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`"} }
 	return noun("mqtt-session", "list and delete the sessions of MQTT clients", &cli.Command{
 		Name: "list", Usage: "list MQTT sessions, with or without a connection",
 		Description: `Examples:
-   mirrormq mqtt-session list
-   mirrormq mqtt-session list --away 12h`,
-		Flags:  api.Flags(&cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`"}, away()),
+   mirrormq mqtt-session list --backlog
+   mirrormq mqtt-session list --search sensor --away 12h`,
+		Flags: api.Flags(sessionFlags(anyVhost(), pageFlag(),
+			&cli.BoolFlag{Name: "backlog", Usage: "list the sessions with the most waiting messages first"})...),
 		Action: listAction(mqttSessionList),
 	}, &cli.Command{
+		Name: "top", Usage: "show the users, addresses and stems of client ids with the most sessions",
+		Flags: api.Flags(sessionFlags(anyVhost())...), Action: listAction(mqttSessionTop),
+	}, &cli.Command{
+		Name: "show", Usage: "show a session with its subscriptions, will and queues", ArgsUsage: "CLIENT",
+		Flags: api.Flags(mqttVhostFlag()), Action: nameAction("a client id", mqttSessionShow),
+	}, &cli.Command{
 		Name: "delete", Usage: "delete MQTT sessions with their queues and all their messages", ArgsUsage: "[CLIENT]",
-		Description: `Name one client id, or select sessions with --away. A session whose client is connected stays.
+		Description: `Name one client id, or select sessions with flags. The command first shows what it will delete.
+A session stays if its client is connected, or has connected since that preview.
 A will that still waits for its delay is published.
 
 Examples:
    mirrormq mqtt-session delete sensor-17
-   mirrormq mqtt-session delete --away 12h`,
-		Flags:  api.SlowFlags(30*time.Second, &cli.StringFlag{Name: "vhost", Value: "/", Usage: "the `VHOST` of the sessions"}, away(), yesFlag()),
+   mirrormq mqtt-session delete --address 10.0.0.7 --away 12h --dry-run`,
+		Flags:  api.SlowFlags(30*time.Second, sessionFlags(mqttVhostFlag(), previewFlag(), yesFlag())...),
 		Action: mqttSessionDelete,
 	})
 }
 
-// mqttSessionsPath returns the path of the sessions that the flags select.
-func mqttSessionsPath(c *cli.Context) (string, error) {
-	path := "mqtt/sessions"
-	if vhost := c.String("vhost"); vhost != "" {
-		path += "/" + url.PathEscape(vhost)
+// sessionFlags adds the flags that select sessions.
+func sessionFlags(others ...cli.Flag) []cli.Flag {
+	return append(others,
+		&cli.StringFlag{Name: "search", Usage: "select the client ids that contain `TEXT`"},
+		&cli.StringFlag{Name: "stem", Usage: "select the client ids with this `STEM`, as \"top\" shows it"},
+		&cli.StringFlag{Name: "of-user", Usage: "select the sessions of `USER`"},
+		&cli.StringFlag{Name: "address", Usage: "select the sessions whose clients last came from this `IP`"},
+		&cli.DurationFlag{Name: "away", Usage: "select the sessions whose clients have been away for at least this `DURATION`", DefaultText: "none"},
+	)
+}
+
+// sessionQuery returns the parameters for sessionFlags.
+func sessionQuery(c *cli.Context) (url.Values, error) {
+	query, err := selectingQuery(c, map[string]string{"search": "name", "stem": "stem", "of-user": "user", "address": "address"})
+	if err != nil {
+		return nil, err
 	}
 	away := c.Duration("away")
 	if away < 0 || away%time.Second != 0 {
-		return "", exit.Usagef("--away takes whole seconds from 0 on, such as 90s or 12h")
+		return nil, exit.Usagef("--away takes whole seconds from 0 on, such as 90s or 12h")
 	}
 	if c.IsSet("away") {
-		path += fmt.Sprint("?away_seconds=", int64(away/time.Second))
+		query.Set("away_seconds", fmt.Sprint(int64(away/time.Second)))
 	}
-	return path, nil
+	return query, nil
 }
 
+const incompleteSession = "warning: a broker has not answered, so the counts with a ? may be too low"
+
 func mqttSessionList(ctx context.Context, c *cli.Context, a *api.Client) error {
-	path, err := mqttSessionsPath(c)
+	query, err := sessionQuery(c)
 	if err != nil {
 		return err
 	}
-	list := []apitypes.MQTTSession{}
-	if err := a.Get(ctx, path, &list); err != nil {
+	if c.Bool("backlog") {
+		query.Set("sort", "messages")
+		query.Set("sort_reverse", "true")
+	}
+	list, err := fetchPage[apitypes.MQTTSession](ctx, c, a, mqttPath(c, "sessions"), query)
+	if err != nil {
 		return err
 	}
-	return printList(c, list, "no MQTT sessions", []string{"VHOST", "CLIENT", "BROKER", "AWAY", "EXPIRY", "SUBSCRIPTIONS", "WILL"}, mqttSessionRow)
+	if slices.ContainsFunc(list.Items, func(s apitypes.MQTTSession) bool { return s.Incomplete }) {
+		ui.Say(c, incompleteSession)
+	}
+	return list.print(c, "no MQTT sessions", mqttSessionHeader(), mqttSessionRow)
+}
+
+func mqttSessionHeader() []string {
+	return []string{"VHOST", "CLIENT", "USER", "BROKER", "AWAY", "EXPIRY", "FILTERS", "MESSAGES", "WILL"}
 }
 
 func mqttSessionRow(s apitypes.MQTTSession) []string {
-	broker, away, expiry := "-", "-", "never"
+	broker, away, expiry, doubt := "-", "-", "never", ""
 	if s.Node != nil {
 		broker = ui.PrintableName(*s.Node)
 	}
@@ -81,53 +111,102 @@ func mqttSessionRow(s apitypes.MQTTSession) []string {
 	if s.ExpirySeconds != nil {
 		expiry = (time.Duration(*s.ExpirySeconds) * time.Second).String()
 	}
-	will := flagWords(flagWord{s.HasWill, "yes"})
-	return []string{ui.PrintableName(s.Vhost), ui.PrintableName(s.ClientID), broker, away, expiry, ui.Thousands(s.Subscriptions), will}
+	if s.Incomplete {
+		doubt = "?"
+	}
+	return []string{
+		ui.PrintableName(s.Vhost), ui.PrintableName(s.ClientID), ui.PrintableName(s.User), broker, away, expiry,
+		ui.Thousands(s.Subscriptions) + doubt, ui.Thousands(s.Messages) + doubt, flagWords(flagWord{s.HasWill, "yes"}),
+	}
 }
 
-func mqttSessionDelete(c *cli.Context) error {
-	path, err := mqttSessionsPath(c)
-	switch {
-	case err != nil:
-		return err
-	case c.String("vhost") == "":
-		return exit.Usagef("--vhost is empty")
-	case c.IsSet("away") == (c.Args().First() != "") || c.IsSet("away") && c.Args().Present():
-		return exit.Usagef("name either one client id, or select sessions with --away")
-	case c.IsSet("away"):
-		return deleteUnusedMQTTSessions(c, path)
-	}
-	args, err := cmdline.Positional(c, "a client id")
+func mqttSessionTop(ctx context.Context, c *cli.Context, a *api.Client) error {
+	query, err := sessionQuery(c)
 	if err != nil {
 		return err
 	}
-	client := args[0]
-	if err := confirm(c, "the session of %q will be deleted with its waiting messages. Delete it? [y/N] ", client); err != nil {
-		return err
+	var top apitypes.MQTTOrigins
+	if err := a.Get(ctx, mqttPath(c, "origins")+"?"+query.Encode(), &top); err != nil {
+		return explainMQTTNotFound(c, err)
 	}
-	if err := api.Call(c, http.MethodDelete, path+"/"+url.PathEscape(client), nil, nil); err != nil {
-		return exit.IfNotFound(err, "see mirrormq mqtt-session list", "there is no MQTT session %q in vhost %q", client, c.String("vhost"))
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, top)
 	}
-	return ui.Report(c, apitypes.DeletedMQTTSessions{Deleted: 1}, "the session of %q was deleted with its queues", client)
+	var rows [][]string
+	add := func(kind string, origins []apitypes.MQTTOrigin) {
+		for _, o := range origins {
+			rows = append(rows, []string{kind, ui.PrintableName(o.Name), ui.Thousands(o.Sessions), ui.Thousands(o.Away)})
+		}
+	}
+	add("user", top.Users)
+	add("address", top.Addresses)
+	add("stem", top.Stems)
+	return printList(c, rows, "no MQTT sessions", []string{"BY", "NAME", "SESSIONS", "AWAY"}, slices.Clone)
 }
 
-// deleteUnusedMQTTSessions deletes one batch after the other. Each has the whole --timeout.
-func deleteUnusedMQTTSessions(c *cli.Context, path string) error {
-	const question = "all sessions in vhost %q whose clients have been away for %v will be deleted with their waiting messages. Delete them? [y/N] "
-	if err := confirm(c, question, c.String("vhost"), c.Duration("away")); err != nil {
+func noSuchSession(c *cli.Context, client string) error {
+	return exit.Errorf(exit.NotFound, "see mirrormq mqtt-session list", "there is no MQTT session %q in vhost %q", client, c.String("vhost"))
+}
+
+func mqttSessionShow(ctx context.Context, c *cli.Context, a *api.Client, client string) error {
+	var s apitypes.MQTTSessionDetails
+	err := a.Get(ctx, mqttPath(c, "sessions")+"/"+url.PathEscape(client), &s)
+	switch {
+	case exit.IsNotFound(err):
+		return noSuchSession(c, client)
+	case err != nil:
+		return err
+	case c.Bool("json"):
+		return ui.PrintJSON(c.App.Writer, s)
+	case s.Incomplete:
+		ui.Say(c, incompleteSession)
+	}
+	p := &ui.Lines{W: c.App.Writer}
+	p.Table(mqttSessionHeader(), [][]string{mqttSessionRow(s.MQTTSession)})
+	p.Line("")
+	p.Line("Address      %s", ui.PrintableName(s.Address))
+	if s.Connection != "" {
+		p.Line("Connection   %s", ui.PrintableName(s.Connection))
+	}
+	for _, f := range s.Filters {
+		p.Line("Filter       %s at QoS %d", ui.PrintableName(f.Filter), f.QoS)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Queues)) {
+		p.Line("Queue        %s with %s", ui.PrintableName(name), ui.Plural(s.Queues[name], "message"))
+	}
+	if s.Will != nil {
+		p.Line("\nThe will has a delay of %v:", time.Duration(s.WillDelaySeconds)*time.Second)
+		printMQTTMessage(p, s.Will)
+	}
+	if len(s.Filters) < s.Subscriptions || s.HasWill && s.Will == nil {
+		p.Line("\nTopics that you may not read are hidden.")
+	}
+	return p.Err
+}
+
+func mqttSessionDelete(c *cli.Context) error {
+	query, err := sessionQuery(c)
+	if err != nil {
 		return err
 	}
-	var all apitypes.DeletedMQTTSessions
-	for more := true; more; {
-		var batch apitypes.DeletedMQTTSessions
-		if err := api.Call(c, http.MethodDelete, path, nil, &batch); err != nil {
-			if all.Deleted > 0 {
-				ui.Say(c, "deleted at least %s before this error", ui.Plural(all.Deleted, "session"))
-			}
-			return exit.IfNotFound(err, "see mirrormq vhost list", "there is no vhost %q", c.String("vhost"))
-		}
-		all.Deleted += batch.Deleted
-		more = batch.Remaining > 0
+	isNamed := c.Args().Present()
+	if isNamed == (len(query) > 0) {
+		return exit.Usagef("name either one client id, or select sessions with flags such as --away")
 	}
-	return ui.Report(c, all, "deleted %s", ui.Plural(all.Deleted, "MQTT session"))
+	if isNamed {
+		query["client_id"], err = cmdline.Positional(c, "a client id")
+		if err != nil {
+			return err
+		}
+	}
+	d := mqttDeletion{c: c, kind: "sessions", noun: "MQTT session", whySpared: "in use"}
+	switch err := d.fetchPreview(query); {
+	case err != nil:
+		return err
+	case isNamed && d.Spared > 0:
+		return exit.Errorf(exit.Refused, "close its connection first", "the session of client %q is in use", query.Get("client_id"))
+	case isNamed && len(d.Targets) == 0:
+		return noSuchSession(c, query.Get("client_id"))
+	}
+	return d.run()
 }

@@ -57,6 +57,8 @@ type statusAnswer struct {
 	Overview json.RawMessage `json:"overview"`
 	Nodes    json.RawMessage `json:"nodes"`
 	Cluster  json.RawMessage `json:"cluster,omitempty"` // empty for RabbitMQ
+	// MQTT is nil unless the cluster has sessions or retained messages.
+	MQTT *apitypes.MQTTUsage `json:"mqtt,omitempty"`
 	// LinksDown lists the shovels, federation links and moves that are down.
 	LinksDown []apitypes.Link `json:"links_down,omitempty"`
 }
@@ -91,6 +93,7 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 			return nil, err
 		}
 	}
+	v.raw.MQTT = fetchMQTT(ctx, a)
 	v.raw.LinksDown = fetchDownLinks(ctx, a)
 	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new copy.
 		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
@@ -132,6 +135,7 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 	}
 	if err == nil && !c.Bool("json") {
 		p := &ui.Lines{W: w}
+		printMQTT(p, ui.StyleOf(w), v.raw.MQTT)
 		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
 		err = p.Err
 	}

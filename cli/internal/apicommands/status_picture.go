@@ -90,6 +90,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	for _, risk := range v.cluster.ZoneRisks {
 		alarm("%s", describeZoneRisk(risk))
 	}
+	for _, line := range describeMQTTLimits(v.raw.MQTT) {
+		alarm("%s", line)
+	}
 	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
 		alarm("%s", line)
 	}
