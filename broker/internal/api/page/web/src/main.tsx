@@ -11,6 +11,7 @@ import { Empty } from "./ui";
 import { Admin, isAdmin } from "./views/admin";
 import { advice, Cluster } from "./views/cluster";
 import { Connection, Connections } from "./views/connections";
+import { Devices } from "./views/devices/devices";
 import { Exchange, Exchanges } from "./views/exchanges";
 import { Links } from "./views/links";
 import { Queue } from "./views/queue";
@@ -31,6 +32,8 @@ function Shown({ route }: { route: Route }) {
       ) : (
         <Connection key={key} route={route} />
       );
+    case "devices":
+      return <Devices key={key} route={route} />;
     case "exchanges":
       return second === undefined ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
     case "links":
@@ -99,6 +102,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
   const pages: [string, string, boolean][] = [
     ["queues", "Queues", here === "queues"],
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
+    ["devices", "Devices", here === "devices"],
     ["exchanges", "Exchanges", here === "exchanges"],
     ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
   ];

@@ -40,9 +40,16 @@ export type Attention =
   | "no_consumers"
   | "old_messages"
   | "other_cluster"
+  | "mqtt_limit"
   | "zone_risk";
 
 /** Case is a queue, a consumer, an exchange or a zone that needs attention. */
+export interface MqttLimit {
+  name: string;
+  used_bytes: number;
+  limit_bytes: number;
+}
+
 export interface Case {
   vhost: string;
   queue?: string;
@@ -54,6 +61,7 @@ export interface Case {
   returns?: number;
   cause?: string;
   dead_letters?: boolean;
+  mqtt_limit?: MqttLimit;
   age?: number;
   zone?: string;
   groups?: number[];

@@ -5,6 +5,7 @@ import { link } from "../route";
 import type { Attention, Case, Finding, Queue } from "../types";
 import { Badge, Section, type Tone } from "../ui";
 import { ConnectionLink } from "./client";
+import { NearLimit } from "./devices/limits";
 import { FailingShovel, LinksDown, useFailingShovels, useLinksDown } from "./links";
 import { explain } from "./removed";
 
@@ -20,6 +21,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   growing: ["growing", "warn", "Its minimum length has risen for two minutes in a row"],
   no_consumers: ["no consumer", "warn", "It has messages, but no consumer"],
   old_messages: ["old messages", "warn", "The oldest message has waited for more than an hour"],
+  mqtt_limit: ["MQTT limit", "bad", "MQTT's sessions or retained messages use at least 90 % of their limit"],
   zone_risk: ["depends on a zone", "warn", "The loss of one zone would stop a group"],
 };
 
@@ -165,7 +167,10 @@ function Row({ finding, ofQueue }: { finding: Finding; ofQueue?: boolean }) {
             {all > lines.length && <div class="muted">The {count(all - lines.length)} smallest are not listed.</div>}
           </details>
         )}
-        {!story && (ofQueue ? `${reasons[reason]?.[2] ?? reason}. ` : <Names finding={finding} />)}
+        {cases.map((c) => c.mqtt_limit && <NearLimit key={c.mqtt_limit.name} of={c.mqtt_limit} />)}
+        {!story &&
+          reason !== "mqtt_limit" &&
+          (ofQueue ? `${reasons[reason]?.[2] ?? reason}. ` : <Names finding={finding} />)}
         <span class="muted">{advice}</span>
       </div>
     </li>

@@ -1,0 +1,157 @@
+import { useState } from "preact/hooks";
+import { at } from "../../api";
+import { Dialog } from "../../form";
+import { count, plural, size, until } from "../../format";
+import { usePoll } from "../../poll";
+import { amend, link } from "../../route";
+import { type Column, Pager, Table } from "../../table";
+import type { Page } from "../../types";
+import { Empty, Loaded } from "../../ui";
+import { Deletion } from "./deletion";
+import { Excerpt, type Message, WholeMessage } from "./message";
+
+interface Branch {
+  topic: string;
+  below: number;
+  message?: Message;
+}
+
+const asBranch = (row: Branch | Message): Branch =>
+  "below" in row ? row : { topic: row.topic, below: 0, message: row };
+
+/** Path links to each level above the shown one. */
+function Path({ vhost, under }: { vhost: string; under: string }) {
+  const levels = under.split("/").slice(0, -1);
+  return (
+    <nav class="bar" aria-label="Levels of the topic">
+      <a href={link(["devices", "retained", vhost])}>All topics</a>
+      {levels.map((level, i) => {
+        const to = `${levels.slice(0, i + 1).join("/")}/`;
+        return (
+          <a key={to} href={link(["devices", "retained", vhost], { under: to })}>
+            › {level || "(empty)"}
+          </a>
+        );
+      })}
+    </nav>
+  );
+}
+
+function Opened({ vhost, topic, close }: { vhost: string; topic: string; close: () => void }) {
+  const poll = usePoll<Message>(at`mqtt/retained/${vhost}/message?topic=${topic}`);
+  return (
+    <Dialog title="Retained message" close={close}>
+      <Loaded poll={poll}>{(m) => <WholeMessage of={m} />}</Loaded>
+    </Dialog>
+  );
+}
+
+/** Retained shows one level of the tree of topics, or the results of a search. */
+export function Retained({ vhost, query }: { vhost: string; query: URLSearchParams }) {
+  const [opened, open] = useState<string>();
+  const [deleting, setDeleting] = useState<Record<string, string>>();
+  const [under = "", filter = "", search = ""] = ["under", "filter", "search"].map((name) => query.get(name) ?? "");
+  const isTree = !filter && !search;
+  const selected = { filter: filter || (under ? `${under}+/#` : "#"), search };
+  const parameters = new URLSearchParams({
+    ...(isTree ? { under } : selected),
+    page: query.get("page") ?? "1",
+    page_size: "50",
+  });
+  const path = `${at`mqtt/retained/${vhost}`}${isTree ? "/tree" : ""}?${parameters}`;
+  const poll = usePoll<Page<Branch | Message>>(path);
+  const again = () => {
+    amend({ page: "" });
+    poll.again();
+  };
+  const columns: Column<Branch>[] = [
+    {
+      title: "Topic",
+      cell: (b) =>
+        b.below > 0 ? (
+          <a href={link(["devices", "retained", vhost], { under: `${b.topic}/` })}>{b.topic}/</a>
+        ) : (
+          b.message?.topic
+        ),
+    },
+    { title: "Topics below", number: true, cell: (b) => b.below > 0 && count(b.below) },
+    { title: "Value", cell: ({ message: m }) => m && <Excerpt of={m} /> },
+    { title: "Size", number: true, medium: true, cell: ({ message: m }) => m && size(m.payload_bytes) },
+    { title: "Expires", medium: true, cell: ({ message: m }) => m && (m.expires ? until(m.expires) : "never") },
+    {
+      title: "Actions",
+      number: true,
+      cell: ({ message: m }) =>
+        m && (
+          <div class="actions">
+            <button type="button" class="link" onClick={() => open(m.topic)}>
+              Show
+            </button>
+            <button type="button" class="link" onClick={() => setDeleting({ filter: m.topic })}>
+              Delete…
+            </button>
+          </div>
+        ),
+    },
+  ];
+  return (
+    <>
+      <div class="bar">
+        <input
+          type="search"
+          aria-label="Search topics and values"
+          placeholder="Search topics and values"
+          spellcheck={false}
+          value={search}
+          onInput={(e) => amend({ search: e.currentTarget.value, page: "" })}
+        />
+        <input
+          type="search"
+          aria-label="Topic filter"
+          placeholder="Filter: home/+/light"
+          spellcheck={false}
+          value={filter}
+          onInput={(e) => amend({ filter: e.currentTarget.value, under: "", page: "" })}
+        />
+        {isTree && (
+          <button type="button" onClick={() => amend({ filter: selected.filter, page: "" }, true)}>
+            List all values below
+          </button>
+        )}
+        <span class="space" />
+        {!!poll.data?.filtered_count && (
+          <button type="button" onClick={() => setDeleting(selected)}>
+            Delete these…
+          </button>
+        )}
+      </div>
+      <Path vhost={vhost} under={under} />
+      <Loaded poll={poll}>
+        {(page) =>
+          page.items.length === 0 ? (
+            <Empty title="No retained message was found.">You see only the topics that you may read.</Empty>
+          ) : (
+            <>
+              <Table
+                label="Retained messages"
+                columns={columns}
+                rows={page.items.map(asBranch)}
+                rowKey={(b) => b.topic}
+                busy={poll.path !== path}
+              />
+              <div class="bar">
+                <span class="muted">{plural(isTree ? page.total_count : page.filtered_count, "retained message")}</span>
+                <span class="space" />
+                <Pager page={page.page} pages={page.page_count} go={(n) => amend({ page: String(n) }, true)} />
+              </div>
+            </>
+          )
+        }
+      </Loaded>
+      {opened && <Opened vhost={vhost} topic={opened} close={() => open(undefined)} />}
+      {deleting && (
+        <Deletion kind="retained" vhost={vhost} selected={deleting} close={() => setDeleting(undefined)} done={again} />
+      )}
+    </>
+  );
+}
