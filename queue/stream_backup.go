@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -66,12 +65,7 @@ type backloggedStreams struct {
 }
 
 func (b *backloggedStreams) add(id entry.QueueID, s *streamState) {
-	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next}
-	for i, names := range [...]namedNumbers{s.offsets, s.producers} {
-		for name, n := range base.InKeyOrder(names) {
-			last.Names = append(last.Names, chunks.Named{Producer: i == 1, Name: name, Value: n.value})
-		}
-	}
+	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next, Names: s.names()}
 	for _, g := range s.Segments {
 		b.messages += g.Next - g.First
 		b.bytes += g.Bytes

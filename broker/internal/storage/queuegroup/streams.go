@@ -78,6 +78,8 @@ func (g *Group) serveStream(m *gateway.Message, reply func(*gateway.Message)) {
 	switch {
 	case !there:
 		reply(gateway.NewReply(queue.ErrNoQueue))
+	case m.AsksForNames():
+		reply(gateway.NewNamesReply(info, g.state.StreamNames(m.Queue)))
 	case searches:
 		now := time.Duration(g.time())
 		wall := now + g.skew()

@@ -1,0 +1,51 @@
+package apitypes
+
+// StoredOffsets lists what a stream remembers under names, in the order of the names.
+type StoredOffsets struct {
+	First     uint64           `json:"first_offset"`
+	Next      uint64           `json:"next_offset"`
+	Offsets   []StoredOffset   `json:"offsets"`
+	Producers []StoredSequence `json:"producers"`
+}
+
+// StoredOffset is the place of a named reader, which need not be connected.
+type StoredOffset struct {
+	Name   string `json:"name"`
+	Offset int64  `json:"offset"` // of the last handled message; -1 before the stream's very first one
+	Lag    uint64 `json:"lag"`    // the later messages that the stream has
+	Missed uint64 `json:"missed"` // the later messages that the stream has removed
+}
+
+// NewStoredOffset describes an offset in a stream whose messages have the offsets from first up to next.
+func NewStoredOffset(name string, offset, first, next uint64) StoredOffset {
+	wanted := min(offset+1, next)
+	available := max(wanted, first)
+	return StoredOffset{Name: name, Offset: int64(offset), Lag: next - available, Missed: available - wanted}
+}
+
+// StoredSequence is the highest id of a named producer of the stream protocol.
+type StoredSequence struct {
+	Name     string `json:"name"`
+	Sequence uint64 `json:"sequence"`
+}
+
+// OffsetRequest names an offset to store, or the first offset that a cut keeps.
+type OffsetRequest struct {
+	Offset *int64 `json:"offset"`
+}
+
+// StreamCut describes the removal of a stream's oldest messages, or its preview.
+type StreamCut struct {
+	First    uint64      `json:"first_offset"` // after the cut
+	Messages uint64      `json:"messages"`
+	Readers  []CutReader `json:"readers"`
+	// Unanswered names the brokers whose connected readers are missing from the list.
+	Unanswered []string `json:"unanswered,omitempty"`
+}
+
+// CutReader is a reader that has not read all messages of a StreamCut.
+type CutReader struct {
+	Name       string `json:"name"`
+	Connection string `json:"connection,omitempty"` // "" for a stored offset
+	Loses      uint64 `json:"loses"`
+}
