@@ -118,7 +118,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	case InEpoch:
 		m.checkEpoch(ordinal, op, fx)
 		return nil
-	case Append, StoreOffset, RestoreStream, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn:
+	case Append, StoreOffset, RestoreStream, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn, DeleteOffset, CutStream:
 		m.applyToStream(ordinal, q, op, fx)
 		return nil
 	}

@@ -21,6 +21,7 @@ const (
 	sectionStreamEpochs
 	sectionFence       = 8
 	sectionAnnotations = 9
+	sectionStreamCut   = 10
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -51,6 +52,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if q.annotations != nil {
 		sections = append(sections, &annotationsImage{imageOf(&q.annotations.byID)})
+	}
+	if q.stream != nil && q.stream.Cut > 0 {
+		sections = append(sections, streamCutSection(q.stream.Cut))
 	}
 	return sections
 }
@@ -93,6 +97,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			q.fence.restore(in)
 		case sectionAnnotations:
 			m.restoreAnnotations(in, q)
+		case sectionStreamCut:
+			q.restoreCut(in)
 		default:
 			in.fail("tag of a section")
 		}

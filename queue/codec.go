@@ -124,6 +124,9 @@ const (
 	KeptLetter Kind = 57
 	// Annotate adds a consumer's annotations to a message. See annotations.go.
 	Annotate Kind = 58
+	// DeleteOffset forgets a stored offset, and CutStream removes a stream's oldest messages. See stream_offsets.go.
+	DeleteOffset Kind = 59
+	CutStream    Kind = 60
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -133,7 +136,8 @@ func (k Kind) String() string {
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
-		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate"}
+		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
+		"delete-offset", "cut-stream"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

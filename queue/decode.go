@@ -41,7 +41,7 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; the ops of handover.go: an epoch; StoreOffset, StoreInTurn, RestoreStream: an offset; ClaimProducer, AppendClaimed: the claim
+	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; the ops of handover.go: an epoch; StoreOffset, StoreInTurn, RestoreStream, CutStream: an offset; ClaimProducer, AppendClaimed: the claim
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
@@ -328,8 +328,10 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.UpTo = entry.MessageID(r.Uvarint())
 	case ReportUnacked:
 		op.Messages, op.Bytes, op.Capacity = decodeZigzag(r.Uvarint()), decodeZigzag(r.Uvarint()), r.AtMost(math.MaxUint32)
-	case Append, StoreOffset, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn:
+	case Append, StoreOffset, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn, DeleteOffset:
 		op.readStreamOp(r)
+	case CutStream:
+		op.Number = r.Uvarint()
 	case WallClock:
 		op.skew = decodeZigzag(r.AtMost(2 * maxSkew))
 	case RestoreStream:

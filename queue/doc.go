@@ -192,6 +192,8 @@
 //	Checked              56 | checksum(v) | an op 10 or 19
 //	KeptLetter           57 | as op 27
 //	Annotate             58 | queue(8) | id(v) | size(v) | entry.Annotations
+//	DeleteOffset         59 | queue(8) | name size(v) | name
+//	CutStream            60 | queue(8) | offset(v)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -364,6 +366,8 @@
 // A second section (tag 7) follows if the stream has turns or claims, or a segment whose skew is not 0:
 //
 //	section = names, for turns | names, for claims | skew(z) for each segment
+//
+// A third section (tag 10) holds the offset(v) of the latest op CutStream, if there was one.
 //
 // The bytes of a chunk depend on package convert, so a release must not change its output.
 //

@@ -142,6 +142,10 @@ func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects)
 		q.stream.turns.set(op.name, namedNumber{m.applied, m.applied})
 	case op.Kind == StoreInTurn:
 		m.storeInTurn(q, op, fx)
+	case op.Kind == DeleteOffset:
+		delete(q.stream.offsets, string(op.name))
+	case op.Kind == CutStream:
+		q.cutStream(op.Number, fx)
 	case op.Kind == RestoreStream:
 		m.applyStreamPart(ordinal, q, op, fx)
 	default:
@@ -237,7 +241,7 @@ func (m *Machine) trim(q *queueState, fx *Effects) {
 			}
 		}
 		s.bytes -= oldest.Bytes
-		fx.noteRemoved(q.id, why, oldest.Next-oldest.First)
+		fx.noteRemoved(q.id, why, oldest.Next-s.First())
 		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: oldest})
 	}
 }
@@ -271,7 +275,7 @@ func (m *Machine) Streams() map[entry.QueueID]*chunks.Stream {
 	streams := make(map[entry.QueueID]*chunks.Stream)
 	for id, q := range m.queues {
 		if q.stream != nil {
-			streams[id] = &chunks.Stream{Segments: slices.Clone(q.stream.Segments), Next: q.stream.Next}
+			streams[id] = &chunks.Stream{Segments: slices.Clone(q.stream.Segments), Next: q.stream.Next, Cut: q.stream.Cut}
 		}
 	}
 	return streams
@@ -300,7 +304,7 @@ func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
 	s := q.stream
 	info := StreamInfo{First: s.First(), Next: s.Next, LastChunk: s.Next, Bytes: s.bytes, Segments: uint64(len(s.Segments))}
 	if n := len(s.Segments); n > 0 {
-		info.LastChunk, info.Newest = s.lastChunk, s.Segments[n-1].Newest
+		info.LastChunk, info.Newest = max(s.lastChunk, s.Cut), s.Segments[n-1].Newest
 	}
 	offset, hasOffset := s.offsets[name]
 	producer, hasSequence := s.producers[name]

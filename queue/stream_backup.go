@@ -66,8 +66,8 @@ type backloggedStreams struct {
 
 func (b *backloggedStreams) add(id entry.QueueID, s *streamState) {
 	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next, Names: s.names()}
+	b.messages += s.Next - s.First()
 	for _, g := range s.Segments {
-		b.messages += g.Next - g.First
 		b.bytes += g.Bytes
 	}
 	b.list = append(b.list, BackloggedStream{s.First(), last})

@@ -118,7 +118,7 @@ func readStreamSettings(r *varint.Reader) StreamSettings {
 // snapshot costs O(segments + names).
 func (s *streamState) snapshot() *streamState {
 	return &streamState{
-		Stream: chunks.Stream{Segments: slices.Clone(s.Segments), Next: s.Next}, lastChunk: s.lastChunk,
+		Stream: chunks.Stream{Segments: slices.Clone(s.Segments), Next: s.Next, Cut: s.Cut}, lastChunk: s.lastChunk,
 		offsets: maps.Clone(s.offsets), producers: maps.Clone(s.producers),
 	}
 }
@@ -131,7 +131,7 @@ func (s *streamState) append(out *blockWriter, b []byte) []byte {
 			b = binary.AppendUvarint(out.flush(b), n)
 		}
 	}
-	numbers(s.First(), s.lastChunk, uint64(len(s.Segments)))
+	numbers(s.FirstStored(), s.lastChunk, uint64(len(s.Segments)))
 	for _, g := range s.Segments {
 		numbers(g.Next-g.First, g.Chunks, g.Bytes, uint64(g.Oldest), uint64(g.Newest))
 	}

@@ -1,9 +1,13 @@
 package queue
 
 import (
+	"encoding/binary"
+
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // StreamNames returns a stream's stored offsets and then its producers, each in the order of their names.
@@ -17,4 +21,52 @@ func (s *streamState) names() (all []chunks.Named) {
 		}
 	}
 	return all
+}
+
+// AppendDeleteOffset appends an op that forgets the offset that is stored under a name.
+func AppendDeleteOffset(dst []byte, q entry.QueueID, name string) []byte {
+	return varint.AppendBytes(appendOp(dst, DeleteOffset, q), name)
+}
+
+// AppendCutStream appends an op that removes a stream's messages before an offset, and counts them as purged.
+// It changes nothing if the stream has not reached that offset.
+func AppendCutStream(dst []byte, q entry.QueueID, offset uint64) []byte {
+	return binary.AppendUvarint(appendOp(dst, CutStream, q), offset)
+}
+
+// cutStream keeps the segment in which the offset lies, because a chunk must have the same place in all copies.
+func (q *queueState) cutStream(offset uint64, fx *Effects) {
+	s := q.stream
+	if offset <= s.First() || offset > s.Next {
+		return
+	}
+	fx.noteRemoved(q.id, figures.Purged, offset-s.First())
+	s.Cut = offset
+	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Cut: offset})
+	for len(s.Segments) > 0 && s.Segments[0].Next <= offset {
+		s.bytes -= s.Segments[0].Bytes
+		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: s.Segments[0]})
+		s.Segments = s.Segments[1:]
+	}
+}
+
+// streamCutSection holds a chunks.Stream.Cut.
+type streamCutSection uint64
+
+func (streamCutSection) tag() byte { return sectionStreamCut }
+
+func (s streamCutSection) append(out *blockWriter, b []byte) []byte {
+	return binary.AppendUvarint(out.flush(b), uint64(s))
+}
+
+func (q *queueState) restoreCut(in *blockReader) {
+	s := q.stream
+	if s == nil {
+		in.fail("section of a stream")
+		return
+	}
+	s.Cut = in.atMost(s.Next)
+	if s.Cut == 0 || len(s.Segments) > 0 && s.Segments[0].Next <= s.Cut {
+		in.fail("cut of a stream")
+	}
 }

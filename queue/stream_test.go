@@ -40,6 +40,7 @@ func streamOps() [][]byte {
 		AppendTrim(AppendStoreOffset(nil, 20, "reader", 0)),
 		AppendStoreInTurn(AppendBeginTurn(nil, 20, "reader"), 20, "reader", 1, KnownTurn{Epoch: 1, Own: true}),
 		AppendClaimedToStream(AppendClaimProducer(AppendWallClock(nil, time.Minute), 20, "p", 3), 20, "p", 3, []chunks.Published{{ID: 9, Entry: batch}}),
+		AppendCutStream(AppendDeleteOffset(AppendStoreOffset(nil, 20, "gone", 1), 20, "gone"), 20, 3),
 		AppendConfigure(nil, 20, streaming(50, 200, time.Millisecond)),
 		AppendDelete(append(AppendRecreate(nil, 21, streaming(1, 0, 0), time.Unix(1, 0)), appended(21, "", 1, 2)...), 21, false),
 	}

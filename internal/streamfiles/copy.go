@@ -147,9 +147,12 @@ func (c *Copy) Apply(changes []chunks.Change, index uint64) {
 			c.progress.Wait()
 		}
 		c.mu.index, c.mu.awaited = index, nil
-		if change.Chunk != nil {
+		switch {
+		case change.Chunk != nil:
 			c.enqueueChunk(change)
-		} else {
+		case change.Cut > 0:
+			c.enqueueCut(change.Queue, change.Cut)
+		default:
 			c.enqueueRemoval(change.Queue, change.Segment)
 		}
 	}
@@ -231,6 +234,19 @@ func (c *Copy) stream(q entry.QueueID) *chunks.Stream {
 		c.scrubLater()
 	}
 	return c.mu.streams[q]
+}
+
+// enqueueCut hides the messages before an offset. It does so at once, for readers that begin right after the cut.
+// A job does it again, because a waiting Reset replaces the lists. REQUIRES: mu held.
+func (c *Copy) enqueueCut(q entry.QueueID, offset uint64) {
+	c.stream(q).Cut = offset
+	c.enqueue(func() error {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		s := c.stream(q)
+		s.Cut = max(s.Cut, offset)
+		return nil
+	})
 }
 
 // enqueueRemoval adds a job that removes a segment, or the whole stream if the segment is zero. REQUIRES: mu held.

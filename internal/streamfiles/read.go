@@ -71,6 +71,10 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		buffer = nil
 	}
 	for c.context.Err() == nil {
+		cut := c.cutFor(q)
+		if q.Offset < cut {
+			q.Offset, q.Hint = cut, chunks.Place{}
+		}
 		g, end, found := c.find(q)
 		if !found || q.MaxBytes == 0 {
 			return chunks.Run{End: end}, nil
@@ -84,7 +88,7 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		}
 		run.End = end
 		if err == nil {
-			return run, nil
+			return run.From(cut), nil
 		}
 		if _, still := c.listed(key); still && c.context.Err() == nil { // Otherwise the file was removed meanwhile.
 			if inIndex && c.config.OnDamage != nil { // A repair rebuilds the index without looking at it.
@@ -94,6 +98,16 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		}
 	}
 	return chunks.Run{}, ErrClosed
+}
+
+// cutFor returns the offset before which a query gets no messages.
+func (c *Copy) cutFor(q chunks.Query) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := c.mu.streams[q.Queue]; s != nil && q.Retained {
+		return s.Cut
+	}
+	return 0
 }
 
 // find returns the segment that has a query's first chunk, and the stream's end.

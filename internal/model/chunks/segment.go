@@ -18,10 +18,16 @@ type Segment struct {
 type Stream struct {
 	Segments []Segment
 	Next     uint64 // the offset of the next message
+	// Cut is the offset before which an operator has removed the messages, or 0. The oldest segment may
+	// still hold some of them. Invariant: Cut <= Next, and each segment ends after Cut.
+	Cut uint64
 }
 
 // First returns the offset of the oldest retained message, or Next if there is none.
-func (s *Stream) First() uint64 {
+func (s *Stream) First() uint64 { return max(s.FirstStored(), s.Cut) }
+
+// FirstStored is like First, but ignores Cut.
+func (s *Stream) FirstStored() uint64 {
 	if len(s.Segments) == 0 {
 		return s.Next
 	}
@@ -43,6 +49,8 @@ type Change struct {
 	// zero too, the stream is deleted.
 	Chunk   Chunk
 	Segment Segment
+	// Cut is the new Stream.Cut. Unless it is 0, the change has no other meaning.
+	Cut uint64
 }
 
 // Place says where a chunk lies.
@@ -65,6 +73,8 @@ type Query struct {
 	Hint Place
 	// MaxBytes bounds the answer, unless its first chunk is larger. With 0, the answer has only Run.End.
 	MaxBytes int
+	// Retained leaves out the messages before Stream.Cut. A repair needs the files as they are, and doesn't set it.
+	Retained bool
 }
 
 // Run answers a Query with consecutive, verified chunks of one segment.

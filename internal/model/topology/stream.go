@@ -21,6 +21,10 @@ const StreamEpochLevel = 5
 // StreamClockLevel is the format level from which the times of chunks follow the wall clock.
 const StreamClockLevel = 5
 
+// StreamOffsetsLevel is the format level from which operators change stored offsets and cut streams, and from
+// which AMQP has named readers.
+const StreamOffsetsLevel = 5
+
 // IsStream reports whether the queue keeps its messages for any number of readers.
 func (q *Queue) IsStream() bool { return q.Type == "stream" }
 

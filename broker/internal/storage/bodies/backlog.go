@@ -177,7 +177,7 @@ func (b *localBacklog) nextOfStream() (_ []byte, err error) {
 	s := &b.streams[0]
 	part := chunks.Part{Queue: s.Last.Queue}
 	if s.First < s.Last.Next {
-		if b.run, err = b.readStream(chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes}, s.Last.Next); err != nil {
+		if b.run, err = b.readStream(chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes, Retained: true}, s.Last.Next); err != nil {
 			return nil, fmt.Errorf("group %d: %w", b.id, err)
 		}
 		b.run.Data = firstPart(b.run.Data)

@@ -36,7 +36,7 @@ type StreamReader struct {
 // StreamReader returns a reader that begins with the first chunk that ends after the offset, and is not older than
 // the given time, in milliseconds of the Unix epoch.
 func (s *Source) StreamReader(g entry.GroupID, q entry.QueueID, offset uint64, since int64) *StreamReader {
-	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes}}
+	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes, Retained: true}}
 }
 
 // End returns an offset that the stream had reached at the last Read.

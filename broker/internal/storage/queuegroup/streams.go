@@ -123,6 +123,6 @@ func (g *Group) warnOfStaleOffsets(stale []queue.StaleOffset) {
 	}
 	last := stale[len(stale)-1]
 	info, _ := g.state.Queue(last.Queue)
-	g.loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over",
+	g.loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over, or an operator has changed the offset",
 		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "name", last.Name, "offset", last.Offset, "count", len(stale))
 }
