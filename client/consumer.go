@@ -351,6 +351,9 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 	var refused time.Time
 	for {
 		conn, err := k.client.consuming.session(ctx)
+		if err == nil {
+			err = k.reader.checkBroker(conn)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -25,3 +25,9 @@ func (p *Producer) WaitingCalls() int {
 	defer p.mu.Unlock()
 	return len(p.mu.calls)
 }
+
+// HideNamedReaders makes the current connection look like one to release 0.4.0.
+func (c *Client) HideNamedReaders() {
+	capabilities, _ := c.consuming.now().conn.Properties["capabilities"].(Headers)
+	delete(capabilities, namedReadersCapability)
+}

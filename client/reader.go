@@ -7,6 +7,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // FilterHeader holds a message's filter value, as a string. See ReaderConfig.Filters.
@@ -18,6 +20,12 @@ const offsetKey = "x-stream-offset"
 // ErrStreamReplaced is returned by Read if the stream was deleted and declared again, so that its offsets
 // began anew.
 var ErrStreamReplaced = errors.New("client: the stream was deleted and declared again")
+
+// ErrNoStoredOffsets is returned by Read if ReaderConfig.StoreAs is set, and the broker would ignore it.
+var ErrNoStoredOffsets = errors.New("client: this broker can't store a reader's offset over AMQP: that needs MirrorMQ 0.5.0 or later")
+
+// namedReadersCapability is announced by brokers that know the consumer argument x-stream-reader.
+const namedReadersCapability = "mirrormq_named_readers"
 
 // Position says where a reader begins in a stream. The zero value is Next().
 type Position struct{ value any }
@@ -43,6 +51,15 @@ type ReaderConfig struct {
 	Name string
 	// From is where the reader begins. Default: Next().
 	From Position
+	// StoreAs makes the stream store the reader's offset under this name, of at most 255 bytes. A later reader with
+	// the name continues there, and ignores From. The stream protocol's clients share these names.
+	//
+	// A record counts as handled when the loop asks for the next one, or after Record.Done. After a crash, the last
+	// handled records may come again. Run one reader for each name: two would both get all messages.
+	StoreAs string
+	// OnMissed is called when the stream has removed unread messages before the offset "next". Unlike
+	// Record.Missed, it needs no further record. It runs on the goroutine of the loop.
+	OnMissed func(messages, next int64)
 	// Filters selects the messages whose FilterHeader has one of these values. MatchUnfiltered adds the
 	// messages without that header. Default: all messages.
 	Filters         []string
@@ -57,12 +74,22 @@ type ReaderConfig struct {
 // Record is a message of a stream.
 type Record struct {
 	Message
-	// Offset is the message's place in the stream. To continue after a restart of the program, store it
-	// with the results of the message, and begin at AtOffset(Offset + 1).
+	// Offset is the message's place in the stream. To continue after a restart of the program, set
+	// ReaderConfig.StoreAs. Or store it with the results of the message, and begin at AtOffset(Offset + 1).
 	Offset int64
 	// Missed counts the messages that retention removed just before this one, and that the reader had not
 	// read. It includes messages that the filters would have skipped. It is always 0 on RabbitMQ.
 	Missed int64
+
+	delivery *Delivery // nil without ReaderConfig.StoreAs
+}
+
+// Done counts the record as handled, for ReaderConfig.StoreAs. Call it in the loop before you leave the loop, unless
+// the next reader should get this record again.
+func (r *Record) Done() {
+	if r.delivery != nil {
+		_ = r.delivery.Ack() // If it is lost, the next subscription stores the offset, or the record comes again.
+	}
 }
 
 // Read yields the messages of a stream, until ctx ends or the caller's loop exits. They stay in the stream.
@@ -113,6 +140,9 @@ func (r *reader) addTo(table arguments, again bool) {
 		from = "next"
 	}
 	table[offsetKey], table["x-stream-marks"] = from, true
+	if r.config.StoreAs != "" {
+		table["x-stream-reader"], table["x-stream-reconnect"] = r.config.StoreAs, r.id != nil
+	}
 	if len(r.config.Filters) > 0 {
 		var filters []any
 		for _, value := range r.config.Filters {
@@ -137,15 +167,8 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 	k.reader = r
 	var replaced error
 	err = k.each(ctx, func(d *Delivery) bool {
-		_ = d.Ack() // It only gives credit, so a lost ack does no harm.
 		if offset, is := d.Headers[offsetKey].(int64); is {
-			r.from = offset + 1
-			if !r.wants(d) {
-				return true
-			}
-			record := &Record{Message: d.Message, Offset: offset, Missed: r.missed}
-			r.missed = 0
-			return yield(record)
+			return r.take(d, offset, yield)
 		}
 		if r.id != nil && r.id != d.Headers["x-stream-id"] {
 			replaced = ErrStreamReplaced
@@ -155,10 +178,51 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 		if removed, _ := d.Headers["x-stream-removed"].(int64); removed > 0 {
 			r.missed += removed
 			k.logger.Warn("the stream has removed messages before they were read", "messages", removed, "next", r.from)
+			if next, is := r.from.(int64); is && r.config.OnMissed != nil {
+				r.config.OnMissed(removed, next)
+			}
 		}
+		r.settleMark(d)
 		return !r.config.UntilEnd || d.Headers["x-stream-end"] != true
 	})
 	return cmp.Or(err, replaced)
+}
+
+// take yields a message, and reports whether the loop goes on.
+func (r *reader) take(d *Delivery, offset int64, yield func(*Record) bool) bool {
+	r.from = offset + 1
+	record := &Record{Message: d.Message, Offset: offset, Missed: r.missed}
+	if r.config.StoreAs == "" {
+		_ = d.Ack() // It only gives credit, so a lost ack does no harm.
+	} else {
+		record.delivery = d
+	}
+	if r.wants(d) {
+		r.missed = 0
+		if !yield(record) {
+			return false
+		}
+	}
+	record.Done()
+	return true
+}
+
+// settleMark keeps the stored offset before a gap until a handled record has reported that gap.
+func (r *reader) settleMark(d *Delivery) {
+	if r.missed > 0 && r.config.StoreAs != "" {
+		d.subscription.settle(d.tag, requeue)
+	} else {
+		_ = d.Ack() // A lost ack does no harm.
+	}
+}
+
+// checkBroker returns an error if a connection can't serve the reader, which may be nil.
+func (r *reader) checkBroker(s *session) error {
+	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
+	if r != nil && r.config.StoreAs != "" && capabilities[namedReadersCapability] != true {
+		return ErrNoStoredOffsets
+	}
+	return nil
 }
 
 // wants reports whether a message passes the filters. MirrorMQ, which sends marks, has applied them already.

@@ -132,6 +132,7 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 		s.channel.freed++
 	}
 	if s.stream != nil {
+		s.stream.bookmark.settle(message, to)
 		to = Acked
 	}
 	switch {
@@ -171,7 +172,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
 		s.channel.conn.tally.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
-		return ops, settlements
+		return s.stream.bookmark.appendOp(ops, q), settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)

@@ -16,7 +16,7 @@ import (
 // A stream's consumer is attached at the group's leader, which counts it and cancels it, but delivers nothing.
 // Instead, a goroutine reads the stream while the consumer has credit (stream_pump.go). It puts one batch of
 // deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only
-// give credit.
+// give credit, unless the reader has a name (stream_bookmark.go).
 
 // maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
 const maxStreamReads = 4
@@ -40,6 +40,8 @@ type streamConsumer struct {
 	start   *queueargs.StreamStart
 	reached *atomic.Uint64 // StreamSpec.End; nil for messages
 	marks   *marks
+
+	bookmark *bookmark
 
 	takesTurns atomic.Bool // it is a single active consumer
 
@@ -90,6 +92,10 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	}
 	if !r.chunks {
 		r.marks = marksFor(m.Arguments)
+		var err error
+		if r.bookmark, err = ch.bookmarkFor(q, m.Arguments); err != nil {
+			return nil, err
+		}
 	}
 	r.context, r.end = context.WithCancel(ctx)
 	r.credit.Store(int64(spec.Credit))
@@ -109,6 +115,9 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	}
 	if r.start != nil {
 		start, err := s.resolve(ctx, *r.start)
+		if err == nil {
+			err = r.bookmark.begin(ctx, s, &start)
+		}
 		if err == nil {
 			err = r.marks.begin(ctx, s, &start)
 		}

@@ -20,6 +20,9 @@ type (
 	KnownTurn   = queue.KnownTurn
 )
 
+// MaxPartitions bounds the streams that one request creates for a super stream.
+const MaxPartitions = 1000
+
 // The kinds of a StreamStart.
 const StartNext, StartLast, StartOffset, StartTime = queueargs.StartNext, queueargs.StartLast, queueargs.StartOffset, queueargs.StartTime
 

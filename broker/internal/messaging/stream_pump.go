@@ -186,7 +186,7 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 		case at.smallBytes >= limit.copies && at.size() > limit.cursor, at.valueBytes >= limit.copies:
 			return
 		case p.stream.marks.isDue(p.offset):
-			add(p.stream.marks.take(p.queue.ID, p.offset), p.offset, 0)
+			add(p.stream.marks.take(p.queue.ID, p.offset), p.stream.bookmark.idOfMark(p.offset), 0)
 			at.deliveries[len(at.deliveries)-1].isMark = true
 		case len(at.messages) > 0:
 			if at.next >= p.offset && p.selects(at, at.messages[0]) {

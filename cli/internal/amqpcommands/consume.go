@@ -53,7 +53,7 @@ no duplicates if the publisher numbers its messages, as publish and the Go SDK d
 --count overrides --no-ack, so that at most N messages leave the queue.
 
 With --offset it reads a stream up to its present end, and the messages stay. After
-a failure it continues at the next offset.
+a failure it continues at the next offset. With --reader, so does its next run.
 
 Examples:
    mirrormq consume orders
@@ -62,6 +62,7 @@ Examples:
    mirrormq consume orders --requeue          (print the messages, but keep them)
    mirrormq consume blobs --count 1 --output raw > blob.bin
    mirrormq consume events --offset 2h --output offsets
+   mirrormq consume events --reader billing
    mirrormq consume events --offset next --follow --filter eu`,
 		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), streamFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "end after `N` messages"},
@@ -268,7 +269,7 @@ func (k *consumer) summary() string {
 	if k.received.Load() > 1 {
 		text += fmt.Sprintf(" in %v (%s)", took.Round(time.Millisecond), ui.PerSecond(k.received.Load(), took))
 	}
-	if k.stream != nil && k.received.Load() > 0 {
+	if k.stream != nil && k.stream.StoreAs == "" && k.received.Load() > 0 {
 		text += fmt.Sprintf("; to continue, use --offset %d", k.lastOffset+1)
 	}
 	return text

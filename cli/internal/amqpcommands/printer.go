@@ -44,7 +44,7 @@ func newPrinter(c *cli.Context) (*printer, error) {
 		}
 		p.format = "json"
 	}
-	if p.format == "offsets" && !c.IsSet("offset") {
+	if p.format == "offsets" && !readsStream(c) {
 		return nil, exit.Usagef("--output offsets needs consume --offset")
 	}
 	return p, cmdline.OneOf("output", p.format, "body", "raw", "json", "offsets")

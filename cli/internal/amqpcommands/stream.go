@@ -2,6 +2,7 @@ package amqpcommands
 
 import (
 	"context"
+	"math"
 	"strconv"
 	"time"
 
@@ -20,26 +21,36 @@ func streamFlags() []cli.Flag {
 			Name:  "offset",
 			Usage: "read a stream from `WHERE`: first, last, next, an offset, a time such as 2030-01-31T08:00:00Z, or an age such as 2h",
 		},
-		&cli.StringSliceFlag{Name: "filter", Usage: "with --offset: only messages whose header x-stream-filter-value is `VALUE`, repeatable"},
+		&cli.StringFlag{Name: "reader", Usage: "store the offset in the stream under `NAME`, and continue there; a new name begins at --offset, or at first"},
+		&cli.StringSliceFlag{Name: "filter", Usage: "for a stream: only messages whose header x-stream-filter-value is `VALUE`, repeatable"},
 		&cli.BoolFlag{Name: "match-unfiltered", Usage: "with --filter: also messages without that header"},
 	}
 }
 
-// readerConfig returns what the flags say about reading a stream, or nil without --offset.
+func readsStream(c *cli.Context) bool { return c.IsSet("offset") || c.IsSet("reader") }
+
+// readerConfig returns what the flags say about reading a stream, or nil for a queue.
 func readerConfig(c *cli.Context) (*client.ReaderConfig, error) {
 	config := &client.ReaderConfig{Name: "mirrormq-consume", Filters: c.StringSlice("filter"), MatchUnfiltered: c.Bool("match-unfiltered")}
+	config.StoreAs = c.String("reader")
 	switch {
+	case c.IsSet("reader") && (config.StoreAs == "" || len(config.StoreAs) > math.MaxUint8):
+		return nil, exit.Usagef("--reader: want a name of 1 to %d bytes", math.MaxUint8)
 	case config.MatchUnfiltered && len(config.Filters) == 0:
 		return nil, exit.Usagef("--match-unfiltered needs --filter")
-	case !c.IsSet("offset") && len(config.Filters) > 0:
+	case !readsStream(c) && len(config.Filters) > 0:
 		return nil, exit.Usagef("--filter needs --offset")
-	case !c.IsSet("offset"):
+	case !readsStream(c):
 		return nil, nil
 	}
 	for _, flag := range []string{"ack", "requeue", "no-ack", "exclusive", "arg"} {
 		if c.IsSet(flag) {
 			return nil, exit.Usagef("--%s is for queues, and --offset for streams, which keep their messages", flag)
 		}
+	}
+	if !c.IsSet("offset") {
+		config.From = client.First()
+		return config, nil
 	}
 	var err error
 	config.From, err = parsePosition(c.String("offset"), time.Now())
@@ -71,22 +82,23 @@ func isNoStream(err error) bool {
 
 // read prints the messages of a stream.
 func (k *consumer) read(ctx context.Context, came func()) error {
+	k.stream.OnMissed = func(messages, next int64) {
+		k.warn("warning: the stream removed %s before offset %d", ui.Plural(messages, "unread message"), next)
+	}
 	for r, err := range k.client.Read(ctx, k.queue, *k.stream) {
 		if err != nil && isNoStream(err) {
-			return exit.Errorf(exit.Usage, "read a queue without --offset", "%q is not a stream", k.queue)
+			return exit.Errorf(exit.Usage, "read a queue without --offset and --reader", "%q is not a stream", k.queue)
 		} else if err != nil {
 			return err
 		}
 		came()
-		if r.Missed > 0 {
-			k.warn("warning: the stream removed %s before offset %d", ui.Plural(r.Missed, "unread message"), r.Offset)
-		}
 		k.printer.offset = &r.Offset
 		if err := k.print(&client.Delivery{Message: r.Message}); isClosedPipe(err) {
 			return nil
 		} else if err != nil {
 			return err
 		}
+		r.Done()
 		k.lastOffset = r.Offset
 		if k.count > 0 && k.received.Load() >= k.count {
 			return nil
