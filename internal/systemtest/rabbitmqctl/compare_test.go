@@ -78,10 +78,13 @@ type side struct {
 	values []string // pairs of a placeholder and this broker's value for it
 }
 
-func start(t *testing.T, program launch.Program) *side {
+func start(t *testing.T, program launch.Program) *side { return startWith(t, program, launch.Config{}) }
+
+func startWith(t *testing.T, program launch.Program, config launch.Config) *side {
+	config.Dir, config.HTTP = t.TempDir(), true
 	ctx, cancel := context.WithTimeout(t.Context(), 2*callTime)
 	defer cancel()
-	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true})
+	b, err := launch.Start(ctx, program, config)
 	must(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), callTime)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
@@ -21,15 +22,20 @@ import (
 // asClient connects to the vhost as the requesting user, and passes the client to the callback.
 // On failure it writes the error response and returns false. On success the caller must respond.
 func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) bool {
+	return s.asUser(w, r, viewerOf(r).name, vhost, changeTime, do)
+}
+
+// asUser is like asClient, with a timeout. The user is the requesting one, or topology.Operator for the local operator.
+func (s *Server) asUser(w http.ResponseWriter, r *http.Request, user, vhost string, timeout time.Duration, do func(*inprocess.Client) error) bool {
 	if !s.checkVhost(w, r, vhost) {
 		return false
 	}
-	login := inprocess.Login{User: viewerOf(r).name, Identity: viewerOf(r).id, Vhost: vhost, Address: remote.Addr(r), Log: s.config.Logger}
+	login := inprocess.Login{User: user, Identity: viewerOf(r).id, Vhost: vhost, Address: remote.Addr(r), Log: s.config.Logger}
 	if login.User == "" {
 		refuse(w, "this needs a user with permissions in the virtual host: the data directory's token has no such permissions")
 		return false
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	var refusal *amqp.Error
 	if err := s.config.Source.AsClient(ctx, login, do); errors.As(err, &refusal) && ctx.Err() == nil {

@@ -42,6 +42,7 @@ type fakeSource struct {
 	changeError    error
 	transferError  error
 	Messages       // nil, because no test of this package reaches its methods
+	Offsets        // likewise
 	localTopology
 	fakeLinks
 	fakeBackups

@@ -37,6 +37,7 @@ type Source interface {
 	sampling.Source
 	Topology
 	Messages
+	Offsets
 	Others
 
 	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such

@@ -7,7 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -55,4 +57,77 @@ func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream
 		}
 	}
 	return all, streamError(err)
+}
+
+// streamChange is a stream that an operator is about to change.
+type streamChange struct {
+	queue.StreamInfo
+	id    entry.QueueID
+	group *gateway.Client
+}
+
+// beginChange describes a stream, and what it knows about a name.
+func (s *Source) beginChange(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string) (streamChange, error) {
+	q, group, err := s.readableStream(ctx, user, stream)
+	switch {
+	case err != nil:
+		return streamChange{}, err
+	case s.Metadata.FormatLevel() < topology.StreamOffsetsLevel:
+		return streamChange{}, apitypes.Refused("changing offsets and cutting streams need release 0.5.0: upgrade all brokers first")
+	case len(name) > queue.MaxStreamName:
+		return streamChange{}, apitypes.Invalid("the name has %d bytes, and the limit is %d", len(name), queue.MaxStreamName)
+	}
+	info, err := group.Stream(ctx, q.ID, name)
+	return streamChange{info, q.ID, group}, streamError(err)
+}
+
+func (c *streamChange) submit(ctx context.Context, ops []byte) error {
+	outcome, err := c.group.SubmitAndWait(ctx, ops)
+	if err == nil && len(outcome.Ops) > 0 { // These ops have a result only if the stream is gone.
+		return apitypes.ErrNotFound
+	}
+	return err
+}
+
+// ChangeOffset implements httpserver.Offsets.
+func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, offset *int64, fence bool) (existed bool, _ error) {
+	c, err := s.beginChange(ctx, user, stream, name)
+	last := max(int64(c.Next)-1, 0) // RabbitMQ's reset_offset stores 0, even in an empty stream.
+	switch {
+	case err != nil:
+		return false, err
+	case offset == nil && !c.HasOffset:
+		return false, apitypes.NotFound("stream '%s' has no offset under the name '%s'", stream.Name, name)
+	case offset != nil && (*offset < -1 || *offset > last):
+		return false, apitypes.Invalid("offset %d: want the last handled message, from -1 to %d", *offset, last)
+	}
+	ops := raftgroup.TakeOps()
+	if fence {
+		ops = queue.AppendBeginTurn(ops, c.id, name)
+	}
+	if offset == nil {
+		ops = queue.AppendDeleteOffset(ops, c.id, name)
+	} else {
+		ops = queue.AppendStoreOffset(ops, c.id, name, uint64(*offset))
+	}
+	return c.HasOffset, c.submit(ctx, ops)
+}
+
+// CutStream implements httpserver.Offsets. Unlike a purge, it needs the right to configure: a stream's reader
+// can't take messages away from others in any other way.
+func (s *Source) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, offset uint64, preview bool) error {
+	question := login.Question{Vhost: stream.Vhost, Action: topology.Configure, Kind: topology.QueueKind, Name: stream.Name}
+	if err := checkRight(ctx, user, question); err != nil {
+		return err
+	}
+	c, err := s.beginChange(ctx, user, stream, "")
+	switch {
+	case err != nil:
+		return err
+	case offset > c.Next:
+		return apitypes.Invalid("offset %d: want at most %d, the stream's next offset", offset, c.Next)
+	case preview:
+		return nil
+	}
+	return c.submit(ctx, queue.AppendCutStream(raftgroup.TakeOps(), c.id, offset))
 }

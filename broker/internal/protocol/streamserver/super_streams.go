@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	// maxPartitions bounds the streams that one request creates.
-	maxPartitions = 1000
 	// A client waits for up to creationWait while another one creates the same super stream.
 	creationWait, creationPoll = 5 * time.Second, 20 * time.Millisecond
 )
@@ -24,7 +22,7 @@ const (
 // createSuperStream creates a direct exchange, and the streams that it is bound to. Only the client that has
 // created the exchange goes on. After a refusal, it deletes what it has created, unless that holds messages.
 func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) error {
-	if !isName(r.Stream) || len(r.Streams) == 0 || len(r.Streams) > maxPartitions || len(r.Keys) != len(r.Streams) ||
+	if !isName(r.Stream) || len(r.Streams) == 0 || len(r.Streams) > messaging.MaxPartitions || len(r.Keys) != len(r.Streams) ||
 		slices.ContainsFunc(r.Keys, func(key string) bool { return len(key) > maxName }) {
 		return proto.PreconditionFailed
 	}

@@ -1,0 +1,216 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// Offsets is the part of a Source that handles the stored offsets and the heads of streams. Its methods work on
+// any broker, and wait for the stream's leader. The user is nil for the local operator.
+//
+// They return ErrNotFound, ErrForbidden, ErrInvalid, ErrRefused, or the context's error.
+type Offsets interface {
+	StoredOffsets(ctx context.Context, user *login.Identity, stream apitypes.QueueName) (apitypes.StoredOffsets, error)
+	// ChangeOffset stores an offset, or deletes the stored one for nil. With fence, it also begins a new turn, so
+	// that the stream ignores the late offsets of an earlier reader: see queue.KnownTurn.
+	ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, offset *int64, fence bool) (existed bool, _ error)
+	// CutStream removes the messages before an offset. With preview, it only checks the request.
+	CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, offset uint64, preview bool) error
+}
+
+func (s *Server) offsetRoutes() []route {
+	return []route{
+		{"queues/*/*/offsets", managing, onGet(s.listOffsets)},
+		{"queues/*/*/offsets/*", managing, map[string]handler{http.MethodPut: s.putOffset, http.MethodDelete: s.deleteOffset}},
+		{"queues/*/*/cut", managing, onPost(s.limiters.moves.limitAPI(s.cutStream))},
+		{"stream/super-streams/*/*", managing, map[string]handler{http.MethodPut: s.putSuperStream, http.MethodDelete: s.deleteSuperStream}},
+		{"stream/*/*/tracking", managing, onGet(s.streamTracking)},
+	}
+}
+
+// withStream calls the callback for the stream in a path. On failure it writes the error response and returns false.
+func (s *Server) withStream(w http.ResponseWriter, r *http.Request, args []string, do func(context.Context, apitypes.QueueName) error) bool {
+	if !s.checkVhost(w, r, args[0]) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	err := do(ctx, apitypes.QueueName{Vhost: args[0], Name: args[1]})
+	if err != nil {
+		s.answerFailure(ctx, w, err)
+	}
+	return err == nil
+}
+
+func (s *Server) findOffsets(w http.ResponseWriter, r *http.Request, args []string) (all apitypes.StoredOffsets, ok bool) {
+	ok = s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) (err error) {
+		all, err = s.config.Source.StoredOffsets(ctx, viewerOf(r).id, stream)
+		return err
+	})
+	return all, ok
+}
+
+func (s *Server) listOffsets(w http.ResponseWriter, r *http.Request, args []string) {
+	if all, ok := s.findOffsets(w, r, args); ok {
+		writeJSON(w, all)
+	}
+}
+
+// streamTracking is listOffsets in RabbitMQ's form.
+func (s *Server) streamTracking(w http.ResponseWriter, r *http.Request, args []string) {
+	all, ok := s.findOffsets(w, r, args)
+	if !ok {
+		return
+	}
+	offsets, writers := map[string]int64{}, map[string]uint64{}
+	for _, o := range all.Offsets {
+		offsets[o.Name] = o.Offset
+	}
+	for _, p := range all.Producers {
+		writers[p.Name] = p.Sequence
+	}
+	view := map[string]any{"offsets": offsets, "writers": writers}
+	switch r.URL.Query().Get("type") {
+	case "offset":
+		delete(view, "writers")
+	case "writer":
+		delete(view, "offsets")
+	}
+	writeJSON(w, view)
+}
+
+func decodeOffset(w http.ResponseWriter, r *http.Request) (offset int64, ok bool) {
+	var body apitypes.OffsetRequest
+	if !decode(w, r, &body) {
+		return 0, false
+	}
+	if body.Offset == nil {
+		badRequest(w, "offset: want a whole number")
+		return 0, false
+	}
+	return *body.Offset, true
+}
+
+func (s *Server) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
+	if offset, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, &offset) {
+		s.config.Logger.Info("offset set over http", "queue", args[1], "vhost", args[0], "name", args[2], "offset", offset, "by", viewerOf(r).name)
+	}
+}
+
+func (s *Server) deleteOffset(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.changeOffset(w, r, args, nil) {
+		s.config.Logger.Info("offset deleted over http", "queue", args[1], "vhost", args[0], "name", args[2], "by", viewerOf(r).name)
+	}
+}
+
+// changeOffset answers the request, and reports whether it has succeeded.
+func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []string, offset *int64) bool {
+	if _, mayRead := s.findOffsets(w, r, args); !mayRead {
+		return false
+	}
+	name := args[2]
+	readers, _ := s.readerPlaces(w, r, args) // The fence stops a reader on a broker that doesn't answer.
+	running := slices.ContainsFunc(readers, func(p readerPlace) bool { return p.storesAs == name })
+	return s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
+		if running && !isSet(r, "force") {
+			return apitypes.Refused("the reader '%s' is connected, and would overwrite the change: stop it first", name)
+		}
+		existed, err := s.config.Source.ChangeOffset(ctx, viewerOf(r).id, stream, name, offset, !isSet(r, "force"))
+		if err == nil {
+			created(w, existed)
+		}
+		return err
+	})
+}
+
+func (s *Server) cutStream(w http.ResponseWriter, r *http.Request, args []string) {
+	offset, ok := decodeOffset(w, r)
+	if !ok {
+		return
+	}
+	// A mistyped value must not turn a preview into a cut.
+	preview := r.URL.Query().Has("dry-run") && r.URL.Query().Get("dry-run") != "false"
+	if offset < 0 {
+		badRequest(w, "offset: want a whole number from 0 on")
+		return
+	}
+	stored, ok := s.findOffsets(w, r, args)
+	if !ok {
+		return
+	}
+	readers, unanswered := s.readerPlaces(w, r, args)
+	cut := describeCut(uint64(offset), stored, readers)
+	cut.Unanswered = unanswered
+	if !s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
+		return s.config.Source.CutStream(ctx, viewerOf(r).id, stream, uint64(offset), preview)
+	}) {
+		return
+	}
+	if !preview {
+		s.config.Logger.Info("stream cut over http", "queue", args[1], "vhost", args[0], "before", offset, "messages", cut.Messages,
+			"readers", len(cut.Readers), "by", viewerOf(r).name)
+	}
+	writeJSON(w, cut)
+}
+
+// readerPlace says where a reader is.
+type readerPlace struct {
+	apitypes.CutReader
+	storesAs string // the name of its stored offset, if the broker knows that
+	next     uint64 // the first offset that it has not read
+}
+
+// readerPlaces returns the connected readers of the stream in a path, and the brokers that have not reported theirs.
+func (s *Server) readerPlaces(w http.ResponseWriter, r *http.Request, args []string) (places []readerPlace, unanswered []string) {
+	list := s.config.Source.StreamReaders(apitypes.QueueName{Vhost: args[0], Name: args[1]})
+	path := "stream-readers/" + url.PathEscape(args[0]) + "/" + url.PathEscape(args[1])
+	for _, a := range s.ask(w, r, inquiry{path: path, to: s.config.Source.Others(), all: true}) {
+		var there []apitypes.StreamReader
+		if !a.decode(&there) {
+			unanswered = append(unanswered, a.broker)
+		}
+		list = append(list, there...)
+	}
+	for i := range list {
+		if list[i].State != apitypes.ReaderAbsent {
+			places = append(places, placeOfReader(&list[i], viewerOf(r)))
+		}
+	}
+	return places, unanswered
+}
+
+// placeOfReader assumes that an active reader without an offset has read nothing.
+func placeOfReader(one *apitypes.StreamReader, v *viewer) readerPlace {
+	p := readerPlace{CutReader: apitypes.CutReader{Name: cmp.Or(one.Name, "unnamed"), Connection: "another user's connection"}, storesAs: one.Name}
+	if one.Channel != nil && v.owns(one.Channel.User) {
+		p.Name, p.Connection = one.Title(), one.Channel.ConnectionName
+	}
+	if one.State == apitypes.ReaderWaiting {
+		p.next = math.MaxUint64
+	} else if one.Offset != nil {
+		p.next = *one.Offset + 1
+	}
+	return p
+}
+
+func describeCut(offset uint64, stored apitypes.StoredOffsets, readers []readerPlace) apitypes.StreamCut {
+	offset = max(offset, stored.First)
+	cut := apitypes.StreamCut{First: offset, Messages: offset - stored.First, Readers: []apitypes.CutReader{}}
+	for _, o := range stored.Offsets {
+		readers = append(readers, readerPlace{CutReader: apitypes.CutReader{Name: o.Name}, next: stored.Next - o.Lag})
+	}
+	for _, p := range readers {
+		if next := max(p.next, stored.First); next < offset {
+			p.Loses = offset - next
+			cut.Readers = append(cut.Readers, p.CutReader)
+		}
+	}
+	return cut
+}

@@ -1,0 +1,172 @@
+// A stream's stored offsets, and cutting off its oldest messages.
+import { useState } from "preact/hooks";
+import { at, call } from "../api";
+import { useApp } from "../app";
+import { Dialog, Failed, Field, Form, useAction } from "../form";
+import { count } from "../format";
+import { usePoll } from "../poll";
+import { type Column, Table } from "../table";
+import { Badge, Loaded, Section } from "../ui";
+import { Remove } from "./listed";
+
+type Offset = { name: string; offset: number; lag: number; missed: number };
+type Offsets = { first_offset: number; next_offset: number; offsets: Offset[] };
+type CutReader = { name: string; connection?: string; loses: number };
+type Cut = { first_offset: number; messages: number; readers: CutReader[]; unanswered?: string[] };
+type Change = { path: string; all: Offsets; close: () => void; done: () => void };
+
+/** shown bounds the rows of a list. A stream may have 10,000 names. */
+const shown = 20;
+
+const problemOf = (text: string, least: number): string =>
+  text === "" || (/^-?\d{1,15}$/.test(text) && Number(text) >= least) ? "" : `Enter a whole number from ${least} on.`;
+
+const range = (all: Offsets): string =>
+  all.first_offset < all.next_offset
+    ? `The stream has the offsets ${all.first_offset} to ${all.next_offset - 1}.`
+    : "The stream is empty.";
+
+/** StoredOffsets lists the named readers of a stream, also those that are not connected. */
+export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: string; changed: () => void }) {
+  const { rights } = useApp();
+  const path = at`queues/${vhost}/${name}`;
+  const mayRead = rights.may("read", vhost, name);
+  const poll = usePoll<Offsets>(mayRead ? `${path}/offsets` : undefined);
+  const [dialog, open] = useState<{ set?: Offset; remove?: Offset; cut?: boolean }>({});
+  if (!mayRead) return null;
+  const done = () => {
+    poll.again();
+    changed();
+  };
+  const change = poll.data && { path, all: poll.data, close: () => open({}), done };
+  const columns: Column<Offset>[] = [
+    { title: "Name", cell: (o) => o.name },
+    { title: "Last handled offset", number: true, cell: (o) => (o.offset === -1 ? "none" : o.offset) },
+    { title: "Lag", number: true, cell: (o) => count(o.lag) },
+    { title: "Removed unread", number: true, cell: (o) => o.missed > 0 ? <Badge tone="bad">{count(o.missed)}</Badge> : 0 },
+    {
+      title: "Actions",
+      cell: (o) => (
+        <>
+          <button type="button" aria-label={`Set the offset of ${o.name}`} onClick={() => open({ set: o })}>Set…</button>{" "}
+          <button type="button" aria-label={`Delete the offset of ${o.name}`} onClick={() => open({ remove: o })}>Delete…</button>
+        </>
+      ),
+    },
+  ];
+  return (
+    <Section
+      title="Stored offsets"
+      actions={change && rights.may("configure", vhost, name) && (
+        <button type="button" onClick={() => open({ cut: true })}>Cut off old messages…</button>
+      )}
+    >
+      <Loaded poll={poll}>{(all) => <OffsetList offsets={all.offsets} columns={columns} />}</Loaded>
+      {change && dialog.set && <SetOffset {...change} of={dialog.set} />}
+      {change && dialog.cut && <CutStream {...change} />}
+      {dialog.remove && (
+        <Remove
+          removal={{
+            title: `Delete the offset of “${dialog.remove.name}”?`,
+            text: "The reader then begins where a new one would, so it may skip or repeat messages.",
+            path: path + at`/offsets/${dialog.remove.name}`,
+          }}
+          close={() => open({})}
+          done={done}
+        />
+      )}
+    </Section>
+  );
+}
+
+function OffsetList({ offsets, columns }: { offsets: Offset[]; columns: Column<Offset>[] }) {
+  const [search, setSearch] = useState("");
+  if (offsets.length === 0) return <p class="muted">No reader has stored an offset.</p>;
+  const rows = offsets.filter((o) => o.name.includes(search)).sort((a, b) => a.offset - b.offset);
+  return (
+    <>
+      {(offsets.length > shown || search) && <Field label="Find a name" value={search} set={setSearch} />}
+      <Table label="Stored offsets" columns={columns} rows={rows.slice(0, shown)} rowKey={(o) => o.name} />
+      {rows.length > shown && <p class="muted">Of {count(rows.length)} names, these are furthest behind.</p>}
+    </>
+  );
+}
+
+function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
+  const [offset, setOffset] = useState(String(of.offset));
+  const action = async () => {
+    await call("PUT", path + at`/offsets/${of.name}`, { offset: Number(offset) });
+    done();
+  };
+  return (
+    <Dialog title={`Set the offset of “${of.name}”`} close={close}>
+      <Form submit="Set the offset" close={close} done="Set the offset." action={action}>
+        <p>Stop the reader first. At its next start, it continues after this offset.</p>
+        <Field
+          label="Last handled offset"
+          required
+          value={offset}
+          set={setOffset}
+          problem={problemOf(offset, -1)}
+          hint={`${range(all)} With ${all.first_offset - 1}, the reader gets all messages.`}
+        />
+      </Form>
+    </Dialog>
+  );
+}
+
+/** CutStream asks for an offset, and deletes only after its preview. */
+function CutStream({ path, all, close, done }: Change) {
+  const [offset, setOffset] = useState("");
+  const [cut, setCut] = useState<Cut>();
+  const { busy, failure, run } = useAction();
+  const preview = (e: Event) => {
+    e.preventDefault();
+    run(async () => setCut(await call<Cut>("POST", `${path}/cut?dry-run=true`, { offset: Number(offset) })));
+  };
+  const action = async () => {
+    await call("POST", `${path}/cut`, { offset: cut?.first_offset });
+    done();
+  };
+  return (
+    <Dialog title="Cut off old messages" close={close}>
+      {cut ? (
+        <Form submit="Delete the messages" danger close={close} done="Cut off the old messages." action={action}>
+          <CutPreview cut={cut} />
+        </Form>
+      ) : (
+        <form onSubmit={preview}>
+          <Field label="First offset that stays" required inputMode="numeric" value={offset} set={setOffset} problem={problemOf(offset, 0)} hint={range(all)} />
+          <Failed why={failure} />
+          <footer>
+            <button type="button" onClick={close}>Cancel</button>
+            <button type="submit" class="main" disabled={busy}>Preview</button>
+          </footer>
+        </form>
+      )}
+    </Dialog>
+  );
+}
+
+function CutPreview({ cut }: { cut: Cut }) {
+  const columns: Column<CutReader>[] = [
+    { title: "Reader", cell: (r) => r.name },
+    { title: "Known by", cell: (r) => r.connection ?? "its stored offset" },
+    { title: "Loses", number: true, cell: (r) => count(r.loses) },
+  ];
+  const rows = [...cut.readers].sort((a, b) => b.loses - a.loses).slice(0, shown);
+  return (
+    <>
+      <p>
+        This deletes {count(cut.messages)} {cut.messages === 1 ? "message" : "messages"} for good. The stream then begins at offset {cut.first_offset}.
+      </p>
+      {rows.length > 0 ? (
+        <Table label="Readers that lose messages" columns={columns} rows={rows} rowKey={(r) => `${r.connection} ${r.name}`} />
+      ) : (
+        <p>No known reader loses a message.</p>
+      )}
+      {cut.readers.length > shown && <p>In all, {count(cut.readers.length)} readers lose messages.</p>}
+      <Failed why={cut.unanswered ? `The readers at ${cut.unanswered.join(", ")} are unknown: there was no answer.` : ""} />
+    </>
+  );
+}
