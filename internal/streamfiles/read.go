@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sort"
 
@@ -94,6 +95,35 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 		}
 	}
 	return chunks.Run{}, ErrClosed
+}
+
+// IDs returns the copy's streams. It may omit those that never had a message.
+func (c *Copy) IDs() []entry.QueueID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Sorted(maps.Keys(c.mu.streams))
+}
+
+// TimeAt returns the time of the oldest chunk that ends after the offset, in Unix milliseconds. It reads only
+// the index, and returns false if that doesn't tell.
+func (c *Copy) TimeAt(stream entry.QueueID, offset uint64) (millis int64, known bool) {
+	q := chunks.Query{Queue: stream, Offset: offset}
+	g, _, found := c.find(q)
+	if !found || offset <= g.First {
+		return g.Oldest, found
+	}
+	key := segmentKey{stream, g.First}
+	at, err := c.locate(key, g, q)
+	if err != nil {
+		return 0, false
+	}
+	f, err := files.Open(c.config.Files, c.path(key)+indexSuffix)
+	if err != nil {
+		return 0, false
+	}
+	defer f.Close()
+	r, err := readRecord(f, at.Slot)
+	return int64(binary.BigEndian.Uint64(r[8:])), err == nil
 }
 
 // find returns the segment that has a query's first chunk, and the stream's end.

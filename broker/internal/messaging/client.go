@@ -33,6 +33,8 @@ type Client struct {
 	PromisesAll bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool
+	// StreamProtocol says that the client speaks the stream protocol, whose counts are also kept apart.
+	StreamProtocol bool
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
@@ -64,6 +66,8 @@ type clientInfo struct {
 	link         bool // the client is a link: see entry.LinkProperty
 	localLink    bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
+
+	streamProtocol bool
 }
 
 func newClientInfo(client *Client, peer Peer) clientInfo {
@@ -71,7 +75,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 		log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		wholeBodies: client.WholeBodies, promisesAll: client.PromisesAll, inProcess: client.InProcess, essential: client.Essential,
-		hidesClosing: client.HidesClosing,
+		hidesClosing: client.HidesClosing, streamProtocol: client.StreamProtocol,
 	}
 	if info.inProcess {
 		info.id = topology.BrokerOwnerPrefix + info.id

@@ -33,6 +33,7 @@ type ended struct {
 	figures.Counters
 	figures.Published
 	received, sent uint64 // bytes
+	byProtocol     ProtocolCounts
 }
 
 func newConnections(limit int) *connections {
@@ -87,6 +88,7 @@ func (r *connections) remove(c *Connection) {
 	r.mu.ended.Counters.Add(&sum.counts)
 	addCounters(r.mu.endedIn, c.vhost, sum.counts)
 	r.mu.ended.Published.Add(&sum.published)
+	r.mu.ended.byProtocol.add(c, &sum)
 	received, sent := c.peer.Traffic()
 	r.mu.ended.received += received
 	r.mu.ended.sent += sent

@@ -96,7 +96,9 @@ type Service struct {
 	incidents   incidents.Log
 	ignored     ignoredArguments
 	deletions   deletionWatches
-	lastLoss    lastLoss
+	// hadStreamReader saves a broker without streams the search for their readers.
+	hadStreamReader atomic.Bool
+	lastLoss        lastLoss
 	// The number of channels and of consumers created so far.
 	channels, consumers atomic.Uint64
 }

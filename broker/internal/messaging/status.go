@@ -132,8 +132,9 @@ func (s *Service) listConsumers(wanted func(*consumer) bool) (list []apitypes.Co
 }
 
 func (s *consumer) describe() apitypes.Consumer {
+	active, status := s.activity()
 	return apitypes.Consumer{
-		Tag: s.tag, AckRequired: !s.noAck, Active: true, Status: "up", Exclusive: s.exclusive, Prefetch: s.prefetch, Arguments: s.arguments,
+		Tag: s.tag, AckRequired: !s.noAck, Active: active, Status: status, Exclusive: s.exclusive, Prefetch: s.prefetch, Arguments: s.arguments,
 		Timeout: int(s.timeout().Milliseconds()),
 		Channel: s.channel.details(), Queue: apitypes.QueueName{Vhost: s.queue.Vhost, Name: s.queue.Name},
 	}

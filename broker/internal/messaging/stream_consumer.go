@@ -24,6 +24,7 @@ const maxStreamReads = 4
 // StreamSpec describes a consumer that gets whole chunks. The body of each delivery is one chunks.Chunk as the
 // stream protocol delivers it, and needs no ack.
 type StreamSpec struct {
+	ID     uint8                  // of the subscription
 	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
 	Filter chunks.Filter
 	Credit int // how many chunks the consumer may get: see Channel.Credit
@@ -42,6 +43,7 @@ type streamConsumer struct {
 	marks   *marks
 
 	takesTurns atomic.Bool // it is a single active consumer
+	progress   readerProgress
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
@@ -92,6 +94,8 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		r.marks = marksFor(m.Arguments)
 	}
 	r.context, r.end = context.WithCancel(ctx)
+	r.progress.begin(spec)
+	ch.conn.service.hadStreamReader.Store(true)
 	r.credit.Store(int64(spec.Credit))
 	if ch.conn.streamReads == nil {
 		ch.conn.streamReads = make(chan struct{}, maxStreamReads)

@@ -33,8 +33,13 @@ func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(activ
 		return nil
 	}
 	s.stream.takesTurns.Store(true)
+	s.stream.progress.partition.Store(int32(partition))
 	group := s.channelQueue.buffer.group
-	group.TakeTurns(s.id, gateway.Turn{Name: name, Partition: uint64(partition + 1), Joined: uint64(time.Now().UnixNano())}, changed)
+	turn := gateway.Turn{Name: name, Partition: uint64(partition + 1), Joined: uint64(time.Now().UnixNano())}
+	group.TakeTurns(s.id, turn, func(active bool, epoch uint64) {
+		s.stream.progress.turn(active)
+		changed(active, epoch)
+	})
 	return func() {
 		c.submitter.flush() // The next consumer asks for the offset that this one has stored.
 		group.EndTurn(s.id)

@@ -54,6 +54,7 @@ type cursor struct {
 
 func (s *consumer) newPump(start queueargs.StreamStart) *pump {
 	reader := s.channel.conn.service.config.Stream(s.queue.Group, s.queue.ID, start.Offset, start.Time)
+	s.stream.progress.startAt(start.Offset)
 	return &pump{consumer: s, reader: reader, offset: start.Offset}
 }
 
@@ -148,6 +149,9 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 	if !p.partial && !p.stream.marks.isDue(p.offset) {
 		run, err := p.reader.Read(ctx, at.buffer)
 		if len(run) == 0 {
+			if err == nil && p.reader.End() > p.offset { // The reader has skipped to the end.
+				p.stream.progress.reach(p.reader.End())
+			}
 			return nil, err
 		}
 		at.buffer, at.chunks, p.replay.work = run, run, len(run)
@@ -160,6 +164,7 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 	at.batch, at.deliveries, at.smallBytes = at.batch[:0], at.deliveries[:0], 0
 	limit := p.channel.conn.service.held.batchLimit()
 	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())), limit)
+	p.stream.progress.reach(p.offset)
 	p.replay.work += len(at.batch) * deliveryBytes
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
 	if at.size() > limit.cursor {

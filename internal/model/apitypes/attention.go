@@ -4,6 +4,7 @@ package apitypes
 const (
 	ReasonUnavailable    = "unavailable"
 	ReasonDiscarding     = "discarding"
+	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
 	ReasonNearLimit      = "near_limit"
 	ReasonUnroutable     = "unroutable" // the only reason that concerns exchanges
@@ -44,6 +45,9 @@ type Case struct {
 	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be.
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
+	// Reader is the name of a stream's reader, if it has one. Messages is then its lag.
+	Reader string `json:"reader,omitempty"`
+	Missed uint64 `json:"missed,omitempty"` // see StreamReader
 	// Broker belongs to another cluster.
 	Broker string `json:"broker,omitempty"`
 	// Zone and Groups come from a ZoneRisk.

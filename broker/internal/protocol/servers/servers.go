@@ -47,6 +47,7 @@ type All struct {
 	Transport *transport.Server
 	AMQP      *amqp091server.Server
 	MQTT      *mqttserver.Server
+	Stream    *streamserver.Counts // nil without a listener for the stream protocol
 }
 
 // Start accepts clients on all listeners for messages.
@@ -59,8 +60,8 @@ func Start(c Config) All {
 	amqp := s.startAMQP()
 	s.startSTOMP()
 	mqtt := s.startMQTT()
-	s.startStream()
-	return All{Transport: s.transport, AMQP: amqp, MQTT: mqtt}
+	stream := s.startStream()
+	return All{Transport: s.transport, AMQP: amqp, MQTT: mqtt, Stream: stream}
 }
 
 // starter holds what Start gives to every server.
@@ -136,11 +137,17 @@ func (s starter) startMQTT() *mqttserver.Server {
 	return server
 }
 
-func (s starter) startStream() {
+func (s starter) startStream() *streamserver.Counts {
 	server := s.Stream
 	server.Settings = s.Shared
 	server.Transport = s.transport
 	server.Stream = s.protocols.Stream
 	server.CompatibleVersion = amqp091server.CompatibleVersion
-	s.serve(protocolconf.ProtocolStream, func(l protocolconf.Listener) transport.Protocol { return server.For(l.Flag) })
+	s.serve(protocolconf.ProtocolStream, func(l protocolconf.Listener) transport.Protocol {
+		if server.Counts == nil {
+			server.Counts = new(streamserver.Counts)
+		}
+		return server.For(l.Flag)
+	})
+	return server.Counts
 }

@@ -86,7 +86,7 @@ func (c *connection) dropStream(name string) {
 			closers = append(closers, s.close)
 		}
 	}
-	c.send(proto.MetadataUpdate, proto.StreamUnavailable, name)
+	c.send(proto.MetadataUpdate, c.server.Counts.sent(proto.StreamUnavailable), name)
 	for _, finish := range closers {
 		finish()
 	}

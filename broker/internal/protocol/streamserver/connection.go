@@ -227,7 +227,7 @@ func (c *connection) appendAnswer(dst []byte, code proto.Code, fields ...any) []
 	case r.Key == proto.Stats, r.Key == proto.Route, r.Key == proto.Partitions, r.Key == proto.Open, r.Key == proto.PeerProperties:
 		fields = []any{0}
 	}
-	return proto.AppendFrame(dst, r.Key|proto.Response, append([]any{r.Correlation, code}, fields...)...)
+	return proto.AppendFrame(dst, r.Key|proto.Response, append([]any{r.Correlation, c.server.Counts.sent(code)}, fields...)...)
 }
 
 func (c *connection) answer(code proto.Code, fields ...any) {
@@ -307,7 +307,7 @@ type peer struct {
 }
 
 func (p peer) Describe(d *apitypes.Connection) {
-	d.Protocol, d.AuthMechanism = "stream", p.c.mechanism
+	d.Protocol, d.AuthMechanism = apitypes.StreamProtocol, p.c.mechanism
 	p.DescribeTLS(d)
 }
 
@@ -318,9 +318,9 @@ func (peer) AppendBlocked(dst []byte, _ string) []byte { return dst }
 
 // AppendClose appends nothing if the client is not at fault: some clients reconnect only after a socket
 // has closed without a word.
-func (peer) AppendClose(dst []byte, e *amqp.Error) []byte {
+func (p peer) AppendClose(dst []byte, e *amqp.Error) []byte {
 	if e.Code == amqp.CodeConnectionForced {
 		return dst
 	}
-	return proto.AppendFrame(dst, proto.Close, uint32(1), codeOf(e), e.Text)
+	return proto.AppendFrame(dst, proto.Close, uint32(1), p.c.server.Counts.sent(codeOf(e)), e.Text)
 }

@@ -24,7 +24,7 @@ const maxLogin = 16 << 10
 // handshake runs the connection until it has answered Open.
 func (c *connection) handshake(ctx context.Context, socket net.Conn) error {
 	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
-	var client messaging.Client
+	client := messaging.Client{StreamProtocol: true}
 	for err == nil && c.Connection == nil {
 		var used int
 		if used, err = c.cut(maxLogin); err == nil && used == 0 {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -17,7 +19,15 @@ import (
 type publisher struct {
 	channel
 	producer messaging.StreamProducer
-	frames   transport.Unconfirmed[ids]
+	frames   transport.Unconfirmed[frame]
+
+	published, confirmed, errored atomic.Uint64 // messages
+}
+
+// frame is a publish that awaits its answer.
+type frame struct {
+	ids      ids
+	messages uint64 // an entry may have many
 }
 
 // ids holds the encoded ids of a frame's entries.
@@ -95,6 +105,14 @@ func (c *connection) deletePublisher(r *proto.Request) error {
 	return c.done(nil)
 }
 
+// DescribePublisher implements messaging.PublisherSink.
+func (p *publisher) DescribePublisher() apitypes.StreamPublisher {
+	return apitypes.StreamPublisher{
+		ID: p.id, Reference: p.producer.Name, Queue: apitypes.QueueName{Vhost: p.stream.Vhost, Name: p.stream.Name},
+		Confirmed: p.confirmed.Load(), Errored: p.errored.Load(), Published: p.published.Load(),
+	}
+}
+
 func (p *publisher) close() {
 	p.channel.close()
 	delete(p.conn.publishers, p.id)
@@ -117,16 +135,21 @@ func (c *connection) publish(r *proto.Request) {
 		return
 	}
 	all := make(ids, 0, idSize*len(entries))
+	var messages uint64
 	for i := range entries {
 		all = binary.BigEndian.AppendUint64(all, entries[i].ID)
+		messages += uint64(entries[i].Entry.Records())
 	}
 	if p := c.publishers[r.ID]; p == nil {
-		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, proto.NoPublisher) })
+		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, c.server.Counts.sent(proto.NoPublisher)) })
 	} else if err := p.check(largest); err != nil {
-		code := c.explain(err)
+		code := c.server.Counts.sent(c.explain(err))
+		p.published.Add(messages)
+		p.errored.Add(messages)
 		c.Send(func(dst []byte) []byte { return all.appendError(dst, r.ID, code) })
 	} else {
-		p.frames.Add(all)
+		p.published.Add(messages)
+		p.frames.Add(frame{all, messages})
 		p.AppendToStream(p.stream, p.producer, entries)
 	}
 	clear(entries)
@@ -147,8 +170,10 @@ func (p *publisher) check(size int) error {
 
 // AppendAck answers each frame with one that is smaller.
 func (p *publisher) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
-	p.frames.Take(tag, multiple, func(all ids) {
-		dst = proto.AppendFrame(dst, proto.PublishConfirm, p.id, len(all)/idSize, proto.Raw(all))
+	p.frames.Take(tag, multiple, func(f frame) {
+		p.confirmed.Add(f.messages)
+		p.conn.server.Counts.confirmed.Add(f.messages)
+		dst = proto.AppendFrame(dst, proto.PublishConfirm, p.id, len(f.ids)/idSize, proto.Raw(f.ids))
 	})
 	return dst
 }
@@ -157,11 +182,14 @@ func (p *publisher) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 // After an error it would go on with higher ids, and the stream would drop a later repetition as a duplicate.
 func (p *publisher) AppendNack(dst []byte, tag uint64) []byte {
 	if p.producer.Name != "" {
-		p.frames.Take(tag, false, func(ids) {})
+		p.frames.Take(tag, false, func(frame) {})
 		p.lost()
 		return dst
 	}
-	p.frames.Take(tag, false, func(all ids) { dst = all.appendError(dst, p.id, proto.StreamUnavailable) })
+	p.frames.Take(tag, false, func(f frame) {
+		p.errored.Add(f.messages)
+		dst = f.ids.appendError(dst, p.id, p.conn.server.Counts.sent(proto.StreamUnavailable))
+	})
 	return dst
 }
 

@@ -38,6 +38,7 @@ type Server struct {
 	IsDrained  func(broker string) bool     // also true while the broker is being drained
 	// Clients choose their features by CompatibleVersion, which is a version of RabbitMQ.
 	CompatibleVersion string
+	Counts            *Counts
 
 	scheme string
 }

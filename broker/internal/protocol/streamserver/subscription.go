@@ -63,7 +63,7 @@ func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
 		return err
 	}
 	c.subscriptions[s.id] = s
-	reading := messaging.StreamSpec{Filter: filterOf(r.Properties), Credit: int(r.Credit), End: &s.end}
+	reading := messaging.StreamSpec{ID: r.ID, Filter: filterOf(r.Properties), Credit: int(r.Credit), End: &s.end}
 	if c.isJavaScript {
 		reading.Credit = 0
 	}
@@ -157,7 +157,7 @@ func (c *connection) credit(r *proto.Request) {
 	if s := c.subscriptions[r.ID]; s != nil {
 		s.Credit(s.tag, int(r.Credit))
 	} else {
-		c.send(proto.Credit|proto.Response, proto.NoSubscription, r.ID)
+		c.send(proto.Credit|proto.Response, c.server.Counts.sent(proto.NoSubscription), r.ID)
 	}
 }
 

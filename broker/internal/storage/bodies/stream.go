@@ -39,6 +39,27 @@ func (s *Source) StreamReader(g entry.GroupID, q entry.QueueID, offset uint64, s
 	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes}}
 }
 
+// StreamTime is like streamfiles.Copy.TimeAt. If this broker's copy doesn't tell, it fetches the chunk.
+func (s *Source) StreamTime(ctx context.Context, g entry.GroupID, q entry.QueueID, offset uint64) (millis int64, known bool) {
+	if files := s.StreamReader(g, q, offset, 0).local(); files != nil {
+		if millis, known := files.TimeAt(q, offset); known {
+			return millis, true
+		}
+	}
+	if s.Peers == nil {
+		return 0, false
+	}
+	from := s.chooseBroker(g, 0)
+	if from == "" {
+		return 0, false
+	}
+	run, err := s.fetchRun(ctx, from, g, gateway.ChunkRequest{Query: chunks.Query{Queue: q, Offset: offset, MaxBytes: 1}})
+	if err != nil || len(run.Data) == 0 {
+		return 0, false
+	}
+	return chunks.Chunk(run.Data).Time(), true
+}
+
 // End returns an offset that the stream had reached at the last Read.
 func (r *StreamReader) End() uint64 { return r.end }
 

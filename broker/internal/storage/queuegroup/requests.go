@@ -71,7 +71,11 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgReclaim:
 		g.serveReclaim(from, m)
 	case gateway.MsgStream:
-		from.AfterReadIndex(func() { g.serveStream(m, reply) })
+		if offsets, asks := m.RetentionQuestion(); asks {
+			reply(g.retentionReply(m.Queue, offsets))
+		} else {
+			from.AfterReadIndex(func() { g.serveStream(m, reply) })
+		}
 	case gateway.MsgDeadLetter:
 		g.reject(m.Channel, m.Queue, m.Ranges, from.IfServed(done))
 	}

@@ -1,0 +1,157 @@
+package messaging
+
+import (
+	"math"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// This file describes the readers and the publishers of streams, for the HTTP API.
+
+// NoPosition is the position of a reader that has not been told where to begin.
+const NoPosition = math.MaxUint64
+
+// readerProgress lets any goroutine see how far a stream's consumer has come. It changes once for each batch.
+type readerProgress struct {
+	id        uint8 // see StreamSpec
+	waits     atomic.Bool
+	partition atomic.Int32 // see Channel.TakeTurns
+	hasRead   atomic.Bool  // see LiveReader
+	position  atomic.Uint64
+}
+
+func (p *readerProgress) begin(spec *StreamSpec) {
+	p.id = spec.ID
+	p.partition.Store(-1)
+	p.turn(spec.Start != nil)
+}
+
+func (p *readerProgress) turn(active bool) {
+	p.position.Store(NoPosition)
+	p.waits.Store(!active)
+}
+
+func (p *readerProgress) startAt(offset uint64) {
+	p.hasRead.Store(false)
+	p.position.Store(offset)
+}
+
+func (p *readerProgress) reach(offset uint64) {
+	p.position.Store(offset)
+	p.hasRead.Store(true)
+}
+
+// activity says whether the consumer may get messages, and why, in RabbitMQ's words.
+func (s *consumer) activity() (active bool, status string) {
+	switch {
+	case s.stream != nil && s.stream.progress.waits.Load():
+		return false, "waiting"
+	case s.stream != nil && s.stream.takesTurns.Load():
+		return true, "single_active"
+	}
+	return true, "up"
+}
+
+// LiveReader is a consumer of a stream. It lacks the figures that depend on the stream.
+type LiveReader struct {
+	apitypes.StreamReader
+	Queue    *topology.Queue
+	Position uint64 // the offset that it wants next, or NoPosition
+	// HasRead is false before the first read. A Position before the oldest message then stands for that message.
+	HasRead bool
+}
+
+// StreamReaders returns this broker's consumers of the wanted streams. O(all consumers).
+func (s *Service) StreamReaders(wanted func(*topology.Queue) bool) (list []LiveReader) {
+	if !s.hadStreamReader.Load() {
+		return nil
+	}
+	for _, c := range s.connections.unsorted() {
+		for _, consumer := range c.outbox.allConsumers() {
+			if consumer.stream != nil && wanted(consumer.queue) {
+				list = append(list, consumer.describeReader())
+			}
+		}
+	}
+	return list
+}
+
+func (s *consumer) describeReader() LiveReader {
+	c, progress := s.channel.conn, &s.stream.progress
+	var connection apitypes.Connection
+	c.peer.Describe(&connection)
+	r := LiveReader{Queue: s.queue, HasRead: progress.hasRead.Load(), Position: progress.position.Load()}
+	r.StreamReader = apitypes.StreamReader{
+		Vhost: s.queue.Vhost, Stream: s.queue.Name, State: apitypes.ReaderActive,
+		Protocol: connection.Protocol, ConsumerTag: s.tag, Channel: new(s.channel.details()),
+	}
+	active, status := s.activity()
+	if !active {
+		r.State, r.Position = apitypes.ReaderWaiting, NoPosition
+	}
+	r.Name, _ = s.arguments["x-stream-reader"].(string)
+	if s.stream.chunks {
+		counts, _, _ := c.outbox.figuresOf(s.channel)
+		r.Name, _ = s.arguments["name"].(string)
+		r.Subscription = &apitypes.StreamSubscription{
+			ID: progress.id, Credits: s.stream.credit.Load(), Consumed: counts.Deliver,
+			Active: active, Status: status, Properties: s.arguments, Partition: progress.partition.Load(),
+		}
+	}
+	return r
+}
+
+// PublisherSink is the Sink of a publisher of the stream protocol.
+type PublisherSink interface {
+	// DescribePublisher leaves the connection out. It is safe from any goroutine.
+	DescribePublisher() apitypes.StreamPublisher
+}
+
+// StreamPublishers returns this broker's publishers of the stream protocol.
+func (s *Service) StreamPublishers() (list []apitypes.StreamPublisher) {
+	for _, c := range s.connections.unsorted() {
+		for _, ch := range c.channels.open() {
+			if sink, is := ch.sink.(PublisherSink); is {
+				p := sink.DescribePublisher()
+				p.Connection = ch.details().StreamClient()
+				list = append(list, p)
+			}
+		}
+	}
+	return list
+}
+
+// ProtocolCounts divides a broker's counts between the stream protocol and all others.
+type ProtocolCounts struct{ Stream, Others figures.Protocol }
+
+func (p *ProtocolCounts) of(c *Connection) *figures.Protocol {
+	if c.streamProtocol {
+		return &p.Stream
+	}
+	return &p.Others
+}
+
+func (p *ProtocolCounts) add(c *Connection, sum *totals) {
+	p.of(c).Counters.Add(&sum.counts)
+	p.of(c).Published.Add(&sum.published)
+}
+
+// CountProtocols costs O(channels).
+func (s *Service) CountProtocols() ProtocolCounts {
+	open, ended := s.connections.counted()
+	all := ended.byProtocol
+	for _, c := range open {
+		all.add(c, new(c.outbox.totals()))
+		all.of(c).Consumers += c.outbox.countConsumers()
+		for _, ch := range c.channels.open() {
+			counts, _, _ := c.outbox.figuresOf(ch)
+			if _, declared := ch.sink.(PublisherSink); declared || counts.Publish > 0 {
+				all.of(c).Publishers++
+			}
+		}
+	}
+	return all
+}

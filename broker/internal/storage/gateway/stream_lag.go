@@ -1,0 +1,44 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// retentionFlag marks a MsgStream that asks for queue.Machine.RetentionUsed, and also its answer. Release
+// 0.4.0 ignores the flag, and answers with NewStreamReply.
+const retentionFlag = 6
+
+// RetentionQuestion reads a MsgStream. It returns false if the message asks something else.
+func (m *Message) RetentionQuestion() (offsets []uint64, asks bool) {
+	return m.numbers, m.flag(retentionFlag)
+}
+
+// NewRetentionReply answers that question.
+func NewRetentionReply(used []float64) *Message {
+	m := &Message{Kind: MsgReply, n: 1 << retentionFlag}
+	for _, fraction := range used {
+		m.numbers = append(m.numbers, math.Float64bits(fraction))
+	}
+	return m
+}
+
+// RetentionUsed asks the leader for the result of queue.Machine.RetentionUsed.
+//
+// Errors: queue.ErrNoQueue; errors.ErrUnsupported, if the leader's release is too old; ctx.Err().
+func (c *Client) RetentionUsed(ctx context.Context, q entry.QueueID, offsets []uint64) (used []float64, _ error) {
+	m, err := c.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: 1 << retentionFlag, numbers: offsets})
+	if err != nil {
+		return nil, err
+	}
+	if !m.flag(retentionFlag) || len(m.numbers) != len(offsets) {
+		return nil, errors.ErrUnsupported
+	}
+	for _, bits := range m.numbers {
+		used = append(used, math.Float64frombits(bits))
+	}
+	return used, nil
+}

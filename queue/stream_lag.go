@@ -1,0 +1,62 @@
+package queue
+
+import (
+	"math"
+	"sort"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// RetentionUsed says for each offset how near retention is to removing its message: from 0 for a message
+// that is safe or yet to come, to 1 for one that is removed. "now" is on the group's clock, in nanoseconds.
+// It costs O(segments + offsets × log segments).
+//
+// REQUIRES: the queue is a stream.
+func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) []float64 {
+	q := m.find(id)
+	s, limits := q.stream, q.settings.Stream
+	after := make([]uint64, len(s.Segments)) // the bytes after each segment
+	for i := len(after) - 2; i >= 0; i-- {
+		after[i] = after[i+1] + s.Segments[i+1].Bytes
+	}
+	used := make([]float64, len(offsets))
+	for n, offset := range offsets {
+		switch {
+		case offset < s.First():
+			used[n] = 1
+		case offset < s.Next:
+			i := sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > offset })
+			g, last := s.Segments[i], s.Segments[len(s.Segments)-1]
+			unread := float64(after[i]) + float64(g.Bytes)*float64(g.Next-offset)/float64(g.Next-g.First)
+			room := limits.room(g.Bytes+after[i]-last.Bytes, last.Bytes)
+			used[n] = max(unread/(unread+room), limits.ageUsed(limits.expiryOf(g), now))
+		}
+	}
+	return used
+}
+
+// room returns how many more bytes a stream takes before MaxBytes removes a segment. "full" is the size of
+// that segment and of the later ones, without the last one. That sum grows only when a new segment begins.
+func (s StreamSettings) room(full, last uint64) float64 {
+	if s.MaxBytes == math.MaxUint64 {
+		return math.Inf(1)
+	}
+	segments := (s.MaxBytes-min(full, s.MaxBytes))/s.SegmentBytes + 1
+	return max(float64(segments)*float64(s.SegmentBytes)-float64(last), 0)
+}
+
+// ageUsed returns the fraction of MaxAge that has passed for a segment with the given expiry.
+func (s StreamSettings) ageUsed(expiry, now int64) float64 {
+	if expiry == math.MaxInt64 {
+		return 0
+	}
+	return min(1-float64(expiry-now)/float64(s.MaxAge), 1)
+}
+
+// ReaderOffsets returns a stream's stored offsets with their names, in any order. REQUIRES: the queue is a stream.
+func (m *Machine) ReaderOffsets(id entry.QueueID) (names []string, offsets []uint64) {
+	for name, stored := range m.find(id).stream.offsets {
+		names, offsets = append(names, name), append(offsets, stored.value)
+	}
+	return names, offsets
+}
