@@ -76,7 +76,7 @@ func (b *Broker) stopHTTP(ctx context.Context) error {
 // components returns the parts that the HTTP API uses after the broker has applied its log.
 func (b *Broker) components() operations.Components {
 	return operations.Components{
-		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata, Logins: b.logins,
+		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata, Logins: b.logins, Bodies: b.bodies,
 		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links, Migrations: b.migrations,
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),

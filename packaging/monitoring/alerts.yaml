@@ -84,6 +84,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "MQTT sessions or retained messages take over 90% of their limit at {{ $labels.instance }}: delete unused sessions, or raise the limit"
+      - alert: MirrorMQStreamReaderBehind
+        # The ratio of an overtaken reader drops whenever it skips to the oldest message, so look back a minute.
+        expr: max without (instance, pod, position) (max_over_time(mirrormq_stream_reader_retention_used_ratio[1m])) >= 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention is about to overtake the reader {{ $labels.reader }} of the stream {{ $labels.queue }} in {{ $labels.vhost }}, or has done so: see mirrormq stream readers"
       - alert: MirrorMQStreamDamaged
         expr: increase(mirrormq_stream_files_damaged_total[15m]) > 0
         labels: {severity: warning}

@@ -25,7 +25,7 @@ func startStreamProtocol(t *testing.T) (asked, *streamtest.Client) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()
-	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), Stream: true})
+	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), Stream: true, HTTP: true, Plugins: []string{"rabbitmq_stream_management"}})
 	testsupport.Must(t, err)
 	t.Cleanup(b.Kill)
 	c := streamtest.Dial(t, b.Config.StreamAddress())

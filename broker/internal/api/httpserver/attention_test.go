@@ -25,6 +25,27 @@ func TestDelayedMessagesAreCountedAndNeedNoAttention(t *testing.T) {
 	}
 }
 
+func TestAReaderThatIsBehindIsNamedOnce(t *testing.T) {
+	f := newFake()
+	s := newServer(f)
+	f.queueList = []apitypes.Queue{{Vhost: "/", Name: "s", Type: "stream", State: "running"}}
+	f.clientCases = apitypes.ClientCases{apitypes.ReasonReaderBehind: {
+		{Vhost: "/", Queue: "s", Reader: "slow", Messages: 9},
+		{Vhost: "/", Queue: "s", Reader: "slow", Messages: 8, Channel: &apitypes.ChannelDetails{}},
+		{Vhost: "/", Queue: "s", Reader: "gone", Messages: 7},
+	}}
+	s.sampler.Sample(t.Context(), time.Now())
+	var got []string
+	for _, a := range get[[]apitypes.Attention](t, s, "/api/attention") {
+		for _, c := range a.Cases {
+			got = append(got, fmt.Sprint(a.Reason, " ", c.Reader, " ", c.Messages))
+		}
+	}
+	if want := []string{"reader_behind slow 8", "reader_behind gone 7"}; !slices.Equal(got, want) {
+		t.Errorf("got the cases %q, want %q", got, want)
+	}
+}
+
 // Queues that need attention are listed first, in order of urgency. A filter selects only these queues.
 func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 	f := newFake()

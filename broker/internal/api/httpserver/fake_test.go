@@ -122,6 +122,12 @@ func (f *fakeSource) Totals([]apitypes.Queue) figures.Totals {
 func (f *fakeSource) VhostCounters() map[string]figures.Counters { return f.vhostCounters }
 func (f *fakeSource) ClientCases(time.Time) apitypes.ClientCases { return f.clientCases }
 
+func (*fakeSource) StreamReaders(apitypes.QueueName) []apitypes.StreamReader      { return nil }
+func (*fakeSource) AddLagAges([]apitypes.StreamReader)                            {}
+func (*fakeSource) StreamPublishers() []apitypes.StreamPublisher                  { return nil }
+func (*fakeSource) StreamCopy(apitypes.QueueName) (_ apitypes.StreamCopy, _ bool) { return }
+func (*fakeSource) Protocols() (_ figures.Protocol, _ *figures.Protocol)          { return }
+
 func (f *fakeSource) LedQueues() []apitypes.Queue {
 	return filter(f.Queues(), func(q *apitypes.Queue) bool { return q.Node == f.node.Name })
 }

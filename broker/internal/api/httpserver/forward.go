@@ -23,6 +23,22 @@ func (s *Server) askOthers(w http.ResponseWriter, r *http.Request, path string) 
 	return s.ask(w, r, inquiry{path: path, to: s.config.Source.Others()})
 }
 
+// askForLists sends the request for a list to all other brokers. A broker that refuses counts as missing too:
+// its release may lack the route.
+func (s *Server) askForLists(w http.ResponseWriter, r *http.Request) []reply {
+	replies := s.askOthers(w, r, pathOf(r))
+	var missing []string
+	for _, a := range replies {
+		if a.status != http.StatusOK {
+			missing = append(missing, a.broker)
+		}
+	}
+	if missing != nil {
+		w.Header().Set(missingHeader, strings.Join(missing, ", "))
+	}
+	return replies
+}
+
 // pathOf returns the request's path without the /api/ prefix.
 func pathOf(r *http.Request) string { return strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix) }
 
@@ -76,7 +92,7 @@ var givenNames = []string{"user_provided_name", "connection_details.user_provide
 // writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
 // fields to sort on. The last of these fields must hold the item's name.
 func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
-	others := s.askOthers(w, r, pathOf(r))
+	others := s.askForLists(w, r)
 	if len(others) == 0 && !isSet(r, clientNames) {
 		writeList(w, r, items, name, view)
 		return

@@ -99,6 +99,9 @@ type Source interface {
 	// text. It returns ErrNotFound if there is no such connection.
 	CloseConnection(name, reason string) error
 	Consumers() []apitypes.Consumer
+	StreamPublishers() []apitypes.StreamPublisher
+	// StreamCopy describes this broker's copy of a stream. It returns false if there is none.
+	StreamCopy(apitypes.QueueName) (apitypes.StreamCopy, bool)
 
 	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
 	// that was not accepted. Existing users, permissions, policies, limits and parameters are

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -35,23 +36,32 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 // collectRabbitMQ sends the metrics of one endpoint. The last argument lists the requested families,
 // and matters only for /metrics/detailed.
 func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
-	for _, f := range table {
+	protocols := sync.OnceValues(s.source.Protocols)
+	for _, f := range families() {
 		prefix := prefixes[f.scope]
 		isSelected := f.names == "" || slices.ContainsFunc(strings.Fields(f.names), func(name string) bool { return slices.Contains(selected, name) })
 		if prefix == "" || s.endpoint == "detailed" && !isSelected {
 			continue
 		}
-		var labels prometheus.Labels
-		if f.scope == perProtocol {
-			labels = prometheus.Labels{"protocol": "amqp091"}
+		if f.scope != perProtocol {
+			f.sendAsRabbitMQ(out, s, prefix, nil)
+			continue
 		}
-		for _, row := range f.metrics {
-			if s.endpoint == "aggregated" && row.aggregate != nil {
-				row.reading = one(row.aggregate)
-			}
-			for name := range strings.FieldsSeq(row.rabbitMQ) {
-				row.send(out, s, prefix+name, labels)
-			}
+		others, stream := protocols()
+		f.sendAsRabbitMQ(out, s.of(others), prefix, prometheus.Labels{"protocol": "amqp091"})
+		if stream != nil {
+			f.sendAsRabbitMQ(out, s.of(*stream), prefix, prometheus.Labels{"protocol": "stream"})
+		}
+	}
+}
+
+func (f *family) sendAsRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefix string, labels prometheus.Labels) {
+	for _, row := range f.metrics {
+		if s.endpoint == "aggregated" && row.aggregate != nil {
+			row.reading = one(row.aggregate)
+		}
+		for name := range strings.FieldsSeq(row.rabbitMQ) {
+			row.send(out, s, prefix+name, labels)
 		}
 	}
 }

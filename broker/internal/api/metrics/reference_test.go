@@ -39,7 +39,7 @@ func (m *metric) referenceRow(names, labels, families []string) []string {
 
 func addOwnMetrics(t *testing.T, page *reference.Page) {
 	rows := map[string][]string{}
-	for _, f := range table {
+	for _, f := range families() {
 		for _, m := range f.metrics {
 			if m.own != "" {
 				rows[m.own] = m.referenceRow([]string{"mirrormq_" + m.own}, m.labels, nil)
@@ -57,7 +57,7 @@ func addOwnMetrics(t *testing.T, page *reference.Page) {
 	titles := map[string]string{
 		"messages": "Messages", "dead": "Messages", "gets": "Messages", "queue": "Each queue",
 		"exchange": "Exchanges", "exchanges": "Exchanges", "history": "Exchanges", "link": "Links", "links": "Links",
-		"broker": "Cluster", "group": "Cluster", "mirror": "Cluster", "promotions": "Cluster", "mqtt": "MQTT",
+		"broker": "Cluster", "group": "Cluster", "mirror": "Cluster", "promotions": "Cluster", "mqtt": "MQTT", "stream": "Streams",
 	}
 	sections := map[string][][]string{}
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
@@ -93,7 +93,7 @@ func addRabbitMQsMetrics(t *testing.T, page *reference.Page) {
 	for _, section := range sections {
 		maps.Copy(listed, section.prefixes)
 		var rows [][]string
-		for _, f := range table {
+		for _, f := range families() {
 			for _, m := range f.metrics {
 				var names []string
 				for name := range strings.FieldsSeq(m.rabbitMQ) {
@@ -110,7 +110,7 @@ func addRabbitMQsMetrics(t *testing.T, page *reference.Page) {
 		page.Add("### %s\n\n%s", section.title, section.note)
 		page.Table(referenceHeader, rows)
 	}
-	for _, f := range table {
+	for _, f := range families() {
 		if _, found := listed[f.scope]; !found {
 			t.Errorf("want a section for the scope of the metric %s", f.metrics[0].rabbitMQ)
 		}

@@ -71,7 +71,7 @@ func (m *Registry) Attach(source Source, version string) {
 	m.registry.MustRegister(collector(func(out chan<- prometheus.Metric) {
 		s := newSnapshot(source, version, nil)
 		s.limitQueues(maxQueueSeries)
-		for _, f := range table {
+		for _, f := range families() {
 			for _, row := range f.metrics {
 				if row.own != "" {
 					row.send(out, s, "mirrormq_"+row.own, nil)

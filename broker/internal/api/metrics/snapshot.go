@@ -31,6 +31,13 @@ type Source interface {
 	Bindings() []apitypes.Binding // in any order
 	Connections() []apitypes.Connection
 	Channels() []apitypes.Channel
+	// Protocols divides the clients' counts. It returns nil for the stream protocol if that has no listener.
+	Protocols() (others figures.Protocol, stream *figures.Protocol)
+	// StreamReaders returns this broker's readers, without LagAge. It adds each stored offset of the streams that
+	// it leads, as an absent reader. An empty vhost or name selects all.
+	StreamReaders(of apitypes.QueueName) []apitypes.StreamReader
+	// AddLagAges sets LagAge in as many readers as it can within half a second. It reads the disk.
+	AddLagAges([]apitypes.StreamReader)
 	// ReportedLinks returns the links that are assigned to this broker. The topology's leader adds the
 	// links that have no broker, so that one broker reports each link.
 	ReportedLinks() []apitypes.Link
@@ -52,13 +59,21 @@ type snapshot struct {
 	channels    func() []channel
 	connections func() []connection
 	links       func() []link
+	readers     func() []reader
+
+	readersWithSeries func() []reader
+	protocol          figures.Protocol // see snapshot.of
 }
 
 // newSnapshot returns a snapshot with the queues and exchanges of the given vhosts. An empty list
 // selects all vhosts.
 func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 	unwanted := func(vhost string) bool { return len(vhosts) > 0 && !slices.Contains(vhosts, vhost) }
+	readers := sync.OnceValue(func() []reader {
+		return slices.DeleteFunc(source.StreamReaders(apitypes.QueueName{}), func(r reader) bool { return unwanted(r.Vhost) })
+	})
 	return &snapshot{
+		readers: readers, readersWithSeries: sync.OnceValue(func() []reader { return chooseReaders(source, readers()) }),
 		source: source, version: version,
 		node: sync.OnceValue(source.Node), log: sync.OnceValue(source.Log), cluster: sync.OnceValue(source.Cluster),
 		groups: sync.OnceValue(source.Groups), channels: sync.OnceValue(source.Channels), connections: sync.OnceValue(source.Connections),
@@ -70,6 +85,13 @@ func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 			return slices.DeleteFunc(source.Exchanges(), func(x exchange) bool { return unwanted(x.Vhost) })
 		}),
 	}
+}
+
+// of returns a snapshot whose totals are those of one protocol.
+func (s snapshot) of(p figures.Protocol) *snapshot {
+	s.protocol = p
+	s.totals = func() totals { return totals{Counters: p.Counters, Published: p.Published, Consumers: p.Consumers} }
+	return &s
 }
 
 // limitQueues limits how many queues get their own series. The totals still cover all queues. It

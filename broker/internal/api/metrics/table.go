@@ -118,7 +118,7 @@ var table = []family{
 	}},
 	{perProtocol, "", []metric{
 		{gauge, "", "global_consumers", "Consumers.", total(func(t totals) int { return t.Consumers })},
-		{gauge, "", "global_publishers", "Open channels that have published.", count(channels, func(c *channel) bool { return c.Publish > 0 })},
+		{gauge, "", "global_publishers", "Open channels that have published, or publishers of the stream protocol.", one(func(s *snapshot) int { return s.protocol.Publishers })},
 		{counter, "messages_published_total", "global_messages_received_total", "Messages published.", total(func(t totals) uint64 { return t.Publish })},
 		{counter, "", "global_messages_received_confirm_total", "Messages published on channels with confirms.", total(func(t totals) uint64 { return t.Confirmable })},
 		{counter, "messages_confirmed_total", "global_messages_confirmed_total", "Messages confirmed to their publishers.", total(func(t totals) uint64 { return t.Confirm })},

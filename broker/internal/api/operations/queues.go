@@ -192,9 +192,8 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
 				q.Consumers, q.Events, q.HeldKeys, q.GetsDeadLetters = c.Consumers, c.Events, c.HeldKeys, c.GetsDeadLetters
 				addMessages(q, &c)
-				next := c.FirstOffset + c.Ready
 				if records[indexes[i]].IsStream() {
-					q.QueueStream = &apitypes.QueueStream{First: c.FirstOffset, Next: next, Committed: int64(next) - 1, Segments: c.Segments}
+					q.QueueStream = streamOf(&c)
 				}
 				q.Counters = figures.Counters{
 					Publish: c.Published, Confirm: c.Published, Deliver: c.Delivered, DeliverNoAck: c.DeliveredNoAck,

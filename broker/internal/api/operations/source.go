@@ -24,6 +24,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -72,6 +73,7 @@ type Components struct {
 	Membership *cluster.Cluster
 	Member     *membership.Member
 	Counters   *queuegroup.Counters
+	Bodies     *bodies.Source
 	// Definitions imports definitions.
 	Definitions *definitions.Store
 	Messages    *backlog.Store

@@ -21,6 +21,7 @@ const (
 	stuckConsumers
 	nearLimit
 	brokenExchange
+	readerBehind
 	discarding
 	unavailable
 )
@@ -29,7 +30,7 @@ const (
 var attentionNames = [...]string{
 	apitypes.ReasonOldMessages, apitypes.ReasonNoConsumers, apitypes.ReasonGrowing,
 	apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers, apitypes.ReasonNearLimit,
-	apitypes.ReasonBrokenExchange, apitypes.ReasonDiscarding, apitypes.ReasonUnavailable,
+	apitypes.ReasonBrokenExchange, apitypes.ReasonReaderBehind, apitypes.ReasonDiscarding, apitypes.ReasonUnavailable,
 }
 
 const (
@@ -158,6 +159,7 @@ func (d *discards) add(now time.Time, q *apitypes.Queue) bool {
 
 // clientCases holds the cases that the brokers have found among their clients, by queue or exchange.
 type clientCases struct {
+	readers    map[apitypes.QueueName][]apitypes.Case
 	stuck      map[apitypes.QueueName][]apitypes.Case
 	loops      map[apitypes.QueueName]apitypes.Case
 	unroutable map[apitypes.QueueName]apitypes.Case
@@ -167,6 +169,7 @@ type clientCases struct {
 // exchange has at most one case.
 func newClientCases(reported apitypes.ClientCases) clientCases {
 	c := clientCases{
+		readers:    readerCases(reported[apitypes.ReasonReaderBehind]),
 		stuck:      map[apitypes.QueueName][]apitypes.Case{},
 		loops:      map[apitypes.QueueName]apitypes.Case{},
 		unroutable: map[apitypes.QueueName]apitypes.Case{},
@@ -191,9 +194,31 @@ func newClientCases(reported apitypes.ClientCases) clientCases {
 	return c
 }
 
+// readerCases returns the cases by stream. A connected reader stands for the stored offset of its name too.
+func readerCases(reported []apitypes.Case) map[apitypes.QueueName][]apitypes.Case {
+	type reader struct{ vhost, stream, name string }
+	connected := make(map[reader]bool)
+	for _, c := range reported {
+		if c.Channel != nil {
+			connected[reader{c.Vhost, c.Queue, c.Reader}] = true
+		}
+	}
+	cases := make(map[apitypes.QueueName][]apitypes.Case)
+	for _, c := range reported {
+		if c.Channel != nil || !connected[reader{c.Vhost, c.Queue, c.Reader}] {
+			stream := apitypes.QueueName{Vhost: c.Vhost, Name: c.Queue}
+			cases[stream] = append(cases[stream], c)
+		}
+	}
+	return cases
+}
+
 // attentionOf returns the reasons that a queue's clients cause. The queue's counts are newer than the
 // brokers' reports, so they can end a reason early.
 func (c *clientCases) attentionOf(q *apitypes.Queue) (a attention) {
+	if c.readers[q.Key()] != nil {
+		a |= readerBehind
+	}
 	if q.Unacked > 0 && c.stuck[q.Key()] != nil {
 		a |= stuckConsumers
 	}

@@ -21,6 +21,10 @@ var advice = []apitypes.Attention{
 		Advice: "These messages are gone. A dead-letter exchange that leads to a queue with room keeps the next ones.",
 	},
 	{
+		Reason: apitypes.ReasonReaderBehind,
+		Advice: "Start or speed up the reader, or raise the stream's retention. If the reader is gone for good, delete its stored offset.",
+	},
+	{
 		Reason: apitypes.ReasonBrokenExchange,
 		Advice: "Declare the exchange and bind a queue to it, or correct the name. Until then, dead letters are discarded, or wait with at-least-once.",
 	},
@@ -94,6 +98,10 @@ func (f findings) addQueue(name apitypes.QueueName, q *queueSample, clients *cli
 		switch attention(1 << bit) {
 		case stuckConsumers:
 			for _, c := range clients.stuck[name] {
+				f.add(reason, c)
+			}
+		case readerBehind:
+			for _, c := range clients.readers[name] {
 				f.add(reason, c)
 			}
 		case redeliveryLoop:
