@@ -21,7 +21,6 @@ import (
 var clientCommands = []command{
 	{"list_connections", "[<column>, ...]", "lists connections", 0, -1, 0, connected, listConnections},
 	{"list_mqtt_connections", "[<column>, ...]", "lists MQTT connections", 0, -1, 0, connected, listConnectionsOf("MQTT", "client_id")},
-	{"list_stream_connections", "[<column>, ...]", "lists connections of the stream protocol", 0, -1, 0, connected, listConnectionsOf("stream", "connection_name")},
 	{"list_stomp_connections", "[<column>, ...]", "lists STOMP connections", 0, -1, 0, connected, listConnectionsOf("STOMP", "session_id")},
 	{"list_channels", "[<column>, ...]", "lists channels", 0, -1, 0, connected, listChannels},
 	{"list_consumers", "[--vhost <vhost>] [<column>, ...]", "lists consumers", 0, -1, 0, connected, listConsumers},

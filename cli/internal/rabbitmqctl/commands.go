@@ -43,13 +43,13 @@ func commandsOf(tool string) []command {
 	case "rabbitmqctl", "rabbitmq-diagnostics":
 		return slices.Concat(
 			nodeCommands, clusterCommands, statusCommands, checkCommands, quorumChecks, alarmCommands, listenerCommands, hostCommands,
-			queueCommands, clientCommands, userCommands, permissionCommands, vhostCommands, policyCommands, parameterCommands,
+			queueCommands, clientCommands, streamLists(), userCommands, permissionCommands, vhostCommands, policyCommands, parameterCommands,
 			linkCommands, limitCommands, definitionCommands, featureCommands, evalCommands,
 		)
 	case "rabbitmq-queues":
 		return slices.Concat(replicaCommands, quorumChecks)
 	case "rabbitmq-streams":
-		return []command{streamStatusCommand}
+		return append(streamLists(), streamStatusCommand)
 	case "rabbitmq-plugins":
 		return pluginCommands
 	case "rabbitmq-upgrade":

@@ -22,8 +22,6 @@ var replacements = []struct{ commands, instead string }{
 	{"set_stream_retention_policy", "run mirrormq policy set NAME PATTERN --apply-to streams --max-age AGE"},
 	{"add_super_stream delete_super_stream", "use a stream client, or a direct exchange whose bindings to streams have the argument x-stream-partition-order"},
 	{"restart_stream", "a stream gets a new leader on its own; to choose one, run mirrormq transfer GROUP BROKER"},
-	{"list_stream_consumers list_stream_consumer_groups list_stream_group_consumers", "run rabbitmqctl list_consumers"},
-	{"list_stream_publishers", "run rabbitmqctl list_stream_connections"},
 	{"list_stream_tracking", "a stream client can ask for a stored offset or a producer's highest id"},
 	{"activate_stream_consumer", "the stream's leader activates a consumer on its own"},
 	{"trace_on", "bind a queue to the exchange, and read it with mirrormq consume"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -60,15 +61,26 @@ func streamStatus(ctx context.Context, x *ctl, args []string) error {
 	if q.Type != "stream" {
 		return fail(exitUnavailable, "Cannot get stream status of a %s queue", q.Type)
 	}
+	copies, err := x.fetchOfAllBrokers(ctx, x.pathOf("stream-copies", args[0]))
+	if err != nil && !exit.IsNotFound(err) { // Release 0.4.0 lacks the route.
+		return err
+	}
 	var items []gjson.Result
 	for _, broker := range q.Members {
 		role := "replica"
 		if broker == q.Node {
 			role = "writer"
 		}
-		items = append(items, itemOf(object{"role": role, "node": broker}))
+		row := object{"role": role, "node": broker}
+		if i := slices.IndexFunc(copies, func(c gjson.Result) bool { return c.Get("node").Str == broker }); i >= 0 {
+			for _, field := range []string{"epoch", "committed_offset", "first_offset", "readers", "segments"} {
+				row[field] = copies[i].Get(field).Int()
+			}
+			row["offset"] = row["committed_offset"] // A message gets its offset only when it is committed.
+		}
+		items = append(items, itemOf(row))
 	}
-	return x.writeBoxed(items, "role", "node")
+	return x.writeBoxed(items, "role", "node", "epoch", "offset", "committed_offset", "first_offset", "readers", "segments")
 }
 
 func peek(ctx context.Context, x *ctl, args []string) error {
