@@ -97,6 +97,7 @@ async function reasonOf(answer: Response): Promise<string> {
 export interface Answer<T> {
   data: T;
   took: number;
+  missing?: string; // the brokers whose part a list lacks
 }
 
 async function exchange<T>(
@@ -110,7 +111,8 @@ async function exchange<T>(
   const took = Number(/dur=([\d.]+)/.exec(answer.headers.get("Server-Timing") ?? "")?.[1] ?? 0);
   if (answer.ok) {
     const text = await answer.text();
-    return { data: (text === "" ? undefined : parse(text)) as T, took };
+    const missing = answer.headers.get("X-Missing-Brokers") ?? undefined;
+    return { data: (text === "" ? undefined : parse(text)) as T, took, missing };
   }
   const reason = await reasonOf(answer);
   // A refusal and an ended session both give 401. The session has ended only if whoami fails too.

@@ -11,13 +11,14 @@ export interface Poll<T> {
   data: T | undefined; // the last response; it may still be for the previous path
   path: string | undefined; // the path that data belongs to
   at: number | undefined; // when data arrived
+  missing?: string; // the brokers whose part data lacks
   failure: Failure | undefined; // of the last request
   again: () => void; // polls immediately
 }
 
 /** usePoll fetches a path periodically while the page is visible. */
 export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
-  const [state, set] = useState<{ data?: T; path?: string; at?: number; failure?: Failure }>({});
+  const [state, set] = useState<{ data?: T; path?: string; at?: number; missing?: string; failure?: Failure }>({});
   const wake = useRef<() => void>(() => {});
   useEffect(() => {
     if (path === undefined) return;
@@ -37,7 +38,7 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
       try {
         const answer = await look<T>(path, ending.signal);
         took = answer.took;
-        if (!ending.signal.aborted) set({ data: answer.data, path, at: Date.now() });
+        if (!ending.signal.aborted) set({ data: answer.data, path, at: Date.now(), missing: answer.missing });
       } catch (e) {
         if (!ending.signal.aborted) {
           const failure = e instanceof Failure ? e : new Failure(0, String(e));
@@ -64,6 +65,6 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
       removeEventListener(signedIn, ask);
     };
   }, [path, every]);
-  const { data, path: of, at, failure } = state;
-  return { data, path: of, at, failure, again: useCallback(() => wake.current(), []) };
+  const { data, path: of, at, missing, failure } = state;
+  return { data, path: of, at, missing, failure, again: useCallback(() => wake.current(), []) };
 }

@@ -31,6 +31,7 @@ export interface MessageStats {
 export type Attention =
   | "unavailable"
   | "discarding"
+  | "reader_behind"
   | "broken_dead_letter_exchange"
   | "near_limit"
   | "unroutable"
@@ -54,6 +55,8 @@ export interface Case {
   returns?: number;
   cause?: string;
   dead_letters?: boolean;
+  reader?: string;
+  missed?: number;
   age?: number;
   zone?: string;
   groups?: number[];

@@ -12,6 +12,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   other_cluster: ["second cluster", "bad", "A listed broker belongs to another cluster"],
   unavailable: ["unavailable", "bad", "It has no reachable leader"],
   discarding: ["discards", "bad", "It has discarded messages in the last 15 minutes"],
+  reader_behind: ["reader behind", "bad", "Retention is about to overtake a reader, or has done so"],
   broken_dead_letter_exchange: ["broken dead-lettering", "bad", "Its dead letters can reach no queue"],
   near_limit: ["near its limit", "bad", "At least 90 % of its maximum length, or of its bytes, are used"],
   unroutable: ["unroutable", "bad", "Published messages reach no queue"],
@@ -94,6 +95,19 @@ const Names = ({ finding: { cases, count: all } }: { finding: Finding }) => (
 /** stories describes the cases of those reasons that need more than a queue's name. */
 const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
   discarding: (c) => `${plural(c.messages ?? 0, "message")} discarded, because ${explain(c.cause)}.`,
+  reader_behind: (c) => (
+    <>
+      {c.reader ? (
+        <>
+          The reader <code>{c.reader}</code>
+        </>
+      ) : (
+        <Client of={c} />
+      )}{" "}
+      is {plural(c.messages ?? 0, "message")} behind
+      {c.missed ? `, and has missed ${count(c.missed)} more.` : ", and retention is about to overtake it."}
+    </>
+  ),
   broken_dead_letter_exchange: (c) => (
     <>
       The exchange <code>{exchangeName(c.exchange ?? "")}</code>{" "}
@@ -147,7 +161,11 @@ function Row({ finding, ofQueue }: { finding: Finding; ofQueue?: boolean }) {
   const { reason, advice, count: all, cases } = finding;
   const story = stories[reason];
   const lines = (story ? cases : []).map((c) => (
-    <div key={[c.vhost, c.queue, c.exchange, c.channel_details?.name, c.consumer_tag, c.zone, c.broker].join("\n")}>
+    <div
+      key={[c.vhost, c.queue, c.exchange, c.channel_details?.name, c.consumer_tag, c.reader, c.zone, c.broker].join(
+        "\n",
+      )}
+    >
       {!ofQueue && (c.zone || c.broker ? <code>{c.zone ?? c.broker}</code> : <Subject of={c} />)}
       {!ofQueue && ": "}
       {story?.(c)}

@@ -110,7 +110,11 @@ const columns: QueueColumn[] = [
     sort: "messages_ready",
     number: true,
     cell: (q) =>
-      q.messages_ready > 0 ? (
+      q.type === "stream" ? (
+        <span class="muted" title="A stream keeps its messages, whether they are read or not">
+          {count(q.messages)} retained
+        </span>
+      ) : q.messages_ready > 0 ? (
         <a href={link(["queues", q.vhost, q.name], { look: "true" })} title="Look at the messages">
           {count(q.messages_ready)}
         </a>

@@ -17,6 +17,7 @@ import { Moves } from "./moves";
 import { conditionOf } from "./picture";
 import { Publish } from "./publish";
 import { RemoveQueues } from "./queues";
+import { Readers } from "./readers";
 import { Removed } from "./removed";
 
 const lengths = (d: Details | undefined): Line["points"] =>
@@ -52,6 +53,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               <h1>
                 {q.name} {q.vhost !== "/" && <small class="muted">in {q.vhost}</small>}
               </h1>
+              {q.type === "stream" && <Badge>stream</Badge>}
               <Reasons queue={q} />
               <div class="tools">
                 {rights.may("write", vhost, "amq.default") && (
@@ -72,6 +74,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </div>
             </div>
             <QueueAttention queue={q} />
+            {q.type === "stream" && <Readers queue={q} />}
             {control}
             <div class="charts">
               <Chart
@@ -79,7 +82,9 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 show={count}
                 lines={[
                   { name: q.type === "stream" ? "Retained" : "Ready", points: lengths(q.messages_ready_details) },
-                  { name: "Unacked", points: lengths(q.messages_unacknowledged_details) },
+                  ...(q.type === "stream"
+                    ? []
+                    : [{ name: "Unacked", points: lengths(q.messages_unacknowledged_details) }]),
                   ...[{ name: "Delayed", points: lengths(q.messages_delayed_details) }].filter((line) =>
                     line.points.some(([, n]) => n > 0),
                   ),
@@ -107,7 +112,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </Section>
             )}
             <Removed queue={q} />
-            <Consumers queue={q} changed={queue.again} />
+            {q.type !== "stream" && <Consumers queue={q} changed={queue.again} />}
             <Bindings queue={q} />
             <div class="columns">
               <Section title="About">

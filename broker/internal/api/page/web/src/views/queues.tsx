@@ -7,7 +7,7 @@ import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
 import type { Column } from "../table";
 import type { Queue, Vhost } from "../types";
-import { Empty } from "../ui";
+import { Badge, Empty } from "../ui";
 import { NeedsAttention, Reasons } from "./attention";
 import { ColumnChooser, delayedColumn, useColumns } from "./columns";
 import { NewQueue } from "./declare";
@@ -15,7 +15,7 @@ import { Overview } from "./overview";
 import { NameFilter, Paged, usePages } from "./paged";
 
 /** basics lists the API fields that the list needs whatever columns it shows. */
-const basics = "name,vhost,attention,consumers,messages,messages_ready,messages_unacknowledged,messages_delayed";
+const basics = "name,vhost,type,attention,consumers,messages,messages_ready,messages_unacknowledged,messages_delayed";
 
 export const keyOf = (q: Queue) => `${q.vhost}\n${q.name}`;
 
@@ -28,6 +28,7 @@ const nameColumn: Column<Queue> = {
       <a href={link(["queues", q.vhost, q.name])}>{q.name}</a>
       {q.vhost !== "/" && <span class="muted"> in {q.vhost}</span>}
       <span class="badges">
+        {q.type === "stream" && <Badge>stream</Badge>}
         <Reasons queue={q} />
       </span>
     </span>
