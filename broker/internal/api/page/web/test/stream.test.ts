@@ -1,7 +1,7 @@
 // A stream on the page: its form, its figures and its messages.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, open, program, publish, signIn, url } from "./browser";
+import { api, declare, open, program, publish, signIn, url } from "./browser";
 
 const options = program ? {} : { skip: "there is no Chromium here" };
 
@@ -32,4 +32,25 @@ test("an operator creates a stream, and reads it from an offset or a time", opti
   await page.getByLabel("From time").fill("2999-01-01T00:00");
   await button("Look again").click();
   await page.getByText("The stream has no message from there on.").waitFor();
+});
+
+test("the page names a reader that retention has overtaken, and offers no purge", options, async (t) => {
+  const browser = await open();
+  t.after(() => browser.close());
+  t.after(() => api("DELETE", "queues/%2F/brief"));
+  await declare("brief", { "x-queue-type": "stream", "x-max-length-bytes": 1, "x-stream-max-segment-size-bytes": 1 });
+  await publish("brief", "zero");
+  await api("PUT", "queues/%2F/brief/offsets/%3Cb%3Eaudit", { offset: 0 });
+  await publish("brief", "one", "two", "three");
+  const page = await browser.newPage({ viewport: { width: 1366, height: 768 } });
+  await page.goto(`${url}/#/queues?name=brief`);
+  await signIn(page);
+  await page.getByText("The reader <b>audit is 1 message behind, and has missed 2 more.").waitFor();
+  const row = page.getByRole("row", { name: /brief\s*stream.*1 retained/ });
+  await row.waitFor();
+  assert.equal(await row.getByRole("button").count(), 0);
+
+  await row.getByRole("link", { name: "brief" }).click();
+  await page.getByText("First offset 3, last offset 3").waitFor();
+  await page.getByRole("row", { name: /<b>audit absent .* missed 2/ }).waitFor();
 });
