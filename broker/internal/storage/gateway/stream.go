@@ -105,7 +105,7 @@ type ChunkRequest struct {
 // NewFetchChunks returns a MsgFetch that names a queue. The answer is a MsgFetched.
 func NewFetchChunks(g entry.GroupID, call uint64, r ChunkRequest) *Message {
 	return &Message{
-		Kind: MsgFetch, Group: g, Call: call, Queue: r.Queue, n: flagBits(r.Wait, r.Retained), m: r.Index,
+		Kind: MsgFetch, Group: g, Call: call, Queue: r.Queue, n: flagBits(r.Wait, false, r.Retained), m: r.Index,
 		numbers: []uint64{r.Offset, uint64(r.Time), r.Hint.Segment, r.Hint.Slot, r.Hint.Position, uint64(r.MaxBytes)},
 	}
 }
@@ -116,7 +116,7 @@ func (m *Message) ChunkRequest() (ChunkRequest, bool) {
 	copy(n[:], m.numbers)
 	return ChunkRequest{Index: m.m, Wait: m.flag(0), Query: chunks.Query{
 		Queue: m.Queue, Offset: n[0], Time: int64(n[1]), Hint: chunks.Place{Segment: n[2], Slot: n[3], Position: n[4]}, MaxBytes: int(min(n[5], math.MaxInt32)),
-		Retained: m.flag(1),
+		Retained: m.flag(2), // The flag 1 marks a probe.
 	}}, m.Queue != 0
 }
 
