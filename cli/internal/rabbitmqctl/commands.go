@@ -43,13 +43,13 @@ func commandsOf(tool string) []command {
 	case "rabbitmqctl", "rabbitmq-diagnostics":
 		return slices.Concat(
 			nodeCommands, clusterCommands, statusCommands, checkCommands, quorumChecks, alarmCommands, listenerCommands, hostCommands,
-			queueCommands, clientCommands, streamLists(), userCommands, permissionCommands, vhostCommands, policyCommands, parameterCommands,
+			queueCommands, clientCommands, streamLists(), []command{activateCommand}, userCommands, permissionCommands, vhostCommands, policyCommands, parameterCommands,
 			linkCommands, limitCommands, definitionCommands, featureCommands, evalCommands,
 		)
 	case "rabbitmq-queues":
 		return slices.Concat(replicaCommands, quorumChecks)
 	case "rabbitmq-streams":
-		return append(streamLists(), streamStatusCommand)
+		return slices.Concat(streamLists(), []command{streamStatusCommand}, streamChangeCommands)
 	case "rabbitmq-plugins":
 		return pluginCommands
 	case "rabbitmq-upgrade":

@@ -19,11 +19,6 @@ var replacements = []struct{ commands, instead string }{
 	{"grow", "a new broker gets its share of copies on its own; for more copies, run mirrormq set copies N"},
 	{"shrink", "run mirrormq drain BROKER"},
 	{"reclaim_quorum_memory", "run rabbitmqctl force_gc"},
-	{"set_stream_retention_policy", "run mirrormq policy set NAME PATTERN --apply-to streams --max-age AGE"},
-	{"add_super_stream delete_super_stream", "use a stream client, or a direct exchange whose bindings to streams have the argument x-stream-partition-order"},
-	{"restart_stream", "a stream gets a new leader on its own; to choose one, run mirrormq transfer GROUP BROKER"},
-	{"list_stream_tracking", "a stream client can ask for a stored offset or a producer's highest id"},
-	{"activate_stream_consumer", "the stream's leader activates a consumer on its own"},
 	{"trace_on", "bind a queue to the exchange, and read it with mirrormq consume"},
 	{"rotate_logs log_location log_tail log_tail_stream consume_event_stream", "the broker logs to standard error: use journalctl -u mirrormq, or the container's log"},
 	{

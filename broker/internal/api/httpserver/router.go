@@ -40,7 +40,7 @@ func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(),
 		s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.permissionRoutes(), s.mqttRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
-		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true), s.streamClientRoutes())
+		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true), s.streamClientRoutes(), s.offsetRoutes())
 	for i := range routes {
 		if read := routes[i].methods[http.MethodGet]; read != nil {
 			read = unlessUnchecked(read)

@@ -43,13 +43,21 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
     { title: "Name", cell: (o) => o.name },
     { title: "Last handled offset", number: true, cell: (o) => (o.offset === -1 ? "none" : o.offset) },
     { title: "Lag", number: true, cell: (o) => count(o.lag) },
-    { title: "Removed unread", number: true, cell: (o) => o.missed > 0 ? <Badge tone="bad">{count(o.missed)}</Badge> : 0 },
+    {
+      title: "Removed unread",
+      number: true,
+      cell: (o) => (o.missed > 0 ? <Badge tone="bad">{count(o.missed)}</Badge> : 0),
+    },
     {
       title: "Actions",
       cell: (o) => (
         <>
-          <button type="button" aria-label={`Set the offset of ${o.name}`} onClick={() => open({ set: o })}>Set…</button>{" "}
-          <button type="button" aria-label={`Delete the offset of ${o.name}`} onClick={() => open({ remove: o })}>Delete…</button>
+          <button type="button" aria-label={`Set the offset of ${o.name}`} onClick={() => open({ set: o })}>
+            Set…
+          </button>{" "}
+          <button type="button" aria-label={`Delete the offset of ${o.name}`} onClick={() => open({ remove: o })}>
+            Delete…
+          </button>
         </>
       ),
     },
@@ -57,9 +65,14 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
   return (
     <Section
       title="Stored offsets"
-      actions={change && rights.may("configure", vhost, name) && (
-        <button type="button" onClick={() => open({ cut: true })}>Cut off old messages…</button>
-      )}
+      actions={
+        change &&
+        rights.may("configure", vhost, name) && (
+          <button type="button" onClick={() => open({ cut: true })}>
+            Cut off old messages…
+          </button>
+        )
+      }
     >
       <Loaded poll={poll}>{(all) => <OffsetList offsets={all.offsets} columns={columns} />}</Loaded>
       {change && dialog.set && <SetOffset {...change} of={dialog.set} />}
@@ -136,11 +149,23 @@ function CutStream({ path, all, close, done }: Change) {
         </Form>
       ) : (
         <form onSubmit={preview}>
-          <Field label="First offset that stays" required inputMode="numeric" value={offset} set={setOffset} problem={problemOf(offset, 0)} hint={range(all)} />
+          <Field
+            label="First offset that stays"
+            required
+            inputMode="numeric"
+            value={offset}
+            set={setOffset}
+            problem={problemOf(offset, 0)}
+            hint={range(all)}
+          />
           <Failed why={failure} />
           <footer>
-            <button type="button" onClick={close}>Cancel</button>
-            <button type="submit" class="main" disabled={busy}>Preview</button>
+            <button type="button" onClick={close}>
+              Cancel
+            </button>
+            <button type="submit" class="main" disabled={busy}>
+              Preview
+            </button>
           </footer>
         </form>
       )}
@@ -158,15 +183,23 @@ function CutPreview({ cut }: { cut: Cut }) {
   return (
     <>
       <p>
-        This deletes {count(cut.messages)} {cut.messages === 1 ? "message" : "messages"} for good. The stream then begins at offset {cut.first_offset}.
+        This deletes {count(cut.messages)} {cut.messages === 1 ? "message" : "messages"} for good. The stream then
+        begins at offset {cut.first_offset}.
       </p>
       {rows.length > 0 ? (
-        <Table label="Readers that lose messages" columns={columns} rows={rows} rowKey={(r) => `${r.connection} ${r.name}`} />
+        <Table
+          label="Readers that lose messages"
+          columns={columns}
+          rows={rows}
+          rowKey={(r) => `${r.connection} ${r.name}`}
+        />
       ) : (
         <p>No known reader loses a message.</p>
       )}
       {cut.readers.length > shown && <p>In all, {count(cut.readers.length)} readers lose messages.</p>}
-      <Failed why={cut.unanswered ? `The readers at ${cut.unanswered.join(", ")} are unknown: there was no answer.` : ""} />
+      <Failed
+        why={cut.unanswered ? `The readers at ${cut.unanswered.join(", ")} are unknown: there was no answer.` : ""}
+      />
     </>
   );
 }

@@ -14,6 +14,7 @@ import { ConnectionLink } from "./client";
 import { CloseConnection } from "./close";
 import { Messages } from "./messages";
 import { Moves } from "./moves";
+import { StoredOffsets } from "./offsets";
 import { conditionOf } from "./picture";
 import { Publish } from "./publish";
 import { RemoveQueues } from "./queues";
@@ -111,6 +112,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 <Empty title="You may not read from this queue." />
               </Section>
             )}
+            {q.type === "stream" && <StoredOffsets vhost={q.vhost} name={q.name} changed={queue.again} />}
             <Removed queue={q} />
             {q.type !== "stream" && <Consumers queue={q} changed={queue.again} />}
             <Bindings queue={q} />
