@@ -1,4 +1,4 @@
-package rabbitmqctl_test
+package rabbitmqctl
 
 import (
 	"path/filepath"

@@ -87,7 +87,7 @@ func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 	}
 }
 
-// of returns a snapshot whose totals are those of one protocol.
+// of returns a snapshot with the totals of one protocol.
 func (s snapshot) of(p figures.Protocol) *snapshot {
 	s.protocol = p
 	s.totals = func() totals { return totals{Counters: p.Counters, Published: p.Published, Consumers: p.Consumers} }

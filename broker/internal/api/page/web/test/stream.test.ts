@@ -26,7 +26,7 @@ test("an operator creates a stream, and reads it from an offset or a time", opti
   await page.getByText("up to an age of 7D").waitFor();
   await page.getByLabel("From offset").fill("1");
   await button("Look at messages").click();
-  await page.getByText("offset 2").waitFor();
+  await page.getByText("offset 2", { exact: true }).waitFor();
   assert.deepEqual(await page.locator(".messages .excerpt").allTextContents(), ["one", "two"]);
   assert.equal(await button("Purge").or(button("Retry or move…")).count(), 0);
   await page.getByLabel("From time").fill("2999-01-01T00:00");

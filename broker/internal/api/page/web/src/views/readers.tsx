@@ -51,7 +51,7 @@ const columns: Column<Reader>[] = [
     medium: true,
     cell: (r) => (r.channel_details ? <ConnectionLink of={r.channel_details} /> : none),
   },
-  { title: "Protocol", wide: true, cell: (r) => r.protocol ?? none },
+  { title: "Protocol", wide: true, cell: (r) => (r.protocol ? <Badge>{r.protocol}</Badge> : none) },
   { title: "Offset", number: true, medium: true, cell: (r) => r.offset?.toString() ?? none },
   { title: "Stored", number: true, wide: true, cell: (r) => r.stored_offset?.toString() ?? none },
   { title: "Messages behind", number: true, cell: (r) => (r.lag === null ? none : count(r.lag)) },
