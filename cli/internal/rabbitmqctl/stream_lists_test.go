@@ -40,7 +40,7 @@ func TestTheClientsOfStreamsAreListed(t *testing.T) {
 		run(t, "rabbitmq-streams -s --formatter table "+line).WantOut(t, want)
 	}
 	run(t, "rabbitmqctl list_stream_group_consumers --stream s --reference other").Want(t, exitUnavailable, "does not exist")
-	run(t, "stream readers other --api "+s.HTTP).Want(t, exit.Refused, `no stream "other"`)
+	run(t, "stream readers other --api "+s.HTTP).Want(t, exit.NotFound, `no stream "other"`)
 	for line, want := range map[string]string{
 		"rabbitmq-streams stream_status s --formatter json": `"offset":4,"committed_offset":4,"first_offset":0,"readers":2,"segments":1`,
 		"stream readers s --api " + s.HTTP:                  `"gone\x1b" absent 0 4`,
