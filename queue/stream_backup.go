@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -66,14 +65,9 @@ type backloggedStreams struct {
 }
 
 func (b *backloggedStreams) add(id entry.QueueID, s *streamState) {
-	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next}
-	for i, names := range [...]namedNumbers{s.offsets, s.producers} {
-		for name, n := range base.InKeyOrder(names) {
-			last.Names = append(last.Names, chunks.Named{Producer: i == 1, Name: name, Value: n.value})
-		}
-	}
+	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next, Names: s.names()}
+	b.messages += s.Next - s.First()
 	for _, g := range s.Segments {
-		b.messages += g.Next - g.First
 		b.bytes += g.Bytes
 	}
 	b.list = append(b.list, BackloggedStream{s.First(), last})

@@ -16,7 +16,7 @@ import (
 // A stream's consumer is attached at the group's leader, which counts it and cancels it, but delivers nothing.
 // Instead, a goroutine reads the stream while the consumer has credit (stream_pump.go). It puts one batch of
 // deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only
-// give credit.
+// give credit, unless the reader has a name (stream_bookmark.go).
 
 // maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
 const maxStreamReads = 4
@@ -24,6 +24,7 @@ const maxStreamReads = 4
 // StreamSpec describes a consumer that gets whole chunks. The body of each delivery is one chunks.Chunk as the
 // stream protocol delivers it, and needs no ack.
 type StreamSpec struct {
+	ID     uint8                  // of the subscription
 	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
 	Filter chunks.Filter
 	Credit int // how many chunks the consumer may get: see Channel.Credit
@@ -41,7 +42,10 @@ type streamConsumer struct {
 	reached *atomic.Uint64 // StreamSpec.End; nil for messages
 	marks   *marks
 
+	bookmark *bookmark
+
 	takesTurns atomic.Bool // it is a single active consumer
+	progress   readerProgress
 
 	// The context ends with the consumer. It is a field because ReadFrom may start a pump at any time.
 	context context.Context
@@ -90,8 +94,14 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	}
 	if !r.chunks {
 		r.marks = marksFor(m.Arguments)
+		var err error
+		if r.bookmark, err = ch.bookmarkFor(q, m.Arguments); err != nil {
+			return nil, err
+		}
 	}
 	r.context, r.end = context.WithCancel(ctx)
+	r.progress.begin(spec)
+	ch.conn.service.hadStreamReader.Store(true)
 	r.credit.Store(int64(spec.Credit))
 	if ch.conn.streamReads == nil {
 		ch.conn.streamReads = make(chan struct{}, maxStreamReads)
@@ -109,6 +119,9 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	}
 	if r.start != nil {
 		start, err := s.resolve(ctx, *r.start)
+		if err == nil {
+			err = r.bookmark.begin(ctx, s, &start)
+		}
 		if err == nil {
 			err = r.marks.begin(ctx, s, &start)
 		}

@@ -78,6 +78,8 @@ func (g *Group) serveStream(m *gateway.Message, reply func(*gateway.Message)) {
 	switch {
 	case !there:
 		reply(gateway.NewReply(queue.ErrNoQueue))
+	case m.AsksForNames():
+		reply(gateway.NewNamesReply(info, g.state.StreamNames(m.Queue)))
 	case searches:
 		now := time.Duration(g.time())
 		wall := now + g.skew()
@@ -121,6 +123,6 @@ func (g *Group) warnOfStaleOffsets(stale []queue.StaleOffset) {
 	}
 	last := stale[len(stale)-1]
 	info, _ := g.state.Queue(last.Queue)
-	g.loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over",
+	g.loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over, or an operator has changed the offset",
 		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "name", last.Name, "offset", last.Offset, "count", len(stale))
 }

@@ -31,6 +31,7 @@ export interface MessageStats {
 export type Attention =
   | "unavailable"
   | "discarding"
+  | "reader_behind"
   | "broken_dead_letter_exchange"
   | "near_limit"
   | "unroutable"
@@ -62,6 +63,8 @@ export interface Case {
   cause?: string;
   dead_letters?: boolean;
   mqtt_limit?: MqttLimit;
+  reader?: string;
+  missed?: number;
   age?: number;
   zone?: string;
   groups?: number[];

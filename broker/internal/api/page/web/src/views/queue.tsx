@@ -14,9 +14,11 @@ import { ConnectionLink } from "./client";
 import { CloseConnection } from "./close";
 import { Messages } from "./messages";
 import { Moves } from "./moves";
+import { StoredOffsets } from "./offsets";
 import { conditionOf } from "./picture";
 import { Publish } from "./publish";
 import { RemoveQueues } from "./queues";
+import { Readers } from "./readers";
 import { Removed } from "./removed";
 
 const lengths = (d: Details | undefined): Line["points"] =>
@@ -52,6 +54,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               <h1>
                 {q.name} {q.vhost !== "/" && <small class="muted">in {q.vhost}</small>}
               </h1>
+              {q.type === "stream" && <Badge>stream</Badge>}
               <Reasons queue={q} />
               <div class="tools">
                 {rights.may("write", vhost, "amq.default") && (
@@ -72,6 +75,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </div>
             </div>
             <QueueAttention queue={q} />
+            {q.type === "stream" && <Readers queue={q} />}
             {control}
             <div class="charts">
               <Chart
@@ -79,7 +83,9 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 show={count}
                 lines={[
                   { name: q.type === "stream" ? "Retained" : "Ready", points: lengths(q.messages_ready_details) },
-                  { name: "Unacked", points: lengths(q.messages_unacknowledged_details) },
+                  ...(q.type === "stream"
+                    ? []
+                    : [{ name: "Unacked", points: lengths(q.messages_unacknowledged_details) }]),
                   ...[{ name: "Delayed", points: lengths(q.messages_delayed_details) }].filter((line) =>
                     line.points.some(([, n]) => n > 0),
                   ),
@@ -106,8 +112,9 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 <Empty title="You may not read from this queue." />
               </Section>
             )}
+            {q.type === "stream" && <StoredOffsets vhost={q.vhost} name={q.name} changed={queue.again} />}
             <Removed queue={q} />
-            <Consumers queue={q} changed={queue.again} />
+            {q.type !== "stream" && <Consumers queue={q} changed={queue.again} />}
             <Bindings queue={q} />
             <div class="columns">
               <Section title="About">

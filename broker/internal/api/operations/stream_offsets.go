@@ -1,0 +1,133 @@
+package operations
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// readableStream returns a stream that the user may read, and the way to its leader.
+func (s *Source) readableStream(ctx context.Context, user *login.Identity, name apitypes.QueueName) (*topology.Queue, *gateway.Client, error) {
+	q, err := s.readable(ctx, user, name.Vhost, name.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !q.IsStream() {
+		return nil, nil, apitypes.Invalid("queue '%s' in vhost '%s' is not a stream", q.Name, q.Vhost)
+	}
+	group := s.Messages.Gateways.Get(q.Group)
+	if group == nil {
+		return nil, nil, s.messagesError(backlog.ErrNotHere)
+	}
+	return q, group, nil
+}
+
+// streamError turns a gateway's error into one of the API.
+func streamError(err error) error {
+	switch {
+	case errors.Is(err, queue.ErrNoQueue):
+		return apitypes.ErrNotFound
+	case errors.Is(err, gateway.ErrNoNames):
+		return apitypes.Refused("%w", err)
+	}
+	return err
+}
+
+// StoredOffsets implements httpserver.Offsets.
+func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream apitypes.QueueName) (apitypes.StoredOffsets, error) {
+	q, group, err := s.readableStream(ctx, user, stream)
+	if err != nil {
+		return apitypes.StoredOffsets{}, err
+	}
+	info, names, err := group.StreamNames(ctx, q.ID)
+	all := apitypes.StoredOffsets{First: info.First, Next: info.Next, Offsets: []apitypes.StoredOffset{}, Producers: []apitypes.StoredSequence{}}
+	for _, n := range names {
+		if n.Producer {
+			all.Producers = append(all.Producers, apitypes.StoredSequence{Name: n.Name, Sequence: n.Value})
+		} else {
+			all.Offsets = append(all.Offsets, apitypes.NewStoredOffset(n.Name, n.Value, info.First, info.Next))
+		}
+	}
+	return all, streamError(err)
+}
+
+// streamChange is a stream that an operator is about to change.
+type streamChange struct {
+	queue.StreamInfo
+	id    entry.QueueID
+	group *gateway.Client
+}
+
+// beginChange describes a stream, and what it knows about a name.
+func (s *Source) beginChange(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string) (streamChange, error) {
+	q, group, err := s.readableStream(ctx, user, stream)
+	switch {
+	case err != nil:
+		return streamChange{}, err
+	case s.Metadata.FormatLevel() < topology.StreamOffsetsLevel:
+		return streamChange{}, apitypes.Refused("changing offsets and cutting streams need release 0.5.0: upgrade all brokers first")
+	case len(name) > queue.MaxStreamName:
+		return streamChange{}, apitypes.Invalid("the name has %d bytes, and the limit is %d", len(name), queue.MaxStreamName)
+	}
+	info, err := group.Stream(ctx, q.ID, name)
+	return streamChange{info, q.ID, group}, streamError(err)
+}
+
+func (c *streamChange) submit(ctx context.Context, ops []byte) error {
+	outcome, err := c.group.SubmitAndWait(ctx, ops)
+	if err == nil && len(outcome.Ops) > 0 { // These ops have a result only if the stream is gone.
+		return apitypes.ErrNotFound
+	}
+	return err
+}
+
+// ChangeOffset implements httpserver.Offsets.
+func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, offset *int64, fence bool) (existed bool, _ error) {
+	c, err := s.beginChange(ctx, user, stream, name)
+	last := max(int64(c.Next)-1, 0) // RabbitMQ's reset_offset stores 0, even in an empty stream.
+	switch {
+	case err != nil:
+		return false, err
+	case offset == nil && !c.HasOffset:
+		return false, apitypes.NotFound("stream '%s' has no offset under the name '%s'", stream.Name, name)
+	case offset != nil && (*offset < -1 || *offset > last):
+		return false, apitypes.Invalid("offset %d: want the last handled message, from -1 to %d", *offset, last)
+	}
+	ops := raftgroup.TakeOps()
+	if fence {
+		ops = queue.AppendBeginTurn(ops, c.id, name)
+	}
+	if offset == nil {
+		ops = queue.AppendDeleteOffset(ops, c.id, name)
+	} else {
+		ops = queue.AppendStoreOffset(ops, c.id, name, uint64(*offset))
+	}
+	return c.HasOffset, c.submit(ctx, ops)
+}
+
+// CutStream implements httpserver.Offsets. Unlike a purge, it needs the right to configure: a stream's reader
+// can't take messages away from others in any other way.
+func (s *Source) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, offset uint64, preview bool) error {
+	question := login.Question{Vhost: stream.Vhost, Action: topology.Configure, Kind: topology.QueueKind, Name: stream.Name}
+	if err := checkRight(ctx, user, question); err != nil {
+		return err
+	}
+	c, err := s.beginChange(ctx, user, stream, "")
+	switch {
+	case err != nil:
+		return err
+	case offset > c.Next:
+		return apitypes.Invalid("offset %d: want at most %d, the stream's next offset", offset, c.Next)
+	case preview:
+		return nil
+	}
+	return c.submit(ctx, queue.AppendCutStream(raftgroup.TakeOps(), c.id, offset))
+}
