@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/api/operations"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
@@ -61,6 +62,7 @@ type Broker struct {
 	session   entry.SessionID // identifies this process to the groups' leaders
 	pause     *pause.Detector
 	counters  *queuegroup.Counters
+	registry  *metrics.Registry
 	earlyTick chan struct{} // wakes tickGateways
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
@@ -107,7 +109,7 @@ type tuning struct {
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
-		raft: c.sharedRaft(), counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
+		raft: c.sharedRaft(), counters: new(queuegroup.Counters), registry: metrics.NewRegistry(), earlyTick: make(chan struct{}, 1),
 	}
 }
 

@@ -27,6 +27,7 @@ type Registry struct {
 
 	fsyncDuration prometheus.Histogram
 	writtenBytes  prometheus.Counter
+	dropped       *prometheus.CounterVec
 	fsyncs        atomic.Uint64
 }
 
@@ -44,9 +45,13 @@ func NewRegistry() *Registry {
 			Name: "mirrormq_log_written_bytes_total",
 			Help: "Bytes written to the write-ahead log, including writes by compaction.",
 		}),
+		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "mirrormq_observations_dropped_total",
+			Help: "Events and records of traces that this broker has dropped, so that no client had to wait.",
+		}, []string{"kind"}),
 	}
 	m.registry.MustRegister(
-		m.fsyncDuration, m.writtenBytes,
+		m.fsyncDuration, m.writtenBytes, m.dropped,
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
@@ -61,6 +66,12 @@ func (m *Registry) ObserveFsync(took time.Duration, bytes int) {
 		m.fsyncDuration.Observe(took.Seconds())
 	}
 	m.writtenBytes.Add(float64(bytes))
+}
+
+// DroppedCounter returns a function that counts the broker's own dropped messages of one kind.
+func (m *Registry) DroppedCounter(kind string) func(n uint64) {
+	counter := m.dropped.WithLabelValues(kind)
+	return func(n uint64) { counter.Add(float64(n)) }
 }
 
 // Fsyncs returns the number of observed fsyncs.

@@ -1,0 +1,16 @@
+package broker
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// newPublisher returns a publisher of the broker's own messages. The kind labels the metric of its dropped messages.
+// The publisher may be created early, but used only once the groups are open.
+func (b *Broker) newPublisher(kind string, maxBytes int) *emit.Publisher {
+	return emit.New(emit.Config{
+		Runtime: b.runtime(), Gateways: &b.gateways, Alarm: b.anyAlarm, MaxBytes: maxBytes,
+		View:      func(f func(*topology.State)) { b.metadata.View(f) },
+		OnDropped: b.registry.DroppedCounter(kind),
+	})
+}
