@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/api/operations"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/eventexchange"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -70,27 +71,28 @@ type Broker struct {
 	groups   base.Table[entry.GroupID, *queuegroup.Group] // the local queue groups
 
 	// The broker's components, in the order in which Broker.start creates them.
-	certificates certificateSources
-	listeners    *listeners.Set
-	log          *log.Log
-	watchdog     *watchdog.Watchdog
-	alarms       *alarms.Monitor
-	operations   *operations.Source
-	http         *httpserver.Server
-	migrations   *migration.Service
-	link         *membership.Link
-	layout       *cluster.Layout
-	cluster      *cluster.Cluster
-	bodies       *bodies.Source
-	metadata     *metadata.Store
-	backends     *login.Backends
-	logins       *login.Checker
-	deadLetters  *deadletter.Worker
-	relocator    *relocation.Worker
-	member       *membership.Member
-	links        *links.Engine
-	messaging    *messaging.Service
-	server       *transport.Server
+	certificates  certificateSources
+	listeners     *listeners.Set
+	log           *log.Log
+	watchdog      *watchdog.Watchdog
+	alarms        *alarms.Monitor
+	operations    *operations.Source
+	http          *httpserver.Server
+	migrations    *migration.Service
+	link          *membership.Link
+	layout        *cluster.Layout
+	cluster       *cluster.Cluster
+	bodies        *bodies.Source
+	metadata      *metadata.Store
+	backends      *login.Backends
+	logins        *login.Checker
+	eventExchange *eventexchange.Exchange // nil while it is off
+	deadLetters   *deadletter.Worker
+	relocator     *relocation.Worker
+	member        *membership.Member
+	links         *links.Engine
+	messaging     *messaging.Service
+	server        *transport.Server
 
 	running    bool // the groups' loops have been started
 	refuseOnce sync.Once

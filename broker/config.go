@@ -184,6 +184,12 @@ type Config struct {
 	// AdminUser and AdminPassword create a first administrator, for brokers that can't be reached
 	// over loopback. They are ignored once a user other than guest exists. Default: none.
 	AdminUser, AdminPassword string
+	// EventExchange publishes this broker's events to the exchange amq.rabbitmq.event.
+	EventExchange bool
+	// EventVhost has that exchange. Default: Seed.Vhost, or "/".
+	EventVhost string
+	// EventProtocol is "amqp_0_9_1" for events with headers (the default), or "amqp_1_0" for message annotations.
+	EventProtocol string
 	// Seed changes the first user and vhost of a new cluster. Default: no change.
 	Seed Seed
 	// RemoteGuest lets the user guest log in from any address. Default: from loopback only.

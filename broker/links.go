@@ -18,6 +18,9 @@ func (b *Broker) startLinks() *links.Engine {
 		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Network: b.config.network(),
 		Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger, TLSDefaults: b.config.LinkTLS,
 	}
+	if b.eventExchange != nil {
+		config.OnState = b.eventExchange.OnLink
+	}
 	b.migrations = migration.New(migration.Config{
 		Links: config, CatchUp: b.metadata.CatchUp, Call: b.http.Call,
 		Copier: copier.Config{Metadata: b.metadata, Definitions: b.newDefinitions(), Parse: httpserver.ReadDefinitionsLeniently},

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // leaderTimeout is how long a starting broker waits for the leader of a queue group that has no
@@ -65,7 +66,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		return err
 	}
 	b.deadLetters.TopologyReady()
-	if err := b.loadDefinitions(ctx); err != nil {
+	if err := b.loadDefinitions(topology.WithRequester(ctx, topology.Author{Via: topology.ViaDefinitions})); err != nil {
 		return err
 	}
 	if !b.cluster.Alone() {

@@ -121,6 +121,9 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := b.declareEventExchange(ctx); err != nil { // The definitions may bind to it.
+		return err
+	}
 	// file.Then runs only after the definitions are applied, because they may replace guest's default
 	// password, or define the administrator that takes over from guest.
 	file.Then = func(ctx context.Context) error {

@@ -47,7 +47,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
-		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life}
+		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life, Journal: source.Metadata.Journal}
 	}
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
@@ -133,7 +133,7 @@ func (b *Broker) serverSettings() transport.Settings {
 	return transport.Settings{
 		Broker:        b.config.Name,
 		Version:       BuildVersion,
-		Authenticate:  b.logins.Authenticate,
+		Authenticate:  b.authenticateClient,
 		Mechanisms:    b.logins.Mechanisms(),
 		MaxMessage:    int(b.config.largestMessage(machine.Memory())),
 		MaxProperties: b.config.FrameMax - contentHead,
@@ -170,7 +170,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 			return b.bodies.StreamReader(g, q, offset, since)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
-		Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
+		Clients: b.clientObserver(), Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }

@@ -84,6 +84,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 		b.messaging.AwaitEnded(ctx) // The HTTP API has connections too.
 	}
 	if served {
+		b.flushEvents(ctx)
 		b.awaitCommits(ctx)
 	}
 	committing, cancel := b.cluster.UntilMinority(ctx, b.gateways.Keys()...)

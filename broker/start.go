@@ -114,7 +114,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	// The streams' files were cut back to their checkpoints, and the replay of the log writes the rest again. On a
 	// full disk, a new reserve would take that room.
 	b.alarms.DelayReserve(b.hasStreamFiles())
-	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.cluster.SetAlarm) })
+	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.ownAlarmChanged) })
 	b.running = true
 	for l := range b.loops {
 		go l.Run()

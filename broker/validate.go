@@ -97,6 +97,7 @@ func (c Config) validate() error {
 		refuse("memory-high-watermark", "memory and disk limits: must not be negative")
 	}
 	c.validateClients(refuse)
+	c.validateEvents(refuse)
 	return errors.Join(errs...)
 }
 

@@ -163,6 +163,12 @@ data: /var/lib/mirrormq
 # 0 means no limit.
 #replay-rate: 32MiB
 
+# Publish events to the exchange amq.rabbitmq.event, by default in the default vhost.
+# With amqp_1_0, events have message annotations instead of headers.
+#event-exchange: false
+#event-vhost: audit
+#event-protocol: amqp_0_9_1
+
 # The limit on AMQP connections. By default, as many as open files and memory allow.
 #max-connections: 10000
 

@@ -39,9 +39,22 @@ type Credentials struct {
 	Vhost          string // only for MQTT, STOMP and the HTTP API, which name it before the login
 	Origin         string // of the web page that has opened the connection; "" for none
 
+	// These fields only describe the login in its event.
+	Protocol, Mechanism string
+	Socket              net.Conn
+
 	vouched  bool // a certificate or another backend has proved that the client is User
 	uncached bool
 }
+
+// Over returns the credentials with the protocol and the socket that have brought them.
+func (c Credentials) Over(protocol string, socket net.Conn) Credentials {
+	c.Protocol, c.Socket = protocol, socket
+	return c
+}
+
+// ShownUser returns the user's name, unless it may be a secret.
+func (c Credentials) ShownUser() string { return loggable(c.User) }
 
 // Checker checks the logins at one broker. Its methods are safe from any goroutine.
 type Checker struct {

@@ -59,7 +59,7 @@ func (s SASL) Credentials(mechanism string, response []byte) (Credentials, error
 	if offered := s.Offered(); !slices.Contains(offered, mechanism) {
 		return Credentials{}, fmt.Errorf("the authentication mechanism %.32q is %w, %q", mechanism, ErrNotOffered, offered)
 	}
-	given := Credentials{Remote: s.Remote}
+	given := Credentials{Remote: s.Remote, Mechanism: mechanism}
 	wellFormed := true
 	switch mechanism {
 	case loginconf.Plain:

@@ -104,7 +104,7 @@ func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(con
 	done := ch.begin()
 	go func() {
 		defer done()
-		ctx, cancel := bound(ctx)
+		ctx, cancel := bound(ch.conn.AsAuthor(ctx))
 		defer cancel()
 		if err := f(ctx); err != nil {
 			if cause := context.Cause(ctx); cause != nil && cause != context.Canceled && errors.Is(err, ctx.Err()) {
@@ -149,6 +149,9 @@ func (ch *Channel) Fail(e *amqp.Error) {
 // A partly received publish is kept.
 func (ch *Channel) release(done func()) {
 	open := ch.conn.channels.release(ch)
+	if open {
+		ch.announce(false) // It still has its consumers.
+	}
 	ch.conn.outbox.closeChannel(ch)
 	if open {
 		ch.conn.service.counts.channelsClosed.Add(1)

@@ -96,7 +96,7 @@ func (c *Connection) Release() {
 		case <-ctx.Done():
 			c.log.Warn("unacked messages will be requeued later", "err", context.Cause(ctx))
 		}
-		c.exclusive.deleteAll(ctx, c.service.metadata, &c.clientInfo)
+		c.exclusive.deleteAll(c.AsAuthor(ctx), c.service.metadata, &c.clientInfo)
 	})
 }
 
@@ -145,6 +145,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.outbox.count(&c.tally)
 	c.Withdraw()
 	c.work.Wait()
+	c.announce(false)
 	switch err = c.life.causeOr(err); {
 	case err == nil, errors.Is(err, io.EOF):
 		c.log.Info("connection ended")

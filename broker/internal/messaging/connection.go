@@ -99,6 +99,7 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	ctx = c.life.start(ctx)
 	c.outbox.startWriter(newWriter(ctx, c).run)
 	c.access.watchExpiry()
+	c.announce(true)
 	return ctx
 }
 
@@ -111,6 +112,7 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 	c.service.counts.channelsOpened.Add(1)
 	c.service.crowd.Add(1)
 	c.channels.add(ch)
+	ch.announce(true)
 	return ch, nil
 }
 

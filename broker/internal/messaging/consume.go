@@ -37,6 +37,7 @@ type consumer struct {
 	channelQueue *channelQueue
 	noAck        bool
 	exclusive    bool
+	isAnnounced  bool // the ClientObserver knows it; the outbox's lock guards the field
 	prefetch     uint32
 	arguments    amqp.Table
 	identities   *identities     // nil unless the client asked for them
@@ -164,6 +165,9 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		}
 	}
 	if err == nil {
+		if c.isObserved() {
+			c.outbox.announceConsumer(s)
+		}
 		if s.stream == nil {
 			s.beginPulling()
 		}

@@ -36,6 +36,24 @@ func (o *outbox) countUnreadConsumer() {
 	}
 }
 
+// announceConsumer tells the ClientObserver of a consumer that has started, unless it has ended already.
+func (o *outbox) announceConsumer(s *consumer) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if s.channel.out.tags[s.tag] == s && !isReplyQueue(s.queue.Name) {
+		s.isAnnounced = true
+		s.channel.conn.service.config.Clients.OnConsumer(s.describe(), true)
+	}
+}
+
+// dropTag ends a consumer in the client's view. REQUIRES: mu held.
+func (o *outbox) dropTag(ch *Channel, tag string) {
+	if s := ch.out.tags[tag]; s != nil && s.isAnnounced {
+		ch.conn.service.config.Clients.OnConsumer(s.describe(), false)
+	}
+	delete(ch.out.tags, tag)
+}
+
 // withdrawConsumer undoes addConsumer.
 func (o *outbox) withdrawConsumer(s *consumer) {
 	o.mu.Lock()
@@ -152,7 +170,7 @@ func (o *outbox) beginCancel(ch *Channel, tag string) *consumer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := ch.out.tags[tag]
-	delete(ch.out.tags, tag)
+	o.dropTag(ch, tag)
 	return s
 }
 
@@ -176,7 +194,7 @@ func (o *outbox) endTimedOut(s *consumer) {
 	o.unregister(s.id)
 	out.sharedPrefetch.sendAllTo(s, o) // A new leader may have delivered more. Those deliveries time out later.
 	if out.tags[s.tag] == s {
-		delete(out.tags, s.tag)
+		o.dropTag(s.channel, s.tag)
 		o.tellCancelled(s.channel, s.tag)
 	}
 }
@@ -193,7 +211,7 @@ func (o *outbox) endWithoutQueue(s *consumer) {
 	}
 	o.liftWindow(s)
 	out.sharedPrefetch.remove(s.tag)
-	delete(out.tags, s.tag)
+	o.dropTag(s.channel, s.tag)
 	if out.deleting == s.queue.ID {
 		out.cancelled = append(out.cancelled, s.tag)
 	} else {
@@ -230,6 +248,7 @@ func (o *outbox) closeChannel(ch *Channel) {
 	defer o.mu.Unlock()
 	for _, s := range ch.out.tags {
 		o.unregister(s.id)
+		o.dropTag(ch, s.tag)
 		o.liftWindow(s) // The writer then drops what it holds back.
 	}
 	ch.out.tags = nil
@@ -245,6 +264,7 @@ func (o *outbox) transferTag(s, next *consumer) bool {
 	defer o.mu.Unlock()
 	there := s.channel.out.tags[s.tag] == s
 	if there {
+		next.isAnnounced = s.isAnnounced
 		o.register(next)
 	}
 	return there

@@ -33,6 +33,7 @@ type Config struct {
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
 	Cluster          Cluster
+	Clients          ClientObserver // nil for none
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
 	// Bound watches a subscriber's queue in this broker's memory: see queuegroup.Bound. It is nil if there is no bound.

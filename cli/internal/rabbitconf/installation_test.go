@@ -70,6 +70,8 @@ var installations = map[string]struct {
 	"https, no port":   {files{conf: "management.ssl.certfile = /c", "enabled_plugins": "[rabbitmq_management]."}, []string{"--https=0.0.0.0:15671", "--http=127.0.0.1:15672", "--tls-cert=/c"}},
 	"older https":      {files{conf: "management.listener.ssl = true", "enabled_plugins": "[rabbitmq_management]."}, []string{"--https=0.0.0.0:15672", "--http=-"}},
 	"metrics over TLS": {files{conf: "prometheus.ssl.certfile = /c"}, []string{"rabbitmq_prometheus is not enabled", "!--prometheus-tls", "!--tls-cert", "!notable :"}},
+	"events":           {files{"enabled_plugins": "[rabbitmq_event_exchange].", conf: "event_exchange.vhost = audit\nevent_exchange.protocol = amqp_1_0"}, []string{"--event-exchange=true", "--event-vhost=audit", "--event-protocol=amqp_1_0"}},
+	"events off":       {files{"enabled_plugins": "[].", conf: "event_exchange.vhost = audit"}, []string{"!--event-exchange"}},
 	"conf.d wins":      {files{conf: "loopback_users.guest = true", "conf.d/10.conf": "loopback_users.guest = false\nlog.console = true"}, []string{"--remote-guest=true", "!harmless"}},
 	"other files":      {files{"my.conf": "heartbeat = 5", "d/a.conf": "channel_max = 9", "RABBITMQ_CONFIG_FILE": "my", "RABBITMQ_CONFIG_FILES": "d"}, []string{"--heartbeat=5s", "--channel-max=9"}},
 	"missing file":     {files{"RABBITMQ_CONFIG_FILE": "my"}, []string{"notable RABBITMQ_CONFIG_FILE: there is no file"}},

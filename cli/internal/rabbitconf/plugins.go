@@ -17,7 +17,7 @@ import (
 var builtIn = withProtocolPlugins([]string{
 	"management", "management_agent", "web_dispatch", "prometheus", "shovel", "shovel_management", "federation", "federation_management",
 	"consistent_hash_exchange", "random_exchange", "recent_history_exchange", "delayed_message_exchange", "message_deduplication",
-	"exchange_federation", "queue_federation", "federation_common",
+	"exchange_federation", "queue_federation", "federation_common", "event_exchange",
 	"auth_mechanism_ssl", "auth_backend_oauth2", "auth_backend_ldap", "auth_backend_http", "auth_backend_cache",
 	"stream_management", "peer_discovery_k8s", "peer_discovery_common",
 })
@@ -104,6 +104,8 @@ func (t *translator) addPlugins() {
 		management = management || strings.HasSuffix(name, "management") || name == "top" || name == "tracing" // These plugins depend on the management plugin.
 		prometheus = prometheus || name == "prometheus"
 		switch {
+		case name == "event_exchange":
+			t.set("event-exchange", "true", s, "")
 		case name == "trust_store":
 			t.leaveRisky(s, true, "every certificate that the CA signed is accepted: disable the plugin, and use a CA that signs only these clients")
 		case !slices.Contains(builtIn, name):

@@ -187,6 +187,8 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "management.path_prefix", flag: "http-path-prefix", into: pathPrefix},
 	{key: "management.cors.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},
+	{key: "event_exchange.vhost", flag: "event-vhost"},
+	{key: "event_exchange.protocol", flag: "event-protocol"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
 	{key: "prometheus.return_per_object_metrics", why: "use /metrics/per-object", notable: true},

@@ -125,3 +125,8 @@ func (p *pluginSet) save(names []string) error {
 	}
 	return nil
 }
+
+// needsRestart reports whether a plugin is turned on or off only when the broker starts.
+func needsRestart(plugin string) bool {
+	return opensPort(plugin) || plugin == "rabbitmq_event_exchange"
+}

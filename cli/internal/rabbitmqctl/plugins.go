@@ -219,7 +219,7 @@ func (x *ctl) changePlugins(p *pluginSet, names []string, done string) error {
 	switch {
 	case done != "" && len(changed) == 0:
 		lines = append(lines, "Plugin configuration unchanged.")
-	case !p.online || slices.ContainsFunc(changed, opensPort): // A plugin's ports change only when the broker starts.
+	case !p.online || slices.ContainsFunc(changed, needsRestart):
 		lines = append(lines, fmt.Sprintf("set %d plugins.", len(after)), "Offline change; changes will take effect at broker restart.")
 	case len(started) > 0:
 		lines = append(lines, fmt.Sprintf("started %d plugins.", len(started)))

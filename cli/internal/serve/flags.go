@@ -98,7 +98,7 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, placementFlags(), foundingFlags(), pageFlags(), linkFlags(), protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, placementFlags(), foundingFlags(), pageFlags(), linkFlags(), eventFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
 
@@ -108,6 +108,15 @@ func pageFlags() []cli.Flag {
 		&cli.StringFlag{Name: "http-path-prefix", EnvVars: envName("http-path-prefix"), Usage: "also serve all of --http and --https below `PATH`, such as /mq, for a proxy"},
 		&cli.DurationFlag{Name: "http-session-time", EnvVars: envName("http-session-time"), Value: 8 * time.Hour, Usage: "a session of the web page ends after `TIME`"},
 		&cli.StringFlag{Name: "hsts", EnvVars: envName("hsts"), Usage: "send `POLICY` in the header Strict-Transport-Security, such as max-age=31536000"},
+	}
+}
+
+// eventFlags returns the flags for the event exchange.
+func eventFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "event-exchange", EnvVars: envName("event-exchange"), Usage: "publish events to the exchange amq.rabbitmq.event"},
+		&cli.StringFlag{Name: "event-vhost", EnvVars: envName("event-vhost"), Usage: "put that exchange into `VHOST` instead of the default vhost"},
+		&cli.StringFlag{Name: "event-protocol", EnvVars: envName("event-protocol"), Value: "amqp_0_9_1", Usage: "the `FORM` of events: amqp_0_9_1 for headers, or amqp_1_0 for message annotations"},
 	}
 }
 
@@ -215,6 +224,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		ConsumerTimeout: c.Duration("consumer-timeout"),
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
 		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
+		EventExchange: c.Bool("event-exchange"), EventVhost: c.String("event-vhost"), EventProtocol: c.String("event-protocol"),
 		HTTPPathPrefix: c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),

@@ -2,6 +2,7 @@ package apitypes
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"time"
 )
@@ -125,4 +126,11 @@ type FederationLink struct {
 	Error            string `json:"error,omitempty"`
 	URI              string `json:"uri"`
 	Timestamp        string `json:"timestamp"` // when the link entered its state, in UTC
+}
+
+// FederationID returns the short id by which RabbitMQ's tools restart a link. All brokers compute
+// the same id, and the id survives restarts.
+func (l *Link) FederationID() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", l.Vhost, l.Kind, l.Name, l.Upstream))
+	return fmt.Sprintf("%x", sum[:8])
 }

@@ -111,6 +111,7 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 	s.checkpointUsers(w)
 	s.checkpointLinks(w)
 	s.checkpointMigration(w)
+	s.journal.checkpoint(w)
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
 		b := binary.AppendUvarint(append(w.op, byte(opSession)), uint64(id))
 		w.record(binary.AppendUvarint(b, s.sessions[id]))
@@ -271,6 +272,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.Done(ErrMalformed)
 	case opRelocateQueue, opArrival, opRelocation:
 		return s.restoreHome(kind, &r, fx)
+	case opJournal:
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opRaiseRepairEpoch, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
 		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain, opSetTopicKeys:
 	default:

@@ -52,6 +52,9 @@ func (c Code) String() string {
 // OpResult is the result of one op of a submission.
 type OpResult struct {
 	Code Code
+	// Journaled is set if the op has entered a setting or a removal into the journal. Other entries may be mere
+	// side effects of a request.
+	Journaled bool
 	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
 	// Other brokers receive only Code and Name.
 	Name string
@@ -123,6 +126,11 @@ type Effects struct {
 	FormerHolders  []uint64
 	// Changed is set if anything has changed, except devices and a session's sequence number.
 	Changed bool
+
+	// Events lists the changes by the submissions of the session Watched, which the caller sets; 0 for none.
+	Events     []Event
+	Watched    entry.SessionID
+	isWatching bool // the current submission is watched
 }
 
 // Reset empties fx.
@@ -134,6 +142,7 @@ func (fx *Effects) Reset() {
 	clear(fx.QueuesConfigured)
 	clear(fx.ExchangesDeleted)
 	*fx = Effects{
+		Watched:          fx.Watched,
 		Results:          fx.Results[:0],
 		QueuesAdded:      fx.QueuesAdded[:0],
 		QueuesDeleted:    fx.QueuesDeleted[:0],

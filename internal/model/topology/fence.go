@@ -119,7 +119,7 @@ func (s *State) carryOutAll(sub *submission, fx *Effects) []OpResult {
 			return append(results, full)
 		}
 		if _, isFence := o.(Fence); !isFence {
-			results = append(results, s.carryOut(o, fx))
+			results = append(results, s.carryOutObserved(o, sub, fx))
 		} else if r := o.apply(s, fx); r.Code != OK {
 			return append(results, r)
 		}

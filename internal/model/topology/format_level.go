@@ -69,6 +69,7 @@ import (
 //	    epochs of relocations: AppendRelocationStep, and the ops in queue/handover.go
 //	    the origin in the content of a relocated message (entry.WithOrigin)
 //	    fences in submissions, and the repair epoch (fence.go)
+//	    the authors of submissions, and the journal (journal.go)
 //	    the op queue.DeleteOwn
 //	    filter values in chunks (chunks.ValuesLevel)
 //	    the op queue.Annotate, its section in a checkpoint, and queue.Delivery.Annotations

@@ -69,6 +69,8 @@ const (
 	opWithdrawRetained   opCode = 58
 	opSetTopicKeys       opCode = 59
 	opRebindSessions     opCode = 60
+	opAuthor             opCode = 64 // belongs to its whole submission: see AppendAuthor
+	opJournal            opCode = 65
 )
 
 // op is one change, decoded.
@@ -125,6 +127,8 @@ func parseOp(code opCode, r *varint.Reader) op {
 		return parseFormatLevel(r)
 	case opForgetTransient:
 		return forgetTransient{r.Uvarint()}
+	case opJournal:
+		return parseJournalEntry(r)
 	case opPutMembers:
 		return parsePutMembers(r)
 	case opRelocateQueue:

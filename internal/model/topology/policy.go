@@ -254,6 +254,7 @@ func (h *vhost) followPolicies(changed *policyIndex, fx *Effects) {
 	})
 	for _, q := range h.queues {
 		if changed.matches(q.Type, q.Name) && h.updateQueuePolicies(q) {
+			fx.policyApplied(q)
 			fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 		}
 	}

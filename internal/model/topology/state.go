@@ -46,6 +46,7 @@ type State struct {
 	definitions string // see Definitions
 	sessionKey  string // see SessionKey
 	topicKeys   TopicKeys
+	journal     Journal
 }
 
 // New returns the state with which every cluster begins. It has the vhost "/" with the predeclared
@@ -105,7 +106,10 @@ type submission struct {
 	sequence uint64
 	ops      []op
 	limits   devices.Limits // see AppendDeviceLimits
+	author   Author         // see AppendAuthor
 }
+
+func (sub *submission) hasAuthor() bool { return sub.author != Author{} }
 
 func parseBatch(payload []byte) (now int64, list []submission, err error) {
 	if len(payload) == 0 {
@@ -120,9 +124,12 @@ func parseBatch(payload []byte) (now int64, list []submission, err error) {
 		sub := submission{session: entry.SessionID(r.Uvarint()), sequence: r.Uvarint()}
 		ops := varint.NewReader(r.Bytes())
 		for ops.Len() > 0 {
-			if code := opCode(ops.Byte()); code == opDeviceLimits {
+			switch code := opCode(ops.Byte()); code {
+			case opDeviceLimits:
 				sub.limits = parseDeviceLimits(&ops)
-			} else {
+			case opAuthor:
+				sub.author = parseAuthor(&ops)
+			default:
 				sub.ops = append(sub.ops, parseOp(code, &ops))
 			}
 		}
@@ -142,8 +149,13 @@ func (s *State) submit(sub *submission, fx *Effects) {
 		return
 	}
 	s.sessions[sub.session] = sub.sequence
+	fx.isWatching = fx.Watched != 0 && fx.Watched == sub.session
+	earlier := len(fx.Events)
 	result.Ops = s.carryOutAll(sub, fx)
 	s.followPolicies(fx)
+	for i := earlier; i < len(fx.Events); i++ {
+		fx.Events[i].By = sub.author
+	}
 	fx.Results = append(fx.Results, result)
 }
 
@@ -153,6 +165,8 @@ func (s *State) submit(sub *submission, fx *Effects) {
 // policies, the caller must call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	switch o.(type) {
+	case JournalEntry: // It must not outdate any route.
+		return o.apply(s, fx)
 	case changeDevices, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
 		return o.apply(s, fx)
 	}

@@ -63,6 +63,7 @@ func (h *vhost) bind(b *binding) bool {
 // unbind removes a binding. It also removes an auto-delete source exchange that has no bindings
 // left.
 func (h *vhost) unbind(b *binding, fx *Effects) {
+	fx.unbound(b)
 	b.removeIncoming()
 	b.source.detach(b)
 	*h.accountOf(b.queue) -= b.size()
@@ -90,11 +91,13 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 			h.removeQueue(q, fx)
 		}
 		for _, b := range x.out {
+			fx.unbound(b)
 			b.removeIncoming()
 			*h.accountOf(b.queue) -= b.size()
 		}
 		x.out = nil
 		for _, b := range x.in {
+			fx.unbound(b)
 			source := b.source
 			source.detach(b)
 			*h.accountOf(b.queue) -= b.size()

@@ -58,7 +58,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 		_ = out.control.Flush()
 		panic(http.ErrAbortHandler) // The client must see that the backup is incomplete.
 	default:
-		s.config.Logger.Info("a backup was made", "by", viewerOf(r).name, "vhost", selected.Vhost, "queue", selected.Queue,
+		s.logChange(r, "a backup was made", "vhost", selected.Vhost, "queue", selected.Queue,
 			"bytes", out.written, "took", time.Since(started).Round(time.Millisecond))
 	}
 }
@@ -75,7 +75,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	restored, err := s.restoreBackup(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
 	if err == nil {
-		s.config.Logger.Info("a backup was restored", "by", by, "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
+		s.logChange(r, "a backup was restored", "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
 		for _, gap := range restored.Gaps {
 			s.config.Logger.Warn("a restored stream has a gap", "vhost", gap.Vhost, "queue", gap.Queue, "first", gap.First, "last", gap.Last)
 		}

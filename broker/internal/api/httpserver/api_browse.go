@@ -72,8 +72,8 @@ func (s *Server) endDelays(cancel bool) handler {
 		user := viewerOf(r).id
 		done, err := s.config.Source.EndDelays(r.Context(), user, apitypes.QueueName{Vhost: args[0], Name: args[1]}, cancel, &body)
 		if done.Messages > 0 {
-			s.config.Logger.Info("delays ended over http", "queue", args[1], "vhost", args[0], "cancelled", cancel,
-				"messages", done.Messages, "by", viewerOf(r).name)
+			s.logChange(r, "delays ended over http", "queue", args[1], "vhost", args[0], "cancelled", cancel,
+				"messages", done.Messages)
 		}
 		writeResult(w, err, done)
 	}

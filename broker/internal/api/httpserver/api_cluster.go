@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"path"
 	"slices"
 	"time"
 
@@ -67,7 +68,7 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), transferTime)
 	defer cancel()
-	writeResult(w, s.config.Source.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
+	s.writeClusterChange(w, r, s.config.Source.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
 }
 
 const (
@@ -91,7 +92,7 @@ func (s *Server) onMember(within time.Duration, do func(context.Context, string)
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), within)
 		defer cancel()
-		writeResult(w, do(ctx, request.Broker), request)
+		s.writeClusterChange(w, r, do(ctx, request.Broker), request)
 	}
 }
 
@@ -117,7 +118,7 @@ func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	writeResult(w, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
+	s.writeClusterChange(w, r, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
 }
 
 // place chooses the brokers of a queue group. It responds once the change is committed.
@@ -135,7 +136,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	writeResult(w, s.config.Source.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
+	s.writeClusterChange(w, r, s.config.Source.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
 }
 
 // relocateQueue relocates a queue to another group. It responds once clients use the new group.
@@ -150,7 +151,7 @@ func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []strin
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	writeResult(w, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
+	s.writeClusterChange(w, r, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
 // openCluster lets other brokers join this standalone broker. It responds once joining is possible.
@@ -167,7 +168,15 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 	defer cancel()
 	err := s.config.Source.OpenCluster(ctx, o)
 	o.Secret = ""
-	writeResult(w, err, o)
+	s.writeClusterChange(w, r, err, o)
+}
+
+// writeClusterChange is like writeResult, and logs a success. The answer must hold no secret.
+func (s *Server) writeClusterChange(w http.ResponseWriter, r *http.Request, err error, answer any) {
+	if err == nil {
+		s.logChange(r, "cluster "+path.Base(r.URL.Path)+" over http", "request", string(marshal(answer)))
+	}
+	writeResult(w, err, answer)
 }
 
 // writeResult responds with the error if there is one, and otherwise with the answer as JSON.

@@ -46,7 +46,11 @@ func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, ar
 	for _, c := range s.sortedConnections(func(c *apitypes.Connection) bool { return c.User == args[0] }) {
 		_ = s.config.Source.CloseConnection(c.Name, reason) // The connection may already be closed.
 	}
-	s.config.Logger.Info("connections closed over http", "user", args[0], "by", viewerOf(r).name, "reason", reason)
+	log := s.logChange
+	if r.Context().Value(askedKey{}) != nil { // The asking broker writes the history.
+		log = s.logOnly
+	}
+	log(r, "connections closed over http", "user", args[0], "reason", reason)
 	others := s.ask(w, r, inquiry{method: r.Method, path: pathOf(r), to: s.config.Source.Others(), all: true})
 	if silent := silentOf(others); silent != nil {
 		noAnswer(w, silent) // The user may still have connections at the brokers that did not answer.
@@ -92,7 +96,7 @@ func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []
 		writeFailure(w, err)
 		return
 	}
-	s.config.Logger.Info("connection closed over http", "connection", args[0], "by", viewerOf(r).name, "reason", reason)
+	s.logChange(r, "connection closed over http", "connection", args[0], "reason", reason)
 	w.WriteHeader(http.StatusNoContent)
 }
 

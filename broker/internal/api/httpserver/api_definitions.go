@@ -196,7 +196,7 @@ func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args 
 		s.answerFailure(ctx, w, err)
 		return
 	}
-	s.config.Logger.Info("definitions imported over http", "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed), "by", viewerOf(r).name)
+	s.logChange(r, "definitions imported over http", "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed))
 	if isSet(r, "report") || skips == skipUnsupported { // Nothing is left out silently.
 		writeJSON(w, done)
 		return

@@ -1,8 +1,6 @@
 package httpserver
 
 import (
-	"crypto/sha256"
-	"fmt"
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -12,17 +10,10 @@ func isFederation(l *apitypes.Link) bool {
 	return l.Kind == apitypes.LinkExchange || l.Kind == apitypes.LinkQueue
 }
 
-// federationID returns the short id by which RabbitMQ's tools restart a link. All brokers compute
-// the same id, and the id survives restarts.
-func federationID(l *apitypes.Link) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", l.Vhost, l.Kind, l.Name, l.Upstream))
-	return fmt.Sprintf("%x", sum[:8])
-}
-
 // newFederationView shows a link as RabbitMQ does.
 func newFederationView(l *apitypes.Link) apitypes.FederationLink {
 	v := apitypes.FederationLink{
-		Node: l.Node, Type: l.Kind, Vhost: l.Vhost, Upstream: l.Upstream, ID: federationID(l), Status: l.State, URI: l.Source.URI, Timestamp: changedAt(l),
+		Node: l.Node, Type: l.Kind, Vhost: l.Vhost, Upstream: l.Upstream, ID: l.FederationID(), Status: l.State, URI: l.Source.URI, Timestamp: changedAt(l),
 	}
 	if l.Kind == apitypes.LinkExchange {
 		v.Exchange, v.UpstreamExchange = l.Name, l.Source.Exchange
@@ -48,5 +39,5 @@ func (s *Server) federationLinks(onlyDown bool) handler {
 // restartFederationLink ignores the broker named in the path, because the link may have moved to
 // another broker.
 func (s *Server) restartFederationLink(w http.ResponseWriter, r *http.Request, args []string) {
-	s.restart(w, r, args[0], func(l *apitypes.Link) bool { return isFederation(l) && federationID(l) == args[1] })
+	s.restart(w, r, args[0], func(l *apitypes.Link) bool { return isFederation(l) && l.FederationID() == args[1] })
 }

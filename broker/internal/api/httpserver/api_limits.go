@@ -161,7 +161,7 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.Li
 			err = apitypes.Invalid("no_such_user: %s", of.Name) // RabbitMQ uses this status code and text.
 		}
 		return false, err
-	})
+	}, "value", change.Most[name])
 }
 
 // deleteLimit removes a limit. A missing limit is not an error.

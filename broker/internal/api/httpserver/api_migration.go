@@ -110,7 +110,7 @@ func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request 
 		writeFailure(w, err)
 		return
 	}
-	s.config.Logger.Info("migration changed over http", "request", request, "by", viewerOf(r).name)
+	s.logChange(r, "migration changed over http", "request", request)
 	s.migration(w, r, nil)
 }
 
@@ -125,7 +125,7 @@ func (s *Server) cancelMigration(w http.ResponseWriter, r *http.Request, _ []str
 		writeFailure(w, err)
 		return
 	}
-	s.config.Logger.Info("migration changed over http", "request", "cancel", "by", viewerOf(r).name)
+	s.logChange(r, "migration changed over http", "request", "cancel")
 	if gone {
 		w.WriteHeader(http.StatusNoContent)
 	} else {

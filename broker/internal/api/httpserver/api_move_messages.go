@@ -56,7 +56,7 @@ func (s *Server) moveMessages(needsTarget bool) handler {
 			return
 		}
 		if done.Moved > 0 {
-			s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", viewerOf(r).name)
+			s.logChange(r, "messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved)
 		}
 		writeJSON(w, apitypes.Moved{
 			Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked,

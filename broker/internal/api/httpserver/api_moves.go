@@ -105,7 +105,7 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 		writeFailure(w, err)
 		return
 	}
-	s.config.Logger.Info("move started over http", "name", args[1], "queue", move.From, "vhost", move.Vhost, "to", move.To, "by", viewerOf(r).name)
+	s.logChange(r, "move started over http", "name", args[1], "queue", move.From, "vhost", move.Vhost, "to", move.To)
 	writeJSON(w, started)
 }
 
@@ -120,7 +120,7 @@ func (s *Server) stopMove(w http.ResponseWriter, r *http.Request, args []string)
 		writeFailure(w, err)
 		return
 	}
-	s.config.Logger.Info("move stopped over http", "name", args[1], "queue", stopped.Queue, "vhost", args[0], "by", viewerOf(r).name)
+	s.logChange(r, "move stopped over http", "name", args[1], "queue", stopped.Queue, "vhost", args[0])
 	writeJSON(w, stopped)
 }
 

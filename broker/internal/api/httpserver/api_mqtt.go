@@ -122,7 +122,7 @@ func (s *Server) deleteUnusedMQTTSessions(w http.ResponseWriter, r *http.Request
 	defer cancel()
 	done, err := jobs.MQTTSessions.EndUnusedMQTTSessions(ctx, args[0], away)
 	if done.Deleted > 0 {
-		s.config.Logger.Info("unused MQTT sessions deleted over http", "vhost", args[0], "away", away, "sessions", done.Deleted, "by", viewerOf(r).name)
+		s.logChange(r, "unused MQTT sessions deleted over http", "vhost", args[0], "away", away, "sessions", done.Deleted)
 	}
 	if err != nil {
 		writeFailure(w, err)

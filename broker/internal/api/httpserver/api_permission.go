@@ -85,7 +85,7 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 		return
 	}
 	e := edit{ops: topology.AppendPutPermission(nil, p), creates: !mayEnter(s.topology, p.User, p.Vhost), missing: errNoUserOrVhost}
-	s.apply(w, r, "permission put over http", p.User, e)
+	s.apply(w, r, "permission put over http", p.User, e, "vhost", p.Vhost, "configure", p.Configure, "write", p.Write, "read", p.Read)
 }
 
 // keyMissing returns RabbitMQ's text for a field that a request lacks, or "" if the name is "".
@@ -100,5 +100,5 @@ func keyMissing(name string) string {
 var errNoUserOrVhost = apitypes.WithKind(apitypes.KindNoUserOrVhost, apitypes.Invalid("vhost_or_user_not_found"))
 
 func (s *Server) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {
-	s.apply(w, r, "permission deleted over http", args[1], edit{ops: topology.AppendDeletePermission(nil, args[1], args[0])})
+	s.apply(w, r, "permission deleted over http", args[1], edit{ops: topology.AppendDeletePermission(nil, args[1], args[0])}, "vhost", args[0])
 }

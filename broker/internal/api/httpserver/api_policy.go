@@ -165,7 +165,7 @@ func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath
 	if p, ok := at.requested(w, r); ok {
 		s.change(w, r, at.what()+" put over http", at.vhost+" "+at.name, func(r *http.Request) (bool, error) {
 			return s.keepPolicy(r.Context(), p)
-		})
+		}, "pattern", p.Pattern, "definition", p.Definition)
 	}
 }
 

@@ -54,7 +54,7 @@ func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args
 	if checkValid(w, cmp.Or(keyMissing(missing), topology.CheckTopicPermission(&p))) {
 		creates := withKey(read(s.topology, (*topology.State).TopicPermissions), p) == nil
 		e := edit{ops: topology.AppendPutTopicPermission(nil, p), creates: creates, missing: errNoUserOrVhost}
-		s.apply(w, r, "topic permission put over http", p.User, e)
+		s.apply(w, r, "topic permission put over http", p.User, e, "vhost", p.Vhost, "exchange", p.Exchange, "write", p.Write, "read", p.Read)
 	}
 }
 
@@ -70,5 +70,5 @@ func (s *Server) deleteTopicPermission(w http.ResponseWriter, r *http.Request, a
 			err = nil // As in RabbitMQ, a missing permission for this one exchange is not an error.
 		}
 		return false, err
-	})
+	}, "vhost", of.vhost, "exchange", exchange)
 }

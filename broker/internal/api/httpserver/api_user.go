@@ -134,7 +134,7 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 			err = s.putLimits(r.Context(), limits)
 		}
 		return created, err
-	})
+	}, "tags", strings.Join(u.Tags, ","))
 }
 
 // userDeletion returns the edit that deletes a user.

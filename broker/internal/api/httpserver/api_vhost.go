@@ -152,7 +152,7 @@ func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string)
 	if creator := viewerOf(r).topologyName(); !exists && creator != "" {
 		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
 	}
-	s.apply(w, r, "vhost put over http", v.Name, edit{ops: ops, creates: !exists})
+	s.apply(w, r, "vhost put over http", v.Name, edit{ops: ops, creates: !exists}, "tags", v.Tags)
 }
 
 // protection is the name of the parameter that protects a vhost from deletion. The parameter's

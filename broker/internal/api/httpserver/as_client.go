@@ -40,7 +40,7 @@ func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, 
 		return false
 	}
 	if r.Method == http.MethodDelete {
-		s.config.Logger.Info("deleted over http", "path", r.URL.Path, "by", viewerOf(r).name)
+		s.logOnly(r, "deleted over http", "path", r.URL.Path)
 	}
 	return true
 }

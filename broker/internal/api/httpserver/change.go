@@ -87,8 +87,9 @@ func jsonName(t reflect.Type) string {
 }
 
 // change runs f with the timeout changeTime. It responds with 201 if f created an object, and with
-// 204 if f changed or deleted one. On success it logs the given message and the object's name.
-func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error)) {
+// 204 if f changed or deleted one. On success it logs the given message, the object's name and the
+// details: see logChange.
+func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error), details ...any) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
 	created, err := f(r.WithContext(ctx))
@@ -101,7 +102,12 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string
 	default:
 		w.WriteHeader(http.StatusNoContent)
 	}
-	s.config.Logger.Info(did, "name", name, "by", viewerOf(r).name)
+	details = append([]any{"name", name}, details...)
+	if viewerOf(r).isJournaled.Load() {
+		s.logOnly(r, did, details...)
+	} else {
+		s.logChange(r, did, details...)
+	}
 }
 
 // writeFailure maps an error from the Source to an HTTP response.

@@ -32,6 +32,7 @@ type question struct {
 	Method, Path string          // Path includes the query
 	User         string          // authenticated by the sender; "" for the local operator
 	Reason       string          // the header X-Reason
+	Address      string          `json:",omitempty"` // of the user
 	Body         json.RawMessage `json:",omitempty"`
 	// Identity is set unless the topology alone knows the user. User is then nobody, so that a broker
 	// of release 0.3.0 can't take the user for its own of that name.
@@ -39,7 +40,7 @@ type question struct {
 }
 
 func (q question) by(v *viewer) question {
-	q.User = v.name
+	q.User, q.Address = v.name, v.address
 	if v.id != nil && !v.id.IsInternal() {
 		q.User, q.Identity = nobody, v.id.Encode()
 	}
@@ -85,6 +86,7 @@ func (s *Server) Answer(ctx context.Context, text []byte) (found []byte) {
 		return nil
 	}
 	r.Header.Set("X-Reason", q.Reason)
+	r.RemoteAddr = q.Address
 	a := &answer{header: make(http.Header)}
 	id, err := s.asker(&q)
 	if err != nil {

@@ -19,6 +19,8 @@ type Jobs struct {
 	Backups      Backups
 	MQTTSessions MQTTSessions
 	Life         Life
+	// Journal is metadata.Store.Journal. It may be nil.
+	Journal func(context.Context, topology.JournalEntry)
 }
 
 // Links is the part of links.Engine that the handlers use.

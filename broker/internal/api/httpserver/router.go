@@ -171,6 +171,7 @@ func (s *Server) summaryRoutes() []route {
 	return []route{
 		{"history", managing, onGet(s.history)},
 		{"history/*", managing, onGet(s.history)},
+		{"events", managing, onGet(s.events)},
 		{"attention", managing, onGet(s.attention)},
 		{"attention/*", managing, onGet(s.attention)},
 	}

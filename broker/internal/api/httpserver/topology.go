@@ -95,6 +95,6 @@ func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
 }
 
 // apply makes an edit, and responds as Server.change does.
-func (s *Server) apply(w http.ResponseWriter, r *http.Request, did, name string, e edit) {
-	s.change(w, r, did, name, func(r *http.Request) (bool, error) { return s.submit(r.Context(), e) })
+func (s *Server) apply(w http.ResponseWriter, r *http.Request, did, name string, e edit, details ...any) {
+	s.change(w, r, did, name, func(r *http.Request) (bool, error) { return s.submit(r.Context(), e) }, details...)
 }

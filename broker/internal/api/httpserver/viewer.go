@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -50,6 +51,9 @@ type viewer struct {
 	mayEnter func(vhost string) bool // may wait for a remote backend
 	// unchecked is set once a backend has not answered mayEnter. From then on, mayEnter returns false.
 	unchecked error
+	address   string
+	// isJournaled is set once the history of changes says what the request has done.
+	isJournaled atomic.Bool
 }
 
 type viewerKey struct{}
@@ -79,7 +83,8 @@ func (s *Server) withViewer(r *http.Request, id *login.Identity) *http.Request {
 			v.connects = nobody
 		}
 	}
-	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
+	v.address = r.RemoteAddr
+	return r.WithContext(topology.WithRequester(context.WithValue(r.Context(), viewerKey{}, v), v))
 }
 
 // hasOwnRights reports whether the viewer's rights come from outside the topology. The viewer's name must

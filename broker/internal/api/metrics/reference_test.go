@@ -46,11 +46,17 @@ func addOwnMetrics(t *testing.T, page *reference.Page) {
 			}
 		}
 	}
-	direct, err := NewRegistry().registry.Gather()
+	registry := NewRegistry()
+	registry.DroppedCounter("event")
+	direct, err := registry.registry.Gather()
 	testsupport.Must(t, err)
 	for _, m := range direct {
 		if name, own := strings.CutPrefix(m.GetName(), "mirrormq_"); own {
-			rows[name] = []string{reference.Code(m.GetName()), strings.ToLower(m.GetType().String()), "", reference.Text(m.GetHelp()), ""}
+			var labels []string
+			for _, label := range m.GetMetric()[0].GetLabel() {
+				labels = append(labels, label.GetName())
+			}
+			rows[name] = []string{reference.Code(m.GetName()), strings.ToLower(m.GetType().String()), reference.Code(labels...), reference.Text(m.GetHelp()), ""}
 		}
 	}
 	// A name's first word selects its section.

@@ -124,7 +124,9 @@ func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string
 func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 	existing, there := now.Vhost(v.Name)
 	same := existing.Description == v.Description && existing.DefaultQueueType == v.DefaultQueueType && slices.Equal(existing.Tags, v.Tags)
-	inUse := len(now.Queues(v.Name)) > 0 || slices.ContainsFunc(now.Exchanges(v.Name), func(x *topology.Exchange) bool { return !x.Predeclared })
+	inUse := len(now.Queues(v.Name)) > 0 || slices.ContainsFunc(now.Exchanges(v.Name), func(x *topology.Exchange) bool {
+		return !x.Predeclared && x.Name != topology.EventExchange
+	})
 	switch {
 	case !there, !same && !inUse: // An unused vhost, such as a new cluster's default, may be overwritten.
 		p.vhosts = append(p.vhosts, v)

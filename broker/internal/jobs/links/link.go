@@ -91,6 +91,8 @@ type Config struct {
 	Network network.Network
 	// TLSDefaults holds the TLS options that apply unless a URI has its own, as a query. See CheckTLSDefaults.
 	TLSDefaults string
+	// OnState takes each new state of a link on this broker, and its end there. It must not block, and may be nil.
+	OnState func(l apitypes.Link, hasEnded bool)
 	// Owner returns the identity of a link's owner.
 	Owner func(owner string) (*login.Identity, error)
 	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It

@@ -42,6 +42,7 @@ type runner struct {
 	logged           string // the last error that was logged; cleared once the link has worked
 	passedAtFailure  uint64 // how many messages had passed at the last failure
 	announced        atomic.Bool
+	reported         atomic.Value // the last state that Config.OnState has got
 	finished, gaveUp bool
 	kept             any // see Attempt.kept
 	fitting          int // see Attempt.fitting
@@ -77,7 +78,9 @@ func (r *runner) start(held context.Context, ended func()) {
 		defer ended()
 		defer close(done)
 		defer cancel()
+		r.report(false)
 		r.run(ctx)
+		r.report(true)
 	}()
 }
 
@@ -132,6 +135,7 @@ func (r *runner) newAttempt(status apitypes.Link) *Attempt {
 
 // announce logs that the link runs: at its start, and once after each logged error.
 func (r *runner) announce() {
+	r.report(false)
 	if !r.announced.Swap(true) {
 		r.logger.Info("a link is running")
 	}
@@ -173,6 +177,19 @@ func (r *runner) fail(err error) {
 		r.logger.Warn("a link has failed", "err", err, "reconnect_delay", r.ReconnectDelay)
 	}
 	a.Failed(err.Error())
+	r.report(false)
+}
+
+// report calls Config.OnState, unless it knows the state already.
+func (r *runner) report(hasEnded bool) {
+	if r.config.OnState == nil {
+		return
+	}
+	status := r.attempt.Load().status()
+	before := r.reported.Swap(status.State)
+	if hasEnded || before != status.State {
+		r.config.OnState(status, hasEnded)
+	}
 }
 
 // deleteParameter deletes the parameter of a finished link. It tries at least once, even if ctx has

@@ -19,10 +19,10 @@ func (m *Store) Expired(id entry.QueueID) {
 			return
 		}
 		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
-		ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
+		ctx, cancel := context.WithTimeout(because(m.Context, topology.ViaExpiry), removalTimeout)
 		defer cancel()
 		// Ask the group again: this broker may have been paused while the next leader recreated the queue.
-		if err := m.UnregisterMissing(ctx, q); err != nil && m.Context.Err() == nil {
+		if err := m.unregisterMissing(ctx, q); err != nil && m.Context.Err() == nil {
 			m.unregisterLater(q)
 			m.Logger.Warn("a deleted queue is still registered", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		}

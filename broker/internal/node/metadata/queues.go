@@ -119,6 +119,7 @@ func (m *Store) queueByID(id entry.QueueID) (q *topology.Queue) {
 func (m *Store) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
 	ready, err := m.deleteQueue(ctx, q, ifUnused, ifEmpty)
 	if err != nil && ctx.Err() != nil {
+		m.recordUnfinished(ctx, q)
 		m.unregisterLater(q)
 	}
 	return ready, err
@@ -198,6 +199,9 @@ func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, erro
 		}
 	}
 	n, err := g.Purge(ctx, q.ID)
+	if err == nil {
+		m.recordPurge(ctx, q, left+n)
+	}
 	return left + n, err
 }
 
@@ -278,7 +282,7 @@ func (m *Store) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boo
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}
 		// Don't retry in the background: the broker may reconnect meanwhile, and must then keep its queues.
-		if _, err := m.commit(ctx, ops); err != nil {
+		if _, err := m.commit(because(ctx, topology.ViaBroker), ops); err != nil {
 			return err
 		}
 	}
@@ -308,7 +312,7 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 		if q == nil || !q.AutoDelete {
 			return
 		}
-		ctx, cancel := context.WithCancel(m.Context)
+		ctx, cancel := context.WithCancel(because(m.Context, topology.ViaAutoDelete))
 		defer cancel()
 		timeout := time.AfterFunc(autoDeleteTimeout, func() {
 			then()

@@ -50,7 +50,7 @@ type removals struct {
 func (m *Store) unregister(ctx context.Context, q *topology.Queue, fence topology.Fence) error {
 	err := m.tryUnregister(ctx, fence, q)
 	if mayRepeat(err) {
-		err = m.UnregisterMissing(ctx, q)
+		err = m.unregisterMissing(ctx, q)
 	}
 	if err != nil {
 		m.unregisterLater(q)
@@ -58,8 +58,13 @@ func (m *Store) unregister(ctx context.Context, q *topology.Queue, fence topolog
 	return err
 }
 
-// UnregisterMissing removes a queue from the registry if its group no longer has it.
+// UnregisterMissing removes a queue from the registry if its group no longer has it. The caller has only found
+// the queue missing, so the journal doesn't name it as the author.
 func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
+	return m.unregisterMissing(because(ctx, topology.ViaBroker), q)
+}
+
+func (m *Store) unregisterMissing(ctx context.Context, q *topology.Queue) error {
 	for {
 		fence := m.repairFence()
 		if _, err := m.counted(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
@@ -78,6 +83,9 @@ func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error 
 // tryUnregister makes one attempt to remove queues from the registry. It returns topology.ErrFenced if
 // a repair has come between, so that the groups must be asked again.
 func (m *Store) tryUnregister(ctx context.Context, fence topology.Fence, queues ...*topology.Queue) error {
+	if topology.RequesterOf(ctx) == nil {
+		ctx = because(ctx, topology.ViaBroker)
+	}
 	ops := m.fencedOps(fence)
 	for _, q := range queues {
 		ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)

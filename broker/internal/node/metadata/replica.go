@@ -40,6 +40,7 @@ type replica struct {
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects
+	onEvents    func([]topology.Event) // see WatchEvents
 	results     ownResults
 	quorums     smallestQuorums
 	relocations relocations
@@ -139,13 +140,14 @@ func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 	g, r := m.Gateways.Get(entry.Topology), &m.replica
 	done := r.results.expect(g.Session)
 	defer done()
-	submission := &gateway.Submission{Ops: ops}
+	submission := &gateway.Submission{Ops: m.withAuthor(ctx, ops)}
 	o, err := g.Await(ctx, submission)
 	if err == nil {
 		err = r.await(ctx, o.Index)
 	}
 	if own, found := r.results.take(submission.Sequence()); found {
 		o = own
+		tellJournaled(ctx, o.Topology)
 	}
 	return o, err
 }
@@ -205,6 +207,10 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	}
 	if fx.DevicesChanged {
 		r.store.devicesChanged(fx.FormerHolders, false)
+	}
+	if len(fx.Events) > 0 {
+		r.onEvents(fx.Events)
+		fx.Events = nil
 	}
 	if fx.LimitsChanged {
 		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.

@@ -37,6 +37,8 @@ type Config struct {
 	Cluster  *cluster.Cluster
 	Counters *queuegroup.Counters
 	Observer Observer
+	// OnUnrecorded counts the entries that Journal has dropped.
+	OnUnrecorded func(n uint64)
 
 	// Context ends when the broker stops. Spawn runs a function in a goroutine, or returns false if
 	// the broker is stopping.
@@ -72,6 +74,7 @@ type Store struct {
 	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
 	// client waits for them any more.
 	abandoned atomic.Int64
+	recording atomic.Int64 // see maxRecording
 	removals  removals
 	refreshes refreshes
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.

@@ -268,7 +268,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 func (c *connection) admit(ctx context.Context, given login.Credentials, client *messaging.Client) (err error) {
 	if conn, ok := c.socket.Conn.(inProcessConn); ok && conn.user.Name != "" && conn.user.Name == given.User {
 		client.Identity = conn.user
-	} else if client.Identity, err = c.server.config.Authenticate(ctx, given); err != nil {
+	} else if client.Identity, err = c.server.config.Authenticate(ctx, given.Over("AMQP 0-9-1", c.socket.Conn)); err != nil {
 		return err
 	}
 	client.User = client.Identity.Name

@@ -143,7 +143,7 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 		return nil, mqtt.Errorf(mqtt.BadLogin, "the client has sent no login, and anonymous logins are turned off")
 	}
 	given.Vhost = c.vhost
-	identity, err := s.Authenticate(ctx, given)
+	identity, err := s.Authenticate(ctx, given.Over("MQTT", c.Socket.Conn))
 	switch {
 	case errors.Is(err, base.ErrLoginUnchecked):
 		return nil, base.Logged(errUnchecked)

@@ -72,7 +72,7 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 	if given.Certificate == nil { // As in RabbitMQ, the backends get the vhost only with a password.
 		given.Vhost = f.Text("host", c.server.Vhost)
 	}
-	identity, err := c.server.Authenticate(ctx, given)
+	identity, err := c.server.Authenticate(ctx, given.Over("STOMP", c.Socket.Conn))
 	switch {
 	case errors.Is(err, base.ErrLoginUnchecked):
 		return base.Logged(refuse("Login not checked", "The broker can't check the login now: try again"))

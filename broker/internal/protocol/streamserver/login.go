@@ -112,7 +112,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	if err != nil {
 		return err
 	}
-	identity, err := c.server.Authenticate(ctx, given)
+	identity, err := c.server.Authenticate(ctx, given.Over("stream", c.Socket.Conn))
 	switch {
 	case errors.Is(err, base.ErrLoginUnchecked): // Clients give up after LoginRefused.
 		return base.Logged(proto.InternalError)

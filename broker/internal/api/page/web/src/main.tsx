@@ -11,6 +11,7 @@ import { Empty } from "./ui";
 import { Admin, isAdmin } from "./views/admin";
 import { advice, Cluster } from "./views/cluster";
 import { Connection, Connections } from "./views/connections";
+import { Events } from "./views/events";
 import { Exchange, Exchanges } from "./views/exchanges";
 import { Links } from "./views/links";
 import { Queue } from "./views/queue";
@@ -38,6 +39,8 @@ function Shown({ route }: { route: Route }) {
     case "dynamic-shovels":
     case "federation":
       return <Links route={route} />;
+    case "events":
+      return <Events route={route} />;
     case "cluster":
     case "nodes":
       return <Cluster />;
@@ -103,6 +106,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
   ];
   if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster" || here === "nodes"]);
+  pages.push(["events", "Events", here === "events"]);
   pages.push([rights.administrates ? "users" : "policies", "Admin", isAdmin(here)]);
   return (
     <>

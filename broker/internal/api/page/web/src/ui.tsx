@@ -16,7 +16,7 @@ export function Empty({ title, children }: { title: string; children?: Component
 }
 
 /** Loaded shows a poll's data, or the reason why there is none. */
-export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: T) => ComponentChildren }) {
+export function Loaded<T>({ poll, gone, children }: { poll: Poll<T>; gone?: ComponentChildren; children: (data: T) => ComponentChildren }) {
   if (poll.data !== undefined) {
     return (
       <>
@@ -30,7 +30,7 @@ export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: 
     );
   }
   if (!poll.failure) return <p class="muted">Loading…</p>;
-  if (poll.failure.status === 404) return <Empty title="This does not exist, or was deleted." />;
+  if (poll.failure.status === 404) return <Empty title="This does not exist, or was deleted.">{gone}</Empty>;
   return <Empty title="This can't be shown.">{poll.failure.message}</Empty>;
 }
 

@@ -45,7 +45,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
       <nav aria-label="You are here" class="crumbs">
         <a href={link(["queues"])}>Queues</a>
       </nav>
-      <Loaded poll={queue}>
+      <Loaded poll={queue} gone={<a href={link(["events"], { search: name })}>See who deleted it</a>}>
         {(q) => (
           <>
             <div class="bar">

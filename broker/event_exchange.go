@@ -1,0 +1,82 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/eventexchange"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// The values of Config.EventProtocol.
+const eventsAsHeaders, eventsAsAnnotations = "amqp_0_9_1", "amqp_1_0"
+
+// eventGrace is how long a stopping broker waits for its last events.
+const eventGrace = time.Second
+
+func (c Config) eventVhost() string { return cmp.Or(c.EventVhost, c.Seed.Vhost, "/") }
+
+func (c Config) validateEvents(refuse func(flag, format string, args ...any)) {
+	if p := c.EventProtocol; p != "" && p != eventsAsHeaders && p != eventsAsAnnotations {
+		refuse("event-protocol", "event protocol %q: want %s or %s", p, eventsAsHeaders, eventsAsAnnotations)
+	}
+	if problem := topology.CheckVhost(&topology.Vhost{Name: cmp.Or(c.EventVhost, "/")}); problem != "" {
+		refuse("event-vhost", "the vhost of events: %s", problem)
+	}
+}
+
+// openEventExchange leaves b.eventExchange nil unless it is turned on. REQUIRES: the topology's loop does not run yet.
+func (b *Broker) openEventExchange() {
+	if !b.config.EventExchange {
+		return
+	}
+	b.eventExchange = &eventexchange.Exchange{
+		Runtime: b.runtime(), Broker: b.config.Name, Vhost: b.config.eventVhost(), AsAnnotations: b.config.EventProtocol == eventsAsAnnotations,
+		MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.newPublisher("event", 0),
+	}
+	b.metadata.WatchEvents(b.session, b.eventExchange.OnChanges)
+}
+
+func (b *Broker) declareEventExchange(ctx context.Context) error {
+	if b.eventExchange == nil {
+		return nil
+	}
+	return retryOnTimeout(func() error { return b.eventExchange.Declare(ctx) })
+}
+
+// flushEvents waits briefly for the events of the connections that a stop has closed.
+func (b *Broker) flushEvents(ctx context.Context) {
+	if b.eventExchange != nil {
+		ctx, cancel := context.WithTimeout(ctx, eventGrace)
+		defer cancel()
+		b.eventExchange.Publisher.Flush(ctx)
+	}
+}
+
+func (b *Broker) clientObserver() messaging.ClientObserver {
+	if b.eventExchange == nil {
+		return nil
+	}
+	return b.eventExchange
+}
+
+// authenticateClient checks a login of any protocol but HTTP.
+func (b *Broker) authenticateClient(ctx context.Context, given login.Credentials) (*login.Identity, error) {
+	id, err := b.logins.Authenticate(ctx, given)
+	if b.eventExchange != nil {
+		b.eventExchange.OnLogin(given, id, err)
+	}
+	return id, err
+}
+
+// ownAlarmChanged takes each new state of this broker's alarms.
+func (b *Broker) ownAlarmChanged(alarm apitypes.Alarm) {
+	b.cluster.SetAlarm(alarm)
+	if b.eventExchange != nil {
+		b.eventExchange.OnAlarm(alarm)
+	}
+}

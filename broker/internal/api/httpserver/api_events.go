@@ -1,0 +1,171 @@
+package httpserver
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Author and Journaled implement topology.Requester.
+func (v *viewer) Author() topology.Author {
+	return topology.Author{User: cmp.Or(v.name, topology.Operator), Address: v.address, Via: topology.ViaHTTP}
+}
+
+func (v *viewer) Journaled() { v.isJournaled.Store(true) }
+
+// logChange writes an operator's change to the log and to the history. The details are pairs of a key and a
+// value, and must hold no secret. The message "move started over http" gives the kind "move.started".
+func (s *Server) logChange(r *http.Request, did string, details ...any) {
+	s.logOnly(r, did, details...)
+	jobs, err := s.openJobs()
+	if err != nil || jobs.Journal == nil || viewerOf(r).address == "" { // A job has no address, and its start is recorded.
+		return
+	}
+	kind := strings.TrimPrefix(strings.TrimSuffix(did, " over http"), "a ")
+	kind = strings.ReplaceAll(strings.ReplaceAll(kind, " was ", " "), " ", ".")
+	e := topology.JournalEntry{Shelf: topology.ActionsShelf, Kind: strings.ToLower(kind)}
+	var pairs []string
+	for i := 0; i+1 < len(details); i += 2 {
+		key := details[i]
+		text, isText := details[i+1].(string)
+		switch {
+		case !isText:
+			pairs = append(pairs, fmt.Sprintf("%s=%v", key, details[i+1]))
+		case key == "vhost":
+			e.Vhost = text
+		case e.Name == "":
+			e.Name = text
+		default:
+			pairs = append(pairs, fmt.Sprintf("%s=%q", key, text))
+		}
+	}
+	e.Details = strings.Join(pairs, " ")
+	jobs.Journal(r.Context(), e)
+}
+
+// logOnly is like logChange, for a change that the history has already.
+func (s *Server) logOnly(r *http.Request, did string, details ...any) {
+	s.config.Logger.With(details...).Info(did, "by", viewerOf(r).name)
+}
+
+// eventQuery selects a part of the history.
+type eventQuery struct {
+	after, before uint64 // ids
+	seconds       uint64 // the greatest age
+	limit         uint64
+	vhost, user   string
+	words         []string // in lower case
+}
+
+// eventQueryOf writes the error response on failure.
+func eventQueryOf(w http.ResponseWriter, r *http.Request) (q eventQuery, ok bool) {
+	given := r.URL.Query()
+	q = eventQuery{
+		before: math.MaxUint64, seconds: math.MaxUint64, limit: defaultPageSize,
+		vhost: given.Get("vhost"), user: given.Get("user"), words: strings.Fields(strings.ToLower(given.Get("search"))),
+	}
+	if len(given.Get("search")) > maxFilter {
+		badRequest(w, fmt.Sprintf("search: want at most %d bytes", maxFilter))
+		return q, false
+	}
+	for name, into := range map[string]*uint64{"after": &q.after, "before": &q.before, "seconds": &q.seconds, "limit": &q.limit} {
+		if given.Get(name) == "" {
+			continue
+		}
+		n, err := strconv.ParseUint(given.Get(name), 10, 64)
+		if err != nil {
+			badRequest(w, name+": want a whole number from 0 on")
+			return q, false
+		}
+		*into = n
+	}
+	return q, true
+}
+
+func (q *eventQuery) matches(e *apitypes.Event) bool {
+	if e.ID >= q.before || time.Since(e.Time).Seconds() > float64(q.seconds) {
+		return false
+	}
+	if q.vhost != "" && e.Vhost != q.vhost || q.user != "" && e.User != q.user {
+		return false
+	}
+	text := strings.ToLower(strings.Join([]string{e.Kind, e.Vhost, e.Name, e.Details, e.User, e.Address, e.Via, e.Node}, " "))
+	for _, word := range q.words {
+		if !strings.Contains(text, word) {
+			return false
+		}
+	}
+	return true
+}
+
+// visibleEvents returns a filter for the viewer's rights. It must see all entries, newest first.
+func visibleEvents(v *viewer) func(*topology.JournalEntry) bool {
+	mayAccess := v.cachedMayAccess()
+	deleted := make(map[string]bool) // An earlier vhost of the same name may have belonged to others.
+	return func(e *topology.JournalEntry) bool {
+		if v.has(administrating) {
+			return true
+		}
+		if e.Kind == topology.VhostDeleted {
+			deleted[e.Vhost] = true
+		}
+		subject, _, _ := strings.Cut(e.Kind, ".")
+		switch subject {
+		case "queue", "exchange", "binding", "policy", "messages", "move", "delays":
+			return e.Vhost != "" && !deleted[e.Vhost] && mayAccess(e.Vhost)
+		}
+		return false
+	}
+}
+
+// eventView names the author only to a viewer who may see that user's connections.
+func eventView(v *viewer, e *topology.JournalEntry) apitypes.Event {
+	view := apitypes.Event{
+		ID: e.ID, Time: time.Unix(0, e.Time).UTC().Truncate(time.Millisecond), Kind: e.Kind, Vhost: e.Vhost, Name: e.Name,
+		Details: e.Details, Via: e.By.Via, Node: e.By.Broker,
+	}
+	if v.owns(e.By.User) {
+		view.User, view.Address = e.By.User, e.By.Address
+	}
+	return view
+}
+
+// events lists the history of changes.
+func (s *Server) events(w http.ResponseWriter, r *http.Request, _ []string) {
+	q, ok := eventQueryOf(w, r)
+	if !ok {
+		return
+	}
+	if s.topology.FormatLevel() < topology.JournalLevel {
+		writeFailure(w, apitypes.Refused("the history of changes begins once all brokers run release 0.5.0 or later"))
+		return
+	}
+	v, journal := viewerOf(r), read(s.topology, (*topology.State).Journal)
+	isVisible := visibleEvents(v)
+	found := apitypes.Events{Items: []apitypes.Event{}, Last: journal.Last()}
+	expected := found.Last
+	for e := range journal.After(q.after) {
+		found.Missed += expected - e.ID
+		expected = e.ID - 1
+		view := eventView(v, &e)
+		if !isVisible(&e) || !q.matches(&view) {
+			continue
+		}
+		if uint64(len(found.Items)) == q.limit {
+			found.More = true
+			break
+		}
+		found.Items = append(found.Items, view)
+	}
+	if !found.More && expected > q.after {
+		found.Missed += expected - q.after
+	}
+	writeJSON(w, found)
+}

@@ -1,0 +1,97 @@
+// The history of who changed what.
+import { moment, plural } from "../format";
+import { usePoll } from "../poll";
+import { amend, type Route } from "../route";
+import { type Column, Table } from "../table";
+import { Badge, Empty, Loaded } from "../ui";
+
+interface Change {
+  id: number;
+  time: string;
+  kind: string;
+  vhost: string;
+  name: string;
+  details: string;
+  user: string;
+  address: string;
+  via: string;
+  node: string;
+}
+
+interface Changes {
+  items: Change[];
+  more: boolean;
+  missed: number;
+}
+
+/** reasons names the authors that are no user. */
+const reasons: Record<string, string> = {
+  expiry: "the broker: it was unused",
+  "auto-delete": "the broker: its last consumer left",
+  definitions: "the file of definitions",
+  broker: "the broker",
+};
+
+const noted = (text: string, note: string) => (
+  <span class="name">
+    <span>{text}</span>
+    <small class="muted">{note}</small>
+  </span>
+);
+
+const columns: Column<Change>[] = [
+  { title: "When", cell: (e) => <time dateTime={e.time}>{moment(e.time)}</time> },
+  { title: "What", cell: (e) => <Badge tone={/deleted|purged/.test(e.kind) ? "warn" : "plain"}>{e.kind}</Badge> },
+  { title: "Name", cell: (e) => noted(e.name, e.details) },
+  { title: "Virtual host", medium: true, cell: (e) => e.vhost },
+  { title: "By", cell: (e) => noted(e.user || (reasons[e.via] ?? "another user"), e.address) },
+  { title: "Through", medium: true, cell: (e) => noted(e.via, e.node) },
+];
+
+export function Events({ route: { query } }: { route: Route }) {
+  const search = query.get("search") ?? "";
+  const before = query.get("before") ?? "";
+  const wanted = `events?${new URLSearchParams({ search, before, limit: "50" })}`;
+  const changes = usePoll<Changes>(wanted, 2000);
+  return (
+    <>
+      <div class="bar">
+        <h1>Events</h1>
+        <input
+          type="search"
+          placeholder="A name, a user, “deleted”…"
+          aria-label="Search the events"
+          spellcheck={false}
+          value={search}
+          onInput={(e) => amend({ search: e.currentTarget.value, before: "" })}
+        />
+        <span class="muted">Who changed what. {!before && "New events appear by themselves."}</span>
+      </div>
+      <Loaded poll={changes}>
+        {({ items, more, missed }) => (
+          <>
+            {items.length > 0 ? (
+              <Table label="Events" columns={columns} rows={items} rowKey={(e) => String(e.id)} busy={changes.path !== wanted} />
+            ) : (
+              <Empty title={search ? "No event has all these words." : "Nothing has changed yet."} />
+            )}
+            <div class="bar">
+              {missed > 0 && <span class="muted">The history is bounded, and has forgotten {plural(missed, "event")}.</span>}
+              <span class="space" />
+              {before && (
+                <button type="button" onClick={() => amend({ before: "" }, true)}>
+                  Newest
+                </button>
+              )}
+              {more && (
+                <button type="button" onClick={() => amend({ before: String(items.at(-1)?.id) }, true)}>
+                  Older
+                </button>
+              )}
+            </div>
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}

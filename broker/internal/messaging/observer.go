@@ -1,0 +1,64 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ClientObserver learns of the beginning and the end of the clients' connections, channels and consumers. Its
+// methods may run under a connection's lock, so they must not block or call this package.
+type ClientObserver interface {
+	OnConnection(c apitypes.Connection, begins bool)
+	OnChannel(ch apitypes.Channel, begins bool)
+	OnConsumer(c apitypes.Consumer, begins bool)
+}
+
+// isObserved is false for the broker's own connections.
+func (c *Connection) isObserved() bool { return c.service.config.Clients != nil && !c.inProcess }
+
+func (c *Connection) announce(begins bool) {
+	if c.isObserved() {
+		c.service.config.Clients.OnConnection(describeConnection(c), begins)
+	}
+}
+
+// announce is silent for the protocols whose clients know nothing of channels.
+func (ch *Channel) announce(begins bool) {
+	if c := ch.conn; c.isObserved() && c.protocolName() == "AMQP 0-9-1" {
+		c.service.config.Clients.OnChannel(ch.describe(), begins)
+	}
+}
+
+func (c *Connection) protocolName() string {
+	var d apitypes.Connection
+	c.peer.Describe(&d)
+	return d.Protocol
+}
+
+// requester implements topology.Requester.
+type requester struct{ conn *Connection }
+
+func (requester) Journaled() {}
+
+func (r requester) Author() topology.Author {
+	c := r.conn
+	if c.essential {
+		return topology.Author{Via: topology.ViaBroker}
+	}
+	_, remote := c.peer.Addresses()
+	if c.localLink {
+		return topology.Author{User: topology.OwnerLabel(c.user), Address: remote.String(), Via: topology.ViaLink}
+	}
+	return topology.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}
+}
+
+// AsAuthor returns a context whose changes of the topology have the client as their author. A request of the
+// HTTP API keeps its own. Safe from any goroutine.
+func (c *Connection) AsAuthor(ctx context.Context) context.Context {
+	if c.inProcess && topology.RequesterOf(ctx) != nil {
+		return ctx
+	}
+	return topology.WithRequester(ctx, requester{c})
+}

@@ -1,0 +1,94 @@
+package metadata
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// maxRecording bounds the entries of Journal that wait for the topology's leader.
+const maxRecording = 1024
+
+// WatchEvents has f called on the topology's loop with the changes of one session. Each broker watches its own, so
+// the cluster reports each change once, and no replay of the log repeats it. REQUIRES: the loop does not run yet.
+func (m *Store) WatchEvents(session entry.SessionID, f func([]topology.Event)) {
+	m.replica.effects.Watched = session
+	m.replica.onEvents = f
+}
+
+// because returns a context for changes that the broker makes by itself.
+func because(ctx context.Context, reason string) context.Context {
+	return topology.WithRequester(ctx, topology.Author{Via: reason})
+}
+
+// authorOf returns false if the context has no author, or if the cluster can't store one yet.
+func (m *Store) authorOf(ctx context.Context) (author topology.Author, has bool) {
+	r := topology.RequesterOf(ctx)
+	if r == nil || m.FormatLevel() < topology.JournalLevel {
+		return author, false
+	}
+	author = r.Author()
+	author.Broker = m.Layout.Self()
+	return author, true
+}
+
+// withAuthor adds the context's author to ops.
+func (m *Store) withAuthor(ctx context.Context, ops []byte) []byte {
+	if len(ops) == 0 {
+		return ops
+	}
+	if author, has := m.authorOf(ctx); has {
+		return topology.AppendAuthor(ops, author)
+	}
+	return ops
+}
+
+// tellJournaled calls Requester.Journaled, if the results ask for that.
+func tellJournaled(ctx context.Context, results []topology.OpResult) {
+	if slices.ContainsFunc(results, func(r topology.OpResult) bool { return r.Journaled }) {
+		topology.RequesterOf(ctx).Journaled() // Only a submission with an author has such a result.
+	}
+}
+
+// Journal enters a change outside the topology into the journal, with the context's author. It doesn't wait,
+// because the change is made already, and may have needed no majority.
+func (m *Store) Journal(ctx context.Context, e topology.JournalEntry) {
+	author, has := m.authorOf(ctx)
+	if !has {
+		return
+	}
+	e.By = author
+	topology.RequesterOf(ctx).Journaled()
+	if m.recording.Add(1) > maxRecording {
+		m.recording.Add(-1)
+		m.OnUnrecorded(1)
+		return
+	}
+	m.Gateways.Get(entry.Topology).Submit(&gateway.Submission{
+		Ops: topology.AppendJournalEntry(raftgroup.TakeOps(), e), NoTimeout: true,
+		Done: func(raftgroup.Outcome) { m.recording.Add(-1) },
+	})
+}
+
+// recordPurge leaves out the purge of an empty queue, unless an operator has asked for it. Many programs purge
+// their queues at each start.
+func (m *Store) recordPurge(ctx context.Context, q *topology.Queue, messages uint64) {
+	author, _ := m.authorOf(ctx)
+	shelf, kept := topology.ShelfOf(q, topology.RemovalsShelf, author)
+	if kept && (messages > 0 || author.Via == topology.ViaHTTP) {
+		m.Journal(ctx, topology.JournalEntry{Shelf: shelf, Kind: "queue.purged", Vhost: q.Vhost, Name: q.Name, Details: fmt.Sprint("messages=", messages)})
+	}
+}
+
+// recordUnfinished keeps the author of a deletion that the broker may finish later, in its own name.
+func (m *Store) recordUnfinished(ctx context.Context, q *topology.Queue) {
+	author, _ := m.authorOf(ctx)
+	if shelf, kept := topology.ShelfOf(q, topology.RemovalsShelf, author); kept {
+		m.Journal(ctx, topology.JournalEntry{Shelf: shelf, Kind: "queue.deletion.requested", Vhost: q.Vhost, Name: q.Name})
+	}
+}

@@ -1,0 +1,71 @@
+package topology
+
+import (
+	"context"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// JournalLevel is the format level from which a submission may name its author, and the state has a journal.
+const JournalLevel = 5
+
+// The values of Author.Via that are no client's protocol.
+const (
+	ViaHTTP        = "HTTP"
+	ViaLink        = "link"
+	ViaExpiry      = "expiry"
+	ViaAutoDelete  = "auto-delete"
+	ViaDefinitions = "definitions"
+	ViaBroker      = "broker"
+)
+
+// Author says who has made a change.
+type Author struct {
+	User, Address string // "" if the broker has acted by itself
+	Via           string // a protocol, or the broker's reason
+	Broker        string
+}
+
+// Requester knows the author of the changes that are made under a context.
+type Requester interface {
+	Author() Author
+	// Journaled is called if the journal has got an entry that says what the request has done.
+	Journaled()
+}
+
+// Author and Journaled implement Requester.
+func (a Author) Author() Author { return a }
+func (Author) Journaled()       {}
+
+type requesterKey struct{}
+
+// WithRequester returns a context whose changes have the requester's author.
+func WithRequester(ctx context.Context, r Requester) context.Context {
+	return context.WithValue(ctx, requesterKey{}, r)
+}
+
+// RequesterOf returns nil if the context has none.
+func RequesterOf(ctx context.Context) Requester {
+	r, _ := ctx.Value(requesterKey{}).(Requester)
+	return r
+}
+
+// AppendAuthor names the author of the whole submission, whose changes then enter the journal. The op has no
+// result, and may stand anywhere. REQUIRES: JournalLevel.
+func AppendAuthor(dst []byte, a Author) []byte { return a.append(append(dst, byte(opAuthor))) }
+
+func (a Author) append(dst []byte) []byte {
+	return appendTexts(dst, clip(a.User, maxName), clip(a.Address, maxName), clip(a.Via, maxName), clip(a.Broker, maxName))
+}
+
+func parseAuthor(r *varint.Reader) Author { return Author{r.Text(), r.Text(), r.Text(), r.Text()} }
+
+// clip shortens a text to at most the given number of bytes.
+func clip(text string, most int) string {
+	const mark = "…"
+	if len(text) <= most {
+		return text
+	}
+	return strings.ToValidUTF8(text[:most-len(mark)], "") + mark
+}

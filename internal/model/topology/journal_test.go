@@ -1,0 +1,62 @@
+package topology
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// comeAndGo declares and deletes a queue in one submission.
+func comeAndGo(t testing.TB, s *State, q Queue, by Author) {
+	q.ID, q.Vhost = 1, "/"
+	ops, err := AppendDeclareQueue(nil, &q)
+	if err == nil {
+		ops = AppendAuthor(AppendDeleteQueue(ops, "/", q.Name, 1), by)
+		err = s.Apply(s.applied+1, AppendSubmission(AppendBatch(nil, 7), 1, s.applied+1, ops), new(Effects))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestChurnLeavesTheRestOfTheJournal(t *testing.T) {
+	s, ann := New(), Author{User: "ann", Via: "STOMP 1.2"}
+	comeAndGo(t, s, Queue{Name: "orders", Durable: true}, ann)
+	large := amqp.Table{"note": strings.Repeat("ü", maxDetails), "x-expires": int64(1)}
+	const rounds = 200
+	for range rounds {
+		comeAndGo(t, s, Queue{Name: "transient", Arguments: large}, ann)
+		comeAndGo(t, s, Queue{Name: "expiring", Durable: true, Arguments: large}, ann)
+		comeAndGo(t, s, Queue{Name: "exclusive", Exclusive: true, Owner: "c"}, ann)
+	}
+	var saved bytes.Buffer
+	if err := s.Checkpoint(&saved); err != nil || saved.Len() > shelfBytes+4096 {
+		t.Fatalf("got a checkpoint of %d bytes and %v, want about one shelf", saved.Len(), err)
+	}
+	restored, err := Restore(&saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	entries := slices.Collect(restored.journal.After(0))
+	if !slices.Equal(entries, slices.Collect(s.journal.After(0))) || restored.journal.Last() != 2+4*rounds {
+		t.Errorf("the restored journal ends at %d, want the same entries, up to %d", restored.journal.Last(), 2+4*rounds)
+	}
+	want := JournalEntry{RemovalsShelf, 2, 7, QueueDeleted, "/", "orders", "type=", ann}
+	if got := entries[len(entries)-2]; got != want {
+		t.Errorf("the second entry is %+v, want %+v", got, want)
+	}
+}
+
+func BenchmarkJournal(b *testing.B) {
+	for name, by := range map[string]Author{"without": {}, "with": {"ann", "127.0.0.1:50000", "AMQP 0-9-1", "b1"}} {
+		b.Run(name, func(b *testing.B) {
+			s := New()
+			for b.Loop() {
+				comeAndGo(b, s, Queue{Name: "orders", Durable: true}, by)
+			}
+		})
+	}
+}
