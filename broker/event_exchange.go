@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -36,9 +37,16 @@ func (b *Broker) openEventExchange() {
 	}
 	b.eventExchange = &eventexchange.Exchange{
 		Runtime: b.runtime(), Broker: b.config.Name, Vhost: b.config.eventVhost(), AsAnnotations: b.config.EventProtocol == eventsAsAnnotations,
-		MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.newPublisher("event", 0),
+		MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.newPublisher("event", 0), Place: b.placeOfGroup,
 	}
 	b.metadata.WatchEvents(b.session, b.eventExchange.OnChanges)
+}
+
+func (b *Broker) placeOfGroup(id entry.GroupID) (leader string, members []string) {
+	if g := b.gateways.Get(id); g != nil {
+		leader = g.Leader()
+	}
+	return leader, b.layout.BrokersOf(id)
 }
 
 func (b *Broker) declareEventExchange(ctx context.Context) error {

@@ -65,7 +65,7 @@ func TestAClusterReportsAChangeOnceAndRemembersIt(t *testing.T) {
 	bindEvents(bt.NewClient(t, c.Brokers["b1"]), nil, "queue.deleted", "user.created")
 	client := bt.NewClient(t, c.Brokers["b3"])
 	client.Declare("orders", nil)
-	client.PublishRange("orders", 1, 2)
+	client.PublishRange("orders", 0, 2)
 	bt.ValueOf[int](t)(client.QueuePurge("orders", false))
 	bt.ValueOf[int](t)(client.QueueDelete("orders", false, false, false))
 	c.Stop("b3")

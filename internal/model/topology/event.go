@@ -13,6 +13,7 @@ const EventExchange = "amq.rabbitmq.event"
 const (
 	QueueCreated    = "queue.created"
 	QueueDeleted    = "queue.deleted"
+	ExchangeCreated = "exchange.created"
 	ExchangeDeleted = "exchange.deleted"
 	VhostCreated    = "vhost.created"
 	VhostDeleted    = "vhost.deleted"
@@ -97,7 +98,7 @@ func (s *State) expectedEvents(o op) []Event {
 	case declareQueue:
 		return queueEvent(QueueCreated, o.queue)
 	case declareExchange:
-		return event("exchange.created", o.exchange.Vhost, o.exchange.Name, &o.exchange)
+		return event(ExchangeCreated, o.exchange.Vhost, o.exchange.Name, &o.exchange)
 	case bind:
 		return s.bindingEvent("binding.created", o.binding)
 	case unbind:
@@ -176,10 +177,12 @@ func (s *State) limitEvent(o putLimit) []Event {
 		return nil
 	}
 	limits[o.name] = o.value
-	verb := "set"
 	if o.remove {
-		verb = "cleared"
 		delete(limits, o.name)
+	}
+	verb := "set"
+	if len(limits) == 0 || o.remove && o.of.User {
+		verb = "cleared"
 	}
 	if o.of.User {
 		return event("user.limits."+verb, "", o.of.Name, limits)
@@ -190,7 +193,7 @@ func (s *State) limitEvent(o putLimit) []Event {
 // parameterEvent leaves out the parameters in which the brokers keep their own records.
 func parameterEvent(p Parameter) []Event {
 	switch {
-	case strings.HasPrefix(p.Component, "mirrormq-"), p.Component == "" && p.Vhost != "":
+	case strings.HasPrefix(p.Component, "mirrormq-"):
 		return nil
 	case p.Value == "":
 		return event("parameter.cleared", p.Vhost, p.Name, p)

@@ -218,7 +218,7 @@ func detailsOf(object any) string {
 		}
 		return details
 	case Parameter:
-		if !o.IsGlobal() {
+		if o.Component != "" {
 			return "component=" + o.Component
 		}
 	case Limits:

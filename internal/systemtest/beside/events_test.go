@@ -23,7 +23,7 @@ import (
 var recordEvents = flag.Bool("record-events", false, "with -rabbitmq, write testdata/events.txt")
 
 // varyingHeaders differ from run to run, so only their types are compared.
-var varyingHeaders = strings.Fields("pid channel connection connection_name node port peer_port connected_at timestamp_in_ms timestamp id")
+var varyingHeaders = strings.Fields("pid channel connection connection_name node leader members port peer_port connected_at timestamp_in_ms timestamp id")
 
 // erlangHeaders describe the inside of RabbitMQ. MirrorMQ has nothing to put there.
 var erlangHeaders = strings.Fields("owner_pid cluster_state metadata local_connection")
@@ -37,8 +37,28 @@ func (s *eventScript) isOnlyRabbitMQs(d *amqp091.Delivery) bool {
 		return true // The predeclared exchanges are a part of their vhost.
 	case slices.Contains([]any{"policy", "operator_policy", "vhost-limits"}, d.Headers["component"]):
 		return true // RabbitMQ stores these as parameters, and so reports them twice.
+	case d.Headers["component"] == "exchange-delete-in-progress":
+		return true // It is a lock inside RabbitMQ.
+	case d.RoutingKey == "connection.closed" && d.Headers["user_provided_name"] == nil:
+		return true // A refused client has had no connection.created.
+	case d.RoutingKey == "vhost.limits.set" && d.Headers["max-queues"] == nil:
+		return true // MirrorMQ reports "cleared" with the last limit, and RabbitMQ only with the vhost.
 	}
-	return false
+	// RabbitMQ reports a repeated bind, and repeats the states of shovels.
+	return slices.ContainsFunc(s.got, func(earlier []string) bool { return slices.Equal(earlier, eventFields(d)) })
+}
+
+// correct changes the headers in which MirrorMQ differs from RabbitMQ on purpose.
+func correct(d *amqp091.Delivery) {
+	if codes, is := d.Headers["error"].([]any); is { // RabbitMQ sends this text as a list of numbers.
+		d.Headers["error"] = fmt.Sprintf(strings.Repeat("%c", len(codes)), codes...)
+	}
+	if d.Headers["component"] == "global" { // The value may be a secret.
+		delete(d.Headers, "value")
+	}
+	if d.RoutingKey == "binding.deleted" { // RabbitMQ forgets the user if the binding ends with its queue.
+		d.Headers["user_who_performed_action"] = "guest"
+	}
 }
 
 // eventScript collects the events of the broker under test.
@@ -96,6 +116,9 @@ func (s *eventScript) await(fields ...string) {
 		case d := <-s.events:
 			if d.DeliveryMode != 2 || d.Timestamp.IsZero() || len(d.Body) > 0 || d.Exchange != "amq.rabbitmq.event" {
 				s.Errorf("got %+v, want a persistent message with a timestamp, and no body", d)
+			}
+			if *onRabbitMQ {
+				correct(&d)
 			}
 			event := eventFields(&d)
 			subject, _, _ := strings.Cut(d.RoutingKey, ".")

@@ -118,7 +118,7 @@ func visibleEvents(v *viewer) func(*topology.JournalEntry) bool {
 		}
 		subject, _, _ := strings.Cut(e.Kind, ".")
 		switch subject {
-		case "queue", "exchange", "binding", "policy", "messages", "move", "delays":
+		case "queue", "exchange", "binding", "policy", "messages", "move", "delays", "offset", "stream":
 			return e.Vhost != "" && !deleted[e.Vhost] && mayAccess(e.Vhost)
 		}
 		return false

@@ -22,15 +22,16 @@ func (x *Exchange) OnChanges(events []topology.Event) {
 			x.Runtime.Spawn(x.redeclare)
 		}
 		if x.Publisher.HasRoom(usualSize) {
-			x.publish(e.Kind, headersOf(e))
+			x.publish(e.Kind, x.headersOf(e))
 		} else {
 			x.Publisher.Skip(x.destination(), 1)
 		}
 	}
 }
 
-func headersOf(e *topology.Event) amqp.Table {
+func (x *Exchange) headersOf(e *topology.Event) amqp.Table {
 	headers := objectHeaders(e.Object)
+	x.describeNew(e, headers)
 	headers[actingUser] = cmp.Or(e.By.User, internalUser)
 	if e.Vhost != "" {
 		headers["vhost"] = e.Vhost
@@ -47,6 +48,24 @@ func headersOf(e *topology.Event) amqp.Table {
 		headers["name"] = e.Name
 	}
 	return headers
+}
+
+// describeNew adds the headers of a new object that its record lacks.
+func (x *Exchange) describeNew(e *topology.Event, headers amqp.Table) {
+	switch e.Kind {
+	case topology.QueueCreated:
+		leader, members := x.Place(e.Object.(*topology.Queue).Group)
+		headers["leader"], headers["members"] = leader, list(members)
+	case topology.ExchangeCreated:
+		headers["policy"] = ""
+		x.Topology.View(func(s *topology.State) {
+			if applied := s.ExchangePolicies(e.Vhost, e.Name); applied != nil {
+				headers["policy"] = applied.Policy
+			}
+		})
+	case topology.VhostCreated: // Later changes set these.
+		headers["tracing"], headers["protected_from_deletion"] = false, false
+	}
 }
 
 func objectHeaders(object any) amqp.Table {
@@ -92,7 +111,7 @@ func queueType(q *topology.Queue) string { return "rabbit_" + q.Type + "_queue" 
 
 // parameterHeaders shows only the values of links. In other values, the broker can't tell what is secret.
 func parameterHeaders(p topology.Parameter) amqp.Table {
-	headers := amqp.Table{"component": cmp.Or(p.Component, "global")}
+	headers := amqp.Table{"component": cmp.Or(p.Component, either(p.IsGlobal(), "global", "vhost"))}
 	if !links.IsComponent(p.Component) {
 		return headers
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -39,6 +40,8 @@ type Exchange struct {
 	MaxProperties int
 	Topology      Topology
 	Publisher     *emit.Publisher
+	// Place returns the brokers that have a group.
+	Place func(entry.GroupID) (leader string, members []string)
 
 	alarm apitypes.Alarm // owned by the caller of OnAlarm
 }

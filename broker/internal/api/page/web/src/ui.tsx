@@ -16,7 +16,15 @@ export function Empty({ title, children }: { title: string; children?: Component
 }
 
 /** Loaded shows a poll's data, or the reason why there is none. */
-export function Loaded<T>({ poll, gone, children }: { poll: Poll<T>; gone?: ComponentChildren; children: (data: T) => ComponentChildren }) {
+export function Loaded<T>({
+  poll,
+  gone,
+  children,
+}: {
+  poll: Poll<T>;
+  gone?: ComponentChildren;
+  children: (data: T) => ComponentChildren;
+}) {
   if (poll.data !== undefined) {
     return (
       <>

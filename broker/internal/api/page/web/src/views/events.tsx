@@ -71,12 +71,20 @@ export function Events({ route: { query } }: { route: Route }) {
         {({ items, more, missed }) => (
           <>
             {items.length > 0 ? (
-              <Table label="Events" columns={columns} rows={items} rowKey={(e) => String(e.id)} busy={changes.path !== wanted} />
+              <Table
+                label="Events"
+                columns={columns}
+                rows={items}
+                rowKey={(e) => String(e.id)}
+                busy={changes.path !== wanted}
+              />
             ) : (
               <Empty title={search ? "No event has all these words." : "Nothing has changed yet."} />
             )}
             <div class="bar">
-              {missed > 0 && <span class="muted">The history is bounded, and has forgotten {plural(missed, "event")}.</span>}
+              {missed > 0 && (
+                <span class="muted">The history is bounded, and has forgotten {plural(missed, "event")}.</span>
+              )}
               <span class="space" />
               {before && (
                 <button type="button" onClick={() => amend({ before: "" }, true)}>
