@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
@@ -44,7 +43,7 @@ func startTuned(ctx context.Context, c Config, t tuning) (*Broker, error) {
 
 // start creates and starts the broker's parts.
 func (b *Broker) start(ctx context.Context) (err error) {
-	c, started, registry := &b.config, time.Now(), metrics.NewRegistry()
+	c, started, registry := &b.config, time.Now(), b.registry
 	configuredCluster := c.Cluster
 	if c.Cluster, err = c.peers(b.logger); err != nil { // The members in the data directory may differ from those in the config.
 		return err
@@ -115,7 +114,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	// The streams' files were cut back to their checkpoints, and the replay of the log writes the rest again. On a
 	// full disk, a new reserve would take that room.
 	b.alarms.DelayReserve(b.hasStreamFiles())
-	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.cluster.SetAlarm) })
+	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.ownAlarmChanged) })
 	b.running = true
 	for l := range b.loops {
 		go l.Run()

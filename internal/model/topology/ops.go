@@ -70,6 +70,8 @@ const (
 	opSetTopicKeys       opCode = 59
 	opRebindSessions     opCode = 60
 	opDeleteRetained     opCode = 61
+	opAuthor             opCode = 64 // belongs to its whole submission: see AppendAuthor
+	opJournal            opCode = 65
 )
 
 // op is one change, decoded.
@@ -126,6 +128,8 @@ func parseOp(code opCode, r *varint.Reader) op {
 		return parseFormatLevel(r)
 	case opForgetTransient:
 		return forgetTransient{r.Uvarint()}
+	case opJournal:
+		return parseJournalEntry(r)
 	case opPutMembers:
 		return parsePutMembers(r)
 	case opRelocateQueue:

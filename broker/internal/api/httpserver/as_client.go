@@ -46,7 +46,7 @@ func (s *Server) asUser(w http.ResponseWriter, r *http.Request, user, vhost stri
 		return false
 	}
 	if r.Method == http.MethodDelete {
-		s.config.Logger.Info("deleted over http", "path", r.URL.Path, "by", viewerOf(r).name)
+		s.logOnly(r, "deleted over http", "path", r.URL.Path)
 	}
 	return true
 }
