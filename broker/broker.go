@@ -32,6 +32,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -62,6 +63,7 @@ type Broker struct {
 	pause     *pause.Detector
 	counters  *queuegroup.Counters
 	earlyTick chan struct{} // wakes tickGateways
+	tap       traces.Tap
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
