@@ -3,14 +3,25 @@ package broker
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 )
 
 // newPublisher returns a publisher of the broker's own messages. The kind labels the metric of its dropped messages.
 // The publisher may be created early, but used only once the groups are open.
 func (b *Broker) newPublisher(kind string, maxBytes int) *emit.Publisher {
-	return emit.New(emit.Config{
+	return emit.New(b.publishing(kind, maxBytes))
+}
+
+func (b *Broker) newTraces() *tracing.Service {
+	return tracing.New(tracing.Config{
+		Runtime: b.runtime(), Broker: b.config.Name, Metadata: b.metadata, Bodies: b.bodies, Tap: &b.tap, Publishing: b.publishing("traces", 0),
+	})
+}
+
+func (b *Broker) publishing(kind string, maxBytes int) emit.Config {
+	return emit.Config{
 		Runtime: b.runtime(), Gateways: &b.gateways, Alarm: b.anyAlarm, MaxBytes: maxBytes,
 		View:      func(f func(*topology.State)) { b.metadata.View(f) },
 		OnDropped: b.registry.DroppedCounter(kind),
-	})
+	}
 }

@@ -47,7 +47,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
-		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life}
+		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, Traces: source.Traces, MQTTSessions: source, Life: b.life}
 	}
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
@@ -83,7 +83,7 @@ func (b *Broker) components() operations.Components {
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
 			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
 		}),
-		Messages: b.newMessages(),
+		Messages: b.newMessages(), Traces: b.newTraces(),
 	}
 }
 

@@ -151,6 +151,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 		b.messaging = service
 		service.SetCopies(b.layout.PresentCopies())
 	})
+	b.operations.Traces.Begin()
 	b.startServers(set, limits)
 	b.life.Spawn(b.watchLog)
 	b.life.Spawn(b.metadata.Sweep)

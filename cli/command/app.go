@@ -103,7 +103,7 @@ func commands() []*cli.Command {
 	return slices.Concat(
 		category("Run brokers", serve.Command(), serve.ClusterCommand()),
 		category("Messages", amqpcommands.PublishCommand(), amqpcommands.ConsumeCommand(), amqpcommands.GetCommand(), amqpcommands.PurgeCommand(),
-			apicommands.RetryCommand(), apicommands.DelayedCommand()),
+			apicommands.RetryCommand(), apicommands.DelayedCommand(), apicommands.TraceCommand()),
 		category("Queues and routing",
 			queueCommand(), exchangeCommand(), amqpcommands.BindCommand(), amqpcommands.UnbindCommand(), apicommands.BindingCommand(), apicommands.ShovelCommand()),
 		category("Look at a broker",

@@ -33,7 +33,7 @@ func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueu
 
 // WithoutHiddenQueues removes the reply queues and the history queues from a list. The result reuses the slice.
 func WithoutHiddenQueues(queues []*topology.Queue) []*topology.Queue {
-	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isReplyQueue(q.Name) || q.IsHistory() })
+	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isReplyQueue(q.Name) || q.IsHidden() })
 }
 
 // consumeReplyTo starts a consumer of replyTo. The checks and their order are

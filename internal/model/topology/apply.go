@@ -136,6 +136,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	s.queues[q.ID] = q
 	s.countInGroup(q, 1)
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
+	fx.noteQueue(q)
 	// The broker that declared the queue may not have seen all policies, or the current format level.
 	// So configure the queue again.
 	if s.hadPolicies || q.Type == "quorum" && s.formatLevel >= FeatureLevel {

@@ -117,6 +117,8 @@ type Effects struct {
 	UsersDeleted []string
 	// LimitsChanged is set if a limit of a vhost or a user has changed.
 	LimitsChanged bool
+	// TracesChanged is set if the parameter or the stream of a trace may have changed.
+	TracesChanged bool
 	// DevicesChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the
 	// holders that have lost their sessions.
 	DevicesChanged bool

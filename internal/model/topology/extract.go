@@ -12,9 +12,9 @@ type Selection struct {
 	Queue string // one queue in Vhost, with its bindings and their exchanges; "" selects all queues
 }
 
-// Has reports whether a queue is selected.
+// Has reports whether a queue is selected. A trace's stream never is.
 func (s Selection) Has(vhost, queue string) bool {
-	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue)
+	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue) && !isTraceName(queue)
 }
 
 // Extract returns a new state with the selected objects that survive a restart of all brokers. It
@@ -94,7 +94,7 @@ func (s *State) extractRules(to *State, do func(op)) {
 		}
 	}
 	for _, p := range s.Parameters() {
-		if p.Component != MoveComponent && (!p.IsGlobal() || len(to.users) > 0) {
+		if !p.IsHidden() && (!p.IsGlobal() || len(to.users) > 0) {
 			do(putParameter{p})
 		}
 	}

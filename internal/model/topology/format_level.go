@@ -75,6 +75,7 @@ import (
 //	    Member.Zone (zone.go)
 //	    the positions of shovels in streams, in parameters of MoveComponent
 //	    static shovels, in parameters of MoveComponent without a vhost (StaticShovelLevel)
+//	    traces: their parameters and hidden streams (trace.go)
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
 //	    the op queue.KeptLetter

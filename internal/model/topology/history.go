@@ -70,7 +70,7 @@ func (h *vhost) checkHistoryOwner(q *Queue) OpResult {
 
 // visibleQueue returns the queue that a client means by a name, or nil.
 func (h *vhost) visibleQueue(name []byte) *Queue {
-	if q := h.queues[string(name)]; q != nil && !q.IsHistory() {
+	if q := h.queues[string(name)]; q != nil && !q.IsHidden() {
 		return q
 	}
 	return nil

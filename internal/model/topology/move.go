@@ -40,16 +40,17 @@ type updateMove struct {
 	value string
 }
 
-func (o updateMove) apply(s *State, _ *Effects) OpResult {
+func (o updateMove) apply(s *State, fx *Effects) OpResult {
 	stored, there := s.parametersOf(&o.old)[o.old.key()]
 	if !there || stored.value != o.old.Value {
 		return OpResult{Code: Missing, Name: o.old.Name}
 	}
 	stored.value = o.value
+	fx.noteParameter(&o.old)
 	return s.storeParameter(&o.old, stored)
 }
 
-// AppendUpdateMove replaces the value of a move's parameter, or deletes the parameter if value is "".
+// AppendUpdateMove replaces the value of a move's or a trace's parameter, or deletes it if value is "".
 // The parameter keeps its owner and revision, so the link that runs the move does not restart. The
 // result is Missing if the parameter no longer has the value old.Value. REQUIRES: LinkLevel.
 func AppendUpdateMove(dst []byte, old Parameter, value string) []byte {

@@ -6,6 +6,7 @@ import "strings"
 // limit that was meant for other queues would drop messages where nobody looks. Queue.IsBrokers finds them all:
 //
 //	a history queue                 by its name, which no client can declare
+//	a trace's stream                likewise
 //	the queue of direct replies     likewise
 //	an exclusive queue of a         by its owner: MQTT's hub, the queue of a shovel that reads
 //	connection of the broker        an exchange, and the inboxes of a migration
@@ -26,8 +27,13 @@ const OwnQueuesLevel = 5
 
 // IsBrokers reports whether the broker has declared the queue for its own work.
 func (q *Queue) IsBrokers() bool {
-	return q.IsHistory() || strings.HasPrefix(q.Name, ReplyQueuePrefix) || strings.HasPrefix(q.Owner, BrokerOwnerPrefix)
+	return q.IsHidden() || strings.HasPrefix(q.Name, ReplyQueuePrefix) || strings.HasPrefix(q.Owner, BrokerOwnerPrefix)
 }
+
+// IsHidden reports whether no client can list the queue, or reach it by its name.
+func (q *Queue) IsHidden() bool { return isHiddenName(q.Name) }
+
+func isHiddenName(queue string) bool { return isHistoryName(queue) || isTraceName(queue) }
 
 // ofQueue returns the policies that apply to a queue, or nil.
 func (ps *policies) ofQueue(q *Queue) *Applied {

@@ -23,6 +23,9 @@ type Parameter struct {
 // IsGlobal reports whether the parameter is cluster-wide.
 func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" }
 
+// IsHidden reports whether the broker keeps the parameter for its own work. Lists, definitions and backups omit it.
+func (p *Parameter) IsHidden() bool { return p.Component == MoveComponent || p.Component == TraceComponent }
+
 // maxParameter limits the size of a parameter's value in bytes, because every broker keeps the value
 // in memory.
 const maxParameter = 64 << 10
@@ -66,7 +69,8 @@ func (p *Parameter) key() parameterKey { return parameterKey{p.Component, p.Name
 // putParameter stores a parameter without an owner, or deletes it.
 type putParameter struct{ parameter Parameter }
 
-func (o putParameter) apply(s *State, _ *Effects) OpResult {
+func (o putParameter) apply(s *State, fx *Effects) OpResult {
+	fx.noteParameter(&o.parameter)
 	return s.storeParameter(&o.parameter, storedParameter{value: o.parameter.Value})
 }
 

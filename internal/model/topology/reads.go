@@ -34,15 +34,15 @@ func (s *State) Vhosts() []Vhost {
 	return list
 }
 
-// Queue returns the named queue, or nil. It never returns a history queue, because clients must not reach one.
+// Queue returns the named queue, or nil. It never returns a hidden queue, because clients must not reach one.
 func (s *State) Queue(vhost, name string) *Queue {
-	if isHistoryName(name) {
+	if isHiddenName(name) {
 		return nil
 	}
 	return s.RegisteredQueue(vhost, name)
 }
 
-// RegisteredQueue is like the method Queue, but also finds history queues.
+// RegisteredQueue is like the method Queue, but also finds hidden queues.
 func (s *State) RegisteredQueue(vhost, name string) *Queue {
 	if h := s.vhosts[vhost]; h != nil {
 		return h.queues[name]
@@ -67,14 +67,14 @@ func (s *State) Relocating() []*Queue {
 	return slices.SortedFunc(maps.Values(s.relocating), compareOrdinals)
 }
 
-// Queues lists a vhost's queues, sorted by name. It omits history queues. O(n log n).
+// Queues lists a vhost's queues, sorted by name. It omits hidden queues. O(n log n).
 func (s *State) Queues(vhost string) []*Queue {
 	h := s.vhosts[vhost]
 	if h == nil {
 		return nil
 	}
 	list := slices.SortedFunc(maps.Values(h.queues), func(a, b *Queue) int { return strings.Compare(a.Name, b.Name) })
-	return slices.DeleteFunc(list, (*Queue).IsHistory)
+	return slices.DeleteFunc(list, (*Queue).IsHidden)
 }
 
 // AllQueues lists the queues of all vhosts in the order of their declaration.

@@ -166,6 +166,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	slices.SortFunc(fx.ExchangesDeleted[exchanges:], compareExchanges)
 	for _, q := range fx.QueuesDeleted[queues:] {
 		s.forget(q)
+		fx.noteQueue(q)
 	}
 	if r.Code == OK || len(fx.QueuesDeleted) > queues ||
 		len(fx.ExchangesDeleted) > exchanges || len(fx.QueuesAdded) > added || s.access != access {

@@ -59,7 +59,7 @@ func parameterView(r *http.Request) func(*topology.Parameter) apitypes.Parameter
 // definitions does not repeat a move.
 func (s *Server) allParameters() []topology.Parameter {
 	list := filter(read(s.topology, (*topology.State).Parameters), func(p *topology.Parameter) bool {
-		return p.Vhost != "" && p.Component != "" && p.Component != topology.MoveComponent
+		return p.Vhost != "" && p.Component != "" && !p.IsHidden()
 	})
 	for of, limits := range read(s.topology, allLimits) {
 		if !of.User {
@@ -145,6 +145,9 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 func linkProblem(p topology.Parameter, v *viewer) string {
 	if p.Component == topology.MoveComponent {
 		return "moves may not be set using this method"
+	}
+	if p.Component == topology.TraceComponent {
+		return "traces may not be set using this method"
 	}
 	if p.Component == topology.MigrationComponent {
 		return "a migration may not be set using this method"

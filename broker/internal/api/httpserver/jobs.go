@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 )
 
 // Jobs holds the parts of the broker that handlers call directly. The broker serves HTTP before it has
@@ -16,6 +17,7 @@ import (
 type Jobs struct {
 	Links        Links
 	Migrations   Migrations
+	Traces       *tracing.Service
 	Backups      Backups
 	MQTTSessions MQTTSessions
 	Life         Life

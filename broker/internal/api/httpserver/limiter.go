@@ -46,6 +46,7 @@ type limiters struct {
 	reads                            *limiter // for requests that never block
 	publishes, gets, imports, probes *limiter
 	browses, moves                   *limiter // for requests that read the disk or wait for other brokers
+	searches                         *limiter // for searches in traces, which may take long
 	commands                         *limiter // for the rabbitmqadmin script
 }
 
@@ -53,7 +54,7 @@ func newLimiters() limiters {
 	return limiters{
 		reads: newLimiter(maxConcurrentReads), publishes: newLimiter(maxConcurrentWaiting), gets: newLimiter(maxConcurrentWaiting),
 		imports: newLimiter(maxConcurrentImports), probes: newLimiter(maxConcurrentWaiting), browses: newLimiter(maxConcurrentWaiting), moves: newLimiter(maxConcurrentWaiting),
-		commands: newLimiter(maxConcurrentCommands),
+		commands: newLimiter(maxConcurrentCommands), searches: newLimiter(maxConcurrentWaiting),
 	}
 }
 

@@ -54,6 +54,7 @@ func (s *Server) routes(withLimits bool) []route {
 	routes = append(routes, s.messageRoutes(withLimits)...)
 	// Backups are streamed, so their responses are not buffered.
 	routes = append(routes, s.backupRoutes()...)
+	routes = append(routes, s.traceRoutes()...)
 	routes = append(routes, route{"login-test", administrating, onPost(s.testLogin)})
 	return append(routes, route{"aliveness-test/*", managing, onGet(s.limiters.probes.limitAPI(s.alive))})
 }

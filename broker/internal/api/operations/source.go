@@ -34,6 +34,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 )
 
 // answerTime is the timeout for querying a group's loop. A healthy loop answers in microseconds. If
@@ -77,6 +78,7 @@ type Components struct {
 	Messages    *backlog.Store
 	// The handlers call these jobs themselves: see httpserver.Jobs.
 	Links      *links.Engine
+	Traces     *tracing.Service
 	Migrations *migration.Service
 	Backups    *backups.Store
 }

@@ -31,6 +31,10 @@ func (p *plan) planParameters(d *File) error {
 			p.skip(at, "a move of messages is not a definition")
 			return nil
 		}
+		if one.Component == topology.TraceComponent {
+			p.skip(at, "a trace is not a definition")
+			return nil
+		}
 		if one.Component == topology.MigrationComponent {
 			p.skip(at, "a migration is not a definition")
 			return nil

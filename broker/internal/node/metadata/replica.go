@@ -206,6 +206,9 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if fx.DevicesChanged {
 		r.store.devicesChanged(fx.FormerHolders, false)
 	}
+	if fx.TracesChanged || len(fx.VhostsDeleted) > 0 {
+		r.store.tracesChanged()
+	}
 	if fx.LimitsChanged {
 		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
@@ -346,6 +349,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.store.Observer.OnDeleted(nil, nil)
 	r.store.Observer.OnQueuesDeleted(deleted)
 	r.store.devicesChanged(nil, true)
+	r.store.tracesChanged()
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }
 

@@ -77,6 +77,7 @@ type Store struct {
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating     chan struct{}
 	devicesWatcher atomic.Pointer[DevicesWatcher]
+	tracesWatcher  atomic.Pointer[func()]
 }
 
 // New returns a store with the given initial state. The caller must run the store's loop.

@@ -156,7 +156,7 @@ export function Field({
   list?: string;
   set: (value: string) => void;
   value: string;
-  type?: "text" | "password";
+  type?: "text" | "password" | "datetime-local";
   required?: boolean;
   maxLength?: number;
   placeholder?: string;

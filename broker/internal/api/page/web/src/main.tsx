@@ -15,6 +15,8 @@ import { Exchange, Exchanges } from "./views/exchanges";
 import { Links } from "./views/links";
 import { Queue } from "./views/queue";
 import { Queues } from "./views/queues";
+import { Stories } from "./views/stories";
+import { Traces } from "./views/traces";
 
 function Shown({ route }: { route: Route }) {
   const [first, second] = route.path;
@@ -33,6 +35,8 @@ function Shown({ route }: { route: Route }) {
       );
     case "exchanges":
       return second === undefined ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
+    case "traces":
+      return second === undefined ? <Traces /> : <Stories key={key} route={route} />;
     case "links":
     case "shovels":
     case "dynamic-shovels":
@@ -100,6 +104,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     ["queues", "Queues", here === "queues"],
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
     ["exchanges", "Exchanges", here === "exchanges"],
+    ["traces", "Traces", here === "traces"],
     ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
   ];
   if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster" || here === "nodes"]);

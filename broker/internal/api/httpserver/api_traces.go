@@ -1,0 +1,156 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// A trace costs the whole vhost some speed and disk, so only those who may set its policies can start or change one.
+// All users of the vhost may search it, each with their own permissions. The path is not "traces", because
+// RabbitMQ's plugin for trace files gives that path another meaning.
+
+const (
+	defaultStories = 20
+	searchTime     = 40 * time.Second
+)
+
+func (s *Server) traceRoutes() []route {
+	change := func(did string, f traceChange) handler { return s.only(policymaking, s.changeTrace(did, f)) }
+	list := onGet(s.limiters.reads.limitAPI(unlessUnchecked(s.listTraces)))
+	return []route{
+		{"message-traces", managing, list},
+		{"message-traces/*", managing, list},
+		{"message-traces/*/*", managing, managed(s.limiters.reads.limitAPI(s.getTrace),
+			s.limiters.imports.limitAPI(change("trace started over http", startTrace)), change("trace deleted over http", deleteTrace))},
+		{"message-traces/*/*/stop", managing, onPost(change("trace stopped over http", stopTrace))},
+		{"message-traces/*/*/extend", policymaking, onPost(s.extendTrace)},
+		{"message-traces/*/*/stories", managing, onGet(s.limiters.searches.limitAPI(s.searchTrace))},
+	}
+}
+
+// tracesOf returns the service, or nil if it has written an error response.
+func (s *Server) tracesOf(w http.ResponseWriter, r *http.Request, args []string) *tracing.Service {
+	if !s.checkPath(w, r, args) {
+		return nil
+	}
+	jobs, err := s.servingJobs()
+	if err != nil {
+		writeFailure(w, err)
+	}
+	return jobs.Traces
+}
+
+func (s *Server) listTraces(w http.ResponseWriter, r *http.Request, args []string) {
+	if service := s.tracesOf(w, r, args); service != nil {
+		mayAccess := viewerOf(r).cachedMayAccess()
+		list := filter(service.List(), func(t *apitypes.Trace) bool { return inPath(args, t.Vhost) && mayAccess(t.Vhost) })
+		writeList(w, r, list, func(t *apitypes.Trace) string { return t.Name }, itself)
+	}
+}
+
+func (s *Server) getTrace(w http.ResponseWriter, r *http.Request, args []string) {
+	if service := s.tracesOf(w, r, args); service != nil {
+		t, err := service.Get(args[0], args[1])
+		writeResult(w, err, t)
+	}
+}
+
+// traceChange changes the trace that a request names.
+type traceChange func(context.Context, *tracing.Service, *apitypes.Trace) error
+
+func startTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trace) error {
+	return service.Start(ctx, t.Vhost, t.Name, t.User, t.TraceRequest)
+}
+
+func stopTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trace) error {
+	return service.Stop(ctx, t.Vhost, t.Name)
+}
+
+func deleteTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trace) error {
+	return service.Delete(ctx, t.Vhost, t.Name)
+}
+
+func (s *Server) changeTrace(did string, f traceChange) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
+		t := apitypes.Trace{Vhost: args[0], Name: args[1], User: cmp.Or(viewerOf(r).name, topology.Operator)}
+		if service := s.tracesOf(w, r, args); service != nil && decode(w, r, &t.TraceRequest) {
+			s.change(w, r, did, t.Name, func(r *http.Request) (bool, error) {
+				return r.Method == http.MethodPut, f(r.Context(), service, &t)
+			})
+		}
+	}
+}
+
+// extendTrace logs nothing, because the follower of a live trace calls it again and again.
+func (s *Server) extendTrace(w http.ResponseWriter, r *http.Request, args []string) {
+	var body apitypes.TraceRequest
+	service := s.tracesOf(w, r, args)
+	if service == nil || !decode(w, r, &body) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	if err := service.Extend(ctx, args[0], args[1], body.ForSeconds); err != nil {
+		writeFailure(w, err)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+func (s *Server) searchTrace(w http.ResponseWriter, r *http.Request, args []string) {
+	service := s.tracesOf(w, r, args)
+	if service == nil {
+		return
+	}
+	query, problem := parseTraceQuery(r.URL.Query())
+	if !checkValid(w, problem) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), searchTime)
+	defer cancel()
+	check := func(login.Question) error { return nil } // The local operator has all rights.
+	if id := viewerOf(r).id; id != nil {
+		check = func(q login.Question) error { return id.Check(ctx, q) }
+	}
+	if err := check(login.Question{Vhost: args[0]}); err != nil { // An administrator without permissions would find nothing.
+		writeFailure(w, err)
+		return
+	}
+	found, err := service.Search(ctx, args[0], args[1], query, tracing.Viewer{Check: check, Owns: viewerOf(r).owns})
+	for i := range found.Stories {
+		if story := &found.Stories[i]; story.Payload != "" {
+			story.Payload, story.Encoding = payloadView([]byte(story.Payload), story.Size)
+		}
+	}
+	writeResult(w, err, found)
+}
+
+func parseTraceQuery(v url.Values) (q tracing.Query, problem string) {
+	number := func(name string, bits int) uint64 {
+		n, err := strconv.ParseUint(cmp.Or(v.Get(name), "0"), 10, bits)
+		if err != nil {
+			problem = name + ": want a whole number from 0 on"
+		}
+		return n
+	}
+	q = tracing.Query{
+		TraceFilter: apitypes.TraceFilter{MessageID: v.Get("message_id"), Header: v.Get("header"), Value: v.Get("value"), RoutingKey: v.Get("routing_key")},
+		Kind:        traces.Kind(v.Get("step")), Queue: v.Get("queue"), Since: time.UnixMilli(int64(number("since", 63))),
+		From: number("from", 64), Before: number("before", 64), Recent: v.Get("recent") == "true",
+		Count: cmp.Or(int(number("count", 31)), defaultStories),
+	}
+	if until := number("until", 63); until > 0 {
+		q.Until = time.UnixMilli(int64(until))
+	}
+	return q, problem
+}

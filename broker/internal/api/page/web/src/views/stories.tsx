@@ -1,0 +1,231 @@
+// One trace: the search, and the stories of its messages.
+import { useEffect, useState } from "preact/hooks";
+import { call, Failure, look } from "../api";
+import { useApp } from "../app";
+import { Check, Choice, Failed, Field } from "../form";
+import { count, moment, plural, size } from "../format";
+import { usePoll } from "../poll";
+import { amend, link, type Route } from "../route";
+import { Arguments, Badge, Empty, Loaded, type Tone } from "../ui";
+import { FilterFields, recorded, StopTrace, type Trace, TraceState, type Typed, tracePath, withHeaderSplit } from "./traces";
+
+interface Story {
+  message_id: string;
+  routing_key: string;
+  size: number;
+  headers?: Record<string, string>;
+  payload?: string;
+  payload_encoding?: string;
+  steps: { position: number; time: string; broker: string; kind: string; text: string }[];
+  notes?: string[];
+}
+
+interface Found {
+  stories: Story[];
+  before: number | null;
+  running: boolean;
+  steps: number;
+  bytes: number;
+  removed: number;
+  gaps: { time?: string; text: string }[];
+}
+
+const kinds: Record<string, [string, Tone]> = {
+  published: ["Published", "plain"],
+  unroutable: ["Matched no binding", "bad"],
+  refused: ["Refused", "bad"],
+  delivered: ["Delivered", "plain"],
+  acked: ["Acked", "good"],
+  requeued: ["Requeued", "warn"],
+  rejected: ["Rejected", "warn"],
+  dead_lettered: ["Dead-lettered", "warn"],
+  discarded: ["Discarded", "bad"],
+};
+
+const exact = new Intl.DateTimeFormat(undefined, {
+  month: "short",
+  day: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  fractionalSecondDigits: 3,
+  hourCycle: "h23",
+});
+
+const Told = ({ story: s }: { story: Story }) => (
+  <article class="card story">
+    <header>
+      <h2>{s.message_id || "A message without an id"}</h2>
+      <span class="muted">
+        <code>{s.routing_key}</code> {size(s.size)}
+      </span>
+    </header>
+    <ol>
+      {s.steps.map((step) => (
+        <li key={step.position}>
+          <span class="when muted">
+            {exact.format(new Date(step.time))} {step.broker}
+          </span>
+          <span class="kind">
+            <Badge tone={kinds[step.kind]?.[1]}>{kinds[step.kind]?.[0] ?? step.kind}</Badge>
+          </span>
+          <span class="sentence">{step.text}</span>
+        </li>
+      ))}
+    </ol>
+    {s.notes && <p>{s.notes.join(" ")}</p>}
+    {(s.headers || s.payload) && (
+      <details class="body">
+        <summary>
+          {s.payload ? "Headers and body" : "Headers"}
+          {s.payload_encoding === "base64" && " (in base64)"}
+        </summary>
+        <Arguments table={s.headers} none="no headers" />
+        {s.payload && <pre>{s.payload}</pre>}
+      </details>
+    )}
+  </article>
+);
+
+/** useSearch searches once for each round, because that may read the whole trace. It repeats only to follow. */
+function useSearch(path: string, follows: boolean, round: number) {
+  const [state, set] = useState<{ found?: Found; failure?: string }>({});
+  useEffect(() => {
+    const ending = new AbortController();
+    let timer = 0;
+    const ask = async () => {
+      let goesOn = follows;
+      try {
+        if (!follows || !document.hidden) {
+          const found = (await look<Found>(path, ending.signal)).data;
+          goesOn &&= found.running;
+          if (!ending.signal.aborted) set({ found });
+        }
+      } catch (e) {
+        if (e instanceof Failure && e.status === 404) goesOn = false;
+        if (!ending.signal.aborted) set((before) => ({ ...before, failure: (e as Error).message }));
+      }
+      if (goesOn && !ending.signal.aborted) timer = window.setTimeout(ask, 1500);
+    };
+    set({});
+    ask();
+    return () => {
+      ending.abort();
+      clearTimeout(timer);
+    };
+  }, [path, follows, round]);
+  return state;
+}
+
+function Conditions({ given, search }: { given: Typed; search: (typed: Typed) => void }) {
+  const [typed, type] = useState(given);
+  const stored = JSON.stringify(given);
+  useEffect(() => type(JSON.parse(stored)), [stored]); // The Back button changes the conditions too.
+  const bound = (key: string) => ({ value: typed[key] ?? "", set: (v: string) => type({ ...typed, [key]: v }) });
+  const options = Object.entries(kinds).map(([kind, [text]]): [string, string] => [kind, text]);
+  return (
+    <form
+      class="bar end conditions"
+      onSubmit={(e) => {
+        e.preventDefault();
+        search(typed);
+      }}
+    >
+      <FilterFields typed={typed} set={type} />
+      <Choice label="What happened" options={[["", "Anything"], ...options]} {...bound("step")} />
+      <Field label="Queue" {...bound("queue")} />
+      <Field label="From" type="datetime-local" {...bound("since")} />
+      <Field label="Until" type="datetime-local" {...bound("until")} />
+      <button type="submit" class="main">
+        Search
+      </button>
+    </form>
+  );
+}
+
+const Results = ({ found, follows }: { found: Found; follows: boolean }) => (
+  <>
+    {found.gaps.map((gap) => (
+      <p key={gap.text} class="notice">
+        <b>Gap{gap.time && ` before ${moment(gap.time)}`}:</b> {gap.text}
+      </p>
+    ))}
+    {found.stories.map((story) => (
+      <Told key={story.steps[0]?.position} story={story} />
+    ))}
+    {found.stories.length === 0 && found.before === null && (
+      <Empty title={follows && found.running ? "Waiting for messages…" : "No message matches."}>
+        You see only the steps in queues that you may read.
+      </Empty>
+    )}
+    <div class="bar">
+      <span class="muted">
+        The trace holds {plural(found.steps, "step")} in {size(found.bytes)}.
+        {found.removed > 0 && ` Its limits have removed ${count(found.removed)} older ones.`}
+      </span>
+      {found.before !== null && (
+        <button type="button" onClick={() => amend({ before: String(found.before), follow: "false" }, true)}>
+          Older messages
+        </button>
+      )}
+    </div>
+  </>
+);
+
+const conditions = ["message_id", "header", "routing_key", "step", "queue", "since", "until"];
+const milliseconds = (time?: string): string => (time ? String(new Date(time).getTime()) : "");
+
+export function Stories({ route: { path: parts, query } }: { route: Route }) {
+  const [, vhost = "", name = ""] = parts;
+  const path = tracePath({ vhost, name });
+  const poll = usePoll<Trace>(path);
+  const { makesPolicies } = useApp().rights;
+  const extending = query.has("live") && makesPolicies && poll.data?.running;
+  useEffect(() => {
+    if (!extending) return;
+    const extend = () => call("POST", `${path}/extend`).catch(() => {}); // The view shows if the trace ends.
+    extend();
+    const timer = setInterval(extend, 20_000);
+    return () => clearInterval(timer);
+  }, [path, extending]);
+  const given = Object.fromEntries(conditions.map((key) => [key, query.get(key) ?? ""]));
+  const follows = (query.get("follow") ?? query.get("live")) === "true";
+  const wanted = new URLSearchParams({
+    ...withHeaderSplit(given),
+    since: milliseconds(given.since),
+    until: milliseconds(given.until),
+    before: query.get("before") ?? "",
+    recent: String(follows),
+  });
+  const [round, setRound] = useState(0);
+  const { found, failure } = useSearch(`${path}/stories?${wanted}`, follows, round);
+  const search = (typed: Typed) => {
+    const shown = location.hash;
+    amend({ ...typed, before: "", follow: "false" }, true);
+    if (location.hash === shown) setRound(round + 1);
+  };
+  return (
+    <Loaded poll={poll}>
+      {(trace) => (
+        <>
+          <div class="bar">
+            <h1>
+              <a href={link(["traces"])}>Traces</a> / {name}
+            </h1>
+            <span class="muted">{recorded(trace)}</span>
+            {extending ? <Badge tone="good">recording while this view is open</Badge> : <TraceState trace={trace} />}
+            {trace.running && (
+              <div class="tools">
+                <Check label="Follow" value={follows} set={(on) => amend({ follow: String(on), before: "" })} />
+                {makesPolicies && <StopTrace trace={trace} done={poll.again} />}
+              </div>
+            )}
+          </div>
+          <Conditions given={given} search={search} />
+          <Failed why={failure ?? ""} />
+          {found ? <Results found={found} follows={follows} /> : !failure && <p class="muted">Searching…</p>}
+        </>
+      )}
+    </Loaded>
+  );
+}

@@ -1,0 +1,15 @@
+// Package tracing runs the traces that users start, and tells the stories of their messages.
+//
+//	definition.go   a trace is a hidden parameter in the topology, which names a hidden stream
+//	service.go      each broker follows the definitions; the topology's leader ends and deletes those that are due
+//	recorder.go     each broker appends the steps that it observes to the stream
+//	record.go       the stored form of a step
+//	search.go       finds the steps of some messages among millions, in bounded memory
+//	rights.go       decides which of them a viewer may see
+//	weave.go        puts them into causal order
+//	words.go        turns them into sentences
+//
+// A live trace is an ordinary one with a short life, which its follower extends. Only the leader's clock ends a
+// trace, so all brokers record for the same time. Each trace has a stream with a new name, so a late step or a late
+// deletion can't reach a later trace of the same name.
+package tracing

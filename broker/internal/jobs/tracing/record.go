@@ -1,0 +1,133 @@
+package tracing
+
+import (
+	"encoding/binary"
+	"errors"
+	"iter"
+	"math"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// A record is the body of one message in a trace's stream. Numbers are uvarints, and texts begin with their length.
+//
+//	fingerprint    8 bytes; 0 in a mark
+//	numbers        time in Unix nanoseconds, size, number, more queues
+//	flags          redelivered
+//	texts          those of textsOf
+//	two lists      exchanges and queues: a count, and texts
+//	headers        one text, which holds a text for each name and each value
+//	body           one text
+//
+// A later release may append fields.
+
+// Marks are records that describe no message.
+const (
+	gapReport     traces.Kind = "gap"   // only carries emit.GapHeader
+	brokerStarted traces.Kind = "start" // the broker's former process may have lost steps
+)
+
+// maxHeaders bounds the recorded headers of a step, in bytes.
+const maxHeaders = 4096
+
+var errMalformed = errors.New("malformed step in a trace")
+
+// record is a step as it is read from the stream.
+type record struct {
+	traces.Step
+	headers  []byte
+	position uint64
+	bytes    int // without the body
+}
+
+func textsOf(s *traces.Step) [13]*string {
+	return [...]*string{
+		(*string)(&s.Kind), (*string)(&s.Reason), &s.Detail, &s.Broker, &s.MessageID, &s.Exchange, &s.RoutingKey, &s.Queue,
+		&s.User, &s.Connection, &s.Protocol, &s.Consumer, &s.FirstKey,
+	}
+}
+
+func appendRecord(dst []byte, s *traces.Step) []byte {
+	dst = binary.LittleEndian.AppendUint64(dst, s.Fingerprint)
+	for _, n := range [...]uint64{uint64(s.Time.UnixNano()), uint64(s.Size), s.Number, uint64(s.MoreQueues)} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	dst = varint.AppendFlags(dst, s.Redelivered)
+	for _, text := range textsOf(s) {
+		dst = varint.AppendBytes(dst, *text)
+	}
+	for _, names := range [...][]string{s.Exchanges, s.Queues} {
+		dst = binary.AppendUvarint(dst, uint64(len(names)))
+		for _, name := range names {
+			dst = varint.AppendBytes(dst, name)
+		}
+	}
+	headers, _ := amqp.RawProperties(s.Properties).Headers()
+	var scratch [256]byte
+	dst = varint.AppendBytes(dst, appendHeaders(scratch[:0], headers))
+	return varint.AppendBytes(dst, s.Body)
+}
+
+// appendHeaders appends the headers as text. A long value, a table and a list are left empty.
+func appendHeaders(dst []byte, headers amqp.RawTable) []byte {
+	for len(dst) < maxHeaders {
+		name, field, rest, ok := headers.Cut()
+		if !ok {
+			break
+		}
+		value, _ := field.AsText()
+		if len(value) > maxText {
+			value = nil
+		}
+		dst = varint.AppendBytes(varint.AppendBytes(dst, name), value)
+		headers = rest
+	}
+	return dst
+}
+
+// fingerprintOf reads only the fingerprint of a record.
+func fingerprintOf(encoded []byte) uint64 {
+	in := varint.NewReader(encoded)
+	return in.Uint64()
+}
+
+// parse reads a record. The headers and the body stay parts of encoded.
+func (r *record) parse(position uint64, encoded []byte) error {
+	in := varint.NewReader(encoded)
+	*r = record{position: position}
+	r.Fingerprint = in.Uint64()
+	r.Time = time.Unix(0, int64(in.Uvarint())).UTC()
+	r.Size = int(in.AtMost(math.MaxInt32))
+	r.Number = in.Uvarint()
+	r.MoreQueues = int(in.AtMost(math.MaxInt32))
+	in.Flags(&r.Redelivered)
+	for _, text := range textsOf(&r.Step) {
+		*text = in.Text()
+	}
+	for _, names := range [...]*[]string{&r.Exchanges, &r.Queues} {
+		for range in.Count(1) {
+			*names = append(*names, in.Text())
+		}
+	}
+	r.headers = in.Bytes()
+	r.bytes = in.Offset()
+	r.Body = in.Bytes()
+	return in.Err(errMalformed)
+}
+
+func (r *record) isMark() bool { return r.Kind == gapReport || r.Kind == brokerStarted }
+
+// allHeaders yields the names and values of the headers.
+func (r *record) allHeaders() iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for in := varint.NewReader(r.headers); in.Len() > 0; {
+			name, value := in.Bytes(), in.Bytes()
+			if in.Failed() || !yield(name, value) {
+				return
+			}
+		}
+	}
+}

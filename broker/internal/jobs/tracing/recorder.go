@@ -1,0 +1,58 @@
+package tracing
+
+import (
+	"bytes"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// maxWaiting bounds the steps of one trace that wait for its stream, in bytes.
+const maxWaiting = 4 << 20
+
+// recorder is the traces.Sink of one trace. Each has its own publisher, so that a busy trace tears no gaps into another.
+type recorder struct {
+	broker    string
+	to        emit.Destination
+	publisher *emit.Publisher
+	dropped   atomic.Bool // since the last call of reportGap
+}
+
+func newRecorder(broker string, d *definition, c emit.Config) *recorder {
+	r := &recorder{broker: broker, to: emit.Destination{Vhost: d.Vhost, Queue: d.Stream}}
+	count := c.OnDropped
+	c.MaxBytes = maxWaiting
+	c.OnDropped = func(n uint64) {
+		count(n)
+		r.dropped.Store(true)
+	}
+	r.publisher = emit.New(c)
+	return r
+}
+
+// Take implements traces.Sink.
+func (r *recorder) Take(step traces.Step) {
+	var scratch [512]byte
+	if r.publisher.HasRoom(len(scratch) + len(step.Body)) {
+		r.publisher.Publish(emit.Message{To: r.to, Body: bytes.Clone(appendRecord(scratch[:0], &step))})
+	} else {
+		r.Missed(1)
+	}
+}
+
+// Missed implements traces.Sink.
+func (r *recorder) Missed(n uint64) { r.publisher.Skip(r.to, n) }
+
+// reportGap stores the number of dropped steps. The next step would carry it, but there may be none.
+func (r *recorder) reportGap() {
+	if r.dropped.Swap(false) {
+		r.mark(gapReport)
+	}
+}
+
+func (r *recorder) mark(kind traces.Kind) {
+	step := traces.Step{Time: time.Now(), Broker: r.broker, Kind: kind}
+	r.publisher.Publish(emit.Message{To: r.to, Body: appendRecord(nil, &step), Urgent: true})
+}

@@ -1,0 +1,71 @@
+package tracing
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// maxAnswers bounds the answers that a search remembers.
+const maxAnswers = 10_000
+
+// Viewer holds the rights of the user who searches.
+type Viewer struct {
+	// Check is login.Identity.Check.
+	Check func(login.Question) error
+	// Owns reports whether the viewer may see a user's connections.
+	Owns func(user string) bool
+}
+
+// rights decides what one search may show. A search never matches a step that it may not show, so its
+// result reveals nothing about such a step.
+type rights struct {
+	Viewer
+	vhost   string
+	answers map[login.Question]bool
+	err     error // a backend has not answered, so the search must fail
+}
+
+func (v *rights) mayRead(q login.Question) bool {
+	q.Vhost, q.Action = v.vhost, topology.Read
+	if may, known := v.answers[q]; known || v.err != nil {
+		return may
+	}
+	err := v.Check(q)
+	if !errors.Is(err, apitypes.ErrForbidden) {
+		v.err = err
+	}
+	if v.answers == nil || len(v.answers) >= maxAnswers {
+		v.answers = map[login.Question]bool{}
+	}
+	v.answers[q] = err == nil
+	return err == nil
+}
+
+func (v *rights) mayReadQueue(name string) bool {
+	return name != "" && v.mayRead(login.Question{Kind: topology.QueueKind, Name: name})
+}
+
+func (v *rights) mayBind(exchange, key string) bool {
+	return exchange != "" && v.mayRead(login.Question{Kind: topology.ExchangeKind, Name: exchange}) &&
+		v.mayRead(login.Question{Kind: topology.ExchangeKind, Name: exchange, Topic: true, Key: key})
+}
+
+func (r *record) hasQueue() bool { return r.Queue != "" || len(r.Queues) > 0 }
+
+// maySeeBody needs one of the step's queues. If the message has reached none, it needs the firehose.
+func (v *rights) maySeeBody(r *record) bool {
+	if !r.hasQueue() {
+		return v.mayBind(traces.FirehoseExchange, "publish."+r.Exchange)
+	}
+	return v.mayReadQueue(r.Queue) || slices.ContainsFunc(r.Queues, v.mayReadQueue)
+}
+
+// maySee is like maySeeBody, but the exchange is enough for a message that has reached no queue.
+func (v *rights) maySee(r *record) bool {
+	return v.maySeeBody(r) || !r.hasQueue() && v.mayBind(r.Exchange, r.RoutingKey)
+}

@@ -1,0 +1,153 @@
+package tracing
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+const (
+	// tickTime is how late a trace may end, and how late a gap may be reported.
+	tickTime = time.Second
+	tidyTime = 5 * time.Second
+)
+
+// Config holds the parts of the broker that traces need.
+type Config struct {
+	base.Runtime
+	Broker   string // this broker's name
+	Metadata *metadata.Store
+	Bodies   *bodies.Source
+	Tap      *traces.Tap
+	// Publishing configures the publisher of each trace.
+	Publishing emit.Config
+}
+
+// Service is one broker's part in all traces. It has a goroutine only while traces or their streams exist.
+type Service struct {
+	Config
+	mu struct {
+		sync.Mutex
+		traces    []definition
+		streams   []*topology.Queue
+		recorders map[string]*recorder // by stream; those of ended traces may still have a gap to report
+		watches   []traces.Watch
+		ticking   bool
+	}
+}
+
+// New returns a service that records nothing yet.
+func New(c Config) *Service { return &Service{Config: c} }
+
+// Begin makes this broker record for all traces from now on. REQUIRES: the topology has caught up.
+func (s *Service) Begin() {
+	s.Metadata.WatchTraces(s.follow)
+	s.follow()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.mu.recorders {
+		r.mark(brokerStarted)
+	}
+}
+
+// follow adapts the tap to the definitions. It runs on the topology's loop.
+func (s *Service) follow() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Metadata.View(func(state *topology.State) { s.mu.traces, s.mu.streams = definitions(state), state.TraceStreams() })
+	var watches []traces.Watch
+	recorders := map[string]*recorder{}
+	for _, d := range s.mu.traces {
+		r := s.mu.recorders[d.Stream]
+		if r == nil && d.Running && slices.ContainsFunc(s.mu.streams, d.owns) {
+			r = newRecorder(s.Broker, &d, s.Publishing)
+		}
+		if r == nil {
+			continue
+		}
+		recorders[d.Stream] = r
+		if d.Running {
+			watches = append(watches, traces.Watch{Sink: r, Filter: traces.Filter{
+				Vhost: d.Vhost, MessageID: d.MessageID, Header: d.Header, Value: d.Value, RoutingKey: d.RoutingKey, Bodies: d.Bodies,
+			}})
+		}
+	}
+	s.mu.recorders = recorders
+	if !slices.Equal(watches, s.mu.watches) {
+		s.mu.watches = watches
+		s.Tap.Replace(watches)
+	}
+	if !s.mu.ticking && len(s.mu.traces)+len(s.mu.streams) > 0 {
+		s.mu.ticking = s.Spawn(s.run)
+	}
+}
+
+func (d *definition) owns(q *topology.Queue) bool { return q.Name == d.Stream && q.Vhost == d.Vhost }
+
+func (s *Service) run() {
+	failing := false
+	for base.Sleep(s.Context, tickTime) == nil {
+		all, streams := s.tick()
+		if len(all)+len(streams) == 0 {
+			return
+		}
+		if s.Metadata.LeadingTerm() == 0 {
+			continue
+		}
+		err := s.tidy(all, streams)
+		if err != nil && !failing && s.Context.Err() == nil {
+			s.Logger.Warn("can't start, end or delete a trace yet", "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+// tick reports the gaps, and returns the traces and streams. If there are none, the goroutine must end.
+func (s *Service) tick() ([]definition, []*topology.Queue) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.mu.recorders {
+		r.reportGap()
+	}
+	s.mu.ticking = len(s.mu.traces)+len(s.mu.streams) > 0
+	return s.mu.traces, s.mu.streams
+}
+
+// tidy does the work that is due. A former leader may do it too: definitions change by compare-and-set, and a
+// definition is older than its stream, so a stream without one will never get one.
+func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
+	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
+	defer cancel()
+	var errs []error
+	now := time.Now()
+	for _, d := range all {
+		switch {
+		case d.Running && now.After(d.Ends):
+			errs = append(errs, s.Metadata.Record(ctx, topology.AppendUpdateMove(nil, d.stored, d.ended(now))))
+		case now.After(d.Ends.Add(seconds(d.KeepSeconds))):
+			errs = append(errs, s.Metadata.Record(ctx, topology.AppendUpdateMove(nil, d.stored, "")))
+		}
+	}
+	for _, q := range streams {
+		if !slices.ContainsFunc(all, func(d definition) bool { return d.owns(q) }) {
+			_, err := s.Metadata.DeleteQueue(ctx, q, false, false)
+			errs = append(errs, err)
+		}
+	}
+	for _, d := range all {
+		if d.Running && !slices.ContainsFunc(streams, d.owns) { // Its start was interrupted.
+			_, _, err := s.Metadata.DeclareQueue(ctx, d.queue())
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}

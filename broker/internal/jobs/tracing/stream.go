@@ -1,0 +1,109 @@
+package tracing
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// visitor takes one encoded record, and the number of steps that its broker has dropped before it.
+type visitor func(position uint64, encoded []byte, dropped uint64) error
+
+// scanner visits the records with from <= position < before, in order. It may skip those that lack one of the needles.
+type scanner func(from, before uint64, needles [][]byte, visit visitor) error
+
+// Search returns the stories of the newest messages that match. Their payloads are not encoded yet.
+// It may read the whole stream twice.
+func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewer Viewer) (apitypes.Stories, error) {
+	if err := q.check(); err != nil {
+		return apitypes.Stories{}, err
+	}
+	d, err := s.find(vhost, name)
+	if err != nil {
+		return apitypes.Stories{}, err
+	}
+	stream := s.Metadata.Queue(vhost, d.Stream)
+	if stream == nil {
+		return apitypes.Stories{}, errors.New("the trace has recorded nothing, because its stream is not declared yet")
+	}
+	info, err := s.Metadata.Gateways.Get(stream.Group).Stream(ctx, stream.ID, "")
+	if err != nil {
+		return apitypes.Stories{}, fmt.Errorf("can't reach the trace's stream: %w", err)
+	}
+	job := search{Query: q, rights: rights{Viewer: viewer, vhost: vhost}, scan: s.scannerOf(ctx, stream)}
+	found, err := job.run(info.First, info.Next)
+	if err != nil {
+		return apitypes.Stories{}, fmt.Errorf("can't finish the search: %w", err)
+	}
+	found.Running, found.Bytes = d.Running, info.Bytes
+	for broker, since := range base.InKeyOrder(s.Metadata.Unreachable()) {
+		if d.Running || since.Before(d.Ends) {
+			text := fmt.Sprintf("Broker %s can't be reached, so its last steps may be missing.", broker)
+			found.Gaps = append(found.Gaps, apitypes.TraceGap{Broker: broker, Text: text})
+		}
+	}
+	return found, nil
+}
+
+func (s *Service) scannerOf(ctx context.Context, stream *topology.Queue) scanner {
+	var run []byte
+	return func(from, before uint64, needles [][]byte, visit visitor) (err error) {
+		reader := s.Bodies.StreamReader(stream.Group, stream.ID, from, 0)
+		var decoder convert.Decoder
+		for from < before {
+			if err := reader.Await(ctx); err != nil {
+				return err
+			}
+			if run, err = reader.Read(ctx, run); err != nil {
+				return err
+			}
+			if len(run) == 0 { // The steps up to there were removed meanwhile.
+				from = max(from, reader.End())
+			}
+			for c, rest := chunks.Chunk(nil), run; len(rest) > 0 && from < before; from = c.Next() {
+				c, rest = chunks.Split(rest)
+				if !containsAll(c, needles) {
+					continue
+				}
+				for position, stored := range c.Messages(from) {
+					if position >= before || !containsAll(stored, needles) {
+						continue
+					}
+					m := decoder.Decode(stored, -1)
+					if err := visit(position, m.Body, droppedBefore(m.Properties)); err != nil {
+						return err
+					}
+				}
+			}
+		}
+		return nil
+	}
+}
+
+func containsAll(b []byte, needles [][]byte) bool {
+	for _, needle := range needles {
+		if !bytes.Contains(b, needle) {
+			return false
+		}
+	}
+	return true
+}
+
+func droppedBefore(p amqp.RawProperties) uint64 {
+	headers, _ := p.Headers()
+	field, found := headers.Lookup(emit.GapHeader)
+	if !found {
+		return 0
+	}
+	n, _ := field.Integer()
+	return uint64(n)
+}

@@ -1,0 +1,182 @@
+package tracing
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// tell turns a way into its story. All names in sentences are quoted, so they hold no control characters.
+func tell(w *way, viewer *rights) apitypes.Story {
+	first := w.steps[0]
+	story := apitypes.Story{
+		MessageID: first.MessageID, Exchange: first.Exchange, RoutingKey: first.RoutingKey, Size: first.Size,
+		Headers: map[string]string{}, Payload: w.group.body, Notes: notesOf(w, viewer),
+	}
+	for name, value := range first.allHeaders() {
+		story.Headers[string(name)] = string(value)
+	}
+	for _, r := range w.steps {
+		step := r.Step
+		if !viewer.Owns(step.User) {
+			step.Connection = ""
+		}
+		story.Steps = append(story.Steps, apitypes.StoryStep{
+			Position: r.position, Time: step.Time, Broker: step.Broker, Kind: string(step.Kind), Reason: string(step.Reason),
+			Queue: step.Queue, Queues: step.Queues, User: step.User, Connection: step.Connection, Consumer: step.Consumer,
+			Text: sentence(&step),
+		})
+	}
+	return story
+}
+
+func notesOf(w *way, viewer *rights) (notes []string) {
+	var waiting, hidden []string
+	for _, queue := range w.open {
+		if viewer.mayReadQueue(queue) {
+			waiting = append(waiting, queue)
+		} else {
+			hidden = append(hidden, queue)
+		}
+	}
+	if len(waiting) > 0 {
+		notes = append(notes, fmt.Sprintf("It was last seen in %s.", named("queue", waiting, 0)))
+	}
+	if len(hidden) > 0 {
+		notes = append(notes, fmt.Sprintf("You may not read %s, so the steps there are left out.", named("queue", hidden, 0)))
+	}
+	if w.steps[0].Queue != "" {
+		notes = append(notes, "Its publish is not among the steps that were found.")
+	}
+	if w.hasEqual {
+		notes = append(notes, "Other messages are equal to this one, so their steps may be mixed up. Unique message ids prevent that.")
+	}
+	if w.group.omitted > 0 {
+		notes = append(notes, fmt.Sprintf("This message and equal ones have more steps: %d are left out. Search by time to see them.", w.group.omitted))
+	}
+	return notes
+}
+
+func sentence(s *traces.Step) string {
+	switch s.Kind {
+	case traces.Published:
+		return fmt.Sprintf("%s published it to %s. It was routed to %s.", client("User", s), route(s), named("queue", s.Queues, s.MoreQueues))
+	case traces.Unroutable:
+		return fmt.Sprintf("%s published it to %s. %s.", client("User", s), route(s), noRoute(s))
+	case traces.Refused:
+		if s.Queue != "" {
+			return fmt.Sprintf("Queue %q refused it%s.", s.Queue, because(s))
+		}
+		return fmt.Sprintf("The publish by %s to %s was not accepted%s.", client("user", s), route(s), because(s))
+	case traces.Delivered:
+		return delivery(s)
+	case traces.Acked:
+		if s.Reason == traces.NoAck {
+			return fmt.Sprintf("Queue %q counted it as done, because the consumer sends no acks.", s.Queue)
+		}
+		return fmt.Sprintf("User %q acked it in queue %q.", s.User, s.Queue)
+	case traces.Requeued:
+		return fmt.Sprintf("It went back into queue %q%s.", s.Queue, because(s))
+	case traces.Rejected:
+		return fmt.Sprintf("User %q rejected it in queue %q.", s.User, s.Queue)
+	case traces.DeadLettered:
+		return fmt.Sprintf("Queue %q dead-lettered it%s. It went through %s to %s.", s.Queue, because(s), route(s), named("queue", s.Queues, s.MoreQueues))
+	case traces.Discarded:
+		if s.Reason == traces.Moved {
+			return fmt.Sprintf("An operator moved it out of queue %q.", s.Queue)
+		}
+		return fmt.Sprintf("Queue %q discarded it%s.", s.Queue, because(s))
+	}
+	return fmt.Sprintf("It was %s%s.", s.Kind, because(s)) // A later release may know more kinds.
+}
+
+func delivery(s *traces.Step) string {
+	again := ""
+	if s.Redelivered {
+		again = " again"
+	}
+	if s.Consumer == "" {
+		return fmt.Sprintf("Queue %q delivered it%s to %s.", s.Queue, again, client("user", s))
+	}
+	return fmt.Sprintf("Queue %q delivered it%s to consumer %q of %s.", s.Queue, again, s.Consumer, client("user", s))
+}
+
+func noRoute(s *traces.Step) string {
+	cause := "It matched no binding"
+	if s.Exchange == "" {
+		cause = "No queue has that name"
+	}
+	if s.Reason == traces.Returned {
+		return cause + ", so it was returned to the publisher"
+	}
+	return cause + ", so it was dropped"
+}
+
+func client(noun string, s *traces.Step) string {
+	from, _, _ := strings.Cut(s.Connection, " -> ")
+	if from == "" {
+		return fmt.Sprintf("%s %q (%s)", noun, s.User, s.Protocol)
+	}
+	return fmt.Sprintf("%s %q (%s, from %s)", noun, s.User, s.Protocol, from)
+}
+
+func route(s *traces.Step) string {
+	text := fmt.Sprintf("exchange %q", s.Exchange)
+	if s.Exchange == "" {
+		text = "the default exchange"
+	}
+	if len(s.Exchanges) > 0 {
+		text += " (and on to " + named("exchange", s.Exchanges, 0) + ")"
+	}
+	return fmt.Sprintf("%s with the key %q", text, s.RoutingKey)
+}
+
+// named lists the first few names after their noun. more counts further names.
+func named(noun string, names []string, more int) string {
+	const most = 10
+	if len(names) == 0 {
+		return "no " + noun
+	}
+	var words []string
+	for _, name := range names[:min(len(names), most)] {
+		words = append(words, strconv.Quote(name))
+	}
+	if rest := more + len(names) - len(words); rest > 0 {
+		words = append(words, fmt.Sprint(rest, " more"))
+	}
+	last := len(words) - 1
+	if last == 0 {
+		return noun + " " + words[0]
+	}
+	return noun + "s " + strings.Join(words[:last], ", ") + " and " + words[last]
+}
+
+func because(s *traces.Step) (text string) {
+	causes := map[traces.Reason]string{
+		traces.QueueFull:         "the queue was full",
+		traces.Failed:            "of an error",
+		traces.RolledBack:        "its transaction was rolled back",
+		traces.ByConsumer:        "the consumer requeued it",
+		traces.ChannelClosed:     "the consumer's channel closed",
+		traces.ConsumerTimeout:   "the consumer did not answer in time",
+		traces.BrokerLost:        "the consumer's broker was lost",
+		traces.WasRejected:       "it was rejected",
+		traces.Expired:           "it had expired",
+		traces.OverLengthLimit:   "the queue was over its length limit",
+		traces.OverDeliveryLimit: "it had reached the delivery limit",
+		traces.Duplicate:         "it was a duplicate",
+		traces.Purged:            "the queue was purged",
+		traces.QueueDeleted:      "the queue was deleted",
+	}
+	if s.Reason != "" {
+		text = ", because " + cmp.Or(causes[s.Reason], "of "+string(s.Reason))
+	}
+	if s.Detail != "" {
+		text += " (" + s.Detail + ")"
+	}
+	return text
+}

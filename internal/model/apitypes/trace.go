@@ -1,0 +1,87 @@
+package apitypes
+
+import "time"
+
+// TraceFilter selects the messages that meet all its conditions. An empty field is no condition.
+type TraceFilter struct {
+	MessageID string `json:"message_id,omitempty"`
+	// Header names a header that the message must have, and Value is that header as text.
+	Header string `json:"header,omitempty"`
+	Value  string `json:"value,omitempty"`
+	// RoutingKey is a pattern, as in a topic exchange.
+	RoutingKey string `json:"routing_key,omitempty"`
+}
+
+// TraceRequest starts a trace. A number that is 0 selects its default.
+type TraceRequest struct {
+	TraceFilter
+	Bodies      bool  `json:"bodies"`
+	ForSeconds  int64 `json:"for_seconds"`  // how long the trace records
+	KeepSeconds int64 `json:"keep_seconds"` // how long it keeps each step
+	MaxBytes    int64 `json:"max_bytes"`    // of its steps, on each broker that has a copy
+}
+
+// Trace records the steps of messages.
+type Trace struct {
+	Vhost string `json:"vhost"`
+	Name  string `json:"name"`
+	User  string `json:"user"`
+	TraceRequest
+	Running bool      `json:"running"`
+	Started time.Time `json:"started"`
+	Ends    time.Time `json:"ends"` // when it will stop, or has stopped
+}
+
+// Stories is the result of a search in a trace. A position counts the trace's steps from 0 on.
+type Stories struct {
+	Stories []Story `json:"stories"` // newest first
+	// Before continues the search with older steps. It is nil if there are none.
+	Before *uint64 `json:"before"`
+	// End is the position of the next step, from which a follower continues.
+	End     uint64 `json:"end"`
+	Running bool   `json:"running"`
+	// Steps and Bytes are what the trace holds. Removed counts the steps that its bounds have removed.
+	Steps   uint64     `json:"steps"`
+	Bytes   uint64     `json:"bytes"`
+	Removed uint64     `json:"removed"`
+	Gaps    []TraceGap `json:"gaps"`
+}
+
+// TraceGap says that steps of one broker are missing.
+type TraceGap struct {
+	Broker string `json:"broker"`
+	Steps  uint64 `json:"steps"` // 0 if the number is unknown
+	// Time is when the gap was last reported. It is absent while the broker can't be reached.
+	Time time.Time `json:"time,omitzero"`
+	Text string    `json:"text"`
+}
+
+// Story is the way of one message.
+type Story struct {
+	MessageID  string            `json:"message_id"`
+	Exchange   string            `json:"exchange"`
+	RoutingKey string            `json:"routing_key"`
+	Size       int               `json:"size"`
+	Headers    map[string]string `json:"headers,omitempty"`
+	// Payload is the start of the body, if the trace keeps bodies and the viewer may see this one.
+	Payload  string      `json:"payload,omitempty"`
+	Encoding string      `json:"payload_encoding,omitempty"`
+	Steps    []StoryStep `json:"steps"` // each one follows its cause
+	// Notes say where the message was last seen, and what the story lacks.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// StoryStep is one thing that has happened to a message. Package traces describes the fields.
+type StoryStep struct {
+	Position   uint64    `json:"position"`
+	Time       time.Time `json:"time"`
+	Broker     string    `json:"broker"`
+	Kind       string    `json:"kind"`
+	Reason     string    `json:"reason,omitempty"`
+	Queue      string    `json:"queue,omitempty"`
+	Queues     []string  `json:"queues,omitempty"`
+	User       string    `json:"user,omitempty"`
+	Connection string    `json:"connection,omitempty"`
+	Consumer   string    `json:"consumer,omitempty"`
+	Text       string    `json:"text"`
+}
