@@ -1,0 +1,157 @@
+package management
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+const keptTrace = "message-traces/%2f/t"
+
+func tracedOrder(id string) amqp091.Publishing {
+	return amqp091.Publishing{MessageId: id, Headers: amqp091.Table{"customer": "c" + id}, Body: []byte("secret-" + id)}
+}
+
+// awaitStories waits until a search returns stories with these ids and kinds of steps.
+func awaitStories(t *testing.T, c *bt.Cluster, at, as, query, want string) (found apitypes.Stories) {
+	t.Helper()
+	var words []string
+	defer func() { t.Logf("%s finds with %q: %v", as, query, words) }()
+	c.Eventually("the stories "+want, func() bool {
+		found = bt.Decode[apitypes.Stories](t, bt.Request(t, c.Brokers[at], as, "GET", keptTrace+"/stories?"+query, "", 200))
+		words = nil
+		for _, story := range found.Stories {
+			words = append(words, story.MessageID+":")
+			for _, step := range story.Steps {
+				words = append(words, step.Kind)
+			}
+		}
+		return strings.Join(words, " ") == want
+	})
+	return found
+}
+
+func TestAStoryGoesOnAcrossBrokersAndAFailover(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	leader := c.Leader(1)
+	others := c.Others(leader)
+	publisher, consumer := bt.NewClient(t, c.Brokers[others[0]]), bt.NewClient(t, c.Brokers[others[1]])
+	publisher.Declare("dead", nil)
+	publisher.Declare("work", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	publisher.Bind("work", "order.new", "amq.topic")
+	bt.Request(t, c.Brokers[leader], bt.Guest, "PUT", keptTrace, `{"routing_key":"order.#"}`, 201)
+	publisher.PublishAll("amq.topic", "order.new", tracedOrder("1"))
+	publisher.PublishAll("amq.topic", "order.nwe", tracedOrder("2"))
+	publisher.PublishAll("amq.topic", "other", tracedOrder("3"))
+	delivery := <-consumer.Subscribe("work")
+
+	c.Stop(leader)
+	bt.Must(t, delivery.Reject(false))
+	bt.Must(t, (<-publisher.Subscribe("dead")).Ack(false))
+	const whole = "1: published delivered rejected dead_lettered delivered acked"
+	for _, query := range []string{"message_id=1", "header=customer&value=c1", "routing_key=*.new&step=dead_lettered", "queue=dead"} {
+		if story := awaitStories(t, c, others[0], bt.Guest, query, whole).Stories[0]; story.Payload != "" {
+			t.Errorf("the story has the body %q, want none by default", story.Payload)
+		}
+	}
+
+	c.Start(leader)
+	bt.NewClient(t, c.Brokers[leader]).PublishAll("amq.topic", "order.old", tracedOrder("4"))
+	found := awaitStories(t, c, leader, bt.Guest, "step=unroutable", "4: unroutable 2: unroutable")
+	if len(found.Gaps) == 0 || found.Gaps[0].Broker != leader {
+		t.Errorf("the gaps are %+v, want one for the restart of %s", found.Gaps, leader)
+	}
+}
+
+// traceStreamIn finds the name of a trace's stream in a data directory, because no answer reveals it.
+func traceStreamIn(t *testing.T, data string) (name string) {
+	pattern := regexp.MustCompile(`amq\.mirrormq\.trace\.[0-9a-f]{16}`)
+	bt.Must(t, filepath.WalkDir(data, func(path string, _ fs.DirEntry, _ error) error {
+		if f, err := os.Open(path); err == nil {
+			defer f.Close()
+			head := make([]byte, 256<<10)
+			n, _ := f.Read(head) // A directory has no bytes.
+			name = max(name, string(pattern.Find(head[:n])))
+		}
+		return nil
+	}))
+	if name == "" {
+		t.Fatal("the log names no stream of a trace, want one")
+	}
+	return name
+}
+
+func TestATraceShowsOnlyWhatItsViewerMayRead(t *testing.T) {
+	t.Parallel()
+	var data string
+	c := bt.StartCluster(t, 1, bt.Standalone, func(c *broker.Config) { data = c.Data })
+	at := c.Running()[0]
+	b := c.Brokers[at]
+	client := bt.NewClient(t, b)
+	client.Declare("mine", nil)
+	client.Declare("theirs", nil)
+	bt.AddUser(t, b, ".*", ".*", "^(mine|amq.direct)$", "management")
+	bt.Request(t, b, "u:u", "PUT", keptTrace, "", 401)
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"bodies":true}`, 201)
+	bt.Request(t, b, "u:u", "DELETE", keptTrace, "", 401)
+	client.PublishConfirmed("mine", tracedOrder("1"))
+	client.PublishConfirmed("theirs", tracedOrder("2"))
+	client.PublishAll("amq.direct", "", tracedOrder("3"))
+	stream := traceStreamIn(t, data)
+	client.PublishConfirmed(stream, tracedOrder("forged"))
+
+	awaitStories(t, c, at, bt.Guest, "", "forged: unroutable 3: unroutable 2: published 1: published")
+	seen := awaitStories(t, c, at, "u:u", "", "3: unroutable 1: published").Stories
+	if seen[0].Payload != "" || seen[1].Payload != "secret-1" || seen[1].Steps[0].Connection != "" {
+		t.Errorf("u sees %+v, want only the body of message 1, and no connection", seen)
+	}
+
+	if _, err := bt.NewClient(t, b).Consume(stream, "", false, false, false, false, nil); err == nil || err.(*amqp091.Error).Code != 404 {
+		t.Errorf("consuming the stream: got %v, want 404", err)
+	}
+	for _, r := range [][3]string{
+		{"GET", "queues/%2f/" + stream + "/messages"},
+		{"DELETE", "queues/%2f/" + stream},
+		{"POST", "queues/%2f/" + stream + "/get", `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`},
+		{"POST", "bindings/%2f/e/amq.fanout/q/" + stream, "{}"},
+		{"PUT", "moves/%2f/out", `{"queue":"` + stream + `","to":"mine"}`},
+		{"POST", "queues/%2f/mine/messages/move", `{"to":"` + stream + `"}`},
+		{"DELETE", "parameters/mirrormq-trace/%2f/t"},
+	} {
+		bt.Request(t, b, bt.Guest, r[0], r[1], r[2], 404)
+	}
+	bt.Request(t, b, bt.Guest, "PUT", "parameters/mirrormq-trace/%2f/t", `{"value":{}}`, 400)
+	for _, path := range []string{"queues", "bindings", "definitions", "parameters", "message-traces"} {
+		if answer := bt.Request(t, b, bt.Guest, "GET", path, "", 200); strings.Contains(answer, stream) {
+			t.Errorf("%s has the trace's stream, want it hidden: %s", path, answer)
+		}
+	}
+	if saved := bt.BackupOf(t, b, ""); bytes.Contains(saved, []byte(stream)) || !bytes.Contains(saved, []byte("theirs")) {
+		t.Error("want a backup with the queues, and without the trace")
+	}
+}
+
+func TestATraceEndsAndGoesAwayByItself(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 1, bt.Standalone)
+	at := c.Running()[0]
+	b := c.Brokers[at]
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"for_seconds":1,"keep_seconds":1}`, 201)
+	if trace := bt.Get[apitypes.Trace](t, b, keptTrace); trace.Ends.Sub(trace.Started) < time.Second || c.Group(at, 1).Queues != 1 {
+		t.Fatalf("got %+v, want a trace for one second, with a stream", trace)
+	}
+	c.Eventually("the stream is deleted", func() bool { return c.Group(at, 1).Queues == 0 })
+	bt.Request(t, b, bt.Guest, "GET", keptTrace, "", 404)
+}
