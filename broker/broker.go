@@ -112,6 +112,7 @@ func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
 		raft: c.sharedRaft(), counters: new(queuegroup.Counters), registry: metrics.NewRegistry(), earlyTick: make(chan struct{}, 1),
+		tap: traces.Tap{Broker: c.Name, Now: c.Clock},
 	}
 }
 

@@ -98,6 +98,9 @@ func (b events) OnPolicies(queues []*topology.Queue) {
 	}
 }
 
+// OnTracing turns the firehoses on and off.
+func (b events) OnTracing(vhosts []string) { b.tap.SetFirehoses(vhosts) }
+
 // OnMembers applies a change of the cluster's members, which may add queue groups.
 func (b events) OnMembers(m *topology.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.

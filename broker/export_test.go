@@ -27,6 +27,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -57,6 +58,8 @@ func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
 func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
 func (b *Broker) WhyFailed() error                  { return b.life.Failure() }
 func (b *Broker) CheckpointNow()                    { b.checkpointNow() }
+
+func (b *Broker) Tap() *traces.Tap { return &b.tap }
 
 // AMQPConfig returns the whole configuration of the server of AMQP 0-9-1.
 func (b *Broker) AMQPConfig() amqp091server.Config {

@@ -161,6 +161,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	}
 	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
+	c.Tap, c.Spawn = &b.tap, b.life.Spawn
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {
 		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.Groups(), 1)) }
@@ -173,7 +174,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 func (b *Broker) newDeadLetters() *deadletter.Worker {
 	return deadletter.New(deadletter.Config{
 		View: b.metadata.View, Refresh: b.metadata.Refresh, MayLag: b.metadata.MayLag, Gateway: b.gateways.Get,
-		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.config.Clock, Logger: b.logger,
+		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.config.Clock, Logger: b.logger, Tap: &b.tap,
 	})
 }
 

@@ -147,8 +147,9 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	}
 	service := messaging.New(b.metadata, b.messagingConfig(limits, machine.Memory()))
 	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of copies.
-	b.metadata.View(func(*topology.State) {
+	b.metadata.View(func(s *topology.State) {
 		b.messaging = service
+		b.tap.SetFirehoses(s.TracingVhosts())
 		service.SetCopies(b.layout.PresentCopies())
 	})
 	b.startServers(set, limits)

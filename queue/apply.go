@@ -140,6 +140,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 	switch op.Kind {
 	case Settle:
 		fx.forgetOwnDeadLetters()
+		fx.Losses.settling(q, op.Ranges)
 		before, length := totals{uint64(q.messages.live), q.bodyBytes}, q.length()
 		for _, r := range op.Ranges {
 			m.remove(q, uint64(r.First), uint64(r.Last), fx)
@@ -220,14 +221,17 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			}
 		case q.hasTracked(op) || m.hasPublish(q, op):
 			fx.Duplicates++
+			fx.Losses.turnedAway(m, q.id, op, figures.Duplicate)
 		case q.deduplicates(op) && m.isDuplicate(q, op):
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
+			fx.Losses.turnedAway(m, q.id, op, figures.Duplicate)
 		case q.settings.Refuses() && q.full(m.enqueuedBodySize(op)):
 			refused = true
 			m.overflow(q, op, fx)
 		case none:
 		case op.Sequence > 0 && q.hadPublish(op):
 			fx.Duplicates++
+			fx.Losses.turnedAway(m, q.id, op, figures.Duplicate)
 		default:
 			m.track(q, op)
 			m.put(q, op, 0, fx)
@@ -375,7 +379,10 @@ func (m *Machine) create(ordinal int, q *queueState, op *Op, fx *Effects) error 
 func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 	before := q.length()
 	except := fx.keep(op.Ranges)
-	eachGap(except, op.UpTo, func(r entry.Range) { m.remove(q, uint64(r.First), uint64(r.Last), fx) })
+	eachGap(except, op.UpTo, func(r entry.Range) {
+		fx.Losses.purging(q, r, false)
+		m.remove(q, uint64(r.First), uint64(r.Last), fx)
+	})
 	fx.Purged = append(fx.Purged, Purged{q.id, op.UpTo, except})
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: Purge, N: before - q.length()})
 	fx.noteRemoved(q.id, figures.Purged, before-q.length())
@@ -399,6 +406,7 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 		return
 	}
 	fx.noteRemoved(q.id, figures.Purged, result.N)
+	fx.Losses.purging(q, entry.Range{Last: math.MaxUint64}, true)
 	m.removeQueue(q, fx)
 	fx.ops = append(fx.ops, result)
 }

@@ -38,6 +38,8 @@ type Effects struct {
 	// Removed counts the messages that were purged, deleted with their queue, or refused. Dispatcher.Applied
 	// adds the settled messages, because only the leader knows their reasons.
 	Removed []Removed
+	// Losses is nil unless the caller sets it. Reset keeps it.
+	Losses *Losses
 	// Paused lists messages that may have begun a pause for a delayed retry. Unpaused lists messages
 	// whose pauses may have ended.
 	Paused   []PausedMessages
@@ -173,7 +175,7 @@ func (fx *Effects) Reset() {
 	const keep = 1 << 16
 	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Relocated) > keep ||
 		cap(fx.Deduplicated) > keep || cap(fx.Removed) > keep {
-		*fx = Effects{ListPut: fx.ListPut}
+		*fx = Effects{ListPut: fx.ListPut, Losses: fx.Losses}
 		return
 	}
 	fx.Results, fx.Touched, fx.Enqueued = fx.Results[:0], fx.Touched[:0], false

@@ -158,6 +158,7 @@ func (q *queueState) drop(r entry.Range) {
 func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 	if q.settings.Overflow != RejectPublishDLX {
 		fx.noteRemoved(q.id, figures.Refused, 1)
+		fx.Losses.turnedAway(m, q.id, op, figures.Refused)
 		return false
 	}
 	m.put(q, op, droppedCount, fx)

@@ -183,6 +183,7 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 		p.refuse(ordinal, op, fx)
 	default:
 		fx.Duplicates++
+		fx.Losses.repeated(m, op)
 	}
 	return false
 }

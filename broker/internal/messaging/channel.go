@@ -70,6 +70,8 @@ type Channel struct {
 	published     atomic.Uint64 // counts the publishes in confirm mode, so it equals the tag of the last one
 	failedPublish atomic.Bool   // set before the nack of a publish that no queue has refused: see HasFailedPublish
 
+	traces atomic.Pointer[channelTraces] // nil until a message matches a trace
+
 	released bool          // guarded by the mutex of the connection's channelSet
 	out      channelOutput // guarded by the outbox's mutex
 }
@@ -157,6 +159,7 @@ func (ch *Channel) release(done func()) {
 	}
 	failed := ch.failedDeliveries()
 	ch.unacked.drop()
+	ch.traceClose()
 	groups := ch.groups
 	ch.dropTransaction()
 	ch.groups, ch.channelQueues = nil, nil

@@ -128,6 +128,9 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 
 // add appends a message to the list for its outcome.
 func (s *channelQueue) add(message entry.MessageID, to Outcome) {
+	if s.channel.hasTracedDeliveries() {
+		s.traceOutcome(message, to)
+	}
 	if !s.get {
 		s.channel.freed++
 	}

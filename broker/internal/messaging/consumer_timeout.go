@@ -112,6 +112,7 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 // takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.
 func (ch *Channel) takeBack(of subscription) {
 	for from, ranges := range ch.unacked.expire(of) { // After a relocation, the messages are in two groups.
+		from.traceTimeout(ranges)
 		from.buffer.group.Submit(&gateway.Submission{
 			Ops: queue.AppendReturn(raftgroup.TakeOps(), of.queue, queue.TimedOut, ranges), NoTimeout: true,
 			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},

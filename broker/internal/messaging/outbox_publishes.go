@@ -155,6 +155,7 @@ func (o *outbox) failPublish(ch *Channel, tag uint64) {
 // are encoded only when the writer takes them, so that one can cover as many publishes as possible.
 // REQUIRES: mu held.
 func (o *outbox) putConfirms(ch *Channel, first, last uint64, nack bool) {
+	ch.traceConfirms(first, last, nack)
 	c := &ch.out.confirms
 	c.total += last - first + 1
 	if !nack {

@@ -95,6 +95,7 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c.submitter.flushFreedKeys()
 	r, err := ch.findRoute(exchange, key)
 	if err != nil {
+		ch.traceRefusal(exchange, key, nil, err)
 		return err
 	}
 	in := &ch.incoming
@@ -127,7 +128,16 @@ func (ch *Channel) SetProperties(properties amqp.RawProperties, size uint64) err
 }
 
 // SetPropertiesWith is like SetProperties, for a message that has entry.Content.Sections.
-func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []byte, size uint64) (err error) {
+func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []byte, size uint64) error {
+	r := ch.incoming.route
+	err := ch.takeProperties(properties, sections, size)
+	if err != nil {
+		ch.traceRefusal(r.exchange, r.key, properties, err)
+	}
+	return err
+}
+
+func (ch *Channel) takeProperties(properties amqp.RawProperties, sections []byte, size uint64) (err error) {
 	in, c := &ch.incoming, ch.conn
 	if size > uint64(c.service.config.MaxMessageSize) {
 		return amqp.PreconditionFailed("message size %d is larger than configured max size %d", size, c.service.config.MaxMessageSize)
@@ -225,7 +235,7 @@ func (ch *Channel) assemble() {
 		in.large = int(in.size)
 	}
 	switch {
-	case len(in.route.targets) == 0 && !in.mandatory:
+	case len(in.route.targets) == 0 && !in.mandatory && ch.scope() == nil:
 		// The message will be counted and dropped, so its body is not needed.
 	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx && !in.blind:
 		in.target = &in.route.targets[0]
@@ -263,6 +273,9 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	defer ch.endContent()
 	c.tally.published(ch, r, in.size)
 	tag := ch.nextTag()
+	if c.service.isTapped() {
+		ch.tracePublish(r, tag, properties, body)
+	}
 	if in.blind && ch.mode.Load() == modePlain {
 		c.publisher.noteBlind() // It is delivered all the same.
 	}
@@ -323,6 +336,9 @@ func (ch *Channel) enqueueAssembled() {
 	named := in.named
 	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.link)
 	c.tally.published(ch, in.route, in.size)
+	if c.service.isTapped() {
+		ch.tracePublish(in.route, tag, in.properties, ops[len(ops)-int(in.size):])
+	}
 	ch.endContent()
 	if len(ops) < ownSubmissionBytes {
 		b.prepare(tag != 0, quorum, delayed, len(ops))

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -57,6 +58,9 @@ type Config struct {
 	CatchUp func(context.Context) error
 	// Enqueues returns a number that grows while the broker's copies of queues get messages.
 	Enqueues func() uint64
+	// Tap holds the traces, and may be nil. Firehose publishes a copy; it neither blocks nor keeps the bytes.
+	Tap      *traces.Tap
+	Firehose func(traces.Copy)
 	// Unique maps n to a number that no other broker of the cluster uses.
 	Unique func(n uint64) uint64
 	// CallContext bounds how long a request may wait for other brokers. The context's cause

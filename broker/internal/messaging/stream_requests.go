@@ -93,7 +93,11 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 	} else {
 		b.addOp(func(ops []byte) []byte { return queue.AppendClaimedToStream(ops, q.ID, p.Name, p.claim, entries) })
 	}
-	b.confirmTo(ch, ch.nextTag(), true, nil)
+	tag := ch.nextTag()
+	if c.service.isTapped() {
+		ch.traceAppend(q, tag, entries)
+	}
+	b.confirmTo(ch, tag, true, nil)
 	b.patient = b.patient || p.Name != ""
 	if len(b.ops) >= flushBytes {
 		b.flush()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -31,6 +32,7 @@ type transaction struct {
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
 	named       namedRoutes
+	traced      []*traces.Traced // the publishes that traces follow
 	// refusal is set if a publish was blind: see refresh.go. The commit then rolls the transaction back.
 	refusal error
 }
@@ -114,6 +116,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 // dropTransaction forgets a closing channel's open transaction, if it has one.
 func (ch *Channel) dropTransaction() {
 	if ch.tx != nil {
+		ch.traceRollback()
 		ch.conn.Hold(-ch.tx.bytes)
 		ch.tx = nil
 	}
@@ -150,7 +153,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	}
 	ch.runWithin(ctx, within, func(ctx context.Context) error {
 		defer ch.conn.Hold(-tx.bytes)
-		switch err := tx.commit(ctx, ch.conn); {
+		switch err := ch.traceCommit(tx, tx.commit(ctx, ch.conn)); {
 		case err == errRefused:
 			return partialCompletion()
 		case err == errOutdated:

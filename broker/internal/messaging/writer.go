@@ -220,6 +220,9 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 	if d.deliveries > 0 || d.acquired > 0 {
 		content.Properties = d.withCounts(content.Properties)
 	}
+	if w.service.isTapped() {
+		channel.traceDelivery(d, &content)
+	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
 		Queue: to.channelQueue.queue.ID, Message: d.message, Handout: Handout{to.channelQueue.queue, d.epoch},
@@ -352,6 +355,9 @@ func (w *writer) written(e *encoded) {
 	if to.stream != nil {
 		w.writtenFromStream(d)
 		return
+	}
+	if to.noAck && to.channel.hasTracedDeliveries() {
+		to.channelQueue.traceWritten(d.message)
 	}
 	counts := w.tally.of(to.channel)
 	if d.redelivered {

@@ -33,7 +33,7 @@ func TestImportSkipsUnsupportedObjectsOnlyOnRequest(t *testing.T) {
 
 	done := bt.Decode[apitypes.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions?skip-unsupported=true", withUnsupported, 200))
 	want := []string{
-		"tracing of vhost 'v'", "user 'odd': ", "queue 'events' in 'v': MirrorMQ has no queues of type",
+		"user 'odd': ", "queue 'events' in 'v': MirrorMQ has no queues of type",
 		`exchange 'later' in 'v': MirrorMQ has no exchanges of type "x-jms-topic"`, "policy 'behind' in 'v': MirrorMQ does not support the syntax of its regular expression; " +
 			"its queues may lose messages to the TTLs or limits of these policies: 'mixed', 'short'", "shards-per-node of policy 'mixed'",
 		"policy 'plugin' in 'v': shards-per-node", "shards-per-node of policy 'shield'", "shards-per-node of policy 'later'",
@@ -51,7 +51,7 @@ func TestImportSkipsUnsupportedObjectsOnlyOnRequest(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		"queues/v/log": `"type":"stream"`, "queues/v/orders": `"policy":"shield"`, "policies/v/mixed": `"definition":{"max-length":5}`,
-		"bindings/v/e/shop/q/orders": `"routing_key":"kept"`, "topic-permissions/v/app": `"write":"^$"`,
+		"bindings/v/e/shop/q/orders": `"routing_key":"kept"`, "topic-permissions/v/app": `"write":"^$"`, "vhosts/v": `"tracing":true`,
 	} {
 		bt.ExpectAnswer(t, b, bt.Guest, "GET", path, "", 200, want)
 	}

@@ -67,6 +67,10 @@ func TestUsersAndVhosts(t *testing.T) {
 
 	run("", "vhost add test --description try").Want(t, exit.OK, `vhost "test" was created; guest may do everything in it`)
 	run("", "vhost add test").Want(t, exit.Refused, "already")
+	run("", "vhost tracing test --on").Want(t, exit.OK)
+	run("", "vhost tracing test").Want(t, exit.OK, `the firehose of vhost "test" is on`)
+	run("", "vhost tracing test --off").Want(t, exit.OK)
+	run("", "vhost tracing test").Want(t, exit.OK, "is off")
 	run("", "user permit shop --vhost test").Want(t, exit.OK)
 	clitest.Run(t, "", "publish", "--declare", "here", "x", "--url", as("shop:new")+"test").Want(t, exit.OK)
 	run("", "vhost list").Want(t, exit.OK).WantOut(t, "NAME  READY  UNACKED  DESCRIPTION\n/     3      0        Default virtual host\ntest  1      0        try\n")

@@ -37,6 +37,15 @@ Examples:
 			Flags:  api.Flags(&cli.StringFlag{Name: "description", Usage: "`TEXT` that is shown with the vhost"}),
 			Action: nameAction("a vhost's name", vhostAdd),
 		}, {
+			Name: "tracing", Usage: "show whether a vhost's firehose is on, or switch it", ArgsUsage: "NAME",
+			Description: `The firehose copies each publish and delivery to the exchange amq.rabbitmq.trace.
+
+Examples:
+   mirrormq vhost tracing test --on
+   mirrormq vhost tracing test --off`,
+			Flags:  api.Flags(&cli.BoolFlag{Name: "on", Usage: "turn the firehose on"}, &cli.BoolFlag{Name: "off", Usage: "turn the firehose off"}),
+			Action: nameAction("a vhost's name", vhostTracing),
+		}, {
 			Name: "delete", Usage: "delete a vhost with its queues and all their messages", ArgsUsage: "NAME",
 			Description: `All connections to the vhost are closed.
 
@@ -89,6 +98,28 @@ func vhostAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) e
 	}
 	ui.WarnOfBlanks(c, name)
 	return ui.Report(c, map[string]string{"name": name}, "vhost %q was created; %s may do everything in it", name, a.User)
+}
+
+func vhostTracing(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	if c.Bool("on") && c.Bool("off") {
+		return exit.Errorf(exit.Usage, "", "give either --on or --off")
+	}
+	var v apitypes.Vhost
+	if err := a.Get(ctx, api.VhostPath(name), &v); err != nil {
+		return exit.IfNotFound(err, cmp.Or(ui.BlanksAround(name), "see mirrormq vhost list"), "there is no vhost %q", name)
+	}
+	if c.Bool("on") || c.Bool("off") {
+		v.Tracing = c.Bool("on")
+		body := map[string]any{"description": v.Description, "tags": v.Tags, "tracing": v.Tracing}
+		if err := a.Do(ctx, http.MethodPut, api.VhostPath(name), body, nil); err != nil {
+			return err
+		}
+	}
+	state := "off"
+	if v.Tracing {
+		state = "on"
+	}
+	return ui.Report(c, map[string]any{"name": name, "tracing": v.Tracing}, "the firehose of vhost %q is %s", name, state)
 }
 
 func vhostDelete(ctx context.Context, c *cli.Context, a *api.Client, name string) error {

@@ -26,7 +26,6 @@ var replacements = []struct{ commands, instead string }{
 	{"list_stream_publishers", "run rabbitmqctl list_stream_connections"},
 	{"list_stream_tracking", "a stream client can ask for a stored offset or a producer's highest id"},
 	{"activate_stream_consumer", "the stream's leader activates a consumer on its own"},
-	{"trace_on", "bind a queue to the exchange, and read it with mirrormq consume"},
 	{"rotate_logs log_location log_tail log_tail_stream consume_event_stream", "the broker logs to standard error: use journalctl -u mirrormq, or the container's log"},
 	{
 		"list_node_auth_attempt_stats reset_node_auth_attempt_metrics enable_auth_attempt_source_tracking disable_auth_attempt_source_tracking",

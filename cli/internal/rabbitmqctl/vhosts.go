@@ -29,7 +29,8 @@ var vhostCommands = []command{
 	{"disable_vhost_protection_from_deletion", "<vhost>", "is another name for disable_vhost_deletion_protection", 1, 1, 0, connected,
 		protectVhost("No longer protecting virtual host %q from deletion ...", http.MethodDelete)},
 	{"restart_vhost", "[--vhost <vhost>]", "checks that a vhost exists; a vhost can't stop on its own", 0, 0, 0, connected, restartVhost},
-	{"trace_off", "[--vhost <vhost>]", "checks that a vhost exists; tracing is always off", 0, 0, 0, connected, traceOff},
+	{"trace_on", "[--vhost <vhost>]", "turns a vhost's firehose on, on all brokers", 0, 0, 0, connected, setTracing(true, "Starting", "enabled")},
+	{"trace_off", "[--vhost <vhost>]", "turns a vhost's firehose off", 0, 0, 0, connected, setTracing(false, "Stopping", "disabled")},
 }
 
 var vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
@@ -116,10 +117,15 @@ func restartVhost(ctx context.Context, x *ctl, _ []string) error {
 	return x.message("Vhost '%s' is already running on node '%s'", x.vhost(), x.broker)
 }
 
-func traceOff(ctx context.Context, x *ctl, _ []string) error {
-	x.say("Stopping tracing for vhost %q ...", x.vhost())
-	if err := x.checkVhost(ctx); err != nil {
-		return err
+func setTracing(on bool, doing, done string) action {
+	return func(ctx context.Context, x *ctl, _ []string) error {
+		x.say("%s tracing for vhost %q ...", doing, x.vhost())
+		if err := x.checkVhost(ctx); err != nil {
+			return err
+		}
+		if err := x.changeVhost(ctx, x.vhost(), object{"tracing": on}); err != nil {
+			return err
+		}
+		return x.value("Trace " + done + " for vhost " + x.vhost())
 	}
-	return x.value("Trace disabled for vhost " + x.vhost())
 }

@@ -94,7 +94,7 @@ func (s *State) extractRules(to *State, do func(op)) {
 		}
 	}
 	for _, p := range s.Parameters() {
-		if p.Component != MoveComponent && (!p.IsGlobal() || len(to.users) > 0) {
+		if p.Component != MoveComponent && !p.IsTracing() && (!p.IsGlobal() || len(to.users) > 0) {
 			do(putParameter{p})
 		}
 	}

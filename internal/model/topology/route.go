@@ -25,6 +25,8 @@ type Message struct {
 	Deduplicated *[]Deduplicated
 	// Basis, if not nil, records what the route depends on, for a caller that caches the route.
 	Basis *Basis
+	// Passed, if not nil, gets the names of the exchanges that the message reaches after the first one.
+	Passed *[]string
 }
 
 // walk is the state of routing one message.
@@ -114,6 +116,9 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 	}
 	if deduplicating != nil {
 		*m.Deduplicated = v.visitDeduplicating(&w, deduplicating)
+	}
+	for i := 1; m.Passed != nil && i < w.exchanges.len(); i++ {
+		*m.Passed = append(*m.Passed, w.exchanges.at(i).Name)
 	}
 	if w.leaves > 1 {
 		w.dst = sortUnique(w.dst, before)

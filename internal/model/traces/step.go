@@ -73,7 +73,7 @@ type Step struct {
 	Detail string    `json:"detail,omitempty"` // an explanation in English
 
 	// Fingerprint is the same in all steps of a message, on all brokers, also after dead-lettering. It is a
-	// checksum of the body, the first routing key, the ids, the timestamp and the publisher's headers. So equal
+	// hash of the body's start, the first routing key, the ids, the timestamp and the publisher's headers. So equal
 	// messages share it, and it lets its reader test a guess of the body.
 	Fingerprint uint64 `json:"fingerprint,string"`
 	MessageID   string `json:"message_id,omitempty"`

@@ -3,6 +3,7 @@ package httpserver
 import (
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -28,6 +29,7 @@ func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 	sums := s.vhostSums()
 	recents := s.sampler.Vhosts()
 	protected := s.protectedVhosts()
+	tracing := read(s.topology, (*topology.State).TracingVhosts)
 	state := map[string]string{}
 	for _, b := range s.brokers() {
 		if b.Running {
@@ -44,7 +46,7 @@ func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 			MessagesDetails: recently.Messages(), ReadyDetails: recently.Ready(),
 			UnackedDetails: recently.Unacked(), DelayedDetails: recently.Delayed(),
 			MessageStats: *recently.Stats(&sum.Counters), Protected: protected[v.Name],
-			ClusterState: state,
+			ClusterState: state, Tracing: slices.Contains(tracing, v.Name),
 		}
 	}
 }
@@ -114,12 +116,12 @@ type vhostRequest struct {
 	Tracing     any     `json:"tracing"`
 }
 
-// problem returns the reason why the request is invalid or unsupported, or "" if there is none.
+func (v *vhostRequest) startsTracing() bool { return v.Tracing == true || v.Tracing == "true" }
+
+// problem returns the reason why the request is invalid, or "" if there is none.
 func (v *vhostRequest) problem() string {
 	switch v.Tracing {
-	case nil, false, "false":
-	case true, "true":
-		return "tracing: MirrorMQ does not support message tracing"
+	case nil, false, "false", true, "true":
 	default:
 		return "tracing: want true or false"
 	}
@@ -143,12 +145,19 @@ func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string)
 	if !decode(w, r, &body) || !checkValid(w, body.problem()) {
 		return
 	}
+	if body.startsTracing() && s.topology.FormatLevel() < topology.TracingLevel {
+		writeFailure(w, apitypes.Refused(topology.NoTracingYet))
+		return
+	}
 	v, exists := s.findVhost(args[0])
 	v.Name, v.Description, v.Tags = args[0], body.Description, body.Tags.tags
 	if body.QueueType != nil { // Otherwise the vhost keeps its default queue type, as in RabbitMQ.
 		v.DefaultQueueType = *body.QueueType
 	}
 	ops := topology.AppendPutVhost(nil, v)
+	if body.Tracing != nil {
+		ops = topology.AppendPutParameter(ops, topology.TracingParameter(v.Name, body.startsTracing()))
+	}
 	if creator := viewerOf(r).topologyName(); !exists && creator != "" {
 		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
 	}

@@ -202,10 +202,6 @@ func (r *definitionsReader) addVhost(v *vhostDefinition, at definitions.Position
 		}
 		v.QueueType = cmp.Or(v.QueueType, more.QueueType)
 	}
-	if r.skips != skipNothing && (v.Tracing == true || v.Tracing == "true") {
-		r.LeftOut = append(r.LeftOut, at.LeftOut("tracing", "MirrorMQ does not support message tracing"))
-		v.Tracing = nil
-	}
 	if problem := v.problem(); problem != "" {
 		return problem
 	}
@@ -214,6 +210,9 @@ func (r *definitionsReader) addVhost(v *vhostDefinition, at definitions.Position
 		vhost.DefaultQueueType = *v.QueueType
 	}
 	define(&r.Vhosts, at, definitions.Vhost{Vhost: vhost, KeepsType: v.QueueType == nil})
+	if v.startsTracing() {
+		define(&r.Parameters, at, topology.TracingParameter(at.Name, true))
+	}
 	return ""
 }
 

@@ -131,7 +131,6 @@ func TestVhostsAreManagedAsInRabbitMQ(t *testing.T) {
 		{"PUT", "vhosts/v", `nonsense`, 400, "not_json"},
 		{"PUT", "vhosts/v", `{"default_queue_type":"quorum","tracing":false}`, 204, ""},
 		{"PUT", "vhosts/v", `{"default_queue_type":"jms"}`, 400, "default_queue_type: want classic, quorum or stream"},
-		{"PUT", "vhosts/v", `{"tracing":true}`, 400, "tracing: MirrorMQ does not support message tracing"},
 		{"PUT", "vhosts/v", `{"tracing":"yes"}`, 400, "tracing: want true or false"},
 		{"PUT", "vhosts/v", `{"description":"e"}`, 204, ""},
 		{"GET", "vhosts/v", "", 200, `"description":"e","tags":[],"default_queue_type":"quorum"`},

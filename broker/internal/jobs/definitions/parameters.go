@@ -19,7 +19,11 @@ import (
 func (p *plan) planParameters(d *File) error {
 	there := topology.ByKey(p.now.Parameters())
 	return each(p, d.Parameters, func(one topology.Parameter, at Position) error {
-		if one.Vhost != "" {
+		if one.IsTracing() && p.rules.level < topology.TracingLevel {
+			p.warnings = append(p.warnings, fmt.Sprintf("%s: %s", at, topology.NoTracingYet))
+			return nil
+		}
+		if one.Vhost != "" && !one.IsTracing() { // Tracing comes with its vhost.
 			if err := p.inVhost(at); err != nil {
 				return err
 			}

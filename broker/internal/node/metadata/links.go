@@ -14,10 +14,11 @@ import (
 // links have changed. Only one goroutine may receive from it.
 func (m *Store) LinksChanged() <-chan struct{} { return m.replica.linksChanged }
 
-// noteLinks sends the signal of LinksChanged if it is due. REQUIRES: mu held.
+// noteLinks sends the signal of LinksChanged, and reports the firehoses, if that is due. REQUIRES: mu held.
 func (r *replica) noteLinks() {
 	if version := r.mu.state.LinksVersion() + r.mu.state.AssignmentsVersion(); version != r.linksVersion {
 		r.linksVersion = version
+		r.store.Observer.OnTracing(r.mu.state.TracingVhosts())
 		select {
 		case r.linksChanged <- struct{}{}:
 		default:

@@ -54,6 +54,9 @@ type Observer interface {
 	OnQueuesDeleted([]*topology.Queue)
 	// OnPolicies is called on the topology's loop with the queues whose policies have changed.
 	OnPolicies([]*topology.Queue)
+	// OnTracing is called with the vhosts whose firehose is on, whenever they may have changed.
+	// It must not read the topology.
+	OnTracing(vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once this broker's
 	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
 	// The argument "relocations" is the value of Store.Relocations after the change.

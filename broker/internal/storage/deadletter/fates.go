@@ -22,7 +22,8 @@ type fates struct {
 // letter is a dead letter that has a route.
 type letter struct {
 	message    entry.MessageID
-	failsAfter int32 // it has failed once that many more groups have turned it down
+	failsAfter int32           // it has failed once that many more groups have turned it down
+	failure    figures.Discard // set once it has failed
 }
 
 // discard counts a message that is not submitted to any queue.
@@ -53,10 +54,11 @@ func (f *fates) turnDown(letter int32, why queue.Code) {
 	}
 	f.lost++
 	if why == queue.Full {
-		f.discard(figures.TargetFull)
+		l.failure = figures.TargetFull
 	} else {
-		f.discard(figures.NoRoute) // The target queue has ended meanwhile.
+		l.failure = figures.NoRoute // The target queue has ended meanwhile.
 	}
+	f.discard(l.failure)
 }
 
 // total returns the counts. REQUIRES: all groups have answered.

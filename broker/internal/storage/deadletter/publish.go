@@ -28,6 +28,8 @@ type deadLetters struct {
 	settleAtOnce, settleAfter []entry.Range
 	size                      int // approximate bytes of all ops
 	fates                     fates
+	traced                    []tracedDeath
+	passed                    []string // see topology.Message.Passed; for the current message
 }
 
 // groupOps are the ops for one group.
@@ -59,6 +61,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
 	if !ok {
+		w.traceWithoutExchange(d, in, m.ID)
 		d.fates.discard(figures.NoDeadLetterExchange)
 		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
 		return nil, nil
@@ -83,9 +86,11 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	}
 	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
+	d.passed = nil
 	queues, ifNone := w.route(j.record.Vhost, exchange, topology.Message{
 		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
 		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
+		Passed: &d.passed,
 	})
 	if j.Cause != queue.Rejected && len(queues) > 0 {
 		queues, ifNone = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) }), figures.Cycle
@@ -103,6 +108,9 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	}
 	if err := w.address(d, queues); err != nil {
 		return nil, err
+	}
+	if w.config.Tap.IsOn() {
+		w.trace(d, m.ID, &content, way{exchange, key, d.passed, queues, ifNone})
 	}
 	if len(queues) == 0 {
 		d.fates.discard(ifNone)
@@ -160,7 +168,7 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 	if d.keeps {
 		failsAfter = 1
 	}
-	d.fates.letters = append(d.fates.letters, letter{m.ID, failsAfter})
+	d.fates.letters = append(d.fates.letters, letter{message: m.ID, failsAfter: failsAfter})
 }
 
 // fullWindow returns the first full window that a message needs, or nil if all have room. A message
@@ -238,6 +246,7 @@ func (w *Worker) submit(d *deadLetters) {
 
 // count tells the source what has become of the messages. REQUIRES: all groups have answered.
 func (d *deadLetters) count(record *topology.Queue) {
+	d.reportTraced()
 	j, total := d.job, d.fates.total()
 	if d.keeps && total.Discarded.Sum() > 0 {
 		j.Source.CountKept(record, j.Cause, total.Discarded)

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
 const (
@@ -63,6 +64,7 @@ type Config struct {
 	// Now returns the time to record in x-death. Default: time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger
+	Tap    *traces.Tap // may be nil
 }
 
 // bodyReader reads the bodies of messages. It is not safe for concurrent use.

@@ -68,9 +68,10 @@ func (b MemoryBodies) Release(indexes []uint64) { b.Log.Release(indexes) }
 
 func (b MemoryBodies) Retain(func(uint64) bool) {}
 
-// releaseBodies drops the entries that were released in this round.
+// releaseBodies drops the entries that were released in this round, unless traces may still need them.
 func (g *Group) releaseBodies() {
-	if len(g.released) > 0 {
+	g.examineWaiting()
+	if len(g.released) > 0 && !g.tracing.examining {
 		g.Bodies.Release(g.holds.releasable(g.released))
 		g.released = g.released[:0]
 	}

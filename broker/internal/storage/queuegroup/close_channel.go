@@ -46,6 +46,7 @@ func (g *Group) Release(from *gateway.Session) {
 		g.closeChannel(channel, func() {})
 	}
 	closed, requeued := g.removeChannels()
+	g.traceAbandoned(requeued)
 	g.unlogSession(from)
 	g.requeue(requeued, g.requeueLost)
 	if len(g.ownOps) > 0 { // Ops are left only if g.requeue had nothing to propose.

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -40,6 +41,9 @@ type Config struct {
 	MaxPending func() int64
 	// IsEnding reports whether the broker has failed, or has ended its work. The loop may run a little longer. It may be nil.
 	IsEnding func() bool
+	// Tap may be nil. Otherwise the group needs IsEnding, and Spawn, which is base.Runtime.Spawn.
+	Tap   *traces.Tap
+	Spawn func(func()) bool
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
 }

@@ -29,6 +29,7 @@ type Group struct {
 	// The entries that no message needs any more. They are dropped after the current round of the loop.
 	released []uint64
 	holds    holds
+	tracing  tracing
 	// followers holds the captures that still take in new messages.
 	followers []*Capture
 	// retained is set after a restart, once the group has dropped the entries that it released before

@@ -54,12 +54,14 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	}
 	fx := &g.effects
 	fx.ListPut = len(g.followers) > 0
+	fx.Losses = g.wantedLosses()
 	if err := g.state.Apply(index, payload, fx); err != nil {
 		return err
 	}
 	g.setClock(index, payload)
 	g.applyToStreams(fx, index)
 	g.followEntry(fx)
+	g.traceLosses(fx)
 	g.checkBounds(fx)
 	if fx.Enqueued {
 		g.config.Counters.Enqueues.Add(1)

@@ -412,6 +412,7 @@ export interface Vhost {
   description: string;
   tags: string[];
   default_queue_type: string;
+  tracing: boolean;
   messages: number;
 }
 

@@ -294,6 +294,7 @@ test("an administrator sets limits and an operator policy", options, async () =>
   await page.goto(`${url}/#/vhosts`);
   await page.getByText("50 connections").waitFor();
   await button("Change forms").click();
+  await field("Firehose (tracing)").selectOption("on");
   await field("Maximum connections").fill("");
   await field("Maximum queues").fill("many");
   await page.getByText("Enter a whole number").waitFor();
@@ -301,6 +302,7 @@ test("an administrator sets limits and an operator policy", options, async () =>
   await keys("\n");
   await closed();
   assert.deepEqual(await api("GET", "vhost-limits/forms"), [{ vhost: "forms", value: { "max-queues": 100 } }]);
+  await page.getByRole("cell", { name: "on", exact: true }).waitFor();
 
   await openForm("policies", "New operator policy");
   await keys("^capped");

@@ -20,6 +20,7 @@ export function Vhosts() {
     { title: "Description", wide: true, cell: (v) => v.description },
     { title: "Messages", number: true, cell: (v) => count(v.messages) },
     { title: "Queue type", wide: true, cell: (v) => v.default_queue_type },
+    { title: "Firehose", wide: true, cell: (v) => (v.tracing ? "on" : "off") },
     { title: "Limits", wide: true, cell: (v) => limitsText(of(v.name)) },
     {
       title: "Actions",
@@ -73,6 +74,7 @@ function EditVhost({
   const [name, setName] = useState(vhost.name ?? "");
   const [description, setDescription] = useState(vhost.description ?? "");
   const [type, setType] = useState(vhost.default_queue_type ?? "classic");
+  const [firehose, setFirehose] = useState(vhost.tracing ? "on" : "off");
   const limited = useLimits("vhost", limits);
   return (
     <Dialog title={vhost.name ? `Change virtual host “${vhost.name}”` : "New virtual host"} close={close}>
@@ -82,7 +84,12 @@ function EditVhost({
         done={`Virtual host “${name}” is saved.`}
         action={async () => {
           if (!vhost.name) await mustBeNew(at`vhosts/${name}`, `a virtual host “${name}”`);
-          await call("PUT", at`vhosts/${name}`, { description, tags: vhost.tags ?? [], default_queue_type: type });
+          await call("PUT", at`vhosts/${name}`, {
+            description,
+            tags: vhost.tags ?? [],
+            default_queue_type: type,
+            tracing: firehose === "on",
+          });
           await limited.save(name);
           done();
         }}
@@ -97,6 +104,15 @@ function EditVhost({
             ["classic", "classic"],
             ["quorum", "quorum"],
             ["stream", "stream"],
+          ]}
+        />
+        <Choice
+          label="Firehose (tracing)"
+          value={firehose}
+          set={setFirehose}
+          options={[
+            ["off", "off"],
+            ["on", "on: copy messages to amq.rabbitmq.trace"],
           ]}
         />
         {limited.fields}

@@ -1,0 +1,29 @@
+package broker
+
+import (
+	"bytes"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// firehoseBytes bounds the copies that wait to be stored.
+const firehoseBytes = 16 << 20
+
+// newFirehose returns messaging.Config.Firehose.
+func (b *Broker) newFirehose() func(traces.Copy) {
+	out := b.newPublisher("firehose", firehoseBytes)
+	return func(c traces.Copy) {
+		to := emit.Destination{Vhost: c.Vhost, Exchange: traces.FirehoseExchange}
+		if !out.HasRoom(len(c.Properties) + len(c.Body)) {
+			out.Skip(to, 1)
+			return
+		}
+		properties, fits := c.Encode(b.config.Name)
+		if !fits {
+			out.Skip(to, 1)
+			return
+		}
+		out.Publish(emit.Message{To: to, Key: c.Key(), Properties: properties, Body: bytes.Clone(c.Body)})
+	}
+}

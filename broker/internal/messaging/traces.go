@@ -1,0 +1,114 @@
+package messaging
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// A channel tells traces and the firehose what its client does: see traces_publish.go and traces_delivery.go.
+// Each message is examined when its bytes pass anyway. If it matches, the channel remembers it for its next step.
+
+// channelTraces exists once a message of the channel has matched a trace. It is safe from any goroutine.
+type channelTraces struct {
+	client   *clientInfo
+	protocol string
+	unacked  atomic.Int64 // the length of mu.deliveries, which spares most acks the lock
+	mu       struct {
+		sync.Mutex
+		publishes  map[uint64][]*traces.Traced // by confirm tag
+		deliveries map[unackedDelivery]tracedDelivery
+	}
+}
+
+// isTapped is all that a message costs while nothing is traced.
+func (s *Service) isTapped() bool { return s.config.Tap.IsOn() }
+
+// scope returns the traces of the channel's vhost, or nil.
+func (ch *Channel) scope() *traces.Scope { return ch.conn.service.config.Tap.Of(ch.conn.vhost) }
+
+// tracer returns ch.traces, which it creates if necessary.
+func (ch *Channel) tracer() *channelTraces {
+	if t := ch.traces.Load(); t != nil {
+		return t
+	}
+	var described apitypes.Connection
+	ch.conn.peer.Describe(&described)
+	t := &channelTraces{client: &ch.conn.clientInfo, protocol: described.Protocol}
+	t.mu.publishes = make(map[uint64][]*traces.Traced)
+	t.mu.deliveries = make(map[unackedDelivery]tracedDelivery)
+	ch.traces.CompareAndSwap(nil, t)
+	return ch.traces.Load()
+}
+
+// report reports a step of the channel's client.
+func (t *channelTraces) report(m *traces.Traced, step traces.Step) {
+	step.User, step.Connection, step.Protocol = t.client.user, t.client.name, t.protocol
+	m.Report(step)
+}
+
+// copyToFirehose adds the client to a copy, and publishes it.
+func (ch *Channel) copyToFirehose(m traces.Copy, bcc entry.Keys) {
+	c := ch.conn
+	m.Vhost, m.Connection, m.User, m.Channel = c.vhost, c.name, c.user, ch.number
+	m.MoreKeys = moreKeys(m.Properties, bcc)
+	c.service.config.Firehose(m)
+}
+
+// moreKeys returns the routing keys of a message's CC and BCC.
+func moreKeys(p amqp.RawProperties, bcc entry.Keys) (keys []string) {
+	headers, _ := p.Headers()
+	cc, _ := headers.Lookup(queueargs.CC)
+	for field, rest, ok := amqp.CutField(cc.Bytes); ok; field, rest, ok = amqp.CutField(rest) {
+		if field.Type == 'S' {
+			keys = append(keys, string(field.Bytes))
+		}
+	}
+	return append(keys, bcc.Strings()...)
+}
+
+// entryMatcher examines the entries of the stream protocol.
+type entryMatcher struct {
+	scope    *traces.Scope
+	stream   []byte // its name
+	arriving bool   // see traces.Message
+	decoder  convert.Decoder
+	messages [][]byte
+}
+
+// newEntryMatcher returns nil if no trace follows the stream's messages.
+func (ch *Channel) newEntryMatcher(q *topology.Queue, arriving bool) *entryMatcher {
+	scope := ch.conn.service.config.Tap.OfQueue(q.Vhost, q.Name)
+	if !scope.HasWatches() {
+		return nil
+	}
+	return &entryMatcher{scope: scope, stream: []byte(q.Name), arriving: arriving}
+}
+
+// match calls found for each message that matches, with its index in the entry. A compressed batch counts as
+// missed, because unpacking it would hold up the client.
+func (x *entryMatcher) match(e chunks.Entry, found func(int, *traces.Traced)) {
+	if e.Compressed() {
+		x.scope.Missed(uint64(e.Records()))
+		return
+	}
+	x.messages = e.Messages(x.messages[:0])
+	for i, stored := range x.messages {
+		d := x.decoder.Decode(stored, -1)
+		m := traces.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Body: d.Body, IsArriving: x.arriving}
+		if m.RoutingKey == nil {
+			m.RoutingKey = x.stream
+		}
+		if traced := x.scope.Match(&m); traced != nil {
+			found(i, traced)
+		}
+	}
+}

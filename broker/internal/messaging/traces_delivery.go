@@ -1,0 +1,148 @@
+package messaging
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// tracedDelivery is a traced message that its consumer has not settled.
+type tracedDelivery struct {
+	message  *traces.Traced
+	consumer string
+}
+
+// traceDelivery examines a delivery before the client can have it. Only the writer calls it.
+func (ch *Channel) traceDelivery(d *delivery, c *entry.Content) {
+	to := d.to
+	scope := ch.conn.service.config.Tap.OfQueue(ch.conn.vhost, to.queue.Name)
+	if scope == nil || d.isMark {
+		return
+	}
+	if to.stream != nil && to.stream.chunks {
+		ch.traceChunk(to, c.Body)
+		return
+	}
+	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: c.Body}
+	if scope.HasFirehose() && !m.IsOfFirehose() {
+		ch.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
+	}
+	traced := scope.Match(&m)
+	if traced == nil {
+		return
+	}
+	t := ch.tracer()
+	t.report(traced, traces.Step{
+		Kind: traces.Delivered, Queue: to.queue.Name, Number: uint64(d.message), Consumer: to.tag, Redelivered: d.redelivered,
+	})
+	if to.stream != nil || !traced.Remember() { // A stream keeps its message, whatever the consumer does.
+		return
+	}
+	t.remember(unackedDelivery{to.channelQueue, d.message}, tracedDelivery{traced, to.tag})
+	if !ch.IsOpen() { // The close may have missed this delivery.
+		ch.traceClose()
+	}
+}
+
+// traceChunk is like traceDelivery, for the stream protocol.
+func (ch *Channel) traceChunk(to *consumer, c chunks.Chunk) {
+	x := ch.newEntryMatcher(to.queue, false)
+	if x == nil {
+		return
+	}
+	offset := c.First()
+	for e, rest, ok := chunks.CutEntry(c.Entries()); ok; e, rest, ok = chunks.CutEntry(rest) {
+		x.match(e, func(i int, m *traces.Traced) {
+			ch.tracer().report(m, traces.Step{Kind: traces.Delivered, Queue: to.queue.Name, Number: offset + uint64(i), Consumer: to.tag})
+		})
+		offset += uint64(e.Records())
+	}
+}
+
+func (t *channelTraces) remember(key unackedDelivery, d tracedDelivery) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if former, ok := t.mu.deliveries[key]; ok { // The writer has held it back after a pause.
+		former.message.Forget()
+	}
+	t.mu.deliveries[key] = d
+	t.unacked.Store(int64(len(t.mu.deliveries)))
+}
+
+// hasTracedDeliveries must have been true before a call of traceEnd.
+func (ch *Channel) hasTracedDeliveries() bool {
+	t := ch.traces.Load()
+	return t != nil && t.unacked.Load() > 0
+}
+
+// take removes a delivery, if it is traced.
+func (t *channelTraces) take(key unackedDelivery) (tracedDelivery, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d, ok := t.mu.deliveries[key]
+	if ok {
+		d.message.Forget()
+		delete(t.mu.deliveries, key)
+		t.unacked.Add(-1)
+	}
+	return d, ok
+}
+
+func (t *channelTraces) allDeliveries() []unackedDelivery {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.mu.deliveries))
+}
+
+// traceEnd reports the end of a delivery, if it is traced. Safe from any goroutine.
+func (s *channelQueue) traceEnd(id entry.MessageID, kind traces.Kind, reason traces.Reason) {
+	t := s.channel.traces.Load()
+	d, ok := t.take(unackedDelivery{s, id})
+	if !ok || kind != traces.Acked && s.isDeleted() { // The message has ended with its queue.
+		return
+	}
+	t.report(d.message, traces.Step{Kind: kind, Reason: reason, Queue: s.queue.Name, Number: uint64(id), Consumer: d.consumer})
+}
+
+func (s *channelQueue) isDeleted() (deleted bool) {
+	s.channel.conn.service.metadata.View(func(state *topology.State) { deleted = state.QueueByID(s.queue.ID) == nil })
+	return deleted
+}
+
+// traceOutcome ends a delivery that the client has settled.
+func (s *channelQueue) traceOutcome(id entry.MessageID, to Outcome) {
+	switch to {
+	case Acked:
+		s.traceEnd(id, traces.Acked, "")
+	case Rejected:
+		s.traceEnd(id, traces.Rejected, "")
+	default:
+		s.traceEnd(id, traces.Requeued, traces.ByConsumer)
+	}
+}
+
+// traceWritten ends a delivery that needs no ack.
+func (s *channelQueue) traceWritten(id entry.MessageID) { s.traceEnd(id, traces.Acked, traces.NoAck) }
+
+// traceTimeout ends the deliveries that a consumer has held for too long.
+func (s *channelQueue) traceTimeout(ranges []entry.Range) {
+	for _, r := range ranges {
+		for id := r.First; id <= r.Last && s.channel.hasTracedDeliveries(); id++ {
+			s.traceEnd(id, traces.Requeued, traces.ConsumerTimeout)
+		}
+	}
+}
+
+// traceClose ends all deliveries. Safe from any goroutine.
+func (ch *Channel) traceClose() {
+	if !ch.hasTracedDeliveries() {
+		return
+	}
+	for _, d := range ch.traces.Load().allDeliveries() {
+		d.channelQueue.traceEnd(d.message, traces.Requeued, traces.ChannelClosed)
+	}
+}

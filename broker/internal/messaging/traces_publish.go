@@ -1,0 +1,161 @@
+package messaging
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// tracePublish examines the channel's complete publish, before it is submitted. The field is the stored form of its
+// properties, and the tag is its confirm tag, or 0.
+func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
+	scope := ch.scope()
+	if scope == nil || uint64(len(body)) != ch.incoming.size { // The body began to arrive before the trace, and was dropped.
+		return
+	}
+	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: true}
+	traced := scope.Match(&m)
+	if traced == nil && !scope.HasFirehose() {
+		return
+	}
+	_, bcc := entry.CutBCC(field)
+	queues := ch.conn.service.queueNames(r)
+	if scope.HasFirehose() {
+		ch.copyToFirehose(traces.Copy{Message: m, Queues: queues}, bcc)
+	}
+	if traced != nil {
+		step := ch.stepOfPublish(r, queues)
+		step.Exchanges = ch.passedExchanges(r, m.Properties, bcc, queues)
+		ch.reportPublish(traced, tag, step)
+	}
+}
+
+func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
+	in := &ch.incoming
+	switch {
+	case len(r.targets) == 0 && in.mandatory:
+		return traces.Step{Kind: traces.Unroutable, Reason: traces.Returned}
+	case len(queues) == 0:
+		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
+	case ch.tx != nil:
+		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
+	case in.options.Delay.For > 0:
+		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.options.Delay.For.String()}
+	}
+	return traces.Step{Kind: traces.Published, Queues: queues}
+}
+
+// queueNames returns the sorted names of a route's queues.
+func (s *Service) queueNames(r *route) (names []string) {
+	s.metadata.View(func(state *topology.State) {
+		for i := range r.targets {
+			for _, id := range r.targets[i].queues {
+				if q := state.QueueByID(id); q != nil && !q.IsHistory() {
+					names = append(names, q.Name)
+				}
+			}
+		}
+	})
+	slices.Sort(names)
+	return names
+}
+
+// passedExchanges routes a publish again, so that no route has to keep its exchanges. It returns nil if that leads
+// to other queues, as it may after a random choice.
+func (ch *Channel) passedExchanges(r *route, p amqp.RawProperties, bcc entry.Keys, queues []string) (passed []string) {
+	s := ch.conn.service
+	m := topology.Message{Key: r.key, More: moreKeys(p, bcc), Properties: p, IsLocal: s.config.Leads, Passed: &passed}
+	m.Headers = func() amqp.Table {
+		raw, _ := p.Headers()
+		headers, _ := raw.Parse() // A table that can't be parsed counts as empty, as in the first routing.
+		return headers
+	}
+	var reached []*topology.Queue
+	s.metadata.View(func(state *topology.State) {
+		reached, _, _ = state.RouteMessage(ch.conn.vhost, r.exchange, m, nil) // A deleted exchange leads nowhere.
+	})
+	names := topology.VisibleNames(reached)
+	slices.Sort(names)
+	if !slices.Equal(names, queues) {
+		return nil
+	}
+	return passed
+}
+
+// traceAppend is like tracePublish, for the stream protocol. As in RabbitMQ, the firehose gets no copy.
+func (ch *Channel) traceAppend(q *topology.Queue, tag uint64, entries []chunks.Published) {
+	x := ch.newEntryMatcher(q, true)
+	if x == nil {
+		return
+	}
+	for i := range entries {
+		x.match(entries[i].Entry, func(_ int, m *traces.Traced) {
+			ch.reportPublish(m, tag, traces.Step{Kind: traces.Published, Queues: []string{q.Name}})
+		})
+	}
+}
+
+// reportPublish reports a publish, and remembers it until its confirm or the end of its transaction.
+func (ch *Channel) reportPublish(m *traces.Traced, tag uint64, step traces.Step) {
+	t := ch.tracer()
+	t.report(m, step)
+	switch {
+	case ch.tx != nil && m.Remember():
+		ch.tx.traced = append(ch.tx.traced, m)
+	case tag != 0 && m.Remember():
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.mu.publishes[tag] = append(t.mu.publishes[tag], m)
+	}
+}
+
+// traceRefusal reports a publish that fails before its body has arrived. Its properties are nil if those are
+// missing too.
+func (ch *Channel) traceRefusal(exchange, key []byte, p amqp.RawProperties, err error) {
+	if m := ch.scope().Match(&traces.Message{Exchange: exchange, RoutingKey: key, Properties: p, IsArriving: true}); m != nil {
+		ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: err.Error()})
+	}
+}
+
+// traceConfirms forgets the publishes with the given tags, and reports those that are nacked. Safe from any goroutine.
+func (ch *Channel) traceConfirms(first, last uint64, nack bool) {
+	t := ch.traces.Load()
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for tag := first; tag <= last && len(t.mu.publishes) > 0; tag++ {
+		for _, m := range t.mu.publishes[tag] {
+			if nack {
+				t.report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the publisher got a nack"})
+			}
+			m.Forget()
+			delete(t.mu.publishes, tag)
+		}
+	}
+}
+
+// traceCommit forgets a transaction's publishes, and reports them if the commit has failed. It returns err.
+func (ch *Channel) traceCommit(tx *transaction, err error) error {
+	for _, m := range tx.traced {
+		if err != nil {
+			detail := "the commit has failed, but some queues may have the message: " + err.Error()
+			ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: detail})
+		}
+		m.Forget()
+	}
+	return err
+}
+
+// traceRollback reports and forgets the publishes of the channel's transaction.
+func (ch *Channel) traceRollback() {
+	for _, m := range ch.tx.traced {
+		ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.RolledBack})
+		m.Forget()
+	}
+}

@@ -1,0 +1,94 @@
+package queue
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// Losses lists, for traces, the single messages that leave their queues without a consumer or a dead letter, or
+// that the queues turn away. Apply appends to it, and its state never depends on it. A nil Losses lists nothing.
+type Losses struct {
+	// Leader knows why a message is settled: see removed.go.
+	Leader *Dispatcher
+	// Room bounds List. Unlisted counts the further messages.
+	Room     int
+	List     []Loss
+	Unlisted map[entry.QueueID]uint64
+}
+
+// Loss is one such message. Its entry may be among Effects.Released.
+type Loss struct {
+	Queue     entry.QueueID
+	Message   entry.MessageID // 0 if the queue has not stored it
+	Ref       entry.Ref
+	Why       figures.Removal
+	WithQueue bool // it counts as purged, because its queue is deleted
+}
+
+func (l *Losses) add(loss Loss) {
+	if len(l.List) < l.Room {
+		l.List = append(l.List, loss)
+		return
+	}
+	if l.Unlisted == nil {
+		l.Unlisted = make(map[entry.QueueID]uint64)
+	}
+	l.Unlisted[loss.Queue]++
+}
+
+// turnedAway lists a publish that a queue does not store.
+func (l *Losses) turnedAway(m *Machine, q entry.QueueID, op *Op, why figures.Removal) {
+	if l != nil {
+		l.add(Loss{Queue: q, Ref: entry.Ref{Index: m.applied, Offset: op.Offset, Size: op.Size}, Why: why})
+	}
+}
+
+// repeated lists a publish that all its queues have got before.
+func (l *Losses) repeated(m *Machine, op *Op) {
+	for i := range op.Queues() {
+		l.turnedAway(m, op.QueueAt(i), op, figures.Duplicate)
+	}
+}
+
+// settling lists the losses among the messages that a Settle op is about to remove.
+func (l *Losses) settling(q *queueState, ranges []entry.Range) {
+	if l == nil {
+		return
+	}
+	dq := l.Leader.find(q.id)
+	if dq == nil {
+		return
+	}
+	for _, in := range ranges {
+		dq.owners.each(uint64(in.First), func(id uint64, owner uint32) bool {
+			if id <= uint64(in.Last) && isSettling(owner) && owner > settlingAs(figures.TakenWithoutAck) {
+				l.addUnlessDead(q, id, figures.Removal(owner-firstSettling))
+			}
+			return id < uint64(in.Last)
+		})
+	}
+}
+
+// addUnlessDead leaves out a message whose death is logged, because only its dead letter's publisher knows its fate.
+func (l *Losses) addUnlessDead(q *queueState, id uint64, why figures.Removal) {
+	if r, ok := q.messages.get(id); ok && (q.deaths == nil || q.deaths.lacks(id)) {
+		l.add(Loss{Queue: q.id, Message: entry.MessageID(id), Ref: r.message(id).Ref, Why: why})
+	}
+}
+
+// purging lists the messages of a range that is about to be removed, including the delayed ones.
+func (l *Losses) purging(q *queueState, in entry.Range, withQueue bool) {
+	if l == nil {
+		return
+	}
+	add := func(id uint64, r record) bool {
+		if id <= uint64(in.Last) {
+			l.add(Loss{Queue: q.id, Message: entry.MessageID(id), Ref: r.message(id).Ref, Why: figures.Purged, WithQueue: withQueue})
+		}
+		return id < uint64(in.Last)
+	}
+	q.messages.each(uint64(in.First), add)
+	if q.delayed != nil {
+		q.delayed.messages.each(uint64(in.First), func(id uint64, r delayedRecord) bool { return add(id, r.record) })
+	}
+}
