@@ -94,7 +94,7 @@ func (s *State) extractRules(to *State, do func(op)) {
 		}
 	}
 	for _, p := range s.Parameters() {
-		if !p.IsHidden() && (!p.IsGlobal() || len(to.users) > 0) {
+		if !p.IsHidden() && !p.IsTracing() && (!p.IsGlobal() || len(to.users) > 0) {
 			do(putParameter{p})
 		}
 	}
