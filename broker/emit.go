@@ -2,8 +2,8 @@ package broker
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // newPublisher returns a publisher of the broker's own messages. The kind labels the metric of its dropped messages.

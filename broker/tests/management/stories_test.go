@@ -155,3 +155,23 @@ func TestATraceEndsAndGoesAwayByItself(t *testing.T) {
 	c.Eventually("the stream is deleted", func() bool { return c.Group(at, 1).Queues == 0 })
 	bt.Request(t, b, bt.Guest, "GET", keptTrace, "", 404)
 }
+
+func TestStepsThatAnAlarmDropsShowAsAGap(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 1, bt.Standalone)
+	b := c.Brokers[c.Running()[0]]
+	client := bt.NewClient(t, b)
+	client.Declare("q", nil)
+	client.PublishConfirmed("q", tracedOrder("1"))
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, "", 201)
+	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":1}}`, 200, 204)
+	c.Eventually("the alarm", func() bool {
+		code, _ := bt.Try(t, b, bt.Guest, "GET", "health/checks/alarms", "")
+		return code == 503
+	})
+	bt.NewClient(t, b).ExpectQueue("q", "secret-1")
+	c.Eventually("a gap for the delivery and its end", func() bool {
+		gaps := bt.Get[apitypes.Stories](t, b, keptTrace+"/stories").Gaps
+		return len(gaps) == 1 && gaps[0].Steps == 2
+	})
+}

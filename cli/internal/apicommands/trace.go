@@ -145,7 +145,9 @@ func traceState(t apitypes.Trace) string {
 	return "ended at " + t.Ends.Local().Format(time.DateTime)
 }
 
-func keepTime(t apitypes.Trace) string { return model.Duration(time.Duration(t.KeepSeconds) * time.Second).String() }
+func keepTime(t apitypes.Trace) string {
+	return model.Duration(time.Duration(t.KeepSeconds) * time.Second).String()
+}
 
 func listTraces(ctx context.Context, c *cli.Context, a *api.Client) error {
 	list := []apitypes.Trace{}

@@ -24,7 +24,9 @@ type Parameter struct {
 func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" }
 
 // IsHidden reports whether the broker keeps the parameter for its own work. Lists, definitions and backups omit it.
-func (p *Parameter) IsHidden() bool { return p.Component == MoveComponent || p.Component == TraceComponent }
+func (p *Parameter) IsHidden() bool {
+	return p.Component == MoveComponent || p.Component == TraceComponent
+}
 
 // maxParameter limits the size of a parameter's value in bytes, because every broker keeps the value
 // in memory.

@@ -17,7 +17,7 @@ type Filter struct {
 	Value  string `json:"value,omitempty"`
 	// RoutingKey is a pattern as in a topic exchange. A dead letter also matches by its first routing key.
 	RoutingKey string `json:"routing_key,omitempty"`
-	// Bodies asks for Step.Properties and Step.Body.
+	// Bodies asks for Step.Body.
 	Bodies bool `json:"bodies,omitempty"`
 }
 
@@ -33,11 +33,11 @@ func (f *Filter) matches(m *Message) bool {
 			return false
 		}
 	}
-	if f.RoutingKey == "" || matchesPattern(f.RoutingKey, m.RoutingKey) {
+	if f.RoutingKey == "" || MatchesKey(f.RoutingKey, m.RoutingKey) {
 		return true
 	}
 	first := m.firstKey()
-	return !bytes.Equal(first, m.RoutingKey) && matchesPattern(f.RoutingKey, first)
+	return !bytes.Equal(first, m.RoutingKey) && MatchesKey(f.RoutingKey, first)
 }
 
 // readsAs reports whether a value has the given text. It allocates nothing for texts and integers.
@@ -50,9 +50,9 @@ func readsAs(field amqp.RawField, want string) bool {
 	return ok && string(text) == want
 }
 
-// matchesPattern matches a key as a topic exchange does. After a mismatch, only the latest "#" takes one more word,
+// MatchesKey matches a key as a topic exchange does. After a mismatch, only the latest "#" takes one more word,
 // so the time is at most quadratic.
-func matchesPattern(pattern string, key []byte) bool {
+func MatchesKey(pattern string, key []byte) bool {
 	p, k := 0, 0 // where the next words begin; beyond the length if there are none
 	if len(key) == 0 {
 		k = 1

@@ -81,6 +81,8 @@ type Step struct {
 	Exchange   string `json:"exchange"`
 	RoutingKey string `json:"routing_key"`
 	Size       int    `json:"size"` // of the whole body, in bytes
+	// FirstKey is the routing key of the publish, if dead-lettering has changed it.
+	FirstKey string `json:"first_key,omitempty"`
 
 	Exchanges  []string `json:"exchanges,omitempty"`   // those that the message has passed after Exchange
 	Queues     []string `json:"queues,omitempty"`      // those to which it was routed
@@ -97,7 +99,7 @@ type Step struct {
 	Protocol   string `json:"protocol,omitempty"`
 	Consumer   string `json:"consumer,omitempty"` // its tag; "" for a get
 
-	// Properties (an amqp.RawProperties) and the start of the body are set only with Filter.Bodies. The steps
+	// Properties is an amqp.RawProperties. The start of the body is set only with Filter.Bodies. The steps
 	// that settle a delivery never have them.
 	Properties []byte `json:"properties,omitempty"`
 	Body       []byte `json:"body,omitempty"`

@@ -15,7 +15,7 @@ type Traced struct {
 	tap              *Tap
 	watches          []*Watch
 	fingerprint      uint64
-	id               string
+	id, firstKey     string
 	size             int
 	properties, body []byte
 }
@@ -25,9 +25,9 @@ func newTraced(tap *Tap, watches []*Watch, m *Message) *Traced {
 	t := &Traced{
 		Exchange: string(m.Exchange), RoutingKey: string(m.RoutingKey),
 		tap: tap, watches: watches, fingerprint: m.fingerprint(), id: string(id), size: len(m.Body),
+		firstKey: string(m.firstKey()), properties: slices.Clone(m.Properties),
 	}
 	if slices.ContainsFunc(watches, func(w *Watch) bool { return w.Filter.Bodies }) {
-		t.properties = append(t.properties, m.Properties...)
 		t.body = append(t.body, m.head()...)
 	}
 	return t
@@ -41,6 +41,10 @@ func (t *Traced) Report(s Step) {
 	s.Broker = t.tap.Broker
 	s.Fingerprint, s.MessageID, s.Size = t.fingerprint, t.id, t.size
 	s.Exchange, s.RoutingKey = t.Exchange, t.RoutingKey
+	s.Properties = t.properties
+	if t.firstKey != t.RoutingKey {
+		s.FirstKey = t.firstKey
+	}
 	if len(s.Queues) > MaxNames {
 		s.MoreQueues = len(s.Queues) - MaxNames
 		s.Queues = slices.Clone(s.Queues[:MaxNames])
@@ -52,7 +56,7 @@ func (t *Traced) Report(s Step) {
 		own := s
 		own.Vhost = w.Filter.Vhost
 		if w.Filter.Bodies {
-			own.Properties, own.Body = t.properties, t.body
+			own.Body = t.body
 		}
 		w.Sink.Take(own)
 	}

@@ -73,7 +73,7 @@ func TestPatternsMatchLikeTheModel(t *testing.T) {
 			if key == "" {
 				words = nil
 			}
-			if want := matchesWords(strings.Split(pattern, "."), words); matchesPattern(pattern, []byte(key)) != want {
+			if want := matchesWords(strings.Split(pattern, "."), words); MatchesKey(pattern, []byte(key)) != want {
 				t.Fatalf("pattern %q and key %q: want %v", pattern, key, want)
 			}
 		}
@@ -100,7 +100,7 @@ func TestStepsAreBoundedAndHaveBodiesOnlyOnRequest(t *testing.T) {
 	if s := with.steps[0]; len(s.Body) != MaxBody || s.Size != MaxBody+1 || len(s.Queues) != MaxNames || s.MoreQueues != 2 {
 		t.Errorf("the step has %d of %d bytes, and %d+%d queues, want both cut", len(s.Body), s.Size, len(s.Queues), s.MoreQueues)
 	}
-	if s := without.steps[0]; s.Body != nil || s.Properties != nil {
+	if s := without.steps[0]; s.Body != nil || s.Properties == nil {
 		t.Error("a trace without bodies got content, want none")
 	}
 	for range maxRemembered + 1 {

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 )
 
 // Jobs holds the parts of the broker that handlers call directly. The broker serves HTTP before it has

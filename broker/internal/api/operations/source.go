@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
@@ -34,7 +35,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 )
 
 // answerTime is the timeout for querying a group's loop. A healthy loop answers in microseconds. If

@@ -50,7 +50,9 @@ func definitions(state *topology.State) (list []definition) {
 			list = append(list, d)
 		}
 	}
-	base.Sort(list, func(a, b definition) int { return cmp.Or(b.Started.Compare(a.Started), cmp.Compare(a.Stream, b.Stream)) })
+	base.Sort(list, func(a, b definition) int {
+		return cmp.Or(b.Started.Compare(a.Started), cmp.Compare(a.Stream, b.Stream))
+	})
 	return list
 }
 

@@ -35,7 +35,7 @@ type group struct {
 	steps   []*record
 	bytes   int
 	omitted int
-	body string // from a step whose body the viewer may see
+	body    string // from a step whose body the viewer may see
 }
 
 // run searches a stream that has the positions first <= position < end.
@@ -119,7 +119,7 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	if position >= s.From && (dropped > 0 || r.Kind == brokerStarted) {
 		s.noteGap(r, dropped)
 	}
-	if g == nil || r.isMark() || !s.rights.maySee(r) {
+	if g == nil || r.isMark() || !s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses) {
 		return s.rights.err
 	}
 	if g.body == "" && s.rights.maySeeBody(r) {

@@ -63,13 +63,15 @@ func weave(g *group) (ways []*way) {
 	return ways
 }
 
+// refuses reports whether the step can be the failure of a publish. A viewer who sees that publish sees this step too.
+func (r *record) refuses(publish *record) bool {
+	return r.Kind == traces.Refused && r.Queue == "" && publish.Kind == traces.Published && publish.Connection == r.Connection
+}
+
 // refusedBy returns the way whose publish the step refuses, or nil.
 func refusedBy(r *record, ways []*way) *way {
-	if r.Kind != traces.Refused {
-		return nil
-	}
 	for _, w := range slices.Backward(ways) {
-		if len(w.steps) == 1 && w.steps[0].Kind == traces.Published && w.steps[0].Connection == r.Connection {
+		if len(w.steps) == 1 && r.refuses(w.steps[0]) {
 			return w
 		}
 	}

@@ -64,7 +64,7 @@ func notesOf(w *way, viewer *rights) (notes []string) {
 func sentence(s *traces.Step) string {
 	switch s.Kind {
 	case traces.Published:
-		return fmt.Sprintf("%s published it to %s. It was routed to %s.", client("User", s), route(s), named("queue", s.Queues, s.MoreQueues))
+		return fmt.Sprintf("%s published it to %s. It was routed to %s%s.", client("User", s), route(s), named("queue", s.Queues, s.MoreQueues), because(s))
 	case traces.Unroutable:
 		return fmt.Sprintf("%s published it to %s. %s.", client("User", s), route(s), noRoute(s))
 	case traces.Refused:
