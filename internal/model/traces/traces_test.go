@@ -101,7 +101,7 @@ func TestStepsAreBoundedAndHaveBodiesOnlyOnRequest(t *testing.T) {
 		t.Errorf("the step has %d of %d bytes, and %d+%d queues, want both cut", len(s.Body), s.Size, len(s.Queues), s.MoreQueues)
 	}
 	if s := without.steps[0]; s.Body != nil || s.Properties == nil {
-		t.Error("a trace without bodies got content, want none")
+		t.Error("a trace without bodies got a body or no properties, want only the properties")
 	}
 	for range maxRemembered + 1 {
 		traced.Remember()

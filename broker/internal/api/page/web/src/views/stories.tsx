@@ -7,7 +7,16 @@ import { count, moment, plural, size } from "../format";
 import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
 import { Arguments, Badge, Empty, Loaded, type Tone } from "../ui";
-import { FilterFields, recorded, StopTrace, type Trace, TraceState, type Typed, tracePath, withHeaderSplit } from "./traces";
+import {
+  FilterFields,
+  recorded,
+  StopTrace,
+  type Trace,
+  TraceState,
+  type Typed,
+  tracePath,
+  withHeaderSplit,
+} from "./traces";
 
 interface Story {
   message_id: string;

@@ -177,7 +177,12 @@ export function Traces() {
       </Empty>
     ) : (
       <div class="stacked">
-        <Table label="Traces" columns={makesPolicies ? [...columns, actions] : columns} rows={rows} rowKey={tracePath} />
+        <Table
+          label="Traces"
+          columns={makesPolicies ? [...columns, actions] : columns}
+          rows={rows}
+          rowKey={tracePath}
+        />
       </div>
     );
   return (
