@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -145,14 +144,15 @@ func TestATraceShowsOnlyWhatItsViewerMayRead(t *testing.T) {
 
 func TestATraceEndsAndGoesAwayByItself(t *testing.T) {
 	t.Parallel()
-	c := bt.StartCluster(t, 1, bt.Standalone)
-	at := c.Running()[0]
-	b := c.Brokers[at]
-	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"for_seconds":1,"keep_seconds":1}`, 201)
-	if trace := bt.Get[apitypes.Trace](t, b, keptTrace); trace.Ends.Sub(trace.Started) < time.Second || c.Group(at, 1).Queues != 1 {
-		t.Fatalf("got %+v, want a trace for one second, with a stream", trace)
-	}
-	c.Eventually("the stream is deleted", func() bool { return c.Group(at, 1).Queues == 0 })
+	var data string
+	c := bt.StartCluster(t, 1, bt.Standalone, func(c *broker.Config) { data = c.Data })
+	b := c.Brokers[c.Running()[0]]
+	streams := func() int { return len(bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*")))) }
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"keep_seconds":1}`, 201)
+	bt.NewClient(t, b).PublishAll("amq.direct", "", tracedOrder("1"))
+	c.Eventually("the stream has its directory", func() bool { return streams() == 1 })
+	bt.Request(t, b, bt.Guest, "POST", keptTrace+"/extend", `{"for_seconds":1}`, 204)
+	c.Eventually("the stream is deleted", func() bool { return streams() == 0 })
 	bt.Request(t, b, bt.Guest, "GET", keptTrace, "", 404)
 }
 

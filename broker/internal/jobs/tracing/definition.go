@@ -18,7 +18,7 @@ import (
 const (
 	day                                 = 24 * 3600
 	defaultFor, defaultKeep, maxSeconds = 3600, 2 * day, 365 * day
-	minBytes, defaultBytes, maxBytes    = 1 << 20, 1 << 30, 8 << 30
+	minBytes, defaultBytes, maxBytes    = 1 << 20, 1 << 30, 4 << 30
 	// segments is the number of parts in which a full stream is removed.
 	segments = 16
 	// maxRunning counts the whole cluster, because each trace needs memory. maxPerVhost includes the ended traces.

@@ -85,7 +85,7 @@ const times: [string, string][] = [
   [days(1), "1 day"],
   ...[2, 7, 30, 365].map((n): [string, string] => [days(n), `${n} days`]),
 ];
-const sizes = [2 ** 26, 2 ** 30, 2 ** 33].map((n): [string, string] => [String(n), size(n)]);
+const sizes = [2 ** 26, 2 ** 30, 2 ** 32].map((n): [string, string] => [String(n), size(n)]);
 
 // A live trace outlasts a minute, because a browser runs the timers of a hidden tab only that often.
 const liveBounds = { for_seconds: 120, keep_seconds: 600, max_bytes: 2 ** 26 };
@@ -123,7 +123,7 @@ function NewTrace({ live, close }: { live: boolean; close: () => void }) {
         {!live && (
           <div class="pair">
             {bound("for_seconds", "Record for", times)}
-            {bound("keep_seconds", "Keep each step for", times)}
+            {bound("keep_seconds", "Keep steps for", times)}
             {bound("max_bytes", "Disk space", sizes)}
           </div>
         )}
