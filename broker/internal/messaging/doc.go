@@ -95,6 +95,7 @@
 //	channelSet.mu       a connection's channels
 //	submitter.buffers   the map of a connection's groupBuffers
 //	unacked.mu          a channel's unacked deliveries: the writer adds and the reader removes them
+//	channelTraces.mu    a channel's traced messages; only the sinks of traces run under it
 //	sharedWindow.mu     the connections that wait for room in one group's window
 //	connections.mu      the broker's open connections
 //

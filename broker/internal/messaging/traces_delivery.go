@@ -102,7 +102,7 @@ func (t *channelTraces) allDeliveries() []unackedDelivery {
 func (s *channelQueue) traceEnd(id entry.MessageID, kind traces.Kind, reason traces.Reason) {
 	t := s.channel.traces.Load()
 	d, ok := t.take(unackedDelivery{s, id})
-	if !ok || kind != traces.Acked && s.isDeleted() { // The message has ended with its queue.
+	if !ok {
 		return
 	}
 	t.report(d.message, traces.Step{Kind: kind, Reason: reason, Queue: s.queue.Name, Number: uint64(id), Consumer: d.consumer})
@@ -142,7 +142,12 @@ func (ch *Channel) traceClose() {
 	if !ch.hasTracedDeliveries() {
 		return
 	}
-	for _, d := range ch.traces.Load().allDeliveries() {
-		d.channelQueue.traceEnd(d.message, traces.Requeued, traces.ChannelClosed)
+	t := ch.traces.Load()
+	for _, d := range t.allDeliveries() {
+		if d.channelQueue.isDeleted() {
+			t.take(d) // The message has ended with its queue.
+		} else {
+			d.channelQueue.traceEnd(d.message, traces.Requeued, traces.ChannelClosed)
+		}
 	}
 }
