@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -16,6 +17,7 @@ import (
 type Jobs struct {
 	Links        Links
 	Migrations   Migrations
+	Traces       *tracing.Service
 	Backups      Backups
 	MQTTSessions MQTTSessions
 	Life         Life
