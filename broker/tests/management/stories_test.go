@@ -66,7 +66,12 @@ func TestAStoryGoesOnAcrossBrokersAndAFailover(t *testing.T) {
 		}
 	}
 
+	const ended = "message-traces/%2f/ended"
+	c.Eventually("the broker is missed", func() bool { return !c.Reaches(others[0], leader) })
+	bt.Request(t, c.Brokers[others[0]], bt.Guest, "PUT", ended, "", 201)
+	bt.Request(t, c.Brokers[others[0]], bt.Guest, "POST", ended+"/stop", "", 204)
 	c.Start(leader)
+	bt.ExpectAnswer(t, c.Brokers[others[0]], bt.Guest, "GET", ended+"/stories", "", 200, leader+" became unreachable")
 	bt.NewClient(t, c.Brokers[leader]).PublishAll("amq.topic", "order.old", tracedOrder("4"))
 	found := awaitStories(t, c, leader, bt.Guest, "step=unroutable", "4: unroutable 2: unroutable")
 	if len(found.Gaps) == 0 || found.Gaps[0].Broker != leader {
@@ -132,11 +137,12 @@ func TestATraceShowsOnlyWhatItsViewerMayRead(t *testing.T) {
 		bt.Request(t, b, bt.Guest, r[0], r[1], r[2], 404)
 	}
 	bt.Request(t, b, bt.Guest, "PUT", "parameters/mirrormq-trace/%2f/t", `{"value":{}}`, 400)
-	for _, path := range []string{"queues", "bindings", "definitions", "parameters", "message-traces"} {
+	for _, path := range []string{"queues", "bindings", "definitions", "parameters", "events", "message-traces"} {
 		if answer := bt.Request(t, b, bt.Guest, "GET", path, "", 200); strings.Contains(answer, stream) {
 			t.Errorf("%s has the trace's stream, want it hidden: %s", path, answer)
 		}
 	}
+	bt.ExpectAnswer(t, b, bt.Guest, "GET", "events", "", 200, "trace.started")
 	if saved := bt.BackupOf(t, b, ""); bytes.Contains(saved, []byte(stream)) || !bytes.Contains(saved, []byte("theirs")) {
 		t.Error("want a backup with the queues, and without the trace")
 	}

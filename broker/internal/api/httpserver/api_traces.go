@@ -86,7 +86,7 @@ func (s *Server) changeTrace(did string, f traceChange) handler {
 		if service := s.tracesOf(w, r, args); service != nil && decode(w, r, &t.TraceRequest) {
 			s.change(w, r, did, t.Name, func(r *http.Request) (bool, error) {
 				return r.Method == http.MethodPut, f(r.Context(), service, &t)
-			})
+			}, "vhost", t.Vhost)
 		}
 	}
 }

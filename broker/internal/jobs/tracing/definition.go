@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -31,6 +33,8 @@ const (
 type definition struct {
 	apitypes.Trace
 	Stream string `json:"stream"`
+	// Absent lists the brokers that were unreachable at the end. They can no longer report their gaps.
+	Absent []string `json:"absent,omitempty"`
 
 	stored topology.Parameter
 }
@@ -200,16 +204,19 @@ func (s *Service) Extend(ctx context.Context, vhost, name string, forSeconds int
 
 // Stop ends the recording. The steps stay for the trace's keep time.
 func (s *Service) Stop(ctx context.Context, vhost, name string) error {
-	return s.update(ctx, vhost, name, func(d *definition) (string, error) { return d.ended(time.Now()), nil })
+	return s.update(ctx, vhost, name, func(d *definition) (string, error) { return s.ended(*d), nil })
 }
 
 // ended returns the parameter's value after the trace has stopped.
-func (d definition) ended(now time.Time) string {
+func (s *Service) ended(d definition) string {
 	if d.Running {
-		d.Running, d.Ends = false, now.UTC()
+		d.Running, d.Ends = false, time.Now().UTC()
+		d.Absent = s.absent()
 	}
 	return d.value()
 }
+
+func (s *Service) absent() []string { return slices.Sorted(maps.Keys(s.Metadata.Unreachable())) }
 
 // Delete deletes a trace. The topology's leader then deletes the stream.
 func (s *Service) Delete(ctx context.Context, vhost, name string) error {

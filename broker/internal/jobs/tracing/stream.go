@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -45,11 +44,12 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 		return apitypes.Stories{}, fmt.Errorf("can't finish the search: %w", err)
 	}
 	found.Running, found.Bytes = d.Running, info.Bytes
-	for broker, since := range base.InKeyOrder(s.Metadata.Unreachable()) {
-		if d.Running || since.Before(d.Ends) {
-			text := fmt.Sprintf("Broker %s can't be reached, so its last steps may be missing.", broker)
-			found.Gaps = append(found.Gaps, apitypes.TraceGap{Broker: broker, Text: text})
-		}
+	if d.Running {
+		d.Absent = s.absent()
+	}
+	for _, broker := range d.Absent {
+		text := fmt.Sprintf("Broker %s became unreachable, so its last steps may be missing.", broker)
+		found.Gaps = append(found.Gaps, apitypes.TraceGap{Broker: broker, Text: text})
 	}
 	return found, nil
 }
