@@ -34,6 +34,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -65,6 +66,7 @@ type Broker struct {
 	counters  *queuegroup.Counters
 	registry  *metrics.Registry
 	earlyTick chan struct{} // wakes tickGateways
+	tap       traces.Tap
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
@@ -112,6 +114,7 @@ func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
 		raft: c.sharedRaft(), counters: new(queuegroup.Counters), registry: metrics.NewRegistry(), earlyTick: make(chan struct{}, 1),
+		tap: traces.Tap{Broker: c.Name, Now: c.Clock},
 	}
 }
 

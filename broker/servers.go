@@ -47,7 +47,10 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
-		return httpserver.Jobs{Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life, Journal: source.Metadata.Journal}
+		return httpserver.Jobs{
+			Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life,
+			Journal: source.Metadata.Journal, Traces: source.Traces,
+		}
 	}
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
@@ -83,7 +86,7 @@ func (b *Broker) components() operations.Components {
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
 			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
 		}),
-		Messages: b.newMessages(),
+		Messages: b.newMessages(), Traces: b.newTraces(),
 	}
 }
 
@@ -171,6 +174,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		Clients: b.clientObserver(), Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
+		Tap: &b.tap, Firehose: b.newFirehose(),
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }

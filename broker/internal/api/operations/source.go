@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
@@ -79,6 +80,7 @@ type Components struct {
 	Messages    *backlog.Store
 	// The handlers call these jobs themselves: see httpserver.Jobs.
 	Links      *links.Engine
+	Traces     *tracing.Service
 	Migrations *migration.Service
 	Backups    *backups.Store
 }

@@ -208,6 +208,9 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if fx.DevicesChanged {
 		r.store.devicesChanged(fx.FormerHolders, false)
 	}
+	if fx.TracesChanged || len(fx.VhostsDeleted) > 0 {
+		r.store.tracesChanged()
+	}
 	if len(fx.Events) > 0 {
 		r.onEvents(fx.Events)
 		fx.Events = nil
@@ -352,6 +355,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.store.Observer.OnDeleted(nil, nil)
 	r.store.Observer.OnQueuesDeleted(deleted)
 	r.store.devicesChanged(nil, true)
+	r.store.tracesChanged()
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }
 

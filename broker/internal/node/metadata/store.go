@@ -56,6 +56,9 @@ type Observer interface {
 	OnQueuesDeleted([]*topology.Queue)
 	// OnPolicies is called on the topology's loop with the queues whose policies have changed.
 	OnPolicies([]*topology.Queue)
+	// OnTracing is called with the vhosts whose firehose is on, whenever they may have changed.
+	// It must not read the topology.
+	OnTracing(vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once this broker's
 	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
 	// The argument "relocations" is the value of Store.Relocations after the change.
@@ -80,6 +83,7 @@ type Store struct {
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating     chan struct{}
 	devicesWatcher atomic.Pointer[DevicesWatcher]
+	tracesWatcher  atomic.Pointer[func()]
 }
 
 // New returns a store with the given initial state. The caller must run the store's loop.

@@ -17,6 +17,8 @@ import { Exchange, Exchanges } from "./views/exchanges";
 import { Links } from "./views/links";
 import { Queue } from "./views/queue";
 import { Queues } from "./views/queues";
+import { Stories } from "./views/stories";
+import { Traces } from "./views/traces";
 
 function Shown({ route }: { route: Route }) {
   const [first, second] = route.path;
@@ -37,6 +39,8 @@ function Shown({ route }: { route: Route }) {
       return <Devices key={key} route={route} />;
     case "exchanges":
       return second === undefined ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
+    case "traces":
+      return second === undefined ? <Traces /> : <Stories key={key} route={route} />;
     case "links":
     case "shovels":
     case "dynamic-shovels":
@@ -107,6 +111,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
     ["devices", "Devices", here === "devices"],
     ["exchanges", "Exchanges", here === "exchanges"],
+    ["traces", "Traces", here === "traces"],
     ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
   ];
   if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster" || here === "nodes"]);
