@@ -39,7 +39,7 @@ func TestChangesOfStreamsAgreeWithRabbitMQs(t *testing.T) {
 		c.Send(proto.StoreOffset, "n", "s-2", uint64(7))
 		c.Call(proto.OK, proto.QueryOffset, "n", "s-2")
 	}
-	compare("", "reset_offset --stream s-2 --reference n", "list_stream_tracking s-2", "list_stream_tracking none",
+	compare("", "reset_offset --stream s-2 --reference n", "list_stream_tracking s-2 -q --formatter csv", "list_stream_tracking none",
 		"reset_offset --stream s-2 --reference none", "activate_stream_consumer --stream s-2 --reference none",
 		"restart_stream s-0", "delete_super_stream s", "delete_super_stream s")
 }
