@@ -155,6 +155,10 @@ func TestTheTapSaysWhyAQueueGivesUpAMessage(t *testing.T) {
 		}
 	}
 
+	c.Declare("once", amqp091.Table{"x-message-deduplication": true})
+	keyed := amqp091.Publishing{Headers: amqp091.Table{"x-deduplication-header": "k"}}
+	c.PublishAll("", "once", keyed, keyed)
+	log.expect("published once", "published once", "discarded once duplicate")
 	bt.NewProducer(t, b.AMQPAddr().String(), "p").PublishSequences("q", 1, 1)
 	log.expect("published q", "published q", "discarded q duplicate")
 	c.Declare("next", nil)

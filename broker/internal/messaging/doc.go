@@ -99,7 +99,7 @@
 //	sharedWindow.mu     the connections that wait for room in one group's window
 //	connections.mu      the broker's open connections
 //
-// The lock order is: connections or submitter.buffers, then outbox, then unacked or sharedWindow.
+// The lock order is: connections or submitter.buffers, then outbox, then unacked or sharedWindow, then channelTraces.
 //
 // # A publish, until its confirm
 //

@@ -56,7 +56,7 @@ func (s *Service) queueNames(r *route) (names []string) {
 	s.metadata.View(func(state *topology.State) {
 		for i := range r.targets {
 			for _, id := range r.targets[i].queues {
-				if q := state.QueueByID(id); q != nil && !q.IsHistory() {
+				if q := state.QueueByID(id); q != nil && !q.IsHidden() {
 					names = append(names, q.Name)
 				}
 			}

@@ -36,7 +36,7 @@ func (s *State) TracingVhosts() (names []string) {
 // VisibleNames returns the names of those queues that clients can see.
 func VisibleNames(queues []*Queue) (names []string) {
 	for _, q := range queues {
-		if !q.IsHistory() {
+		if !q.IsHidden() {
 			names = append(names, q.Name)
 		}
 	}

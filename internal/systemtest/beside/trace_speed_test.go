@@ -131,10 +131,10 @@ func (l *tracedLoad) begin(mode string) (end func()) {
 		l.expect("PUT", "vhosts/%2f", `{"tracing":true}`, 204, "")
 		return func() {
 			l.expect("PUT", "vhosts/%2f", `{"tracing":false}`, 204, "")
-			wait.For(l.TB, "the last copy", func() bool {
-				q, err := l.publisher.QueueDeclarePassive("hose", true, false, false, false, nil)
-				return err == nil && q.Messages == 0
-			})
+			for seen := int64(-1); seen != l.copies.Load(); { // Copies may be dropped, so only silence shows their end.
+				seen = l.copies.Load()
+				<-time.After(500 * time.Millisecond)
+			}
 		}
 	}
 	return func() {}

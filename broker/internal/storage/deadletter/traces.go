@@ -41,7 +41,7 @@ func (w *Worker) trace(d *deadLetters, id entry.MessageID, c *entry.Content, to 
 // traceWithoutExchange is like trace, for a queue that has lost its dead-letter exchange since the message died.
 func (w *Worker) traceWithoutExchange(d *deadLetters, in *batch, id entry.MessageID) {
 	scope := w.config.Tap.Of(d.job.record.Vhost)
-	if !scope.HasWatches() || d.job.record.IsHistory() {
+	if !scope.HasWatches() || d.job.record.IsHidden() {
 		return
 	}
 	content, err := in.content()

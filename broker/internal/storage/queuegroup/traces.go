@@ -45,7 +45,7 @@ type sharedStep struct {
 // newStep returns nil if no trace follows the queue's messages.
 func (g *Group) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason) *sharedStep {
 	record := cmp.Or(g.record(q), g.deadLettering.unregistered[q])
-	if record == nil || record.IsHistory() {
+	if record == nil || record.IsHidden() {
 		return nil
 	}
 	scope := g.config.Tap.OfQueue(record.Vhost, record.Name)
