@@ -15,7 +15,7 @@ const (
 	maxCopyProperties = 120 << 10
 )
 
-// Copy is a message of the firehose, in the form that RabbitMQ gives it. Its body is that of the original.
+// Copy is a message of the firehose, in the form that RabbitMQ gives it. It has the original's body.
 type Copy struct {
 	Message
 	MoreKeys                []string // from CC and BCC

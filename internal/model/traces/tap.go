@@ -8,7 +8,7 @@ import (
 )
 
 // QueuePrefix starts the names of the streams that keep traces. Their messages are never traced, and neither
-// are those of the firehose.
+// are the firehose's copies.
 const QueuePrefix = "amq.mirrormq.trace"
 
 // Sink receives the steps of one trace. Its methods run on many goroutines at once, in the path of messages and

@@ -79,7 +79,7 @@ func (h hose) expectCopy(title string) {
 
 func TestTheFirehoseCopiesPublishesAndDeliveries(t *testing.T) {
 	if *onRabbitMQ && !onRabbitMQ4() {
-		t.Skip("the expected copies are those of RabbitMQ 4")
+		t.Skip("the expected copies come from RabbitMQ 4")
 	}
 	a, at := startSTOMP(t, true)
 	h := hose{a, a.channel()}
