@@ -20,8 +20,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-// followInterval is how often events --follow asks for new events.
-const followInterval = 500 * time.Millisecond
+// eventsInterval is how often events --follow asks for new events.
+const eventsInterval = 500 * time.Millisecond
 
 // EventsCommand returns the command "events".
 func EventsCommand() *cli.Command {
@@ -81,7 +81,7 @@ func followEvents(c *cli.Context, query url.Values, last uint64) error {
 	query.Del("seconds")
 	query.Set("limit", fmt.Sprint(math.MaxInt32))
 	hasFailed := false
-	for base.Sleep(c.Context, followInterval) == nil {
+	for base.Sleep(c.Context, eventsInterval) == nil {
 		query.Set("after", fmt.Sprint(last))
 		var found apitypes.Events
 		err := api.Call(c, http.MethodGet, "events?"+query.Encode(), nil, &found)

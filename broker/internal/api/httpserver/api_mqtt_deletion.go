@@ -83,8 +83,7 @@ func (s *Server) deleteTargets(w http.ResponseWriter, r *http.Request, mqtt MQTT
 		done, err = remove(ctx, body.Targets)
 	}
 	if done.Deleted > 0 {
-		s.config.Logger.Info(did, "vhost", vhost, "first", body.Targets[0].Name, "deleted", done.Deleted, "messages", done.Messages,
-			"by", viewerOf(r).name)
+		s.logChange(r, did, "vhost", vhost, "first", body.Targets[0].Name, "deleted", done.Deleted, "messages", done.Messages)
 	}
 	if err != nil {
 		s.answerFailure(ctx, w, err)

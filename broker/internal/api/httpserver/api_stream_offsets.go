@@ -100,13 +100,13 @@ func decodeOffset(w http.ResponseWriter, r *http.Request) (offset int64, ok bool
 
 func (s *Server) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
 	if offset, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, &offset) {
-		s.config.Logger.Info("offset set over http", "queue", args[1], "vhost", args[0], "name", args[2], "offset", offset, "by", viewerOf(r).name)
+		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", args[2], "offset", offset)
 	}
 }
 
 func (s *Server) deleteOffset(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.changeOffset(w, r, args, nil) {
-		s.config.Logger.Info("offset deleted over http", "queue", args[1], "vhost", args[0], "name", args[2], "by", viewerOf(r).name)
+		s.logChange(r, "offset deleted over http", "queue", args[1], "vhost", args[0], "name", args[2])
 	}
 }
 
@@ -154,8 +154,8 @@ func (s *Server) cutStream(w http.ResponseWriter, r *http.Request, args []string
 		return
 	}
 	if !preview {
-		s.config.Logger.Info("stream cut over http", "queue", args[1], "vhost", args[0], "before", offset, "messages", cut.Messages,
-			"readers", len(cut.Readers), "by", viewerOf(r).name)
+		s.logChange(r, "stream cut over http", "queue", args[1], "vhost", args[0], "before", offset, "messages", cut.Messages,
+			"readers", len(cut.Readers))
 	}
 	writeJSON(w, cut)
 }
