@@ -58,14 +58,32 @@ func (t *tokens) redeem(ctx context.Context, client *oauth2.Config, s SignIn, co
 	if refusal == nil || errors.Is(refusal, ErrUnavailable) {
 		return token, refusal
 	}
-	if blamesOrigin(refusal) {
+	token, err := t.exchange(ctx, client, s, code, !withOrigin)
+	if blamesOrigin(refusal, err) {
 		t.omitsOrigin.Store(withOrigin) // If the refusal has used the code up, the next sign-in still works.
 	}
-	token, err := t.exchange(ctx, client, s, code, !withOrigin)
 	if err != nil {
 		return "", fmt.Errorf("%w; at the second try, %w", refusal, err)
 	}
 	return token, nil
+}
+
+// blamesOrigin reports whether the header Origin has caused the first try's refusal. OAuth 2 has no error code for
+// that. But the second try then succeeds, or gets far enough to find the code used up.
+func blamesOrigin(first, second error) bool {
+	return second == nil || refusesCode(second) && !refusesCode(first)
+}
+
+// tokenRefusal is an identity provider's error response (RFC 6749, 5.2).
+type tokenRefusal struct{ status, kind, description string }
+
+func (r tokenRefusal) Error() string {
+	return fmt.Sprintf("the identity provider gave no token: %s %.64s %.400q", r.status, r.kind, r.description)
+}
+
+func refusesCode(err error) bool {
+	r, is := errors.AsType[tokenRefusal](err)
+	return is && r.kind == "invalid_grant"
 }
 
 // exchange asks the provider for the token once.
@@ -78,7 +96,7 @@ func (t *tokens) exchange(ctx context.Context, client *oauth2.Config, s SignIn, 
 	got, err := client.Exchange(context.WithValue(ctx, oauth2.HTTPClient, &sender), code, options...)
 	if refusal, is := errors.AsType[*oauth2.RetrieveError](err); is {
 		why := without(refusal.ErrorDescription, client.ClientSecret, s.Verifier, code) // It may repeat the request.
-		return "", fmt.Errorf("the identity provider gave no token: %s %.64s %.400q", refusal.Response.Status, refusal.ErrorCode, why)
+		return "", tokenRefusal{refusal.Response.Status, refusal.ErrorCode, why}
 	} else if err != nil {
 		return "", unavailable{withoutURL(err)}
 	}

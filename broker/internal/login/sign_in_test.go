@@ -63,3 +63,27 @@ func TestACodeFollowsNoRedirect(t *testing.T) {
 		t.Error("got a token, want an error")
 	}
 }
+
+func TestOnlyErrorCodesTeachWhetherToSendAnOrigin(t *testing.T) {
+	used := map[string]bool{"stale": true}
+	c := checkerWithPage(t, "", func(w http.ResponseWriter, r *http.Request) {
+		code := r.FormValue("code")
+		switch {
+		case r.Header.Get("Origin") != "":
+			w.WriteHeader(http.StatusBadRequest)
+			fmt.Fprint(w, `{"error":"invalid_request","error_description":"Not from a browser."}`)
+		case used[code]:
+			w.WriteHeader(http.StatusBadRequest)
+			fmt.Fprint(w, `{"error":"invalid_grant","error_description":"The original code is used up."}`)
+		default:
+			fmt.Fprint(w, `{"access_token":"token"}`)
+		}
+		used[code] = true
+	})
+	for _, code := range []string{"first", "good 1", "stale", "good 2"} {
+		_, err := c.Redeem(t.Context(), testSignIn, code)
+		if want := strings.HasPrefix(code, "good"); (err == nil) != want {
+			t.Errorf("the code %q gives %v, want a token: %v", code, err, want)
+		}
+	}
+}
