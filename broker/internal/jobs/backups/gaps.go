@@ -3,7 +3,6 @@ package backups
 import (
 	"fmt"
 
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -32,7 +31,7 @@ func (o output) piece(encoded []byte) error {
 func (e *enqueuer) noteGap(q *topology.Queue, p *chunks.Part) error {
 	gap := backupfile.GapOf(q, p)
 	if e.Metadata.FormatLevel() < chunks.GapLevel {
-		return apitypes.Refused("%v, and a gap needs release 0.5.0 on all brokers", gap)
+		return Conflict{fmt.Errorf("%v, and a gap needs release 0.5.0 on all brokers", gap)}
 	}
 	e.done.Gaps = e.done.Gaps.With(gap)
 	return nil

@@ -7,7 +7,6 @@ import (
 	"maps"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -72,7 +71,7 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 			e.done.Gaps = e.done.Gaps.Without(to.Vhost, to.Name)
 		}
 		if p.KeepsValues() && e.Metadata.FormatLevel() < chunks.ValuesLevel {
-			return apitypes.Refused("the filter values of stream '%s' in vhost '%s' need release 0.5.0 on all brokers", to.Name, to.Vhost)
+			return Conflict{fmt.Errorf("the filter values of stream '%s' in vhost '%s' need release 0.5.0 on all brokers", to.Name, to.Vhost)}
 		}
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		if p.IsGap() {
