@@ -42,6 +42,8 @@ const (
 
 	downloadEvery = time.Minute
 	retryEvery    = 5 * time.Second
+	// staleAfter is the time without a download after which all handshakes wait for the next one.
+	staleAfter = 2 * downloadEvery
 )
 
 // revocations holds the lists of one listener. Handshakes load them, so it needs no goroutine.
@@ -57,6 +59,7 @@ type revocations struct {
 // location is a file or a URL. Its last good lists stay in use while it fails.
 type location struct {
 	lists   atomic.Pointer[[]*revocationList]
+	tried   atomic.Int64 // when the last download ended, in Unix seconds
 	loading struct {
 		sync.Mutex             // held during I/O, so that many handshakes cause one load
 		file       os.FileInfo // at the last read
@@ -69,6 +72,10 @@ func (l *location) current() []*revocationList {
 		return *lists
 	}
 	return nil
+}
+
+func (l *location) covers(c *x509.Certificate) bool {
+	return slices.ContainsFunc(l.current(), func(list *revocationList) bool { return list.covers(c, time.Now()) })
 }
 
 // openRevocations fails if the directories leave the listener without the lists that it needs.
@@ -183,22 +190,30 @@ func (r *revocations) update(l *location, name string, lists []*revocationList, 
 }
 
 // published returns the lists at a certificate's distribution points, up to the first that covers it.
+// It begins with a point that has done so before, because each try of a dead one takes the whole timeout.
 func (r *revocations) published(c, issuer *x509.Certificate) (lists []*revocationList) {
+	var proven, others []string
 	for _, url := range c.CRLDistributionPoints {
-		if r.Download == 0 || !strings.HasPrefix(url, "http") {
-			continue
+		switch {
+		case r.Download == 0 || !strings.HasPrefix(url, "http"):
+		case r.location(url).covers(c):
+			proven = append(proven, url)
+		default:
+			others = append(others, url)
 		}
-		lists = append(lists, r.atURL(url, issuer)...)
-		if slices.ContainsFunc(lists, func(l *revocationList) bool { return l.covers(c, time.Now()) }) {
+	}
+	for _, url := range append(proven, others...) {
+		lists = append(lists, r.atURL(url, c, issuer)...)
+		if r.location(url).covers(c) {
 			break
 		}
 	}
 	return lists
 }
 
-func (r *revocations) atURL(url string, issuer *x509.Certificate) []*revocationList {
+func (r *revocations) atURL(url string, c, issuer *x509.Certificate) []*revocationList {
 	l := r.location(url)
-	if l.current() == nil {
+	if !l.covers(c) || time.Since(time.Unix(l.tried.Load(), 0)) > staleAfter {
 		l.loading.Lock()
 	} else if !l.loading.TryLock() { // A slow server holds up only one handshake.
 		return l.current()
@@ -212,7 +227,9 @@ func (r *revocations) atURL(url string, issuer *x509.Certificate) []*revocationL
 	if err != nil {
 		l.loading.next = time.Now().Add(retryEvery)
 	}
-	return r.update(l, url, lists, err)
+	lists = r.update(l, url, lists, err)
+	l.tried.Store(time.Now().Unix())
+	return lists
 }
 
 func (r *revocations) download(url string, issuer *x509.Certificate) ([]*revocationList, error) {
