@@ -5,8 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -27,6 +29,20 @@ func TestTheAPITakesNoOutageForARefusal(t *testing.T) {
 			method, path, _ := strings.Cut(request, " ")
 			bt.ExpectAnswer(t, b, "shop:secret", method, path, `{"durable":true}`, 503, "the backend http is unavailable")
 		}
+	}
+}
+
+// mqtt.js never reconnects after a CONNACK that refuses it.
+func TestMQTTTakesNoOutageForARefusal(t *testing.T) {
+	t.Parallel()
+	service := tl.NewService(t, tl.Shop)
+	b, _ := bt.StartBroker(t, with(service.Settings()), func(c *broker.Config) { c.MQTT = "127.0.0.1:0" })
+	bt.AwaitFormed(t, b)
+	for _, kind := range []string{"user", "vhost"} {
+		service.Set(refusing(kind, ""))
+		c := mqtttest.Dial(t, b.Addr("mqtt").String(), 4)
+		c.Send("CONNECT clean=1 user=shop password=secret")
+		c.ExpectEnd()
 	}
 }
 
