@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -50,6 +52,46 @@ func TestPubRelWaitsUntilTheQueueHasStoredItsAck(t *testing.T) {
 	subscriber.ExpectSilence()
 	resume()
 	subscriber.Expect("PUBREL id=" + id)
+}
+
+func TestAStalledQueueHoldsUpOnlyTheAnswersToRetainedMessages(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.MQTT, c.Groups = "127.0.0.1:0", 2 })
+	bt.AwaitFormed(t, b)
+	a := bt.NewClient(t, b)
+	a.Declare("stalled", nil)
+	a.Declare("short", amqp091.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	a.Bind("stalled", "far", "amq.topic")
+	a.Bind("short", "t.*", "amq.topic")
+	stalled, working := bt.GroupOf(t, b, "stalled"), bt.GroupOf(t, b, "short")
+	if stalled == working {
+		t.Fatal("the queues share a group, want one for each")
+	}
+	c := mqtttest.Dial(t, b.Addr("mqtt").String(), 5).Connect("clean=1 receive-maximum=1").Subscribe("t/#:1")
+	publish := func(id int, topic, payload string) { // Each has its own turn, and its delivery needs the client's last PUBACK.
+		c.Send(fmt.Sprintf("PUBLISH qos=1 retain=1 id=%d topic=%s payload=%s", id, topic, payload))
+		c.Receive("payload=" + payload)
+		c.Sync()
+	}
+
+	resume := stallLoop(t, b.Groups().Get(stalled).Loop())
+	c.Send("PUBLISH qos=1 retain=1 id=1 topic=far payload=waits")
+	publish(2, "t/a", "stored")
+	publish(3, "t/a", "refused")
+	publish(4, "t/a", "refused")
+	publish(5, "t/b", "repeated")
+	wait.For(t, "the refusals", func() bool {
+		pending, _ := b.Gateways().Get(working).Pending()
+		return pending == 0
+	})
+	a.ExpectQueue("short", "stored")
+	publish(6, "t/b", "repeated")
+	resume()
+	for i, reason := range strings.Fields("0x0 0x0 0x97 0x97 0x97 0x0") {
+		c.Expect(fmt.Sprintf("PUBACK id=%d reason=%s", i+1, reason))
+	}
+	c.Subscribe("t/a:0").Receive("retain=1 payload=stored")
+	c.Subscribe("t/b:0").Receive("retain=1 payload=repeated")
 }
 
 // The clients of such a broker still publish to the former group. After a switch, their later messages could overtake those.

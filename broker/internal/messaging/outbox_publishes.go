@@ -19,8 +19,9 @@ type inFlight struct {
 	// deadLetters counts the rejected messages that are not dead-lettered yet. They have a
 	// window of their own because dead-lettering may take long.
 	deadLetters gateway.Window
-	failed      bool // a submission has failed: see Connection.AwaitStored
-	refused     bool // a publish without a confirm was refused: see Connection.TakeRefused
+	marks       []*Mark // those that have submissions in flight
+	failed      bool    // a submission has failed: see Connection.AwaitStored
+	refused     bool    // a publish without a confirm was refused: see Connection.TakeRefused
 }
 
 // tryReserve reserves the given number of bytes for a submission to a group, if they fit or if
@@ -125,6 +126,9 @@ func (o *outbox) complete(s *submission, v verdict) {
 	o.mu.refused = o.mu.refused || v.untold
 	s.buffer.provisional = s.buffer.provisional || v.provisional
 	s.buffer.window.release(s.size)
+	if len(o.mu.marks) > 0 {
+		o.countForMarks(s)
+	}
 	o.release(&o.mu.submissions, s.size)
 }
 

@@ -16,6 +16,7 @@ type submission struct {
 	gateway.Submission
 	buffer   *groupBuffer
 	size     int
+	number   uint64 // see Mark
 	confirms []confirmRange
 	named    namedRoutes
 	result   func(error) // receives a transaction's result, on the group's goroutine
@@ -38,6 +39,8 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 
 // submitAsReader is submit on the reader's goroutine.
 func (b *groupBuffer) submitAsReader(s *submission) {
+	b.submitter.submitted++
+	s.number = b.submitter.submitted
 	b.submit(s, &b.submitter.turn.slot, b.submitter.tally)
 }
 

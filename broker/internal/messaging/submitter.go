@@ -29,6 +29,7 @@ type submitter struct {
 		byID map[entry.GroupID]*groupBuffer
 	}
 	dirty     []*groupBuffer // the buffers that have ops to submit
+	submitted uint64         // the number of the reader's latest submission
 	freesKeys bool           // the dirty buffers settle messages of a queue that deduplicates
 	promises  bool           // awaitStored is flushing, so no submission may linger or be early
 

@@ -9,18 +9,23 @@ import (
 // Turns lines up the writers of retained messages. A writer begins a turn, retains its messages, waits until it
 // is the first in line for all their keys, routes them, and ends the turn. So the queues get the messages of one
 // topic in the order in which they were retained. All lines follow the log's order, so no two writers wait for each
-// other.
+// other. A writer may begin further turns before its queues have the first one's messages. It routes them in order,
+// so it doesn't wait for its own turns.
 //
 // A writer stops waiting after a while. When it finishes, the turns before it count as overtaken, and nobody waits
 // for them again. Otherwise one stalled writer would delay each later message of its topics.
 //
 // Turns only advise the writers. No op's result may depend on them, because no checkpoint has them.
 type Turns struct {
-	byHolder map[uint64]*turn
+	byHolder map[uint64][]*turn // oldest first
 	lines    map[string][]*turn // by key
 }
 
+// MaxTurns bounds the turns of one writer.
+const MaxTurns = 100
+
 type turn struct {
+	holder      uint64
 	number      uint64
 	replaced    map[string]*Retained // by key: the message before the turn, or nil
 	isOvertaken bool
@@ -29,31 +34,37 @@ type turn struct {
 // Turns returns the writers' turns.
 func (s *State) Turns() *Turns { return &s.turns }
 
-// Begin begins a turn, and ends the holder's former one.
+// Begin begins a turn. It ends the holder's oldest one if that has MaxTurns.
 func (t *Turns) Begin(holder, number uint64) {
-	t.finish(holder)
-	base.Put(&t.byHolder, holder, &turn{number: number})
+	if open := t.byHolder[holder]; len(open) == MaxTurns {
+		t.End(holder, open[0].number)
+	}
+	base.Put(&t.byHolder, holder, append(t.byHolder[holder], &turn{holder: holder, number: number}))
 }
 
-// End ends a turn, unless its holder has begun another.
+// End ends a turn, and its holder's earlier ones. The turns that they have overtaken stay in line for Withdraw.
 func (t *Turns) End(holder, number uint64) {
-	if mine := t.byHolder[holder]; mine != nil && mine.number == number {
-		t.finish(holder)
+	for _, mine := range t.upTo(holder, number) {
+		for key := range mine.replaced {
+			for _, earlier := range t.before(mine, key) {
+				earlier.isOvertaken = true
+			}
+		}
+		t.removeOldest(holder)
 	}
 }
 
-// finish ends a turn whose writer has routed its messages. The overtaken turns stay in line for Withdraw.
-func (t *Turns) finish(holder uint64) {
-	mine := t.byHolder[holder]
-	if mine == nil {
-		return
+// upTo returns a holder's turns that end with the given one. It returns none if that turn is unknown.
+func (t *Turns) upTo(holder, number uint64) []*turn {
+	open := t.byHolder[holder]
+	return open[:1+slices.IndexFunc(open, func(mine *turn) bool { return mine.number == number })]
+}
+
+func lastOf(turns []*turn) *turn {
+	if len(turns) == 0 {
+		return nil
 	}
-	for key := range mine.replaced {
-		for _, earlier := range t.before(mine, key) {
-			earlier.isOvertaken = true
-		}
-	}
-	t.forget(holder)
+	return turns[len(turns)-1]
 }
 
 // before returns the turns that precede one in a key's line. REQUIRES: the turn is in that line.
@@ -63,11 +74,19 @@ func (t *Turns) before(mine *turn, key string) []*turn {
 }
 
 func (t *Turns) forget(holder uint64) {
-	mine := t.byHolder[holder]
-	if mine == nil {
-		return
+	for range t.byHolder[holder] {
+		t.removeOldest(holder)
 	}
-	delete(t.byHolder, holder)
+}
+
+func (t *Turns) removeOldest(holder uint64) {
+	open := t.byHolder[holder]
+	mine := open[0]
+	open[0] = nil
+	t.byHolder[holder] = open[1:]
+	if len(open) == 1 {
+		delete(t.byHolder, holder)
+	}
 	for key := range mine.replaced {
 		t.lines[key] = slices.DeleteFunc(t.lines[key], func(other *turn) bool { return other == mine })
 		if len(t.lines[key]) == 0 {
@@ -76,28 +95,27 @@ func (t *Turns) forget(holder uint64) {
 	}
 }
 
-// Join puts a holder's turn in line for a key, whose message it is about to replace.
+// Join puts a holder's latest turn in line for a key, whose message it is about to replace.
 func (t *Turns) Join(holder uint64, key string, replaced *Retained) {
-	mine := t.byHolder[holder]
-	if _, hasJoined := t.Replaced(holder, key); mine == nil || hasJoined {
+	mine := lastOf(t.byHolder[holder])
+	if mine == nil {
 		return
 	}
-	base.Put(&mine.replaced, key, replaced)
-	base.Put(&t.lines, key, append(t.lines[key], mine))
+	if _, hasJoined := mine.replaced[key]; !hasJoined {
+		base.Put(&mine.replaced, key, replaced)
+		base.Put(&t.lines, key, append(t.lines[key], mine))
+	}
 }
 
-// MustWait reports whether an earlier turn has one of the keys of a holder's turn, and is not overtaken.
-func (t *Turns) MustWait(holder uint64) bool {
-	mine := t.byHolder[holder]
-	if mine == nil {
+// MustWait reports whether another holder's earlier turn has one of a turn's keys, and is not overtaken.
+func (t *Turns) MustWait(holder, number uint64) bool {
+	mine := lastOf(t.upTo(holder, number))
+	if mine == nil || len(t.byHolder) == 1 {
 		return false
 	}
 	for key := range mine.replaced {
-		for _, other := range t.lines[key] {
-			if other == mine {
-				break
-			}
-			if !other.isOvertaken {
+		for _, other := range t.before(mine, key) {
+			if other.holder != holder && !other.isOvertaken {
 				return true
 			}
 		}
@@ -105,23 +123,25 @@ func (t *Turns) MustWait(holder uint64) bool {
 	return false
 }
 
-// IsAwaited reports whether a later turn is in one of the lines of a holder's turn.
-func (t *Turns) IsAwaited(holder uint64) bool {
-	mine := t.byHolder[holder]
-	if mine == nil {
+// IsAwaited reports whether another holder is in line behind one of the turns that End would end.
+func (t *Turns) IsAwaited(holder, number uint64) bool {
+	if len(t.byHolder) == 1 {
 		return false
 	}
-	for key := range mine.replaced {
-		if line := t.lines[key]; line[len(line)-1] != mine {
-			return true
+	for _, mine := range t.upTo(holder, number) {
+		for key := range mine.replaced {
+			line := t.lines[key]
+			if slices.ContainsFunc(line[slices.Index(line, mine):], func(other *turn) bool { return other.holder != holder }) {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// Replaced returns the message that a key had before a holder's turn, or nil.
-func (t *Turns) Replaced(holder uint64, key string) (m *Retained, known bool) {
-	if mine := t.byHolder[holder]; mine != nil {
+// Replaced returns the message that a key had before a turn, or nil.
+func (t *Turns) Replaced(holder, number uint64, key string) (m *Retained, known bool) {
+	if mine := lastOf(t.upTo(holder, number)); mine != nil {
 		m, known = mine.replaced[key]
 	}
 	return m, known

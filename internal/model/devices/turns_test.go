@@ -14,13 +14,13 @@ func TestTwoRefusedWritersLeaveTheMessageBeforeBoth(t *testing.T) {
 		s.Retain(written[holder])
 	}
 	s.turns.End(1, 6)
-	if !s.turns.MustWait(2) {
+	if !s.turns.MustWait(2, 7) {
 		t.Error("the late end of an earlier turn lets the second writer go, want it to wait")
 	}
 	for i, holder := range holders {
-		former, _ := s.turns.Replaced(holder, "k")
+		former, _ := s.turns.Replaced(holder, 7, "k")
 		s.Withdraw(func(m *Retained) bool { return m == written[holder] }, former)
-		if got, want := s.RetainedAt("k"), written[2-2*i]; got != want || s.turns.MustWait(holder) {
+		if got, want := s.RetainedAt("k"), written[2-2*i]; got != want || s.turns.MustWait(holder, 7) {
 			t.Errorf("writer %d leaves %s, want %s and no wait", holder, got.Message, want.Message)
 		}
 		s.Apply(&Change{IfHolder: holder, Session: Session{Client: string(rune(holder))}})
@@ -33,8 +33,12 @@ func TestTwoRefusedWritersLeaveTheMessageBeforeBoth(t *testing.T) {
 func TestAStalledWriterDelaysTheOthersOnce(t *testing.T) {
 	const stalled, leaving, busy, next = 1, 2, 3, 4
 	for name, finish := range map[string]func(*Turns){
-		"an end":     func(turns *Turns) { turns.End(busy, 1) },
-		"a new turn": func(turns *Turns) { turns.Begin(busy, 2) },
+		"an end": func(turns *Turns) { turns.End(busy, 1) },
+		"too many turns": func(turns *Turns) {
+			for n := range uint64(MaxTurns) {
+				turns.Begin(busy, 2+n)
+			}
+		},
 	} {
 		var turns Turns
 		for _, holder := range []uint64{stalled, leaving, busy, next} {
@@ -42,15 +46,31 @@ func TestAStalledWriterDelaysTheOthersOnce(t *testing.T) {
 			turns.Join(holder, "k", nil)
 		}
 		turns.forget(leaving)
-		if !turns.MustWait(busy) {
+		if !turns.MustWait(busy, 1) {
 			t.Error("a writer that has only left lets the next one go, want it to wait")
 		}
 		finish(&turns)
-		if turns.MustWait(next) {
+		if turns.MustWait(next, 1) {
 			t.Errorf("after %s, a writer waits for an overtaken one, want it to go on", name)
 		}
-		if _, known := turns.Replaced(stalled, "k"); !known {
+		if _, known := turns.Replaced(stalled, 1, "k"); !known {
 			t.Errorf("after %s, the overtaken writer has no former message, want it kept for a withdrawal", name)
 		}
+	}
+}
+
+func TestAWriterWithSeveralTurnsWaitsOnlyForOthers(t *testing.T) {
+	const busy, other = 1, 2
+	var turns Turns
+	for number, holder := range []uint64{busy, busy, other, busy} {
+		turns.Begin(holder, uint64(number))
+		turns.Join(holder, "k", nil)
+	}
+	if turns.MustWait(busy, 1) || !turns.MustWait(other, 2) || !turns.IsAwaited(busy, 1) {
+		t.Error("want the second turn to follow the first at once, and the other writer to await both")
+	}
+	turns.End(busy, 1)
+	if turns.MustWait(other, 2) || !turns.MustWait(busy, 3) || turns.IsAwaited(busy, 3) {
+		t.Error("want the other writer to go on, and the last turn to wait for it")
 	}
 }

@@ -15,6 +15,7 @@ type ifHolder struct {
 	vhost, client string
 	holder        uint64
 	then          op
+	retains       bool // then is an opRetain
 }
 
 // AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind, AppendUnbind
@@ -29,6 +30,7 @@ func parseIfHolder(r *varint.Reader) op {
 	switch code := opCode(r.Byte()); code {
 	case opRetain, opBind, opUnbind:
 		o.then = parseOp(code, r)
+		o.retains = code == opRetain
 	case opBeginTurn, opEndTurn:
 		o.then = parseTurn(code, o.vhost, o.holder, r)
 	case opWithdrawRetained:
@@ -43,7 +45,7 @@ func (o ifHolder) apply(s *State, fx *Effects) OpResult {
 	if session := s.Devices(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
 		return OpResult{Code: InUse, Name: o.client}
 	}
-	if c, is := o.then.(changeDevices); is && c.retained != nil {
+	if c, is := o.then.(changeDevices); is && o.retains {
 		d := s.Devices(c.vhost)
 		d.Turns().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}

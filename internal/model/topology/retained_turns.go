@@ -17,7 +17,7 @@ func AppendBeginTurn(dst []byte, number uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opBeginTurn)), number)
 }
 
-// AppendEndTurn ends a turn. A change of the session's holder ends it too.
+// AppendEndTurn ends a turn and the holder's earlier ones. A change of the session's holder ends them too.
 func AppendEndTurn(dst []byte, number uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opEndTurn)), number)
 }

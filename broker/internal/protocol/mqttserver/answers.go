@@ -10,11 +10,13 @@ import (
 // answer is a PUBACK or a PUBREC.
 type answer struct {
 	sequence uint64 // see inbound.sequences
-	retained uint32 // the place in batch.retains, from 1 on; 0 unless the message is retained in a turn
+	retained uint32 // numbers the messages that the connection retains in turns; 0 for others
 	id       uint16
 	kind     mqtt.Kind
 	reason   mqtt.Reason
 }
+
+func (a answer) needsWithdrawal() bool { return a.retained > 0 && a.reason == errNotStored.Reason }
 
 // answers holds each answer until its message has a confirm, and all earlier messages have their answers.
 // MQTT demands that order. It is safe for concurrent use.
@@ -24,9 +26,8 @@ type answers struct {
 	// The lock of due guards these fields.
 	stored []uint64 // the sequence numbers that were answered since the last call of takeStored
 	broken bool     // a message is not stored and can't be refused, so the connection is about to end
-	// The refusal of a retained message waits until the reader has withdrawn that message, and so do all later answers.
-	refused map[uint32]bool // by answer.retained
-	held    []byte
+	// The refusal of a retained message waits until that message is withdrawn, and so do all later answers.
+	held []answer
 }
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
@@ -45,19 +46,16 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 		case isStored:
 		case c.mayRefuse(ch, a):
 			a.reason = errNotStored.Reason
-			if a.retained > 0 {
-				base.Put(&s.refused, a.retained, true)
-			}
 		default:
 			// The answer must stay due. Otherwise answerRepeated could acknowledge the message before the connection ends.
 			s.broken = true
 			go c.fail(errNotStored)
 			return false
 		}
-		if s.refused == nil {
+		if len(s.held) == 0 && !a.needsWithdrawal() {
 			dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
 		} else {
-			s.held = mqtt.AppendAck(s.held, c.version, a.kind, a.id, a.reason)
+			s.held = append(s.held, a)
 		}
 		if a.sequence > 0 && len(s.stored) < maxOldInbound {
 			s.stored = append(s.stored, a.sequence)
@@ -92,11 +90,34 @@ func (s *answers) takeStored() (sequences []uint64) {
 	return sequences
 }
 
-// takeRefused returns the refused retained messages, and the answers that wait for their withdrawal.
-func (s *answers) takeRefused() (refused map[uint32]bool, held []byte) {
+// refusedOf returns the numbers of the refused ones among the oldest open turn's messages.
+func (s *answers) refusedOf(retains []pendingRetain) (refused map[uint32]bool) {
+	if len(retains) == 0 {
+		return nil
+	}
+	first, last := retains[0].number, retains[len(retains)-1].number
 	s.due.WithLock(func() {
-		refused, held = s.refused, s.held
-		s.refused, s.held = nil, nil
+		for _, a := range s.held {
+			if a.needsWithdrawal() && a.retained-first <= last-first { // The numbers may wrap around.
+				base.Put(&refused, a.retained, true)
+			}
+		}
 	})
-	return refused, held
+	return refused
+}
+
+// appendHeld appends the answers that have waited only for the given withdrawals.
+func (c *connection) appendHeld(dst []byte, withdrawn map[uint32]bool) []byte {
+	s := &c.answers
+	s.due.WithLock(func() {
+		for i, a := range s.held {
+			if a.needsWithdrawal() && !withdrawn[a.retained] {
+				s.held = s.held[i:]
+				return
+			}
+			dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+		}
+		s.held = nil
+	})
+	return dst
 }

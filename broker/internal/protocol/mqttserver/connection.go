@@ -49,8 +49,8 @@ type connection struct {
 	aliases       map[uint32][]byte
 	inbound       inbound
 	batch         batch
-	cancelTurnEnd context.CancelFunc // see turn.endSoon; nil before the first turn
-	packetSize    int                // of the packet that is next
+	turns         openTurns
+	packetSize    int // of the packet that is next
 
 	matched   []*subscription // see hub.Take
 	isOffered bool
@@ -68,6 +68,7 @@ type batch struct {
 	retained   int64           // by how many bytes the ops grow the retained messages
 	retains    []pendingRetain // in the order of their ops
 	turn       *turn           // nil without retained messages
+	turnBytes  int64           // see openTurn.bytes
 	subscribed int64           // by how many bytes the new subscriptions grow the session
 	messages   uint64          // the publishes that wait for the commit
 	catchesUp  bool            // commit even without a change
@@ -122,6 +123,9 @@ func (c *connection) read(ctx context.Context) error {
 		if failed := c.commit(ctx); failed != nil {
 			err = failed
 		}
+		if err != nil {
+			c.awaitTurns(0) // The turns would end with the connection, and the client would miss their answers.
+		}
 		if err == errDisconnect {
 			return nil
 		} else if err != nil {
@@ -129,6 +133,7 @@ func (c *connection) read(ctx context.Context) error {
 			return nil
 		}
 		if err := c.AwaitFrame(mqtt.AnnouncedSize); err != nil {
+			c.awaitTurns(0)
 			return err
 		}
 	}

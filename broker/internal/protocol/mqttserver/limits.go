@@ -17,8 +17,9 @@ const maxSubscriptionSize = 4 << 10
 // pendingRetain is a retained message in a batch.
 type pendingRetain struct {
 	*devices.Retained
-	then int    // how much of batch.then belongs to earlier packets
-	id   uint16 // the packet id at QoS 2, and otherwise 0
+	then   int    // how much of batch.then belongs to earlier packets
+	number uint32 // see answer.retained
+	id     uint16 // the packet id at QoS 2, and otherwise 0
 }
 
 // checkLimit runs one of the topology's checks, and returns its refusal.
@@ -101,7 +102,7 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	}
 	refusal, err = err, nil
 	if b.turn != nil {
-		accepted-- // The first op begins the turn.
+		accepted -= turnOps
 	}
 	c.dropRefused(b, accepted)
 	if b.parts != 0 {

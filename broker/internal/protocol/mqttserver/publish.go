@@ -2,6 +2,7 @@ package mqttserver
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -193,7 +194,9 @@ func (c *connection) release(id uint16) {
 
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
-	r := m.retained(c.form)
+	stamped := *m
+	stamped.uid = cmp.Or(m.uid, c.turns.stamp)
+	r := stamped.retained(c.form)
 	if len(r.Message) > maxRetained {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
 	}
@@ -202,15 +205,14 @@ func (c *connection) retain(m *message, a *answer) error {
 		return err
 	}
 	if len(c.batch.ops) == 0 {
-		c.batch.turn, c.batch.ops = c.server.beginTurn(c.vhost, c.client, c.holder)
-		if c.cancelTurnEnd != nil {
-			c.cancelTurnEnd()
-		}
+		c.openTurn()
 	}
 	if c.batch.turn != nil {
-		a.retained = uint32(len(c.batch.retains) + 1)
+		a.retained = c.turns.nextNumber()
+		replaced := r.Size() - growth
+		c.batch.turnBytes += r.Size() + replaced
 	}
-	pending := pendingRetain{Retained: r, then: len(c.batch.then)}
+	pending := pendingRetain{Retained: r, then: len(c.batch.then), number: a.retained}
 	if m.qos == 2 {
 		pending.id = a.id
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -17,8 +16,6 @@ import (
 const (
 	// turnTime bounds the wait for earlier writers, whose broker may be lost.
 	turnTime = 2 * time.Second
-	// lingerTime delays the end of a turn that nobody awaits. A busy writer's next turn ends it without a commit.
-	lingerTime = 10 * time.Millisecond
 	// maxWithdrawals is the size in bytes from which withdrawals get a commit of their own.
 	maxWithdrawals = 1 << 20
 )
@@ -43,8 +40,8 @@ func (t *turn) appendFence(dst []byte) []byte {
 	return topology.AppendIfHolder(dst, t.vhost, t.client, t.holder)
 }
 
-func (t *turn) ask(question func(*devices.Turns, uint64) bool) (yes bool) {
-	t.server.Store.View(func(state *topology.State) { yes = question(state.Devices(t.vhost).Turns(), t.holder) })
+func (t *turn) ask(question func(*devices.Turns, uint64, uint64) bool) (yes bool) {
+	t.server.Store.View(func(state *topology.State) { yes = question(state.Devices(t.vhost).Turns(), t.holder, t.number) })
 	return yes
 }
 
@@ -65,22 +62,6 @@ func (t *turn) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTurn(t.appendFence(nil), t.number))
 }
 
-// endSoon ends the turn in the background. It gives up when ctx ends, or the result is called.
-func (t *turn) endSoon(ctx context.Context) context.CancelFunc {
-	ctx, cancel := context.WithCancel(ctx)
-	pause := lingerTime
-	if t.ask((*devices.Turns).IsAwaited) {
-		pause = 0
-	}
-	t.server.tasks.Go(func() {
-		defer cancel()
-		for base.Sleep(ctx, pause) == nil && t.end(ctx) != nil {
-			pause = watchTime
-		}
-	})
-	return cancel
-}
-
 // nextChange returns a channel that is closed at the next change of the devices.
 func (s *Server) nextChange() <-chan struct{} {
 	s.mu.Lock()
@@ -91,36 +72,13 @@ func (s *Server) nextChange() <-chan struct{} {
 	return s.mu.changed
 }
 
-// routeInTurn does the work that waits for the commit of a batch with retained messages.
-func (c *connection) routeInTurn(ctx context.Context, b *batch) error {
-	if b.turn.ask((*devices.Turns).MustWait) {
-		c.WaitFor(b.turn.await)
-	}
-	if err := c.runWaiting(b); err != nil {
-		return err
-	}
-	if !c.AwaitConfirms() || c.State() != messaging.Running { // The turn ends with the connection.
-		return nil
-	}
-	if refused, held := c.answers.takeRefused(); len(refused) > 0 {
-		var err error
-		c.WaitFor(func() { err = b.turn.withdraw(ctx, b.retains, refused) })
-		if err != nil {
-			return err
-		}
-		c.send(func(dst []byte) []byte { return append(dst, held...) })
-	}
-	c.cancelTurnEnd = b.turn.endSoon(ctx)
-	return nil
-}
-
 // withdraw gives each topic whose last message is refused the latest one that is not. A deletion stands, because
 // the topology can't tell it from another writer's later deletion. refused has the values of answer.retained.
 func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	last, accepted := map[string]*devices.Retained{}, map[string]*devices.Retained{}
-	for i, r := range retains {
+	for _, r := range retains {
 		last[r.Key] = r.Retained
-		if !refused[uint32(i+1)] || len(r.Message) == 0 {
+		if !refused[r.number] || len(r.Message) == 0 {
 			accepted[r.Key] = r.Retained
 		}
 	}
@@ -150,7 +108,7 @@ func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused ma
 // replaced returns what a key had before the turn, or nil if this broker has caught up by a checkpoint since.
 func (t *turn) replaced(key string) (former *devices.Retained) {
 	t.server.Store.View(func(state *topology.State) {
-		if m, known := state.Devices(t.vhost).Turns().Replaced(t.holder, key); known {
+		if m, known := state.Devices(t.vhost).Turns().Replaced(t.holder, t.number, key); known {
 			former = cmp.Or(m, &devices.Retained{Key: key})
 		}
 	})
