@@ -65,4 +65,13 @@ func TestMetadataSpreadsPartitionsAndOmitsADrainedBroker(t *testing.T) {
 		counts := leaders()
 		return len(listed) == 2 && counts[address("b1")]+counts[address("b2")] == len(partitions)
 	})
+
+	later, inGroup := strings.Fields("g h i j k l"), map[entry.GroupID]int{}
+	served{cluster.Brokers["b1"], t}.login("guest").Call(proto.OK, proto.CreateSuperStream, "later", later, later, none)
+	for _, stream := range later {
+		inGroup[bt.GroupOf(t, cluster.Brokers["b1"], stream)]++
+	}
+	if !maps.Equal(inGroup, map[entry.GroupID]int{1: 2, 2: 2, 3: 2}) {
+		t.Errorf("during the drain the groups got %v partitions, want 2 each", inGroup)
+	}
 }

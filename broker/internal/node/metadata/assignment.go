@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -85,7 +86,10 @@ func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, 
 	for _, q := range queues {
 		locator, suits := queueargs.LeaderLocator(q), led
 		if q.IsStream() && locator != "client-local" {
-			suits = m.withFewestStreams(led, streams)
+			if m.hasDrainedBroker() { // Its groups will return to it, so today's leaders would mislead.
+				suits = emptiestOf(led, func(id entry.GroupID) int { return streams[id] })
+			}
+			suits = m.withFewestStreams(suits, streams)
 		}
 		chosen := m.Layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return has[id] })
 		count(assigned{chosen, q.IsStream()})
@@ -93,22 +97,34 @@ func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, 
 	}
 }
 
-// withFewestStreams returns those of the led groups whose preferred leader has the fewest streams.
-func (m *Store) withFewestStreams(led map[entry.GroupID]bool, streams map[entry.GroupID]int) map[entry.GroupID]bool {
+func (m *Store) hasDrainedBroker() bool {
+	members := m.Layout.Members()
+	return members != nil && slices.ContainsFunc(members.Brokers, func(b topology.Member) bool { return b.State == topology.Draining })
+}
+
+// withFewestStreams returns those of the candidates whose preferred leader has the fewest streams.
+func (m *Store) withFewestStreams(candidates map[entry.GroupID]bool, streams map[entry.GroupID]int) map[entry.GroupID]bool {
 	leaders, ofBroker := make(map[entry.GroupID]string), make(map[string]int)
-	for id, isLed := range led {
-		if isLed {
-			leaders[id] = m.Layout.BrokersOf(id)[0]
-			ofBroker[leaders[id]] += streams[id]
+	for id, n := range streams {
+		if brokers := m.Layout.BrokersOf(id); len(brokers) > 0 {
+			leaders[id] = brokers[0]
+			ofBroker[brokers[0]] += n
 		}
 	}
+	return emptiestOf(candidates, func(id entry.GroupID) int { return ofBroker[leaders[id]] })
+}
+
+// emptiestOf returns those of the candidates that have the lowest count.
+func emptiestOf(candidates map[entry.GroupID]bool, count func(entry.GroupID) int) map[entry.GroupID]bool {
 	fewest := math.MaxInt
-	for _, n := range ofBroker {
-		fewest = min(fewest, n)
+	for id, is := range candidates {
+		if is {
+			fewest = min(fewest, count(id))
+		}
 	}
 	suits := make(map[entry.GroupID]bool)
-	for id, leader := range leaders {
-		suits[id] = ofBroker[leader] == fewest
+	for id, is := range candidates {
+		suits[id] = is && count(id) == fewest
 	}
 	return suits
 }
