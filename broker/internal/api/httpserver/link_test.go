@@ -62,7 +62,7 @@ func TestLinkRoutesCheckUserRights(t *testing.T) {
 	elsewhere.Vhost = "other"
 	f.planned = []apitypes.Link{plannedShovel("s", ""), federated, elsewhere}
 	f.running = []apitypes.Link{inState(federated, apitypes.LinkTerminated, "no such exchange")}
-	s, restart := newServer(f), "federation-links/vhost/%2f/"+federationID(&federated)+"/any/restart"
+	s, restart := newServer(f), "federation-links/vhost/%2f/"+federated.FederationID()+"/any/restart"
 	play(t, s, "management", []exchange{
 		{"GET", "links?columns=name", "", 200, "[]"},
 		{"GET", "federation-links/%2f?columns=type", "", 200, "[]"},

@@ -59,7 +59,7 @@ export function Events({ route: { query } }: { route: Route }) {
         <h1>Events</h1>
         <input
           type="search"
-          placeholder="A name, a user, “deleted”…"
+          placeholder="Name, user or action"
           aria-label="Search the events"
           spellcheck={false}
           value={search}
