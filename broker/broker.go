@@ -63,8 +63,8 @@ type Broker struct {
 	session   entry.SessionID // identifies this process to the groups' leaders
 	pause     *pause.Detector
 	counters  *queuegroup.Counters
-	registry  *metrics.Registry
-	earlyTick chan struct{} // wakes tickGateways
+	registry  *metrics.Registry // nil until Broker.start
+	earlyTick chan struct{}     // wakes tickGateways
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
@@ -111,7 +111,7 @@ type tuning struct {
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
-		raft: c.sharedRaft(), counters: new(queuegroup.Counters), registry: metrics.NewRegistry(), earlyTick: make(chan struct{}, 1),
+		raft: c.sharedRaft(), counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
 	}
 }
 

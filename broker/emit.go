@@ -11,6 +11,14 @@ func (b *Broker) newPublisher(kind string, maxBytes int) *emit.Publisher {
 	return emit.New(emit.Config{
 		Runtime: b.runtime(), Gateways: &b.gateways, Alarm: b.anyAlarm, MaxBytes: maxBytes,
 		View:      func(f func(*topology.State)) { b.metadata.View(f) },
-		OnDropped: b.registry.DroppedCounter(kind),
+		OnDropped: b.droppedCounter(kind),
 	})
+}
+
+// droppedCounter counts nothing in a broker that has only its groups, as in a simulation.
+func (b *Broker) droppedCounter(kind string) func(n uint64) {
+	if b.registry == nil {
+		return func(uint64) {}
+	}
+	return b.registry.DroppedCounter(kind)
 }

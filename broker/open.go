@@ -132,7 +132,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
 		Cluster: b.cluster, Counters: b.counters, Observer: events{b}, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
-		OnUnrecorded: b.registry.DroppedCounter("history"),
+		OnUnrecorded: b.droppedCounter("history"),
 	}, state)
 	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger}
 	b.openEventExchange()

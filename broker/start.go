@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
@@ -43,7 +44,8 @@ func startTuned(ctx context.Context, c Config, t tuning) (*Broker, error) {
 
 // start creates and starts the broker's parts.
 func (b *Broker) start(ctx context.Context) (err error) {
-	c, started, registry := &b.config, time.Now(), b.registry
+	c, started, registry := &b.config, time.Now(), metrics.NewRegistry()
+	b.registry = registry
 	configuredCluster := c.Cluster
 	if c.Cluster, err = c.peers(b.logger); err != nil { // The members in the data directory may differ from those in the config.
 		return err
