@@ -171,6 +171,7 @@ func TestStepsThatAnAlarmDropsShowAsAGap(t *testing.T) {
 	client.PublishConfirmed("q", tracedOrder("1"))
 	bt.Request(t, b, bt.Guest, "PUT", keptTrace, "", 201)
 	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":1}}`, 200, 204)
+	defer bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":8000000000}}`, 200, 204) // A blocked client can't close.
 	c.Eventually("the alarm", func() bool {
 		code, _ := bt.Try(t, b, bt.Guest, "GET", "health/checks/alarms", "")
 		return code == 503

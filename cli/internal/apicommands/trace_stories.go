@@ -25,7 +25,7 @@ const (
 	// A live trace ends liveSeconds after its follower has last extended it.
 	liveSeconds, liveKeepSeconds, liveBytes = 60, 600, 64 << 20
 	extendInterval                          = 15 * time.Second
-	followInterval                          = 500 * time.Millisecond
+	storiesInterval                         = 500 * time.Millisecond
 	// A follower prints up to maxFollowed stories in each round.
 	storiesPerRequest, maxFollowed = 100, 500
 )
@@ -176,7 +176,7 @@ func (f *follower) run(c *cli.Context) error {
 		if err != nil && c.Context.Err() == nil {
 			return err
 		}
-		if base.Sleep(c.Context, followInterval) != nil {
+		if base.Sleep(c.Context, storiesInterval) != nil {
 			return nil
 		}
 	}
