@@ -153,7 +153,9 @@ func TestATraceEndsAndGoesAwayByItself(t *testing.T) {
 	var data string
 	c := bt.StartCluster(t, 1, bt.Standalone, func(c *broker.Config) { data = c.Data })
 	b := c.Brokers[c.Running()[0]]
-	streams := func() int { return len(bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*")))) }
+	streams := func() int {
+		return len(bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*"))))
+	}
 	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"keep_seconds":1}`, 201)
 	bt.NewClient(t, b).PublishAll("amq.direct", "", tracedOrder("1"))
 	c.Eventually("the stream has its directory", func() bool { return streams() == 1 })
@@ -171,6 +173,7 @@ func TestStepsThatAnAlarmDropsShowAsAGap(t *testing.T) {
 	client.PublishConfirmed("q", tracedOrder("1"))
 	bt.Request(t, b, bt.Guest, "PUT", keptTrace, "", 201)
 	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":1}}`, 200, 204)
+	defer bt.Request(t, b, bt.Guest, "PUT", "broker/settings", `{"memory_limit":{"bytes":8000000000}}`, 200, 204) // A blocked client can't close.
 	c.Eventually("the alarm", func() bool {
 		code, _ := bt.Try(t, b, bt.Guest, "GET", "health/checks/alarms", "")
 		return code == 503
