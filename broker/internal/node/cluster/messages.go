@@ -84,30 +84,40 @@ func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool 
 	return true
 }
 
+// arrival is a message that counts against its link's window until it is consumed.
+type arrival struct {
+	cluster *Cluster
+	class   backbone.Class
+	from    string
+	bytes   int
+}
+
+func (a arrival) consume() { a.cluster.backbone().Consumed(a.class, a.from, a.bytes) }
+
 // Message handles a message from a link. It calls the backbone's Consumed after it has handled the message.
 func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
-	consumed := func() { c.backbone().Consumed(class, from, len(payload)) }
+	received := arrival{c, class, from, len(payload)}
 	var err error
 	switch {
 	case len(payload) == 0:
 		err = gateway.ErrMalformed
 	case class == backbone.Replication:
-		err = c.receiveRaft(from, payload, consumed)
+		err = c.receiveRaft(from, payload, received)
 	case class == backbone.Transfer:
 		err = c.transfers.Receive(from, payload)
 	case payload[0] == gateway.ToLeader:
-		err = c.receiveForLeader(from, payload[1:], consumed)
+		err = c.receiveForLeader(from, payload[1:], received)
 	default:
 		var m *gateway.Message
 		if m, err = gateway.ParseMessage(payload[1:]); err == nil {
 			c.receiveForGateway(from, m)
-			consumed()
+			received.consume()
 		}
 	}
 	if err != nil {
 		c.Logger.Error("malformed message", "from", from, "class", class.String(), "err", err)
-		consumed()
+		received.consume()
 	}
 }
 
@@ -147,7 +157,7 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 }
 
 // receiveForLeader passes a gateway's message to its group.
-func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func()) error {
+func (c *Cluster) receiveForLeader(from string, payload []byte, received arrival) error {
 	m, err := gateway.ParseMessage(payload)
 	if err != nil {
 		return err
@@ -162,16 +172,16 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func())
 		t = nil
 	}
 	if t == nil {
-		consumed()
+		received.consume()
 		return nil
 	}
 	answer := func(m *gateway.Message) bool { return c.sendToGateway(from, m) }
 	ok := t.OnLoopFor(m, func() {
 		t.Receive(from, answer, m)
-		consumed()
+		received.consume()
 	})
 	if !ok {
-		consumed()
+		received.consume()
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ type raftTransport struct {
 	cluster *Cluster
 	group   entry.GroupID
 	// head, names and envelopes are buffers that Send reuses.
+	pieces    [][]byte
 	head      []byte
 	names     []string
 	envelopes []replicate.Envelope
@@ -38,13 +39,13 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 			}
 		}
 		t.head = replicate.AppendMessageHead(binary.AppendUvarint(t.head[:0], uint64(t.group)), e.To, e.Message)
-		pieces := [][]byte{t.head}
+		t.pieces = append(t.pieces[:0], t.head)
 		for _, entry := range e.Message.GetEntries() {
-			pieces = append(pieces, entry.GetData())
+			t.pieces = append(t.pieces, entry.GetData())
 		}
-		err := t.cluster.backbone().SendLink(backbone.Replication, t.names, pieces...)
-		var failed *backbone.SendError
-		if errors.As(err, &failed) {
+		err := t.cluster.backbone().SendLink(backbone.Replication, t.names, t.pieces...)
+		clear(t.pieces)
+		if failed, is := errors.AsType[*backbone.SendError](err); is {
 			for _, r := range failed.Refusals {
 				// The report is handled later on the loop, so raft is not reentered while it sends.
 				t.cluster.elections.Get(t.group).reportUnreachable(r.To)
@@ -55,14 +56,14 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 }
 
 // receiveRaft hands a raft message to its group.
-func (c *Cluster) receiveRaft(from string, payload []byte, consumed func()) error {
+func (c *Cluster) receiveRaft(from string, payload []byte, received arrival) error {
 	id, n := binary.Uvarint(payload)
 	if n <= 0 {
 		return gateway.ErrMalformed
 	}
 	e := c.elections.Get(entry.GroupID(id))
 	if e == nil || c.IsFounding() {
-		consumed()
+		received.consume()
 		return nil
 	}
 	m, err := replicate.ParseMessage(payload[n:], c.Layout.id)
@@ -70,12 +71,12 @@ func (c *Cluster) receiveRaft(from string, payload []byte, consumed func()) erro
 		return err
 	}
 	if m == nil || !c.AcceptsRaft(from) && !c.peers.hearsJoined(from, m.GetFrom()) {
-		consumed()
+		received.consume()
 		return nil
 	}
 	ok := e.loop.CallUrgent(func() {
 		if e.rejects(m) {
-			consumed()
+			received.consume()
 			return
 		}
 		if !e.isLateAnswer(m) {
@@ -84,10 +85,10 @@ func (c *Cluster) receiveRaft(from string, payload []byte, consumed func()) erro
 		if err := e.node.Step(m); err != nil {
 			c.Logger.Debug("raft message refused", "from", from, "err", err)
 		}
-		consumed()
+		received.consume()
 	})
 	if !ok {
-		consumed()
+		received.consume()
 	}
 	return nil
 }
