@@ -67,6 +67,8 @@ type Effects struct {
 	Streams []chunks.Change
 	// StaleOffsets lists the offsets that streams have ignored.
 	StaleOffsets []StaleOffset
+	// ForgottenOffsets lists the offsets that streams have dropped to make room.
+	ForgottenOffsets []ForgottenOffsets
 
 	leveled []entry.QueueID // the queues that got their priority levels: see quorum_priority.go
 
@@ -187,7 +189,7 @@ func (fx *Effects) Reset() {
 	fx.Relocated, fx.Arrived = fx.Relocated[:0], fx.Arrived[:0]
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
-	fx.StaleOffsets, fx.Unannotated = nil, nil
+	fx.StaleOffsets, fx.ForgottenOffsets, fx.Unannotated = nil, nil, nil
 	fx.Put = nil // Few entries have this list.
 	clear(fx.Streams)
 	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]

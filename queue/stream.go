@@ -66,16 +66,18 @@ type namedNumber struct {
 
 // set first forgets the least recently set tenth of the names, if there is no room. That costs
 // O(names × log names). A search for only the oldest name would let a client with many names stall the group.
-func (n namedNumbers) set(name []byte, number namedNumber) {
+func (n namedNumbers) set(name []byte, number namedNumber) (forgotten []string) {
 	if _, known := n[string(name)]; !known && len(n) >= maxStreamNames {
 		byAge := slices.SortedFunc(maps.Keys(n), func(a, b string) int {
 			return cmp.Or(cmp.Compare(n[a].used, n[b].used), cmp.Compare(a, b))
 		})
-		for _, old := range byAge[:maxStreamNames/10] {
+		forgotten = byAge[:maxStreamNames/10]
+		for _, old := range forgotten {
 			delete(n, old)
 		}
 	}
 	n[string(name)] = number
+	return forgotten
 }
 
 // initStream prepares a queue whose settings are known.
@@ -149,7 +151,7 @@ func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects)
 	case op.Kind == RestoreStream:
 		m.applyStreamPart(ordinal, q, op, fx)
 	default:
-		q.stream.offsets.set(op.name, namedNumber{op.Number, m.applied})
+		m.storeOffset(q, op, fx)
 	}
 }
 

@@ -62,7 +62,7 @@ func (m *Machine) storeInTurn(q *queueState, op *Op, fx *Effects) {
 		fx.StaleOffsets = append(fx.StaleOffsets, StaleOffset{q.id, string(op.name), op.Number})
 		return
 	}
-	s.offsets.set(op.name, namedNumber{op.Number, m.applied})
+	m.storeOffset(q, op, fx)
 }
 
 // appendRefusal returns why a stream takes nothing from an op Append or AppendClaimed, or OK. The queue may

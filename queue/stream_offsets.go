@@ -23,6 +23,18 @@ func (s *streamState) names() (all []chunks.Named) {
 	return all
 }
 
+// ForgottenOffsets names the offsets that a stream has dropped at its limit of names, least recently stored first.
+type ForgottenOffsets struct {
+	Queue entry.QueueID
+	Names []string
+}
+
+func (m *Machine) storeOffset(q *queueState, op *Op, fx *Effects) {
+	if names := q.stream.offsets.set(op.name, namedNumber{op.Number, m.applied}); names != nil {
+		fx.ForgottenOffsets = append(fx.ForgottenOffsets, ForgottenOffsets{q.id, names})
+	}
+}
+
 // AppendDeleteOffset appends an op that forgets the offset that is stored under a name.
 func AppendDeleteOffset(dst []byte, q entry.QueueID, name string) []byte {
 	return varint.AppendBytes(appendOp(dst, DeleteOffset, q), name)

@@ -153,7 +153,10 @@ func TestAStreamForgetsItsOldestOffsetsInBulk(t *testing.T) {
 		t.Fatalf("got %d offsets, want all %d", n, maxStreamNames)
 	}
 	s.m = restored(t, s.m)
-	s.apply(1, AppendStoreOffset(nil, 1, "new", 7))
+	fx := s.apply(1, AppendStoreOffset(nil, 1, "new", 7))
+	if got := fx.ForgottenOffsets; len(got) != 1 || len(got[0].Names) != 1000 || got[0].Names[0] != "1" {
+		t.Errorf("got %v, want 1,000 forgotten names from 1 on", got)
+	}
 	for name, want := range map[string]bool{"0": true, "1": false, "1000": false, "1001": true, "new": true} {
 		if info := s.stream(name); info.HasOffset != want {
 			t.Errorf("got %+v for the name %s, want HasOffset = %v", info, name, want)

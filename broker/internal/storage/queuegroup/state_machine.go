@@ -83,6 +83,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.warnOfUnannotated(fx.Unannotated)
 		g.noteNewStreams(fx.Created)
 		g.warnOfStaleOffsets(fx.StaleOffsets)
+		g.warnOfForgottenOffsets(fx.ForgottenOffsets)
 		g.forecast.applied(fx.Results)
 		g.arrived(fx)
 	}

@@ -126,3 +126,12 @@ func (g *Group) warnOfStaleOffsets(stale []queue.StaleOffset) {
 	g.loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over, or an operator has changed the offset",
 		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "name", last.Name, "offset", last.Offset, "count", len(stale))
 }
+
+func (g *Group) warnOfForgottenOffsets(all []queue.ForgottenOffsets) {
+	const logged = 20
+	for _, f := range all {
+		info, _ := g.state.Queue(f.Queue)
+		g.loop.Logger().Warn("a stream has too many stored offsets, and forgets the oldest; their readers count as new, and may skip messages",
+			"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "count", len(f.Names), "oldest", f.Names[:min(len(f.Names), logged)])
+	}
+}
