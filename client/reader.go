@@ -56,6 +56,7 @@ type ReaderConfig struct {
 	//
 	// A record counts as handled when the loop asks for the next one, or after Record.Done. After a crash, the last
 	// handled records may come again. Run one reader for each name: two would both get all messages.
+	// If an operator sets the offset while the reader reconnects, the reader continues there.
 	StoreAs string
 	// OnMissed is called when the stream has removed unread messages before the offset "next". Unlike
 	// Record.Missed, it needs no further record. It runs on the goroutine of the loop.
@@ -128,6 +129,7 @@ type reader struct {
 	from   any // the x-stream-offset of the next subscription; nil for "next"
 	began  time.Time
 	id     any // the stream's id; nil until a mark has arrived
+	turn   any // changes when an operator sets the stored offset; nil until a named reader has a mark
 	missed int64
 }
 
@@ -141,7 +143,10 @@ func (r *reader) addTo(table arguments, again bool) {
 	}
 	table[offsetKey], table["x-stream-marks"] = from, true
 	if r.config.StoreAs != "" {
-		table["x-stream-reader"], table["x-stream-reconnect"] = r.config.StoreAs, r.id != nil
+		table["x-stream-reader"] = r.config.StoreAs
+	}
+	if r.turn != nil {
+		table["x-stream-reconnect"] = r.turn
 	}
 	if len(r.config.Filters) > 0 {
 		var filters []any
@@ -175,6 +180,7 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 			return false
 		}
 		r.id, r.from = d.Headers["x-stream-id"], d.Headers["x-stream-position"]
+		r.turn = d.Headers["x-stream-turn"]
 		if removed, _ := d.Headers["x-stream-removed"].(int64); removed > 0 {
 			r.missed += removed
 			k.logger.Warn("the stream has removed messages before they were read", "messages", removed, "next", r.from)

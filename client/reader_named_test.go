@@ -2,10 +2,15 @@ package client_test
 
 import (
 	"errors"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/client/mirrormqtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // readNamed returns the bodies that a reader gets. It fails at the body "failAt".
@@ -62,5 +67,36 @@ func TestANamedReaderRefusesABrokerThatStoresNothing(t *testing.T) {
 	}
 	if _, err := pull(t, c, client.ReaderConfig{StoreAs: "n"})(); !errors.Is(err, client.ErrNoStoredOffsets) {
 		t.Errorf("got %v, want ErrNoStoredOffsets", err)
+	}
+}
+
+func TestAReconnectDoesNotUndoAnOperatorsOffset(t *testing.T) {
+	parallel(t)
+	if *onRabbitMQ {
+		t.Skip("RabbitMQ stores no offsets over AMQP")
+	}
+	server := mirrormqtest.Start(t, mirrormqtest.HTTP())
+	p, url := newProxy(t, server.URL())
+	c := dial(t, url, quick())
+	declare(t, c, stream)
+	publish(t, c, "q", "a", "b")
+	next := pull(t, c, client.ReaderConfig{StoreAs: "n", From: client.AtOffset(1), Prefetch: 1, UntilEnd: true})
+	if _, err := next(); err != nil {
+		t.Fatal(err)
+	}
+	p.Break()
+	wait.For(t, "the broker to take the offset", func() bool {
+		request, err := http.NewRequest("PUT", server.HTTPURL()+"/api/queues/%2f/q/offsets/n", strings.NewReader(`{"offset":-1}`))
+		testsupport.Must(t, err)
+		request.SetBasicAuth("guest", "guest")
+		request.Close = true
+		answer, err := http.DefaultClient.Do(request)
+		testsupport.Must(t, err)
+		defer answer.Body.Close()
+		return answer.StatusCode == http.StatusNoContent
+	})
+	p.Heal()
+	if r, err := next(); err != nil || r.Offset != 0 {
+		t.Errorf("got %+v and %v, want the message at the offset 0", r, err)
 	}
 }

@@ -28,6 +28,7 @@ type bookmark struct {
 	name string
 	// reconnects says that the client knows its place, which may be ahead of the stored offset.
 	reconnects bool
+	formerTurn int64           // the turn in which it has reached that place
 	turn       queue.KnownTurn // set before the first delivery
 
 	// The connection's reader owns these fields.
@@ -48,7 +49,8 @@ func (ch *Channel) bookmarkFor(q *topology.Queue, arguments amqp.Table) (*bookma
 	case ch.conn.service.FormatLevel() < topology.StreamOffsetsLevel:
 		return nil, amqp.PreconditionFailed("named readers of streams need release 0.5.0: upgrade all brokers first")
 	}
-	return &bookmark{name: name, reconnects: arguments["x-stream-reconnect"] == true}, nil
+	turn, reconnects := amqp.Integer(arguments["x-stream-reconnect"])
+	return &bookmark{name: name, reconnects: reconnects, formerTurn: turn}, nil
 }
 
 // begin replaces a resolved start with the stored place. For a new name it stores the start instead. Otherwise a
@@ -60,7 +62,10 @@ func (b *bookmark) begin(ctx context.Context, s *consumer, start *queueargs.Stre
 	group, marks := s.channelQueue.buffer.group, s.stream.marks
 	info, err := group.Stream(ctx, s.queue.ID, b.name)
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
-	if err != nil || b.reconnects {
+	marks.turn = new(int64(info.Turn))
+	// An operator can't see a reader that is about to reconnect, so the operator's offset goes before its place.
+	wasSet := info.HasOffset && int64(info.Turn) > b.formerTurn
+	if err != nil || b.reconnects && !wasSet {
 		return err
 	}
 	offset := start.Offset
@@ -71,6 +76,10 @@ func (b *bookmark) begin(ctx context.Context, s *consumer, start *queueargs.Stre
 		offset = info.First
 	case start.Kind == queueargs.StartTime:
 		offset = s.locate(ctx, *start, info)
+	}
+	if offset > info.Next {
+		const text = "reader '%s' would skip future messages: its offset %d is beyond the end of stream '%s' at %d; see mirrormq stream set-offset"
+		return amqp.PreconditionFailed(text, b.name, offset, s.queue.Name, info.Next)
 	}
 	*start = queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: offset}
 	marks.fromFirst = false

@@ -24,6 +24,7 @@ type marks struct {
 	removed   uint64 // the missed messages since the last mark
 	due       bool   // a mark is due, whatever the offset is
 	ended     bool   // a mark has reported the end
+	turn      *int64 // of a named reader, which gives it back when it reconnects
 }
 
 func marksFor(arguments amqp.Table) *marks {
@@ -67,6 +68,9 @@ func (m *marks) isDue(offset uint64) bool {
 func (m *marks) take(stream entry.QueueID, offset uint64) []byte {
 	headers := amqp.Table{
 		"x-stream-id": int64(stream), "x-stream-position": int64(offset), "x-stream-removed": int64(m.removed), "x-stream-end": offset >= m.end,
+	}
+	if m.turn != nil {
+		headers["x-stream-turn"] = *m.turn
 	}
 	m.removed, m.due, m.ended = 0, false, offset >= m.end
 	return (&amqp.Properties{Headers: headers}).Append(nil)

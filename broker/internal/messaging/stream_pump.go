@@ -150,7 +150,7 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		run, err := p.reader.Read(ctx, at.buffer)
 		if len(run) == 0 {
 			if err == nil && p.reader.End() > p.offset { // The reader has skipped to the end.
-				p.stream.progress.reach(p.reader.End())
+				p.skipTo(p.reader.End())
 			}
 			return nil, err
 		}
@@ -174,6 +174,15 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		return at, nil
 	}
 	return nil, nil
+}
+
+// skipTo passes messages that are removed or too old. A mark says so at once, because no later message may come.
+func (p *pump) skipTo(end uint64) {
+	p.stream.progress.reach(end)
+	if marks := p.stream.marks; marks != nil && marks.located {
+		marks.reach(p.offset, end)
+		p.offset = end
+	}
 }
 
 // collect fills the batch with up to n deliveries.
