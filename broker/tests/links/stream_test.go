@@ -2,6 +2,9 @@ package links
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -196,4 +199,36 @@ func TestANewShovelDoesNotGoOnAtADeletedOnesPosition(t *testing.T) {
 	r.define(lastHour)
 	wait.For(t, "the messages to pass again", func() bool { return bt.Get[struct{ Messages int }](t, r.broker, "queues/%2F/out").Messages >= 4 })
 	r.ExpectQueue("out", "a b a b")
+}
+
+// gapWarning keeps the first line of a log that reports a shovel's gap.
+type gapWarning struct{ atomic.Pointer[string] }
+
+func (w *gapWarning) Write(line []byte) (int, error) {
+	if text := string(line); strings.Contains(text, "before its shovel read them") {
+		w.CompareAndSwap(nil, &text)
+	}
+	return len(line), nil
+}
+
+func TestACutNamesAStoppedShovelWhichThenWarns(t *testing.T) {
+	t.Parallel()
+	var warning gapWarning
+	r := newShovelRig(t, func(c *broker.Config) { c.Logger = slog.New(slog.NewTextHandler(&warning, nil)) })
+	r.Declare("log", asStream)
+	r.Declare("out", nil)
+	const route = `"src-queue":"log","dest-queue":%q,"dest-predeclared":true`
+	r.put(route, "out")
+	r.await(apitypes.LinkRunning, "")
+	r.PublishConfirmed("log", bt.Texts("a b")...)
+	wait.For(t, "two messages to pass", func() bool { return r.await(apitypes.LinkRunning, "").Passed == 2 })
+	r.put(route, "missing")
+	r.await(apitypes.LinkTerminated, "missing")
+	r.PublishConfirmed("log", bt.Texts("c d e")...)
+	bt.ExpectAnswer(t, r.broker, bt.Guest, "POST", "queues/%2f/log/cut", `{"offset":4}`, 200, `{"name":"shovel s","loses":2}`)
+	r.put(route, "out")
+	wait.For(t, "a warning", func() bool { return warning.Load() != nil })
+	if got := *warning.Load(); !strings.Contains(got, "from=2 next=4") {
+		t.Errorf("got %s, want the gap from 2 to 4", got)
+	}
 }

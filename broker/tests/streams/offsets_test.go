@@ -146,3 +146,43 @@ func TestALateAckDoesNotUndoAnOperatorsOffset(t *testing.T) {
 	bt.Must(t, r.Channel.Close())
 	expectOffsets(t, b, apitypes.StoredOffset{Name: "n", Offset: 1, Lag: 3})
 }
+
+func TestAPreviewDoesNotHoldForALaterStreamOfTheSameName(t *testing.T) {
+	b, c, _ := start(t)
+	declare(c)
+	publish(c, 0, 4)
+	preview := bt.Decode[apitypes.StreamCut](t, bt.Request(t, b, bt.Guest, "POST", cutPath+"?dry-run=true", `{"offset":3}`, 200))
+	request := `{"offset":3,"stream_id":"` + preview.StreamID + `"}`
+	bt.Request(t, b, bt.Guest, "POST", cutPath, request, 200)
+	bt.Request(t, b, bt.Guest, "DELETE", "queues/%2f/s", "", 204)
+	declare(c)
+	publish(c, 0, 4)
+	bt.ExpectAnswer(t, b, bt.Guest, "POST", cutPath, request, 409, "declared again")
+	bt.ExpectAnswer(t, b, bt.Guest, "PUT", offsetsPath+"/n", request, 409, "declared again")
+	readAs(t, b, "n", "first").expect(0, 4)
+}
+
+func TestAMarkReportsACutThatLeavesNoMessage(t *testing.T) {
+	b, c, _ := start(t)
+	declare(c)
+	publish(c, 0, 4)
+	r := read(t, b, 1, amqp091.Table{"x-stream-marks": true, "x-stream-offset": "first"})
+	first := bt.Next(t, r.deliveries)
+	bt.Request(t, b, bt.Guest, "POST", cutPath, `{"offset":5}`, 200)
+	bt.Must(t, first.Ack(false))
+	if got := bt.Next(t, r.deliveries).Headers; got["x-stream-removed"] != int64(5) || got["x-stream-end"] != true {
+		t.Fatalf("got %v, want a mark with 5 removed messages and the end", got)
+	}
+}
+
+func TestAnOffsetBeyondTheEndRefusesItsReader(t *testing.T) {
+	b, c, _ := start(t)
+	declare(c)
+	bt.ExpectAnswer(t, b, bt.Guest, "PUT", offsetsPath+"/n", `{"offset":0}`, 400, "to -1")
+	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"/n?force=true", `{"offset":0}`, 201)
+	bt.Must(t, c.Qos(1, 0, false))
+	_, err := c.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-reader": "n", "x-stream-marks": true})
+	if err == nil || !strings.Contains(err.Error(), "would skip") {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+}

@@ -90,7 +90,8 @@ func setOffset(c *cli.Context) error {
 	case "next":
 		offset = int64(all.Next) - 1
 	}
-	if err := callStream(c, http.MethodPut, "/offsets/"+url.PathEscape(args[1]), apitypes.OffsetRequest{Offset: &offset}, nil); err != nil {
+	request := apitypes.OffsetRequest{Offset: &offset, StreamID: all.StreamID}
+	if err := callStream(c, http.MethodPut, "/offsets/"+url.PathEscape(args[1]), request, nil); err != nil {
 		return err
 	}
 	stored := apitypes.NewStoredOffset(args[1], uint64(offset), all.First, all.Next)
@@ -131,6 +132,7 @@ func cutStream(c *cli.Context) error {
 	if err := confirm(c, "Delete %s of stream %q? [y/N] ", messages, args[0]); err != nil {
 		return err
 	}
+	request.StreamID = preview.StreamID
 	if err := callStream(c, http.MethodPost, "/cut", request, &cut); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package apitypes
 
 // StoredOffsets lists what a stream remembers under names, in the order of the names.
 type StoredOffsets struct {
+	StreamID  string           `json:"stream_id"` // see OffsetRequest
 	First     uint64           `json:"first_offset"`
 	Next      uint64           `json:"next_offset"`
 	Offsets   []StoredOffset   `json:"offsets"`
@@ -32,10 +33,13 @@ type StoredSequence struct {
 // OffsetRequest names an offset to store, or the first offset that a cut keeps.
 type OffsetRequest struct {
 	Offset *int64 `json:"offset"`
+	// StreamID, if set, comes from an earlier answer. A later stream of the same name refuses the request.
+	StreamID string `json:"stream_id,omitempty"`
 }
 
 // StreamCut describes the removal of a stream's oldest messages, or its preview.
 type StreamCut struct {
+	StreamID string      `json:"stream_id"`    // see OffsetRequest
 	First    uint64      `json:"first_offset"` // after the cut
 	Messages uint64      `json:"messages"`
 	Readers  []CutReader `json:"readers"`

@@ -8,8 +8,11 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Offsets is the part of a Source that handles the stored offsets and the heads of streams. Its methods work on
@@ -18,11 +21,12 @@ import (
 // They return ErrNotFound, ErrForbidden, ErrInvalid, ErrRefused, or the context's error.
 type Offsets interface {
 	StoredOffsets(ctx context.Context, user *login.Identity, stream apitypes.QueueName) (apitypes.StoredOffsets, error)
-	// ChangeOffset stores an offset, or deletes the stored one for nil. With fence, it also begins a new turn, so
+	// ChangeOffset stores an offset, or deletes the stored one for a nil Offset. With fence, it also begins a new turn, so
 	// that the stream ignores the late offsets of an earlier reader: see queue.KnownTurn.
-	ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, offset *int64, fence bool) (existed bool, _ error)
+	ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, to apitypes.OffsetRequest, fence bool) (existed bool, _ error)
 	// CutStream removes the messages before an offset. With preview, it only checks the request.
-	CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, offset uint64, preview bool) error
+	// For id, see apitypes.OffsetRequest.
+	CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id string, offset uint64, preview bool) error
 }
 
 func (s *Server) offsetRoutes() []route {
@@ -86,32 +90,31 @@ func (s *Server) streamTracking(w http.ResponseWriter, r *http.Request, args []s
 	writeJSON(w, view)
 }
 
-func decodeOffset(w http.ResponseWriter, r *http.Request) (offset int64, ok bool) {
-	var body apitypes.OffsetRequest
+func decodeOffset(w http.ResponseWriter, r *http.Request) (body apitypes.OffsetRequest, ok bool) {
 	if !decode(w, r, &body) {
-		return 0, false
+		return body, false
 	}
 	if body.Offset == nil {
 		badRequest(w, "offset: want a whole number")
-		return 0, false
+		return body, false
 	}
-	return *body.Offset, true
+	return body, true
 }
 
 func (s *Server) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
-	if offset, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, &offset) {
-		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", args[2], "offset", offset)
+	if to, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, to) {
+		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", args[2], "offset", *to.Offset)
 	}
 }
 
 func (s *Server) deleteOffset(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.changeOffset(w, r, args, nil) {
+	if s.changeOffset(w, r, args, apitypes.OffsetRequest{}) {
 		s.logChange(r, "offset deleted over http", "queue", args[1], "vhost", args[0], "name", args[2])
 	}
 }
 
 // changeOffset answers the request, and reports whether it has succeeded.
-func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []string, offset *int64) bool {
+func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []string, to apitypes.OffsetRequest) bool {
 	if _, mayRead := s.findOffsets(w, r, args); !mayRead {
 		return false
 	}
@@ -122,7 +125,7 @@ func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []str
 		if running && !isSet(r, "force") {
 			return apitypes.Refused("the reader '%s' is connected, and would overwrite the change: stop it first", name)
 		}
-		existed, err := s.config.Source.ChangeOffset(ctx, viewerOf(r).id, stream, name, offset, !isSet(r, "force"))
+		existed, err := s.config.Source.ChangeOffset(ctx, viewerOf(r).id, stream, name, to, !isSet(r, "force"))
 		if err == nil {
 			created(w, existed)
 		}
@@ -131,12 +134,13 @@ func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []str
 }
 
 func (s *Server) cutStream(w http.ResponseWriter, r *http.Request, args []string) {
-	offset, ok := decodeOffset(w, r)
+	request, ok := decodeOffset(w, r)
 	if !ok {
 		return
 	}
 	// A mistyped value must not turn a preview into a cut.
 	preview := r.URL.Query().Has("dry-run") && r.URL.Query().Get("dry-run") != "false"
+	offset := *request.Offset
 	if offset < 0 {
 		badRequest(w, "offset: want a whole number from 0 on")
 		return
@@ -146,10 +150,11 @@ func (s *Server) cutStream(w http.ResponseWriter, r *http.Request, args []string
 		return
 	}
 	readers, unanswered := s.readerPlaces(w, r, args)
+	readers = append(readers, s.shovelPlaces(args[0], args[1])...)
 	cut := describeCut(uint64(offset), stored, readers)
 	cut.Unanswered = unanswered
 	if !s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
-		return s.config.Source.CutStream(ctx, viewerOf(r).id, stream, uint64(offset), preview)
+		return s.config.Source.CutStream(ctx, viewerOf(r).id, stream, cmp.Or(request.StreamID, stored.StreamID), uint64(offset), preview)
 	}) {
 		return
 	}
@@ -186,6 +191,20 @@ func (s *Server) readerPlaces(w http.ResponseWriter, r *http.Request, args []str
 	return places, unanswered
 }
 
+// shovelPlaces returns the stored positions of a stream's shovels. A stopped shovel has no consumer.
+func (s *Server) shovelPlaces(vhost, stream string) (places []readerPlace) {
+	offsets := read(s.topology, func(state *topology.State) map[topology.LinkID]uint64 { return links.ShovelsOf(state, vhost, stream) })
+	for id, next := range offsets {
+		name := "shovel of another vhost"
+		if id.Vhost == vhost {
+			name = "shovel " + id.Name
+		}
+		places = append(places, readerPlace{CutReader: apitypes.CutReader{Name: name}, next: next})
+	}
+	base.Sort(places, func(a, b readerPlace) int { return cmp.Compare(a.Name, b.Name) })
+	return places
+}
+
 // placeOfReader assumes that an active reader without an offset has read nothing.
 func placeOfReader(one *apitypes.StreamReader, v *viewer) readerPlace {
 	p := readerPlace{CutReader: apitypes.CutReader{Name: cmp.Or(one.Name, "unnamed"), Connection: "another user's connection"}, storesAs: one.Name}
@@ -202,7 +221,7 @@ func placeOfReader(one *apitypes.StreamReader, v *viewer) readerPlace {
 
 func describeCut(offset uint64, stored apitypes.StoredOffsets, readers []readerPlace) apitypes.StreamCut {
 	offset = max(offset, stored.First)
-	cut := apitypes.StreamCut{First: offset, Messages: offset - stored.First, Readers: []apitypes.CutReader{}}
+	cut := apitypes.StreamCut{StreamID: stored.StreamID, First: offset, Messages: offset - stored.First, Readers: []apitypes.CutReader{}}
 	for _, o := range stored.Offsets {
 		readers = append(readers, readerPlace{CutReader: apitypes.CutReader{Name: o.Name}, next: stored.Next - o.Lag})
 	}

@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -30,6 +31,9 @@ func (s *Source) readableStream(ctx context.Context, user *login.Identity, name 
 	return q, group, nil
 }
 
+// streamID is a text, because JavaScript would round a large number.
+func streamID(q *topology.Queue) string { return fmt.Sprint(uint64(q.ID)) }
+
 // streamError turns a gateway's error into one of the API.
 func streamError(err error) error {
 	switch {
@@ -49,6 +53,7 @@ func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream
 	}
 	info, names, err := group.StreamNames(ctx, q.ID)
 	all := apitypes.StoredOffsets{First: info.First, Next: info.Next, Offsets: []apitypes.StoredOffset{}, Producers: []apitypes.StoredSequence{}}
+	all.StreamID = streamID(q)
 	for _, n := range names {
 		if n.Producer {
 			all.Producers = append(all.Producers, apitypes.StoredSequence{Name: n.Name, Sequence: n.Value})
@@ -66,14 +71,16 @@ type streamChange struct {
 	group *gateway.Client
 }
 
-// beginChange describes a stream, and what it knows about a name.
-func (s *Source) beginChange(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string) (streamChange, error) {
+// beginChange describes a stream, and what it knows about a name. For id, see apitypes.OffsetRequest.
+func (s *Source) beginChange(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id, name string) (streamChange, error) {
 	q, group, err := s.readableStream(ctx, user, stream)
 	switch {
 	case err != nil:
 		return streamChange{}, err
 	case s.Metadata.FormatLevel() < topology.StreamOffsetsLevel:
 		return streamChange{}, apitypes.Refused("changing offsets and cutting streams need release 0.5.0: upgrade all brokers first")
+	case id != "" && id != streamID(q):
+		return streamChange{}, apitypes.Refused("stream '%s' was deleted and declared again meanwhile, so nothing was changed", q.Name)
 	case len(name) > queue.MaxStreamName:
 		return streamChange{}, apitypes.Invalid("the name has %d bytes, and the limit is %d", len(name), queue.MaxStreamName)
 	}
@@ -90,9 +97,12 @@ func (c *streamChange) submit(ctx context.Context, ops []byte) error {
 }
 
 // ChangeOffset implements httpserver.Offsets.
-func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, offset *int64, fence bool) (existed bool, _ error) {
-	c, err := s.beginChange(ctx, user, stream, name)
-	last := max(int64(c.Next)-1, 0) // RabbitMQ's reset_offset stores 0, even in an empty stream.
+func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, to apitypes.OffsetRequest, fence bool) (existed bool, _ error) {
+	c, err := s.beginChange(ctx, user, stream, to.StreamID, name)
+	offset, last := to.Offset, int64(c.Next)-1
+	if !fence {
+		last = max(last, 0) // RabbitMQ's reset_offset stores 0, even in an empty stream.
+	}
 	switch {
 	case err != nil:
 		return false, err
@@ -115,12 +125,12 @@ func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream 
 
 // CutStream implements httpserver.Offsets. Unlike a purge, it needs the right to configure: a stream's reader
 // can't take messages away from others in any other way.
-func (s *Source) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, offset uint64, preview bool) error {
+func (s *Source) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id string, offset uint64, preview bool) error {
 	question := login.Question{Vhost: stream.Vhost, Action: topology.Configure, Kind: topology.QueueKind, Name: stream.Name}
 	if err := checkRight(ctx, user, question); err != nil {
 		return err
 	}
-	c, err := s.beginChange(ctx, user, stream, "")
+	c, err := s.beginChange(ctx, user, stream, id, "")
 	switch {
 	case err != nil:
 		return err

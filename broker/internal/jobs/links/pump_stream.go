@@ -20,8 +20,10 @@ type streamCursor struct {
 	start any
 	// onStream is called when a refusal shows that the source is a stream.
 	onStream func()
-	moved    chan struct{} // signals that the result of the method position may have changed
-	mu       struct {
+	// onGap, if not nil, is called when the offsets from "wanted" up to "next" are missing.
+	onGap func(wanted, next int64)
+	moved chan struct{} // signals that the result of the method position may have changed
+	mu    struct {
 		sync.Mutex
 		follows  bool // the header x-stream-offset of a delivery counts as its offset
 		next     int64
@@ -99,10 +101,21 @@ func (c *streamCursor) delivered(d *amqp091.Delivery) {
 	if c == nil || !hasOffset {
 		return
 	}
+	if wanted := c.advance(d, offset); offset > wanted && c.onGap != nil {
+		c.onGap(wanted, offset)
+	}
+}
+
+// advance records a delivery. It returns the offset that was due, or the delivery's own if that is unknown.
+func (c *streamCursor) advance(d *amqp091.Delivery, offset int64) (wanted int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.mu.follows {
-		return
+		return offset
+	}
+	wanted = offset
+	if _, resumed := c.start.(int64); resumed || c.mu.next > 0 {
+		wanted = c.mu.previous.offset + 1
 	}
 	if c.mu.next == 0 {
 		c.signal()
@@ -114,6 +127,7 @@ func (c *streamCursor) delivered(d *amqp091.Delivery) {
 	c.mu.unacked = append(c.mu.unacked, delivery)
 	c.mu.previous = streamMessage{offset: offset, checksum: streamChecksum(d)}
 	c.mu.next = offset + 1
+	return wanted
 }
 
 // acked records messages that the destination has stored.

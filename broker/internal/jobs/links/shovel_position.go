@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -45,6 +46,8 @@ type position struct {
 	Offset int64 `json:"offset"`
 	// Before is the checksum of the message before Offset, or 0. It tells the stream from a new one of the same name.
 	Before uint32 `json:"before,omitempty"`
+	// Local says that the stream is in this cluster.
+	Local bool `json:"local,omitempty"`
 }
 
 func positionParameter(id topology.LinkID) topology.Parameter {
@@ -56,6 +59,25 @@ func positionParameter(id topology.LinkID) topology.Parameter {
 func storedPosition(s *topology.State, id topology.LinkID) string {
 	return s.Move(id.Vhost, positionParameter(id).Name).Value
 }
+
+// ShovelsOf returns the offsets at which shovels go on in a stream of this cluster. O(parameters).
+func ShovelsOf(s *topology.State, vhost, stream string) map[topology.LinkID]uint64 {
+	offsets := map[topology.LinkID]uint64{}
+	for _, parameter := range s.Parameters() {
+		if parameter.Component != topology.ShovelComponent {
+			continue
+		}
+		id := topology.LinkID{Vhost: parameter.Vhost, Name: parameter.Name}
+		var p position
+		_ = json.Unmarshal([]byte(storedPosition(s, id)), &p) // The text is empty before the first store.
+		if p.Local && strings.HasPrefix(p.Stream, streamPrefix(vhost, stream)) {
+			offsets[id] = uint64(p.Offset)
+		}
+	}
+	return offsets
+}
+
+func streamPrefix(vhost, stream string) string { return fmt.Sprintf("%q %q ", vhost, stream) }
 
 // AppendDelete appends the ops that delete a parameter. A shovel's position goes with it, or a new shovel of
 // that name could skip messages. Only the first op's result counts.
@@ -96,7 +118,7 @@ func (s *shovel) hasFixedStart() bool {
 
 // streamAt returns the value of position.Stream for the shovel's source.
 func (s *shovel) streamAt(from *End) string {
-	return fmt.Sprintf("%q %q %v", from.Vhost, s.from.queue, s.consumerArgs[streamOffset])
+	return streamPrefix(from.Vhost, s.from.queue) + fmt.Sprint(s.consumerArgs[streamOffset])
 }
 
 // lastPosition returns the position that earlier attempts have left, on any broker. It may be of another stream.
@@ -143,7 +165,16 @@ func (s *shovelRun) newBookmark(a *Attempt, from *End) *bookmark {
 	}
 	b.stream = s.streamAt(from)
 	b.cursor = &streamCursor{moved: make(chan struct{}, 1), onStream: b.markStart}
+	// A filter leaves gaps too, and so do the offsets that RabbitMQ stores in a stream.
+	if from.isMirrorMQ() && s.consumerArgs["x-stream-filter"] == nil {
+		b.cursor.onGap = b.warnOfGap
+	}
 	return b
+}
+
+func (b *bookmark) warnOfGap(wanted, next int64) {
+	b.attempt.Config.Logger.Warn("a stream has removed messages before its shovel read them",
+		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "from", wanted, "next", next)
 }
 
 // keepDuring sets the cursor's start, and stores the position while the transfer runs.
@@ -314,7 +345,7 @@ func (b *bookmark) store() {
 	defer b.mu.Unlock()
 	p := b.beforeFirst
 	if offset, before, isKnown := b.cursor.position(); isKnown {
-		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before}
+		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before, Local: b.from.Local}
 	}
 	b.run.position = p
 	parameter := positionParameter(b.attempt.ID)
