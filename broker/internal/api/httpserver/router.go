@@ -138,11 +138,11 @@ func (s *Server) resources() []route {
 			http.MethodGet:    s.connection,
 			http.MethodDelete: s.closeConnection,
 		}},
-		{"connections/*/channels", managing, onGet(s.connectionChannels)},
 		{"connections/username/*", managing, map[string]handler{
 			http.MethodGet:    s.userConnections,
 			http.MethodDelete: s.closeUserConnections,
 		}},
+		{"connections/*/channels", managing, onGet(s.connectionChannels)}, // It comes second, because a user may be named "channels".
 		{"channels", managing, onGet(s.channels)},
 		{"channels/*", managing, onGet(s.channel)},
 		{"consumers", managing, onGet(s.consumers)},
