@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -33,8 +35,8 @@ type Client struct {
 	PromisesAll bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool
-	// StreamProtocol says that the client speaks the stream protocol, whose counts are also kept apart.
-	StreamProtocol bool
+	// CountsAs is the protocol's label in the metrics. Default: figures.LabelAMQP091.
+	CountsAs string
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
@@ -54,6 +56,7 @@ type clientInfo struct {
 	id           string // unique in the cluster; identifies the owner of exclusive queues
 	user, vhost  string
 	clientID     string
+	countsAs     string
 	properties   amqp.Table
 	started      time.Time
 	heartbeat    time.Duration
@@ -66,8 +69,6 @@ type clientInfo struct {
 	link         bool // the client is a link: see entry.LinkProperty
 	localLink    bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
-
-	streamProtocol bool
 }
 
 func newClientInfo(client *Client, peer Peer) clientInfo {
@@ -75,7 +76,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 		log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		wholeBodies: client.WholeBodies, promisesAll: client.PromisesAll, inProcess: client.InProcess, essential: client.Essential,
-		hidesClosing: client.HidesClosing, streamProtocol: client.StreamProtocol,
+		hidesClosing: client.HidesClosing, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),
 	}
 	if info.inProcess {
 		info.id = topology.BrokerOwnerPrefix + info.id

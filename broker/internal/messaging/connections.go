@@ -25,6 +25,7 @@ type connections struct {
 		closing *amqp.Error            // set when the broker stops; refuses new connections
 		ended   ended
 		endedIn map[string]figures.Counters // the counters of ended, by vhost
+		endedAs protocolCounts
 	}
 }
 
@@ -33,13 +34,13 @@ type ended struct {
 	figures.Counters
 	figures.Published
 	received, sent uint64 // bytes
-	byProtocol     ProtocolCounts
 }
 
 func newConnections(limit int) *connections {
 	r := &connections{limit: limit}
 	r.mu.open = make(map[string]*Connection)
 	r.mu.endedIn = make(map[string]figures.Counters)
+	r.mu.endedAs = protocolCounts{}
 	return r
 }
 
@@ -88,7 +89,7 @@ func (r *connections) remove(c *Connection) {
 	r.mu.ended.Counters.Add(&sum.counts)
 	addCounters(r.mu.endedIn, c.vhost, sum.counts)
 	r.mu.ended.Published.Add(&sum.published)
-	r.mu.ended.byProtocol.add(c, &sum)
+	r.mu.endedAs.add(c, &sum)
 	received, sent := c.peer.Traffic()
 	r.mu.ended.received += received
 	r.mu.ended.sent += sent

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -122,36 +121,4 @@ func (s *Service) StreamPublishers() (list []apitypes.StreamPublisher) {
 		}
 	}
 	return list
-}
-
-// ProtocolCounts divides a broker's counts between the stream protocol and all others.
-type ProtocolCounts struct{ Stream, Others figures.Protocol }
-
-func (p *ProtocolCounts) of(c *Connection) *figures.Protocol {
-	if c.streamProtocol {
-		return &p.Stream
-	}
-	return &p.Others
-}
-
-func (p *ProtocolCounts) add(c *Connection, sum *totals) {
-	p.of(c).Counters.Add(&sum.counts)
-	p.of(c).Published.Add(&sum.published)
-}
-
-// CountProtocols costs O(channels).
-func (s *Service) CountProtocols() ProtocolCounts {
-	open, ended := s.connections.counted()
-	all := ended.byProtocol
-	for _, c := range open {
-		all.add(c, new(c.outbox.totals()))
-		all.of(c).Consumers += c.outbox.countConsumers()
-		for _, ch := range c.channels.open() {
-			counts, _, _ := c.outbox.figuresOf(ch)
-			if _, declared := ch.sink.(PublisherSink); declared || counts.Publish > 0 {
-				all.of(c).Publishers++
-			}
-		}
-	}
-	return all
 }

@@ -229,3 +229,17 @@ func TestASubscriberWithoutCreditIsToldAndDisconnected(t *testing.T) {
 	}
 	s.expectError(wire.Close, "resource-limit-exceeded")
 }
+
+func TestOperatorsFindAConnectionByItsUserAndItsProtocol(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Prometheus = "127.0.0.1:0" })
+	bt.Request(t, b, bt.Guest, "PUT", "users/channels", `{"password":"p","tags":""}`, 201) // A route ends with this word too.
+	bt.Request(t, b, bt.Guest, "PUT", "permissions/%2f/channels", bt.AllPermissions, 201)
+	connect(t, b, azure.ConnOptions{SASLType: azure.SASLTypePlain("channels", "p")})
+	bt.ExpectAnswer(t, b, bt.Guest, "GET", "connections/username/channels", "", 200, `"user":"channels"`)
+	const series = `rabbitmq_global_consumers{protocol="amqp10"}`
+	if _, text := bt.Fetch(t, bt.Guest, "GET", "http://"+b.Addr("prometheus").String()+"/metrics", ""); !strings.Contains(text, series) {
+		t.Errorf("want the series %s", series)
+	}
+	bt.Request(t, b, bt.Guest, "DELETE", "connections/username/channels", "", 204)
+}

@@ -12,6 +12,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestMetricsUnderRabbitMQsNames(t *testing.T) {
@@ -75,4 +78,24 @@ func TestBrokerStartsWhenMetricsPortIsInUse(t *testing.T) {
 	defer taken.Close()
 	_, address := bt.StartBroker(t, func(c *broker.Config) { c.Prometheus = taken.Addr().String() })
 	bt.OpenChannel(t, bt.Dial(t, address))
+}
+
+func TestEachProtocolCountsUnderItsOwnLabel(t *testing.T) {
+	t.Parallel()
+	const free = "127.0.0.1:0"
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Prometheus, c.MQTT, c.STOMP, c.Groups = free, free, free, 1 })
+	bt.AwaitFormed(t, b)
+	for _, version := range []uint64{3, 4, 5} {
+		c := mqtttest.Dial(t, b.Addr("mqtt").String(), version).Connect("clean=1 client=c")
+		c.Publish("topic=t qos=1")
+		c.Disconnect()
+	}
+	stomptest.Dial(t, b.Addr("stomp").String()).Login().Do("SEND destination:/queue/q")
+	for label, n := range map[string]int{"amqp091": 0, "mqtt310": 1, "mqtt311": 1, "mqtt50": 1, "STOMP 1.2": 1} {
+		line := fmt.Sprintf("rabbitmq_global_messages_received_total{protocol=%q} %d\n", label, n)
+		wait.For(t, line, func() bool {
+			_, text := bt.Fetch(t, bt.Guest, "GET", "http://"+b.Addr("prometheus").String()+"/metrics", "")
+			return strings.Contains(text, line)
+		})
+	}
 }

@@ -94,10 +94,10 @@ func (x *ctl) list(ctx context.Context, path string, columns []column) error {
 // itemOf returns an item of a list with the given fields.
 func itemOf(fields object) gjson.Result { return gjson.Parse(encode(fields)) }
 
-// derive sets a field of each item to a text that the callback computes from the item.
-func derive(items []gjson.Result, field string, text func(item gjson.Result) string) {
+// derive sets a field of each item to a value that the callback computes from the item.
+func derive[T any](items []gjson.Result, field string, value func(item gjson.Result) T) {
 	for i, item := range items { // Prepending overrides an existing field, because gjson uses the first match.
-		items[i] = gjson.Parse("{" + encode(field) + ":" + encode(text(item)) + "," + strings.TrimPrefix(item.Raw, "{"))
+		items[i] = gjson.Parse("{" + encode(field) + ":" + encode(value(item)) + "," + strings.TrimPrefix(item.Raw, "{"))
 	}
 }
 

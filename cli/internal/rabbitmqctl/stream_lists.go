@@ -24,7 +24,7 @@ func streamLists() []command {
 		members    = "subscription_id connection_name=connection_details.name state"
 	)
 	return []command{
-		{"list_stream_connections", "[<column>, ...]", "lists connections of the stream protocol", 0, -1, 0, connected, listConnectionsOf("stream", "connection_name")},
+		{"list_stream_connections", "[<column>, ...]", "lists connections of the stream protocol", 0, -1, 0, connected, listStreamConnections},
 		{"list_stream_consumers", inVhost, "lists consumers of the stream protocol", 0, -1, 0, connected, boxedList(consumers, place, fetchStreamConsumers)},
 		{"list_stream_publishers", inVhost, "lists publishers of the stream protocol", 0, -1, 0, connected, boxedList(publishers, place, fetchStreamPublishers)},
 		{"list_stream_consumer_groups", inVhost, "lists groups of single active consumers", 0, -1, 0, connected, boxedList(groups, "", fetchConsumerGroups)},
@@ -33,6 +33,30 @@ func streamLists() []command {
 			"lists the single active consumers of a group", 0, -1, 0, connected, boxedList(members, "", fetchGroupConsumers),
 		},
 	}
+}
+
+// listStreamConnections keeps the default columns and the formatter of release 0.4.0, which scripts may read.
+func listStreamConnections(ctx context.Context, x *ctl, args []string) error {
+	own := parseColumns("connection_name=client_properties.connection_name conn_name=name connection_state=state heartbeat=timeout subscriptions")
+	return listOf(append(own, connectionColumns...), "connection_name conn_name", fetchStreamConnections)(ctx, x, args)
+}
+
+func fetchStreamConnections(ctx context.Context, x *ctl) ([]gjson.Result, error) {
+	x.say("Listing stream connections ...")
+	items, err := x.fetchOfAllBrokers(ctx, "connections")
+	if err != nil {
+		return nil, err
+	}
+	items = slices.DeleteFunc(items, func(c gjson.Result) bool { return c.Get("protocol").Str != "stream" })
+	derive(items, "pid", pidOf("node", "name"))
+	consumers, err := x.fetch(ctx, "consumers")
+	subscriptions := map[string]int{}
+	connectionOf := pidOf("channel_details.node", "channel_details.connection_name")
+	for _, c := range consumers {
+		subscriptions[connectionOf(c)]++
+	}
+	derive(items, "subscriptions", func(c gjson.Result) int { return subscriptions[c.Get("pid").Str] })
+	return items, err
 }
 
 // boxedList is like listOf, with pretty_table as the default formatter. It takes columns in the form of parseColumns.

@@ -32,6 +32,7 @@ func TestTheClientsOfStreamsAreListed(t *testing.T) {
 
 	for line, want := range map[string]string{
 		"list_stream_consumers offset offset_lag activity_status":    "1\t3\tsingle_active\n0\t0\twaiting\n",
+		"list_stream_connections user heartbeat subscriptions":       "guest\t0\t2\n",
 		"list_stream_publishers":                                     "3\ts\tp\t5\t5\t0\n",
 		"list_stream_publishers --vhost other":                       "",
 		"list_stream_consumer_groups":                                "s\tn\t-1\t2\n",
@@ -42,7 +43,7 @@ func TestTheClientsOfStreamsAreListed(t *testing.T) {
 	run(t, "rabbitmqctl list_stream_group_consumers --stream s --reference other").Want(t, exitUnavailable, "does not exist")
 	run(t, "stream readers other --api "+s.HTTP).Want(t, exit.NotFound, `no stream "other"`)
 	for line, want := range map[string]string{
-		"rabbitmq-streams stream_status s --formatter json": `"offset":4,"committed_offset":4,"first_offset":0,"readers":2,"segments":1`,
+		"rabbitmq-streams stream_status s --formatter json": `"offset":4,"committed_offset":4,"first_offset":0,"readers":1,"segments":1`,
 		"stream readers s --api " + s.HTTP:                  `"gone\x1b" absent 0 4`,
 	} {
 		if r := run(t, line); !strings.Contains(strings.Join(strings.Fields(r.Stdout), " "), want) {

@@ -127,7 +127,7 @@ func (*fakeSource) StreamReaders(apitypes.QueueName) []apitypes.StreamReader    
 func (*fakeSource) AddLagAges([]apitypes.StreamReader)                            {}
 func (*fakeSource) StreamPublishers() []apitypes.StreamPublisher                  { return nil }
 func (*fakeSource) StreamCopy(apitypes.QueueName) (_ apitypes.StreamCopy, _ bool) { return }
-func (*fakeSource) Protocols() (_ figures.Protocol, _ *figures.Protocol)          { return }
+func (*fakeSource) Protocols() map[string]figures.Protocol                        { return nil }
 
 func (f *fakeSource) LedQueues() []apitypes.Queue {
 	return filter(f.Queues(), func(q *apitypes.Queue) bool { return q.Node == f.node.Name })

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is MirrorMQ's version.
@@ -36,7 +39,11 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 // collectRabbitMQ sends the metrics of one endpoint. The last argument lists the requested families,
 // and matters only for /metrics/detailed.
 func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
-	protocols := sync.OnceValues(s.source.Protocols)
+	protocols := sync.OnceValue(func() map[string]figures.Protocol {
+		all := map[string]figures.Protocol{figures.LabelAMQP091: {}}
+		maps.Copy(all, s.source.Protocols())
+		return all
+	})
 	for _, f := range families() {
 		prefix := prefixes[f.scope]
 		isSelected := f.names == "" || slices.ContainsFunc(strings.Fields(f.names), func(name string) bool { return slices.Contains(selected, name) })
@@ -47,10 +54,8 @@ func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[sco
 			f.sendAsRabbitMQ(out, s, prefix, nil)
 			continue
 		}
-		others, stream := protocols()
-		f.sendAsRabbitMQ(out, s.of(others), prefix, prometheus.Labels{"protocol": "amqp091"})
-		if stream != nil {
-			f.sendAsRabbitMQ(out, s.of(*stream), prefix, prometheus.Labels{"protocol": "stream"})
+		for name, counts := range protocols() {
+			f.sendAsRabbitMQ(out, s.of(counts), prefix, prometheus.Labels{"protocol": name})
 		}
 	}
 }

@@ -31,8 +31,8 @@ type Source interface {
 	Bindings() []apitypes.Binding // in any order
 	Connections() []apitypes.Connection
 	Channels() []apitypes.Channel
-	// Protocols divides the clients' counts. It returns nil for the stream protocol if that has no listener.
-	Protocols() (others figures.Protocol, stream *figures.Protocol)
+	// Protocols divides the clients' counts by the protocols' labels. It may omit unused protocols.
+	Protocols() map[string]figures.Protocol
 	// StreamReaders returns this broker's readers, without LagAge. It adds each stored offset of the streams that
 	// it leads, as an absent reader. An empty vhost or name selects all.
 	StreamReaders(of apitypes.QueueName) []apitypes.StreamReader

@@ -206,7 +206,8 @@ func (s *Source) StreamCopy(name apitypes.QueueName) (apitypes.StreamCopy, bool)
 		return apitypes.StreamCopy{}, false
 	}
 	counts, _ := s.ownCounts(q.Group, []entry.QueueID{q.ID}, (*queuegroup.Group).Count)
-	own := apitypes.StreamCopy{QueueStream: *streamOf(&counts[0]), Node: s.Name, Readers: len(s.messaging.ConsumersOf(q.ID))}
+	active := slices.DeleteFunc(s.messaging.ConsumersOf(q.ID), func(c apitypes.Consumer) bool { return !c.Active })
+	own := apitypes.StreamCopy{QueueStream: *streamOf(&counts[0]), Node: s.Name, Readers: len(active)}
 	if leader := s.Gateways.Get(q.Group); leader != nil {
 		_, own.Epoch = leader.Known()
 	}
@@ -218,14 +219,15 @@ func streamOf(c *gateway.QueueCounts) *apitypes.QueueStream {
 	return &apitypes.QueueStream{First: c.FirstOffset, Next: next, Committed: int64(next) - 1, Segments: c.Segments}
 }
 
-func (s *Source) Protocols() (others figures.Protocol, stream *figures.Protocol) {
+func (s *Source) Protocols() map[string]figures.Protocol {
 	if !s.hasServer.Load() {
-		return others, nil
+		return nil
 	}
 	counts := s.messaging.CountProtocols()
-	if s.servers.Stream == nil {
-		return counts.Others, nil
+	if s.servers.Stream != nil {
+		stream := counts[figures.LabelStream]
+		s.servers.Stream.Complete(&stream)
+		counts[figures.LabelStream] = stream
 	}
-	s.servers.Stream.Complete(&counts.Stream)
-	return counts.Others, &counts.Stream
+	return counts
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -159,6 +160,7 @@ func (c *connection) open(identity *login.Identity) *fault {
 	properties, _ := convert.ToField(f[openProperties]).(amqp.Table)
 	client := messaging.Client{
 		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out, Properties: properties,
+		CountsAs:     figures.LabelAMQP10,
 		HidesClosing: true, // The tests of RabbitMQ's JavaScript client take a closing connection for the new one.
 	}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {

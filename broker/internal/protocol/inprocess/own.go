@@ -23,6 +23,7 @@ type Work struct {
 	Vhost string
 	// Protocol and Purpose name the connection in lists.
 	Protocol, Purpose string
+	CountsAs          string // see messaging.Client
 	// Recipient takes the deliveries of Consume. With a recipient, the client must not call Publish or Get.
 	Recipient Recipient
 }
@@ -43,7 +44,7 @@ func Open(ctx context.Context, service *messaging.Service, w Work) (*Client, err
 		Name: messaging.ConnectionName(inProcess, unique), Log: slog.New(slog.DiscardHandler),
 		User: topology.Operator, Vhost: w.Vhost, InProcess: true, Essential: true, HearsCancels: true, PromisesAll: true,
 		ClientID:   w.Purpose, // The broker chooses the producers' names, as for an MQTT client.
-		Properties: amqp.Table{"connection_name": w.Purpose},
+		Properties: amqp.Table{"connection_name": w.Purpose}, CountsAs: w.CountsAs,
 	})
 	if err != nil {
 		return nil, err

@@ -116,7 +116,7 @@ func (s *Server) startHub(vhost string, form devices.KeyForm) *hub {
 
 // run consumes the hub's queue until the last member has left, or the queue is lost.
 func (h *hub) run() {
-	work := inprocess.Work{Vhost: h.vhost, Protocol: "MQTT", Purpose: "MQTT clean sessions", Recipient: h}
+	work := inprocess.Work{Vhost: h.vhost, Protocol: "MQTT", CountsAs: sharedLabel, Purpose: "MQTT clean sessions", Recipient: h}
 	client, err := inprocess.Open(context.Background(), h.server.Transport.Service, work)
 	if err == nil {
 		defer client.Close()

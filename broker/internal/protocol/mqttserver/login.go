@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -79,7 +80,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 		c.willUser = identity.Name
 	}
 	client := messaging.Client{
-		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client,
+		User: identity.Name, Identity: identity, Vhost: c.vhost, ClientID: c.client, CountsAs: labelOf(c.version),
 		Properties: amqp.Table{"client_id": c.client, "connection_name": c.client},
 	}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {
@@ -202,4 +203,17 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 	})
 	c.sender.resume(nil)
 	return nil
+}
+
+// sharedLabel stands in the metrics for the hubs and the wills, which serve all versions.
+const sharedLabel = figures.LabelMQTT311
+
+func labelOf(version mqtt.Version) string {
+	switch version {
+	case mqtt.V31:
+		return figures.LabelMQTT31
+	case mqtt.V311:
+		return figures.LabelMQTT311
+	}
+	return figures.LabelMQTT5
 }

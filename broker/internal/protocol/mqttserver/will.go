@@ -164,7 +164,7 @@ func (s *Server) retainWill(ctx context.Context, held *devices.Session, w *will)
 }
 
 func (s *Server) routeWill(ctx context.Context, w *will) error {
-	client, err := inprocess.Open(ctx, s.Transport.Service, inprocess.Work{Vhost: w.vhost, Protocol: "MQTT", Purpose: "MQTT will"})
+	client, err := inprocess.Open(ctx, s.Transport.Service, inprocess.Work{Vhost: w.vhost, Protocol: "MQTT", CountsAs: sharedLabel, Purpose: "MQTT will"})
 	if err != nil {
 		return err
 	}

@@ -81,6 +81,7 @@ func (c *connection) connect(ctx context.Context, f *stomp.Frame, request *http.
 	}
 	client := messaging.Client{User: identity.Name, Identity: identity, Vhost: f.Text("host", c.server.Vhost), Heartbeat: c.wantsBeats}
 	client.PromisesAll = true // A receipt covers the earlier frames.
+	client.CountsAs = "STOMP " + c.parser.Version.String()
 	c.session = "session-" + rand.Text()
 	client.Properties = amqp.Table{"session_id": c.session}
 	if refusal := c.Connect(client, peer{&c.Socket, c}); refusal != nil {

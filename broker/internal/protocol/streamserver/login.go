@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -24,7 +25,7 @@ const maxLogin = 16 << 10
 // handshake runs the connection until it has answered Open.
 func (c *connection) handshake(ctx context.Context, socket net.Conn) error {
 	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
-	client := messaging.Client{StreamProtocol: true}
+	client := messaging.Client{CountsAs: figures.LabelStream}
 	for err == nil && c.Connection == nil {
 		var used int
 		if used, err = c.cut(maxLogin); err == nil && used == 0 {

@@ -1,0 +1,44 @@
+package messaging
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// protocolCounts divides a broker's counts by Client.CountsAs.
+type protocolCounts map[string]figures.Protocol
+
+// add adds the counters of a connection.
+func (all protocolCounts) add(c *Connection, sum *totals) {
+	p := all[c.countsAs]
+	p.Counters.Add(&sum.counts)
+	p.Published.Add(&sum.published)
+	all[c.countsAs] = p
+}
+
+// countedByProtocol is like counted.
+func (r *connections) countedByProtocol() ([]*Connection, protocolCounts) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedAs)
+}
+
+// CountProtocols returns the counts of each protocol that has had a client, by its label. O(channels).
+func (s *Service) CountProtocols() map[string]figures.Protocol {
+	open, all := s.connections.countedByProtocol()
+	for _, c := range open {
+		all.add(c, new(c.outbox.totals()))
+		p := all[c.countsAs]
+		p.Consumers += c.outbox.countConsumers()
+		for _, ch := range c.channels.open() {
+			counts, _, _ := c.outbox.figuresOf(ch)
+			if _, declared := ch.sink.(PublisherSink); declared || counts.Publish > 0 {
+				p.Publishers++
+			}
+		}
+		all[c.countsAs] = p
+	}
+	return all
+}
