@@ -10,9 +10,9 @@ import { Badge, Loaded, Section } from "../ui";
 import { Remove } from "./listed";
 
 type Offset = { name: string; offset: number; lag: number; missed: number };
-type Offsets = { first_offset: number; next_offset: number; offsets: Offset[] };
+type Offsets = { stream_id: string; first_offset: number; next_offset: number; offsets: Offset[] };
 type CutReader = { name: string; connection?: string; loses: number };
-type Cut = { first_offset: number; messages: number; readers: CutReader[]; unanswered?: string[] };
+type Cut = { stream_id: string; first_offset: number; messages: number; readers: CutReader[]; unanswered?: string[] };
 type Change = { path: string; all: Offsets; close: () => void; done: () => void };
 
 /** shown bounds the rows of a list. A stream may have 10,000 names. */
@@ -107,8 +107,9 @@ function OffsetList({ offsets, columns }: { offsets: Offset[]; columns: Column<O
 
 function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
   const [offset, setOffset] = useState(String(of.offset));
+  const [streamID] = useState(all.stream_id); // A later poll may show another stream of this name.
   const action = async () => {
-    await call("PUT", path + at`/offsets/${of.name}`, { offset: Number(offset) });
+    await call("PUT", path + at`/offsets/${of.name}`, { offset: Number(offset), stream_id: streamID });
     done();
   };
   return (
@@ -138,7 +139,7 @@ function CutStream({ path, all, close, done }: Change) {
     run(async () => setCut(await call<Cut>("POST", `${path}/cut?dry-run=true`, { offset: Number(offset) })));
   };
   const action = async () => {
-    await call("POST", `${path}/cut`, { offset: cut?.first_offset });
+    await call("POST", `${path}/cut`, { offset: cut?.first_offset, stream_id: cut?.stream_id });
     done();
   };
   return (
