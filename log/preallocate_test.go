@@ -46,11 +46,11 @@ func TestOnlyABusyLogKeepsManySpareFiles(t *testing.T) {
 			l.Release(1, i)
 		}
 		mustCheckpoint(t, l, 1, 1, last, "")
-		time.Sleep(calmTime / 2)
+		<-time.After(calmTime / 2)
 		if n := len(spareFiles(t, dir)); n != maxSpares {
 			t.Errorf("there are %d spare files after a checkpoint, want %d", n, maxSpares)
 		}
-		time.Sleep(calmTime)
+		<-time.After(calmTime)
 		if n := len(spareFiles(t, dir)); n != calmSpares {
 			t.Errorf("a calm log has %d spare files, want %d", n, calmSpares)
 		}
