@@ -13,6 +13,7 @@ const firehoseBytes = 16 << 20
 // newFirehose returns messaging.Config.Firehose.
 func (b *Broker) newFirehose() func(traces.Copy) {
 	out := b.newPublisher("firehose", firehoseBytes)
+	maxProperties := b.config.FrameMax / 16 * 15 // The rest of the frame is for further headers.
 	return func(c traces.Copy) {
 		to := emit.Destination{Vhost: c.Vhost, Exchange: traces.FirehoseExchange}
 		if !out.HasRoom(len(c.Properties) + len(c.Body)) {
@@ -20,7 +21,7 @@ func (b *Broker) newFirehose() func(traces.Copy) {
 			return
 		}
 		properties, fits := c.Encode(b.config.Name)
-		if !fits {
+		if !fits || len(properties) > maxProperties {
 			out.Skip(to, 1)
 			return
 		}

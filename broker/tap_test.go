@@ -249,3 +249,21 @@ func TestTheFirehoseSurvivesARestartAndTheTapReadsFromDisk(t *testing.T) {
 		log.expect("published q")
 	}
 }
+
+func TestTheFirehoseCopiesNoShovelledCopyAndFitsItsFrames(t *testing.T) {
+	b, c, log := startTapped(t, func(c *broker.Config) { c.FrameMax = 8192 })
+	c.Declare("copies", nil)
+	c.Declare("archive", nil)
+	c.Bind("copies", "#", traces.FirehoseExchange)
+	bt.Request(t, b, bt.Guest, "PUT", "vhosts/%2f", `{"tracing":true}`, 204)
+	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/s",
+		`{"value":{"src-uri":"amqp://","src-queue":"copies","dest-uri":"amqp://","dest-queue":"archive"}}`, 201)
+	archive := c.Subscribe("archive")
+	c.Send("", "none", amqp091.Publishing{Headers: amqp091.Table{"large": strings.Repeat("x", 8100)}})
+	log.expect("unroutable dropped")
+	for _, m := range bt.Texts("first second") {
+		c.Send("", "none", m)
+		bt.ExpectNext(t, archive, string(m.Body))
+		log.expect("unroutable dropped")
+	}
+}

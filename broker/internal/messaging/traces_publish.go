@@ -17,7 +17,10 @@ func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
 	if scope == nil || uint64(len(body)) != ch.incoming.size { // The body began to arrive before the trace, and was dropped.
 		return
 	}
-	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: true}
+	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.link}
+	if m.IsOfFirehose() {
+		return
+	}
 	traced := scope.Match(&m)
 	if traced == nil && !scope.HasFirehose() {
 		return

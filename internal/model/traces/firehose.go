@@ -9,11 +9,7 @@ import (
 // FirehoseExchange gets a Copy of each publish and each delivery, while its vhost's firehose is on.
 const FirehoseExchange = "amq.rabbitmq.trace"
 
-const (
-	maxKey = 255
-	// maxCopyProperties leaves room for further headers in a frame of the default size.
-	maxCopyProperties = 120 << 10
-)
+const maxKey = 255
 
 // Copy is a message of the firehose, in the form that RabbitMQ gives it. It has the original's body.
 type Copy struct {
@@ -34,7 +30,7 @@ func (c *Copy) Key() string {
 	return "deliver." + c.Queue[:min(len(c.Queue), maxKey-len("deliver."))]
 }
 
-// Encode returns the copy's properties, or false if they are too large or too deeply nested for a consumer.
+// Encode returns the copy's properties, or false if they are too deeply nested for a consumer.
 func (c *Copy) Encode(broker string) (amqp.RawProperties, bool) {
 	const usual = 320 // bytes beside the original's properties
 	b := binary.BigEndian.AppendUint16(make([]byte, 0, usual+len(c.Properties)), amqp.FlagHeaders)
@@ -60,7 +56,7 @@ func (c *Copy) Encode(broker string) (amqp.RawProperties, bool) {
 		b = appendInteger(b, "redelivered", 0)
 	}
 	encoded := amqp.RawProperties(endLong(b, table))
-	return encoded, len(encoded) <= maxCopyProperties && (len(c.headers()) == 0 || encoded.Valid())
+	return encoded, len(c.headers()) == 0 || encoded.Valid()
 }
 
 // appendProperties appends an entry of a table for each property.

@@ -13,7 +13,7 @@ type Message struct {
 	Exchange, RoutingKey []byte
 	Properties           amqp.RawProperties
 	Body                 []byte
-	// IsArriving says that the headers come straight from a publisher, which could forge a dead letter's.
+	// IsArriving says that the headers come straight from a publisher that is no link, so they don't mark a Copy.
 	IsArriving bool
 }
 
@@ -30,12 +30,19 @@ func bytesOf(t amqp.RawTable, name string) []byte {
 	return field.Bytes
 }
 
-// IsOfFirehose reports whether the firehose has published the message, perhaps before it was dead-lettered.
+// IsOfFirehose reports whether the message is a Copy. It goes by the headers, because dead-lettering, a move and a
+// shovel change the exchange.
 func (m *Message) IsOfFirehose() bool {
 	if m.IsArriving {
 		return false
 	}
-	return string(m.Exchange) == FirehoseExchange || string(bytesOf(m.headers(), "x-first-death-exchange")) == FirehoseExchange
+	headers := m.headers()
+	for _, name := range [...]string{"exchange_name", "node", "vhost", "connection", "channel", "user"} {
+		if _, found := headers.Lookup(name); !found {
+			return false
+		}
+	}
+	return true
 }
 
 // firstKey returns the routing key that the message had before it was first dead-lettered.
