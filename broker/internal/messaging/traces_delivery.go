@@ -17,17 +17,17 @@ type tracedDelivery struct {
 }
 
 // traceDelivery examines a delivery before the client can have it. Only the writer calls it.
-func (ch *Channel) traceDelivery(d *delivery, c *entry.Content) {
+func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	to := d.to
 	scope := ch.conn.service.config.Tap.OfQueue(ch.conn.vhost, to.queue.Name)
 	if scope == nil || d.isMark {
 		return
 	}
 	if to.stream != nil && to.stream.chunks {
-		ch.traceChunk(to, c.Body)
+		ch.traceChunk(to, body)
 		return
 	}
-	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: c.Body}
+	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body}
 	if scope.HasFirehose() && !m.IsOfFirehose() {
 		ch.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
 	}

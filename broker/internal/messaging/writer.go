@@ -182,7 +182,7 @@ func (w *writer) encode(d *delivery) error {
 			return err
 		}
 	}
-	content, err := w.load(d)
+	content, storedBody, err := w.load(d)
 	switch {
 	case err != nil && !channel.IsOpen():
 		return nil // The channel closed while the body was fetched from another broker.
@@ -202,11 +202,11 @@ func (w *writer) encode(d *delivery) error {
 			return err
 		}
 	}
-	return w.appendDelivery(d, content)
+	return w.appendDelivery(d, content, storedBody)
 }
 
 // appendDelivery gives a delivery its tag, and lets the protocol append it.
-func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
+func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody []byte) error {
 	to, channel := d.to, d.to.channel
 	if channel.link != nil {
 		channel.link.sent, to.granted = channel.link.sent+1, max(to.granted-1, 0)
@@ -221,7 +221,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content) error {
 		content.Properties = d.withCounts(content.Properties)
 	}
 	if w.service.isTapped() {
-		channel.traceDelivery(d, &content)
+		channel.traceDelivery(d, &content, storedBody)
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,

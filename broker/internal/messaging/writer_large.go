@@ -71,17 +71,19 @@ func (d *delivery) isEncoded(content *entry.Content) bool {
 }
 
 // load is like content. If the message is large outside its body, it lets the protocol encode all of it.
-func (w *writer) load(d *delivery) (entry.Content, error) {
-	content, err := w.content(d)
+// It also returns the body as it is stored.
+func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err error) {
+	content, err = w.content(d)
+	stored = content.Body
 	if err != nil || !d.isEncoded(&content) {
-		return content, err
+		return content, stored, err
 	}
 	w.growBody(2 * int(d.ref.Size))
 	content.Body = d.to.channel.link.Encode(Delivery{
 		Redelivered: d.redelivered, Exchange: content.Exchange, RoutingKey: content.RoutingKey,
 		Sections: content.Sections, Properties: d.withCounts(content.Properties), Body: content.Body, of: d,
 	})
-	return content, nil
+	return content, stored, nil
 }
 
 // appendLargeBody appends the rest of a large body to the buffer, and writes the buffer whenever it is full. It
@@ -149,7 +151,7 @@ func (w *writer) reloadBody(u *unfinished) error {
 	if err := w.reserveBody(int(u.delivery.ref.Size), beat); err != nil {
 		return err
 	}
-	content, err := w.load(u.delivery)
+	content, _, err := w.load(u.delivery)
 	if err == nil && len(content.Body) != u.size {
 		err = errChanged
 	}

@@ -163,3 +163,16 @@ func TestABackupKeepsTheSections(t *testing.T) {
 		t.Errorf("got %v with %+v, want the message as it was sent", got.Value, got.Properties)
 	}
 }
+
+func TestLargeSectionsAreNoPartOfATracedBody(t *testing.T) {
+	b, old, c := start(t)
+	bt.AwaitFormed(t, b)
+	old.Declare("copies", nil)
+	old.Bind("copies", "deliver.q", "amq.rabbitmq.trace")
+	bt.Request(t, b, bt.Guest, "PUT", "vhosts/%2f", `{"tracing":true}`, 204)
+	c.send("/queues/q", &azure.Message{Data: [][]byte{[]byte("body")}, Footer: azure.Annotations{"x-large": make([]byte, 70_000)}})
+	c.next(c.receiver("/queues/q", azure.ReceiverOptions{}))
+	if d := bt.Next(t, old.Subscribe("copies")); string(d.Body) != "body" {
+		t.Errorf("the copy has %d bytes, want only the body", len(d.Body))
+	}
+}
