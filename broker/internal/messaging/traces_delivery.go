@@ -38,6 +38,7 @@ func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	t := ch.tracer()
 	t.report(traced, traces.Step{
 		Kind: traces.Delivered, Queue: to.queue.Name, Number: uint64(d.message), Consumer: to.tag, Redelivered: d.redelivered,
+		Exclusive: topology.ExclusiveNames(to.queue),
 	})
 	if to.stream != nil || !traced.Remember() { // A stream keeps its message, whatever the consumer does.
 		return

@@ -26,12 +26,13 @@ func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
 		return
 	}
 	_, bcc := entry.CutBCC(field)
-	queues := ch.conn.service.queueNames(r)
+	queues, exclusive := ch.conn.service.queueNames(r)
 	if scope.HasFirehose() {
 		ch.copyToFirehose(traces.Copy{Message: m, Queues: queues}, bcc)
 	}
 	if traced != nil {
 		step := ch.stepOfPublish(r, queues)
+		step.Exclusive = exclusive
 		step.Exchanges = ch.passedExchanges(r, m.Properties, bcc, queues)
 		ch.reportPublish(traced, tag, step)
 	}
@@ -54,19 +55,21 @@ func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
 	return traces.Step{Kind: traces.Published, Queues: queues}
 }
 
-// queueNames returns the sorted names of a route's queues.
-func (s *Service) queueNames(r *route) (names []string) {
+// queueNames returns the sorted names of a route's queues, and of the exclusive ones among them.
+func (s *Service) queueNames(r *route) (names, exclusive []string) {
 	s.metadata.View(func(state *topology.State) {
 		for i := range r.targets {
 			for _, id := range r.targets[i].queues {
 				if q := state.QueueByID(id); q != nil && !q.IsHidden() {
 					names = append(names, q.Name)
+					exclusive = append(exclusive, topology.ExclusiveNames(q)...)
 				}
 			}
 		}
 	})
 	slices.Sort(names)
-	return names
+	slices.Sort(exclusive)
+	return names, exclusive
 }
 
 // passedExchanges routes a publish again, so that no route has to keep its exchanges. It returns nil if that leads

@@ -184,3 +184,26 @@ func TestStepsThatAnAlarmDropsShowAsAGap(t *testing.T) {
 		return len(gaps) == 1 && gaps[0].Steps == 2
 	})
 }
+
+func TestATraceHidesTheBodiesOfExclusiveQueues(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 1, bt.Standalone)
+	at := c.Running()[0]
+	b := c.Brokers[at]
+	bt.AddUser(t, b, "", "", "^amq.gen", "management")
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"bodies":true}`, 201)
+	client := bt.NewClient(t, b)
+	declare := func(arguments amqp091.Table) string {
+		return bt.ValueOf[amqp091.Queue](t)(client.QueueDeclare("", false, false, true, false, arguments)).Name
+	}
+	dead := declare(amqp091.Table{"x-message-ttl": 1})
+	replies := declare(amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+	client.PublishConfirmed(replies, tracedOrder("1"))
+	bt.Must(t, bt.Next(t, client.Subscribe(replies)).Reject(false))
+	for viewer, want := range map[string]string{"u:u": "", bt.Guest: "secret-1"} {
+		found := awaitStories(t, c, at, viewer, "", "1: published delivered rejected dead_lettered discarded")
+		if got := found.Stories[0].Payload; got != want {
+			t.Errorf("%s sees the body %q, want %q", viewer, got, want)
+		}
+	}
+}

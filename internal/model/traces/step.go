@@ -88,6 +88,9 @@ type Step struct {
 	Queues     []string `json:"queues,omitempty"`      // those to which it was routed
 	MoreQueues int      `json:"more_queues,omitempty"` // how many did not fit into Queues
 
+	// Exclusive names the exclusive queues among Queue and Queues, in that order. A step without a body may omit it.
+	Exclusive []string `json:"exclusive,omitempty"`
+
 	Queue string `json:"queue,omitempty"`
 	// Number is the message's id in Queue, or its offset in a stream. It tells equal messages apart. It is 0
 	// if the queue has not stored the message.

@@ -49,6 +49,7 @@ func (t *Traced) Report(s Step) {
 		s.MoreQueues = len(s.Queues) - MaxNames
 		s.Queues = slices.Clone(s.Queues[:MaxNames])
 	}
+	s.Exclusive = s.Exclusive[:min(len(s.Exclusive), 1+MaxNames)]
 	if len(s.Exchanges) > MaxNames {
 		s.Exchanges = slices.Clone(s.Exchanges[:MaxNames])
 	}

@@ -18,7 +18,7 @@ import (
 //	numbers        time in Unix nanoseconds, size, number, more queues
 //	flags          redelivered
 //	texts          those of textsOf
-//	two lists      exchanges and queues: a count, and texts
+//	three lists    exchanges, queues and exclusive queues: a count, and texts
 //	headers        one text, which holds a text for each name and each value
 //	body           one text
 //
@@ -59,7 +59,7 @@ func appendRecord(dst []byte, s *traces.Step) []byte {
 	for _, text := range textsOf(s) {
 		dst = varint.AppendBytes(dst, *text)
 	}
-	for _, names := range [...][]string{s.Exchanges, s.Queues} {
+	for _, names := range [...][]string{s.Exchanges, s.Queues, s.Exclusive} {
 		dst = binary.AppendUvarint(dst, uint64(len(names)))
 		for _, name := range names {
 			dst = varint.AppendBytes(dst, name)
@@ -107,7 +107,7 @@ func (r *record) parse(position uint64, encoded []byte) error {
 	for _, text := range textsOf(&r.Step) {
 		*text = in.Text()
 	}
-	for _, names := range [...]*[]string{&r.Exchanges, &r.Queues} {
+	for _, names := range [...]*[]string{&r.Exchanges, &r.Queues, &r.Exclusive} {
 		for range in.Count(1) {
 			*names = append(*names, in.Text())
 		}

@@ -57,15 +57,25 @@ func (v *rights) mayBind(exchange, key string) bool {
 
 func (r *record) hasQueue() bool { return r.Queue != "" || len(r.Queues) > 0 }
 
-// maySeeBody needs one of the step's queues. If the message has reached none, it needs the firehose.
-func (v *rights) maySeeBody(r *record) bool {
-	if !r.hasQueue() {
-		return v.mayBind(traces.FirehoseExchange, "publish."+r.Exchange)
-	}
-	return v.mayReadQueue(r.Queue) || slices.ContainsFunc(r.Queues, v.mayReadQueue)
+func (r *record) anyQueue(is func(name string) bool) bool {
+	return is(r.Queue) || slices.ContainsFunc(r.Queues, is)
 }
 
-// maySee is like maySeeBody, but the exchange is enough for a message that has reached no queue.
+func (v *rights) mayUseFirehose(r *record) bool {
+	return v.mayBind(traces.FirehoseExchange, "publish."+r.Exchange)
+}
+
+// maySee needs one of the step's queues. If the message has reached none, it needs the exchange or the firehose.
 func (v *rights) maySee(r *record) bool {
-	return v.maySeeBody(r) || !r.hasQueue() && v.mayBind(r.Exchange, r.RoutingKey)
+	if !r.hasQueue() {
+		return v.mayUseFirehose(r) || v.mayBind(r.Exchange, r.RoutingKey)
+	}
+	return r.anyQueue(v.mayReadQueue)
+}
+
+// maySeeBody needs a queue that the viewer could consume, or the firehose. The permission for an exclusive queue
+// is not enough: users need one for all generated names, and still can't read each other's replies.
+func (v *rights) maySeeBody(r *record) bool {
+	mayConsume := func(name string) bool { return !slices.Contains(r.Exclusive, name) && v.mayReadQueue(name) }
+	return r.anyQueue(mayConsume) || v.mayUseFirehose(r)
 }

@@ -32,6 +32,7 @@ func (w *Worker) trace(d *deadLetters, id entry.MessageID, c *entry.Content, to 
 		return
 	}
 	step := traces.Step{Time: w.config.Tap.Now(), Reason: traces.ReasonOf(d.job.Cause.Removal()), Queue: from.Name, Number: uint64(id)}
+	step.Exclusive = append(topology.ExclusiveNames(from), topology.ExclusiveNames(to.queues...)...)
 	d.traced = append(d.traced, tracedDeath{to, traced, step, len(d.fates.letters)})
 	if len(to.queues) == 0 {
 		d.size += len(c.Properties) + min(len(c.Body), traces.MaxBody) // No op counts the step's memory.

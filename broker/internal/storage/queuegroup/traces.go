@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -36,7 +37,7 @@ type unexamined struct {
 type sharedStep struct {
 	scope  *traces.Scope
 	at     time.Time
-	queue  string
+	queue  *topology.Queue
 	kind   traces.Kind
 	reason traces.Reason
 	detail string
@@ -52,7 +53,7 @@ func (g *Group) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason)
 	if !scope.HasWatches() {
 		return nil
 	}
-	return &sharedStep{scope: scope, at: g.config.Tap.Now(), queue: record.Name, kind: kind, reason: reason}
+	return &sharedStep{scope: scope, at: g.config.Tap.Now(), queue: record, kind: kind, reason: reason}
 }
 
 // wantedLosses returns queue.Effects.Losses for the next entry.
@@ -164,7 +165,10 @@ func (g *Group) examine(batch []unexamined) {
 		}
 		m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: c.Body}
 		if traced := u.scope.Match(&m); traced != nil {
-			traced.Report(traces.Step{Time: u.at, Kind: u.kind, Reason: u.reason, Detail: u.detail, Queue: u.queue, Number: uint64(u.id)})
+			traced.Report(traces.Step{
+				Time: u.at, Kind: u.kind, Reason: u.reason, Detail: u.detail, Queue: u.queue.Name, Number: uint64(u.id),
+				Exclusive: topology.ExclusiveNames(u.queue),
+			})
 		}
 	}
 }
