@@ -25,6 +25,7 @@ type search struct {
 	Query
 	rights rights
 	scan   scanner
+	exists func(queue string) bool
 	groups map[uint64]*group // by fingerprint
 	gaps   []apitypes.TraceGap
 }
@@ -67,7 +68,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 		found.Before = &searched
 	}
 	for _, w := range ways {
-		found.Stories = append(found.Stories, tell(w, &s.rights))
+		found.Stories = append(found.Stories, tell(w, &s.rights, s.exists))
 	}
 	found.Gaps = s.gaps
 	return found, s.rights.err

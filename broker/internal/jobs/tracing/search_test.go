@@ -16,6 +16,7 @@ import (
 
 func searchAs(check func(login.Question) error, steps []traces.Step, q Query) (apitypes.Stories, error) {
 	s := search{Query: q, rights: rights{Viewer: Viewer{Check: check, Owns: func(string) bool { return true }}}}
+	s.exists = func(queue string) bool { return queue != "gone" }
 	s.scan = func(from, before uint64, needles [][]byte, visit visitor) (err error) {
 		var encoded []byte
 		for i := from; i < before && err == nil; i++ {
@@ -71,6 +72,14 @@ func TestAStoryIsInCausalOrderWhateverTheClocksAndTheArrival(t *testing.T) {
 				t.Fatalf("seed %d: got step %s, want step %d", seed, step.User, i)
 			}
 		}
+	}
+}
+
+func TestAStoryWithoutAnEndNamesItsDeletedQueues(t *testing.T) {
+	steps := []traces.Step{{Kind: traces.Published, Queues: []string{"gone", "q"}}}
+	want := []string{`It was last seen in queue "q".`, `It was last seen in the deleted queue "gone".`}
+	if got := searchAll(t, steps, Query{Count: 1}).Stories[0].Notes; !slices.Equal(got, want) {
+		t.Errorf("the notes are %q, want %q", got, want)
 	}
 }
 

@@ -39,6 +39,7 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 		return apitypes.Stories{}, fmt.Errorf("can't reach the trace's stream: %w", err)
 	}
 	job := search{Query: q, rights: rights{Viewer: viewer, vhost: vhost}, scan: s.scannerOf(ctx, stream)}
+	job.exists = func(queue string) bool { return s.Metadata.Queue(vhost, queue) != nil }
 	found, err := job.run(info.First, info.Next)
 	if err != nil {
 		return apitypes.Stories{}, fmt.Errorf("can't finish the search: %w", err)

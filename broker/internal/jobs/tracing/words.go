@@ -11,11 +11,11 @@ import (
 )
 
 // tell turns a way into its story. All names in sentences are quoted, so they hold no control characters.
-func tell(w *way, viewer *rights) apitypes.Story {
+func tell(w *way, viewer *rights, exists func(queue string) bool) apitypes.Story {
 	first := w.steps[0]
 	story := apitypes.Story{
 		MessageID: first.MessageID, Exchange: first.Exchange, RoutingKey: first.RoutingKey, Size: first.Size,
-		Headers: map[string]string{}, Payload: w.group.body, Notes: notesOf(w, viewer),
+		Headers: map[string]string{}, Payload: w.group.body, Notes: notesOf(w, viewer, exists),
 	}
 	for name, value := range first.allHeaders() {
 		story.Headers[string(name)] = string(value)
@@ -34,17 +34,23 @@ func tell(w *way, viewer *rights) apitypes.Story {
 	return story
 }
 
-func notesOf(w *way, viewer *rights) (notes []string) {
-	var waiting, hidden []string
+func notesOf(w *way, viewer *rights, exists func(queue string) bool) (notes []string) {
+	var waiting, gone, hidden []string
 	for _, queue := range w.open {
-		if viewer.mayReadQueue(queue) {
-			waiting = append(waiting, queue)
-		} else {
+		switch {
+		case !viewer.mayReadQueue(queue):
 			hidden = append(hidden, queue)
+		case exists(queue):
+			waiting = append(waiting, queue)
+		default:
+			gone = append(gone, queue)
 		}
 	}
 	if len(waiting) > 0 {
 		notes = append(notes, fmt.Sprintf("It was last seen in %s.", named("queue", waiting, 0)))
+	}
+	if len(gone) > 0 {
+		notes = append(notes, fmt.Sprintf("It was last seen in the deleted %s.", named("queue", gone, 0)))
 	}
 	if len(hidden) > 0 {
 		notes = append(notes, fmt.Sprintf("You may not read %s, so the steps there are left out.", named("queue", hidden, 0)))
