@@ -200,7 +200,7 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		AMQP: h.Address(stage.AMQP), HTTP: h.Address(stage.HTTP), Stream: h.Address(stage.Stream),
 		STOMP: h.Address(stage.STOMP), WebSTOMP: h.Address(stage.WebSTOMP),
 		MQTT: h.Address(stage.MQTT), WebMQTT: h.Address(stage.WebMQTT),
-		Heartbeat: 10 * time.Second, DiskFreeLimit: diskFreeLimit,
+		Heartbeat: 10 * time.Second, DiskFreeLimit: diskFreeLimit, EventExchange: r.plan.observed,
 		MemoryLimit: 1 << 40, // All brokers share the memory of the test's process.
 		Clock:       func() time.Time { return time.Now().Add(time.Duration(h.wallClock.Load())) },
 		Logger:      r.loggerFor(h, p),

@@ -19,6 +19,7 @@ type plan struct {
 	syncTime          time.Duration // the longest usual one
 	gap               time.Duration // the longest time between two faults
 	storm             time.Duration // how long the phase Stormy lasts
+	observed          bool          // events, the firehose and a trace are on
 	troupes           []stage.Troupe
 	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
 	faults []fault
@@ -26,6 +27,8 @@ type plan struct {
 
 // Every quietEvery-th seed has no faults, because only then must the queues' totals balance.
 const quietEvery = 50
+
+const observedEvery = 4
 
 func drawPlan(seed uint64) plan {
 	random := rand.New(rand.NewPCG(seed, 2))
@@ -36,6 +39,7 @@ func drawPlan(seed uint64) plan {
 		syncTime:       oneOf(random, time.Millisecond, 8*time.Millisecond, 30*time.Millisecond),
 		gap:            oneOf(random, 2*time.Second, 4*time.Second, 8*time.Second),
 		storm:          *stormLength,
+		observed:       seed%observedEvery == 0,
 	}
 	if p.founders == 3 {
 		p.joiners = random.IntN(2)

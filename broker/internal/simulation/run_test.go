@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -91,7 +92,22 @@ func (r *run) prepare() error {
 			return fmt.Errorf("preparing %s: %w", troupe.Name, err)
 		}
 	}
+	if r.plan.observed {
+		return r.observe()
+	}
 	return nil
+}
+
+// observe gives events, the firehose and a trace their work, so that the ledger shows whether they harm a message.
+func (r *run) observe() error {
+	all := stage.Object{"routing_key": "#"}
+	return errors.Join(
+		r.Declare("observed", stage.Object{"x-max-length": 10}),
+		r.Prepare(http.MethodPost, "bindings/%2F/e/amq.rabbitmq.event/q/observed", all),
+		r.Prepare(http.MethodPost, "bindings/%2F/e/amq.rabbitmq.trace/q/observed", all),
+		r.Prepare(http.MethodPut, "vhosts/%2F", stage.Object{"tracing": true}),
+		r.Prepare(http.MethodPut, "message-traces/%2F/all", all),
+	)
 }
 
 func (r *run) storm() error {
