@@ -253,11 +253,14 @@ func TestTheFirehoseSurvivesARestartAndTheTapReadsFromDisk(t *testing.T) {
 func TestTheFirehoseCopiesNoShovelledCopyAndFitsItsFrames(t *testing.T) {
 	b, c, log := startTapped(t, func(c *broker.Config) { c.FrameMax = 8192 })
 	c.Declare("copies", nil)
+	c.Declare("between", nil)
 	c.Declare("archive", nil)
 	c.Bind("copies", "#", traces.FirehoseExchange)
 	bt.Request(t, b, bt.Guest, "PUT", "vhosts/%2f", `{"tracing":true}`, 204)
 	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/s",
-		`{"value":{"src-uri":"amqp://","src-queue":"copies","dest-uri":"amqp://","dest-queue":"archive"}}`, 201)
+		`{"value":{"src-uri":"amqp://","src-queue":"copies","dest-uri":"amqp://","dest-queue":"between"}}`, 201)
+	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/s10", `{"value":{"src-uri":"amqp://","src-queue":"between",
+		"dest-protocol":"amqp10","dest-uri":"amqp://guest:guest@`+b.AMQPAddr().String()+`","dest-address":"/queues/archive"}}`, 201)
 	archive := c.Subscribe("archive")
 	c.Send("", "none", amqp091.Publishing{Headers: amqp091.Table{"large": strings.Repeat("x", 8100)}})
 	log.expect("unroutable dropped")

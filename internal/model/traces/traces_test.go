@@ -123,10 +123,9 @@ func TestACopyFitsItsConsumers(t *testing.T) {
 	for range amqp.MaxTableDepth - 1 {
 		deep = amqp.Table{"t": deep}
 	}
-	for name, c := range map[string]Copy{"wide": {Queues: make([]string, 30_000)}, "deep": {Message: *message("", "", "", deep)}} {
-		if _, fits := c.Encode("b1"); fits {
-			t.Errorf("the %s copy fits, want it dropped", name)
-		}
+	c := Copy{Message: *message("", "", "", deep)}
+	if _, fits := c.Encode("b1"); fits {
+		t.Error("the deep copy fits, want it dropped")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -188,7 +189,7 @@ func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from s
 }
 
 func (s *shovelRun) openSender(ctx context.Context, a *Attempt) (to destination, err error) {
-	end, err := a.dial10(ctx, s.to.uris)
+	end, err := a.dial10(ctx, s.to.uris, map[string]any{entry.LinkProperty: true})
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +201,7 @@ func (s *shovelRun) openSender(ctx context.Context, a *Attempt) (to destination,
 }
 
 func (s *shovel) openReceiver(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
-	end, err := a.dial10(ctx, s.from.uris)
+	end, err := a.dial10(ctx, s.from.uris, nil)
 	if err != nil {
 		return nil, nil, err
 	}

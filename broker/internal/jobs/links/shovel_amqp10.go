@@ -36,12 +36,13 @@ type end10 struct {
 }
 
 // dial10 connects to one of the URIs. The caller must call disconnect.
-func (a *Attempt) dial10(ctx context.Context, uris []string) (*end10, error) {
+func (a *Attempt) dial10(ctx context.Context, uris []string, properties map[string]any) (*end10, error) {
 	return dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*end10, error) {
 		options, err := e.options10(a.connectionName())
 		if err != nil {
 			return nil, err
 		}
+		options.Properties = properties
 		end := &end10{attempt: a, uri: e.redacted, broken: make(chan struct{})}
 		if e.hasLogin {
 			end.user = e.user
