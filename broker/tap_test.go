@@ -30,6 +30,7 @@ func (l *stepLog) watch(b *broker.Broker) *stepLog {
 	return l
 }
 
+func (l *stepLog) LostLead()       {}
 func (l *stepLog) Missed(n uint64) { l.t.Errorf("%d steps were missed, want none", n) }
 
 func (l *stepLog) Take(s traces.Step) {

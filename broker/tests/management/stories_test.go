@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -74,9 +75,23 @@ func TestAStoryGoesOnAcrossBrokersAndAFailover(t *testing.T) {
 	bt.ExpectAnswer(t, c.Brokers[others[0]], bt.Guest, "GET", ended+"/stories", "", 200, leader+" became unreachable")
 	bt.NewClient(t, c.Brokers[leader]).PublishAll("amq.topic", "order.old", tracedOrder("4"))
 	found := awaitStories(t, c, leader, bt.Guest, "step=unroutable", "4: unroutable 2: unroutable")
-	if len(found.Gaps) == 0 || found.Gaps[0].Broker != leader {
+	if !hasGap(found, leader) {
 		t.Errorf("the gaps are %+v, want one for the restart of %s", found.Gaps, leader)
 	}
+}
+
+func hasGap(found apitypes.Stories, broker string) bool {
+	return slices.ContainsFunc(found.Gaps, func(g apitypes.TraceGap) bool { return g.Broker == broker })
+}
+
+func TestAChangeOfLeadersShowsAsAGap(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	leader := c.PreferredLeader(bt.FirstGroup)
+	b := c.Brokers[leader]
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, "", 201)
+	bt.Request(t, b, bt.Guest, "POST", "cluster/transfer", `{"group":1,"to":"`+c.Others(leader)[0]+`"}`, 200, 202, 204)
+	c.Eventually("the gap", func() bool { return hasGap(bt.Get[apitypes.Stories](t, b, keptTrace+"/stories"), leader) })
 }
 
 // traceStreamIn finds the name of a trace's stream in a data directory, because no answer reveals it.

@@ -18,6 +18,8 @@ type Sink interface {
 	Take(Step)
 	// Missed says that up to n steps are lacking, because the broker could not examine or remember their messages.
 	Missed(n uint64)
+	// LostLead says that steps may be lacking: see Tap.LostLead.
+	LostLead()
 }
 
 // Watch is an active trace.
@@ -76,6 +78,19 @@ func (t *Tap) rebuild() {
 		s.watches = append(s.watches, w)
 	}
 	t.scopes.Store(&scopes)
+}
+
+// LostLead tells all traces that this broker has stopped leading a queue group. No broker applies its last entries
+// as their leader, so none reports the messages that they discard.
+func (t *Tap) LostLead() {
+	if !t.IsOn() {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, w := range t.mu.watches {
+		w.Sink.LostLead()
+	}
 }
 
 // IsOn reports whether any vhost has a trace or a firehose. A nil Tap is off.

@@ -14,6 +14,7 @@ type sink struct {
 }
 
 func (s *sink) Take(step Step)  { s.steps = append(s.steps, step) }
+func (s *sink) LostLead()       {}
 func (s *sink) Missed(n uint64) { s.missed += n }
 
 func scopeOf(watches ...Watch) *Scope {

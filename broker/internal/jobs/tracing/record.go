@@ -28,6 +28,7 @@ import (
 const (
 	gapReport     traces.Kind = "gap"   // only carries emit.GapHeader
 	brokerStarted traces.Kind = "start" // the broker's former process may have lost steps
+	leadLost      traces.Kind = "lead"  // see traces.Tap.LostLead
 )
 
 // maxHeaders bounds the recorded headers of a step, in bytes.
@@ -118,7 +119,9 @@ func (r *record) parse(position uint64, encoded []byte) error {
 	return in.Err(errMalformed)
 }
 
-func (r *record) isMark() bool { return r.Kind == gapReport || r.Kind == brokerStarted }
+func (r *record) isMark() bool { return r.Kind == gapReport || r.isInterruption() }
+
+func (r *record) isInterruption() bool { return r.Kind == brokerStarted || r.Kind == leadLost }
 
 // allHeaders yields the names and values of the headers.
 func (r *record) allHeaders() iter.Seq2[[]byte, []byte] {

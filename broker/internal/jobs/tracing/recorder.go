@@ -45,6 +45,9 @@ func (r *recorder) Take(step traces.Step) {
 // Missed implements traces.Sink.
 func (r *recorder) Missed(n uint64) { r.publisher.Skip(r.to, n) }
 
+// LostLead implements traces.Sink.
+func (r *recorder) LostLead() { r.mark(leadLost) }
+
 // reportGap stores the number of dropped steps. The next step would carry it, but there may be none.
 func (r *recorder) reportGap() {
 	if r.dropped.Swap(false) {

@@ -117,7 +117,7 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	if err := r.parse(position, encoded); err != nil {
 		return err
 	}
-	if position >= s.From && (dropped > 0 || r.Kind == brokerStarted) {
+	if position >= s.From && (dropped > 0 || r.isInterruption()) {
 		s.noteGap(r, dropped)
 	}
 	if g == nil || r.isMark() || !s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses) {
@@ -146,7 +146,7 @@ func (g *group) add(r *record) {
 	g.bytes += r.bytes
 }
 
-// noteGap keeps two gaps for each broker: one for its dropped steps, and one for its starts.
+// noteGap keeps two gaps for each broker: one for its dropped steps, and one for its latest interruption.
 func (s *search) noteGap(r *record, dropped uint64) {
 	i := slices.IndexFunc(s.gaps, func(g apitypes.TraceGap) bool { return g.Broker == r.Broker && (g.Steps > 0) == (dropped > 0) })
 	if i < 0 {
@@ -156,7 +156,7 @@ func (s *search) noteGap(r *record, dropped uint64) {
 	gap := &s.gaps[i]
 	gap.Time = r.Time
 	gap.Steps += dropped
-	gap.Text = fmt.Sprintf("Broker %s has started, so steps from before its start may be missing.", r.Broker)
+	gap.Text = fmt.Sprintf("Broker %s has started, or has lost the lead of queues, so steps from just before may be missing.", r.Broker)
 	if dropped > 0 {
 		gap.Text = fmt.Sprintf("Broker %s has dropped up to %d of its steps. The messages were not affected.", r.Broker, gap.Steps)
 	}

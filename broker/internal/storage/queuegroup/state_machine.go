@@ -114,6 +114,7 @@ func (g *Group) Lead(term uint64) {
 // Follow drops the leader-only state.
 func (g *Group) Follow() {
 	g.server.Follow()
+	g.config.Tap.LostLead()
 	g.cancelDeadLettering()
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
 	g.consumers.clear()

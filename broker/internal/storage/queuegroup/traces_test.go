@@ -22,6 +22,7 @@ type tracedLeader struct {
 }
 
 func (l *tracedLeader) Take(s traces.Step) { l.counts[s.Reason]++ }
+func (l *tracedLeader) LostLead()          {}
 func (l *tracedLeader) Missed(n uint64)    { l.counts["missed"] += n }
 
 func newTracedLeader(t *testing.T) *tracedLeader {
