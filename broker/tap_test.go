@@ -171,6 +171,12 @@ func TestTheTapSaysWhyAQueueGivesUpAMessage(t *testing.T) {
 	bt.ValueOf[int](t)(c.QueueDelete("q", false, false, false))
 	log.expect("published q", "discarded q queue_deleted")
 
+	send("held", nil)
+	held := awaitGet(c, "held", false)
+	bt.Request(t, b, bt.Guest, "DELETE", "queues/%2f/held", "", 204)
+	bt.Must(t, held.Reject(true))
+	log.expect("published held", "delivered held", "discarded held queue_deleted")
+
 	owner := bt.OpenChannelRaw(t, b.AMQPAddr().String())
 	owner.Declare("exclusive")
 	c.PublishAll("", "exclusive", tracedOrder)

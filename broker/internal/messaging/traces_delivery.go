@@ -122,8 +122,16 @@ func (s *channelQueue) traceOutcome(id entry.MessageID, to Outcome) {
 	case Rejected:
 		s.traceEnd(id, traces.Rejected, "")
 	default:
-		s.traceEnd(id, traces.Requeued, traces.ByConsumer)
+		s.traceRequeue(id, traces.ByConsumer)
 	}
+}
+
+func (s *channelQueue) traceRequeue(id entry.MessageID, reason traces.Reason) {
+	if s.isDeleted() {
+		s.channel.traces.Load().take(unackedDelivery{s, id}) // The message has ended with its queue.
+		return
+	}
+	s.traceEnd(id, traces.Requeued, reason)
 }
 
 // traceWritten ends a delivery that needs no ack.
@@ -145,10 +153,6 @@ func (ch *Channel) traceClose() {
 	}
 	t := ch.traces.Load()
 	for _, d := range t.allDeliveries() {
-		if d.channelQueue.isDeleted() {
-			t.take(d) // The message has ended with its queue.
-		} else {
-			d.channelQueue.traceEnd(d.message, traces.Requeued, traces.ChannelClosed)
-		}
+		d.channelQueue.traceRequeue(d.message, traces.ChannelClosed)
 	}
 }

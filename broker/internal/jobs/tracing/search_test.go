@@ -83,6 +83,18 @@ func TestAStoryWithoutAnEndNamesItsDeletedQueues(t *testing.T) {
 	}
 }
 
+func TestALostAckDoesNotEndAStory(t *testing.T) {
+	story := searchAll(t, []traces.Step{
+		{Kind: traces.Published, Queues: []string{"q"}},
+		{Kind: traces.Delivered, Queue: "q", Number: 1, Connection: "1"},
+		{Kind: traces.Acked, Queue: "q", Number: 1, Connection: "1"},
+		{Kind: traces.Delivered, Queue: "q", Number: 1, Connection: "2", Redelivered: true},
+	}, Query{Count: 1}).Stories[0]
+	if story.Steps[3].Connection != "2" {
+		t.Errorf("got %+v, want the second delivery at the end", story.Steps)
+	}
+}
+
 // backlog returns the publishes of n messages, and then their acks.
 func backlog(n uint64, fingerprints uint64) []traces.Step {
 	steps := make([]traces.Step, 2*n)

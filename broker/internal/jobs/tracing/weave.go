@@ -154,10 +154,10 @@ func (t turn) rank() int {
 	switch last := t[len(t)-1]; {
 	case last.isRemoval():
 		return 4
+	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // Even if it was acked, because a failure can lose an ack.
+		return 0
 	case last.Kind == traces.Acked || last.Kind == traces.Rejected:
 		return 3
-	case t[0].Kind == traces.Delivered && !t[0].Redelivered:
-		return 0
 	case t.isOpen():
 		return 2
 	}
