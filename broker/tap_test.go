@@ -30,6 +30,7 @@ func (l *stepLog) watch(b *broker.Broker) *stepLog {
 	return l
 }
 
+func (l *stepLog) LostLead()       {}
 func (l *stepLog) Missed(n uint64) { l.t.Errorf("%d steps were missed, want none", n) }
 
 func (l *stepLog) Take(s traces.Step) {
@@ -170,6 +171,12 @@ func TestTheTapSaysWhyAQueueGivesUpAMessage(t *testing.T) {
 	bt.ValueOf[int](t)(c.QueueDelete("q", false, false, false))
 	log.expect("published q", "discarded q queue_deleted")
 
+	send("held", nil)
+	held := awaitGet(c, "held", false)
+	bt.Request(t, b, bt.Guest, "DELETE", "queues/%2f/held", "", 204)
+	bt.Must(t, held.Reject(true))
+	log.expect("published held", "delivered held", "discarded held queue_deleted")
+
 	owner := bt.OpenChannelRaw(t, b.AMQPAddr().String())
 	owner.Declare("exclusive")
 	c.PublishAll("", "exclusive", tracedOrder)
@@ -247,5 +254,26 @@ func TestTheFirehoseSurvivesARestartAndTheTapReadsFromDisk(t *testing.T) {
 		c.Send("", "q", m)
 		bt.ExpectNext(t, copies, string(m.Body))
 		log.expect("published q")
+	}
+}
+
+func TestTheFirehoseCopiesNoShovelledCopyAndFitsItsFrames(t *testing.T) {
+	b, c, log := startTapped(t, func(c *broker.Config) { c.FrameMax = 8192 })
+	c.Declare("copies", nil)
+	c.Declare("between", nil)
+	c.Declare("archive", nil)
+	c.Bind("copies", "#", traces.FirehoseExchange)
+	bt.Request(t, b, bt.Guest, "PUT", "vhosts/%2f", `{"tracing":true}`, 204)
+	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/s",
+		`{"value":{"src-uri":"amqp://","src-queue":"copies","dest-uri":"amqp://","dest-queue":"between"}}`, 201)
+	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/s10", `{"value":{"src-uri":"amqp://","src-queue":"between",
+		"dest-protocol":"amqp10","dest-uri":"amqp://guest:guest@`+b.AMQPAddr().String()+`","dest-address":"/queues/archive"}}`, 201)
+	archive := c.Subscribe("archive")
+	c.Send("", "none", amqp091.Publishing{Headers: amqp091.Table{"large": strings.Repeat("x", 8100)}})
+	log.expect("unroutable dropped")
+	for _, m := range bt.Texts("first second") {
+		c.Send("", "none", m)
+		bt.ExpectNext(t, archive, string(m.Body))
+		log.expect("unroutable dropped")
 	}
 }

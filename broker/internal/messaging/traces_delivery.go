@@ -17,17 +17,17 @@ type tracedDelivery struct {
 }
 
 // traceDelivery examines a delivery before the client can have it. Only the writer calls it.
-func (ch *Channel) traceDelivery(d *delivery, c *entry.Content) {
+func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	to := d.to
 	scope := ch.conn.service.config.Tap.OfQueue(ch.conn.vhost, to.queue.Name)
 	if scope == nil || d.isMark {
 		return
 	}
 	if to.stream != nil && to.stream.chunks {
-		ch.traceChunk(to, c.Body)
+		ch.traceChunk(to, body)
 		return
 	}
-	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: c.Body}
+	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body}
 	if scope.HasFirehose() && !m.IsOfFirehose() {
 		ch.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
 	}
@@ -38,6 +38,7 @@ func (ch *Channel) traceDelivery(d *delivery, c *entry.Content) {
 	t := ch.tracer()
 	t.report(traced, traces.Step{
 		Kind: traces.Delivered, Queue: to.queue.Name, Number: uint64(d.message), Consumer: to.tag, Redelivered: d.redelivered,
+		Exclusive: topology.ExclusiveNames(to.queue),
 	})
 	if to.stream != nil || !traced.Remember() { // A stream keeps its message, whatever the consumer does.
 		return
@@ -121,8 +122,16 @@ func (s *channelQueue) traceOutcome(id entry.MessageID, to Outcome) {
 	case Rejected:
 		s.traceEnd(id, traces.Rejected, "")
 	default:
-		s.traceEnd(id, traces.Requeued, traces.ByConsumer)
+		s.traceRequeue(id, traces.ByConsumer)
 	}
+}
+
+func (s *channelQueue) traceRequeue(id entry.MessageID, reason traces.Reason) {
+	if s.isDeleted() {
+		s.channel.traces.Load().take(unackedDelivery{s, id}) // The message has ended with its queue.
+		return
+	}
+	s.traceEnd(id, traces.Requeued, reason)
 }
 
 // traceWritten ends a delivery that needs no ack.
@@ -144,10 +153,6 @@ func (ch *Channel) traceClose() {
 	}
 	t := ch.traces.Load()
 	for _, d := range t.allDeliveries() {
-		if d.channelQueue.isDeleted() {
-			t.take(d) // The message has ended with its queue.
-		} else {
-			d.channelQueue.traceEnd(d.message, traces.Requeued, traces.ChannelClosed)
-		}
+		d.channelQueue.traceRequeue(d.message, traces.ChannelClosed)
 	}
 }

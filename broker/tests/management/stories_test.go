@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -74,9 +75,23 @@ func TestAStoryGoesOnAcrossBrokersAndAFailover(t *testing.T) {
 	bt.ExpectAnswer(t, c.Brokers[others[0]], bt.Guest, "GET", ended+"/stories", "", 200, leader+" became unreachable")
 	bt.NewClient(t, c.Brokers[leader]).PublishAll("amq.topic", "order.old", tracedOrder("4"))
 	found := awaitStories(t, c, leader, bt.Guest, "step=unroutable", "4: unroutable 2: unroutable")
-	if len(found.Gaps) == 0 || found.Gaps[0].Broker != leader {
+	if !hasGap(found, leader) {
 		t.Errorf("the gaps are %+v, want one for the restart of %s", found.Gaps, leader)
 	}
+}
+
+func hasGap(found apitypes.Stories, broker string) bool {
+	return slices.ContainsFunc(found.Gaps, func(g apitypes.TraceGap) bool { return g.Broker == broker })
+}
+
+func TestAChangeOfLeadersShowsAsAGap(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	leader := c.PreferredLeader(bt.FirstGroup)
+	b := c.Brokers[leader]
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, "", 201)
+	bt.Request(t, b, bt.Guest, "POST", "cluster/transfer", `{"group":1,"to":"`+c.Others(leader)[0]+`"}`, 200, 202, 204)
+	c.Eventually("the gap", func() bool { return hasGap(bt.Get[apitypes.Stories](t, b, keptTrace+"/stories"), leader) })
 }
 
 // traceStreamIn finds the name of a trace's stream in a data directory, because no answer reveals it.
@@ -183,4 +198,27 @@ func TestStepsThatAnAlarmDropsShowAsAGap(t *testing.T) {
 		gaps := bt.Get[apitypes.Stories](t, b, keptTrace+"/stories").Gaps
 		return len(gaps) == 1 && gaps[0].Steps == 2
 	})
+}
+
+func TestATraceHidesTheBodiesOfExclusiveQueues(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 1, bt.Standalone)
+	at := c.Running()[0]
+	b := c.Brokers[at]
+	bt.AddUser(t, b, "", "", "^amq.gen", "management")
+	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"bodies":true}`, 201)
+	client := bt.NewClient(t, b)
+	declare := func(arguments amqp091.Table) string {
+		return bt.ValueOf[amqp091.Queue](t)(client.QueueDeclare("", false, false, true, false, arguments)).Name
+	}
+	dead := declare(amqp091.Table{"x-message-ttl": 1})
+	replies := declare(amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+	client.PublishConfirmed(replies, tracedOrder("1"))
+	bt.Must(t, bt.Next(t, client.Subscribe(replies)).Reject(false))
+	for viewer, want := range map[string]string{"u:u": "", bt.Guest: "secret-1"} {
+		found := awaitStories(t, c, at, viewer, "", "1: published delivered rejected dead_lettered discarded")
+		if got := found.Stories[0].Payload; got != want {
+			t.Errorf("%s sees the body %q, want %q", viewer, got, want)
+		}
+	}
 }

@@ -18,7 +18,7 @@ import (
 //	numbers        time in Unix nanoseconds, size, number, more queues
 //	flags          redelivered
 //	texts          those of textsOf
-//	two lists      exchanges and queues: a count, and texts
+//	three lists    exchanges, queues and exclusive queues: a count, and texts
 //	headers        one text, which holds a text for each name and each value
 //	body           one text
 //
@@ -28,6 +28,7 @@ import (
 const (
 	gapReport     traces.Kind = "gap"   // only carries emit.GapHeader
 	brokerStarted traces.Kind = "start" // the broker's former process may have lost steps
+	leadLost      traces.Kind = "lead"  // see traces.Tap.LostLead
 )
 
 // maxHeaders bounds the recorded headers of a step, in bytes.
@@ -59,7 +60,7 @@ func appendRecord(dst []byte, s *traces.Step) []byte {
 	for _, text := range textsOf(s) {
 		dst = varint.AppendBytes(dst, *text)
 	}
-	for _, names := range [...][]string{s.Exchanges, s.Queues} {
+	for _, names := range [...][]string{s.Exchanges, s.Queues, s.Exclusive} {
 		dst = binary.AppendUvarint(dst, uint64(len(names)))
 		for _, name := range names {
 			dst = varint.AppendBytes(dst, name)
@@ -107,7 +108,7 @@ func (r *record) parse(position uint64, encoded []byte) error {
 	for _, text := range textsOf(&r.Step) {
 		*text = in.Text()
 	}
-	for _, names := range [...]*[]string{&r.Exchanges, &r.Queues} {
+	for _, names := range [...]*[]string{&r.Exchanges, &r.Queues, &r.Exclusive} {
 		for range in.Count(1) {
 			*names = append(*names, in.Text())
 		}
@@ -118,7 +119,9 @@ func (r *record) parse(position uint64, encoded []byte) error {
 	return in.Err(errMalformed)
 }
 
-func (r *record) isMark() bool { return r.Kind == gapReport || r.Kind == brokerStarted }
+func (r *record) isMark() bool { return r.Kind == gapReport || r.isInterruption() }
+
+func (r *record) isInterruption() bool { return r.Kind == brokerStarted || r.Kind == leadLost }
 
 // allHeaders yields the names and values of the headers.
 func (r *record) allHeaders() iter.Seq2[[]byte, []byte] {
