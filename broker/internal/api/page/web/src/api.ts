@@ -58,6 +58,10 @@ async function ask(
   signal?: AbortSignal,
   more: Record<string, string> = {},
 ): Promise<Response> {
+  // A browser resolves these names even if they are escaped. Deleting the reader ".." would delete its stream.
+  if (/^[^?]*\/\.\.?([/?]|$)/.test(path)) {
+    throw new Failure(400, "A browser can't send the names “.” and “..”. Use the command line.");
+  }
   const headers: Record<string, string> = { "X-Requested-With": "MirrorMQ" };
   for (const [name, text] of Object.entries(more)) {
     if (text) headers[name] = text.replace(/[^\x20-\x7e]/g, "?"); // Headers allow only printable ASCII.
