@@ -1,4 +1,4 @@
-import { render } from "preact";
+import { options, render } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { call, Failure, loadRights, onSignedOut, type Rights, signedIn } from "./api";
 import { type App, AppContext } from "./app";
@@ -19,6 +19,7 @@ import { Queue } from "./views/queue";
 import { Queues } from "./views/queues";
 import { Stories } from "./views/stories";
 import { Traces } from "./views/traces";
+import { showControls } from "./visible";
 
 function Shown({ route }: { route: Route }) {
   const [first, second] = route.path;
@@ -241,5 +242,6 @@ function Root() {
 }
 
 const root = document.getElementById("root");
+options.vnode = showControls;
 restoreView();
 if (root) render(<Root />, root);

@@ -7,12 +7,14 @@ export interface Column<T> {
   sort?: string; // the API field to sort by when the title is clicked
   ascending?: boolean; // the first click sorts upwards
   number?: boolean;
+  long?: boolean; // holds text of any length, which may break anywhere
   wide?: boolean; // shown only on wide screens
   medium?: boolean; // hidden on phones
 }
 
 const classOf = <T,>(c: Column<T>): string | undefined =>
-  [c.number && "number", c.wide && "wide", c.medium && "medium"].filter(Boolean).join(" ") || undefined;
+  [c.number && "number", c.long && "long", c.wide && "wide", c.medium && "medium"].filter(Boolean).join(" ") ||
+  undefined;
 
 export interface Sorting {
   by: string;

@@ -42,6 +42,7 @@ test("an operator finds a flood of sessions and a wrong retained value, and dele
   await button("cam-").click();
   await page.getByText("12 sessions of 13").waitFor();
   await button("Delete these…").click();
+  await page.getByText("Selection: stem “cam-”.").waitFor();
   await button("Delete 12 sessions").click();
   await page.getByText("No session matches.").waitFor();
   await button("Client id stem: cam- ✕").click();
@@ -68,4 +69,10 @@ test("an operator finds a flood of sessions and a wrong retained value, and dele
   await button("Delete these…").click();
   await button("Delete 2 retained messages").click();
   await page.getByText("No retained message was found.").waitFor();
+
+  await visit("boiler", ...Array.from({ length: 10 }, (_, i) => retain(`line/${i}`, i === 7 ? "215" : "21.5")));
+  await button("List all values below").click();
+  await button("1 × 215").click();
+  await page.getByText("1 retained message", { exact: true }).waitFor();
+  await page.getByText("line/7").waitFor();
 });

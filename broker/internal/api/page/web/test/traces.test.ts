@@ -50,10 +50,25 @@ test("an operator finds a dead letter and a message without a binding, and follo
   await page.getByText('It was last seen in queue "traced.dead".').waitFor();
   await page.getByLabel("What happened").selectOption({ label: "Matched no binding" });
   await find("order-3");
+  assert.equal(await page.getByText("See the bindings").getAttribute("href"), "#/exchanges/%2F/amq.topic");
   await page.getByLabel("What happened").selectOption({ label: "Anything" });
   await page.getByLabel("Header").fill("customer=order-2");
   await find("order-2");
   assert.equal(await page.locator(".story pre").count(), 0);
+  await api("DELETE", "queues/%2F/traced/contents");
+  await until("the story has the purge", async () => {
+    if (await page.getByText("See who did that").isVisible()) return true;
+    if (await page.getByText("The trace holds").isVisible()) await button("Search").click();
+    return false;
+  });
+  await page.getByText("See who did that").click();
+  await page.getByRole("row", { name: /queue.purged traced.*guest/ }).waitFor();
+  await page.goBack();
+  await page.clock.setFixedTime(new Date(2020, 2, 1, 12));
+  await button("Yesterday").click();
+  await page.getByText("No message matches.").waitFor();
+  assert.equal(await page.getByLabel("From").inputValue(), "2020-02-29T00:00");
+  assert.equal(await page.getByLabel("Until").inputValue(), "2020-03-01T00:00");
 
   await list();
   await button("Follow live").click();

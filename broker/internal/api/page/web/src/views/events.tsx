@@ -40,12 +40,19 @@ const noted = (text: string, note: string) => (
 );
 
 const columns: Column<Change>[] = [
-  { title: "When", cell: (e) => <time dateTime={e.time}>{moment(e.time)}</time> },
+  {
+    title: "When",
+    cell: (e) => (
+      <time class="unbroken" dateTime={e.time}>
+        {moment(e.time)}
+      </time>
+    ),
+  },
   { title: "What", cell: (e) => <Badge tone={/deleted|purged/.test(e.kind) ? "warn" : "plain"}>{e.kind}</Badge> },
-  { title: "Name", cell: (e) => noted(e.name, e.details) },
+  { title: "Name", long: true, cell: (e) => noted(e.name, e.details) },
   { title: "Virtual host", medium: true, cell: (e) => e.vhost },
-  { title: "By", cell: (e) => noted(e.user || (reasons[e.via] ?? "another user"), e.address) },
-  { title: "Through", medium: true, cell: (e) => noted(e.via, e.node) },
+  { title: "By", long: true, cell: (e) => noted(e.user || (reasons[e.via] ?? "another user"), e.address) },
+  { title: "Through", long: true, medium: true, cell: (e) => noted(e.via, e.node) },
 ];
 
 export function Events({ route: { query } }: { route: Route }) {
@@ -71,13 +78,15 @@ export function Events({ route: { query } }: { route: Route }) {
         {({ items, more, missed }) => (
           <>
             {items.length > 0 ? (
-              <Table
-                label="Events"
-                columns={columns}
-                rows={items}
-                rowKey={(e) => String(e.id)}
-                busy={changes.path !== wanted}
-              />
+              <div class="stacked dense">
+                <Table
+                  label="Events"
+                  columns={columns}
+                  rows={items}
+                  rowKey={(e) => String(e.id)}
+                  busy={changes.path !== wanted}
+                />
+              </div>
             ) : (
               <Empty title={search ? "No event has all these words." : "Nothing has changed yet."} />
             )}

@@ -40,7 +40,7 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
   };
   const change = poll.data && { path, all: poll.data, close: () => open({}), done };
   const columns: Column<Offset>[] = [
-    { title: "Name", cell: (o) => o.name },
+    { title: "Name", long: true, cell: (o) => o.name },
     { title: "Last handled offset", number: true, cell: (o) => (o.offset === -1 ? "none" : o.offset) },
     { title: "Lag", number: true, cell: (o) => count(o.lag) },
     {
@@ -50,15 +50,26 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
     },
     {
       title: "Actions",
+      number: true,
       cell: (o) => (
-        <>
-          <button type="button" aria-label={`Set the offset of ${o.name}`} onClick={() => open({ set: o })}>
+        <span class="actions">
+          <button
+            type="button"
+            class="link"
+            aria-label={`Set the offset of ${o.name}`}
+            onClick={() => open({ set: o })}
+          >
             Set…
-          </button>{" "}
-          <button type="button" aria-label={`Delete the offset of ${o.name}`} onClick={() => open({ remove: o })}>
+          </button>
+          <button
+            type="button"
+            class="link"
+            aria-label={`Delete the offset of ${o.name}`}
+            onClick={() => open({ remove: o })}
+          >
             Delete…
           </button>
-        </>
+        </span>
       ),
     },
   ];
@@ -175,7 +186,7 @@ function CutStream({ path, all, close, done }: Change) {
 
 function CutPreview({ cut }: { cut: Cut }) {
   const columns: Column<CutReader>[] = [
-    { title: "Reader", cell: (r) => r.name },
+    { title: "Reader", long: true, cell: (r) => r.name },
     { title: "Known by", cell: (r) => r.connection ?? "its stored offset" },
     { title: "Loses", number: true, cell: (r) => count(r.loses) },
   ];

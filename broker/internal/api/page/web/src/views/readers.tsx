@@ -44,7 +44,7 @@ function retentionOf({ missed, retention_used: used }: Reader) {
 }
 
 const columns: Column<Reader>[] = [
-  { title: "Reader", cell: (r) => r.name || r.consumer_tag || none },
+  { title: "Reader", long: true, cell: (r) => r.name || r.consumer_tag || none },
   { title: "State", cell: (r) => <Badge {...states[r.state]}>{r.state}</Badge> },
   {
     title: "Connection",

@@ -18,14 +18,25 @@ import {
   withHeaderSplit,
 } from "./traces";
 
+interface Step {
+  position: number;
+  time: string;
+  broker: string;
+  kind: string;
+  reason?: string;
+  queue?: string;
+  text: string;
+}
+
 interface Story {
+  exchange: string;
   message_id: string;
   routing_key: string;
   size: number;
   headers?: Record<string, string>;
   payload?: string;
   payload_encoding?: string;
-  steps: { position: number; time: string; broker: string; kind: string; text: string }[];
+  steps: Step[];
   notes?: string[];
 }
 
@@ -54,19 +65,31 @@ const kinds: Record<string, [string, Tone]> = {
 const exact = new Intl.DateTimeFormat(undefined, {
   month: "short",
   day: "numeric",
-  hour: "2-digit",
+  hour: "numeric",
   minute: "2-digit",
   second: "2-digit",
   fractionalSecondDigits: 3,
-  hourCycle: "h23",
 });
 
-const Told = ({ story: s }: { story: Story }) => (
+/** Cause links to the view that explains why a message has ended in this step. */
+function Cause({ vhost, exchange, step }: { vhost: string; exchange: string; step: Step }) {
+  if (step.kind === "unroutable" && exchange)
+    return <a href={link(["exchanges", vhost, exchange])}>See the bindings</a>;
+  const event = { purged: "queue.purged", queue_deleted: "queue.deleted" }[step.reason ?? ""];
+  return event ? <a href={link(["events"], { search: `${event} ${step.queue}` })}>See who did that</a> : null;
+}
+
+const Told = ({ vhost, story: s }: { vhost: string; story: Story }) => (
   <article class="card story">
     <header>
       <h2>{s.message_id || "A message without an id"}</h2>
       <span class="muted">
-        <code>{s.routing_key}</code> {size(s.size)}
+        {s.routing_key && (
+          <>
+            <code>{s.routing_key}</code> ·{" "}
+          </>
+        )}
+        {size(s.size)}
       </span>
     </header>
     <ol>
@@ -78,7 +101,9 @@ const Told = ({ story: s }: { story: Story }) => (
           <span class="kind">
             <Badge tone={kinds[step.kind]?.[1]}>{kinds[step.kind]?.[0] ?? step.kind}</Badge>
           </span>
-          <span class="sentence">{step.text}</span>
+          <span class="sentence">
+            {step.text} <Cause vhost={vhost} exchange={s.exchange} step={step} />
+          </span>
         </li>
       ))}
     </ol>
@@ -126,6 +151,12 @@ function useSearch(path: string, follows: boolean, round: number) {
   return state;
 }
 
+/** midnight returns the start of a local day, as the value of a field. */
+function midnight(daysAgo: number): string {
+  const now = new Date();
+  return new Date(Date.UTC(now.getFullYear(), now.getMonth(), now.getDate() - daysAgo)).toISOString().slice(0, 16);
+}
+
 function Conditions({ given, search }: { given: Typed; search: (typed: Typed) => void }) {
   const [typed, type] = useState(given);
   const stored = JSON.stringify(given);
@@ -145,6 +176,9 @@ function Conditions({ given, search }: { given: Typed; search: (typed: Typed) =>
       <Field label="Queue" {...bound("queue")} />
       <Field label="From" type="datetime-local" {...bound("since")} />
       <Field label="Until" type="datetime-local" {...bound("until")} />
+      <button type="button" onClick={() => search({ ...typed, since: midnight(1), until: midnight(0) })}>
+        Yesterday
+      </button>
       <button type="submit" class="main">
         Search
       </button>
@@ -152,7 +186,7 @@ function Conditions({ given, search }: { given: Typed; search: (typed: Typed) =>
   );
 }
 
-const Results = ({ found, follows }: { found: Found; follows: boolean }) => (
+const Results = ({ vhost, found, follows }: { vhost: string; found: Found; follows: boolean }) => (
   <>
     {found.gaps.map((gap) => (
       <p key={gap.text} class="notice">
@@ -160,7 +194,7 @@ const Results = ({ found, follows }: { found: Found; follows: boolean }) => (
       </p>
     ))}
     {found.stories.map((story) => (
-      <Told key={story.steps[0]?.position} story={story} />
+      <Told key={story.steps[0]?.position} vhost={vhost} story={story} />
     ))}
     {found.stories.length === 0 && found.before === null && (
       <Empty title={follows && found.running ? "Waiting for messages…" : "No message matches."}>
@@ -232,7 +266,11 @@ export function Stories({ route: { path: parts, query } }: { route: Route }) {
           </div>
           <Conditions given={given} search={search} />
           <Failed why={failure ?? ""} />
-          {found ? <Results found={found} follows={follows} /> : !failure && <p class="muted">Searching…</p>}
+          {found ? (
+            <Results vhost={vhost} found={found} follows={follows} />
+          ) : (
+            !failure && <p class="muted">Searching…</p>
+          )}
         </>
       )}
     </Loaded>

@@ -73,7 +73,7 @@ export function FilterFields({ typed, set }: { typed: Typed; set: (typed: Typed)
     <>
       {field("message_id", "Message id", "")}
       {field("header", "Header", "name=value")}
-      {field("routing_key", "Routing key", "may have * and #")}
+      {field("routing_key", "Routing key", "order.#")}
     </>
   );
 }
@@ -138,6 +138,7 @@ function NewTrace({ live, close }: { live: boolean; close: () => void }) {
 const columns: Column<Trace>[] = [
   {
     title: "Trace",
+    long: true,
     cell: (t) => (
       <>
         <a href={link(["traces", t.vhost, t.name])}>{t.name}</a>
@@ -145,8 +146,8 @@ const columns: Column<Trace>[] = [
       </>
     ),
   },
-  { title: "Records", cell: recorded },
-  { title: "State", cell: (t) => <TraceState trace={t} /> },
+  { title: "Records", long: true, cell: recorded },
+  { title: "State", long: true, cell: (t) => <TraceState trace={t} /> },
   { title: "Keeps", medium: true, cell: (t) => `${duration(t.keep_seconds * 1000)}, up to ${size(t.max_bytes)}` },
   { title: "User", wide: true, cell: (t) => t.user },
 ];

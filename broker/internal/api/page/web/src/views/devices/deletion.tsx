@@ -25,6 +25,14 @@ interface Deleted {
 const batchSize = 256;
 const namedTargets = 8;
 
+/** described names a selection. The first few targets can look the same with a filter and without one. */
+function described(selected: Record<string, string>): string {
+  const conditions = Object.entries(selected).filter(([name, value]) => value && name !== "use_regex");
+  return (
+    conditions.map(([name, value]) => `${name.replace("_", " ")} “${value}”`).join(", ") || "all, without a filter"
+  );
+}
+
 /** Deletion shows a preview, and deletes exactly that. So it never refreshes the preview. */
 export function Deletion({
   kind,
@@ -102,13 +110,14 @@ export function Deletion({
             })}
             {targets.length > namedTargets && <li class="muted">and {count(targets.length - namedTargets)} more</li>}
           </ul>
+          {targets.length > namedTargets && <p>Selection: {described(selected)}.</p>}
           {preview.incomplete && <Failed why="A queue's leader has not answered, so more messages may be waiting." />}
           {!!preview.wills && <p>This publishes {plural(preview.wills, "will")}.</p>}
           {spared}
           {preview.more > 0 && <p>Another {count(preview.more)} match. Repeat the deletion for them.</p>}
           <p class="muted">
             {ofSessions
-              ? "A session stays if its client connects in the meantime. Otherwise, new messages are deleted with it."
+              ? "A session stays if its client connects in the meantime. Messages that arrive after this preview are deleted too."
               : "A value that changes in the meantime stays. Subscribers are not told."}
           </p>
           {progress.deleted > 0 && <p role="status">{count(progress.deleted)} deleted so far.</p>}

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { at } from "../../api";
 import { Dialog } from "../../form";
-import { count, plural, size, until } from "../../format";
+import { plural, size, until } from "../../format";
 import { usePoll } from "../../poll";
 import { amend, link } from "../../route";
 import { type Column, Pager, Table } from "../../table";
@@ -18,6 +18,38 @@ interface Branch {
 
 const asBranch = (row: Branch | Message): Branch =>
   "below" in row ? row : { topic: row.topic, below: 0, message: row };
+
+const topicsBelow: Column<Branch> = {
+  title: "Below",
+  number: true,
+  cell: (b) => b.below > 0 && plural(b.below, "topic"),
+};
+
+/** Tally counts the values of a page that has only a few different ones, so that an odd one stands out. */
+function Tally({ rows }: { rows: Branch[] }) {
+  const messages = rows.flatMap((b) => b.message ?? []);
+  const kinds = [...new Map(messages.map((m) => [m.payload, m])).values()];
+  if (messages.length < 10 || kinds.length > 5 || messages.some((m) => m.truncated)) return null;
+  return (
+    <p class="bar">
+      <span class="muted">Values on this page:</span>
+      {kinds.map((kind) => {
+        const times = messages.filter((m) => m.payload === kind.payload).length;
+        return (
+          <button
+            key={kind.payload}
+            type="button"
+            title="Search for this text"
+            disabled={kind.payload_encoding === "base64"}
+            onClick={() => amend({ search: kind.payload, page: "" }, true)}
+          >
+            {times} × <Excerpt of={kind} />
+          </button>
+        );
+      })}
+    </p>
+  );
+}
 
 /** Path links to each level above the shown one. */
 function Path({ vhost, under }: { vhost: string; under: string }) {
@@ -67,6 +99,7 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
   const columns: Column<Branch>[] = [
     {
       title: "Topic",
+      long: true,
       cell: (b) =>
         b.below > 0 ? (
           <a href={link(["devices", "retained", vhost], { under: `${b.topic}/` })}>{b.topic}/</a>
@@ -74,7 +107,7 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
           b.message?.topic
         ),
     },
-    { title: "Topics below", number: true, cell: (b) => b.below > 0 && count(b.below) },
+    ...(isTree ? [topicsBelow] : []),
     { title: "Value", cell: ({ message: m }) => m && <Excerpt of={m} /> },
     { title: "Size", number: true, medium: true, cell: ({ message: m }) => m && size(m.payload_bytes) },
     { title: "Expires", medium: true, cell: ({ message: m }) => m && (m.expires ? until(m.expires) : "never") },
@@ -132,13 +165,16 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
             <Empty title="No retained message was found.">You see only the topics that you may read.</Empty>
           ) : (
             <>
-              <Table
-                label="Retained messages"
-                columns={columns}
-                rows={page.items.map(asBranch)}
-                rowKey={(b) => b.topic}
-                busy={poll.path !== path}
-              />
+              <Tally rows={page.items.map(asBranch)} />
+              <div class="stacked dense">
+                <Table
+                  label="Retained messages"
+                  columns={columns}
+                  rows={page.items.map(asBranch)}
+                  rowKey={(b) => b.topic}
+                  busy={poll.path !== path}
+                />
+              </div>
               <div class="bar">
                 <span class="muted">{plural(isTree ? page.total_count : page.filtered_count, "retained message")}</span>
                 <span class="space" />

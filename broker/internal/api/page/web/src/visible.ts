@@ -1,0 +1,16 @@
+// Control characters in a name could hide a difference, or reverse the sentence around the name.
+import { type ComponentChildren, Fragment, type VNode } from "preact";
+
+const controls = /(?![\t\n\r])[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu;
+
+function visible(children: ComponentChildren): ComponentChildren {
+  if (Array.isArray(children)) return children.map(visible);
+  if (typeof children !== "string") return children;
+  return children.replace(controls, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/** showControls escapes them in an element's text. A whole body stays as it is, because people copy it. */
+export function showControls({ type, props }: VNode): void {
+  const showsText = type === Fragment || (typeof type === "string" && type !== "pre");
+  if (showsText && props.children) props.children = visible(props.children);
+}
