@@ -22,6 +22,8 @@ test("an operator finds a dead letter and a message without a binding, and follo
     }
     for (const queue of ["traced", "traced.dead"]) await api("DELETE", `queues/%2F/${queue}`);
   });
+  await api("PUT", "exchanges/%2F/unbound", { type: "topic" });
+  t.after(() => api("DELETE", "exchanges/%2F/unbound"));
   await declare("traced.dead");
   await declare("traced", { "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "traced.dead" });
   const page = await browser.newPage({ viewport: { width: 1366, height: 768 } });
@@ -42,7 +44,7 @@ test("an operator finds a dead letter and a message without a binding, and follo
   await page.getByText("No message matches.").waitFor();
   await send("amq.default", "traced", "order-1");
   await send("amq.default", "traced", "order-2");
-  await send("amq.topic", "oder.new", "order-3");
+  await send("unbound", "oder.new", "order-3");
   await api("POST", "queues/%2F/traced/get", { count: 1, ackmode: "reject_requeue_false", encoding: "auto" });
 
   await page.getByLabel("What happened").selectOption({ label: "Dead-lettered" });
@@ -50,7 +52,7 @@ test("an operator finds a dead letter and a message without a binding, and follo
   await page.getByText('It was last seen in queue "traced.dead".').waitFor();
   await page.getByLabel("What happened").selectOption({ label: "Matched no binding" });
   await find("order-3");
-  assert.equal(await page.getByText("See the bindings").getAttribute("href"), "#/exchanges/%2F/amq.topic");
+  assert.equal(await page.getByText("See the bindings").getAttribute("href"), "#/exchanges/%2F/unbound");
   await page.getByLabel("What happened").selectOption({ label: "Anything" });
   await page.getByLabel("Header").fill("customer=order-2");
   await find("order-2");
