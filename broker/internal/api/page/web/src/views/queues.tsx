@@ -81,7 +81,7 @@ export function Queues({ route: { query } }: { route: Route }) {
           >
             <option value="">All virtual hosts</option>
             {vhosts.map((v) => (
-              <option key={v.name} selected={v.name === vhost}>
+              <option key={v.name} value={v.name} selected={v.name === vhost}>
                 {v.name}
               </option>
             ))}
