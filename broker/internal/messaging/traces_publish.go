@@ -41,6 +41,8 @@ func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
 func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
 	in := &ch.incoming
 	switch {
+	case len(queues) == 0 && in.retained:
+		return traces.Step{Kind: traces.Unroutable, Reason: traces.Retained}
 	case len(r.targets) == 0 && in.mandatory:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Returned}
 	case len(queues) == 0:

@@ -32,6 +32,7 @@ const (
 	// Unroutable
 	Returned Reason = "returned"
 	Dropped  Reason = "dropped"
+	Retained Reason = "retained"
 
 	// Refused
 	QueueFull  Reason = "queue_full"

@@ -116,6 +116,9 @@ func noRoute(s *traces.Step) string {
 	if s.Exchange == "" {
 		cause = "No queue has that name"
 	}
+	if s.Reason == traces.Retained {
+		return cause + ", so it only changed its topic's retained value"
+	}
 	if s.Reason == traces.Returned {
 		return cause + ", so it was returned to the publisher"
 	}
