@@ -27,8 +27,8 @@ func TestChangesOfStreamsAndDevicesWaitForTheFormatLevel(t *testing.T) {
 		return err
 	}
 	changes := []struct{ method, path, body string }{
-		{"PUT", "queues/%2f/s/offsets/n", `{"offset":-1}`},
-		{"DELETE", "queues/%2f/s/offsets/n", ""},
+		{"PUT", "queues/%2f/s/offsets?name=n", `{"offset":-1}`},
+		{"DELETE", "queues/%2f/s/offsets?name=n", ""},
 		{"POST", "queues/%2f/s/cut?dry-run=true", `{"offset":0}`},
 		{"POST", "queues/%2f/s/cut", `{"offset":0}`},
 		{"POST", "mqtt/deletion/retained/%2f", `{"targets":[{"name":"t"}]}`},

@@ -86,7 +86,7 @@ func TestAReconnectDoesNotUndoAnOperatorsOffset(t *testing.T) {
 	}
 	p.Break()
 	wait.For(t, "the broker to take the offset", func() bool {
-		request, err := http.NewRequest("PUT", server.HTTPURL()+"/api/queues/%2f/q/offsets/n", strings.NewReader(`{"offset":-1}`))
+		request, err := http.NewRequest("PUT", server.HTTPURL()+"/api/queues/%2f/q/offsets?name=n", strings.NewReader(`{"offset":-1}`))
 		testsupport.Must(t, err)
 		request.SetBasicAuth("guest", "guest")
 		request.Close = true

@@ -39,8 +39,8 @@ func TestACutAndOffsetsSurviveAFailoverARestartAndABackup(t *testing.T) {
 	r := readAs(t, outsider, "slow", "1h")
 	r.expect(0, 9)
 	bt.Must(t, r.Channel.Close())
-	bt.Request(t, outsider, bt.Guest, "PUT", offsetsPath+"/gone", `{"offset":5}`, 201)
-	bt.Request(t, outsider, bt.Guest, "DELETE", offsetsPath+"/gone", "", 204)
+	bt.Request(t, outsider, bt.Guest, "PUT", offsetsPath+"?name=gone", `{"offset":5}`, 201)
+	bt.Request(t, outsider, bt.Guest, "DELETE", offsetsPath+"?name=gone", "", 204)
 	bt.ExpectAnswer(t, outsider, bt.Guest, "POST", cutPath, `{"offset":123}`, 200, `"messages":123,"readers":[{"name":"slow","loses":113}]`)
 	bt.ExpectAnswer(t, cluster.Brokers[leader], bt.Guest, "GET", "queues/%2f/s", "", 200, `"purged":123`)
 	check := func(b *broker.Broker) {
@@ -66,9 +66,9 @@ func TestACutHasAPreviewAndReachesConnectedReaders(t *testing.T) {
 	fill(c)
 	r := readAs(t, b, "n", "first")
 	held := bt.Next(t, r.deliveries)
-	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"/ahead", `{"offset":152}`, 201)
+	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"?name=ahead", `{"offset":152}`, 201)
 	bt.AddUser(t, b, ".*", "", ".*", "management") // This user can't list the reader's connection.
-	bt.ExpectAnswer(t, b, "u:u", "PUT", offsetsPath+"/n", `{"offset":5}`, 409, "stop it first")
+	bt.ExpectAnswer(t, b, "u:u", "PUT", offsetsPath+"?name=n", `{"offset":5}`, 409, "stop it first")
 	cut := bt.Decode[apitypes.StreamCut](t, bt.Request(t, b, "u:u", "POST", cutPath+"?dry-run=1", `{"offset":153}`, 200))
 	if len(cut.Readers) != 2 || cut.Readers[0].Connection == "" || cut.Readers[1].Loses != 153 || len(browse(t, b, "")) != 200 {
 		t.Fatalf("got %+v, want the connection and the offset of the reader n, and no change", cut)
@@ -105,10 +105,10 @@ func TestChangesOfStreamsAreChecked(t *testing.T) {
 		want                   string
 	}{
 		{bt.Guest, "GET", "queues/%2f/q/offsets", "", 400, "not a stream"},
-		{bt.Guest, "PUT", offsetsPath + "/n", `{}`, 400, "whole number"},
-		{bt.Guest, "PUT", offsetsPath + "/n", `{"offset":5}`, 400, "from -1 to 4"},
-		{bt.Guest, "PUT", offsetsPath + "/" + strings.Repeat("n", 256), `{"offset":1}`, 400, "256 bytes"},
-		{bt.Guest, "DELETE", offsetsPath + "/n", "", 404, "no offset"},
+		{bt.Guest, "PUT", offsetsPath + "?name=n", `{}`, 400, "whole number"},
+		{bt.Guest, "PUT", offsetsPath + "?name=n", `{"offset":5}`, 400, "from -1 to 4"},
+		{bt.Guest, "PUT", offsetsPath + "?name=" + strings.Repeat("n", 256), `{"offset":1}`, 400, "256 bytes"},
+		{bt.Guest, "DELETE", offsetsPath + "?name=n", "", 404, "no offset"},
 		{bt.Guest, "POST", cutPath, `{"offset":6}`, 400, "at most 5"},
 		{bt.Guest, "POST", cutPath, `{"offset":-1}`, 400, "from 0 on"},
 		{"u:u", "POST", cutPath, `{"offset":1}`, 401, "refused"},
@@ -137,7 +137,7 @@ func TestALateAckDoesNotUndoAnOperatorsOffset(t *testing.T) {
 	r := readAs(t, b, "n", 3)
 	late := bt.Next(t, r.deliveries)
 	bt.Must(t, r.Cancel(late.ConsumerTag, false))
-	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"/n", `{"offset":-1}`, 204)
+	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"?name=n", `{"offset":-1}`, 204)
 	bt.Must(t, late.Ack(false))
 	bt.Must(t, r.Channel.Close())
 	expectOffsets(t, b, apitypes.StoredOffset{Name: "n", Offset: -1, Lag: 5})
@@ -158,7 +158,7 @@ func TestAPreviewDoesNotHoldForALaterStreamOfTheSameName(t *testing.T) {
 	declare(c)
 	publish(c, 0, 4)
 	bt.ExpectAnswer(t, b, bt.Guest, "POST", cutPath, request, 409, "declared again")
-	bt.ExpectAnswer(t, b, bt.Guest, "PUT", offsetsPath+"/n", request, 409, "declared again")
+	bt.ExpectAnswer(t, b, bt.Guest, "PUT", offsetsPath+"?name=n", request, 409, "declared again")
 	readAs(t, b, "n", "first").expect(0, 4)
 }
 
@@ -178,8 +178,8 @@ func TestAMarkReportsACutThatLeavesNoMessage(t *testing.T) {
 func TestAnOffsetBeyondTheEndRefusesItsReader(t *testing.T) {
 	b, c, _ := start(t)
 	declare(c)
-	bt.ExpectAnswer(t, b, bt.Guest, "PUT", offsetsPath+"/n", `{"offset":0}`, 400, "to -1")
-	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"/n?force=true", `{"offset":0}`, 201)
+	bt.ExpectAnswer(t, b, bt.Guest, "PUT", offsetsPath+"?name=n", `{"offset":0}`, 400, "to -1")
+	bt.Request(t, b, bt.Guest, "PUT", offsetsPath+"?name=n&force=true", `{"offset":0}`, 201)
 	bt.Must(t, c.Qos(1, 0, false))
 	_, err := c.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-reader": "n", "x-stream-marks": true})
 	if err == nil || !strings.Contains(err.Error(), "would skip") {

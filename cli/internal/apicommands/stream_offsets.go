@@ -91,7 +91,7 @@ func setOffset(c *cli.Context) error {
 		offset = int64(all.Next) - 1
 	}
 	request := apitypes.OffsetRequest{Offset: &offset, StreamID: all.StreamID}
-	if err := callStream(c, http.MethodPut, "/offsets/"+url.PathEscape(args[1]), request, nil); err != nil {
+	if err := callStream(c, http.MethodPut, "/offsets?name="+url.QueryEscape(args[1]), request, nil); err != nil {
 		return err
 	}
 	stored := apitypes.NewStoredOffset(args[1], uint64(offset), all.First, all.Next)
@@ -103,7 +103,7 @@ func deleteOffset(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	path := api.QueuePath(c.String("vhost"), args[0]) + "/offsets/" + url.PathEscape(args[1])
+	path := api.QueuePath(c.String("vhost"), args[0]) + "/offsets?name=" + url.QueryEscape(args[1])
 	if err := api.Call(c, http.MethodDelete, path, nil, nil); err != nil {
 		return exit.IfNotFound(err, "see mirrormq stream offsets "+ui.ShellWord(args[0]), "there is no offset of %q in stream %q", args[1], args[0])
 	}

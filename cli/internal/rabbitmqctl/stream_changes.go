@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -80,7 +81,7 @@ func resetOffset(ctx context.Context, x *ctl, _ []string) error {
 		return fail(exitUnavailable, "There is no stored offset for this reference, no need to reset")
 	}
 	if all.Offsets[i].Offset != -1 { // That reader would skip the first message.
-		if err := x.put(ctx, x.pathOf("queues", stream, "offsets", name)+"?force=true", object{"offset": 0}); err != nil {
+		if err := x.put(ctx, x.pathOf("queues", stream, "offsets")+"?force=true&name="+url.QueryEscape(name), object{"offset": 0}); err != nil {
 			return err
 		}
 	}

@@ -31,8 +31,7 @@ type Offsets interface {
 
 func (s *Server) offsetRoutes() []route {
 	return []route{
-		{"queues/*/*/offsets", managing, onGet(s.listOffsets)},
-		{"queues/*/*/offsets/*", managing, map[string]handler{http.MethodPut: s.putOffset, http.MethodDelete: s.deleteOffset}},
+		{"queues/*/*/offsets", managing, map[string]handler{http.MethodGet: s.listOffsets, http.MethodPut: s.putOffset, http.MethodDelete: s.deleteOffset}},
 		{"queues/*/*/cut", managing, onPost(s.limiters.moves.limitAPI(s.cutStream))},
 		{"stream/super-streams/*/*", managing, map[string]handler{http.MethodPut: s.putSuperStream, http.MethodDelete: s.deleteSuperStream}},
 		{"stream/*/*/tracking", managing, onGet(s.streamTracking)},
@@ -101,15 +100,18 @@ func decodeOffset(w http.ResponseWriter, r *http.Request) (body apitypes.OffsetR
 	return body, true
 }
 
+// readerName is no part of the path. Browsers and proxies resolve the name "..", and a DELETE would then hit the stream.
+func readerName(r *http.Request) string { return r.URL.Query().Get("name") }
+
 func (s *Server) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
 	if to, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, to) {
-		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", args[2], "offset", *to.Offset)
+		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", readerName(r), "offset", *to.Offset)
 	}
 }
 
 func (s *Server) deleteOffset(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.changeOffset(w, r, args, apitypes.OffsetRequest{}) {
-		s.logChange(r, "offset deleted over http", "queue", args[1], "vhost", args[0], "name", args[2])
+		s.logChange(r, "offset deleted over http", "queue", args[1], "vhost", args[0], "name", readerName(r))
 	}
 }
 
@@ -118,7 +120,11 @@ func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []str
 	if _, mayRead := s.findOffsets(w, r, args); !mayRead {
 		return false
 	}
-	name := args[2]
+	name := readerName(r)
+	if name == "" {
+		badRequest(w, "name: want the reader's name in the query")
+		return false
+	}
 	readers, _ := s.readerPlaces(w, r, args) // The fence stops a reader on a broker that doesn't answer.
 	running := slices.ContainsFunc(readers, func(p readerPlace) bool { return p.storesAs == name })
 	return s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {

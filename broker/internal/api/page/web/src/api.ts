@@ -58,7 +58,7 @@ async function ask(
   signal?: AbortSignal,
   more: Record<string, string> = {},
 ): Promise<Response> {
-  // A browser resolves these names even if they are escaped. Deleting the reader ".." would delete its stream.
+  // A browser resolves these names even if they are escaped. The request would then reach another object.
   if (/^[^?]*\/\.\.?([/?]|$)/.test(path)) {
     throw new Failure(400, "A browser can't send the names “.” and “..”. Use the command line.");
   }

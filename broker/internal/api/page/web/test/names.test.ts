@@ -1,7 +1,5 @@
 // Names that clients choose must not mislead the page or its user.
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { request } from "node:http";
 import { test } from "node:test";
 import { api, count, declare, open, program, publish, signIn, url } from "./browser";
 
@@ -13,16 +11,13 @@ test("deleting the reader .. leaves its stream alone", options, async (t) => {
   t.after(() => api("DELETE", "queues/%2F/dots"));
   await declare("dots", { "x-queue-type": "stream" });
   await publish("dots", "kept");
-  // Unlike fetch, request sends a path as it is.
-  const put = request(url, { method: "PUT", path: "/api/queues/%2F/dots/offsets/..", auth: "guest:guest" });
-  const [answer] = await once(put.end('{"offset":0}'), "response");
-  answer.resume();
+  await api("PUT", "queues/%2F/dots/offsets?name=..", { offset: 0 });
   const page = await browser.newPage();
   await page.goto(`${url}/#/queues/%2F/dots`);
   await signIn(page);
   await page.getByLabel("Delete the offset of ..").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await page.getByText("Use the command line.").waitFor();
+  await page.getByText("No reader has stored an offset.").waitFor();
   assert.equal(await count("dots"), 1);
 });
 
@@ -34,7 +29,7 @@ test("a long name with control characters is readable, and hides no column", opt
   t.after(() => api("DELETE", "queues/%2F/long"));
   t.after(() => api("DELETE", `message-traces/%2F/${escaped}`));
   await declare("long", { "x-queue-type": "stream" });
-  await api("PUT", `queues/%2F/long/offsets/${escaped}`, { offset: -1 });
+  await api("PUT", `queues/%2F/long/offsets?name=${escaped}`, { offset: -1 });
   await api("PUT", `message-traces/%2F/${escaped}`, { message_id: name });
   const page = await browser.newPage();
   await page.goto(url);

@@ -11,7 +11,7 @@ test("an operator sets an offset, cuts a stream after a preview, and deletes the
   t.after(() => api("DELETE", "queues/%2F/ledger"));
   await api("PUT", "queues/%2F/ledger", { arguments: { "x-queue-type": "stream" } });
   await publish("ledger", "0", "1", "2", "3", "4");
-  await api("PUT", "queues/%2F/ledger/offsets/%3Cb%3E%2Fbilling", { offset: 3 });
+  await api("PUT", "queues/%2F/ledger/offsets?name=%3Cb%3E%2Fbilling", { offset: 3 });
   const page = await browser.newPage({ viewport: { width: 1366, height: 768 } });
   const button = (name: string) => page.getByRole("button", { name, exact: true });
   const row = (name: string) => page.getByRole("row", { name }).waitFor();

@@ -40,7 +40,7 @@ test("the page names a reader that retention has overtaken, and offers no purge"
   t.after(() => api("DELETE", "queues/%2F/brief"));
   await declare("brief", { "x-queue-type": "stream", "x-max-length-bytes": 1, "x-stream-max-segment-size-bytes": 1 });
   await publish("brief", "zero");
-  await api("PUT", "queues/%2F/brief/offsets/%3Cb%3Eaudit", { offset: 0 });
+  await api("PUT", "queues/%2F/brief/offsets?name=%3Cb%3Eaudit", { offset: 0 });
   await publish("brief", "one", "two", "three");
   const page = await browser.newPage({ viewport: { width: 1366, height: 768 } });
   await page.goto(`${url}/#/queues?name=brief`);

@@ -93,7 +93,7 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
           removal={{
             title: `Delete the offset of “${dialog.remove.name}”?`,
             text: "The reader then begins where a new one would, so it may skip or repeat messages.",
-            path: path + at`/offsets/${dialog.remove.name}`,
+            path: path + at`/offsets?name=${dialog.remove.name}`,
           }}
           close={() => open({})}
           done={done}
@@ -120,7 +120,7 @@ function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
   const [offset, setOffset] = useState(String(of.offset));
   const [streamID] = useState(all.stream_id); // A later poll may show another stream of this name.
   const action = async () => {
-    await call("PUT", path + at`/offsets/${of.name}`, { offset: Number(offset), stream_id: streamID });
+    await call("PUT", path + at`/offsets?name=${of.name}`, { offset: Number(offset), stream_id: streamID });
     done();
   };
   return (
