@@ -200,7 +200,7 @@ func TestTheTapFollowsMessagesBetweenProtocols(t *testing.T) {
 	if !strings.HasPrefix(steps[0].Protocol, "MQTT") || steps[1].Protocol != "stream" || steps[1].Number != 2 {
 		t.Errorf("the steps are %+v, want a publish by MQTT, and offset 2 by the stream protocol", steps)
 	}
-	mqtttest.Dial(t, b.Addr("mqtt").String(), 4).Connect("client=d").Publish("qos=1 retain topic=unbound payload=p")
+	mqtttest.Dial(t, b.Addr("mqtt").String(), 4).Connect("client=d").Publish("qos=1 retain=1 topic=unbound payload=p")
 	log.expect("unroutable retained")
 }
 
