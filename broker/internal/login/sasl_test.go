@@ -55,7 +55,7 @@ func TestSASLCredentials(t *testing.T) {
 		{"EXTERNAL", "admin", Credentials{Certificate: s.Certificate}},
 		{"ANONYMOUS", "admin", Credentials{User: "nobody", Password: "n"}},
 	} {
-		test.want.Remote = s.Remote
+		test.want.Remote, test.want.Mechanism = s.Remote, test.mechanism
 		if got, err := s.Credentials(test.mechanism, []byte(test.response)); err != nil || got != test.want {
 			t.Errorf("%s %q: got %+v and %v, want %+v", test.mechanism, test.response, got, err, test.want)
 		}

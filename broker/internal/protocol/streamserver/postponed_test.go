@@ -35,6 +35,7 @@ func openWithoutLeader(t *testing.T) *streamtest.Client {
 	s := &Server{
 		Settings:   transport.Settings{Authenticate: fakes.AnyLogin, Mechanisms: []string{"PLAIN"}},
 		Transport:  transport.New(service, nil, slog.New(slog.DiscardHandler)),
+		Counts:     new(Counts),
 		Advertised: func(string) map[string]string { return nil },
 	}
 	near, far := net.Pipe()

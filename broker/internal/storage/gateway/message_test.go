@@ -222,7 +222,7 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(hasSomeCounts(examples["count-reply"])), "true")
 	expect(fmt.Sprintln(examples["fetch"].Refs()), "[{4 5 6}] true")
 	expect(fmt.Sprintln(examples["fetched"].Piece()), "7 0 [1 2]")
-	expect(fmt.Sprintln(examples["fetch-chunks"].ChunkRequest()), "{{4 5 6 {9 10 11} 7} 8 true} true")
+	expect(fmt.Sprintln(examples["fetch-chunks"].ChunkRequest()), "{{4 5 6 {9 10 11} 7 false} 8 true} true")
 	expect(fmt.Sprintln(examples["fetched-chunks"].Run(someBytes)), "{{9 10 11} [1 2] 12}")
 	expect(fmt.Sprintln(examples["fetched-gone"].Err() == ErrNoMessage), "true")
 	expect(fmt.Sprintln(examples["copy"].CopyRequest()), fmt.Sprint(someCopyRequest))
