@@ -196,11 +196,16 @@ func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Br
 	a.stop(f)
 }
 
-// lag asks a.leader for the mirror's status. It returns false if the request fails. That can
-// happen on a busy machine, where another broker may briefly be the leader.
+// lag asks the leader for the mirror's status, and returns false if no broker answers. It updates a.leader,
+// because the winner of a group's first election may later hand it to the preferred broker.
 func (a *absence) lag() (m Mirror, leads bool) {
-	m, err := a.leader.Mirror(a.ctx, a.group, a.mirror)
-	return m, err == nil
+	for _, b := range a.living {
+		if m, err := b.Mirror(a.ctx, a.group, a.mirror); err == nil {
+			a.leader = b
+			return m, true
+		}
+	}
+	return Mirror{}, false
 }
 
 // comeBack restarts the mirror while the other brokers' clients publish and consume. It checks that
