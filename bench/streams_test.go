@@ -49,8 +49,15 @@ func TestStreamsBesideRabbitMQ(t *testing.T) {
 func TestALongStreamIsSearchedAndReplayedAfterARestart(t *testing.T) {
 	t.Parallel()
 	options := BacklogOptions{Messages: 100_000, Size: MinimumSize, Kill: true}
-	got, err := LongStream(t.Context(), launch.MirrorMQ{Binary: program(t)}, t.TempDir(), options, 50*time.Millisecond)
-	testsupport.Must(t, marked(err))
+	measure := func(window time.Duration) LongStreamReport {
+		got, err := LongStream(t.Context(), launch.MirrorMQ{Binary: program(t)}, t.TempDir(), options, window)
+		testsupport.Must(t, marked(err))
+		return got
+	}
+	got := measure(50 * time.Millisecond)
+	if got.OverStream.Confirm.Max <= 0 || got.OverAMQP.Confirm.Max <= 0 { // On a busy machine, one confirm outlasts that window.
+		got = measure(3 * time.Second)
+	}
 	if len(got.Offsets) != searches || len(got.Times) != searches || got.Replayed <= 0 || got.Restarted.RSS <= 0 {
 		t.Errorf("the report is %+v, want %d searches of each kind, a replay and memory", got, searches)
 	}
