@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"regexp"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -13,29 +14,29 @@ import (
 // that fits wins.
 var reasons = []struct {
 	status  int
-	pattern *regexp.Regexp
+	pattern func() *regexp.Regexp
 	kind    amqp.Kind
 }{
-	{http.StatusBadRequest, regexp.MustCompile(` not empty$`), amqp.KindNotEmpty},
-	{http.StatusBadRequest, regexp.MustCompile(` in use$`), amqp.KindInUse},
-	{http.StatusBadRequest, regexp.MustCompile(`^vhost_or_user_not_found$`), apitypes.KindNoUserOrVhost},
-	{http.StatusUnauthorized, regexp.MustCompile(`connection limit \(\d+\) is reached$`), amqp.KindLimitReached},
-	{http.StatusUnauthorized, regexp.MustCompile(`^Access refused`), amqp.KindNoPermission},
-	{http.StatusUnauthorized, regexp.MustCompile(`^User not authorised to access virtual host$`), amqp.KindNoPermission},
+	{http.StatusBadRequest, base.LazyRegexp(` not empty$`), amqp.KindNotEmpty},
+	{http.StatusBadRequest, base.LazyRegexp(` in use$`), amqp.KindInUse},
+	{http.StatusBadRequest, base.LazyRegexp(`^vhost_or_user_not_found$`), apitypes.KindNoUserOrVhost},
+	{http.StatusUnauthorized, base.LazyRegexp(`connection limit \(\d+\) is reached$`), amqp.KindLimitReached},
+	{http.StatusUnauthorized, base.LazyRegexp(`^Access refused`), amqp.KindNoPermission},
+	{http.StatusUnauthorized, base.LazyRegexp(`^User not authorised to access virtual host$`), amqp.KindNoPermission},
 	{
 		http.StatusUnauthorized,
-		regexp.MustCompile(`(?s)^(message \d+: )?(\d+ )?([A-Z_]+ - )?((configure|write|read) )?access to .* refused for user '`),
+		base.LazyRegexp(`(?s)^(message \d+: )?(\d+ )?([A-Z_]+ - )?((configure|write|read) )?access to .* refused for user '`),
 		amqp.KindNoPermission,
 	},
-	{http.StatusConflict, regexp.MustCompile(`' is a stream, which keeps its messages: copy them with a shovel$`), amqp.KindIsStream},
-	{http.StatusConflict, regexp.MustCompile(`^` + apitypes.LinkObstacle), apitypes.KindLinkObstacle},
-	{http.StatusServiceUnavailable, regexp.MustCompile(`^\S+ has no majority of the brokers: `), apitypes.KindNoMajority},
+	{http.StatusConflict, base.LazyRegexp(`' is a stream, which keeps its messages: copy them with a shovel$`), amqp.KindIsStream},
+	{http.StatusConflict, base.LazyRegexp(`^` + apitypes.LinkObstacle), apitypes.KindLinkObstacle},
+	{http.StatusServiceUnavailable, base.LazyRegexp(`^\S+ has no majority of the brokers: `), apitypes.KindNoMajority},
 }
 
 // kindOfReason returns the kind of an answer that names none, or "".
 func kindOfReason(status int, reason string) amqp.Kind {
 	for _, row := range reasons {
-		if row.status == status && row.pattern.MatchString(reason) {
+		if row.status == status && row.pattern().MatchString(reason) {
 			return row.kind
 		}
 	}

@@ -4,18 +4,19 @@ import (
 	"regexp"
 
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // details finds the names in RabbitMQ's texts, which MirrorMQ sends too. AMQP has no fields for them. The SDK
 // has chosen the kind before, so a name that misleads a pattern can only spoil a hint.
-var details = map[client.Kind]*regexp.Regexp{
-	client.KindNoQueue:         regexp.MustCompile(`(?s)no queue '(?P<name>.*)' in vhost`),
-	client.KindNoExchange:      regexp.MustCompile(`(?s)no exchange '(?P<name>.*)' in vhost`),
-	client.KindNoPermission:    regexp.MustCompile(`(?s)access to (?:queue|exchange) .* in vhost '(?P<vhost>.*)' refused for user '(?P<user>.*)'`),
-	client.KindInequivalent:    regexp.MustCompile(`inequivalent arg '(?P<argument>[^']*)'`),
-	client.KindInvalidArgument: regexp.MustCompile(`(?s)invalid arg '(?P<argument>[^']*)'(?:.*, got (?P<valueType>\w+)"$)?`),
-	client.KindWrongQueueType:  regexp.MustCompile(` of queue type rabbit_(?P<queueType>\w+)_queue$`),
-	client.KindIsStream:        regexp.MustCompile(`(?P<method>\S+) not supported by stream`),
+var details = map[client.Kind]func() *regexp.Regexp{
+	client.KindNoQueue:         base.LazyRegexp(`(?s)no queue '(?P<name>.*)' in vhost`),
+	client.KindNoExchange:      base.LazyRegexp(`(?s)no exchange '(?P<name>.*)' in vhost`),
+	client.KindNoPermission:    base.LazyRegexp(`(?s)access to (?:queue|exchange) .* in vhost '(?P<vhost>.*)' refused for user '(?P<user>.*)'`),
+	client.KindInequivalent:    base.LazyRegexp(`inequivalent arg '(?P<argument>[^']*)'`),
+	client.KindInvalidArgument: base.LazyRegexp(`(?s)invalid arg '(?P<argument>[^']*)'(?:.*, got (?P<valueType>\w+)"$)?`),
+	client.KindWrongQueueType:  base.LazyRegexp(` of queue type rabbit_(?P<queueType>\w+)_queue$`),
+	client.KindIsStream:        base.LazyRegexp(`(?P<method>\S+) not supported by stream`),
 }
 
 // readDetails fills in the fields that the reply's text names.
@@ -25,8 +26,8 @@ func (r *Reply) readDetails() {
 		return
 	}
 	found := map[string]string{}
-	for i, value := range pattern.FindStringSubmatch(r.text) {
-		found[pattern.SubexpNames()[i]] = value
+	for i, value := range pattern().FindStringSubmatch(r.text) {
+		found[pattern().SubexpNames()[i]] = value
 	}
 	r.Name = found["name"]
 	r.Vhost = found["vhost"]

@@ -2,10 +2,10 @@ package help
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/wrap"
 	"github.com/urfave/cli/v2"
 )
@@ -136,7 +136,7 @@ func placeholder(f cli.DocGenerationFlag) string {
 }
 
 // emptyUnits matches the end of a duration such as 24h0m0s or 5m0s.
-var emptyUnits = regexp.MustCompile(`(\dh)0m0s$|(\dm)0s$`)
+var emptyUnits = base.LazyRegexp(`(\dh)0m0s$|(\dm)0s$`)
 
 // defaultOf returns a flag's default as a user would type it. It returns "" for zero and false,
 // which only mean that the flag is not given.
@@ -148,5 +148,5 @@ func defaultOf(f cli.DocGenerationFlag) string {
 	if inner := strings.Trim(value, `"`); !strings.ContainsAny(inner, ` "*`) {
 		value = inner
 	}
-	return emptyUnits.ReplaceAllString(value, "$1$2")
+	return emptyUnits().ReplaceAllString(value, "$1$2")
 }

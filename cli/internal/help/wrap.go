@@ -1,11 +1,11 @@
 package help
 
 import (
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/wrap"
 )
 
@@ -55,22 +55,22 @@ func table(sections []section) string {
 
 var (
 	// continuation joins the lines of a shell command.
-	continuation = regexp.MustCompile(` *\\\n *`)
+	continuation = base.LazyRegexp(` *\\\n *`)
 	// blocks matches a run of indented lines, a paragraph, or a blank line.
-	blocks = regexp.MustCompile(`(?m)(^ .*\n?)+|(^\S.*\n?)+|\n`)
+	blocks = base.LazyRegexp(`(?m)(^ .*\n?)+|(^\S.*\n?)+|\n`)
 	// firstColumns matches an indented line up to its last column.
-	firstColumns = regexp.MustCompile(`^ +(.*\S  +)?`)
+	firstColumns = base.LazyRegexp(`^ +(.*\S  +)?`)
 	// remark matches an example that ends with "  # remark" or "  (remark)".
-	remark = regexp.MustCompile(`^(.*\S)  +(?:# (.*)|\((.*)\))$`)
+	remark = base.LazyRegexp(`^(.*\S)  +(?:# (.*)|\((.*)\))$`)
 	// shellWord matches a word of a shell command. Spaces between quotes belong to the word.
-	shellWord = regexp.MustCompile(`(?:'[^']*'|"(?:\\.|[^"\\])*"|\$\([^)]*\)|\\.|\S)+`)
+	shellWord = base.LazyRegexp(`(?:'[^']*'|"(?:\\.|[^"\\])*"|\$\([^)]*\)|\\.|\S)+`)
 )
 
 // text fits a description to the width. It reflows paragraphs. Indented lines are examples if they
 // follow "Examples:" or begin with the program's name, and otherwise the rows of a table.
 func text(description string) string {
 	out, heading := "", ""
-	for _, block := range blocks.FindAllString(continuation.ReplaceAllString(ui.AsTyped(description), " "), -1) {
+	for _, block := range blocks().FindAllString(continuation().ReplaceAllString(ui.AsTyped(description), " "), -1) {
 		lines := strings.Split(strings.TrimSuffix(block, "\n"), "\n")
 		switch {
 		case strings.TrimSpace(block) == "":
@@ -89,7 +89,7 @@ func text(description string) string {
 // rows wraps the last column of the lines that are too long.
 func rows(lines []string) (out string) {
 	for _, line := range lines {
-		start := firstColumns.FindString(line)
+		start := firstColumns().FindString(line)
 		out += wrap.Hang(start, strings.Fields(line[len(start):]), columns(start))
 	}
 	return out
@@ -99,8 +99,8 @@ func rows(lines []string) (out string) {
 // zsh would pass it on as arguments. Blank lines show which command the remark belongs to.
 func examples(lines []string) (out string) {
 	for i, line := range lines {
-		parts := remark.FindStringSubmatch(line)
-		if i > 0 && (parts != nil || remark.MatchString(lines[i-1])) {
+		parts := remark().FindStringSubmatch(line)
+		if i > 0 && (parts != nil || remark().MatchString(lines[i-1])) {
 			out += "\n"
 		}
 		if parts != nil {
@@ -128,7 +128,7 @@ func example(command string) string {
 	const room = wrap.Width - len(` \`)
 	var words []string
 	afterFlag := false
-	for _, word := range shellWord.FindAllString(command, -1) {
+	for _, word := range shellWord().FindAllString(command, -1) {
 		if last := len(words) - 1; afterFlag && word[0] != '-' && columns(indent+indent+words[last]+" "+word) <= room {
 			words[last] += " " + word
 		} else {

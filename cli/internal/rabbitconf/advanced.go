@@ -3,14 +3,14 @@ package rabbitconf
 import (
 	"errors"
 	"io/fs"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/erlang"
 )
 
-var comment = regexp.MustCompile(`(?m)^\s*%.*`)
+var comment = base.LazyRegexp(`(?m)^\s*%.*`)
 
 // unreadable is the key of a placeholder setting. The placeholder stands for text that can't be
 // read and may be about security. Its value says why the text can't be read.
@@ -31,7 +31,7 @@ func (p *parser) readTerms(path string) error {
 func (p *parser) parseTerms(file, text string) {
 	applications, err := erlang.ParseList(text)
 	if err != nil {
-		p.cannotRead(Setting{File: file}, comment.ReplaceAllString(text, ""), err.Error())
+		p.cannotRead(Setting{File: file}, comment().ReplaceAllString(text, ""), err.Error())
 		return
 	}
 	for _, a := range applications {
@@ -52,7 +52,7 @@ func (p *parser) parseTerms(file, text string) {
 // cannotRead records that a text is not understood. This is a risk if the text mentions security.
 func (p *parser) cannotRead(s Setting, text, why string) {
 	s.Key, s.Value = skipped, "these Erlang terms can't be read: "+why
-	if word := aboutSecurity.FindString(text); word != "" {
+	if word := aboutSecurity().FindString(text); word != "" {
 		s.Key, s.Value = unreadable, s.Value+"; they mention "+strconv.Quote(word)+": write these settings in rabbitmq.conf"
 	}
 	p.add(s)
@@ -127,13 +127,13 @@ func addressOf(t erlang.Term) string {
 }
 
 // argument matches one flag for Erlang and its values. Quoted text may hold dashes.
-var argument = regexp.MustCompile(`([-+]\S+)((?:\s+(?:` + erlang.Quoted + `|'[^']*'|[^-+\s]|-\d)(?:` + erlang.Quoted + `|\S)*)*)`)
+var argument = base.LazyRegexp(`([-+]\S+)((?:\s+(?:` + erlang.Quoted + `|'[^']*'|[^-+\s]|-\d)(?:` + erlang.Quoted + `|\S)*)*)`)
 
 // addArguments reads the arguments for Erlang, such as "-rabbit heartbeat 30 +S 2".
 func (in *installation) addArguments() {
 	for _, name := range argumentVariables {
 		v := in.variable(name)
-		for _, match := range argument.FindAllStringSubmatch(strings.ReplaceAll(v.Value, `\"`, `"`), -1) {
+		for _, match := range argument().FindAllStringSubmatch(strings.ReplaceAll(v.Value, `\"`, `"`), -1) {
 			s := Setting{v.File, v.Line, match[1], strings.Trim(match[2], " \t\n'")}
 			switch application := s.Key[1:]; {
 			case s.Key == cookie, s.Key == distributionProtocol:

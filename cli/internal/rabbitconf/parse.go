@@ -11,9 +11,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
@@ -44,15 +44,15 @@ const (
 var (
 	errErlang = errors.New("the file has the older format with Erlang terms (rabbitmq.config, advanced.config): terms are read only from files whose names end in .config, so rename it")
 
-	includeLine = regexp.MustCompile(`^include\s+([^=#]+?)\s*(#.*)?$`)
-	firstWord   = regexp.MustCompile(`^[^\s:]*`)
-	assignments = regexp.MustCompile(`^\s*[#\w]`) // the start of a text that can't be Erlang terms
-	validKey    = regexp.MustCompile(`^[!-~]+$`)
+	includeLine = base.LazyRegexp(`^include\s+([^=#]+?)\s*(#.*)?$`)
+	firstWord   = base.LazyRegexp(`^[^\s:]*`)
+	assignments = base.LazyRegexp(`^\s*[#\w]`) // the start of a text that can't be Erlang terms
+	validKey    = base.LazyRegexp(`^[!-~]+$`)
 	// quotedValue matches a value in single quotes, which may span lines. Double quotes are ordinary
 	// characters.
-	quotedValue = regexp.MustCompile(`^[ \t]*(?:'''\n*((?s).*?)\n*'''|'([^']*)')[ \t]*(?:#.*)?(?:\n|$)`)
-	fileValue   = regexp.MustCompile(`^\$\(<\s*(.+?)\s*\)$`)
-	reference   = regexp.MustCompile(`\$\(([^)]+)\)`)
+	quotedValue = base.LazyRegexp(`^[ \t]*(?:'''\n*((?s).*?)\n*'''|'([^']*)')[ \t]*(?:#.*)?(?:\n|$)`)
+	fileValue   = base.LazyRegexp(`^\$\(<\s*(.+?)\s*\)$`)
+	reference   = base.LazyRegexp(`\$\(([^)]+)\)`)
 )
 
 // Parse parses the given text, which is the content of the file at the given path, and also the files
@@ -61,7 +61,7 @@ var (
 // file, Parse returns that line as a setting with the key "include".
 func Parse(path, text string) ([]Setting, error) {
 	p, dir := &parser{}, filepath.Dir(path)
-	if strings.EqualFold(filepath.Ext(path), ".config") && !assignments.MatchString(text) {
+	if strings.EqualFold(filepath.Ext(path), ".config") && !assignments().MatchString(text) {
 		p.parseTerms("", text)
 		return p.settings, nil
 	}
@@ -127,7 +127,7 @@ func (p *parser) parse(file, dir, text string, depth int) error {
 		line, rest, _ := strings.Cut(text, "\n")
 		line = strings.TrimSpace(line)
 		var err error
-		switch included := includeLine.FindStringSubmatch(line); {
+		switch included := includeLine().FindStringSubmatch(line); {
 		case line == "", line[0] == '#':
 		case len(p.settings) == 0 && (line[0] == '[' || line[0] == '%'):
 			err = errErlang
@@ -155,15 +155,15 @@ func (p *parser) parse(file, dir, text string, depth int) error {
 func (p *parser) setting(s Setting, dir, text string) (rest string, err error) {
 	line, rest, _ := strings.Cut(text, "\n")
 	key, value, found := strings.Cut(line, "=")
-	if s.Key = strings.TrimSpace(key); !found || !validKey.MatchString(s.Key) {
-		return "", fmt.Errorf("want key = value in the line that begins with %q", firstWord.FindString(s.Key)) // The rest may be a secret.
+	if s.Key = strings.TrimSpace(key); !found || !validKey().MatchString(s.Key) {
+		return "", fmt.Errorf("want key = value in the line that begins with %q", firstWord().FindString(s.Key)) // The rest may be a secret.
 	}
 	value, _, _ = strings.Cut(value, "#")
 	s.Value = strings.TrimSpace(value)
-	if quoted := quotedValue.FindStringSubmatch(text[len(key)+1:]); quoted != nil {
+	if quoted := quotedValue().FindStringSubmatch(text[len(key)+1:]); quoted != nil {
 		s.Value, rest = quoted[1]+quoted[2], text[len(key)+1+len(quoted[0]):]
 	}
-	if named := fileValue.FindStringSubmatch(s.Value); named != nil {
+	if named := fileValue().FindStringSubmatch(s.Value); named != nil {
 		content, err := readFile(resolve(dir, named[1]))
 		if err != nil {
 			return "", err
@@ -213,7 +213,7 @@ func (p *parser) expandAll() error {
 
 // expand replaces each $(NAME) in a value with the setting or the environment variable of that name.
 func (p *parser) expand(s *Setting, depth int) error {
-	for _, match := range reference.FindAllStringSubmatch(s.Value, -1) {
+	for _, match := range reference().FindAllStringSubmatch(s.Value, -1) {
 		name := strings.TrimSpace(match[1])
 		value, known := os.LookupEnv(name)
 		switch i, isKey := p.index[name]; {

@@ -215,7 +215,7 @@ func (t *translator) addProtocolSettings() map[string]string {
 			t.leaveRisky(s, true, wrong.Reason())
 		case given != "" && !strings.Contains(given, s.Key):
 			t.warn(s, "--"+ProtocolsFlag+" replaces all such settings: repeat this one there")
-		case given == "" && credential.MatchString(s.Key) && s.isEncrypted():
+		case given == "" && credential().MatchString(s.Key) && s.isEncrypted():
 			t.warn(s, "the value is encrypted, so clients without a login of their own are refused: write it in plain text")
 			values[s.Key] = s.Value // Without it, the default guest would apply.
 		default:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,29 +89,29 @@ func (t *translator) translate(settings []Setting) Translation {
 
 var (
 	// freeText matches the keys whose values can hold any character.
-	freeText = regexp.MustCompile(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|passphrase|oauth_client_secret)|` + cookie + `)$`)
+	freeText = base.LazyRegexp(`^((\w+\.)?default_(user|pass|vhost|permissions\..*)|anonymous_login_.*|cluster_name|.*\.(password|passphrase|oauth_client_secret)|` + cookie + `)$`)
 	// credential matches the keys of user names and passwords.
-	credential = regexp.MustCompile(`((default|anonymous_login)_(user|pass)|\.pass(word|phrase))$`)
+	credential = base.LazyRegexp(`((default|anonymous_login)_(user|pass)|\.pass(word|phrase))$`)
 	// commented matches a number, an address or a word before a comment in the style of INI files.
-	commented = regexp.MustCompile(`^([\w.:]+)\s+;.*`)
+	commented = base.LazyRegexp(`^([\w.:]+)\s+;.*`)
 	// switches matches the keys that are translated differently for true and for false.
-	switches = regexp.MustCompile(`^(default_user_tags\..*|loopback_users\..*|management\.listener\.ssl)$`)
+	switches = base.LazyRegexp(`^(default_user_tags\..*|loopback_users\..*|management\.listener\.ssl)$`)
 )
 
 // tidy corrects the obvious mistakes in a value: double quotes, a comment after a semicolon, and
 // True for true. In a user name or password, double quotes are part of the value.
 func (t *translator) tidy(s *Setting) {
-	if !freeText.MatchString(s.Key) {
-		s.Value = commented.ReplaceAllString(s.Value, "$1")
+	if !freeText().MatchString(s.Key) {
+		s.Value = commented().ReplaceAllString(s.Value, "$1")
 	}
-	if !credential.MatchString(s.Key) {
+	if !credential().MatchString(s.Key) {
 		s.Value = strings.Trim(s.Value, `"`)
 	}
 	switch lower := strings.ToLower(s.Value); {
-	case freeText.MatchString(s.Key):
+	case freeText().MatchString(s.Key):
 	case lower == "true", lower == "false":
 		s.Value = lower
-	case switches.MatchString(s.Key):
+	case switches().MatchString(s.Key):
 		t.warn(*s, "the value is neither true nor false")
 	}
 }
@@ -246,22 +245,22 @@ func (t *translator) add(s Setting) {
 	}
 	loss := Notable // An unknown setting may be a limit, or change what clients see.
 	why := "MirrorMQ has no such setting"
-	if aboutSecurity.MatchString(s.Key) {
+	if aboutSecurity().MatchString(s.Key) {
 		loss = Risky
 		why += ": check its spelling, or remove it"
-	} else if aboutInternals.MatchString(s.Key) {
+	} else if aboutInternals().MatchString(s.Key) {
 		loss = Harmless
 	}
 	t.Left = append(t.Left, Left{s, why, loss})
 }
 
 // aboutInternals matches the keys that only tune RabbitMQ's runtime and storage.
-var aboutInternals = regexp.MustCompile(`^(background_gc|classic_queue|default_worker_pool|delegate_count|deprecated_features|` +
+var aboutInternals = base.LazyRegexp(`^(background_gc|classic_queue|default_worker_pool|delegate_count|deprecated_features|` +
 	`erlang|hipe|kernel|memory_monitor|message_store|metadata_store|mirroring|mnesia|net_ticktime|socket_writer|sysmon|vhost_restart)`)
 
 // aboutSecurity matches text that seems to concern security, and so can't be ignored safely. An
 // example is the unknown key default_password, a misspelling of default_pass.
-var aboutSecurity = regexp.MustCompile(`(?i)auth|ssl|tls|cert|verify|pass|loopback|credential|permission|default_user|definitions|listener|interface`)
+var aboutSecurity = base.LazyRegexp(`(?i)auth|ssl|tls|cert|verify|pass|loopback|credential|permission|default_user|definitions|listener|interface`)
 
 // listener returns a handler that sets the named flag to a listener's address. A port without a
 // host means all interfaces.
@@ -322,10 +321,10 @@ func olderListener(t *translator, s Setting) {
 
 // shortUnit matches a size whose unit lacks the final B. The B must be added, because RabbitMQ 3.13
 // reads G as GB and Gi as GiB, while MirrorMQ's flags read G as GiB.
-var shortUnit = regexp.MustCompile(`(?i)\d\s*[kmgt]i?$`)
+var shortUnit = base.LazyRegexp(`(?i)\d\s*[kmgt]i?$`)
 
 func size(value string) (string, string) {
-	if shortUnit.MatchString(value) {
+	if shortUnit().MatchString(value) {
 		value += "B"
 	}
 	if _, err := bytesize.Parse(value); err != nil {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -42,9 +41,9 @@ func hasEffect(name string) bool {
 
 var (
 	// deprecated matches the variables that make RabbitMQ's image refuse to start.
-	deprecated = regexp.MustCompile(`^(DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK|(MANAGEMENT_)?SSL_(CACERTFILE|CERTFILE|DEPTH|FAIL_IF_NO_PEER_CERT|KEYFILE|VERIFY))$`)
+	deprecated = base.LazyRegexp(`^(DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK|(MANAGEMENT_)?SSL_(CACERTFILE|CERTFILE|DEPTH|FAIL_IF_NO_PEER_CERT|KEYFILE|VERIFY))$`)
 	// notSettings matches variables that images and Kubernetes' services set, or that only commands read.
-	notSettings = regexp.MustCompile(`^(VERSION|HOME|DATA_DIR|PGP_KEY_ID|PID_FILE|CTL_.*|(.*_)?SERVICE_(HOST|PORT).*|(.*_)?PORT_\d+_TCP.*)$`)
+	notSettings = base.LazyRegexp(`^(VERSION|HOME|DATA_DIR|PGP_KEY_ID|PID_FILE|CTL_.*|(.*_)?SERVICE_(HOST|PORT).*|(.*_)?PORT_\d+_TCP.*)$`)
 )
 
 // readVariables reads the environment, and then rabbitmq-env.conf for the variables that are not set.
@@ -61,7 +60,7 @@ func (in *installation) readEnvironment() error {
 		name, ours := strings.CutPrefix(variable, variablePrefix)
 		switch {
 		case !ours || value == "" || strings.HasPrefix(value, "tcp://"): // Kubernetes sets NAME_PORT to a URL.
-		case deprecated.MatchString(name):
+		case deprecated().MatchString(name):
 			errs = append(errs, fmt.Errorf("%s is deprecated, and RabbitMQ's image refuses it too: unset it, and write %s in rabbitmq.conf", variable, successor(name)))
 		default:
 			in.variables[name] = Setting{File: variable, Value: value}
@@ -105,7 +104,7 @@ func (in *installation) addVariables(data string) {
 			}
 		case name == "LOG_BASE":
 			in.left = append(in.left, Left{s, "the broker logs to standard error; only the image's rabbitmq-server -detached sends that to a file", Harmless})
-		case !hasEffect(name) && !notSettings.MatchString(name):
+		case !hasEffect(name) && !notSettings().MatchString(name):
 			in.left = append(in.left, Left{s, "MirrorMQ does not read this variable", Harmless})
 		}
 	}
@@ -127,13 +126,13 @@ func isWithin(path, dir string) bool {
 }
 
 var (
-	assignment = regexp.MustCompile(`^(?:export\s+)?([A-Za-z_]\w*)=(.*)$`)
+	assignment = base.LazyRegexp(`^(?:export\s+)?([A-Za-z_]\w*)=(.*)$`)
 	// shellPart matches the next part of a shell word: in single quotes, in double quotes, or bare.
-	shellPart      = regexp.MustCompile("^(?:'([^']*)'|\"((?:[^\"\\\\]|\\\\.)*)\"|((?:\\$\\([^)]*\\)|`[^`]*`|\\\\.|[^\\s'\"\\\\;&|<>()])+))")
-	shellExpansion = regexp.MustCompile("\\\\.|\\$\\([^)]*\\)|`[^`]*`|\\$\\{[^}]*\\}|\\$\\w+")
-	shellName      = regexp.MustCompile(`^\$(?:\{(\w+)\}|(\w+))$`)
+	shellPart      = base.LazyRegexp("^(?:'([^']*)'|\"((?:[^\"\\\\]|\\\\.)*)\"|((?:\\$\\([^)]*\\)|`[^`]*`|\\\\.|[^\\s'\"\\\\;&|<>()])+))")
+	shellExpansion = base.LazyRegexp("\\\\.|\\$\\([^)]*\\)|`[^`]*`|\\$\\{[^}]*\\}|\\$\\w+")
+	shellName      = base.LazyRegexp(`^\$(?:\{(\w+)\}|(\w+))$`)
 	// harmlessLine matches the lines that set no variable.
-	harmlessLine = regexp.MustCompile(`^(#|$|(ulimit|umask|set|echo)\s|export(\s+\w+)+$)`)
+	harmlessLine = base.LazyRegexp(`^(#|$|(ulimit|umask|set|echo)\s|export(\s+\w+)+$)`)
 )
 
 // parseShell reads the assignments of rabbitmq-env.conf. RabbitMQ runs that file in a shell; the broker
@@ -143,14 +142,14 @@ func (in *installation) parseShell(path, text string) {
 	lines := strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {
 		s, line := Setting{File: path, Line: i + 1}, strings.TrimSpace(lines[i])
-		if harmlessLine.MatchString(line) {
+		if harmlessLine().MatchString(line) {
 			continue
 		}
 		for strings.HasSuffix(line, `\`) && i+1 < len(lines) {
 			i++
 			line = line[:len(line)-1] + lines[i]
 		}
-		match := assignment.FindStringSubmatch(line)
+		match := assignment().FindStringSubmatch(line)
 		if match == nil {
 			in.left = append(in.left, Left{s, "only lines of the form NAME=value are read: set the resulting variables in the environment", Risky})
 			continue
@@ -174,7 +173,7 @@ func (in *installation) parseShell(path, text string) {
 func (in *installation) shellWord(text string, assigned map[string]string) (value string, ok bool) {
 	ok = true
 	expand := func(expansion string) string {
-		name := shellName.FindStringSubmatch(expansion)
+		name := shellName().FindStringSubmatch(expansion)
 		switch command := strings.Trim(expansion, "$()` "); {
 		case expansion[0] == '\\':
 			return expansion[1:]
@@ -191,8 +190,8 @@ func (in *installation) shellWord(text string, assigned map[string]string) (valu
 		ok = false
 		return expansion
 	}
-	for part := shellPart.FindStringSubmatch(text); part != nil; part = shellPart.FindStringSubmatch(text) {
-		value += part[1] + shellExpansion.ReplaceAllStringFunc(part[2]+part[3], expand)
+	for part := shellPart().FindStringSubmatch(text); part != nil; part = shellPart().FindStringSubmatch(text) {
+		value += part[1] + shellExpansion().ReplaceAllStringFunc(part[2]+part[3], expand)
 		text = text[len(part[0]):]
 	}
 	rest := strings.TrimLeft(text, " \t;")

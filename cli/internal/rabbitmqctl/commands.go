@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/text/wrap"
 )
 
@@ -107,11 +107,11 @@ func (c *command) checkCount(args []string) string {
 
 // printUsage prints the form of a command line.
 func printUsage(w io.Writer, form string) {
-	fmt.Fprint(w, "\nUsage\n\n", wrap.Hang("", usageWord.FindAllString(form, -1), len("   ")))
+	fmt.Fprint(w, "\nUsage\n\n", wrap.Hang("", usageWord().FindAllString(form, -1), len("   ")))
 }
 
 // usageWord matches a word of a usage text. A short option stays on one line with its value.
-var usageWord = regexp.MustCompile(`\[[^][]{1,40}\]\S*|\S+`)
+var usageWord = base.LazyRegexp(`\[[^][]{1,40}\]\S*|\S+`)
 
 func (c *command) printUsage(w io.Writer, tool string) {
 	printUsage(w, tool+" [--node <node>] [--longnames] [--quiet] "+c.name+" "+c.arguments)

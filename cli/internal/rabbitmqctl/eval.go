@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -44,8 +44,8 @@ var expressions = []expression{
 const erlangString = `"((?:[^"\\]|\\["\\])*)"`
 
 var (
-	erlangBinary = regexp.MustCompile(`<<\s*` + erlangString + `\s*>>|list_to_binary\(\s*` + erlangString + `\s*\)`)
-	plainAtom    = regexp.MustCompile(`^[a-z][A-Za-z0-9_@]*$`)
+	erlangBinary = base.LazyRegexp(`<<\s*` + erlangString + `\s*>>|list_to_binary\(\s*` + erlangString + `\s*\)`)
+	plainAtom    = base.LazyRegexp(`^[a-z][A-Za-z0-9_@]*$`)
 )
 
 // maxExpression is the number of bytes that eval reads from standard input.
@@ -81,15 +81,15 @@ func eval(ctx context.Context, x *ctl, args []string) error {
 // shapeOf returns an expression in the form of expression.shape, and the contents of its binaries.
 func shapeOf(text string) (shape string, binaries []string) {
 	unescape := strings.NewReplacer(`\\`, `\`, `\"`, `"`)
-	for _, match := range erlangBinary.FindAllStringSubmatch(text, -1) {
+	for _, match := range erlangBinary().FindAllStringSubmatch(text, -1) {
 		binaries = append(binaries, unescape.Replace(match[1]+match[2]))
 	}
-	return strings.Join(strings.Fields(erlangBinary.ReplaceAllLiteralString(text, "$")), ""), binaries
+	return strings.Join(strings.Fields(erlangBinary().ReplaceAllLiteralString(text, "$")), ""), binaries
 }
 
 // atom returns a name as an Erlang atom.
 func atom(name string) string {
-	if plainAtom.MatchString(name) {
+	if plainAtom().MatchString(name) {
 		return name
 	}
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(name) + "'"

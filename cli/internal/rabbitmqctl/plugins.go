@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -131,13 +132,13 @@ func (x *ctl) choosePlugins(ctx context.Context, doing string, args []string) (*
 }
 
 // pluginName matches the names that need no quotes in the file.
-var pluginName = regexp.MustCompile(`^rabbitmq_[a-z0-9_]+$`)
+var pluginName = base.LazyRegexp(`^rabbitmq_[a-z0-9_]+$`)
 
 // checkAdded checks for plugins that MirrorMQ lacks. It refuses to add such a plugin to a running
 // broker. Without a broker it only warns, so that a container image still builds; the broker repeats
 // the warning at each start. It also only warns about the plugins in kept.
 func (x *ctl) checkAdded(p *pluginSet, names, kept []string) error {
-	if unknown := slices.DeleteFunc(slices.Clone(names), pluginName.MatchString); len(unknown) > 0 {
+	if unknown := slices.DeleteFunc(slices.Clone(names), pluginName().MatchString); len(unknown) > 0 {
 		return fail(exitFailed, "The following plugins were not found: %s", strings.Join(unknown, ", "))
 	}
 	lacking := strings.Join(without(names, builtInPlugins), ", ")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,7 +21,7 @@ func procFile(pid int, name string) string {
 
 // zombie matches the status of a process whose threads have all ended. Process 1 of a container often
 // never reaps such a process.
-var zombie = regexp.MustCompile(`(?s)\nState:\tZ.*\nThreads:\t[01]\n`)
+var zombie = base.LazyRegexp(`(?s)\nState:\tZ.*\nThreads:\t[01]\n`)
 
 func isRunning(pid int) bool {
 	p, err := os.FindProcess(pid)
@@ -30,7 +29,7 @@ func isRunning(pid int) bool {
 		return false
 	}
 	defer func() { _ = p.Release() }()
-	return !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) && !zombie.MatchString(procFile(pid, "status"))
+	return !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) && !zombie().MatchString(procFile(pid, "status"))
 }
 
 // exitTime limits the wait for a process that is not known to be a broker. If the broker runs in

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"sort"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
@@ -125,20 +125,20 @@ func firstBadLine(text []byte) int {
 
 var (
 	// keyWithBlanks matches the beginning of a line up to its value.
-	keyWithBlanks = regexp.MustCompile(`(?m)^[ \p{Zs}]*[\w-]+[ \p{Zs}]*:[ \p{Zs}]+`)
-	otherBlanks   = regexp.MustCompile(`\p{Zs}`)
-	lastBlanks    = regexp.MustCompile(`(?m)[ \t\p{Zs}]+$`)
+	keyWithBlanks = base.LazyRegexp(`(?m)^[ \p{Zs}]*[\w-]+[ \p{Zs}]*:[ \p{Zs}]+`)
+	otherBlanks   = base.LazyRegexp(`\p{Zs}`)
+	lastBlanks    = base.LazyRegexp(`(?m)[ \t\p{Zs}]+$`)
 	// loneDash matches the value "-", which means "none" for a flag but starts a list in YAML.
-	loneDash = regexp.MustCompile(`(?m)^([\w-]+: +)-( +#.*)?$`)
+	loneDash = base.LazyRegexp(`(?m)^([\w-]+: +)-( +#.*)?$`)
 )
 
 // plainYAML fixes two common mistakes. It replaces the no-break spaces in text that was copied from
 // web pages. It also puts quotes around the dash in "amqps: -", which YAML would read as the start
 // of a list. Line numbers don't change.
 func plainYAML(text []byte) []byte {
-	text = keyWithBlanks.ReplaceAllFunc(text, func(b []byte) []byte { return otherBlanks.ReplaceAll(b, []byte(" ")) })
-	text = lastBlanks.ReplaceAll(text, nil)
-	return loneDash.ReplaceAll(text, []byte(`$1"-"$2`))
+	text = keyWithBlanks().ReplaceAllFunc(text, func(b []byte) []byte { return otherBlanks().ReplaceAll(b, []byte(" ")) })
+	text = lastBlanks().ReplaceAll(text, nil)
+	return loneDash().ReplaceAll(text, []byte(`$1"-"$2`))
 }
 
 // configKeys returns the flags that a file may set: all except --config, --check and --help.

@@ -4,7 +4,6 @@ package loginconf
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -63,15 +62,15 @@ type Problem struct {
 }
 
 var (
-	keys = regexp.MustCompile(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
+	keys = base.LazyRegexp(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
 	// unneeded matches the settings that only tune RabbitMQ, or that have no meaning for a TLS client.
-	unneeded = regexp.MustCompile(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.(connection_timeout|authorization_failure_disclosure)|` +
+	unneeded = base.LazyRegexp(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.(connection_timeout|authorization_failure_disclosure)|` +
 		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|management\.oauth_response_type)|` +
 		`\.(dh|dhfile|ssl_hostname_verification|fail_if_no_peer_cert|log_(alert|level)|reuse_sessions|(secure|client)_renegotiat\w+|honor_\w+_order)$`)
 )
 
 // IsKey reports whether a key of rabbitmq.conf is one for Parse.
-func IsKey(key string) bool { return keys.MatchString(key) }
+func IsKey(key string) bool { return keys().MatchString(key) }
 
 // Parse parses settings by key. The Config must not be used unless all problems are harmless.
 func Parse(settings map[string]string) (Config, []Problem) {
@@ -115,7 +114,7 @@ func (r *reader) explainUnused(c *Config) {
 	}
 	for key := range r.unread {
 		problem := Problem{key, remedyFor(key), false}
-		if unneeded.MatchString(key) {
+		if unneeded().MatchString(key) {
 			problem = Problem{key, "the broker does not need it", true}
 		}
 		if prefix, is := strings.CutSuffix(key, ".hostname_verification"); is {

@@ -3,10 +3,10 @@ package erlang
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // Term is an Erlang term. Atoms, numbers, strings and binaries are all scalars: only their text is
@@ -34,19 +34,14 @@ const (
 )
 
 var (
-	space    = regexp.MustCompile(`^` + erlangSpace + `*`)
-	scalar   = regexp.MustCompile(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
-	function = lazily(`^fun\s+\w+:\w+/\d+`)
-	based    = lazily(`^(\d+)#(\w+)`)
-	adjacent = lazily(`^` + Quoted)
-	word     = regexp.MustCompile(`^[a-z][a-z_]*$`)
-	escape   = regexp.MustCompile(`\\(.)`)
+	space    = base.LazyRegexp(`^` + erlangSpace + `*`)
+	scalar   = base.LazyRegexp(`^(?:<<\s*(` + Quoted + `)?(?:/utf8)?\s*>>|(` + Quoted + `|'(?:[^'\\]|\\.)*')|(-?\d[\d_]*(?:\.\d+(?:[eE][-+]?\d+)?)?|[a-z][\w@]*(?:\.\w+)*))`)
+	function = base.LazyRegexp(`^fun\s+\w+:\w+/\d+`)
+	based    = base.LazyRegexp(`^(\d+)#(\w+)`)
+	adjacent = base.LazyRegexp(`^` + Quoted)
+	word     = base.LazyRegexp(`^[a-z][a-z_]*$`)
+	escape   = base.LazyRegexp(`\\(.)`)
 )
-
-// lazily compiles a pattern at its first use, so that a broker without such files keeps no copy.
-func lazily(pattern string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
-}
 
 // scanner reads terms from a text.
 type scanner struct {
@@ -61,7 +56,7 @@ func (s *scanner) advance(n int) {
 
 // skip advances past spaces and comments, and reports whether any text remains.
 func (s *scanner) skip() bool {
-	s.advance(len(space.FindString(s.rest)))
+	s.advance(len(space().FindString(s.rest)))
 	return s.rest != ""
 }
 
@@ -97,7 +92,7 @@ func (s *scanner) term(depth int) (Term, error) {
 	case based().MatchString(s.rest):
 		return s.basedNumber()
 	default:
-		match := scalar.FindStringSubmatch(s.rest)
+		match := scalar().FindStringSubmatch(s.rest)
 		if match == nil {
 			return t, s.want("an atom, a number, a string, a list or a tuple")
 		}
@@ -105,7 +100,7 @@ func (s *scanner) term(depth int) (Term, error) {
 		t.Text = match[3]
 		if match[1]+match[2] != "" {
 			quoted := match[1] + match[2]
-			t.Text = escape.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape)
+			t.Text = escape().ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape)
 		}
 		if depth > 0 && strings.HasPrefix(match[2], `"`) { // At the top, blanks separate terms.
 			t.Text += s.adjacentStrings()
@@ -132,7 +127,7 @@ func (s *scanner) adjacentStrings() string {
 	for s.skip() && adjacent().MatchString(s.rest) {
 		quoted := adjacent().FindString(s.rest)
 		s.advance(len(quoted))
-		text.WriteString(escape.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape))
+		text.WriteString(escape().ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape))
 	}
 	return text.String()
 }
@@ -199,7 +194,7 @@ func ParseAll(text string) (all []Term, _ error) {
 // String returns a text that parses to the same term. It writes a plain word as an atom, and other
 // scalars as strings.
 func (t Term) String() string {
-	if word.MatchString(t.Text) {
+	if word().MatchString(t.Text) {
 		return t.Text
 	}
 	if t.Kind == 0 {

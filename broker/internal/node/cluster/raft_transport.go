@@ -16,7 +16,7 @@ import (
 type raftTransport struct {
 	cluster *Cluster
 	group   entry.GroupID
-	// head, names and envelopes are buffers that Send reuses.
+	// Send reuses these buffers.
 	pieces    [][]byte
 	head      []byte
 	names     []string
