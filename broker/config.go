@@ -108,8 +108,8 @@ type Config struct {
 	// ClusterName names the cluster at each start, unless the cluster has federation upstreams. It should
 	// be the same on all brokers. Default: the stored name, or the first broker's name.
 	ClusterName string
-	// Groups is the number of queue groups. Default: 3 in a cluster, 1 for a standalone broker. An
-	// existing data directory keeps its number of groups.
+	// Groups is the number of queue groups. Default: 1 for a standalone broker; in a cluster one for each
+	// broker, and at least 3. Once a number is given, joining brokers add no groups. The number never falls.
 	Groups int
 	// Copies is how many brokers have a copy of each queue. Default: 3, or all brokers if there are
 	// fewer. An existing data directory keeps its number of copies.

@@ -166,7 +166,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	c.Tap, c.Spawn = &b.tap, b.life.Spawn
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {
-		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.Groups(), 1)) }
+		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.MostCopies(), 1)) }
 	}
 	g := queuegroup.New(c)
 	b.groups.Put(id, g)

@@ -150,7 +150,7 @@ func TestAProducerThatIsClosedDuringAMoveIsNotDoubled(t *testing.T) {
 	again.ExpectSequences("q", 1)
 }
 
-func TestOnlyAddedGroupsMakeQueuesMove(t *testing.T) {
+func TestOnlyACommandMakesQueuesMove(t *testing.T) {
 	t.Parallel()
 	c, b := startWithGroups(t, 1)
 	client := bt.NewClient(t, b)
@@ -180,4 +180,10 @@ func TestOnlyAddedGroupsMakeQueuesMove(t *testing.T) {
 			t.Errorf("after the deletions, queue %s is at %+v, want it to stay in its group", q.Name, now)
 		}
 	}
+	left := func() int { return b.Source().ClusterWithShares().QueuesToSpread }
+	if got := left(); got != len(kept)/2 {
+		t.Errorf("%d queues should be spread, want %d", got, len(kept)/2)
+	}
+	bt.Must(t, b.Source().SpreadQueues(t.Context()))
+	c.Eventually("the queues to be spread again", func() bool { return b.Metadata().SpreadSome() && left() == 0 })
 }

@@ -159,7 +159,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.life.Spawn(b.watchLog)
 	b.life.Spawn(b.metadata.Sweep)
 	b.life.Spawn(b.metadata.Spread)
-	b.life.Spawn(func() { b.member.AddGroups(b.config.Groups) })
+	b.life.Spawn(func() { b.member.ChooseGroups(b.config.Groups) })
 	b.life.SetReady()
 	events{b}.catchUp()
 	return b.life.Failure()

@@ -221,8 +221,9 @@ data: /var/lib/mirrormq
 #cluster-tls-key: /etc/mirrormq/b1.key
 #cluster-tls-ca: /etc/mirrormq/ca.pem
 
-# The copies of each queue, and the number of queue groups (replicated logs). Both default to 3 in
-# a cluster and 1 for a single broker, or to the stored values. Change them later with mirrormq set.
+# The copies of each queue, and the number of queue groups (replicated logs). A single broker has
+# 1 of each. A cluster has 3 copies, and a group for each broker, at least 3. If you set groups, brokers
+# that join add none. Change both later with mirrormq set.
 #copies: 3
 #groups: 3
 

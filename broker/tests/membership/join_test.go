@@ -13,12 +13,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Two brokers join a cluster of three while clients publish and consume. The new brokers get their
-// share of the queues, and reconnect after a restart.
+// Two brokers join a cluster of three while clients publish and consume. The new brokers add a
+// group each, get their share of the copies, and reconnect after a restart. No queue changes its group.
 func TestBrokersJoinWithActiveClients(t *testing.T) {
 	t.Parallel()
 	const groups = 5
-	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = groups })
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 0 })
 	p := bt.Confirming(t, c.Address("b1"))
 	const queues, each = 5, 400
 	for q := range queues {
@@ -54,6 +54,9 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	publish()
 	for g := range entry.GroupID(groups) {
 		awaitPreferredLeader(c, bt.FirstGroup+g)
+	}
+	if got := c.Status("b1").QueuesToSpread; got != queues-1 {
+		t.Fatalf("%d queues should be spread, want %d: all are still in one group", got, queues-1)
 	}
 	c.Stop("b4", "b5")
 	c.Start("b4", "b5")

@@ -216,6 +216,9 @@ func describeChanges(v *apitypes.Cluster) string {
 	if moves := rebalancingLeft(v); moves != "" {
 		parts = append(parts, moves)
 	}
+	if left := spreadingLeft(v); left != "" {
+		parts = append(parts, left)
+	}
 	if n := v.QueuesRelocating; n > 0 {
 		parts = append(parts, ui.Plural(n, "queue")+" on the way to another group")
 	}

@@ -84,6 +84,7 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 		v.Copies = n
 		return v
 	}
+	spreading := apitypes.Cluster{Name: "b1", Spreading: true, QueuesToSpread: 3}
 	pair := viewOf(0, b4("draining"))
 	pair.Groups[0].Members = []string{"b1", "b4"}
 	for _, c := range []struct {
@@ -112,6 +113,8 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 		{"move group 2 --auto", []apitypes.Cluster{viewOf(0)}, exit.OK, "the cluster chooses the brokers of group 2 again", `place {"group":2,"brokers":[]}`},
 		{"move group 2", nil, exit.Usage, "needs the names of the brokers", ""},
 		{"move queue orders 3", []apitypes.Cluster{viewOf(0)}, exit.OK, "queue orders is in group 3", `move {"vhost":"/","queue":"orders","group":3}`},
+		{"move queues", []apitypes.Cluster{viewOf(0), spreading, viewOf(0)}, exit.OK, "are spread over 2 groups", `spread {}`},
+		{"move queues orders 3", nil, exit.Usage, "unexpected argument", ""},
 		{"move queue orders", nil, exit.Usage, "the number of a group", ""},
 		{"move queue orders three", nil, exit.Usage, `"three": a queue group's number`, ""},
 		{"move group 2 b1 --auto", nil, exit.Usage, "name no brokers", ""},

@@ -18,7 +18,7 @@ import (
 func MoveCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "move",
-		Usage: "move a queue group to other brokers, or a queue to another group",
+		Usage: "move a queue group to other brokers, or queues to other groups",
 		Subcommands: []*cli.Command{{
 			Name: "group", Usage: "move a queue group to these brokers; the first becomes its leader", ArgsUsage: "GROUP BROKER…",
 			Description: `The cluster spreads groups evenly by itself. A group that you move stays on its new
@@ -34,7 +34,7 @@ Examples:
 			Action: placeGroup,
 		}, {
 			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
-			Description: `A queue stays in its group until you move it or add groups. Use this to separate a
+			Description: `A queue stays in its group until a command moves it. Use this to separate a
 busy queue from others. Publishers pause briefly. The messages then move to the new
 group while clients keep working. All brokers must be running. mirrormq queue list
 shows each queue's group, and mirrormq status shows how many queues are moving.
@@ -43,6 +43,17 @@ Example:
    mirrormq move queue orders 3`,
 			Flags:  api.SlowFlags(changeTime, &cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}),
 			Action: relocateQueue,
+		}, {
+			Name: "queues", Usage: "spread the queues evenly over the groups",
+			Description: `Use this after brokers have joined: their groups get only new queues. mirrormq status
+says when it would help. The publishers of a moving queue pause briefly. All brokers
+must be running. The command ends when clients use the new groups, and the messages
+follow. If you interrupt the command, the queues keep moving.
+
+Example:
+   mirrormq move queues`,
+			Flags:  api.SlowFlags(changeTime),
+			Action: spreadQueues,
 		}},
 	}
 }

@@ -33,7 +33,8 @@ Examples:
 			},
 			{
 				Name: "groups", Usage: "spread queues over N groups", ArgsUsage: "N",
-				Description: `New queues go to the new groups too. The number of groups can only grow.
+				Description: `Queues move to the added groups until all are even. The number of groups can only
+grow. After this command, brokers that join add no groups.
 
 Examples:
    mirrormq set groups 6`,

@@ -47,6 +47,9 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	for _, line := range waits(v) {
 		p.Line("Waiting      %s", line)
 	}
+	if advice := capacityAdvice(v); advice != "" {
+		p.Line("Capacity     %s", advice)
+	}
 	p.Line("")
 	printGroups(p, v.Groups)
 	p.Line("")

@@ -122,6 +122,9 @@ func (v *watchedStatus) totals() []pictureLine {
 		for _, line := range waits(v.cluster) {
 			add("Waiting   %s", line)
 		}
+		if advice := capacityAdvice(v.cluster); advice != "" {
+			add("Capacity  %s", advice)
+		}
 	}
 	clients := ui.Plural(o.ObjectTotals.Connections, "connection") + ", " + ui.Plural(o.ObjectTotals.Consumers, "consumer")
 	if missing := v.uncounted(); len(missing) > 0 {

@@ -67,6 +67,9 @@ func brokerWaits(v *apitypes.Cluster, b *apitypes.Broker) string {
 	if b.State == "active" && !b.Running && (isChanging(v) || lacksCopies(v)) {
 		return fmt.Sprintf("the change may need %s, which is down: start it, or mirrormq remove %s", b.Name, ui.ShellWord(b.Name))
 	}
+	if !b.Running && spreadingLeft(v) != "" {
+		return fmt.Sprintf("queues can't move while %s is down: start it, or mirrormq remove %s", b.Name, ui.ShellWord(b.Name))
+	}
 	if other := drainedToo(v, b); other != "" && b.Running {
 		return fmt.Sprintf("%s can't be stopped while %s is drained, since no majority would be left: when %[2]s is up, mirrormq drain %s --undo", b.Name, other, ui.ShellWord(other))
 	}

@@ -31,7 +31,7 @@ Examples:
 			&cli.StringFlag{Name: "backbone", Usage: "`ADDRESS` at which the others reach this broker: HOST:PORT"},
 			&cli.StringFlag{Name: "cluster-secret-file", Usage: "read the secret that the brokers share from `PATH`"},
 			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` brokers, once enough have joined", DefaultText: "3"},
-			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "3, or the current number if that is higher"},
+			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "one for each broker, and at least 3"},
 		),
 		Action: openCluster,
 	}

@@ -131,7 +131,7 @@ func linkFlags() []cli.Flag {
 // placementFlags returns the flags that say where the copies of queues go.
 func placementFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or the stored number"},
+		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "1 alone; in a cluster one for each broker, and at least 3"},
 		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
 		&cli.StringFlag{Name: "zone", EnvVars: envName("zone"), Usage: "`NAME` of this broker's failure domain; each queue's copies are spread over the zones"},
 	}

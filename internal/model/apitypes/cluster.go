@@ -21,6 +21,13 @@ type Cluster struct {
 	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
 	QueuesRelocating int `json:"queues_moving"`
+	// QueuesToSpread counts the queues that must change groups to make the groups even. They move only while
+	// Spreading is set. At other times, small differences count as 0.
+	QueuesToSpread int  `json:"queues_to_spread,omitempty"`
+	Spreading      bool `json:"spreading,omitempty"`
+	// GroupsBy is "cluster" if the number of groups follows the brokers, and "operator" if it was chosen.
+	// It is absent if the cluster has recorded neither.
+	GroupsBy string `json:"groups_by,omitempty"`
 	// ZoneRisks lists the zones whose loss would stop a group.
 	ZoneRisks []ZoneRisk `json:"zone_risks,omitempty"`
 

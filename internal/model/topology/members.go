@@ -21,10 +21,25 @@ type Members struct {
 	Brokers []Member `json:"brokers"`
 	// Groups is indexed by entry.GroupID. The first element is the group that stores the topology.
 	Groups []Placement `json:"groups"`
-	// Spreading is set from the time that an operator adds groups until the queues are spread over all
-	// groups. Release 0.4.0 ignores the field.
+	// Spreading is set from the time that an operator adds groups, or asks for it, until the queues are spread
+	// over all groups. Release 0.4.0 ignores the field.
 	Spreading bool `json:"spreading,omitempty"`
+	// GroupsBy is written from GroupsByLevel on. While it is empty, the cluster adds no groups by itself.
+	GroupsBy Chooser `json:"groups_by,omitempty"`
 }
+
+// GroupsByLevel is the format level from which the number of groups can follow the number of brokers.
+const GroupsByLevel = 5
+
+// Chooser says who chooses the number of queue groups.
+type Chooser string
+
+const (
+	// ByCluster: the number grows with the number of brokers.
+	ByCluster Chooser = "cluster"
+	// ByOperator: only a flag or a command raises the number.
+	ByOperator Chooser = "operator"
+)
 
 // Member is a current or former broker of the cluster.
 type Member struct {

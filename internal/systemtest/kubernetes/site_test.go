@@ -208,6 +208,9 @@ func checkComplete(view apitypes.Cluster, brokers int) error {
 	if members != brokers || view.RebalancesLeft > 0 {
 		return fmt.Errorf("got %d members and %d copies to move, want %d and none", members, view.RebalancesLeft, brokers)
 	}
+	if groups := len(view.Groups) - 1; view.GroupsBy == "cluster" && groups < brokers {
+		return fmt.Errorf("got %d queue groups, want one for each of %d brokers", groups, brokers)
+	}
 	for _, g := range view.Groups {
 		if want := min(brokers, 3); len(g.Members) < want {
 			return fmt.Errorf("group %d has copies on %v, want %d", g.ID, g.Members, want)

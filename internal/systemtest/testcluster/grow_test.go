@@ -35,9 +35,13 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 			g.phase("three brokers", func() {
 				g.order(g.cluster.Brokers[0], "open", apitypes.Opening{Backbone: g.cluster.Brokers[0].Backbone, Secret: growSecret})
 				g.grow(3, 2)
-				g.spreads()
+				g.spreads(3)
 			})
-			g.phase("five brokers", func() { g.grow(3, 2) })
+			g.phase("five brokers", func() {
+				g.grow(3, 2)
+				g.order(g.asked(), "spread", struct{}{})
+				g.spreads(4) // That needs a group that a joining broker has added.
+			})
 			g.phase("the first two brokers leave", func() {
 				for _, b := range g.cluster.Brokers[:2] {
 					ctx, cancel := context.WithTimeout(g.ctx, recoverTime)
@@ -81,7 +85,7 @@ func startGrowing(t *testing.T) *growing {
 	g.cluster.Ledger.leadersHandOver()
 	var err error
 	g.load, err = g.cluster.StartLoad(g.ctx, LoadConfig{
-		Queue: "grown", Also: []string{"grown-2", "grown-3"}, Arguments: joinArguments, Rate: growRate, Window: 100, Size: 1024, Seed: g.seed,
+		Queue: "grown", Also: []string{"grown-2", "grown-3", "grown-4"}, Arguments: joinArguments, Rate: growRate, Window: 100, Size: 1024, Seed: g.seed,
 	})
 	if err != nil {
 		g.fail(err)
@@ -149,10 +153,10 @@ func (g *growing) grow(copies, brokers int) {
 	g.settles(copies)
 }
 
-// spreads waits until the first broker's three queues are in three different groups.
-func (g *growing) spreads() {
+// spreads waits until the first broker's queues have the given number of leaders.
+func (g *growing) spreads(want int) {
 	g.t.Helper()
-	g.until("each queue has a different leader", func() bool {
+	g.until(fmt.Sprint("the queues have ", want, " leaders"), func() bool {
 		g.wait(lookPause)
 		leaders := make(map[*Broker]bool)
 		for _, q := range append([]string{g.load.config.Queue}, g.load.config.Also...) {
@@ -160,7 +164,7 @@ func (g *growing) spreads() {
 			g.must(err)
 			leaders[leader] = true
 		}
-		return len(leaders) == 3
+		return len(leaders) == want
 	})
 }
 

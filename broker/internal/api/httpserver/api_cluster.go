@@ -154,6 +154,17 @@ func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []strin
 	s.writeClusterChange(w, r, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
+// spreadQueues evens out the groups' queue counts. It responds once the request is committed.
+func (s *Server) spreadQueues(w http.ResponseWriter, r *http.Request, _ []string) {
+	var request struct{}
+	if !decode(w, r, &request) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
+	defer cancel()
+	s.writeClusterChange(w, r, s.config.Source.SpreadQueues(ctx), request)
+}
+
 // openCluster lets other brokers join this standalone broker. It responds once joining is possible.
 func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	var o apitypes.Opening
@@ -161,7 +172,7 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 		return
 	}
 	if o.Backbone == "" || o.Secret == "" {
-		badRequest(w, `want {"backbone": "HOST:PORT", "cluster_secret": "SECRET"}, and optionally "copies" and "groups" (both default to 3)`)
+		badRequest(w, `want {"backbone": "HOST:PORT", "cluster_secret": "SECRET"}, and optionally "copies" and "groups"`)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)

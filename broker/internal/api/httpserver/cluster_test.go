@@ -82,6 +82,7 @@ func TestChangesOfTheCluster(t *testing.T) {
 		{"replace", b3, errors.New("b3 is not a member yet"), 503, "not a member yet", "replace b3"},
 		{"replace", `{}`, nil, 400, "NAME", ""},
 		{"drain", b3, nil, 200, `{"broker":"b3"}`, "drain b3"},
+		{"spread", `{}`, nil, 200, `{}`, "spread"},
 		{"undrain", b3, nil, 200, `{"broker":"b3"}`, "undrain b3"},
 		{"remove", b3, nil, 200, `{"broker":"b3"}`, "remove b3"},
 		{"remove", b3, apitypes.Refused("it would lose q1"), 409, `"reason":"it would lose q1"`, "remove b3"},

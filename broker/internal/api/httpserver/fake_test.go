@@ -95,6 +95,7 @@ func (f *fakeSource) Place(_ context.Context, group uint32, brokers []string) er
 func (f *fakeSource) RelocateQueue(_ context.Context, vhost, queue string, group uint32) error {
 	return f.change("move", vhost, queue, group)
 }
+func (f *fakeSource) SpreadQueues(context.Context) error { return f.change("spread") }
 func (f *fakeSource) OpenCluster(_ context.Context, o apitypes.Opening) error {
 	return f.change("open", o)
 }

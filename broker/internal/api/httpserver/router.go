@@ -101,6 +101,7 @@ func (s *Server) clusterRoutes() []route {
 		{"cluster/settings", administrating, onPost(s.resize)},
 		{"cluster/place", administrating, onPost(s.place)},
 		{"cluster/move", administrating, onPost(s.relocateQueue)},
+		{"cluster/spread", administrating, onPost(s.spreadQueues)},
 		{"cluster/open", administrating, onPost(s.openCluster)},
 	}
 }

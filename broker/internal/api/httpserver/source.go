@@ -72,6 +72,8 @@ type Source interface {
 	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
 	// new group.
 	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
+	// SpreadQueues makes the cluster relocate queues until the groups are even.
+	SpreadQueues(ctx context.Context) error
 	// OpenCluster lets other brokers join a standalone broker.
 	OpenCluster(ctx context.Context, o apitypes.Opening) error
 	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how

@@ -21,6 +21,8 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 	reaches := s.Membership.Reaches
 	then, steps := cluster.PredictBalanced(members, reaches)
 	v.RebalancesLeft = steps
+	v.GroupsBy = string(members.GroupsBy)
+	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.QueuesToSpread(members)
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {
 		b := &members.Brokers[i]

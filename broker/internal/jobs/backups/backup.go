@@ -151,6 +151,9 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 			}
 		}
 	})
+	if err == nil && selected.Queue == "" && s.Layout.Groups() > len(groups) {
+		err = errIncomplete // A message may have passed to a new queue in an added group.
+	}
 	if err != nil {
 		closeAll(backlogs)
 		return nil, err

@@ -14,7 +14,7 @@ import (
 func foundingMembers(c LayoutConfig, identity uint64) *topology.Members {
 	names, groups := []string{c.Self}, 1
 	if len(c.Cluster) > 0 {
-		names, groups = c.Cluster, defaultGroups
+		names, groups = c.Cluster, defaultGroups(len(c.Cluster))
 	}
 	copies := cmp.Or(c.Copies, min(len(names), defaultCopies))
 	m := &topology.Members{Founders: names, Next: uint64(len(names)) + 1, Copies: uint64(copies)}

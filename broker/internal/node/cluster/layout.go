@@ -10,12 +10,6 @@ import (
 )
 
 const (
-	// defaultGroups is a cluster's default number of queue groups, chosen with bench/compare-groups.
-	// With 100 busy queues, three groups have 1.5 times the throughput of one group, and six groups are
-	// no faster than three. With one queue the number of groups does not matter. Each group builds its
-	// own batches and caches its recent entries, so fewer groups are cheaper when few queues are busy.
-	// A standalone broker has one group: more groups would only split its batches.
-	defaultGroups = 3
 	// defaultCopies lets a queue survive the loss of one broker, like RabbitMQ's quorum queues.
 	defaultCopies = 3
 	// MaxGroups is the maximum number of queue groups.
@@ -59,7 +53,9 @@ type Layout struct {
 	// replaced is true if the raft id is a replacement id. The id's bits alone don't prove that,
 	// because the id of a broker that was created standalone can have the same bits.
 	replaced bool
-	at       atomic.Pointer[view]
+	// hasGroupsFlag is true if this broker was started with a number of groups.
+	hasGroupsFlag bool
+	at            atomic.Pointer[view]
 }
 
 // view is an immutable snapshot of the layout.
@@ -74,6 +70,8 @@ type view struct {
 	owners map[uint64]string
 	// placed lists each group's brokers, indexed by group id. The topology comes first.
 	placed [][]string
+	// mostCopies is the highest number of queue groups that are assigned to one broker.
+	mostCopies int
 }
 
 const (
@@ -97,7 +95,7 @@ func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layo
 	if members == nil {
 		members = foundingMembers(c, identity)
 	}
-	m := &Layout{self: c.Self, identity: identity}
+	m := &Layout{self: c.Self, identity: identity, hasGroupsFlag: c.Groups > 0}
 	m.at.Store(newView(m.renamed(members)))
 	m.number = m.at.Load().number[c.Self]
 	if own := members.Member(m.number); own != nil {
@@ -144,6 +142,13 @@ func newView(members *topology.Members) *view {
 			names = append(names, v.byNumber[number]...)
 		}
 		v.placed = append(v.placed, names)
+	}
+	copies := make(map[uint64]int)
+	for _, group := range members.Groups[1:] {
+		for _, number := range group.Brokers {
+			copies[number]++
+			v.mostCopies = max(v.mostCopies, copies[number])
+		}
 	}
 	return v
 }
@@ -200,6 +205,9 @@ func (m *Layout) PresentCopies() int {
 
 // Groups is the number of queue groups.
 func (m *Layout) Groups() int { return len(m.Members().Groups) - 1 }
+
+// MostCopies is the highest number of queue groups that share one broker.
+func (m *Layout) MostCopies() int { return m.at.Load().mostCopies }
 
 // ID is this broker's raft id.
 func (m *Layout) ID() uint64 { return m.id }

@@ -94,8 +94,8 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		// The expected error, and the expected warning about an ignored flag.
 		refusal, ignored string
 	}{
-		{what: "a new directory", config: LayoutConfig{Cluster: five}, logged: -1, groups: defaultGroups, copies: 3},
-		{what: "a new directory, two brokers", config: LayoutConfig{Cluster: []string{"b1", "b2"}}, logged: -1, groups: defaultGroups, copies: 2},
+		{what: "a new directory", config: LayoutConfig{Cluster: five}, logged: -1, groups: 5, copies: 3},
+		{what: "a new directory, two brokers", config: LayoutConfig{Cluster: []string{"b1", "b2"}}, logged: -1, groups: 3, copies: 2},
 		{what: "a new directory, standalone", logged: -1, groups: 1, copies: 1},
 		{what: "explicit groups and copies", config: LayoutConfig{Cluster: five, Groups: 4, Copies: 5}, logged: -1, groups: 4, copies: 5},
 		{what: "stored groups and copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 2\ngroups 6\n", config: LayoutConfig{Cluster: five}, logged: 6, groups: 6, copies: 2},

@@ -90,7 +90,7 @@ func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool
 	if copies != 0 {
 		next.Copies = uint64(copies)
 	}
-	if with := WithGroups(&next, groups, up); with != nil {
+	if with := WithChosenGroups(&next, groups, up); with != nil {
 		return with, nil
 	}
 	if next.Copies == m.Copies {

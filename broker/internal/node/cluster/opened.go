@@ -55,7 +55,10 @@ func WithBackbone(m *topology.Members, address string, copies, groups int) (*top
 	next.Brokers = slices.Clone(m.Brokers)
 	next.Brokers[0].Backbone = address
 	next.Copies = uint64(cmp.Or(copies, max(int(m.Copies), defaultCopies)))
-	if more := WithGroups(&next, cmp.Or(groups, max(have, defaultGroups)), func(uint64) bool { return true }); more != nil {
+	if groups > 0 {
+		next.GroupsBy = topology.ByOperator
+	}
+	if more := WithGroups(&next, cmp.Or(groups, max(have, leastGroups)), func(uint64) bool { return true }); more != nil {
 		return more, nil
 	}
 	return next.NextVersion(), nil

@@ -110,8 +110,12 @@ func sharesOf(m *topology.Members) (all []*share) {
 //   - One broker has at least two more copies than another broker, or is the preferred leader of at
 //     least two more groups.
 //
-// Only one group changes at a time. A step is reversed if it is no longer wanted: see shouldReverse.
+// Only one group's copies move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
+// Missing groups are added first, even during a step, because each empty copy on a new broker saves a move.
 func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
+	if next := withDefaultGroups(m, up); next != nil {
+		return next
+	}
 	rebalancing := false
 	for g, p := range m.Groups {
 		if len(p.Before) == 0 {
@@ -145,7 +149,10 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	if next := withCopiesSpread(m, active, up); next != nil {
 		return next
 	}
-	return withLeadersSpread(m, active)
+	if next := withLeadersSpread(m, active); next != nil {
+		return next
+	}
+	return withLeadersPassedOn(m, active)
 }
 
 // withCopiesSpread moves one copy from the broker with the most copies to the reachable broker with the
@@ -353,9 +360,62 @@ func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 			continue
 		}
 		next := m.NextVersion()
-		order := slices.DeleteFunc(slices.Clone(brokers), func(number uint64) bool { return number == least })
-		next.Groups[g].Brokers = slices.Insert(order, 0, least)
+		prefer(&next.Groups[g], least)
 		return next
 	}
 	return nil
+}
+
+// prefer makes one of a group's brokers its preferred leader.
+func prefer(p *topology.Placement, number uint64) {
+	p.Brokers = slices.Insert(withoutBroker(p.Brokers, number), 0, number)
+}
+
+// withLeadersPassedOn evens out the leadership of two brokers that share no suitable group. The busier one
+// passes a group to a third broker, which passes on one of its own, and so on. Without that, one broker could
+// lead two groups while another leads none. It returns the new member list, or nil if no such chain exists.
+func withLeadersPassedOn(m *topology.Members, active []*share) *topology.Members {
+	fewest := slices.MinFunc(active, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) }).leads
+	for _, from := range active {
+		if from.leads <= fewest+1 {
+			continue
+		}
+		to, takes := leaderChain(m, active, from)
+		if to == 0 {
+			continue
+		}
+		next := m.NextVersion()
+		for to != from.number {
+			g := takes[to]
+			prefer(&next.Groups[g], to)
+			to = m.Groups[g].Brokers[0]
+		}
+		return next
+	}
+	return nil
+}
+
+// leaderChain searches breadth first for a broker that leads at least two groups fewer than the given one. It
+// returns that broker's number, or 0, and the group that each broker on the way would take over.
+func leaderChain(m *topology.Members, active []*share, from *share) (end uint64, takes map[uint64]int) {
+	takes = make(map[uint64]int)
+	for reached := []*share{from}; len(reached) > 0; reached = reached[1:] {
+		giver := reached[0]
+		if giver.leads+1 < from.leads {
+			return giver.number, takes
+		}
+		for g := 1; g < len(m.Groups); g++ {
+			p := &m.Groups[g]
+			if p.Fixed || p.Brokers[0] != giver.number {
+				continue
+			}
+			for _, s := range active {
+				if s != from && slices.Contains(p.Brokers, s.number) && takes[s.number] == 0 {
+					takes[s.number] = g
+					reached = append(reached, s)
+				}
+			}
+		}
+	}
+	return 0, nil
 }

@@ -108,17 +108,24 @@ func (m *Member) Follow() {
 	}
 }
 
-// AddGroups adds queue groups to the cluster until it has at least n, or the broker stops.
-func (m *Member) AddGroups(n int) {
-	for n > m.Layout.Groups() {
+// ChooseGroups applies an operator's number of queue groups, unless n is 0. It adds groups until the cluster has
+// at least n, and records the choice once the format level allows that. It retries until the broker stops.
+func (m *Member) ChooseGroups(n int) {
+	for n > 0 {
+		canRecord := m.Metadata.FormatLevel() >= topology.GroupsByLevel
 		err := m.change(m.Life.Context(), func(members *topology.Members) (*topology.Members, error) {
+			if canRecord {
+				return cluster.WithChosenGroups(members, n, m.Cluster.Reaches), nil
+			}
 			return cluster.WithGroups(members, n, m.Cluster.Reaches), nil
 		})
 		if err != nil {
-			m.Logger.Debug("can't add queue groups yet; retrying", "groups", n, "err", err)
-			if base.Sleep(m.Life.Context(), time.Second) != nil {
-				return
-			}
+			m.Logger.Debug("can't set the number of queue groups yet; retrying", "groups", n, "err", err)
+		} else if canRecord {
+			return
+		}
+		if base.Sleep(m.Life.Context(), time.Second) != nil {
+			return
 		}
 	}
 }

@@ -28,7 +28,7 @@ type assigned struct {
 // in-memory group. For other queues, the queue's leader locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
-//   - no locator: like "client-local", unless that group has many more queues than the emptiest group
+//   - no locator: like "client-local", unless that group has too many more queues than the emptiest group
 //
 // The rule without a locator is a compromise. If the clients and the leader are on one broker, a
 // message crosses the network half as often. But if an application declares all its queues over a

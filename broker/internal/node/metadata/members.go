@@ -43,6 +43,9 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 		if err != nil || next == nil {
 			return err
 		}
+		if m.FormatLevel() < topology.GroupsByLevel {
+			next.GroupsBy = "" // Brokers of 0.4.0 would drop the field, and the replicas would differ.
+		}
 		results, err := m.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
 		if err != nil {
 			return err
@@ -106,6 +109,9 @@ func (r *replica) alignMembers() {
 	}
 	known := r.mu.state.Members()
 	next := r.store.Layout.Align(known, raft, told)
+	if next != nil && r.mu.state.FormatLevel() >= topology.GroupsByLevel {
+		next.GroupsBy = r.store.Layout.GroupsChooser(known, next)
+	}
 	if next == nil && !r.store.Cluster.Alone() && !cluster.HasRemovedMember(known, raft) {
 		next = cluster.Rebalance(known, r.store.Cluster.Reaches, r.store.Cluster.Lost)
 	}

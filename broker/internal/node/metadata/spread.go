@@ -21,8 +21,8 @@ const (
 	maxSpread = 32
 )
 
-// Spread evens out the groups' queue counts after an operator has added groups, while this broker leads the
-// topology. At other times it moves nothing, however uneven the groups become.
+// Spread evens out the groups' queue counts after an operator has added groups or asked for it, while this broker
+// leads the topology. At other times it moves nothing, however uneven the groups become.
 func (m *Store) Spread() {
 	pause := spreadInterval
 	for base.Sleep(m.Context, pause) == nil {
@@ -68,32 +68,91 @@ func (m *Store) endSpreading(ctx context.Context, known *topology.Members) error
 	return err
 }
 
-// toSpread chooses queues of one group for the emptiest of the given number of groups, and returns them with
-// that group. The fullest group that has movable queues gives them. The destination is 0 if no move would make
-// the groups more even. The list is empty while all candidates are still being relocated.
+// QueuesToSpread returns how many queues must change groups to make the groups even. Unless they are being
+// spread, it returns 0 if that would gain little, or is not safe yet. It takes O(queues) time for uneven groups.
+func (m *Store) QueuesToSpread(members *topology.Members) (n int) {
+	if m.FormatLevel() < topology.HoldEpochLevel {
+		return 0
+	}
+	m.View(func(s *topology.State) {
+		counts := queueCounts(s, len(members.Groups)-1)
+		emptiest := slices.Min(counts)
+		matters := func(count int) bool { return members.Spreading || m.Layout.IsUneven(emptiest, count) }
+		if !matters(slices.Max(counts)) {
+			return
+		}
+		moves, fullest := 0, 0
+		for i, surplus := range surpluses(counts, movableQueues(s.UnsortedQueues(), len(counts))) {
+			if surplus > 0 {
+				moves += surplus
+				fullest = max(fullest, counts[i])
+			}
+		}
+		if matters(fullest) {
+			n = moves
+		}
+	})
+	return n
+}
+
+// toSpread chooses queues of the group with the largest surplus, and returns them with the group that lacks the
+// most. The destination is 0 if no move would make the groups more even. The list is empty while all candidates
+// are still being relocated.
 func toSpread(s *topology.State, groups int) (queues []entry.QueueID, to entry.GroupID) {
-	emptiest := entry.GroupID(1)
-	for g := emptiest; int(g) <= groups; g++ {
-		if s.QueuesIn(g) < s.QueuesIn(emptiest) {
-			emptiest = g
-		}
-	}
-	from, surplus := entry.GroupID(0), 1
-	candidates := slices.DeleteFunc(s.AllQueues(), staysInItsGroup)
-	for _, q := range candidates {
-		if more := s.QueuesIn(q.Group) - s.QueuesIn(emptiest); more > surplus {
-			from, surplus = q.Group, more
-		}
-	}
-	if from == 0 {
+	movable := movableQueues(s.AllQueues(), groups)
+	surplus := surpluses(queueCounts(s, groups), movable)
+	most, least := slices.Max(surplus), slices.Min(surplus)
+	if most == 0 {
 		return nil, 0
 	}
-	for _, q := range candidates {
-		if q.Group == from && q.Home().IsSettled() && len(queues) < min(surplus/2, maxSpread) {
+	for _, q := range movable[slices.Index(surplus, most)] {
+		if q.Home().IsSettled() && len(queues) < min(most, -least, maxSpread) {
 			queues = append(queues, q.ID)
 		}
 	}
-	return queues, emptiest
+	return queues, entry.GroupID(slices.Index(surplus, least) + 1)
+}
+
+// queueCounts returns the number of queues in each group. Index 0 is group 1.
+func queueCounts(s *topology.State, groups int) []int {
+	counts := make([]int, groups)
+	for i := range counts {
+		counts[i] = s.QueuesIn(entry.GroupID(i + 1))
+	}
+	return counts
+}
+
+// movableQueues returns the queues that spreading may move, by group. Index 0 is group 1.
+func movableQueues(all []*topology.Queue, groups int) [][]*topology.Queue {
+	movable := make([][]*topology.Queue, groups)
+	for _, q := range all {
+		if !staysInItsGroup(q) && int(q.Group) <= groups { // The caller's member list may lack the newest group.
+			movable[q.Group-1] = append(movable[q.Group-1], q)
+		}
+	}
+	return movable
+}
+
+// surpluses returns how many queues each group must give away to make the groups even. The number is negative
+// for a group that gets queues. Planning to the end keeps a queue from moving twice. O(moves · groups).
+func surpluses(counts []int, movable [][]*topology.Queue) []int {
+	surplus, then := make([]int, len(counts)), slices.Clone(counts)
+	for {
+		to := slices.Index(then, slices.Min(then))
+		from := to
+		for i := range then {
+			if then[i] > then[from] && surplus[i] < len(movable[i]) {
+				from = i
+			}
+		}
+		if then[from] <= then[to]+1 {
+			return surplus
+		}
+		then[from]--
+		then[to]++
+		surplus[from]++
+		surplus[to]--
+	}
 }
 
 // staysInItsGroup reports whether spreading leaves a queue alone. A queue that is ordered by key delivers nothing

@@ -1,0 +1,64 @@
+package apicommands
+
+import (
+	"fmt"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+func spreadQueues(c *cli.Context) error {
+	if _, err := cmdline.Positional(c); err != nil {
+		return err
+	}
+	o := clusterChange{
+		path: "spread", body: struct{}{}, what: "the queues are being spread",
+		left: func(v *apitypes.Cluster) (string, error) { return spreadingLeft(v), nil },
+	}
+	v, err := o.do(c)
+	if err != nil {
+		return exit.IfNotFound(err, "upgrade all brokers first", "the broker's release can't spread queues on command")
+	}
+	groups := queueGroups(v)
+	return ui.Report(c, apitypes.ClusterSettings{Groups: groups}, "the queues that can move are spread over %s", ui.Plural(groups, "group"))
+}
+
+// queueGroups returns the number of queue groups. It goes by their ids, because a broker omits a busy group.
+func queueGroups(v *apitypes.Cluster) (groups int) {
+	for i := range v.Groups {
+		groups = max(groups, int(v.Groups[i].ID))
+	}
+	return groups
+}
+
+// spreadingLeft describes the queues that the cluster has yet to spread, or returns "".
+func spreadingLeft(v *apitypes.Cluster) string {
+	if !v.Spreading || v.QueuesToSpread == 0 {
+		return ""
+	}
+	return ui.Plural(v.QueuesToSpread, "queue") + " left to spread"
+}
+
+// smallCluster is the size up to which each broker has a copy of every group, by default.
+const smallCluster = 3
+
+// capacityAdvice names the command that would put more brokers to work, or returns "".
+func capacityAdvice(v *apitypes.Cluster) string {
+	if v.Spreading || v.FormatLevel < topology.HoldEpochLevel || isChanging(v) {
+		return ""
+	}
+	groups := queueGroups(v)
+	working := len(brokersWhere(v, func(b *apitypes.Broker) bool { return b.State == "active" && b.Running }))
+	switch {
+	case v.QueuesToSpread > 0:
+		return fmt.Sprintf("the groups are uneven; to move %s to emptier ones: mirrormq move queues", ui.Plural(v.QueuesToSpread, "queue"))
+	case working > max(groups, smallCluster) && v.GroupsBy != string(topology.ByCluster):
+		return fmt.Sprintf("only %d of %d brokers can lead queues; to use all: mirrormq set groups %[2]d", groups, working)
+	}
+	return ""
+}
