@@ -244,7 +244,8 @@ func TestResize(t *testing.T) {
 		changes        bool
 		refusal        string
 	}{
-		{2, 3, false, ""},
+		{2, 0, false, ""},
+		{2, 3, true, ""}, // The choice of the number of groups is recorded.
 		{0, 0, false, ""},
 		{3, 0, true, ""},
 		{0, 5, true, ""},
