@@ -157,5 +157,5 @@ func (c *Client) TakeBody(ref entry.Ref) ([]byte, bool) {
 func (c *Client) HasBody(ref entry.Ref) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.inlineBodies.bodies[ref] != nil
+	return c.mu.inlineBodies.bodies[ref].from != nil
 }

@@ -29,7 +29,7 @@ type UpcomingBodies interface {
 // inlineBodies holds the bodies that came with deliveries and are not written yet. The bodies from
 // one Message share its memory, so they are dropped together, oldest Message first.
 type inlineBodies struct {
-	bodies   map[entry.Ref]*inlineBody
+	bodies   map[entry.Ref]inlineBody
 	messages []*inlineMessage
 	bytes    int
 }
@@ -50,20 +50,21 @@ type inlineMessage struct {
 
 // put keeps the bodies of a message.
 func (b *inlineBodies) put(m *Message) {
-	from := &inlineMessage{}
+	from := &inlineMessage{refs: make([]entry.Ref, 0, len(m.Bodies))}
 	for i, body := range m.Bodies {
 		if len(body) == 0 {
 			continue
 		}
 		ref := m.Deliveries[i].Ref
-		if known := b.bodies[ref]; known != nil {
+		if known, ok := b.bodies[ref]; ok {
 			known.deliveries++
+			b.bodies[ref] = known
 			continue
 		}
 		if b.bodies == nil {
-			b.bodies = make(map[entry.Ref]*inlineBody)
+			b.bodies = make(map[entry.Ref]inlineBody)
 		}
-		b.bodies[ref] = &inlineBody{from, body, 1}
+		b.bodies[ref] = inlineBody{from, body, 1}
 		from.refs = append(from.refs, ref)
 		from.bytes += len(body) + inlineOverhead
 		from.kept++
@@ -84,16 +85,21 @@ func (b *inlineBodies) put(m *Message) {
 
 // take returns a body. It succeeds once for each delivery that carried the body.
 func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
-	known := b.bodies[ref]
-	if known == nil {
+	known, ok := b.bodies[ref]
+	if !ok {
 		return nil, false
 	}
-	if known.deliveries--; known.deliveries == 0 {
-		delete(b.bodies, ref)
-		if known.from.kept--; known.from.kept == 0 {
-			b.drop(known.from)
-			b.trim()
-		}
+	known.deliveries--
+	if known.deliveries > 0 {
+		b.bodies[ref] = known
+		return known.body, true
+	}
+	delete(b.bodies, ref)
+	known.from.kept--
+	if known.from.kept == 0 {
+		known.from.refs = nil
+		b.drop(known.from)
+		b.trim()
 	}
 	return known.body, true
 }
@@ -101,7 +107,7 @@ func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
 // drop forgets the remaining bodies of m.
 func (b *inlineBodies) drop(m *inlineMessage) {
 	for _, ref := range m.refs {
-		if known := b.bodies[ref]; known != nil && known.from == m {
+		if b.bodies[ref].from == m {
 			delete(b.bodies, ref)
 		}
 	}

@@ -242,10 +242,14 @@ func ParseMessage(b []byte) (*Message, error) {
 	for range r.Count(4) {
 		m.Results = append(m.Results, Result{Seq: r.Uvarint(), Index: r.Uvarint(), failed: r.Text(), ops: r.Bytes()})
 	}
-	for range r.Count(9) {
+	deliveries := r.Count(9)
+	m.Deliveries = slices.Grow(m.Deliveries, deliveries)
+	for range deliveries {
 		m.Deliveries = append(m.Deliveries, readDelivery(&r))
 	}
-	for range r.Count(1) {
+	bodies := r.Count(1)
+	m.Bodies = slices.Grow(m.Bodies, bodies)
+	for range bodies {
 		m.Bodies = append(m.Bodies, r.Bytes())
 	}
 	if r.Failed() || r.Len() > 0 || len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries) {
