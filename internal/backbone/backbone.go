@@ -33,6 +33,7 @@ type Backbone struct {
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
 	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since b.began
 	left     [maxBrokers]atomic.Bool   // by broker number: see HasLeft
+	quiet    atomic.Uint64             // bit n is set while this broker and broker n are a quiet pair
 	began    time.Time
 	// lostRoutes carries the numbers of the brokers whose routes were lost, for watchRoutes.
 	lostRoutes chan uint8
@@ -211,10 +212,14 @@ func (b *Backbone) Writable(c Class, to string, size int) bool {
 
 // Heard returns when a peer last sent any frame. If the peer has sent none yet, Heard returns when the
 // peer came up. If the peer is down, the result is zero. A live peer is heard at least every 100 ms.
+// A quiet peer counts as heard now, because its watchers have sent no alert.
 func (b *Backbone) Heard(from string) time.Time {
 	n, ok := b.other(from)
 	if !ok || b.epochs[n].Load() == 0 {
 		return time.Time{}
+	}
+	if b.isQuiet(n) {
+		return time.Now()
 	}
 	return b.began.Add(time.Duration(b.heard[n].Load()))
 }

@@ -94,6 +94,11 @@ type Config struct {
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.
 	Beat func() []byte
+	// Watched returns the peers whose hellos this broker needs ten times a second. With the others it may
+	// form quiet pairs (see quiet.go). The watching pairs must connect all brokers, and must include
+	// those of release 0.4.0. The membership goroutine calls Watched at each tick. Default: not enabled.
+	// External NATS has no quiet pairs, because only a hello reveals a killed broker there.
+	Watched func() (names []string, enabled bool)
 	// Silence is how long a peer may send nothing before it counts as down. On a busy machine it is
 	// three times as long, and the timeouts of routes and links are multiples of it. Default 1 s.
 	Silence time.Duration
@@ -130,6 +135,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Detours == nil || c.NATS != "" {
 		c.Detours = func() bool { return false }
+	}
+	if c.Watched == nil || c.NATS != "" {
+		c.Watched = func() ([]string, bool) { return nil, false }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -112,7 +112,7 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 		c.b.noteHeard(h.sender)
 	}
 	switch h.kind {
-	case kindHello, kindLeave, kindLeft:
+	case kindHello, kindLeave, kindLeft, kindAlert:
 		c.receiveMember(h, rest, via)
 	case kindBeat:
 		hello, datagram, err := parseBeat(rest)
@@ -148,8 +148,10 @@ func (c *conn) receiveMember(h head, rest []byte, via uint8) {
 		c.b.malformed(c.class, h.sender)
 		return
 	}
-	e := event{peer: h.sender, epoch: h.epoch, incarnation: v.incarnation, heard: v.heard, pair: v.pair, direct: v.direct, via: via}
+	e := event{peer: h.sender, epoch: h.epoch, incarnation: v.incarnation, heard: v.heard, pair: v.pair, direct: v.direct, quiet: v.quiet, via: via}
 	switch h.kind {
+	case kindAlert:
+		e.kind = eventAlert
 	case kindLeave:
 		e.kind = eventLeave
 	case kindLeft:

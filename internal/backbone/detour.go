@@ -75,6 +75,9 @@ func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	}
 }
 
+// presume sets the time until which the direct route counts as working, for a peer that owes no hello.
+func (w *peerPath) presume(until time.Time) { w.heard, w.mutual = until, until }
+
 // pause adjusts the recorded times after this process was paused, so that the paused time does not
 // count. A pause must neither make a working route look cut, nor make a cut route look healthy.
 func (w *peerPath) pause(now time.Time, late time.Duration) {
@@ -151,6 +154,9 @@ func (m *membership) choosePaths(now time.Time, late time.Duration) {
 	for _, n := range m.b.roster().others {
 		w := m.path(n)
 		w.pause(now, late)
+		if m.b.isQuiet(n) {
+			w.presume(now)
+		}
 		if !allowed {
 			w.mutual = now
 		}

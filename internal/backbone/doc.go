@@ -90,8 +90,9 @@
 // size in bytes.
 //
 //	any       kind 1 | sender 1 | epoch 8 | …
-//	hello     … | incarnation 8 | heard 8 | direct 1 | hash of names 8
+//	hello     … | incarnation 8 | heard 8 | flags 1 | hash of names 8
 //	leave     …
+//	alert     …
 //	left      … | your epoch 8
 //	datagram  … | payload
 //	data      … | total 4 | offset 4 | n 1 | n × (recipient 1 | generation 4 | number 8) | payload
@@ -104,11 +105,16 @@
 //
 // The field "sender" is a broker's number, and "epoch" is a random number that the sender chose at
 // startup. The field "heard" is the epoch that the sender has heard from the recipient, or 0. The
-// field "direct" is 1 if the sender hears the recipient without a detour, and otherwise 0. Hellos
-// between founders omit the hash, and also omit "direct" if that field is 0.
+// flag 1 says that the sender hears the recipient without a detour, and the flag 2 that it offers to be
+// quiet. Hellos between founders omit the hash, and also omit the flags if none is set.
 //
 // A peer is up when its hello echoes the local broker's epoch, which proves that both directions work.
 // However, a peer counts as down while one of its links stays closed.
+//
+// # Quiet pairs
+//
+// In a large cluster, most pairs of brokers exchange hellos only every two seconds. At the first sign
+// of a failure, an alert makes all pairs return to ten hellos a second (quiet.go).
 //
 // # Detours
 //

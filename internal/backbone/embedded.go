@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -97,6 +98,18 @@ func (e *embedded) redial(name string) error {
 func (e *embedded) setRoutes(routes []*url.URL) error {
 	next := *e.options
 	next.Routes = routes
+	e.options = &next
+	return e.ReloadOptions(&next)
+}
+
+// updatePings adapts the server's pings to the number of peers.
+func (e *embedded) updatePings(peers int, grace time.Duration) error {
+	every, unanswered := routePings(peers, grace)
+	if every == e.options.Cluster.PingInterval {
+		return nil
+	}
+	next := *e.options
+	next.Cluster.PingInterval, next.Cluster.MaxPingsOut = every, unanswered
 	e.options = &next
 	return e.ReloadOptions(&next)
 }

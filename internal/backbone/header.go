@@ -20,6 +20,13 @@ const (
 	kindGap
 	kindDetour
 	kindBeat
+	kindAlert
+)
+
+// The flags of a hello.
+const (
+	flagDirect = 1 << iota
+	flagQuiet
 )
 
 const (
@@ -52,6 +59,7 @@ type target struct {
 type control struct {
 	incarnation, heard uint64 // hello
 	direct             bool   // hello: the sender receives the recipient's frames without a detour; not sent before format level 1
+	quiet              bool   // hello: the sender offers to be quiet; not sent before format level 5
 	pair               uint64 // hello: a hash of both brokers' names (see pairOf); not sent between the cluster's founders
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
@@ -79,7 +87,7 @@ func parseHead(b []byte) (h head, rest []byte, err error) {
 		return head{}, nil, errFrame
 	}
 	h = head{kind: kind(b[0]), sender: b[1], epoch: binary.LittleEndian.Uint64(b[2:])}
-	if h.kind < kindHello || h.kind > kindBeat || h.sender >= maxBrokers || h.epoch == 0 {
+	if h.kind < kindHello || h.kind > kindAlert || h.sender >= maxBrokers || h.epoch == 0 {
 		return head{}, nil, errFrame
 	}
 	return h, b[headSize:], nil
@@ -92,18 +100,14 @@ func appendControl(dst []byte, h head, c control) []byte {
 	switch h.kind {
 	case kindHello:
 		dst = le.AppendUint64(le.AppendUint64(dst, c.incarnation), c.heard)
-		switch {
+		switch flags := c.helloFlags(); {
 		case c.pair != 0:
-			direct := byte(0)
-			if c.direct {
-				direct = 1
-			}
-			dst = le.AppendUint64(append(dst, direct), c.pair)
-		case c.direct:
-			dst = append(dst, 1)
+			dst = le.AppendUint64(append(dst, flags), c.pair)
+		case flags != 0:
+			dst = append(dst, flags)
 		}
 		return dst
-	case kindLeave:
+	case kindLeave, kindAlert:
 		return dst
 	}
 	dst = le.AppendUint64(dst, c.yours)
@@ -118,6 +122,16 @@ func appendControl(dst []byte, h head, c control) []byte {
 		dst = le.AppendUint64(le.AppendUint64(dst, c.received), uint64(c.consumed))
 	}
 	return dst
+}
+
+func (c control) helloFlags() (flags byte) {
+	if c.direct {
+		flags |= flagDirect
+	}
+	if c.quiet {
+		flags |= flagQuiet
+	}
+	return flags
 }
 
 // appendBeat combines a hello frame and a datagram's payload into one beat frame.
@@ -139,7 +153,7 @@ func parseBeat(b []byte) (hello, datagram []byte, err error) {
 // controlSizes is the size of a control frame without its head, by kind.
 var controlSizes = [...]int{
 	kindHello: 16, kindLeave: 0, kindLeft: 8, kindDatagram: -1, kindData: -1,
-	kindOpen: 12, kindProbe: 20, kindAck: 28, kindGap: 12, kindDetour: -1, kindBeat: -1,
+	kindOpen: 12, kindProbe: 20, kindAck: 28, kindGap: 12, kindDetour: -1, kindBeat: -1, kindAlert: 0,
 }
 
 // parseControl decodes the bytes after the head of a control frame.
@@ -157,7 +171,7 @@ func parseControl(k kind, b []byte) (control, error) {
 	case kindHello:
 		c.incarnation, c.heard = le.Uint64(b), le.Uint64(b[8:])
 		return c, nil
-	case kindLeave:
+	case kindLeave, kindAlert:
 		return c, nil
 	}
 	c.yours = le.Uint64(b)
@@ -177,15 +191,16 @@ func parseControl(k kind, b []byte) (control, error) {
 // parseLongHello decodes a hello that has optional fields.
 func parseLongHello(b []byte) (control, error) {
 	const size, long = 16 + 1, 16 + 1 + 8
-	if len(b) != size && len(b) != long || b[size-1] > 1 {
+	if len(b) != size && len(b) != long || b[size-1] > flagDirect|flagQuiet {
 		return control{}, errFrame
 	}
 	le := binary.LittleEndian
-	c := control{incarnation: le.Uint64(b), heard: le.Uint64(b[8:]), direct: b[size-1] == 1}
+	flags := b[size-1]
+	c := control{incarnation: le.Uint64(b), heard: le.Uint64(b[8:]), direct: flags&flagDirect != 0, quiet: flags&flagQuiet != 0}
 	if len(b) == long {
 		c.pair = le.Uint64(b[size:])
 	}
-	if c.pair == 0 && (len(b) == long || !c.direct) {
+	if c.pair == 0 && (len(b) == long || flags == 0) {
 		return control{}, errFrame // Only the shortest encoding is valid.
 	}
 	return c, nil

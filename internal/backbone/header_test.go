@@ -9,7 +9,7 @@ import (
 
 func TestFramesReadBackAsWritten(t *testing.T) {
 	v := control{incarnation: 1, heard: 2, yours: 3, generation: 4, number: 5, received: 6, consumed: -7}
-	for k := kindHello; k <= kindGap; k++ {
+	for k := kindHello; k <= kindAlert; k++ {
 		if controlSizes[k] < 0 {
 			continue
 		}
@@ -28,7 +28,7 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 		}
 	}
 
-	for _, c := range []control{{heard: 1, pair: 2}, {heard: 1, pair: 2, direct: true}, {heard: 1, direct: true}} {
+	for _, c := range []control{{heard: 1, pair: 2}, {heard: 1, pair: 2, direct: true}, {heard: 1, direct: true}, {quiet: true}, {pair: 2, direct: true, quiet: true}} {
 		b := appendControl(nil, head{kind: kindHello}, c)
 		if got, err := parseControl(kindHello, b[headSize:]); err != nil || got != c {
 			t.Errorf("the hello %+v decodes as %+v, %v; want it unchanged", c, got, err)

@@ -27,6 +27,7 @@ type event struct {
 	heard       uint64
 	pair        uint64 // see pairOf
 	direct      bool   // the peer receives this broker's hellos directly, not through a relay
+	quiet       bool   // the peer offers to be quiet
 	via         uint8  // the broker that relayed the hello, or noDetour
 }
 
@@ -39,6 +40,7 @@ const (
 	eventUnreachable
 	eventRouteLost
 	eventPeerAdded // there is a new peer
+	eventAlert     // a broker has found a peer overdue
 )
 
 // membership tracks which peers are up. Its goroutine owns the peers' state, and calls
@@ -57,6 +59,7 @@ type membership struct {
 	leaveUnacked map[uint8]bool // peers that have not acked this broker's planned stop
 	helloSlot    int64          // the time slot (of length helloEvery) in which all peers were last sent a hello
 	hellos       int            // number of rounds of hellos so far
+	quiet        quietPairs
 }
 
 func newMembership(b *Backbone) *membership {
@@ -155,6 +158,7 @@ func (m *membership) handle(e event, now time.Time) {
 		if e.via != noDetour && !r.has(e.via) {
 			return // A removed broker may still forward hellos, but it must not become the relay.
 		}
+		m.receiveOffer(e, now)
 		m.path(e.peer).hello(now, e.via, e.direct)
 		if e.via != noDetour {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
@@ -180,6 +184,9 @@ func (m *membership) handle(e event, now time.Time) {
 		}
 		m.apply(e.peer, c, "its route is lost")
 		m.leaveAcked(e.peer)
+	case eventAlert:
+		m.quiet.alertUntil = now.Add(alertFor)
+		m.updateQuiet(now, 0)
 	case eventLeft:
 		m.leaveAcked(e.peer)
 	}
@@ -189,6 +196,7 @@ func (m *membership) handle(e event, now time.Time) {
 func (m *membership) apply(n uint8, c change, why string) {
 	p, name := &m.peers[n], m.b.name(n)
 	if c.down {
+		m.quiet.unwatched &^= 1 << n // The peer may come back with a release that knows no offers.
 		m.b.heardBy[n].Store(0)
 		wasUp := m.b.epochs[n].Swap(0) != 0
 		m.b.dead[n].Store(0)
@@ -223,29 +231,38 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	others := m.b.roster().others
 	for _, n := range others {
 		p := &m.peers[n]
-		m.apply(n, p.tick(now, late, m.b.config.Silence), "it is silent")
+		m.apply(n, p.tick(now, late, m.b.allowedSilence(n, m.b.config.Silence)), "it is silent")
 	}
 	m.choosePaths(now, late)
 	if slot := now.UnixNano() / int64(helloEvery); slot != m.helloSlot || late > 0 { // Send hellos on the first tick of each time slot.
+		skipped := m.b.quiet.Load()
+		if slot/quietSlots != m.helloSlot/quietSlots {
+			skipped = 0
+		}
 		m.helloSlot = slot
 		m.hellos++
-		m.beatAll()
+		m.beatAll(skipped)
 		m.leaveAll()
 	}
 	interval = idleTick
 	if len(others) == 0 {
 		interval = aloneTick
 	}
+	var opening, overdue uint64
 	for _, c := range m.b.conns {
-		if busy := c.out.tick(now, late); c.in.tick() || busy {
+		awaited := c.out.tick(now, late)
+		if c.in.tick() || awaited.opening|awaited.unacked != 0 {
 			interval = tickEvery
 		}
+		opening |= awaited.opening
+		overdue |= awaited.overdue
 	}
 	for _, n := range others {
-		if m.peers[n].up {
+		if m.peers[n].up && (hasBit(opening, n) || m.b.epochs[n].Load() == 0) {
 			m.checkLinks(n, now)
 		}
 	}
+	m.tickQuiet(now, overdue)
 	return interval
 }
 
@@ -286,11 +303,13 @@ func (m *membership) helloAll() {
 	}
 }
 
-// beatAll is like helloAll but attaches the payload from Config.Beat.
-func (m *membership) beatAll() {
+// beatAll is like helloAll but attaches the payload from Config.Beat. It leaves out a set of peers.
+func (m *membership) beatAll(skipped uint64) {
 	beat := m.b.config.Beat()
 	for _, n := range m.b.roster().others {
-		m.hello(n, beat)
+		if !hasBit(skipped, n) {
+			m.hello(n, beat)
+		}
 	}
 }
 
@@ -300,11 +319,14 @@ func (m *membership) hello(n uint8, beat []byte) {
 	if m.leaving != nil {
 		return
 	}
-	w := m.path(n)
+	w, now := m.path(n), time.Now()
+	offers := hasBit(m.quiet.offers(now), n)
+	m.quiet.sent = withBit(m.quiet.sent, n, offers)
 	hello := appendControl(nil, m.b.head(kindHello), control{
 		incarnation: m.b.config.Incarnation, heard: m.peers[n].heardEpoch(),
 		pair:   m.b.roster().pairs[n],
-		direct: m.b.config.Detours() && time.Since(w.heard) <= detourAfter,
+		direct: m.b.config.Detours() && now.Sub(w.heard) <= detourAfter,
+		quiet:  offers,
 	})
 	frame := hello
 	if len(beat) > 0 && m.b.epochs[n].Load() != 0 {

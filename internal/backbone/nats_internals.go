@@ -172,6 +172,9 @@ func (b *Backbone) watchRoutes() {
 		if err := b.embedded().updateRoutes(b.config.Name, b.roster()); err != nil {
 			b.config.Logger.Error("the NATS server keeps dialing an address that a broker no longer uses", "err", err)
 		}
+		if err := b.embedded().updatePings(len(b.roster().others), b.config.routeGrace()); err != nil {
+			b.config.Logger.Warn("the NATS server keeps its former interval of pings", "err", err)
+		}
 		if len(found) == 0 {
 			ticker.Next(b.checkInterval())
 		} else {

@@ -338,23 +338,35 @@ const (
 	lostFactor = 2
 )
 
+// awaitedAcks holds the sets of peers from which one class awaits an ack. They have bit n for broker n.
+type awaitedAcks struct {
+	opening uint64 // for an "open" frame
+	unacked uint64 // for data
+	overdue uint64 // for data, since more than overdueAfter
+}
+
 // tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
 // ends a link's generation if the probes go unanswered for too long. The argument "late" is how long
 // this process was paused since the last tick, if at all; that time does not count toward timeouts.
-// tick reports whether an ack is outstanding.
-func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
+func (o *outgoing) tick(now time.Time, late time.Duration) (awaited awaitedAcks) {
 	var lost []uint8
 	lostAfter := lostFactor * o.b.config.Silence
 	o.mu.Lock()
 	for _, n := range o.b.roster().others {
 		l := &o.mu.links[n]
-		l.progress, l.heard, l.closed = l.progress.Add(late), l.heard.Add(late), l.closed.Add(late)
+		if late > 0 {
+			l.progress, l.heard, l.closed = l.progress.Add(late), l.heard.Add(late), l.closed.Add(late)
+		}
 		unacked := l.sent > l.received
-		busy = busy || unacked || l.state == linkOpening
+		awaited.unacked = withBit(awaited.unacked, n, unacked)
+		awaited.overdue = withBit(awaited.overdue, n, unacked && now.Sub(l.progress) > overdueAfter)
 		switch {
 		case l.state == linkOpening:
+			awaited.opening |= 1 << n
 			o.sendOpen(n, l)
 		case l.state != linkOpen:
+		case !unacked && l.cost <= l.consumed && o.b.isQuiet(n):
+			l.heard = now // A dead link shows at its next use, or when the server's pings close its route.
 		case unacked && now.Sub(l.progress) > lostAfter, now.Sub(l.heard) > idleAfter+lostAfter:
 			lost = append(lost, n)
 		case unacked && now.Sub(l.progress) > probeAfter,
@@ -367,7 +379,7 @@ func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	for _, n := range lost {
 		o.lost(n, 0, "nothing was acked")
 	}
-	return busy
+	return awaited
 }
 
 // closedFor returns how long a link has been trying to open, and whether it is still trying.

@@ -21,8 +21,24 @@ import (
 // derived from the cluster's secret.
 const routeUser = "mirrormq"
 
-// routePingEvery is the interval of the server's pings, which reveal a route that a partition has left hanging.
-const routePingEvery = 1500 * time.Millisecond
+// The server's pings reveal a route that a partition has left hanging. Their interval is pingEveryPerPeer
+// for each peer, so that their cost does not grow with the cluster, but at least routePingEvery. Only
+// the return of a peer can wait for pings: hellos reveal its loss.
+const (
+	routePingEvery   = 1500 * time.Millisecond
+	pingEveryPerPeer = 250 * time.Millisecond
+)
+
+// routePings returns the interval of the pings, and how many may stay unanswered.
+func routePings(peers int, grace time.Duration) (every time.Duration, unanswered int) {
+	every = max(routePingEvery, time.Duration(peers)*pingEveryPerPeer)
+	return every, int((grace + every - 1) / every)
+}
+
+// routeGrace returns how long a route may be silent. A route must outlast the silence that a busy machine
+// is allowed. Otherwise the server closes the routes to a peer that still counts as up, and their redials
+// add to the load.
+func (c Config) routeGrace() time.Duration { return busySilenceFactor * c.Silence }
 
 // startServer starts the embedded server and waits until it listens. The returned
 // options contain the users' passwords.
@@ -74,9 +90,8 @@ func serverOptions(c Config) (*server.Options, error) {
 	if port == 0 {
 		port = server.RANDOM_PORT
 	}
-	// A route must outlast the silence that a busy machine is allowed. Otherwise the server closes the
-	// routes to a peer that still counts as up, and their redials add to the load.
-	grace := busySilenceFactor * c.Silence
+	grace := c.routeGrace()
+	pingEvery, unanswered := routePings(len(c.Peers)-1, grace)
 	options := &server.Options{
 		ServerName: c.Name,
 		// This broker's clients connect in-process, but the listener is still needed: with DontListen
@@ -96,7 +111,7 @@ func serverOptions(c Config) (*server.Options, error) {
 			// Each pair of servers has one pooled connection for the default account, which carries
 			// no traffic. In addition, each class has a connection of its own.
 			PoolSize:     1,
-			PingInterval: routePingEvery, MaxPingsOut: int((grace + routePingEvery - 1) / routePingEvery),
+			PingInterval: pingEvery, MaxPingsOut: unanswered,
 			AuthTimeout:   grace.Seconds(),
 			WriteDeadline: c.Silence, WriteTimeout: server.WriteTimeoutPolicyClose,
 		},

@@ -84,6 +84,7 @@ import (
 //	    turns of the writers of retained messages (retained_turns.go)
 //	    the form of the routing keys of MQTT's topics (topic_keys.go)
 //	    the user in an MQTT will (WillUserLevel)
+//	    offers to be quiet in the backbone's hellos, and its alerts (QuietLevel)
 //	    the login in an MQTT session, and AppendDeleteRetained (DeviceControlLevel)
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
 const FormatLevel = 5
@@ -118,6 +119,9 @@ const HoldEpochLevel = 5
 
 // ChecksumLevel is the format level from which a group keeps the checksums of the links' messages.
 const ChecksumLevel = 5
+
+// QuietLevel is the format level from which two brokers may agree on fewer keepalives.
+const QuietLevel = 5
 
 // RefreshLevel is the format level from which the topology's leader tells its read index.
 const RefreshLevel = 5

@@ -35,6 +35,8 @@ type election struct {
 	// leader and term are the values last reported to the gateway.
 	leader string
 	term   uint64
+	// followed holds the same string as leader, for other goroutines to read.
+	followed atomic.Value
 
 	// voters is the list of voters last passed to the elector. changes is raft's count of membership
 	// changes at that time. proposed is this broker's latest proposed change.
@@ -170,6 +172,7 @@ func (e *election) reportState(now time.Time) {
 	}
 	if leader != e.leader || s.Term != e.term {
 		e.leader, e.term = leader, s.Term
+		e.followed.Store(leader)
 		if leader != "" && s.Role != replicate.Leader {
 			e.gateway.SetLeader(leader, s.Term)
 		}

@@ -230,5 +230,6 @@ func (c *Cluster) backboneConfig() backbone.Config {
 		}
 	}
 	config.Beat = c.quietBeat
+	config.Watched = c.watched
 	return config
 }

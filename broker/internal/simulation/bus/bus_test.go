@@ -46,12 +46,13 @@ func (b *broker) Message(_ backbone.Class, from string, payload []byte) {
 	b.note("message", from, string(payload))
 }
 
-func (b *broker) Datagram(backbone.Class, string, []byte) {}
-func (b *broker) LinkReset(backbone.Class, string)        {}
-func (b *broker) LinkWritable(backbone.Class, string)     {}
-func (b *broker) LinkBroken(c backbone.Class, to string)  { b.note("broken", to, c.String()) }
-func (b *broker) PeerUp(name string, _ uint64)            { b.note("up", name) }
-func (b *broker) PeerDown(name string)                    { b.note("down", name) }
+func (b *broker) Datagram(_ backbone.Class, from string, _ []byte) { b.note("datagram", from) }
+
+func (b *broker) LinkReset(backbone.Class, string)       {}
+func (b *broker) LinkWritable(backbone.Class, string)    {}
+func (b *broker) LinkBroken(c backbone.Class, to string) { b.note("broken", to, c.String()) }
+func (b *broker) PeerUp(name string, _ uint64)           { b.note("up", name) }
+func (b *broker) PeerDown(name string)                   { b.note("down", name) }
 
 // rig is a world with the three founders.
 type rig struct {
@@ -59,18 +60,23 @@ type rig struct {
 	t          *testing.T
 	bus        *Bus
 	detours    bool
+	configure  func(*backbone.Config) // may be nil
 	b1, b2, b3 *broker
 }
 
 func play(t *testing.T, detours bool, test func(*rig)) {
 	world.Run(t, 1, func(w *world.World) {
 		r := &rig{World: w, t: t, bus: New(w), detours: detours}
-		r.b1, r.b2, r.b3 = r.start("b1"), r.start("b2"), r.start("b3")
-		r.awaitLinks(r.b1, "b2", "b3")
-		r.awaitLinks(r.b2, "b1", "b3")
-		r.awaitLinks(r.b3, "b1", "b2")
+		r.startFounders()
 		test(r)
 	})
+}
+
+func (r *rig) startFounders() {
+	r.b1, r.b2, r.b3 = r.start("b1"), r.start("b2"), r.start("b3")
+	r.awaitLinks(r.b1, "b2", "b3")
+	r.awaitLinks(r.b2, "b1", "b3")
+	r.awaitLinks(r.b3, "b1", "b2")
 }
 
 // start starts a founder, or b4 as a broker that has joined.
@@ -87,6 +93,9 @@ func (r *rig) start(name string) *broker {
 	}
 	for _, founder := range founders {
 		config.Peers[founder] = addressOf(founder)
+	}
+	if r.configure != nil {
+		r.configure(&config)
 	}
 	b.Process = r.Start(hostOf(name), func(p *world.Process) {
 		config.Bus = r.bus.For(p)

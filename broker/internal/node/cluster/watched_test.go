@@ -1,0 +1,33 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+func TestABrokerWatchesOnlyItsLeadersOnceAllKnowQuietPairs(t *testing.T) {
+	all := []string{"b1", "b2", "b3", "b4"}
+	b := startNetwork(t, all...)["b1"]
+	expect := func(when string, want ...string) {
+		t.Helper()
+		if got, enabled := b.watched(); !slices.Equal(got, want) || enabled != (want != nil) {
+			t.Errorf("%s: watched() = %v, %v; want %v", when, got, enabled, want)
+		}
+	}
+	e := &election{}
+	b.elections.Put(entry.Topology, e)
+	for _, name := range all {
+		b.peers.announce(name, topology.QuietLevel, 1)
+	}
+	b.formatLevel = topology.QuietLevel - 1
+	expect("during an upgrade")
+	b.formatLevel = topology.QuietLevel
+	expect("without a leader", all...)
+	e.followed.Store("b2")
+	expect("with a leader", "b2")
+	b.peers.announce("b4", topology.QuietLevel-1, 1)
+	expect("beside an older release", all...)
+}
