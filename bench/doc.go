@@ -11,6 +11,7 @@
 // The scenario "everyday" measures the patterns of ordinary programs instead (patterns.go).
 // Three scenarios use MQTT, and compare with mosquitto too (mqtt.go).
 // The scenario "streams" fills and replays a stream (streams.go). LongStream measures a very long one.
+// `make measure NAME=scale-out` needs control groups, so it is a test (scale_out_test.go).
 //
 // Subpackages: driver has the clients, peer has the built-in brokers to compare with, procstat
 // reads the resource use of processes, and report computes and prints the results.

@@ -1,5 +1,5 @@
 // Package procstat reads the resource use of processes from Linux's /proc: CPU time,
-// thread switches, memory, and the bytes that they write to disks.
+// thread switches, memory, and the bytes that they write to disks. It also counts the traffic between them.
 package procstat
 
 import (
@@ -59,15 +59,30 @@ func Of(pids ...int) (Usage, error) {
 			return Usage{}, fmt.Errorf("procstat: process %d: %w", pid, err)
 		}
 		total.add(usage)
-		for pending := children[pid]; len(pending) > 0; pending = pending[1:] {
-			child := pending[0]
-			pending = append(pending, children[child]...)
+		for _, child := range familyIn(children, pid)[1:] {
 			if usage, err := One(child); err == nil { // An error means that the child has exited meanwhile.
 				total.add(usage)
 			}
 		}
 	}
 	return total, nil
+}
+
+// Family returns the id of a process, followed by the ids of its descendants.
+func Family(pid int) ([]int, error) {
+	children, err := processChildren()
+	if err != nil {
+		return nil, err
+	}
+	return familyIn(children, pid), nil
+}
+
+func familyIn(children map[int][]int, pid int) []int {
+	family := []int{pid}
+	for i := 0; i < len(family); i++ {
+		family = append(family, children[family[i]]...)
+	}
+	return family
 }
 
 // processChildren returns the ids of all processes, grouped by the id of their parent.

@@ -3,6 +3,7 @@ package systemtest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -51,4 +52,36 @@ func (g ControlGroup) Set(file, value string) error {
 	}
 	_, err = f.WriteString(value)
 	return errors.Join(err, f.Close())
+}
+
+// LimitCPU limits the group to a number of cores, such as 0.5. A group that has used its time pauses until
+// the next period.
+func (g ControlGroup) LimitCPU(cores float64, period time.Duration) error {
+	quota := time.Duration(cores * float64(period))
+	if quota < time.Millisecond {
+		return fmt.Errorf("%g cores are %v in a period of %v, but Linux needs at least 1ms", cores, quota, period)
+	}
+	if g.Version == 2 {
+		return g.Set("cpu.max", fmt.Sprintf("%d %d", quota.Microseconds(), period.Microseconds()))
+	}
+	return errors.Join(
+		g.Set("cpu.cfs_period_us", fmt.Sprint(period.Microseconds())),
+		g.Set("cpu.cfs_quota_us", fmt.Sprint(quota.Microseconds())),
+	)
+}
+
+// UnlimitCPU undoes LimitCPU.
+func (g ControlGroup) UnlimitCPU() error {
+	if g.Version == 2 {
+		return g.Set("cpu.max", "max")
+	}
+	return g.Set("cpu.cfs_quota_us", "-1")
+}
+
+// PreferForCPU gives the group 30 times the usual weight, so that it gets its time on a busy machine too.
+func (g ControlGroup) PreferForCPU() error {
+	if g.Version == 2 {
+		return g.Set("cpu.weight", "3000")
+	}
+	return g.Set("cpu.shares", "30720")
 }

@@ -1,7 +1,6 @@
 package testcluster
 
 import (
-	"errors"
 	"flag"
 	"os/exec"
 	"strconv"
@@ -64,13 +63,10 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 // newCPUQuota makes a control group that gets 60 % of a core.
 func newCPUQuota(t *testing.T) (systemtest.ControlGroup, error) {
 	g, err := systemtest.NewControlGroup(t, "cpu")
-	switch {
-	case err != nil:
+	if err != nil {
 		return g, err
-	case g.Version == 1:
-		return g, errors.Join(g.Set("cpu.cfs_period_us", "100000"), g.Set("cpu.cfs_quota_us", "60000"))
 	}
-	return g, g.Set("cpu.max", "60000 100000")
+	return g, g.LimitCPU(0.6, 100*time.Millisecond)
 }
 
 // enter moves a running process into a control group.
