@@ -75,6 +75,7 @@ type Cluster struct {
 	// elections has an entry for each group with a copy on this broker.
 	elections      base.Table[entry.GroupID, *election]
 	beater         *elect.Beater
+	audience       beatAudience
 	watch          elect.Watch // receives the heartbeats for groups that are quiescent on this broker
 	balanceLimiter *elect.BalanceLimiter
 	applied        *appliedIndexes

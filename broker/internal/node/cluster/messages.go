@@ -11,26 +11,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// beat broadcasts a heartbeat that lists the groups that this broker leads. If all those groups are
-// quiescent, the backbone's periodic hello messages carry the heartbeat instead.
-func (c *Cluster) beat() {
-	if c.beater.Quiescent() {
-		return
-	}
-	if datagram, any := c.beater.Make(time.Now(), c.oldestWrite(), nil); any {
-		_ = c.backbone().Broadcast(backbone.Beats, datagram) // If this fails, the others react to the missing beats.
-	}
-}
-
-// quietBeat returns the heartbeat that the backbone attaches to its hello messages, or nil.
-func (c *Cluster) quietBeat() []byte {
-	if !c.beater.Quiescent() {
-		return nil
-	}
-	datagram, _ := c.beater.Make(time.Now(), c.oldestWrite(), nil)
-	return datagram
-}
-
 // Datagram handles heartbeats and elector messages.
 func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
