@@ -202,15 +202,13 @@ func (in *incoming) forget(n uint8) {
 	in.mu.links[n] = inLink{}
 }
 
-// tick sends the acks that were delayed because they covered few bytes. It reports whether it sent any.
-func (in *incoming) tick() (any bool) {
+// tick sends the acks that were delayed because they covered few bytes. It is called every helloEvery.
+func (in *incoming) tick() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, n := range in.b.roster().others {
 		if l := &in.mu.links[n]; l.generation != 0 && !l.broken && (l.received != l.ackedReceived || l.consumed != l.ackedConsumed) {
 			in.sendAck(n, l)
-			any = true
 		}
 	}
-	return any
 }

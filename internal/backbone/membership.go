@@ -243,6 +243,9 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		m.hellos++
 		m.beatAll(skipped)
 		m.leaveAll()
+		for _, c := range m.b.conns {
+			c.in.tick()
+		}
 	}
 	interval = idleTick
 	if len(others) == 0 {
@@ -251,7 +254,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	var opening, overdue uint64
 	for _, c := range m.b.conns {
 		awaited := c.out.tick(now, late)
-		if c.in.tick() || awaited.opening|awaited.unacked != 0 {
+		if awaited.opening|awaited.unacked != 0 {
 			interval = tickEvery
 		}
 		opening |= awaited.opening

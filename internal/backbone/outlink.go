@@ -331,7 +331,7 @@ func (o *outgoing) takeWritable(l *outLink) bool {
 
 // Timeouts of the sender.
 const (
-	probeAfter  = 60 * time.Millisecond  // probe if acks show no progress for this long; receivers ack each tick
+	probeAfter  = 125 * time.Millisecond // probe if acks show no progress for this long; receivers ack every helloEvery
 	creditAfter = 500 * time.Millisecond // probe if messages are unconsumed and no ack arrives for this long
 	idleAfter   = 2 * time.Second        // probe an idle link after this long, because it may be dead
 	// lostFactor multiplies Config.Silence. If probes go unanswered for that long, the generation ends.
