@@ -17,6 +17,8 @@ const (
 	maxUnwritten    = 512
 	minUnwritten    = 16
 	unwrittenBudget = 1 << 16
+	// creditFactor multiplies that bound if the prefetch already keeps it: see widenCredit.
+	creditFactor = 16
 )
 
 const (
@@ -148,6 +150,7 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	c := s.channel.conn
 	c.outbox.addConsumer(s)
 	s.economize()
+	s.widenCredit()
 	c.supervisor.watch(s.timeout())
 	var err error
 	for again := true; again; again = s.retarget(err) {
@@ -190,6 +193,14 @@ func (s *consumer) economize() {
 	}
 	if isCongested {
 		c.outbox.countUnreadConsumer()
+	}
+}
+
+// widenCredit makes reports of written deliveries rare, because each is a message to the leader. A client
+// can't ack a delivery that waits for the writer, so a small prefetch bounds those without any report.
+func (s *consumer) widenCredit() {
+	if w := s.channelQueue.window; w != nil && int(w.limit) <= s.maxUnwritten {
+		s.maxUnwritten *= creditFactor
 	}
 }
 
