@@ -79,6 +79,7 @@ import (
 //	    traces: their parameters and hidden streams (trace.go)
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
+//	    gateway.MsgCatchUp and MsgSlowDown
 //	    the op queue.KeptLetter
 //	    limits on MQTT's state in a submission (device_limits.go)
 //	    turns of the writers of retained messages (retained_turns.go)
@@ -121,6 +122,9 @@ const ChecksumLevel = 5
 
 // RefreshLevel is the format level from which the topology's leader tells its read index.
 const RefreshLevel = 5
+
+// CatchUpLevel is the format level from which a broker reports the harm that a catch-up does to its confirms.
+const CatchUpLevel = 5
 
 // KeptLetterLevel is the format level from which a queue with the strategy at-least-once keeps a dead message
 // until all its targets have it.

@@ -181,7 +181,8 @@ func New(config Config) (*Cluster, error) {
 	c.mu.refusals = make(map[string]map[entry.GroupID]uint64)
 	c.mu.mismatches, c.mu.clocks = make(map[string]bool), make(map[string]bool)
 	c.missed.mu.links = make(map[cutLink]heardOf)
-	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c})
+	throttle := snapshot.NewThrottle(time.Now, c)
+	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Throttle: throttle})
 	var err error
 	if c.peers, err = newPeers(c.Layout, c.Data, c.Logger); err != nil {
 		return nil, err
@@ -189,7 +190,7 @@ func New(config Config) (*Cluster, error) {
 	for _, name := range c.Layout.Names() {
 		c.addPeer(name)
 	}
-	c.transfers, err = snapshot.New(snapshot.Config{Runtime: c.Runtime, Files: c.Data.Files, Data: c.Data.Path, Peers: c, Now: time.Now})
+	c.transfers, err = snapshot.New(snapshot.Config{Runtime: c.Runtime, Files: c.Data.Files, Data: c.Data.Path, Peers: c, Throttle: throttle})
 	return c, err
 }
 

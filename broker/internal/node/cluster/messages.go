@@ -145,6 +145,10 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 		c.receiveIncarnation(from, name, incarnation)
 	case gateway.MsgStatus:
 		c.receiveStatus(from, m)
+	case gateway.MsgCatchUp:
+		c.transfers.Throttle.Announced(from, m.Duration())
+	case gateway.MsgSlowDown:
+		c.transfers.Throttle.SlowDown(m.Duration())
 	case gateway.MsgAsk:
 		c.questions.receive(c, from, m)
 	case gateway.MsgAnswer:

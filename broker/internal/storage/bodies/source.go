@@ -34,8 +34,16 @@ type Config struct {
 	// Groups holds this broker's copies of groups. Gateways holds this broker's gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
-	// Peers is nil for a single broker.
-	Peers Peers
+	// Peers and Throttle are nil for a single broker.
+	Peers    Peers
+	Throttle Throttle
+}
+
+// Throttle limits the rate at which mirrors catch up.
+type Throttle interface {
+	// Await waits until a message may be sent, or the context ends. Sent counts the message's bytes.
+	Await(context.Context) error
+	Sent(size int)
 }
 
 // Peers gives access to the other brokers.

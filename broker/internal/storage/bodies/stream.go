@@ -221,10 +221,14 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 		return errIncompleteCopy
 	}
 	files := group.Streams()
-	if request.Index > 0 {
+	catchesUp := request.Index > 0
+	if catchesUp {
 		if err := errors.Join(group.AwaitApplied(request.Index), files.Flush()); err != nil {
 			return err
 		}
+		waiting, cancel := context.WithTimeout(s.Context, pollTime)
+		_ = s.Throttle.Await(waiting) // After a longer wait, the mirror would give up.
+		cancel()
 	}
 	if request.Wait {
 		waiting, cancel := context.WithTimeout(s.Context, pollTime)
@@ -246,6 +250,9 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 	}
 	if err != nil {
 		return err
+	}
+	if catchesUp {
+		s.Throttle.Sent(len(run.Data))
 	}
 	return s.sendPieces(to, m, run)
 }

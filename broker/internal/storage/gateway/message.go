@@ -82,6 +82,10 @@ const (
 
 	// From a Client to the topology's Server, from format level 5 on.
 	MsgReadIndex
+
+	// Between any two brokers that read format level 5.
+	MsgCatchUp
+	MsgSlowDown
 	msgEnd
 )
 

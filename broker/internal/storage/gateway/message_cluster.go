@@ -3,6 +3,7 @@ package gateway
 import (
 	"slices"
 	"strings"
+	"time"
 )
 
 // This file has the constructors and readers of the messages that package cluster uses. These
@@ -68,6 +69,15 @@ func NewStatus(addresses []string, alarm string, sent int64, uses []uint64) *Mes
 func (m *Message) Status() (addresses []string, alarm string, sent int64, uses []uint64) {
 	return strings.Fields(m.text), string(m.data), int64(m.seq), m.numbers
 }
+
+// NewCatchUp announces that the sender helps a mirror to catch up, and rests after the given time.
+func NewCatchUp(left time.Duration) *Message { return &Message{Kind: MsgCatchUp, n: uint64(left)} }
+
+// NewSlowDown asks the sender of a MsgCatchUp to lower its rate, and not to raise it for the given time.
+func NewSlowDown(hold time.Duration) *Message { return &Message{Kind: MsgSlowDown, n: uint64(hold)} }
+
+// Duration reads a MsgCatchUp or MsgSlowDown.
+func (m *Message) Duration() time.Duration { return time.Duration(m.n) }
 
 // NewAsk carries a request between the HTTP APIs of two brokers.
 func NewAsk(call uint64, request []byte) *Message {

@@ -129,7 +129,7 @@ func (l *Loop) propose() bool {
 		l.machine.Proposed()
 		for _, s := range l.pending[:count] {
 			s.releaseOps()
-			l.proposals.list = append(l.proposals.list, proposal{index, s, l.lastWasEarly})
+			l.proposals.list = append(l.proposals.list, proposal{index, s, l.lastWasEarly, l.stopwatch.start(l.proposedAt)})
 		}
 		rest := copy(l.pending, l.pending[count:])
 		clear(l.pending[rest:])

@@ -78,6 +78,7 @@ type Loop struct {
 	lingerEnd  time.Time     // until when they may wait for further submissions; zero if they may not
 	proposedAt time.Time     // when the most recent entry was proposed
 	pace       entryPace
+	stopwatch  stopwatch
 	spareBatch []byte
 	applyEntry func(term, index uint64, payload []byte) error // the method value l.apply, allocated once
 	internal   uint64                                         // sequence number of the latest internal submission

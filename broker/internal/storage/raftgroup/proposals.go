@@ -1,12 +1,17 @@
 package raftgroup
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // proposal is a submission that has been proposed, with the index of its log entry.
 type proposal struct {
 	index      uint64
 	submission *Submission
-	early      bool // the entry may be applied before its fsync
+	early      bool      // the entry may be applied before its fsync
+	timedFrom  time.Time // zero unless the stopwatch times the submission
 }
 
 // proposals lists the proposed submissions that are not applied yet, in log order.
@@ -58,7 +63,15 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 		s.runOnApplied()
 		return
 	}
-	s.complete(o)
+	l.succeed(next, o)
+}
+
+// succeed completes a submission that is applied and has its ack quorum.
+func (l *Loop) succeed(p proposal, o Outcome) {
+	p.submission.complete(o)
+	if !p.timedFrom.IsZero() {
+		l.stopwatch.report(l.Now().Sub(p.timedFrom))
+	}
 }
 
 // confirm confirms the submissions whose quorum is reached. A weak quorum needs fewer copies than a
@@ -77,7 +90,7 @@ func (l *Loop) confirm() {
 		}
 		p.checked++
 	}
-	l.quorumWaits.confirm(l.consensus.ConfirmedIndex)
+	l.quorumWaits.confirm(l.consensus.ConfirmedIndex, l.succeed)
 }
 
 // refuseProposed fails all submissions that are proposed but not confirmed.

@@ -40,9 +40,9 @@ func (qs *quorumWaits) add(w quorumWait) {
 	*qs = append(*qs, quorumQueue{w.submission.Quorum, []quorumWait{w}})
 }
 
-// confirm completes the submissions whose quorum is reached. The callback returns the last index
+// confirm completes the submissions whose quorum is reached. The first callback returns the last index
 // that satisfies a given quorum. The cost is O(quorums in use + completed submissions).
-func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
+func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64, succeed func(proposal, Outcome)) {
 	for i := range qs {
 		q := &qs[i]
 		if len(q.waiting) == 0 {
@@ -50,7 +50,7 @@ func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 		}
 		for index := confirmed(q.quorum); len(q.waiting) > 0 && q.waiting[0].index <= index; {
 			w := q.remove()
-			w.submission.complete(w.outcome)
+			succeed(w.proposal, w.outcome)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -82,4 +83,23 @@ func TestQuorumWaitTimesOut(t *testing.T) {
 	u.expect("1 " + ErrPublishTimeout.Error())
 	u.consensus.confirms[atAll] = 2
 	u.expect("2 done")
+}
+
+func TestTheStopwatchTimesASampleOfConfirmsUntilTheirQuorum(t *testing.T) {
+	u := newLoopUnderTest(t, Config{})
+	var times []time.Duration
+	u.OnConfirmed(func(took time.Duration) { times = append(times, took) })
+	u.submit(1, atAll, false)
+	u.clock = u.clock.Add(stopwatchInterval)
+	u.submit(2, atMajority, false)
+	u.submit(3, atMajority, false)
+	u.clock = u.clock.Add(time.Millisecond)
+	u.consensus.commit = 3
+	u.expect("2 done", "3 done")
+	u.clock = u.clock.Add(time.Millisecond)
+	u.consensus.confirms[atAll] = 3
+	u.expect("1 done")
+	if want := []time.Duration{time.Millisecond, stopwatchInterval + 2*time.Millisecond}; !slices.Equal(times, want) {
+		t.Errorf("got the times %v, want %v", times, want)
+	}
 }

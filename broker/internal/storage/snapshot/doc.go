@@ -26,9 +26,23 @@
 // Three things limit how much a transfer slows down clients. First, transfers have their own class
 // of links (backbone.Transfer). Second, the mirror returns the link's flow-control credit only once
 // the entries are on its disk, so the leader sends no faster than that disk writes. Third, the
-// leader's throttle ties the transfer rate to the clients' commit rate. The same throttle limits a
-// Feeder, which reads old log entries for a mirror that is behind but needs no checkpoint.
+// leader's Throttle limits the rate. It also limits a Feeder, which reads old log entries for a mirror
+// that is behind but needs no checkpoint, and the chunks of streams that package bodies sends to a mirror.
 //
 // Package cluster passes messages and link events to this package, and also calls this package at each
 // tick of a group's loop. This package calls the group's loop and its checkpointer (package raftgroup).
+//
+// # The rate follows the harm
+//
+// A catch-up shares disks, processors and the network with groups that any broker may lead. The sender
+// can't see their confirms, so their leaders tell it:
+//
+//  1. A sender alternates between runs of 3 s and short rests, and announces its runs (schedule.go).
+//  2. Outside runs, each leader learns the usual time of its group's confirms. The rests keep that time
+//     up to date when the clients' load changes.
+//  3. In a run, a leader complains to the senders if most confirms take much longer (harm.go).
+//  4. A complaint lowers the sender's rate. Without complaints, the rate rises (throttle.go).
+//
+// The rate always stays above the sender's commit rate, so that a catch-up ends under any load. A lost
+// message or a stopped clock changes only the rate.
 package snapshot

@@ -20,7 +20,13 @@ func (u *Transfers) NewFeeder(l *raftgroup.Loop, g entry.GroupID, entries replic
 }
 
 // Allow implements replicate.Feeder.
-func (f *Feeder) Allow(size uint64) bool { return f.transfers.throttle.Take(size) }
+func (f *Feeder) Allow(size uint64) bool {
+	if !f.transfers.Throttle.allows() {
+		return false
+	}
+	f.transfers.Throttle.Sent(int(size))
+	return true
+}
 
 // Fetch implements replicate.Feeder.
 func (f *Feeder) Fetch(lo, hi, maxBytes uint64) {

@@ -22,8 +22,6 @@ const (
 	// installTimeout is how long the mirror may take to install a complete checkpoint.
 	answerTimeout  = 30 * time.Second
 	installTimeout = 5 * time.Minute
-	// throttlePoll is the interval at which a waiting sender polls the throttle.
-	throttlePoll = 2 * time.Millisecond
 )
 
 // sender holds the leader's state of one checkpoint transfer to a mirror.
@@ -148,9 +146,10 @@ func (s *sender) sendEntries(after uint64) (err error) {
 
 // send sends a message as soon as the throttle allows it and the link has room.
 func (s *sender) send(kind messageKind, payload []byte) error {
-	if err := s.awaitThrottle(len(payload)); err != nil {
+	if err := s.transfers.Throttle.Await(s.context); err != nil {
 		return err
 	}
+	s.transfers.Throttle.Sent(len(payload))
 	timeout := time.NewTimer(answerTimeout)
 	defer timeout.Stop()
 	for {
@@ -172,19 +171,6 @@ func (s *sender) send(kind messageKind, payload []byte) error {
 func (s *sender) post(kind messageKind, payload ...[]byte) error {
 	head := appendHead(nil, kind, s.id, s.group)
 	return s.transfers.Peers.SendTransfer(s.name, append([][]byte{head}, payload...)...)
-}
-
-func (s *sender) awaitThrottle(size int) error {
-	poll := time.NewTicker(throttlePoll)
-	defer poll.Stop()
-	for !s.transfers.throttle.Take(uint64(size)) {
-		select {
-		case <-poll.C:
-		case <-s.context.Done():
-			return context.Cause(s.context)
-		}
-	}
-	return nil
 }
 
 // await waits for a reply of the given kind from the mirror.

@@ -34,9 +34,8 @@ var (
 // Transfers manages all checkpoint transfers from and to this broker.
 type Transfers struct {
 	Config
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
-	throttle *throttle
+	cancel  context.CancelFunc
+	running sync.WaitGroup
 	// replicas are this broker's copies of groups.
 	replicas base.Table[entry.GroupID, *Replica]
 
@@ -52,10 +51,10 @@ type Transfers struct {
 type Config struct {
 	base.Runtime
 	// Data is the directory for incoming checkpoints, on the file system Files.
-	Files files.System
-	Data  string
-	Peers Peers
-	Now   func() time.Time
+	Files    files.System
+	Data     string
+	Peers    Peers
+	Throttle *Throttle
 }
 
 // Peers are the other brokers.
@@ -91,7 +90,7 @@ func New(config Config) (*Transfers, error) {
 			err = errors.Join(err, config.Files.Remove(filepath.Join(config.Data, e.Name())))
 		}
 	}
-	u := &Transfers{Config: config, throttle: newThrottle(config.Now)}
+	u := &Transfers{Config: config}
 	u.Context, u.cancel = context.WithCancel(config.Context)
 	u.mu.senders = make(map[uint64]*sender)
 	u.mu.receivers = make(map[entry.GroupID]*receiver)
@@ -100,7 +99,9 @@ func New(config Config) (*Transfers, error) {
 
 // Add registers a group's local copy for transfers. Call it before the group's loop runs.
 func (u *Transfers) Add(l *raftgroup.Loop, k *raftgroup.Checkpointer) *Replica {
-	k.OnCommitted(u.throttle.Committed)
+	k.OnCommitted(u.Throttle.committed)
+	meter := &harmMeter{throttle: u.Throttle}
+	l.OnConfirmed(meter.confirmed)
 	r := &Replica{loop: l, checkpoints: k, retry: make(map[uint64]time.Time)}
 	u.replicas.Put(k.Group(), r)
 	return r
