@@ -8,11 +8,12 @@ import (
 const (
 	// tolerance is how many times as long as usual a group's median confirm may take in a run. The limit
 	// swings around that point, and the median should stay below twice the usual one.
-	tolerance = 1.7
+	tolerance = 1.6
 	// usualSamples is how many confirms give the usual time. A busy group renews them all late in a rest.
 	usualSamples = 25
-	// minSamples is the fewest confirms from which a leader concludes that there is harm.
-	minSamples = 9
+	// maxExcess is by how many the slow confirms must outnumber the others before a leader complains.
+	// A simple majority of a few confirms is too often chance, and would keep the rate at its minimum.
+	maxExcess = 8
 )
 
 // harmMeter compares a group's confirms in a run with those outside runs, and complains if they are slow.
@@ -23,10 +24,10 @@ type harmMeter struct {
 	usual [usualSamples]time.Duration // a ring of the latest times outside runs
 	seen  uint64                      // how many times the ring has received
 
-	// These fields describe the comparison that is under way, if samples is above 0.
-	began         time.Time
-	bound         time.Duration
-	samples, slow int
+	// excess is the number of slow confirms minus that of the others, since the time "began".
+	// Invariant: 0 <= excess < maxExcess.
+	excess int
+	began  time.Time
 }
 
 // confirmed takes the time that a confirm needed.
@@ -35,25 +36,21 @@ func (m *harmMeter) confirmed(took time.Duration) {
 	if !m.throttle.schedule.isRunning(now) {
 		m.usual[m.seen%usualSamples] = took
 		m.seen++
-		m.samples = 0
+		m.excess = 0
 		return
 	}
-	if m.samples == 0 || now.Sub(m.began) > runTime {
-		m.began, m.samples, m.slow = now, 0, 0
-		m.bound = time.Duration(tolerance * float64(m.usualTime()))
-	}
-	m.samples++
-	if took > m.bound {
-		m.slow++
-	}
-	span := now.Sub(m.began)
-	if m.samples < minSamples || span < rateWindow {
+	if took.Seconds() <= tolerance*m.usualTime().Seconds() {
+		m.excess = max(m.excess-1, 0)
 		return
 	}
-	if 2*m.slow > m.samples {
-		m.throttle.complain(span + span/2) // The limit must not rise before the next comparison has ended.
+	if m.excess == 0 || now.Sub(m.began) > runTime {
+		m.excess, m.began = 0, now
 	}
-	m.samples = 0
+	m.excess++
+	if m.excess == maxExcess {
+		m.excess = 0
+		m.throttle.complain(now.Sub(m.began) + rateWindow) // The next complaint would need as long.
+	}
 }
 
 // usualTime returns the median time outside runs. That is 0 for a group whose first clients came during
