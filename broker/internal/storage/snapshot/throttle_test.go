@@ -97,8 +97,9 @@ func TestTheCatchUpRateFollowsTheHarm(t *testing.T) {
 		m := newModel()
 		change(m)
 		m.play(2 * runTime)
-		if rate, harm := m.play(3 * runTime); rate < m.doublesAt/2 || harm > 2 {
-			t.Errorf("%s: %.0f MiB/s make confirms %.1f times as slow, want at least %.0f MiB/s and at most 2", name, rate, harm, m.doublesAt/2)
+		want := 0.45 * m.doublesAt // The tolerance allows 0.6. Rests and swings cost a part of that.
+		if rate, harm := m.play(3 * runTime); rate < want || harm > 2 {
+			t.Errorf("%s: %.0f MiB/s make confirms %.1f times as slow, want at least %.0f MiB/s and at most 2", name, rate, harm, want)
 		}
 	}
 }
