@@ -82,6 +82,9 @@ var simPlans = []simPlan{
 	{name: "all", crash: 8, pause: 10, cut: 8, stop: 12, stall: 8, breaks: 30, transfer: 10, drop: 50, lose: 2000, full: 2000},
 }
 
+// Every seed that is a multiple of simLargeEvery plays nine brokers. `make test` plays no such seed.
+const simLargeEvery = 10
+
 // drawPlan derives a complete plan from a seed.
 func drawPlan(seed uint64) simPlan {
 	r := rand.New(rand.NewPCG(seed, 1))
@@ -100,6 +103,13 @@ func drawPlan(seed uint64) simPlan {
 	p.founders = p.brokers
 	if p.moves > 0 {
 		p.founders = 3 + r.IntN(3)
+	}
+	large := seed%simLargeEvery == 0
+	if large {
+		p.brokers, p.copies = 9, 3
+		p.founders = []int{3, 6, 9, 9}[r.IntN(4)]
+		p.moves = 6
+		p.least = 10 * time.Second // Nine brokers use up the steps before they have met many faults.
 	}
 	p.slow = []time.Duration{500 * time.Microsecond, 2 * time.Millisecond, 20 * time.Millisecond}[r.IntN(3)]
 	p.usual = "majority"
@@ -157,6 +167,11 @@ func drawPlan(seed uint64) simPlan {
 	}
 	if r.IntN(3) == 0 || *simDeadly {
 		p.groups = 2 + r.IntN(2)
+	}
+	if large { // With three groups, each broker has one copy. With nine, the groups overlap.
+		p.groups = []int{3, 9, 9}[r.IntN(3)]
+	}
+	if p.groups > 1 {
 		p.name += fmt.Sprintf(", %d groups", p.groups)
 	}
 	if p.moves > 0 && r.IntN(2) == 0 {
@@ -175,6 +190,7 @@ func drawPlan(seed uint64) simPlan {
 	if p.groups > 1 && (r.IntN(3) == 0 || *simDeadly) { // Dead letters that cross groups are the riskiest case.
 		p.rejects, p.queues = 2, 4
 	}
+	p.queues = max(p.queues, p.groups)
 	return p
 }
 
