@@ -83,6 +83,7 @@ func (r *run) withClients(arguments amqp091.Table) *run {
 	config := LoadConfig{Queue: "faults", Arguments: arguments, Rate: 500, Window: 100, Size: 1024, Seed: r.seed}
 	if *measure > 0 {
 		config.Probe = r.cluster.config.Dir
+		config.Rate = 1500 / len(r.cluster.Brokers) // Clusters of all sizes get the same load.
 	}
 	var err error
 	r.load, err = r.cluster.StartLoad(starting, config)

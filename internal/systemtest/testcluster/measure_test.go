@@ -1,12 +1,21 @@
 package testcluster
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"text/tabwriter"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+var (
+	measuredSizes = systemtest.SizesFlag(3)
+	oldBuild      = flag.String("old", "", "the absolute path of another build, whose stalls are measured too")
 )
 
 // measured is a row of the table of stalls.
@@ -43,35 +52,69 @@ func TestMeasureStandStills(t *testing.T) {
 	if *measure == 0 {
 		t.Skip("skipped: run this measurement with -measure N")
 	}
+	if slices.Min(*measuredSizes) < 3 {
+		t.Fatalf("the sizes are %v, want at least 3 brokers, so that a majority is left", *measuredSizes)
+	}
+	type build struct{ name, binary string }
+	builds := []build{{"this", systemtest.Binary(t)}}
+	if *oldBuild != "" {
+		builds = append(builds, build{"old", *oldBuild})
+	}
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "ms: median / worst\tconfirms\tdeliveries\tdisk alone\tconfirms, coming back\tdeliveries, coming back\tdisk alone\tlost\tdoubled\tnacked\t")
+	fmt.Fprintln(w, "ms: median / worst\tbrokers\tbuild\tconfirms\tdeliveries\tdisk alone\tconfirms, coming back\tdeliveries, coming back\tdisk alone\tlost\tdoubled\tnacked\t")
 	for _, m := range measurements() {
-		t.Run(m.name, func(t *testing.T) {
-			r := start(t, 3, quorum("majority"))
-			var columns [6][]time.Duration
-			for range *measure {
-				victim := r.leader()
-				if !m.leader {
-					victim = r.mirror()
-				}
-				o := r.play(m.fault, victim, m.lasts)
-				for i, gap := range []Gap{
-					o.During.Confirms, o.During.Deliveries, o.During.Disk,
-					o.Mending.Confirms, o.Mending.Deliveries, o.Mending.Disk,
-				} {
-					columns[i] = append(columns[i], gap.Length)
-				}
+		for _, size := range *measuredSizes {
+			for _, b := range builds {
+				t.Run(fmt.Sprintf("%s, %d brokers, %s build", m.name, size, b.name), func(t *testing.T) {
+					fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", m.name, size, b.name, m.stalls(t, size, b.binary))
+				})
 			}
-			counts := r.judge()
-			fmt.Fprintf(w, "%s\t", m.name)
-			for _, gaps := range columns {
-				slices.Sort(gaps)
-				fmt.Fprintf(w, "%d / %d\t", gaps[len(gaps)/2].Milliseconds(), gaps[len(gaps)-1].Milliseconds())
-			}
-			fmt.Fprintf(w, "%d\t%d\t%d\t\n", counts.Lost, counts.Doubled, counts.NackedLiving)
-		})
+		}
 	}
 	w.Flush()
 	t.Logf("the longest stall of a client of a healthy broker, over %d runs of each fault:\n%s", *measure, table.String())
+}
+
+// stalls plays the fault on a new cluster, and returns the cells of its row. The cluster has the default
+// settings, because its number of groups may affect the stalls.
+func (m measured) stalls(t *testing.T, size int, binary string) string {
+	r := startConfig(t, Config{Binary: binary, Dir: directory(t), Brokers: size}).withClients(quorum("majority"))
+	var columns [6][]time.Duration
+	for range *measure {
+		victim := r.leader()
+		if !m.leader {
+			victim = r.mirrorWithCopy()
+		}
+		o := r.play(m.fault, victim, m.lasts)
+		for i, gap := range []Gap{
+			o.During.Confirms, o.During.Deliveries, o.During.Disk,
+			o.Mending.Confirms, o.Mending.Deliveries, o.Mending.Disk,
+		} {
+			columns[i] = append(columns[i], gap.Length)
+		}
+	}
+	counts := r.judge()
+	var cells strings.Builder
+	for _, gaps := range columns {
+		slices.Sort(gaps)
+		fmt.Fprintf(&cells, "%d / %d\t", gaps[len(gaps)/2].Milliseconds(), gaps[len(gaps)-1].Milliseconds())
+	}
+	fmt.Fprintf(&cells, "%d\t%d\t%d\t", counts.Lost, counts.Doubled, counts.NackedLiving)
+	return cells.String()
+}
+
+// mirrorWithCopy returns a random broker that has a copy of the clients' queue, and does not lead it.
+func (r *run) mirrorWithCopy() (mirror *Broker) {
+	wait.Until(r.t, "the leader lists a mirror", func() error {
+		leader := r.leader()
+		q, err := leader.queue(r.ctx, r.load.config.Queue)
+		if err != nil {
+			return err
+		}
+		mirror = r.mirror()
+		_, err = leader.Mirror(r.ctx, q.Group, mirror)
+		return err
+	})
+	return mirror
 }
