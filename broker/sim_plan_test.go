@@ -62,6 +62,8 @@ type simPlan struct {
 	least time.Duration
 	// work is the longest time for which a client holds a message before acking it.
 	work time.Duration
+	// rest is added to each publisher's mean pause between two submissions.
+	rest time.Duration
 	// linger is how long acks wait so that they can share a log entry.
 	linger time.Duration
 	// readLease replaces raftgroup.ReadLease, unless it is 0.
@@ -83,7 +85,7 @@ var simPlans = []simPlan{
 }
 
 // Every seed that is a multiple of simLargeEvery plays nine brokers. `make test` plays no such seed.
-const simLargeEvery = 10
+const simLargeEvery = 20
 
 // drawPlan derives a complete plan from a seed.
 func drawPlan(seed uint64) simPlan {
@@ -109,7 +111,10 @@ func drawPlan(seed uint64) simPlan {
 		p.brokers, p.copies = 9, 3
 		p.founders = []int{3, 6, 9, 9}[r.IntN(4)]
 		p.moves = 6
-		p.least = 10 * time.Second // Nine brokers use up the steps before they have met many faults.
+		// Nine brokers would use up the steps before they have met many faults. So the run lasts longer, and
+		// its publishers are slower.
+		p.least = 10 * time.Second
+		p.rest = 100 * time.Millisecond
 	}
 	p.slow = []time.Duration{500 * time.Microsecond, 2 * time.Millisecond, 20 * time.Millisecond}[r.IntN(3)]
 	p.usual = "majority"

@@ -27,7 +27,7 @@ func (p *simProcess) newPublisher() {
 	s.publishers++
 	c := &simPublisher{
 		p: p, name: fmt.Sprintf("p%d", s.publishers), window: 1 + s.random.IntN(20),
-		pace: s.between(2*time.Millisecond, 80*time.Millisecond),
+		pace: s.plan.rest + s.between(2*time.Millisecond, 80*time.Millisecond),
 	}
 	s.clients = append(s.clients, c)
 	p.later(s.between(0, c.pace), c.publish)
