@@ -24,20 +24,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
+// defaultPeriod gives a broker 5 ms at a time, which is the slice in which Linux hands out a quota. Shorter
+// turns raise the CPU time of a message. Longer pauses come near the interval of the brokers' keepalives.
+const defaultPeriod = 40 * time.Millisecond
+
 // These flags change `make measure NAME=scale-out`.
 var (
 	scaleBrokers  = systemtest.SizesFlag(3, 6, 9)
 	scaleAgainst  = flag.String("against", "rabbitmq", "the peers, with commas: rabbitmq, or NAME=PATH for another build")
 	scaleServe    = flag.String("serve", "", "more flags for `serve`, for all builds")
 	scaleShare    = flag.Float64("share", 0.125, "the cores for each broker; 0 sets no limit")
-	scalePeriod   = flag.Duration("period", 10*time.Millisecond, "a broker gets its share anew after this time")
+	scalePeriod   = flag.Duration("period", defaultPeriod, "a broker gets its share anew after this time")
 	scaleQueues   = flag.Int("queues", 18, "the number of queues; each has one publisher and one consumer")
 	scaleLocal    = flag.Bool("local", false, "connect a queue's clients to the broker at which it was declared")
 	scaleBody     = flag.Int("body", 100, "the bytes of a message")
 	scaleWindow   = flag.Int("window", 500, "a publisher's unconfirmed messages, and a consumer's prefetch")
 	scaleRate     = flag.Float64("rate", 0, "messages a second in all; 0 is as fast as possible")
-	scaleWarmUp   = flag.Duration("warm-up", 4*time.Second, "the time before measuring begins")
-	scaleDuration = flag.Duration("duration", 12*time.Second, "the time to measure")
+	scaleWarmUp   = flag.Duration("warm-up", 2*time.Second, "the time before measuring begins: once without the limit, and once with it")
+	scaleDuration = flag.Duration("duration", 10*time.Second, "the time to measure")
 )
 
 // TestMeasureScaleOut puts the same load on clusters of several sizes. Each broker gets the same share of
@@ -125,8 +129,12 @@ func (r *scaleRun) measure(ctx context.Context, t *testing.T) error {
 			}
 		}
 		t.Logf("%s, %d brokers: processes %v", r.peer.Name(), r.brokers, c.PIDs())
-		target := Target{Name: r.peer.Name(), URLs: c.URLs()}
-		target.Driver = &spreadDriver{urls: c.URLs(), local: *scaleLocal, declared: func() error { return r.limit(c.PIDs()) }}
+		clients := &spreadDriver{urls: c.URLs(), local: *scaleLocal, declared: func() error { return nil }}
+		target := Target{Name: r.peer.Name(), URLs: c.URLs(), Driver: clients}
+		if err := warmUp(ctx, target); err != nil {
+			return err
+		}
+		clients.declared = func() error { return r.limit(c.PIDs()) }
 		target.Counters = func(ctx context.Context) (Counters, error) { return Counters{-1, -1}, r.sample(ctx, c.PIDs()) }
 		result, err := Run(ctx, target, scaleScenario())
 		if err != nil {
@@ -151,6 +159,18 @@ func scaleScenario() Scenario {
 	s.Sizes = Fixed(*scaleBody)
 	s.Rate = *scaleRate
 	return s
+}
+
+// warmUp lets new brokers load their code and grow their heaps. Under the limit, that would reach far into
+// the measurement.
+func warmUp(ctx context.Context, target Target) error {
+	if *scaleWarmUp == 0 {
+		return nil
+	}
+	s := scaleScenario()
+	s.WarmUp, s.Duration = 0, *scaleWarmUp
+	_, err := Run(ctx, target, s)
+	return err
 }
 
 // awaitPreferredLeaders waits until a new cluster has agreed on its formats, and has spread its leaders.
@@ -266,7 +286,12 @@ func (d *spreadDriver) Declare(all driver.Topology) error {
 	return d.declared()
 }
 
-// Delete keeps the queues, because the cluster ends with the run.
-func (d *spreadDriver) Delete(driver.Topology) error { return nil }
+func (d *spreadDriver) Delete(all driver.Topology) error {
+	admin, err := driver.Lean{}.OpenAdmin(d.urls[0])
+	if err != nil {
+		return err
+	}
+	return errors.Join(admin.Delete(all), admin.Close())
+}
 
 func (d *spreadDriver) Close() error { return nil }
