@@ -53,6 +53,7 @@ func compareCommand(binary string) *cli.Command {
 			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma-separated `LIST` of the scenarios that the help lists"},
 			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "number of brokers in each cluster, such as 1 or 3"},
 			connectionsFlag(),
+			&cli.StringFlag{Name: "patterns", DefaultText: "all", Usage: "comma-separated `LIST` of rows of the scenario everyday, such as redeclare,quorum_redeclare"},
 			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", judgedRounds), Usage: "number of rounds (A B, B A, …)"},
 			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and list the figures that are worse"},
 			&cli.StringFlag{Name: "binary", Value: binary, DefaultText: "this program", Usage: "`PATH` of the mirrormq program to start"},
@@ -172,6 +173,12 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 		}
 		if (s.Patterns || s.Streams || s.AMQP10 || s.MQTT > MQTTSessions) && c.Bool("no-worse") {
 			return nil, fmt.Errorf("bench: --no-worse has no bounds for the scenario %s: leave one of them out", s.Name)
+		}
+		if s.Patterns {
+			s.OnlyPatterns = c.String("patterns")
+			if _, err := s.chosenPatterns(); err != nil {
+				return nil, err
+			}
 		}
 		if c.IsSet("brokers") {
 			s.Brokers = c.Int("brokers")

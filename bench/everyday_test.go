@@ -89,3 +89,15 @@ func TestNoWorseRefusesThePatterns(t *testing.T) {
 		t.Error("--no-worse was accepted for a scenario without bounds, want an error")
 	}
 }
+
+func TestPatternsAreChosenByTheirKeys(t *testing.T) {
+	chosen, err := scenarios(t, "--scenario", "everyday", "--patterns", "requeue,quorum_redeclare")
+	testsupport.Must(t, err)
+	rows, err := chosen[0].chosenPatterns()
+	if err != nil || len(rows) != 2 || rows[0].key != "requeue" || rows[1].queueType != "quorum" {
+		t.Errorf("got the rows %+v and the error %v, want a requeue and a row on a quorum queue", rows, err)
+	}
+	if _, err := scenarios(t, "--scenario", "everyday", "--patterns", "declare"); err == nil || !strings.Contains(err.Error(), "redeclare") {
+		t.Errorf("the error is %v, want one that lists the keys", err)
+	}
+}

@@ -3,6 +3,8 @@ package bench
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -54,6 +56,26 @@ func patternsOn(queueType string) []pattern {
 		}
 	}
 	return append(first, second...)
+}
+
+// chosenPatterns returns the rows that OnlyPatterns names.
+func (s *Scenario) chosenPatterns() (chosen []pattern, err error) {
+	all := patternsOn(s.QueueType)
+	if s.OnlyPatterns == "" {
+		return all, nil
+	}
+	var keys []string
+	for _, p := range all {
+		keys = append(keys, p.key)
+	}
+	for key := range strings.SplitSeq(s.OnlyPatterns, ",") {
+		at := slices.Index(keys, key)
+		if at < 0 {
+			return nil, fmt.Errorf("bench: --patterns: %q is unknown: use %s", key, strings.Join(keys, ", "))
+		}
+		chosen = append(chosen, all[at])
+	}
+	return chosen, nil
 }
 
 func consuming(a *application) error   { return a.consume(0) }

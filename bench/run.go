@@ -140,7 +140,11 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 	case r.Connections > 0:
 		return r.measureIdle(ctx, target)
 	case r.Patterns:
-		return r.measurePatterns(ctx, target, patternsOn(r.QueueType))
+		rows, err := r.chosenPatterns()
+		if err != nil {
+			return report.Report{}, err
+		}
+		return r.measurePatterns(ctx, target, rows)
 	}
 	var result report.Report
 	err = r.withQueues(ctx, target, func() error {

@@ -34,6 +34,8 @@ type Scenario struct {
 	// and Duration. It always uses amqp091-go and the largest of Sizes. Of the other fields, only
 	// QueueType, AckQuorum, Transient and Drain apply.
 	Patterns bool
+	// OnlyPatterns is a comma-separated list of the patterns to measure, by their keys; "" for all.
+	OnlyPatterns string `json:",omitempty"`
 	// MQTT selects a workload of MQTT (mqtt.go); 0 means none. Its clients don't use Driver.
 	MQTT MQTTLoad
 	// Streams makes the run fill a stream while one reader follows, and then replay it with one reader and
