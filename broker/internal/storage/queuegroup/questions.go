@@ -39,45 +39,60 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 		reply(gateway.NewCountReply(m, func(entry.QueueID) gateway.QueueCounts { return c }, nil))
 	}
 	afterCommits := from.IfServed(func() { answer(0) })
+	forecast := from.IfServed(func() {
+		if coming, known := g.forecast.of(q); known && g.requeues[q] == 0 {
+			answer(coming)
+		} else {
+			g.loop.After(afterCommits)
+		}
+	})
+	allowed := g.shortcutsFor(q)
 	switch {
-	case m.Reading() == gateway.Strict || !g.mayUseLease(q):
-		strictly()
-	case m.Reading() == gateway.Forecast:
+	case m.Reading() == gateway.Forecast && allowed.forecast:
 		g.renewForecast()
-		g.loop.OnceLeading(from.IfServed(func() {
-			if coming, known := g.forecast.of(q); known && g.requeues[q] == 0 {
-				answer(coming)
-			} else {
-				g.loop.After(afterCommits)
-			}
-		}))
-	default:
+		if allowed.lease && g.loop.HoldsReadLease() {
+			forecast()
+		} else {
+			g.loop.OnceLeading(forecast)
+		}
+	case m.Reading() == gateway.Leased && allowed.lease:
 		g.loop.AfterLeasedRead(afterCommits)
+	default:
+		strictly()
 	}
 }
 
 // afterRead is like Session.AfterReadIndex, but relies on the read lease if the queue allows that.
 func (g *Group) afterRead(from *gateway.Session, q entry.QueueID, f func()) {
-	if g.mayUseLease(q) {
+	if g.shortcutsFor(q).lease {
 		g.loop.AfterLeasedRead(from.IfServed(f))
 	} else {
 		from.AfterReadIndex(f)
 	}
 }
 
-// mayUseLease reports whether the read lease may cover a queue's counts and its get-empty. It does for
-// a classic queue that is not being relocated and does not delete itself. A question restarts the timer
-// of x-expires, so an answer from a deposed leader could let the real leader delete a queue in use.
-func (g *Group) mayUseLease(id entry.QueueID) (may bool) {
-	if info, _ := g.state.Queue(id); info.Settings.UnusedFor != 0 || info.Arriving || !g.isThereToStay(id) {
-		return false
+// shortcuts says which waits a question about a queue may skip.
+type shortcuts struct {
+	forecast bool // the commit of earlier publishes, for a redeclaration
+	lease    bool // the ReadIndex round, for counts and get-empty
+}
+
+// shortcutsFor allows the forecast for a durable queue that is not being relocated. The read lease also needs a
+// classic queue without x-expires. A question restarts that timer, so an answer from a deposed leader could let
+// the real leader delete a queue in use.
+func (g *Group) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
+	info, _ := g.state.Queue(id)
+	if info.Arriving || !g.isThereToStay(id) {
+		return shortcuts{}
 	}
+	expires := info.Settings.UnusedFor != 0
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
-		may = s.FormatLevel() >= topology.ReadLeaseLevel && q != nil && q.Type != "quorum" && !q.IsStream() && !q.AutoDelete &&
+		allowed.forecast = q != nil && !q.IsStream() && !q.AutoDelete &&
 			q.Group == g.config.ID && q.Group < entry.Volatile && q.Next == 0 && q.Former == 0
+		allowed.lease = allowed.forecast && q.Type != "quorum" && !expires && s.FormatLevel() >= topology.ReadLeaseLevel
 	})
-	return may
+	return allowed
 }
 
 // isThereToStay reports whether a queue exists and has no pending deletion.

@@ -207,3 +207,42 @@ func TestARedeclarationWaitsForTheDeletionOfAnExpiredQueue(t *testing.T) {
 	resume()
 	b1.expect("missing")
 }
+
+func TestARedeclarationWithoutALeaseWaitsForTheMirrorsButNotForACommit(t *testing.T) {
+	for name, change := range map[string]func(*askedQueue){
+		"quorum":    func(q *askedQueue) { q.record.Type = "quorum" },
+		"x-expires": func(q *askedQueue) { q.settings.UnusedFor = time.Hour },
+	} {
+		t.Run(name, func(t *testing.T) {
+			u, b1, resume := newLeaseTest(t, change)
+			commits := &heldConsensus{Consensus: u.consensus, held: true}
+			u.setConsensus(commits)
+			u.renewForecast()
+			b1.send(2)
+			b1.count(gateway.Forecast)
+			b1.expect("")
+			resume()
+			b1.expect("2")
+			b1.count(gateway.Leased)
+			b1.expect("")
+			commits.held = false
+			b1.expect("2")
+		})
+	}
+}
+
+func TestARedeclarationRenewsTheExpiryOfItsQueue(t *testing.T) {
+	const expires = 10 * time.Millisecond
+	u, b1, resume := newLeaseTest(t, func(q *askedQueue) { q.settings.UnusedFor = expires })
+	resume()
+	declareAfter := func(d time.Duration, want string) {
+		u.clock = u.clock.Add(d)
+		u.run()
+		b1.count(gateway.Forecast)
+		b1.expect(want)
+	}
+	for range 3 {
+		declareAfter(expires-time.Millisecond, "0")
+	}
+	declareAfter(expires, "missing")
+}

@@ -68,12 +68,3 @@ func (l *Loop) AfterLeasedRead(f func()) {
 		l.AfterReadIndex(f)
 	}
 }
-
-// OnceLeading is like AfterLeasedRead, but does not wait for earlier submissions.
-func (l *Loop) OnceLeading(f func()) {
-	if l.HoldsReadLease() {
-		f()
-	} else if l.term != 0 && l.err == nil {
-		l.awaitRound(f)
-	}
-}

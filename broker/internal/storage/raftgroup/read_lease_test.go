@@ -77,8 +77,7 @@ func TestALeasedReadWaitsForEarlierSubmissions(t *testing.T) {
 	u.readWithRound(0)
 	u.submit(1, atMajority, false)
 	u.read()
-	u.OnceLeading(func() { u.told = append(u.told, "leading") })
-	u.expect("leading")
+	u.expect()
 	u.consensus.commit = 1
 	u.expect("1 done", "read")
 }

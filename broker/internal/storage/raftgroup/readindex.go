@@ -38,6 +38,13 @@ func (l *Loop) AfterReadIndex(f func()) {
 	l.After(both.Done)
 }
 
+// OnceLeading is like AfterReadIndex, but does not wait for earlier submissions. It always needs a round.
+func (l *Loop) OnceLeading(f func()) {
+	if l.term != 0 && l.err == nil {
+		l.awaitRound(f)
+	}
+}
+
 // awaitRound runs f once the next ReadIndex round is confirmed.
 func (l *Loop) awaitRound(f func()) {
 	l.reads.waiting = append(l.reads.waiting, read{f: f})
