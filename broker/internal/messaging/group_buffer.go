@@ -25,6 +25,7 @@ type groupBuffer struct {
 	// provisional is set if a submission has completed before it was on the disks of a majority: see
 	// stored.go. Guarded by the outbox's mutex.
 	provisional bool
+	pace        redeclarePace // safe from any goroutine
 
 	ops       []byte           // encoded, in order
 	published int              // the number of publishes in ops; acks are appended after them
@@ -115,9 +116,13 @@ func (b *groupBuffer) flush() {
 	named := b.named
 	b.mix, b.patient, b.named = raftgroup.Mix{}, false, namedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	b.submitAsReader(&submission{confirms: confirms, named: named, Submission: gateway.Submission{
+	s := &submission{confirms: confirms, named: named, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,
-	}})
+	}}
+	if !b.submitter.promises {
+		b.pace.begin(s)
+	}
+	b.submitAsReader(s)
 }

@@ -222,7 +222,11 @@ func (ch *Channel) queueDeclared(ctx context.Context, q *topology.Queue, created
 	ch.lastQueue = q.Name
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
 	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil || !m.Passive && ch.conn.service.isElsewhere(q)) {
-		ready, consumers, err := ch.conn.service.metadata.QueueCounts(ctx, q, ch.readingFor(q, m))
+		reading := ch.readingFor(q, m)
+		if reading == gateway.Forecast {
+			ch.conn.submitter.noteRedeclaration(q.Group)
+		}
+		ready, consumers, err := ch.conn.service.metadata.QueueCounts(ctx, q, reading)
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,8 @@ type submission struct {
 	result   func(error) // receives a transaction's result, on the group's goroutine
 	// needsQueue is txPart.needsQueue.
 	needsQueue bool
+	// followsRedeclare is set if the buffer's redeclarePace counts the submission.
+	followsRedeclare bool
 }
 
 // submit waits until the flow-control windows have room for a submission, and then hands the
@@ -89,6 +91,7 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 
 // complete takes a submission's outcome. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
+	s.buffer.pace.end(s)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	if o.Err != nil || !lacksQueue || s.named.last == nil {
 		s.answer(o)

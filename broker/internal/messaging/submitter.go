@@ -59,6 +59,15 @@ func (s *submitter) buffer(id entry.GroupID) *groupBuffer {
 	return b
 }
 
+// noteRedeclaration informs a group's redeclarePace, if the connection has used that group. Safe from any goroutine.
+func (s *submitter) noteRedeclaration(id entry.GroupID) {
+	s.buffers.Lock()
+	defer s.buffers.Unlock()
+	if b := s.buffers.byID[id]; b != nil {
+		b.pace.note()
+	}
+}
+
 // flushLater lists a buffer for the next flush. REQUIRES: the buffer is not listed yet.
 func (s *submitter) flushLater(b *groupBuffer) { s.dirty = append(s.dirty, b) }
 

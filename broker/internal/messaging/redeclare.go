@@ -1,0 +1,34 @@
+package messaging
+
+import "sync/atomic"
+
+// redeclarePace recognizes a client that declares its queue before each publish, and waits for nothing else.
+// Its publishes arrive one by one, and an entry for each would cost the brokers more than all its other work.
+// So they may linger: see raftgroup.Submission.MayWait. The next declaration counts them all the same.
+//
+// A publish lingers only if the one before it is still in flight. A client that waits for its consumer, or that
+// publishes rarely, is never delayed. Safe from any goroutine.
+type redeclarePace struct {
+	redeclared atomic.Bool  // a redeclaration has followed the last submission of publishes
+	inFlight   atomic.Int32 // the submissions with the flag followsRedeclare
+}
+
+// note records a redeclaration that does not wait for earlier publishes.
+func (p *redeclarePace) note() { p.redeclared.Store(true) }
+
+// begin decides whether a submission of the reader may linger. A confirm or a requeue may be awaited, so it
+// leaves submissions with confirms or settlements alone.
+func (p *redeclarePace) begin(s *submission) {
+	if len(s.confirms) > 0 || len(s.Settlements) > 0 || !p.redeclared.Swap(false) {
+		return
+	}
+	s.followsRedeclare = true
+	s.MayWait = p.inFlight.Add(1) > 1
+}
+
+// end records that a submission has its outcome.
+func (p *redeclarePace) end(s *submission) {
+	if s.followsRedeclare {
+		p.inFlight.Add(-1)
+	}
+}
