@@ -52,6 +52,7 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 		g.renewForecast()
 		if allowed.lease && g.loop.HoldsReadLease() {
 			forecast()
+			g.loop.RenewReadLease()
 		} else {
 			g.loop.OnceLeading(forecast)
 		}

@@ -246,3 +246,25 @@ func TestARedeclarationRenewsTheExpiryOfItsQueue(t *testing.T) {
 	}
 	declareAfter(expires, "missing")
 }
+
+func TestARedeclarationRenewsTheLeaseNearItsEnd(t *testing.T) {
+	const late = raftgroup.ReadLease * 7 / 8
+	for name, c := range map[string]struct {
+		after         time.Duration
+		mirrorsAnswer bool
+		want          string
+	}{"early": {raftgroup.ReadLease / 2, true, ""}, "late": {late, true, "0"}, "cut off": {late, false, ""}} {
+		t.Run(name, func(t *testing.T) {
+			u, b1, _ := newLeaseTest(t, plainQueue)
+			mirrors, began := u.consensus.(*stalledConsensus), u.clock
+			mirrors.stalled = !c.mirrorsAnswer
+			u.clock = began.Add(c.after)
+			b1.count(gateway.Forecast)
+			b1.expect("0")
+			mirrors.stalled = true
+			u.clock = began.Add(raftgroup.ReadLease)
+			b1.count(gateway.Forecast)
+			b1.expect(c.want)
+		})
+	}
+}

@@ -68,3 +68,11 @@ func (l *Loop) AfterLeasedRead(f func()) {
 		l.AfterReadIndex(f)
 	}
 }
+
+// RenewReadLease begins a round in the last quarter of the lease, unless one is under way. A client that asks
+// without a break would otherwise wait for the mirrors at the end of each lease. REQUIRES: this broker leads.
+func (l *Loop) RenewReadLease() {
+	if len(l.reads.waiting) == 0 && l.lease.end.Sub(l.Now()) < l.config.ReadLease/4 {
+		l.awaitRound(func() {})
+	}
+}
