@@ -207,3 +207,64 @@ func TestARedeclarationWaitsForTheDeletionOfAnExpiredQueue(t *testing.T) {
 	resume()
 	b1.expect("missing")
 }
+
+func TestARedeclarationWithoutALeaseWaitsForTheMirrorsButNotForACommit(t *testing.T) {
+	for name, change := range map[string]func(*askedQueue){
+		"quorum":    func(q *askedQueue) { q.record.Type = "quorum" },
+		"x-expires": func(q *askedQueue) { q.settings.UnusedFor = time.Hour },
+	} {
+		t.Run(name, func(t *testing.T) {
+			u, b1, resume := newLeaseTest(t, change)
+			commits := &heldConsensus{Consensus: u.consensus, held: true}
+			u.setConsensus(commits)
+			u.renewForecast()
+			b1.send(2)
+			b1.count(gateway.Forecast)
+			b1.expect("")
+			resume()
+			b1.expect("2")
+			b1.count(gateway.Leased)
+			b1.expect("")
+			commits.held = false
+			b1.expect("2")
+		})
+	}
+}
+
+func TestARedeclarationRenewsTheExpiryOfItsQueue(t *testing.T) {
+	const expires = 10 * time.Millisecond
+	u, b1, resume := newLeaseTest(t, func(q *askedQueue) { q.settings.UnusedFor = expires })
+	resume()
+	declareAfter := func(d time.Duration, want string) {
+		u.clock = u.clock.Add(d)
+		u.run()
+		b1.count(gateway.Forecast)
+		b1.expect(want)
+	}
+	for range 3 {
+		declareAfter(expires-time.Millisecond, "0")
+	}
+	declareAfter(expires, "missing")
+}
+
+func TestARedeclarationRenewsTheLeaseNearItsEnd(t *testing.T) {
+	const late = raftgroup.ReadLease * 7 / 8
+	for name, c := range map[string]struct {
+		after         time.Duration
+		mirrorsAnswer bool
+		want          string
+	}{"early": {raftgroup.ReadLease / 2, true, ""}, "late": {late, true, "0"}, "cut off": {late, false, ""}} {
+		t.Run(name, func(t *testing.T) {
+			u, b1, _ := newLeaseTest(t, plainQueue)
+			mirrors, began := u.consensus.(*stalledConsensus), u.clock
+			mirrors.stalled = !c.mirrorsAnswer
+			u.clock = began.Add(c.after)
+			b1.count(gateway.Forecast)
+			b1.expect("0")
+			mirrors.stalled = true
+			u.clock = began.Add(raftgroup.ReadLease)
+			b1.count(gateway.Forecast)
+			b1.expect(c.want)
+		})
+	}
+}

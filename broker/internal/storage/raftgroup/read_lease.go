@@ -69,11 +69,10 @@ func (l *Loop) AfterLeasedRead(f func()) {
 	}
 }
 
-// OnceLeading is like AfterLeasedRead, but does not wait for earlier submissions.
-func (l *Loop) OnceLeading(f func()) {
-	if l.HoldsReadLease() {
-		f()
-	} else if l.term != 0 && l.err == nil {
-		l.awaitRound(f)
+// RenewReadLease begins a round in the last quarter of the lease, unless one is under way. A client that asks
+// without a break would otherwise wait for the mirrors at the end of each lease. REQUIRES: this broker leads.
+func (l *Loop) RenewReadLease() {
+	if len(l.reads.waiting) == 0 && l.lease.end.Sub(l.Now()) < l.config.ReadLease/4 {
+		l.awaitRound(func() {})
 	}
 }
