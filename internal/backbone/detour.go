@@ -12,7 +12,7 @@ import (
 //
 // Brokers periodically send each other small frames called hellos. A hello says whether its sender
 // has recently received a direct hello from the recipient. Each end thus knows whether both
-// directions work. If one direction fails, both ends also send their hellos through all other
+// directions work. If one direction fails, both ends also send their hellos through some other
 // brokers. Each end then uses the first relay that delivers the peer's hellos.
 
 const (
@@ -35,6 +35,9 @@ const (
 	// any path for searchAfter: only one hello in searchEvery is relayed.
 	searchEvery = 5
 	searchAfter = time.Second
+	// maxRelays bounds the relays of one hello. In an overloaded cluster all routes look cut. Without the
+	// bound, the hellos would grow with the cube of the cluster's size, and keep it overloaded.
+	maxRelays = 3
 )
 
 // peerPath chooses the path to a peer. It reads no clock: its methods take the time as an argument.
@@ -47,6 +50,7 @@ type peerPath struct {
 	others time.Time             // time of the first relayed hello since the last mutual hello, or zero
 	paused time.Time             // the end of this process's last pause
 	via    uint8                 // the current relay, or noDetour
+	tried  int                   // counts the relays that searches have tried
 }
 
 const noDetour = maxBrokers
@@ -129,6 +133,27 @@ func (w *peerPath) choose(now time.Time) uint8 {
 	return w.via
 }
 
+// relays chooses up to maxRelays of the candidates for a hello. It prefers the first ones that deliver the
+// peer's hellos, so that both ends settle on the same relays. Until one does, it tries all in turn.
+func (w *peerPath) relays(now time.Time, candidates []uint8) (chosen []uint8) {
+	if len(candidates) <= maxRelays {
+		return candidates
+	}
+	for _, v := range candidates {
+		if len(chosen) < maxRelays && now.Sub(w.by[v]) <= detourAfter {
+			chosen = append(chosen, v)
+		}
+	}
+	if chosen != nil {
+		return chosen
+	}
+	for range maxRelays {
+		chosen = append(chosen, candidates[w.tried%len(candidates)])
+		w.tried++
+	}
+	return chosen
+}
+
 // detours tells the writers which peers are reached through a relay.
 type detours struct {
 	set atomic.Uint64             // bit n is set if broker n needs a relay
@@ -176,17 +201,21 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 	}
 }
 
-// helloOnDetours sends a hello to a peer through all other brokers if the direct route is cut.
+// helloOnDetours sends a hello to a peer through other brokers if the direct route is cut.
 func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	w, now := m.path(n), time.Now()
 	if !m.b.config.Detours() || !w.isCut(now) && !m.b.detours.has(n) ||
 		m.b.epochs[n].Load() == 0 && now.Sub(w.alive) > searchAfter && m.hellos%searchEvery != 0 {
 		return
 	}
+	var candidates []uint8
 	for _, v := range m.b.roster().others {
 		if v != n && m.b.epochs[v].Load() != 0 && !m.b.detours.has(v) {
-			m.b.conns[Beats].w.control(m.b.wrapForRelay(Beats, n, v, hello))
+			candidates = append(candidates, v)
 		}
+	}
+	for _, v := range w.relays(now, candidates) {
+		m.b.conns[Beats].w.control(m.b.wrapForRelay(Beats, n, v, hello))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -46,6 +47,27 @@ func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestBothEndsSettleOnTheOnlyRelayAmongMany(t *testing.T) {
+	const working = 9
+	now := time.Now()
+	ends := [2]*peerPath{newPath(now.Add(-firstDetourAfter)), newPath(now.Add(-firstDetourAfter))}
+	candidates := [2][]uint8{{2, 3, 4, 5, 6, 7, 8, working}, {10, 11, 12, 13, working, 14, 15, 16, 17, 18}}
+	for round := range 20 {
+		now = now.Add(helloEvery)
+		for i, w := range ends {
+			relays := w.relays(now, candidates[i])
+			arrives := slices.Contains(relays, working)
+			if arrives {
+				ends[1-i].hello(now, working, false)
+			}
+			via := w.choose(now)
+			if len(relays) > maxRelays || round >= 5 && (!arrives || via != working) {
+				t.Fatalf("round %d: end %d greets through %v and uses %d; want few relays, and soon %d", round, i, relays, via, working)
+			}
+		}
 	}
 }
 

@@ -113,7 +113,7 @@ func (m *membership) receiveOffer(e event, now time.Time) {
 // updateQuiet decides which pairs are quiet, and sends a hello to each peer that no longer is.
 //
 // The routes to the suspects count as cut at once. The other routes get the usual time, or else each
-// alert would make all pairs search for detours through all brokers.
+// alert would make all pairs search for detours.
 func (m *membership) updateQuiet(now time.Time, suspects uint64) {
 	quiet := m.quiet.offers(now) & m.quiet.sent & m.quiet.received
 	woken := m.b.quiet.Load() &^ quiet
