@@ -64,11 +64,6 @@ func measureIdleCluster(ctx context.Context, t *testing.T, peer Peer, brokers in
 	}
 	err = WithCluster(ctx, peer.Program, config, brokers, func(c *launch.Cluster) (err error) {
 		defer c.Kill() // An orderly stop of many brokers takes long.
-		if peer.isBuild() {
-			if err := awaitPreferredLeaders(ctx, c); err != nil {
-				return err
-			}
-		}
 		t.Logf("%s, %d brokers: processes %v", peer.Name(), brokers, c.PIDs())
 		cost, err = idleCostOf(ctx, c.PIDs())
 		return err
