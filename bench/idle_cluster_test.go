@@ -19,6 +19,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
+// settlePerPair lengthens the warm-up. Each founder writes its address into the member list, and retries if
+// another one was first. That keeps 27 brokers on two cores busy for a minute.
+const settlePerPair = 130 * time.Millisecond
+
 var largestPeer = flag.Int("largest-peer", 9, "the most idle brokers of RabbitMQ to start")
 
 // TestMeasureIdleClusters prints what a broker without clients costs in clusters of several sizes. It takes
@@ -72,7 +76,7 @@ func measureIdleCluster(ctx context.Context, t *testing.T, peer Peer, brokers in
 }
 
 func idleCostOf(ctx context.Context, pids []int) (cost idleCost, err error) {
-	before, err := usageAfter(ctx, *scaleWarmUp, pids)
+	before, err := usageAfter(ctx, *scaleWarmUp+time.Duration(len(pids)*len(pids))*settlePerPair, pids)
 	if err != nil {
 		return cost, err
 	}
