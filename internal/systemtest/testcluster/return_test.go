@@ -26,7 +26,6 @@ import (
 
 var (
 	missedMiB = flag.Int64("missed", 0, "measure the return of a broker that has missed this many MiB; 0 skips the test")
-	oldBuild  = flag.String("old", "", "the path of another build for that measurement")
 )
 
 const (
