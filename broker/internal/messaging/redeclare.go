@@ -11,6 +11,7 @@ import "sync/atomic"
 type redeclarePace struct {
 	redeclared atomic.Bool  // a redeclaration has followed the last submission of publishes
 	inFlight   atomic.Int32 // the submissions with the flag followsRedeclare
+	early      atomic.Bool  // the last of them has waited for no disk, so lingering would only cost a timer
 }
 
 // note records a redeclaration that does not wait for earlier publishes.
@@ -23,12 +24,13 @@ func (p *redeclarePace) begin(s *submission) {
 		return
 	}
 	s.followsRedeclare = true
-	s.MayWait = p.inFlight.Add(1) > 1
+	s.MayWait = p.inFlight.Add(1) > 1 && !p.early.Load()
 }
 
 // end records that a submission has its outcome.
-func (p *redeclarePace) end(s *submission) {
+func (p *redeclarePace) end(s *submission, early bool) {
 	if s.followsRedeclare {
 		p.inFlight.Add(-1)
+		p.early.Store(early)
 	}
 }

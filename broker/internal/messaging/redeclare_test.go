@@ -8,11 +8,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// In a script, d declares, a declares passively, p publishes, w publishes with a confirm, and c commits.
+// In a script, d declares, a declares passively, p publishes, w publishes with a confirm, c commits, and e commits early.
 func TestAPublishLingersOnlyIfItsClientWaitsForDeclarationsAlone(t *testing.T) {
 	for script, want := range map[string]bool{
 		"dp": false, "dp dp": true, "dp dp dp": true, "dp c dp": false, "dp dp c dp": false,
-		"p p": false, "dp p": false, "ap ap": false, "dp dw": false,
+		"p p": false, "dp p": false, "ap ap": false, "dp dw": false, "dp c dp dp": true, "dp e dp dp": false,
 	} {
 		state, g := fakes.WithQueue(t, "q"), &recordingGroup{}
 		q, s := state.Queue("/", "q"), newTestService(state, g)
@@ -29,9 +29,9 @@ func TestAPublishLingersOnlyIfItsClientWaitsForDeclarationsAlone(t *testing.T) {
 					b.confirmTo(ch, ch.published.Add(1), false, nil)
 				}
 				b.flush()
-			case 'c':
+			case 'c', 'e':
 				for _, taken := range g.taken {
-					taken.Done(raftgroup.Outcome{Index: 1})
+					taken.Done(raftgroup.Outcome{Index: 1, Early: step == 'e'})
 				}
 			}
 		}

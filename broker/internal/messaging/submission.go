@@ -91,7 +91,7 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 
 // complete takes a submission's outcome. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
-	s.buffer.pace.end(s)
+	s.buffer.pace.end(s, o.Early)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	if o.Err != nil || !lacksQueue || s.named.last == nil {
 		s.answer(o)
