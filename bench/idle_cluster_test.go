@@ -19,8 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// settlePerPair lengthens the warm-up. Each founder writes its address into the member list, and retries if
-// another one was first. That keeps 27 brokers on two cores busy for a minute.
+// settlePerPair lengthens the warm-up. Each pair connects, and each founder's address is reported to all.
+// That keeps 27 brokers on two cores busy for a minute.
 const settlePerPair = 130 * time.Millisecond
 
 var largestPeer = flag.Int("largest-peer", 9, "the most idle brokers of RabbitMQ to start")

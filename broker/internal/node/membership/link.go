@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"net"
 	"sync/atomic"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/backbone"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -121,18 +119,9 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 	if address.IsWildcard(at) {
 		return // The broker is standalone, or its address is only in the other brokers' flags.
 	}
-	announce := func(ctx context.Context) bool {
-		return m.Metadata.FormatLevel() >= 2 && m.change(ctx, func(members *topology.Members) (*topology.Members, error) {
-			return cluster.WithAddress(members, m.Layout.ID(), at)
-		}) == nil
-	}
-	if announced := announce(ctx); !announced {
-		m.Life.Run(func(ctx context.Context) {
-			for !announced && base.Sleep(ctx, time.Second) == nil {
-				announced = announce(ctx)
-			}
-		})
-	}
+	m.announce(ctx, 2, func(members *topology.Members) (*topology.Members, error) {
+		return cluster.WithAddress(members, m.Layout.ID(), at)
+	})
 }
 
 // warnOfLoopback logs a warning if some brokers have loopback addresses and others don't. It

@@ -2,10 +2,8 @@ package membership
 
 import (
 	"context"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -27,20 +25,10 @@ func (m *Member) AnnounceZone(ctx context.Context, zone string) {
 	if stored != "" {
 		m.Logger.Warn("this broker's zone has changed, so copies may move: check --zone", "before", stored, "now", zone)
 	}
-	announce := func(ctx context.Context) bool {
-		return m.Metadata.FormatLevel() >= topology.ZoneLevel && m.change(ctx, func(members *topology.Members) (*topology.Members, error) {
-			return cluster.WithZone(members, m.Layout.ID(), zone)
-		}) == nil
+	if m.Metadata.FormatLevel() < topology.ZoneLevel {
+		m.Logger.Info("the zone takes effect once all brokers have started with release 0.5.0 or later", "zone", zone)
 	}
-	if announce(ctx) {
-		return
-	}
-	m.Logger.Info("the zone takes effect once all brokers have started with release 0.5.0 or later", "zone", zone)
-	m.Life.Run(func(ctx context.Context) {
-		for base.Sleep(ctx, time.Second) == nil {
-			if announce(ctx) {
-				return
-			}
-		}
+	m.announce(ctx, topology.ZoneLevel, func(members *topology.Members) (*topology.Members, error) {
+		return cluster.WithZone(members, m.Layout.ID(), zone)
 	})
 }
