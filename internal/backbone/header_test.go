@@ -125,7 +125,7 @@ func FuzzReceive(f *testing.F) {
 			c.out.up(1, 7)
 			c.receiveFrame(first, noDetour)
 			c.receiveFrame(second, noDetour)
-			c.out.tick(time.Now(), 0)
+			c.out.tick(time.Now(), 0, overdueAfter)
 			c.in.tick()
 		}
 	})

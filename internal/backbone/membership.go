@@ -252,8 +252,9 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		interval = aloneTick
 	}
 	var opening, overdue uint64
+	patience := m.patience(now, others)
 	for _, c := range m.b.conns {
-		awaited := c.out.tick(now, late)
+		awaited := c.out.tick(now, late, patience)
 		if awaited.opening|awaited.unacked != 0 {
 			interval = tickEvery
 		}
@@ -265,7 +266,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 			m.checkLinks(n, now)
 		}
 	}
-	m.tickQuiet(now, overdue)
+	m.tickQuiet(now, patience, overdue)
 	return interval
 }
 

@@ -342,13 +342,13 @@ const (
 type awaitedAcks struct {
 	opening uint64 // for an "open" frame
 	unacked uint64 // for data
-	overdue uint64 // for data, since more than overdueAfter
+	overdue uint64 // for data, for longer than membership.patience
 }
 
 // tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
 // ends a link's generation if the probes go unanswered for too long. The argument "late" is how long
 // this process was paused since the last tick, if at all; that time does not count toward timeouts.
-func (o *outgoing) tick(now time.Time, late time.Duration) (awaited awaitedAcks) {
+func (o *outgoing) tick(now time.Time, late, patience time.Duration) (awaited awaitedAcks) {
 	var lost []uint8
 	lostAfter := lostFactor * o.b.config.Silence
 	o.mu.Lock()
@@ -359,7 +359,7 @@ func (o *outgoing) tick(now time.Time, late time.Duration) (awaited awaitedAcks)
 		}
 		unacked := l.sent > l.received
 		awaited.unacked = withBit(awaited.unacked, n, unacked)
-		awaited.overdue = withBit(awaited.overdue, n, unacked && now.Sub(l.progress) > overdueAfter)
+		awaited.overdue = withBit(awaited.overdue, n, unacked && now.Sub(l.progress) > patience)
 		switch {
 		case l.state == linkOpening:
 			awaited.opening |= 1 << n

@@ -108,7 +108,7 @@ func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	if late > 0 {
 		p.paused = [2]time.Time{p.paused[1], now}
 	}
-	if now.Sub(p.paused[0]) < busyFor {
+	if p.isBusy(now) {
 		silence *= busySilenceFactor
 	}
 	if now.Sub(p.seenAt) > silence {
@@ -120,6 +120,9 @@ func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	}
 	return change{}
 }
+
+// isBusy reports whether this process has recently paused twice.
+func (p *peer) isBusy(now time.Time) bool { return now.Sub(p.paused[0]) < busyFor }
 
 // heardEpoch returns the peer's epoch to echo in this broker's hellos, or 0.
 func (p *peer) heardEpoch() uint64 {

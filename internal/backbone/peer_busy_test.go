@@ -19,3 +19,15 @@ func TestABusyBrokerToleratesALongerSilence(t *testing.T) {
 		}
 	}
 }
+
+func TestABusyBrokerWaitsLongerBeforeItAlerts(t *testing.T) {
+	now, m := time.Unix(1000, 0), &membership{}
+	others := []uint8{1, 2}
+	m.peers[2].paused = [2]time.Time{now, now}
+	if got := m.patience(now, others); got != 750*time.Millisecond {
+		t.Errorf("a busy broker waits for %v, want 750ms", got)
+	}
+	if got := m.patience(now.Add(busyFor), others); got != 250*time.Millisecond {
+		t.Errorf("afterwards it waits for %v, want 250ms", got)
+	}
+}

@@ -63,9 +63,20 @@ func (b *Backbone) allowedSilence(n uint8, timeout time.Duration) time.Duration 
 	return timeout
 }
 
+// patience returns how long a hello or an ack may be awaited now. On a busy machine it grows like the timeouts.
+// Otherwise the hellos that an alert adds could keep the machine busy, and cause the next alert.
+func (m *membership) patience(now time.Time, others []uint8) time.Duration {
+	for _, n := range others {
+		if m.peers[n].isBusy(now) {
+			return busySilenceFactor * overdueAfter
+		}
+	}
+	return overdueAfter
+}
+
 // tickQuiet follows Config.Watched, and sends an alert if a peer is overdue. The argument unacked is the
 // set of peers whose acks are overdue.
-func (m *membership) tickQuiet(now time.Time, unacked uint64) {
+func (m *membership) tickQuiet(now time.Time, patience time.Duration, unacked uint64) {
 	watched, enabled := m.b.config.Watched()
 	if !enabled {
 		m.quiet.unwatched = 0
@@ -81,7 +92,7 @@ func (m *membership) tickQuiet(now time.Time, unacked uint64) {
 	}
 	overdue := unacked&m.b.quiet.Load() | m.b.detours.set.Load()
 	for _, n := range r.others {
-		if m.b.epochs[n].Load() == 0 || now.Sub(m.peers[n].heardAt) > m.b.allowedSilence(n, overdueAfter) {
+		if m.b.epochs[n].Load() == 0 || now.Sub(m.peers[n].heardAt) > m.b.allowedSilence(n, patience) {
 			overdue |= 1 << n
 		}
 	}
