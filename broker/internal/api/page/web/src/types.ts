@@ -392,6 +392,8 @@ export interface Cluster {
   promotions: Promotion[];
   moves_left: number;
   queues_moving: number;
+  queues_to_spread?: number;
+  spreading?: boolean;
   format_level: number;
 }
 

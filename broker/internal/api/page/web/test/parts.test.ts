@@ -6,8 +6,8 @@ import { ceiling } from "../src/chart";
 import { change, duration, rate, size } from "../src/format";
 import { indent } from "../src/json";
 import { link, parse } from "../src/route";
-import type { Broker, Node } from "../src/types";
-import { stateOf, upgrade } from "../src/views/cluster";
+import type { Broker, Cluster, Node } from "../src/types";
+import { stateOf, uneven, upgrade } from "../src/views/cluster";
 import { bytesOf, deathOf, hex } from "../src/views/messages";
 import { rates } from "../src/views/queue";
 
@@ -84,6 +84,16 @@ test("a broker's state says what to do", () => {
   const empty: Broker = { ...broker, state: "draining", copies: 0, copies_ahead: 0, leads: 0 };
   assert.match(stateOf(empty)[2], /Don't stop it yet: too many of the others are drained/);
   assert.match(stateOf({ ...empty, may_stop: true })[2], /may be stopped/);
+});
+
+test("uneven groups are noticed", () => {
+  const even = { brokers: [{ running: true }], moves_left: 0 } as Cluster;
+  const grown = { ...even, queues_to_spread: 12 };
+  assert.equal(uneven(even), "");
+  assert.match(uneven(grown), /12 queues .* mirrormq move queues/);
+  assert.equal(uneven({ ...grown, moves_left: 1 }), "");
+  assert.equal(uneven({ ...grown, spreading: true }), "12 queues left to spread over the groups.");
+  assert.match(uneven({ ...grown, spreading: true, brokers: [{ running: false } as Broker] }), /all brokers are up/);
 });
 
 test("an upgrade is noticed", () => {

@@ -85,6 +85,18 @@ export function upgrade(nodes: Node[]): string {
   return `An upgrade is under way: ${each.join("; ")}. Upgrade the next broker once all are running.`;
 }
 
+/** uneven returns a notice if the queues should be spread over the groups, or are being spread, else "". */
+export function uneven(c: ClusterInfo): string {
+  if (!c.queues_to_spread) return "";
+  const queues = plural(c.queues_to_spread, "queue");
+  if (c.spreading) {
+    const waits = c.brokers.some((b) => !b.running) ? " Queues move only while all brokers are up." : "";
+    return `${queues} left to spread over the groups.${waits}`;
+  }
+  if (c.moves_left > 0) return "";
+  return `The groups are uneven. To move ${queues} to emptier ones, run: mirrormq move queues`;
+}
+
 export function Cluster() {
   const { rights } = useApp();
   const cluster = usePoll<ClusterInfo>("cluster?mirrors=true");
@@ -105,6 +117,11 @@ export function Cluster() {
             <p class="notice" role="status">
               {c.moves_left > 0 && `${plural(c.moves_left, "move")} of queue groups until every broker has its share. `}
               {c.queues_moving > 0 && `${plural(c.queues_moving, "queue")} on the way to another group.`}
+            </p>
+          )}
+          {uneven(c) && (
+            <p class="notice" role="status">
+              {uneven(c)}
             </p>
           )}
           {upgrade(nodes.data ?? []) && (
@@ -380,10 +397,7 @@ function Transfer({ group: g, close, done }: { group: Group; close: () => void; 
           done();
         }}
       >
-        <p>
-          Clients notice a pause of some milliseconds. The cluster gives the lead back to {g.preferred_leader} after a
-          while.
-        </p>
+        <p>Clients notice a pause of some milliseconds. The new leader stays until its broker stops.</p>
         <Choice label="Broker" value={to} set={setTo} options={others.map((name) => [name, name])} />
       </Form>
     </Dialog>
