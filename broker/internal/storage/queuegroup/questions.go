@@ -24,7 +24,7 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 				if _, there := g.state.Queue(q); !there {
 					err = queue.ErrNoQueue
 				}
-				reply(gateway.NewCountReply(m, g.Count, err))
+				reply(gateway.NewCountReply(m, g.countAlive, err))
 			})
 		})
 	}
@@ -34,7 +34,7 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 			strictly()
 			return
 		}
-		c := g.Count(q)
+		c := g.countAlive(q)
 		c.Ready, c.Published = c.Ready+coming, c.Published+coming
 		reply(gateway.NewCountReply(m, func(entry.QueueID) gateway.QueueCounts { return c }, nil))
 	}
@@ -61,6 +61,16 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 	default:
 		strictly()
 	}
+}
+
+// countAlive is like Count, but first applies the queue's length limit and TTL. They otherwise apply at the end
+// of the round, so a declaration right after a publish would count more messages than the limit allows.
+func (g *Group) countAlive(q entry.QueueID) gateway.QueueCounts {
+	info, _ := g.state.Queue(q)
+	if s := &info.Settings; s.LimitsLength || s.LimitsBytes || s.Expires {
+		g.removeDeadNow()
+	}
+	return g.Count(q)
 }
 
 // afterRead is like Session.AfterReadIndex, but relies on the read lease if the queue allows that.

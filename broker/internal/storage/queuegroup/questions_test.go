@@ -268,3 +268,23 @@ func TestARedeclarationRenewsTheLeaseNearItsEnd(t *testing.T) {
 		})
 	}
 }
+
+func TestADeclarationCountsNoMessageThatItsQueueDropsAtOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*askedQueue)
+		want   string
+	}{
+		"a length limit": {func(q *askedQueue) { q.settings.LimitsLength, q.settings.MaxLength = true, 1 }, "1"},
+		"a TTL of 0":     {func(q *askedQueue) { q.settings.Expires = true }, "0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, b1, resume := newLeaseTest(t, c.change)
+			resume()
+			for _, reading := range []gateway.Reading{gateway.Strict, gateway.Leased, gateway.Forecast} {
+				b1.send(2)
+				b1.count(reading)
+				b1.expect(c.want)
+			}
+		})
+	}
+}
