@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -52,8 +53,11 @@ func (m *Store) SpreadSome() bool {
 		return true
 	}
 	relocated, err := m.RelocateQueues(ctx, queues, to)
+	if errors.Is(err, errAway) { // The command "status" shows this cause, but no other.
+		return false
+	}
 	if err != nil {
-		m.Logger.Debug("can't move queues to another group yet", "group", to, "err", err)
+		m.Logger.Info("can't move queues to another group yet", "group", to, "err", err)
 		return false
 	}
 	m.Logger.Info("moving queues to even out the groups", "queues", len(relocated), "to", to)
