@@ -23,7 +23,7 @@ type model struct {
 
 type modelGroup struct {
 	floor    entry.Position
-	tried    uint64                // index of a checkpoint that failed but may still have reached the disk
+	tried    uint64                // highest index of a checkpoint that failed but may still have reached the disk
 	entries  map[uint64]modelEntry // all entries above the floor (the checkpoint), and unreleased ones below it
 	last     uint64
 	hard     HardState
@@ -395,7 +395,7 @@ func (p *player) checkpoint() {
 		return err
 	})
 	if err != nil && p.mayFail {
-		p.locked(func() { g.tried = i })
+		p.locked(func() { g.tried = max(g.tried, i) })
 		return
 	} else if err != nil {
 		p.t.Fatal(err)
