@@ -257,8 +257,13 @@ func (b *Backbone) isLinkedDirectly(n uint8) bool {
 	return b.epochs[n].Load() != 0 && !b.detours.has(n)
 }
 
-// routeLost makes this broker find out at once which peers and links a closed route affects.
-func (b *Backbone) routeLost() { b.members.post(event{kind: eventRouteLost}) }
+// routeLost makes this broker find out at once whether a peer is down, and which of its links lost frames.
+// Asking all peers would cost frames by the square of the cluster's size, just when it elects leaders.
+func (b *Backbone) routeLost(to string) {
+	if n, isPeer := b.other(to); isPeer {
+		b.members.post(event{kind: eventRouteLost, peer: n})
+	}
+}
 
 // noteHeard records that a frame arrived from a peer.
 func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.began))) }

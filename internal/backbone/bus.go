@@ -17,6 +17,8 @@ type Bus interface {
 // Subscriber describes what the connection of one class receives. The bus calls its functions on one
 // goroutine, and they may retain the bytes.
 type Subscriber struct {
+	// Name is the name of the broker.
+	Name string
 	// Address is the broker's backbone address.
 	Address string
 	Class   Class
@@ -29,8 +31,8 @@ type Subscriber struct {
 	Request        func(reply string, request []byte)
 	// NoResponders gets the reply subject of a publish for which this broker knows no subscriber.
 	NoResponders func(reply string)
-	// RouteLost says that this class's route to some broker has closed.
-	RouteLost func()
+	// RouteLost says that this class's route to the named broker has closed.
+	RouteLost func(to string)
 }
 
 // BusConn is the connection of one class to a Bus.
@@ -57,7 +59,7 @@ func (busCarrier) start(*Backbone) error { return nil }
 
 func (k busCarrier) connect(c *conn) (natsConn, error) {
 	s := Subscriber{
-		Address: c.b.config.Listen, Class: c.class, Subject: c.b.ownSubject(c.class),
+		Name: c.b.config.Name, Address: c.b.config.Listen, Class: c.class, Subject: c.b.ownSubject(c.class),
 		Receive: c.receive, NoResponders: c.noResponders, RouteLost: c.b.routeLost,
 	}
 	if c.takesRequests() {

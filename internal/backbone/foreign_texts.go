@@ -33,3 +33,9 @@ func (e foreignEvent) isIn(text string) bool {
 
 // withoutConnection returns a line of the embedded server without the address and the connection id at its start.
 func withoutConnection(line string) string { return line[strings.LastIndex(line, " - ")+1:] }
+
+// remoteName returns the server that a line about a closed route names, or "" if that server had not logged in.
+func remoteName(line string) string {
+	_, name, _ := strings.Cut(line, " - Remote: ")
+	return name
+}

@@ -141,13 +141,6 @@ func (m *membership) handle(e event, now time.Time) {
 		m.helloAll()
 		return
 	}
-	if e.kind == eventRouteLost {
-		m.helloAll()
-		for _, c := range m.b.conns {
-			c.out.probeAll()
-		}
-		return
-	}
 	r := m.b.roster()
 	if !r.has(e.peer) || e.kind == eventHello && e.pair != r.pairs[e.peer] {
 		return // The peer has left, or its slot now belongs to another broker.
@@ -174,6 +167,11 @@ func (m *membership) handle(e event, now time.Time) {
 		}
 		m.apply(e.peer, c, "it announced its stop")
 		m.b.control(Beats, e.peer, kindLeft, control{yours: e.epoch})
+	case eventRouteLost:
+		m.hello(e.peer, nil)
+		for _, c := range m.b.conns {
+			c.out.probeIfOpen(e.peer)
+		}
 	case eventUnreachable:
 		if m.b.detours.has(e.peer) {
 			return // The event is about the direct route and predates the detour.

@@ -43,7 +43,7 @@ import (
 // reports only in its log.
 type serverLogger struct {
 	logger    *slog.Logger
-	routeLost func()
+	routeLost func(to string)
 	fatal     chan string
 
 	mu struct {
@@ -53,7 +53,7 @@ type serverLogger struct {
 	}
 }
 
-func newServerLogger(logger *slog.Logger, routeLost func()) *serverLogger {
+func newServerLogger(logger *slog.Logger, routeLost func(to string)) *serverLogger {
 	return &serverLogger{logger: logger.With("from", "nats-server"), routeLost: routeLost, fatal: make(chan string, 1)}
 }
 
@@ -88,7 +88,7 @@ func (l *serverLogger) refused(text string) {
 
 func (l *serverLogger) watch(text string) {
 	if routeClosed.isIn(text) {
-		l.routeLost()
+		l.routeLost(remoteName(text))
 	}
 	l.logger.Debug(text)
 }

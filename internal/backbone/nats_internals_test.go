@@ -148,7 +148,7 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 			<-release[i]
 		}
 	}
-	l := &stoppingLogger{serverLogger: newServerLogger(b.config.Logger, func() {}), stops: map[string]func(){
+	l := &stoppingLogger{serverLogger: newServerLogger(b.config.Logger, func(string) {}), stops: map[string]func(){
 		first.name() + " Sent local subscriptions":  stop(0),
 		second.name() + " Sent local subscriptions": stop(1),
 		second.name() + " Registering":              func() { close(free) },
@@ -209,9 +209,9 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 	t.Parallel()
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	for want, change := range map[string]func(*Config){
-		"a route is lost":      func(*Config) {},
-		"authentication error": func(c *Config) { c.Secret = "another" },
-		"TLS":                  func(c *Config) { c.TLS = certificatesOf(t, stranger, "b2") },
+		"lost the route to " + askerName: func(*Config) {},
+		"authentication error":           func(c *Config) { c.Secret = "another" },
+		"TLS":                            func(c *Config) { c.TLS = certificatesOf(t, stranger, "b2") },
 	} {
 		t.Run(want, func(t *testing.T) {
 			// On a busy machine, a login can time out before the server has judged it. Brokers then try again too.
@@ -219,7 +219,7 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 				log := &lines{wake: make(chan struct{}, 1), want: want}
 				logger := slog.New(slog.NewTextHandler(log, nil))
 				config := Config{Name: "b1", Listen: "127.0.0.1:0", Secret: "test", TLS: certificatesOf(t, ours, "b1")}.withDefaults()
-				s, _, err := startServer(config, newServerLogger(logger, func() { logger.Info("a route is lost") }))
+				s, _, err := startServer(config, newServerLogger(logger, func(to string) { logger.Info("lost the route to " + to) }))
 				testsupport.Must(t, err)
 				defer s.WaitForShutdown()
 				defer s.Shutdown()

@@ -395,13 +395,10 @@ func (o *outgoing) probe(n uint8, l *outLink) {
 	o.request(n, kindProbe, control{yours: l.epoch, generation: l.generation, number: l.written})
 }
 
-// probeAll probes every open link.
-func (o *outgoing) probeAll() {
+func (o *outgoing) probeIfOpen(n uint8) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, n := range o.b.roster().others {
-		if l := &o.mu.links[n]; l.state == linkOpen {
-			o.probe(n, l)
-		}
+	if l := &o.mu.links[n]; l.state == linkOpen {
+		o.probe(n, l)
 	}
 }

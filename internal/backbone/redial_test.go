@@ -51,3 +51,30 @@ func TestOnlyAnAnnouncedStopCountsAsLeaving(t *testing.T) {
 		t.Error("b2 counts as having left, although it only closed its port")
 	}
 }
+
+func TestALostRouteCausesFramesOnlyToItsBroker(t *testing.T) {
+	peers := map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:1", "c": "127.0.0.1:1"}
+	b := newBackbone(Config{Name: "a", Peers: peers, Handler: newRecorder()}.withDefaults())
+	for _, c := range b.conns {
+		c.out.mu.links[1].state, c.out.mu.links[2].state = linkOpen, linkOpen
+	}
+	logger := newServerLogger(loggerOf(t), b.routeLost)
+	logger.Noticef("Router connection closed: Authentication Timeout")
+	logger.Noticef("Router connection closed: Client Closed - Remote: c")
+	for len(b.members.events) > 0 {
+		b.members.handle(<-b.members.events, time.Now())
+	}
+	frames := 0
+	for _, c := range b.conns {
+		items, _ := c.w.take(nil)
+		frames += len(items)
+		for _, i := range items {
+			if want := b.subject(c.class, 1<<2); i.subject != want {
+				t.Errorf("a frame goes to %s, want %s", i.subject, want)
+			}
+		}
+	}
+	if frames != 1+classes {
+		t.Errorf("%d frames, want a hello and a probe for each class", frames)
+	}
+}

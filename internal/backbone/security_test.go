@@ -160,7 +160,7 @@ func TestRoutePasswordIsStableAcrossReleases(t *testing.T) {
 
 func TestRepeatedLoginFailuresAreLoggedOnce(t *testing.T) {
 	var log bytes.Buffer
-	l := newServerLogger(slog.New(slog.NewTextHandler(&log, nil)), func() {})
+	l := newServerLogger(slog.New(slog.NewTextHandler(&log, nil)), func(string) {})
 	for connection := range 5 {
 		l.Errorf("127.0.0.1:%d - rid:%d - authentication error", 40000+connection, connection)
 	}

@@ -22,7 +22,7 @@ func TestARouteOutlastsTheSilenceOfABusyPeer(t *testing.T) {
 }
 
 func TestARunningServerPingsLessOftenWithMorePeers(t *testing.T) {
-	s, options, err := startServer(Config{Name: "b1", Listen: "127.0.0.1:0"}.withDefaults(), newServerLogger(loggerOf(t), func() {}))
+	s, options, err := startServer(Config{Name: "b1", Listen: "127.0.0.1:0"}.withDefaults(), newServerLogger(loggerOf(t), func(string) {}))
 	testsupport.Must(t, err)
 	defer s.WaitForShutdown()
 	defer s.Shutdown()

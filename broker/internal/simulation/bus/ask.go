@@ -26,7 +26,7 @@ type asker struct {
 // Dial implements backbone.Bus. It waits while a cut or a pause hides the member.
 func (a access) Dial(ctx context.Context, address string) (backbone.BusRoute, error) {
 	k := &asker{replies: make(chan []byte, maxReplies)}
-	k.conn = a.newConn(backbone.Subscriber{Class: backbone.Beats, Receive: k.receive, RouteLost: func() { k.receive(nil) }})
+	k.conn = a.newConn(backbone.Subscriber{Class: backbone.Beats, Receive: k.receive, RouteLost: func(string) { k.receive(nil) }})
 	for {
 		if err := k.connect(address); err != nil {
 			return nil, err

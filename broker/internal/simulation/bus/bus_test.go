@@ -271,7 +271,7 @@ func publishAndThen(t *testing.T, fault func(*world.Process), test func(r *rig, 
 			_, _ = r.bus.For(p).Connect(backbone.Subscriber{
 				Subject:   "s",
 				Receive:   func([]byte) { receiver.note("route carries the message") },
-				RouteLost: func() { receiver.note("route is lost") },
+				RouteLost: func(string) { receiver.note("route is lost") },
 			})
 			receiver.note("started")
 			<-p.Context().Done()

@@ -84,7 +84,7 @@ func (r *route) close() {
 		c.process.Post(func() {
 			c.bus.mu.Lock()
 			defer c.bus.mu.Unlock()
-			c.enqueue(c.RouteLost)
+			c.enqueue(func() { c.RouteLost(direction.to.Name) })
 		})
 	}
 }
