@@ -52,7 +52,12 @@ func withBit(set uint64, n uint8, on bool) uint64 {
 	return set &^ (1 << n)
 }
 
-// isQuiet reports whether this broker and broker n are a quiet pair.
+// IsQuiet reports whether this broker and a peer are a quiet pair.
+func (b *Backbone) IsQuiet(peer string) bool {
+	n, ok := b.other(peer)
+	return ok && b.isQuiet(n)
+}
+
 func (b *Backbone) isQuiet(n uint8) bool { return hasBit(b.quiet.Load(), n) }
 
 // allowedSilence lengthens a timeout by the time between a quiet peer's hellos.

@@ -27,7 +27,9 @@ type measured struct {
 }
 
 func measurements() []measured {
-	pause := 3 * time.Second
+	// On a busy machine, a silent broker counts as down after 3 s. One that returns earlier was only slow, so
+	// the next election waits twice as long, and each run would depend on the one before.
+	pause := 4 * time.Second
 	if *long {
 		pause = 25 * time.Second
 	}

@@ -65,6 +65,7 @@ func (noBackbone) Writable(backbone.Class, string, int) bool          { return f
 func (noBackbone) Consumed(backbone.Class, string, int)               {}
 func (noBackbone) Heard(string) time.Time                             { return time.Time{} }
 func (noBackbone) HasLeft(string) bool                                { return false }
+func (noBackbone) IsQuiet(string) bool                                { return false }
 func (noBackbone) DeadLink(string) (backbone.Class, bool)             { return 0, false }
 func (noBackbone) Detour(string) string                               { return "" }
 func (noBackbone) Reopen(backbone.Class, string)                      {}

@@ -33,6 +33,7 @@ type Backbone interface {
 	DeadLink(to string) (backbone.Class, bool)
 	Detour(to string) (by string)
 	HasLeft(name string) bool
+	IsQuiet(peer string) bool
 	Reopen(c backbone.Class, to string)
 	Leave(context.Context) error
 	Close() error
@@ -182,6 +183,7 @@ func New(config Config) (*Cluster, error) {
 	c.mu.refusals = make(map[string]map[entry.GroupID]uint64)
 	c.mu.mismatches, c.mu.clocks = make(map[string]bool), make(map[string]bool)
 	c.missed.mu.links = make(map[cutLink]heardOf)
+	c.missed.silentAt = make(map[string]time.Time)
 	throttle := snapshot.NewThrottle(time.Now, c)
 	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Throttle: throttle})
 	var err error

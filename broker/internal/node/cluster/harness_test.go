@@ -123,6 +123,7 @@ func (testBackbone) Writable(backbone.Class, string, int) bool { return true }
 func (testBackbone) Consumed(backbone.Class, string, int)      {}
 func (testBackbone) Heard(string) time.Time                    { return time.Now() }
 func (testBackbone) HasLeft(string) bool                       { return false }
+func (testBackbone) IsQuiet(string) bool                       { return false }
 func (testBackbone) DeadLink(string) (backbone.Class, bool)    { return 0, false }
 func (testBackbone) Detour(string) string                      { return "" }
 func (testBackbone) Reopen(backbone.Class, string)             {}

@@ -47,6 +47,9 @@ type missed struct {
 	// pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
+	// silentAt holds the last Tick at which each broker had been silent for missAfter, or was quiet. A quiet
+	// broker is only presumed to be alive.
+	silentAt map[string]time.Time
 
 	mu struct {
 		sync.Mutex
@@ -72,6 +75,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 		m.awake, m.busyUntil = now, now.Add(busyFor)
 	}
 	m.ticked = now
+	c.noteSilent(now)
 	m.mu.Lock()
 	for _, name := range c.Layout.Names() {
 		if name != c.Layout.self && c.misses(now, name) {
@@ -106,17 +110,31 @@ func (c *Cluster) misses(now time.Time, name string) bool {
 	if now.Before(c.missed.busyUntil) {
 		return false
 	}
-	heard := c.backbone().Heard(name)
-	return now.Sub(heard) > missAfter && now.Sub(c.missed.awake) > missAfter
+	return !c.hears(now, name) && now.Sub(c.missed.awake) > missAfter
 }
 
-// isEstablished reports whether a broker has been up long enough for all others to connect to it.
+func (c *Cluster) hears(now time.Time, name string) bool {
+	return now.Sub(c.backbone().Heard(name)) <= missAfter
+}
+
+// noteSilent updates missed.silentAt.
+func (c *Cluster) noteSilent(now time.Time) {
+	for _, name := range c.Layout.Names() {
+		if name != c.Layout.self && (c.backbone().IsQuiet(name) || !c.hears(now, name)) {
+			c.missed.silentAt[name] = now
+		}
+	}
+}
+
+// isEstablished reports whether a broker has been up and heard for so long that all others should reach it.
+// Those that miss it then count as badly connected, and give up their groups. So it is not enough that this
+// broker doesn't miss it: a busy broker misses no silent one, and reports outlive a silence.
 func (c *Cluster) isEstablished(now time.Time, name string) bool {
 	if name == c.Layout.self {
 		return now.Sub(c.missed.awake) > missAfter
 	}
-	peer := c.peers.get(name) // Check peer.state too, because just after a pause of this process, c.misses is false even for a broker that is away.
-	return peer.state != peerAway && !c.misses(now, name) && now.Sub(peer.since) > meetTime
+	peer := c.peers.get(name)
+	return peer.state != peerAway && now.Sub(peer.since) > meetTime && now.Sub(c.missed.silentAt[name]) > meetTime
 }
 
 // missedFor returns the datagram of reports for one recipient. It contains:

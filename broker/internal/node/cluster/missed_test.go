@@ -171,3 +171,52 @@ func TestABusyBrokerMissesOnlyBrokersThatAreDown(t *testing.T) {
 		}
 	})
 }
+
+// frozenPeer is a backbone that doesn't hear b3 for a while, unless b3 is quiet and so counts as heard.
+type frozenPeer struct {
+	Backbone
+	from, until time.Time
+	quiet       bool
+}
+
+func (f frozenPeer) IsQuiet(name string) bool { return f.quiet && name == "b3" }
+
+func (f frozenPeer) Heard(name string) time.Time {
+	if name == "b3" && !f.quiet && time.Now().Before(f.until) {
+		return f.from
+	}
+	return time.Now()
+}
+
+// A healthy broker that counts as missed gives up its groups, and each such change lengthens the next timeout.
+func TestAFrozenBrokerMakesNoOtherCountAsMissed(t *testing.T) {
+	for name, b1 := range map[string]struct {
+		busy  time.Duration
+		quiet bool
+	}{"all miss it": {}, "one is busy": {busy: busyFor}, "one is quiet": {quiet: true}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				all := startNetwork(t, "b1", "b2", "b3")
+				n := testNetwork{"b1": all["b1"], "b2": all["b2"]}
+				n["b1"].meet("b2", "b3")
+				n["b2"].meet("b1", "b3")
+				n.tick(meetTime + missAfter)
+				n["b1"].missed.busyUntil = time.Now().Add(b1.busy)
+				thaw := time.Now().Add(3 * missAfter)
+				for name, b := range n {
+					b.started.Store(new(Backbone(frozenPeer{b.backbone(), time.Now(), thaw, b1.quiet && name == "b1"})))
+				}
+				everMissed := map[string]int{}
+				for time.Since(thaw) < 2*meetTime {
+					n.tick(elect.BeatInterval)
+					for _, b := range n {
+						maps.Copy(everMissed, b.Missed())
+					}
+				}
+				if got := slices.Sorted(maps.Keys(everMissed)); !slices.Equal(got, []string{"b3"}) {
+					t.Errorf("%v counted as missed, want only b3", got)
+				}
+			})
+		})
+	}
+}
