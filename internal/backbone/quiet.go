@@ -97,8 +97,12 @@ func (m *membership) tickQuiet(now time.Time, patience time.Duration, unacked ui
 	}
 	overdue := unacked&m.b.quiet.Load() | m.b.detours.set.Load()
 	for _, n := range r.others {
-		if m.b.epochs[n].Load() == 0 || now.Sub(m.peers[n].heardAt) > m.b.allowedSilence(n, patience) {
+		silence := now.Sub(m.peers[n].heardAt)
+		if m.b.epochs[n].Load() == 0 || silence > m.b.allowedSilence(n, patience) {
 			overdue |= 1 << n
+		}
+		if !m.b.isQuiet(n) && silence > overdueAfter {
+			m.quiet.unwatched &^= 1 << n // Otherwise a frozen leader would count as heard once it is replaced.
 		}
 	}
 	if overdue != 0 {
