@@ -4,10 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"testing"
 	"text/tabwriter"
 	"time"
@@ -15,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/bench/procstat"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -28,14 +24,7 @@ var largestPeer = flag.Int("largest-peer", 9, "the most idle brokers of RabbitMQ
 // TestMeasureIdleClusters prints what a broker without clients costs in clusters of several sizes. It takes
 // the flags -sizes, -against, -serve, -warm-up and -duration of TestMeasureScaleOut.
 func TestMeasureIdleClusters(t *testing.T) {
-	systemtest.Suite(t)
-	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	peers, missing, err := peersOf(ctx, strings.TrimSuffix("mirrormq,"+*scaleAgainst, ","), systemtest.Binary(t))
-	testsupport.Must(t, err)
-	for _, reason := range missing {
-		t.Log("skipped:", reason)
-	}
+	ctx, peers := peersToMeasure(t)
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "\tbrokers\t% of a core\t÷ the first size\tthe busiest broker\tthread switches/s\tMiB\t")
@@ -62,11 +51,7 @@ func TestMeasureIdleClusters(t *testing.T) {
 type idleCost struct{ percent, switches, mebibytes, busiest float64 }
 
 func measureIdleCluster(ctx context.Context, t *testing.T, peer Peer, brokers int) (cost idleCost, err error) {
-	var config launch.Config
-	if peer.isBuild() {
-		config.Args = strings.Fields(*scaleServe)
-	}
-	err = WithCluster(ctx, peer.Program, config, brokers, func(c *launch.Cluster) (err error) {
+	err = WithCluster(ctx, peer.Program, serveConfig(peer), brokers, func(c *launch.Cluster) (err error) {
 		defer c.Kill() // An orderly stop of many brokers takes long.
 		t.Logf("%s, %d brokers: processes %v", peer.Name(), brokers, c.PIDs())
 		cost, err = idleCostOf(ctx, c.PIDs())

@@ -48,20 +48,7 @@ var (
 // the processor, as if it had a small machine of its own. The test fails on lost or doubled messages, but
 // never because of a figure.
 func TestMeasureScaleOut(t *testing.T) {
-	systemtest.Suite(t)
-	// The brokers and their control groups would outlive an interrupted process.
-	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	peers, missing, err := peersOf(ctx, strings.TrimSuffix("mirrormq,"+*scaleAgainst, ","), systemtest.Binary(t))
-	testsupport.Must(t, err)
-	for _, reason := range missing {
-		t.Log("skipped:", reason)
-	}
-	for _, peer := range peers {
-		if !peer.isBuild() && peer.Name() != "rabbitmq" {
-			t.Fatalf("-against names %s, want rabbitmq or NAME=PATH", peer.Name())
-		}
-	}
+	ctx, peers := peersToMeasure(t)
 	groups, limit := equalShares(t, slices.Max(*scaleBrokers))
 	t.Log(limit)
 	var runs []*scaleRun
@@ -78,6 +65,33 @@ func TestMeasureScaleOut(t *testing.T) {
 		}
 	}
 	t.Logf("%s\n%s", limit, scaleTables(runs))
+}
+
+// peersToMeasure returns this build and the peers of -against, and a context that an interrupt ends.
+func peersToMeasure(t *testing.T) (context.Context, []Peer) {
+	systemtest.Suite(t)
+	// The brokers and their control groups would outlive an interrupted process.
+	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
+	t.Cleanup(stop)
+	peers, missing, err := peersOf(ctx, strings.TrimSuffix("mirrormq,"+*scaleAgainst, ","), systemtest.Binary(t))
+	testsupport.Must(t, err)
+	for _, reason := range missing {
+		t.Log("skipped:", reason)
+	}
+	for _, peer := range peers {
+		if !peer.isBuild() && peer.Name() != "rabbitmq" {
+			t.Fatalf("-against names %s, want rabbitmq or NAME=PATH", peer.Name())
+		}
+	}
+	return ctx, peers
+}
+
+// serveConfig applies -serve to our own builds.
+func serveConfig(peer Peer) (config launch.Config) {
+	if peer.isBuild() {
+		config.Args = strings.Fields(*scaleServe)
+	}
+	return config
 }
 
 // equalShares makes a control group for each broker, and describes the limit. It returns no groups if it
@@ -118,11 +132,7 @@ type scaleSample struct {
 
 // measure starts the cluster, and runs the load. The limit applies only during the load.
 func (r *scaleRun) measure(ctx context.Context, t *testing.T) error {
-	var config launch.Config
-	if r.peer.isBuild() {
-		config.Args = strings.Fields(*scaleServe)
-	}
-	return WithCluster(ctx, r.peer.Program, config, r.brokers, func(c *launch.Cluster) error {
+	return WithCluster(ctx, r.peer.Program, serveConfig(r.peer), r.brokers, func(c *launch.Cluster) error {
 		if r.peer.isBuild() {
 			if err := awaitPreferredLeaders(ctx, c); err != nil {
 				return err
