@@ -120,11 +120,9 @@ func (p *Throttle) SlowDown(hold time.Duration) {
 
 // Await waits until a message may be sent. The caller then calls Sent. It fails only when ctx ends.
 func (p *Throttle) Await(ctx context.Context) error {
-	poll := time.NewTicker(throttlePoll)
-	defer poll.Stop()
 	for !p.allows() {
 		select {
-		case <-poll.C:
+		case <-time.After(throttlePoll):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
