@@ -8,7 +8,7 @@ import (
 const (
 	// tolerance is how many times as long as usual a group's median confirm may take in a run. The limit
 	// swings around that point, and the median should stay below twice the usual one.
-	tolerance = 1.6
+	tolerance = 1.4
 	// usualSamples is how many confirms give the usual time. A busy group renews them all late in a rest.
 	usualSamples = 25
 	// maxExcess is by how many the slow confirms must outnumber the others before a leader complains.

@@ -97,7 +97,7 @@ func TestTheCatchUpRateFollowsTheHarm(t *testing.T) {
 		m := newModel()
 		change(m)
 		m.play(2 * runTime)
-		want := 0.45 * m.doublesAt // The tolerance allows 0.6. Rests and swings cost a part of that.
+		want := 0.75 * (tolerance - 1) * m.doublesAt // Rests and swings cost a part of what the tolerance allows.
 		if rate, harm := m.play(3 * runTime); rate < want || harm > 2 {
 			t.Errorf("%s: %.0f MiB/s make confirms %.1f times as slow, want at least %.0f MiB/s and at most 2", name, rate, harm, want)
 		}
