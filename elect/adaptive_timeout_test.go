@@ -32,3 +32,18 @@ func TestTimeoutsAdaptToLateBeats(t *testing.T) {
 	p.observe(-time.Second, silence)
 	want("after the clock stepped back", silence, silence)
 }
+
+func TestAnOutageDoesNotLengthenTheNextTimeout(t *testing.T) {
+	l := newLone(t)
+	l.PeerDown(l.now, "b1")
+	l.pass(time.Second)
+	l.PeerUp(l.now, "b1")
+	l.Beat(l.now, "b1", Beat{Group: 7, Term: 1})
+	if round := l.Status().Round; round != 0 {
+		t.Fatalf("round %d is open, although the leader is back", round)
+	}
+	l.pass(l.config.Timing.LeaderTimeout)
+	if l.Status().Round == 0 {
+		t.Error("no round is open after the usual timeout")
+	}
+}

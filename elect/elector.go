@@ -62,6 +62,7 @@ type voter struct {
 	// up is true if the backbone reaches the voter. stopping is true if the voter has
 	// begun to shut down since it came up. A stopping voter would hand over any leadership at once.
 	up, stopping bool
+	upAt         time.Time // when the voter last came up
 
 	// These fields hold the log position that the voter last reported. positionAt is when the report
 	// arrived, or zero if the position is no longer valid.
@@ -284,7 +285,7 @@ func (e *Elector) Receive(now time.Time, from string, m Message) {
 func (e *Elector) PeerUp(now time.Time, name string) {
 	e.noteInput(now)
 	if v := e.voter(name); v != nil && !v.up {
-		v.up, v.stopping = true, false
+		v.up, v.stopping, v.upAt = true, false, now
 		if e.round != nil && name != e.config.Self {
 			e.send(name, e.positionMessage(now))
 		}

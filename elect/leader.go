@@ -57,6 +57,8 @@ func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 		return
 	case !e.leader.routeLostAt.IsZero() && now.Sub(e.leader.routeLostAt) < e.config.Timing.RouteLossGrace:
 		return // The beat was in flight before the route was lost.
+	case e.cameUpSince(name, e.leader.heardAt):
+		// The gap shows an outage, and says nothing about how late beats are.
 	default:
 		gap := now.Sub(e.leader.heardAt)
 		if e.leader.quiescent { // A quiescent group sends beats at half the rate.
@@ -66,6 +68,11 @@ func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 	}
 	e.leader.heardAt, e.leader.silentSince, e.leader.routeLostAt = now, now, time.Time{}
 	e.closeRound()
+}
+
+func (e *Elector) cameUpSince(name string, since time.Time) bool {
+	v := e.voter(name)
+	return v != nil && v.upAt.After(since)
 }
 
 // isLeaderMissing reports whether the route to the leader is lost, or the leader has been silent
