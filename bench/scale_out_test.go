@@ -40,7 +40,7 @@ var (
 	scaleBody     = flag.Int("body", 100, "the bytes of a message")
 	scaleWindow   = flag.Int("window", 500, "a publisher's unconfirmed messages, and a consumer's prefetch")
 	scaleRate     = flag.Float64("rate", 0, "messages a second in all; 0 is as fast as possible")
-	scaleWarmUp   = flag.Duration("warm-up", 2*time.Second, "the time before measuring begins: once without the limit, and once with it")
+	scaleWarmUp   = flag.Duration("warm-up", 2*time.Second, "the time before measuring begins: once for each broker without the limit, and once with it")
 	scaleDuration = flag.Duration("duration", 10*time.Second, "the time to measure")
 )
 
@@ -171,14 +171,14 @@ func scaleScenario() Scenario {
 	return s
 }
 
-// warmUp lets new brokers load their code and grow their heaps. Under the limit, that would reach far into
-// the measurement.
+// warmUp lets new brokers load their code, and grow their heaps and logs. Under the limit, the first use of
+// those pages would take a quarter of the measured CPU time. More brokers have more to fill.
 func warmUp(ctx context.Context, target Target) error {
 	if *scaleWarmUp == 0 {
 		return nil
 	}
 	s := scaleScenario()
-	s.WarmUp, s.Duration = 0, *scaleWarmUp
+	s.WarmUp, s.Duration = 0, *scaleWarmUp*time.Duration(len(target.URLs))
 	_, err := Run(ctx, target, s)
 	return err
 }
