@@ -69,10 +69,12 @@ type heardOf struct {
 // tellMissed records which brokers this broker misses, and reports them to the other brokers.
 func (c *Cluster) tellMissed(now time.Time) {
 	m := &c.missed
-	if m.ticked.IsZero() {
-		m.awake = now.Add(meetTime - missAfter)
-	} else if now.Sub(m.ticked) > pauseThreshold {
+	pause := now.Sub(m.ticked)
+	if pause > pauseThreshold && !m.ticked.IsZero() {
 		m.awake, m.busyUntil = now, now.Add(busyFor)
+	}
+	if pause > meetTime { // This broker has just started, or its pause may have cost it its connections.
+		m.awake = now.Add(meetTime - missAfter)
 	}
 	m.ticked = now
 	c.noteSilent(now)

@@ -220,3 +220,20 @@ func TestAFrozenBrokerMakesNoOtherCountAsMissed(t *testing.T) {
 		})
 	}
 }
+
+func TestAThawedBrokerGetsTimeToConnect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startNetwork(t, "b1", "b2", "b3")
+		b := n["b1"]
+		b.meet("b2", "b3")
+		n.tick(meetTime)
+		<-time.After(2 * meetTime)
+		b.PeerDown("b3")
+		n.tick(meetTime - missAfter)
+		early := b.misses(time.Now(), "b3")
+		n.tick(2 * missAfter)
+		if late := b.misses(time.Now(), "b3"); early || !late {
+			t.Errorf("misses = %v before meetTime and %v after it, want false and true", early, late)
+		}
+	})
+}
