@@ -24,6 +24,9 @@ const (
 	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
 	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
+	// doubtAfter is the silence after which another broker may already miss the silent one. Brokers get
+	// their last frames from it, and look at its silence, at different times.
+	doubtAfter = missAfter / 2
 	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
 	// are retried about once a second. During meetTime, a missing connection does not indicate a cut link.
 	meetTime = 2 * time.Second
@@ -47,7 +50,7 @@ type missed struct {
 	// pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
-	// silentAt holds the last Tick at which each broker had been silent for missAfter, or was quiet. A quiet
+	// silentAt holds the last Tick at which each broker had been silent for doubtAfter, or was quiet. A quiet
 	// broker is only presumed to be alive.
 	silentAt map[string]time.Time
 
@@ -112,17 +115,17 @@ func (c *Cluster) misses(now time.Time, name string) bool {
 	if now.Before(c.missed.busyUntil) {
 		return false
 	}
-	return !c.hears(now, name) && now.Sub(c.missed.awake) > missAfter
+	return c.silenceOf(now, name) > missAfter && now.Sub(c.missed.awake) > missAfter
 }
 
-func (c *Cluster) hears(now time.Time, name string) bool {
-	return now.Sub(c.backbone().Heard(name)) <= missAfter
+func (c *Cluster) silenceOf(now time.Time, name string) time.Duration {
+	return now.Sub(c.backbone().Heard(name))
 }
 
 // noteSilent updates missed.silentAt.
 func (c *Cluster) noteSilent(now time.Time) {
 	for _, name := range c.Layout.Names() {
-		if name != c.Layout.self && (c.backbone().IsQuiet(name) || !c.hears(now, name)) {
+		if name != c.Layout.self && (c.backbone().IsQuiet(name) || c.silenceOf(now, name) > doubtAfter) {
 			c.missed.silentAt[name] = now
 		}
 	}

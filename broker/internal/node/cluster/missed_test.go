@@ -192,8 +192,14 @@ func (f frozenPeer) Heard(name string) time.Time {
 func TestAFrozenBrokerMakesNoOtherCountAsMissed(t *testing.T) {
 	for name, b1 := range map[string]struct {
 		busy  time.Duration
+		later time.Duration // by how much b1's last frame from b3 follows b2's
 		quiet bool
-	}{"all miss it": {}, "one is busy": {busy: busyFor}, "one is quiet": {quiet: true}} {
+	}{
+		"all miss it":          {},
+		"one is busy":          {busy: busyFor},
+		"one is quiet":         {quiet: true},
+		"one nearly misses it": {later: 3 * elect.BeatInterval},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				all := startNetwork(t, "b1", "b2", "b3")
@@ -202,10 +208,9 @@ func TestAFrozenBrokerMakesNoOtherCountAsMissed(t *testing.T) {
 				n["b2"].meet("b1", "b3")
 				n.tick(meetTime + missAfter)
 				n["b1"].missed.busyUntil = time.Now().Add(b1.busy)
-				thaw := time.Now().Add(3 * missAfter)
-				for name, b := range n {
-					b.started.Store(new(Backbone(frozenPeer{b.backbone(), time.Now(), thaw, b1.quiet && name == "b1"})))
-				}
+				thaw := time.Now().Add(missAfter + 3*elect.BeatInterval)
+				n["b1"].started.Store(new(Backbone(frozenPeer{n["b1"].backbone(), time.Now().Add(b1.later), thaw, b1.quiet})))
+				n["b2"].started.Store(new(Backbone(frozenPeer{n["b2"].backbone(), time.Now(), thaw, false})))
 				everMissed := map[string]int{}
 				for time.Since(thaw) < 2*meetTime {
 					n.tick(elect.BeatInterval)
