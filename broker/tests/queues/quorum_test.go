@@ -34,10 +34,13 @@ type holdingConsumer struct {
 	cancelled  chan string
 }
 
+// consumeAndHold lets the library choose a new tag. It reports a cancel before it forgets the tag, so it
+// could close a successor with the same one.
 func consumeAndHold(c bt.Client, queue string, arguments amqp091.Table) holdingConsumer {
-	deliveries, err := c.Consume(queue, queue, false, false, false, false, arguments)
+	cancelled := c.NotifyCancel(make(chan string, 4))
+	deliveries, err := c.Consume(queue, "", false, false, false, false, arguments)
 	bt.Must(c.T, err)
-	return holdingConsumer{c, deliveries, c.NotifyCancel(make(chan string, 4))}
+	return holdingConsumer{c, deliveries, cancelled}
 }
 
 func (h holdingConsumer) expectCancel() {
