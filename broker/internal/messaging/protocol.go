@@ -23,7 +23,7 @@ type Encode = func(dst []byte) []byte
 // but Write must be safe from any goroutine, and must not block.
 type Peer interface {
 	// Write writes output to the client. Only the connection's writer calls it, always with the same slot.
-	// Write must release that slot while it blocks.
+	// Write must release that slot while it blocks. It must not wait for the slot before it begins: see stale.go.
 	Write(b []byte, slot *slots.Slot) error
 	// Interrupt wakes the reader, now or in its next read. The reader then calls Connection.Attend if the
 	// state is Running, and Connection.Release otherwise.

@@ -15,9 +15,10 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 //  3. When the leader has answered the gateway, Service.RecheckStale wakes the writers, and
 //     they recheck the held-back deliveries (writeStale).
 //
-// Data that the socket accepted before the pause can't be held back. The rest of a write in
-// progress can't be held back either. That rest is at most one buffer (64 KiB plus the delivery
-// that filled the buffer) or one large body.
+// Data that the socket accepted before the pause can't be held back. Nor can the rest of a write in
+// progress. A write is in progress from step 1 on, because a pause can begin between any check and the
+// system call. That rest is at most one buffer (64 KiB plus the delivery that filled the buffer) or one
+// large body.
 
 // stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned
 // holds the delivery back or skips it.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
@@ -58,6 +59,26 @@ func TestReaderHasNoSlotWhileItWaits(t *testing.T) {
 	}
 }
 
+// The process may be paused while the sink waits for a slot. A delivery that it wrote after that could be stale.
+func TestSinkWritesBeforeItWaitsForASlot(t *testing.T) {
+	one, other := testsupport.TCPPair(t)
+	testsupport.Must(t, other.SetReadDeadline(time.Now().Add(time.Minute)))
+	for _, socket := range []net.Conn{one, bare{one}} {
+		slot := make(steps)
+		wrote := make(chan error)
+		go func() {
+			_, err := buffers.NewSink(socket, slot).Write([]byte{1})
+			wrote <- err
+		}()
+		slot.want(t, "end")
+		if _, err := other.Read(make([]byte, 1)); err != nil {
+			t.Fatalf("a sink for a %T waits for a slot, and has written nothing: %v", socket, err)
+		}
+		slot.want(t, "begin")
+		testsupport.Must(t, <-wrote)
+	}
+}
+
 func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 	one, other := testsupport.TCPPair(t)
 	slot := make(steps)
@@ -72,7 +93,7 @@ func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 		n, err := s.Write(sent)
 		wrote <- result{n, err}
 	}()
-	slot.want(t, "end", "begin", "end") // Now the sink waits.
+	slot.want(t, "end") // Now the sink waits.
 	read := make(chan []byte)
 	go func() {
 		b := make([]byte, len(sent))
@@ -109,11 +130,11 @@ func TestSinkWriteFailsWhenTheSocketIsClosed(t *testing.T) {
 		_, err := s.Write(make([]byte, 32<<20))
 		wrote <- err
 	}()
-	slot.want(t, "end", "begin", "end")
+	slot.want(t, "end")
 	if err := one.Close(); err != nil { // Close must return although the sink has no slot.
 		t.Fatal(err)
 	}
-	slot.want(t, "begin")
+	slot.want(t, "begin", "end", "begin")
 	if err := <-wrote; err == nil {
 		t.Fatal("Write succeeded on a closed socket, want an error")
 	}

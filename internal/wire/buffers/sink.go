@@ -20,13 +20,16 @@ func NewSink(w io.Writer, slot Slot) *Sink {
 }
 
 // Write writes all of b or returns an error. It releases the slot while the write blocks. It also
-// yields the slot before writing, so that a busy connection can't monopolize the slot.
+// yields the slot afterwards, so that a busy connection can't monopolize the slot. It never waits for the
+// slot before it begins to write, because b could become stale meanwhile.
 func (s *Sink) Write(b []byte) (n int, err error) {
-	s.slot.End()
 	if s.raw.usable() {
-		s.slot.Begin()
-		return s.raw.write(b, s.slot)
+		n, err = s.raw.write(b, s.slot)
+		s.slot.End()
+	} else {
+		s.slot.End()
+		n, err = s.to.Write(b)
 	}
-	defer s.slot.Begin()
-	return s.to.Write(b)
+	s.slot.Begin()
+	return n, err
 }
