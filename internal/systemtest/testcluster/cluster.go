@@ -289,6 +289,7 @@ func (c *Cluster) Stop(ctx context.Context, b *Broker) error {
 // Pause suspends a broker's process.
 func (c *Cluster) Pause(b *Broker) error {
 	c.fault("paused", b)
+	defer c.Ledger.standsStill(b.index)
 	return b.pause(true)
 }
 

@@ -60,13 +60,25 @@ func TestAMirrorIsKilledOrPaused(t *testing.T) {
 	r := start(t, 3, quorum("majority"))
 	for range times(1, 5) {
 		r.play(Killed, r.mirror(), 1500*time.Millisecond)
-		r.play(Paused, r.mirror(), 1500*time.Millisecond)
+		r.pauseMirror()
 		if *long {
 			r.play(CutOff, r.mirror(), 3*time.Second)
 			r.play(Unheard, r.mirror(), 5*time.Second)
 		}
 	}
 	r.judge()
+}
+
+// pauseMirror pauses a mirror until other consumers get its messages. On a busy machine the leader waits
+// longer, so a pause of a fixed length would leave no stale deliveries.
+func (r *run) pauseMirror() {
+	r.t.Helper()
+	f, flagged := Paused, r.cluster.Ledger.counts().Flagged
+	f.Mend = func(ctx context.Context, c *Cluster, b *Broker) error {
+		r.until("others get the messages of "+b.Name, func() bool { return c.Ledger.counts().Flagged > flagged })
+		return Paused.Mend(ctx, c, b)
+	}
+	r.play(f, r.mirror(), 1500*time.Millisecond)
 }
 
 func TestALeaderStopsAsPlanned(t *testing.T) {

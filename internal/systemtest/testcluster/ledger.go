@@ -75,6 +75,7 @@ type link struct {
 	broker int
 	broken bool
 	last   map[int]uint32 // each publisher's newest message that arrived in order
+	newest uint32         // the latest time at which one of its deliveries was published, in ms since the start
 }
 
 // Ledger records the clients' publishes, confirms and deliveries, and detects broken guarantees. It
@@ -86,8 +87,8 @@ type Ledger struct {
 		records [][]record // indexed by publisher, then by seq-1
 		links   []*link
 		faults  [][]interval // by broker; an extra last element is for network faults between healthy brokers
-		// For each broker: if its last fault was a pause, the time at which it resumed; otherwise 0.
-		resumed  []time.Duration
+		// For each broker: if its last fault was a pause, when all its threads stood still; otherwise the zero value.
+		pauses   []interval
 		counts   Counts
 		problems []string
 		// suspected describes the first needless redelivered flags that no transfer of leadership excuses.
@@ -142,7 +143,7 @@ func (c Counts) String() string {
 
 func newLedger(timeline *Timeline, brokers int) *Ledger {
 	l := &Ledger{timeline: timeline}
-	l.mu.faults, l.mu.resumed = make([][]interval, brokers+1), make([]time.Duration, brokers+1)
+	l.mu.faults, l.mu.pauses = make([][]interval, brokers+1), make([]interval, brokers+1)
 	l.mu.handsOverUntil = -1
 	return l
 }
@@ -152,14 +153,14 @@ func (l *Ledger) joined() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	brokers := len(l.mu.faults) - 1 // The last element is for the links.
-	l.mu.faults, l.mu.resumed = slices.Insert(l.mu.faults, brokers, nil), slices.Insert(l.mu.resumed, brokers, 0)
+	l.mu.faults, l.mu.pauses = slices.Insert(l.mu.faults, brokers, nil), slices.Insert(l.mu.pauses, brokers, interval{})
 }
 
 // faulted records that a broker is unhealthy from now on.
 func (l *Ledger) faulted(broker int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.resumed[broker] = 0
+	l.mu.pauses[broker] = interval{}
 	faults := l.mu.faults[broker]
 	now := l.timeline.now()
 	if n := len(faults); n > 0 && (faults[n-1].until == 0 || faults[n-1].until >= now) {
@@ -178,11 +179,18 @@ func (l *Ledger) healed(broker int) {
 	}
 }
 
+// standsStill records that all threads of a paused broker have stopped.
+func (l *Ledger) standsStill(broker int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.pauses[broker].from = l.timeline.now()
+}
+
 // goesOn records that a broker resumes after a pause that was its only fault.
 func (l *Ledger) goesOn(broker int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.resumed[broker] = l.timeline.now()
+	l.mu.pauses[broker].until = l.timeline.now()
 }
 
 // The well method reports whether a broker had no fault since the given time. REQUIRES: mu held.
@@ -285,6 +293,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) messag
 		return message{}
 	}
 	r, to, now := &l.mu.records[m.publisher][m.seq-1], l.mu.links[connection], l.timeline.now()
+	to.newest = max(to.newest, r.published)
 	l.mu.counts.Delivered++
 	if redelivered {
 		l.mu.counts.Flagged++
@@ -360,10 +369,14 @@ func (l *Ledger) again(m message, r *record, to *link, connection int32, redeliv
 	}
 	// Only brokers are paused, not clients. So a client has read everything that its broker sent before
 	// the pause. After resuming, the broker must not send messages that other clients got meanwhile.
-	if went := l.mu.resumed[to.broker]; went > since && l.well(had.broker, since) {
+	// It can't avoid finishing a write that it had begun. Such a write has only messages from before the
+	// pause, and it precedes all newer ones.
+	pause := l.mu.pauses[to.broker]
+	mayHaveBegun := millis(to.newest) <= pause.from
+	if pause.until > since && l.well(had.broker, since) && !mayHaveBegun {
 		l.mu.counts.Doubled++
 		l.problem("%v came to b%d (connection %d, redelivered %t) after that broker resumed at %.3f, but b%d (connection %d) has held the message since %.3f and is healthy",
-			m, to.broker+1, connection, redelivered, went.Seconds(), had.broker+1, r.to, since.Seconds())
+			m, to.broker+1, connection, redelivered, pause.until.Seconds(), had.broker+1, r.to, since.Seconds())
 		return
 	}
 	l.mu.counts.Returned++

@@ -3,6 +3,7 @@ package testcluster
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
@@ -18,6 +19,22 @@ func TestLedgerDetectsViolations(t *testing.T) {
 		return messages
 	}
 	body := func(m message) []byte { return m.encode(100) }
+	// While a broker is paused, another broker's client gets one message from before the pause and a newer one.
+	pause := func(l *Ledger) (paused int32, before, during message) {
+		paused, before = l.connected(1), publish(l, 1)[0]
+		l.faulted(1)
+		l.standsStill(1)
+		l.timeline.start = l.timeline.start.Add(-time.Second)
+		during = publish(l, 1)[0]
+		for _, m := range []message{before, during} {
+			l.confirm(m, true)
+			l.deliver(l.connected(2), body(m), true)
+		}
+		l.timeline.start = l.timeline.start.Add(-time.Second)
+		l.goesOn(1)
+		l.healed(1)
+		return paused, before, during
+	}
 	cases := []struct {
 		name string
 		play func(*Ledger)
@@ -57,19 +74,21 @@ func TestLedgerDetectsViolations(t *testing.T) {
 			l.faulted(0)
 			l.deliver(l.connected(2), body(m), true)
 		}, Counts{Doubled: 1}},
+		{"a resumed broker finishes a write that it had begun", func(l *Ledger) {
+			paused, before, _ := pause(l)
+			l.deliver(paused, body(before), false)
+		}, Counts{Returned: 1}},
 		{"a resumed broker delivers a message that another client already got", func(l *Ledger) {
-			m := publish(l, 2)
-			l.confirm(m[0], true)
-			l.confirm(m[1], true)
-			paused, other := l.connected(1), l.connected(2)
-			l.deliver(paused, body(m[1]), false)
-			l.faulted(1)
-			l.deliver(other, body(m[0]), false)
-			l.deliver(other, body(m[1]), true)
-			l.goesOn(1)
-			l.healed(1)
-			l.deliver(paused, body(m[0]), false)
-		}, Counts{Doubled: 1, Returned: 1}},
+			paused, _, during := pause(l)
+			l.deliver(paused, body(during), false)
+		}, Counts{Doubled: 1}},
+		{"a resumed broker delivers a new message, and then a stale one", func(l *Ledger) {
+			paused, before, _ := pause(l)
+			after := publish(l, 1)[0]
+			l.confirm(after, true)
+			l.deliver(paused, body(after), false)
+			l.deliver(paused, body(before), false)
+		}, Counts{Doubled: 1}},
 		{"messages are delivered in the wrong order", func(l *Ledger) {
 			m, c := publish(l, 2), l.connected(1)
 			for i := range m {
