@@ -18,7 +18,7 @@ SEED ?= 0
 SEEDS ?= 300
 STEPS ?= 60000
 # make upgrade: the commit of the last release.
-export LAST_RELEASE ?= 1648da75
+export LAST_RELEASE ?= 912453ab
 # make released: the name of MIRRORMQ's release. SETS selects data sets, such as SETS=backup.
 RELEASE ?=
 # make packages: the package kinds and platforms. Add tool-sources if you distribute image-rabbitmq.

@@ -88,7 +88,8 @@ import (
 //	    offers to be quiet in the backbone's hellos, and its alerts (QuietLevel)
 //	    the login in an MQTT session, and AppendDeleteRetained (DeviceControlLevel)
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
-const FormatLevel = 5
+//	6   release 0.6.0
+const FormatLevel = 6
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
 // deduplication and order by key, and from which the exchange types of RabbitMQ's plugins exist.
