@@ -159,6 +159,6 @@ func (r *run) rest(ctx context.Context, target Target, result *report.Report) er
 		return err
 	}
 	usage, err := procstat.Of(target.PIDs...)
-	result.RestedRSS = usage.RSS
+	result.RestedRSS, result.RestedAnonymous = usage.RSS, usage.Anonymous
 	return err
 }

@@ -114,8 +114,8 @@ func TestMemoryIsReadAgainAfterARest(t *testing.T) {
 			testsupport.Must(t, err)
 			start := time.Now()
 			result, err := r.play(t.Context(), Target{URLs: []string{"memory"}, PIDs: []int{os.Getpid()}})
-			if took := time.Since(start); err != nil || (result.RestedRSS > 0) != (rest > 0) || took < rest || took > rest+time.Second {
-				t.Errorf("with a rest of %s: got %+v after %s (error %v), want the run to last as long as the rest, and RestedRSS set only if there was a rest", rest, result, took, err)
+			if took := time.Since(start); err != nil || (result.RestedRSS > 0 && result.RestedAnonymous > 0) != (rest > 0) || took < rest || took > rest+time.Second {
+				t.Errorf("with a rest of %s: got %+v after %s (error %v), want the run to last as long as the rest, and its memory set only if there was a rest", rest, result, took, err)
 			}
 		})
 	}

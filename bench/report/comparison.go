@@ -51,6 +51,7 @@ var Figures = []Figure{
 	{"data MiB, idle clients", "connected_data_mib", func(r Report) float64 { return mebibytes(r.Connected.Anonymous) }, "%.1f"},
 	{"memory MiB, peak", "peak_mib", func(r Report) float64 { return mebibytes(r.PeakRSS) }, "%.0f"},
 	{"memory MiB, after load", "rested_mib", func(r Report) float64 { return mebibytes(r.RestedRSS) }, "%.0f"},
+	{"data MiB, after load", "rested_data_mib", func(r Report) float64 { return mebibytes(r.RestedAnonymous) }, "%.1f"},
 	{"allocations/msg", "allocations", Report.AllocationsPerMessage, "%.2f"},
 	{"written bytes/msg", "written_bytes", Report.WrittenPerMessage, "%.0f"},
 	{"fsyncs/msg", "fsyncs", Report.FsyncsPerMessage, "%.4f"},

@@ -66,25 +66,47 @@ func TestUnknownFiguresAreNotReportedAsZero(t *testing.T) {
 	}
 }
 
+// idleWith returns a report of an idle broker with the given MiB of data, and of pages of its program.
+func idleWith(percent, data, program int64) Report {
+	r := idle("build", percent, data+program)
+	r.Alone.Anonymous, r.Connected.Anonymous = data<<20, 2*data<<20
+	return r
+}
+
+// restedWith is like idleWith, for a broker that has rested after a load.
+func restedWith(data, program int64) Report {
+	r := build("build", 1000, 100, 1000)[0]
+	r.RestedRSS, r.RestedAnonymous = (data+program)<<20, data<<20
+	return r
+}
+
 func TestNoWorseChecksIdleBounds(t *testing.T) {
-	rested := func(mib int64) Report {
-		r := build("new", 1000, 100, 1000)[0]
-		r.RestedRSS = mib << 20
-		return r
-	}
 	for name, c := range map[string]struct {
 		now, before Report
 		missed      string
 	}{
-		"same idle usage":        {idle("new", 10, 100), idle("old", 10, 100), ""},
-		"more CPU time":          {idle("new", 13, 100), idle("old", 10, 100), "no client is 1.300"},
-		"more memory":            {idle("new", 10, 120), idle("old", 10, 100), "memory MiB, idle clients is 1.200"},
-		"same memory after load": {rested(100), rested(100), ""},
-		"more memory after load": {rested(120), rested(100), "after load is 1.200"},
+		"same idle usage":             {idleWith(10, 10, 90), idleWith(10, 10, 90), ""},
+		"more CPU time":               {idleWith(13, 10, 90), idleWith(10, 10, 90), "no client is 1.300"},
+		"a larger program":            {idleWith(10, 10, 140), idleWith(10, 10, 90), ""},
+		"more data in the same total": {idleWith(10, 12, 88), idleWith(10, 10, 90), "data MiB, no client is 1.200"},
+		"more data with clients":      {idleWith(10, 12, 90), idleWith(10, 10, 90), "data MiB, idle clients is 1.200"},
+		"only the total is known":     {idle("build", 10, 100), idleWith(10, 10, 90), "data MiB, no client was not measured"},
+		"same memory after load":      {restedWith(10, 90), restedWith(10, 90), ""},
+		"a larger program after load": {restedWith(10, 140), restedWith(10, 90), ""},
+		"more data after load":        {restedWith(12, 88), restedWith(10, 90), "data MiB, after load is 1.200"},
 	} {
 		err := Comparison{Reports: [][]Report{{c.now}, {c.before}}}.NoWorse(&strings.Builder{}, 1)
 		if (err == nil) != (c.missed == "") || err != nil && !strings.Contains(err.Error(), c.missed) {
 			t.Errorf("%s: NoWorse returned %v, want %q", name, err, c.missed)
 		}
+	}
+}
+
+func TestNoWorseShowsTheTotalOfIdleMemory(t *testing.T) {
+	var out strings.Builder
+	testsupport.Must(t, Comparison{Reports: [][]Report{{idleWith(10, 10, 140)}, {idleWith(10, 10, 90)}}}.NoWorse(&out, 1))
+	const want = "data MiB, no client 1.000 at most 1.05 yes memory MiB, no client 1.500 with the program not judged"
+	if !strings.Contains(words(out.String()), want) {
+		t.Errorf("NoWorse printed\n%s\nwant the rows %q", out.String(), want)
 	}
 }

@@ -19,6 +19,8 @@ type bound struct {
 	least, most float64
 	// optional is set for a figure that some builds don't report.
 	optional bool
+	// total is the key of the figure that includes this one, or "". NoWorse shows it, but does not judge it.
+	total string
 }
 
 // allocationNoise is the tolerance for allocations per message. Most allocations happen once per log
@@ -28,7 +30,10 @@ const allocationNoise = 0.02
 
 // These are the largest ratios allowed for idle brokers. Idle brokers wake irregularly and use little
 // CPU, so their figures are noisy. The medians of two identical builds differed by 11 % in CPU time
-// on a shared machine, and by 1 % in memory.
+// on a shared machine.
+//
+// The bounds on memory leave out the pages of the program. Those grow with every feature, their number
+// depends on the page cache, and the kernel can drop them at any time.
 const (
 	idleCPUMost    = 1.2
 	idleMemoryMost = 1.05
@@ -61,11 +66,11 @@ var (
 	idleBounds = []bound{
 		{key: "idle_cpu_percent", most: idleCPUMost},
 		{key: "connected_cpu_percent", most: idleCPUMost},
-		{key: "idle_mib", most: idleMemoryMost},
-		{key: "connected_mib", most: idleMemoryMost},
+		{key: "idle_data_mib", most: idleMemoryMost, total: "idle_mib"},
+		{key: "connected_data_mib", most: idleMemoryMost, total: "connected_mib"},
 	}
 	// restedBound is added to the other bounds if memory was measured after the load.
-	restedBound = bound{key: "rested_mib", most: idleMemoryMost}
+	restedBound = bound{key: "rested_data_mib", most: idleMemoryMost, total: "rested_mib"}
 )
 
 // bounds returns the bounds that apply to the scenario.
@@ -88,14 +93,15 @@ func (c Comparison) bounds() []bound {
 func Bounds() string {
 	var all []string
 	for _, b := range bounds {
-		all = append(all, b.figure().Name+" "+b.String())
+		all = append(all, figureOf(b.key).Name+" "+b.String())
 	}
-	return fmt.Sprintf("%s;\nin the scenario %s, CPU time %s and median latencies %s;\nfor idle brokers, CPU time %s and memory (also after a load) %s",
+	return fmt.Sprintf("%s;\nin the scenario %s, CPU time %s and median latencies %s;\n"+
+		"for idle brokers, CPU time %s, and memory without the program's pages\n(also after a load) %s",
 		strings.Join(all, ", "), Light, lightBounds[1], lightBounds[2], idleBounds[0], restedBound)
 }
 
-func (b bound) figure() Figure {
-	return Figures[slices.IndexFunc(Figures, func(f Figure) bool { return f.Key == b.key })]
+func figureOf(key string) Figure {
+	return Figures[slices.IndexFunc(Figures, func(f Figure) bool { return f.Key == key })]
 }
 
 func (b bound) String() string {
@@ -125,7 +131,7 @@ func (c Comparison) NoWorse(w io.Writer, before int) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "\n%s, no worse than %s?\n", c.Scenario, c.broker(before))
 	for _, b := range c.bounds() {
-		figure, verdict := b.figure(), "yes"
+		figure, verdict := figureOf(b.key), "yes"
 		ratio := figure.Ratio(c.Reports[0], c.Reports[before]).Paired
 		switch by := b.missedBy(ratio); {
 		case ratio == 0 && b.optional:
@@ -138,6 +144,11 @@ func (c Comparison) NoWorse(w io.Writer, before int) error {
 			missed = append(missed, fmt.Sprintf("%s is %.3f times as much, must be %s: missed by %.3f", figure.Name, ratio, b, by))
 		}
 		fmt.Fprintf(table, "  %s\t%s\t%s\t%s\n", figure.Name, known("%.3f", positiveOrUnknown(ratio)), b, verdict)
+		if b.total != "" {
+			total := figureOf(b.total)
+			ratio := total.Ratio(c.Reports[0], c.Reports[before]).Paired
+			fmt.Fprintf(table, "  %s\t%s\twith the program\tnot judged\n", total.Name, known("%.3f", positiveOrUnknown(ratio)))
+		}
 	}
 	if err := table.Flush(); err != nil || len(missed) == 0 {
 		return err

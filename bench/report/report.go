@@ -73,6 +73,8 @@ type Report struct {
 	RSS, PeakRSS int64
 	// RestedRSS is the brokers' memory after some time without clients, or 0 if not measured.
 	RestedRSS int64
+	// RestedAnonymous is RestedRSS without the pages of the program and of other files.
+	RestedAnonymous int64
 	// These fields are set only in idle scenarios. Connections and Queues count the unused connections
 	// and queues. The field Alone is the brokers' resource use without those connections and queues. The
 	// field Connected is the use with them.
