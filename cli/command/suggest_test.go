@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 )
 
 func TestCompletionSuggestsTheNextWord(t *testing.T) {
@@ -68,6 +69,7 @@ func TestCompletionSuggestsTheNextWord(t *testing.T) {
 }
 
 func TestCompletionQueriesTheBrokerOnTheCommandLine(t *testing.T) {
+	isolate.DefaultAddresses(t)
 	for _, c := range []struct{ api, url, line, addresses, vhost string }{
 		{"", "", "consume ", "http://127.0.0.1:15672", "/"},
 		{"", "", "consume --url amqps://u:p@h:5671/v%2F ", "amqps://h:5671", "v/"},

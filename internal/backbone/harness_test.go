@@ -247,7 +247,7 @@ func shortSilence(c *Config) { c.Silence = 2 * time.Second }
 // loggerOf returns a logger whose lines are shown if the test fails. They include the NATS server's,
 // which say why a route was closed.
 func loggerOf(t testing.TB) *slog.Logger {
-	if os.Getenv("MIRRORMQ_LOG") != "" {
+	if os.Getenv("MIRRORMQ_TEST_LOG") != "" {
 		return slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
 	var log bytes.Buffer // The handler has a lock, and the brokers stop before the cleanup reads.

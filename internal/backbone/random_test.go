@@ -16,18 +16,18 @@ import (
 // TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while brokers restart and
 // while routes break, drop bytes or stall. A link's messages must arrive in order and at most once.
 // If a message is lost, the receiver must get LinkReset before the next message. The sender must get
-// LinkBroken at some time after sending the lost message. MIRRORMQ_SEED repeats a run's random choices,
-// but not its timing. MIRRORMQ_DURATION sets the length of the run.
+// LinkBroken at some time after sending the lost message. MIRRORMQ_TEST_SEED repeats a run's random choices,
+// but not its timing. MIRRORMQ_TEST_DURATION sets the length of the run.
 func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	t.Parallel()
 	seed, duration := uint64(time.Now().UnixNano()), 6*time.Second
-	if s, err := strconv.ParseUint(os.Getenv("MIRRORMQ_SEED"), 10, 64); err == nil {
+	if s, err := strconv.ParseUint(os.Getenv("MIRRORMQ_TEST_SEED"), 10, 64); err == nil {
 		seed = s
 	}
-	if d, err := time.ParseDuration(os.Getenv("MIRRORMQ_DURATION")); err == nil {
+	if d, err := time.ParseDuration(os.Getenv("MIRRORMQ_TEST_DURATION")); err == nil {
 		duration = d
 	}
-	t.Logf("MIRRORMQ_SEED=%d", seed)
+	t.Logf("MIRRORMQ_TEST_SEED=%d", seed)
 	x := &chaos{t: t, random: rand.New(rand.NewPCG(seed, 1)), ledger: newLedger()}
 	x.cluster = newCluster(t, 3, func(c *Config) {
 		defaultSilence(c)

@@ -11,7 +11,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 )
+
+// The suites build programs with go, and install others with their package managers.
+func init() { isolate.AdmitTools() }
 
 var suite = flag.Bool("suite", false, "run the tests that take long, or need other programs or root")
 

@@ -1,5 +1,5 @@
-// Package testsupport holds the smallest helpers that tests of all packages share. It imports only
-// the standard library. Each larger helper has a package of its own below this one.
+// Package testsupport holds the smallest helpers that tests of all packages share. Each larger helper
+// has a package of its own below this one. Importing testsupport isolates a test program from the machine.
 package testsupport
 
 import (
@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	_ "github.com/mirrormq/mirrormq/internal/testsupport/isolate" // No test may depend on the machine.
 )
 
 // Must ends the test if err is not nil. Only the test's goroutine may call it.

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/places"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -19,7 +20,7 @@ func (a *Client) UseAccess(access *localaccess.Access) {
 }
 
 // LocalData returns the data directory of this machine's broker. The default does not depend on the working directory.
-func LocalData() string { return cmp.Or(os.Getenv("MIRRORMQ_DATA"), "/var/lib/mirrormq") }
+func LocalData() string { return cmp.Or(os.Getenv("MIRRORMQ_DATA"), places.Local.Data) }
 
 // AsLocalOperator returns a client for the same broker that logs in with the token in LocalData. It returns a
 // itself if the user has given a login, or if that directory is not this broker's.

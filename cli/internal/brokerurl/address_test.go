@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -78,6 +79,7 @@ func TestCandidatesKeepTheHostAndTLS(t *testing.T) {
 }
 
 func TestFlagsComeBeforeVariablesAndTheAPIBeforeTheURL(t *testing.T) {
+	isolate.DefaultAddresses(t)
 	for _, c := range []struct{ url, api, urlVariable, apiVariable, amqp, http, vhost string }{
 		{"", "", "", "", "127.0.0.1:5672", "127.0.0.1:15672", ""},
 		{"", "", "", "http://a:1/prefix", "127.0.0.1:5672", "a:1", ""},
@@ -189,6 +191,7 @@ func TestASilentBrokerIsATimeout(t *testing.T) {
 }
 
 func TestAnOldScriptStaysAtTheDefaultAPI(t *testing.T) {
+	isolate.DefaultAddresses(t)
 	t.Setenv(APIVariable, "")
 	for variable, want := range map[string]string{
 		"amqp://app:secret@localhost": "this command logs in as guest, and not as the user of MIRRORMQ_URL",

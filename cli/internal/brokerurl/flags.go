@@ -10,12 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/host/places"
 )
 
 // The addresses that the commands use if the user names none.
 const (
-	DefaultURL = "amqp://guest:guest@127.0.0.1:5672/"
-	DefaultAPI = "http://guest:guest@127.0.0.1:15672"
+	DefaultURL = places.DefaultAMQP
+	DefaultAPI = places.DefaultAPI
 )
 
 // The environment variables of --url and --api.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/host/places"
 )
 
 // In release 0.2.0, HTTP commands ignored an AMQP URL in MIRRORMQ_URL, and AMQP commands ignored
@@ -22,9 +24,9 @@ func hasAMQPScheme(urls string) bool {
 // replace the default with that value.
 func localUnless(want Protocol, variable, value string) (l *List, err error) {
 	parse := ParseAPIs
-	l, _ = ParseList("--url", DefaultURL) // The defaults are valid.
+	l, _ = ParseList("--url", places.Local.AMQP) // The defaults are valid.
 	if want == HTTP {
-		l, _ = ParseAPIs("--url", DefaultAPI)
+		l, _ = ParseAPIs("--url", places.Local.API)
 		parse = ParseList
 	}
 	if value != "" {

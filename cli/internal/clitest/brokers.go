@@ -9,8 +9,11 @@ import (
 	"syscall"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // FakeAPI serves fixed responses, keyed by escaped path. It accepts only the user "guest".
@@ -58,6 +61,17 @@ func StartBrokerIn(t *testing.T, data string) (amqpURL, apiURL string) {
 		}
 	})
 	return "amqp://guest:guest@" + b.AMQPAddr().String() + "/", "http://guest:guest@" + b.HTTPAddr().String()
+}
+
+// Connect opens an AMQP connection with one channel. The connection is closed when the test ends.
+func Connect(t *testing.T, url string) (*amqp091.Connection, *amqp091.Channel) {
+	t.Helper()
+	connection, err := amqp091.Dial(url)
+	testsupport.Must(t, err)
+	t.Cleanup(func() { _ = connection.Close() }) // The broker may have closed the connection.
+	channel, err := connection.Channel()
+	testsupport.Must(t, err)
+	return connection, channel
 }
 
 // Shell runs commands against one broker.

@@ -195,12 +195,6 @@ func Main(m *testing.M, main func(version string) int, program Program) {
 	if os.Getenv(AsCommand) != "" {
 		os.Exit(main("")) // A test has started this process to act as mirrormq.
 	}
-	// The developer's environment must not affect the tests.
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "MIRRORMQ_") && name != URLVariable {
-			_ = os.Unsetenv(name)
-		}
-	}
 	// By default, a child process that runs with the race detector waits a second before it exits.
 	_ = os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	cli.HelpFlag = sharedFlag{cli.HelpFlag.(*cli.BoolFlag)}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/host/places"
 )
 
 // installation is everything that configures a RabbitMQ node.
@@ -146,7 +148,7 @@ func (in *installation) cookie() (Setting, error) {
 	if i, there := in.index[cookie]; there {
 		return in.settings[i], nil
 	}
-	for _, home := range []string{os.Getenv("HOME"), "/var/lib/rabbitmq"} {
+	for _, home := range []string{os.Getenv("HOME"), places.Local.RabbitMQHome} {
 		if path := filepath.Join(home, ".erlang.cookie"); home != "" && exists(path) {
 			text, err := readFile(path)
 			if err != nil {

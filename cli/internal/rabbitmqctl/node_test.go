@@ -12,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -42,7 +41,7 @@ func receive[T any](t *testing.T, from <-chan T) (value T) {
 func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 	s := serveLocally(t)
 	run(t, "rabbitmqctl wait /no/such.pid -q").Want(t, exit.OK)
-	c, ch := systemtest.Connect(t, s.AMQP)
+	c, ch := clitest.Connect(t, s.AMQP)
 	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 
 	run(t, "rabbitmqctl suspend_listeners").Want(t, exit.OK)
@@ -54,7 +53,7 @@ func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 	}
 	run(t, "rabbitmq-diagnostics check_protocol_listener amqp").Want(t, exitUnavailable, "No listener")
 	run(t, "rabbitmqctl resume_listeners").Want(t, exit.OK)
-	systemtest.Connect(t, s.AMQP)
+	clitest.Connect(t, s.AMQP)
 
 	run(t, "rabbitmqctl stop_app").Want(t, exit.OK)
 	if e := receive(t, closed); e == nil || e.Code != amqp091.ConnectionForced {
@@ -65,7 +64,7 @@ func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 	run(t, "rabbitmq-diagnostics check_port_connectivity").Want(t, exitUsage, "start_app")
 	run(t, "rabbitmqctl resume_listeners").Want(t, exitUsage, "start_app")
 	run(t, "rabbitmqctl start_app").Want(t, exit.OK)
-	systemtest.Connect(t, s.AMQP)
+	clitest.Connect(t, s.AMQP)
 
 	run(t, "rabbitmqctl suspend_listeners").Want(t, exit.OK) // A suspended port must not delay the stop.
 	run(t, "rabbitmqctl shutdown").Want(t, exit.OK)
@@ -86,7 +85,7 @@ func TestNewLimitsBlockAndUnblockPublishers(t *testing.T) {
 		{"set_vm_memory_high_watermark 0", "set_vm_memory_high_watermark absolute 4GiB", "low on memory"},
 		{"set_disk_free_limit 900000GB", "set_disk_free_limit mem_relative 0", "low on disk"},
 	} {
-		c, ch := systemtest.Connect(t, s.AMQP)
+		c, ch := clitest.Connect(t, s.AMQP)
 		blocked := c.NotifyBlocked(make(chan amqp091.Blocking, 2))
 		run(t, "rabbitmqctl "+limit.raise).Want(t, exit.OK)
 		run(t, "rabbitmq-diagnostics check_local_alarms").Want(t, exitUnavailable, "alarm on node b1")
@@ -117,7 +116,7 @@ func TestOneOfSeveralBrokersIsStoppedOnlyByName(t *testing.T) {
 	for _, line := range []string{"stop --idempotent", "stop_app", "stop_app -n rabbit@localhost"} {
 		run(t, "rabbitmqctl "+line).Want(t, exitUnavailable, "--node b1")
 	}
-	systemtest.Connect(t, amqpURL)
+	clitest.Connect(t, amqpURL)
 	run(t, "rabbitmqctl stop_app -n rabbit@b1").Want(t, exit.OK)
 	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
 }

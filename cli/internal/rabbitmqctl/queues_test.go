@@ -10,7 +10,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
@@ -37,12 +36,12 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 	run(t, "rabbitmqctl -s list_queues").WantOut(t, "q\t0\n")
 	run(t, "rabbitmqctl -s list_bindings").WantOut(t, "\texchange\tq\tqueue\tq\t[]\n")
 
-	c, ch := systemtest.Connect(t, s.AMQP)
+	c, ch := clitest.Connect(t, s.AMQP)
 	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 	if _, err := ch.Consume("q", "tag", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	other, _ := systemtest.Connect(t, s.AMQP)
+	other, _ := clitest.Connect(t, s.AMQP)
 	run(t, "rabbitmqctl delete_queue q -u").Want(t, exitUsage, "Queue is in use")
 	channel := strings.TrimSpace(run(t, "rabbitmqctl -s list_consumers channel_pid").Stdout)
 	_, rest, _ := strings.Cut(run(t, "rabbitmqctl -s list_channels pid connection").Stdout, channel+"\t")
@@ -81,7 +80,7 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 func TestAUsersConnectionsAreClosedEverywhereOrTheCommandFails(t *testing.T) {
 	amqpURL, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
-	c, _ := systemtest.Connect(t, amqpURL)
+	c, _ := clitest.Connect(t, amqpURL)
 	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 	run(t, "rabbitmqctl close_all_user_connections guest revoked").Want(t, exit.OK)
 	if e := receive(t, closed); e == nil || !strings.Contains(e.Reason, "revoked") {

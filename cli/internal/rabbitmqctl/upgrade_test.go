@@ -12,13 +12,12 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestADrainEndsWithReviveOrWithTheProcess(t *testing.T) {
 	s := serveLocally(t)
-	c, _ := systemtest.Connect(t, s.AMQP)
+	c, _ := clitest.Connect(t, s.AMQP)
 	closed := c.NotifyClose(make(chan *amqp091.Error, 1))
 	for _, command := range []string{"await_online_quorum_plus_one", "await_online_synchronized_mirror", "drain"} {
 		run(t, "rabbitmq-upgrade "+command+" -t 604800").Want(t, exit.OK)
@@ -29,13 +28,13 @@ func TestADrainEndsWithReviveOrWithTheProcess(t *testing.T) {
 	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
 	run(t, "rabbitmq-upgrade revive").Want(t, exit.OK)
 	run(t, "rabbitmq-upgrade post_upgrade").Want(t, exit.OK)
-	systemtest.Connect(t, s.AMQP)
+	clitest.Connect(t, s.AMQP)
 
 	run(t, "rabbitmq-upgrade drain").Want(t, exit.OK)
 	s.End(t)
 	s = clitest.ServeAt(t, os.Getenv("MIRRORMQ_DATA"), "--name", "b1")
 	defer s.End(t)
-	systemtest.Connect(t, s.AMQP)
+	clitest.Connect(t, s.AMQP)
 }
 
 func TestTheWaitForAQuorumLastsAsLongAsTheObstacle(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 )
 
 const (
@@ -20,6 +21,9 @@ const (
 	// across runs.
 	release = "v0.99.0"
 )
+
+// The tests run go.
+func init() { isolate.AdmitTools() }
 
 func TestGoInstallsTheProgramAndTheSDK(t *testing.T) {
 	u := newUser(t)

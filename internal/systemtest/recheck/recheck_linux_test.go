@@ -10,9 +10,13 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 )
 
 const script = "../../../.ci/recheck"
+
+// The tests run go.
+func init() { isolate.AdmitTools() }
 
 // result is the outcome of a command that runs the tests of testdata/sample.
 type result struct {

@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // started starts a server on its own socket.
@@ -38,9 +38,13 @@ func started(t *testing.T, f *fakeSource) (s *Server, address string) {
 
 func fetch(t *testing.T, address, path string) (int, string) {
 	t.Helper()
-	code, text, err := systemtest.API{URL: "http://" + address}.Send(t.Context(), http.MethodGet, path, nil)
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: wait.Patience}
+	response, err := client.Get("http://guest:guest@" + address + path)
 	testsupport.Must(t, err)
-	return code, text
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	testsupport.Must(t, err)
+	return response.StatusCode, string(text)
 }
 
 func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
