@@ -9,12 +9,14 @@
 // A Ledger, which shares no code with the brokers, checks that:
 //   - a confirmed message is delivered at least once;
 //   - a message that was delivered to a client of a healthy broker is never delivered again;
-//   - each consumer gets each publisher's messages in order, except for requeued messages;
+//   - a second delivery has the redelivered flag;
+//   - without that flag, each consumer gets each publisher's messages in order;
 //   - a publisher on a healthy broker gets no nack, and eventually a confirm for each message.
 //
 // A broker that is killed, paused, stopped or cut off does not count as healthy until shortly after
 // it recovers. (The code calls a healthy broker "living" or "well".) Messages that an unhealthy
-// broker's consumers held may go to other consumers.
+// broker's consumers held may go to other consumers. Each such excuse is a row of docs/operating/losses.md,
+// and Ledger.Shares says how often a run has needed it.
 //
 // `go test ./internal/systemtest/testcluster` runs each fault once, briefly. The flags are:
 //   - -long runs the faults for longer (make suite NAME=faults);

@@ -179,6 +179,7 @@ func (r *run) judge() Counts {
 	counts, problems := r.cluster.Ledger.Judge()
 	problems = append(problems, r.cluster.Problems()...)
 	r.t.Log(counts)
+	r.t.Log(r.cluster.Ledger.Shares())
 	if drained != nil {
 		problems = append(problems, drained.Error())
 	}

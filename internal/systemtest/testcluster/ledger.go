@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // message identifies a message by its publisher and a sequence number that starts at 1.
@@ -57,6 +58,7 @@ type record struct {
 	fate      fate
 	count     uint8 // deliveries, capped at 255
 	synced    bool  // whether an ack of the message is known to be on disk
+	unflagged bool  // whether a delivery lacked the redelivered flag
 }
 
 type fate uint8
@@ -76,6 +78,10 @@ type link struct {
 	broken bool
 	last   map[int]uint32 // each publisher's newest message that arrived in order
 	newest uint32         // the latest time at which one of its deliveries was published, in ms since the start
+	began  time.Duration
+	// stale counts the bytes that it got after the pause which ended at resumed, although others had those messages.
+	stale   int
+	resumed time.Duration
 }
 
 // Ledger records the clients' publishes, confirms and deliveries, and detects broken guarantees. It
@@ -90,6 +96,7 @@ type Ledger struct {
 		// For each broker: if its last fault was a pause, when all its threads stood still; otherwise the zero value.
 		pauses   []interval
 		counts   Counts
+		shares   losses.Shares
 		problems []string
 		// suspected describes the first needless redelivered flags that no transfer of leadership excuses.
 		suspected []string
@@ -110,9 +117,6 @@ type Counts struct {
 	Returned int
 	// Flagged counts deliveries with the redelivered flag.
 	Flagged int
-	// Unflagged counts repeated or out-of-order deliveries that lack the redelivered flag because
-	// the broker that first delivered the message died. AMQP allows this.
-	Unflagged int
 
 	// Suspected counts first deliveries that had the redelivered flag although all brokers were healthy.
 	// A leadership transfer causes this for messages in flight, if the queue has several consumers.
@@ -122,12 +126,12 @@ type Counts struct {
 	// received the message.
 	Late int
 
-	// These counts must be 0; see the package comment.
-	Lost, Doubled, Resurrected, Reordered, Damaged, NackedLiving, Unconfirmed int
+	// These counts must be 0; see the package comment. Unflagged counts second deliveries without the flag.
+	Lost, Doubled, Unflagged, Resurrected, Reordered, Damaged, NackedLiving, Unconfirmed int
 }
 
 func (c Counts) bad() int {
-	return c.Lost + c.Doubled + c.Resurrected + c.Reordered + c.Damaged + c.NackedLiving + c.Unconfirmed
+	return c.Lost + c.Doubled + c.Unflagged + c.Resurrected + c.Reordered + c.Damaged + c.NackedLiving + c.Unconfirmed
 }
 
 func (c Counts) String() string {
@@ -135,10 +139,10 @@ func (c Counts) String() string {
 	if c.bad() > 0 {
 		verdict = systemtest.BrokenPromise
 	}
-	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged as redelivered (%d of them needlessly), %d late without the flag, %d late from before a fault, %d nacked; "+
-		"lost %d, doubled %d, resurrected %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
-		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Unflagged, c.Late, c.Nacked,
-		c.Lost, c.Doubled, c.Resurrected, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
+	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged as redelivered (%d of them needlessly), %d late from before a fault, %d nacked; "+
+		"lost %d, doubled %d, repeated without the flag %d, resurrected %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
+		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Late, c.Nacked,
+		c.Lost, c.Doubled, c.Unflagged, c.Resurrected, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
 }
 
 func newLedger(timeline *Timeline, brokers int) *Ledger {
@@ -235,7 +239,7 @@ func (l *Ledger) publisher() int {
 func (l *Ledger) connected(broker int) int32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.links = append(l.mu.links, &link{broker: broker, last: make(map[int]uint32)})
+	l.mu.links = append(l.mu.links, &link{broker: broker, began: l.timeline.now(), last: make(map[int]uint32)})
 	return int32(len(l.mu.links) - 1)
 }
 
@@ -306,7 +310,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) messag
 		l.mu.counts.Reordered++
 		l.problem("%v came to the only consumer after that publisher's message %d, want publish order", m, to.last[m.publisher])
 	case r.count > 0:
-		l.again(m, r, to, connection, redelivered)
+		l.again(m, r, connection, redelivered, len(body))
 	case redelivered && l.allWell(millis(r.published)):
 		l.mu.counts.Suspected++
 		if len(l.mu.suspected) < 10 && millis(r.published) > l.mu.handsOverUntil {
@@ -315,20 +319,17 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) messag
 	case redelivered:
 	case m.seq > to.last[m.publisher]:
 		to.last[m.publisher] = m.seq
-	case l.allWell(millis(r.published)):
+	case r.fate == nacked, r.fate == open && l.mu.links[r.from].broken:
+		l.mu.shares.Count(losses.StoredLate, 1)
+	default:
 		l.mu.counts.Reordered++
 		l.problem("%v came to b%d after that publisher's message %d, want publish order", m, to.broker+1, to.last[m.publisher])
-	default:
-		// The message is out of order, but there was a fault. It may have been sent earlier to another
-		// client, whose broker failed before the message arrived.
-		if l.well(to.broker, now) {
-			l.mu.counts.Unflagged++
-		}
 	}
 	if l.mu.oneConsumer {
 		to.last[m.publisher] = m.seq
 	}
 	r.to, r.delivered = connection, uint32(now.Milliseconds())
+	r.unflagged = r.unflagged || !redelivered
 	r.count = uint8(min(int(r.count)+1, 255))
 	return m
 }
@@ -352,40 +353,8 @@ func (l *Ledger) forgetDeliveries() {
 	for _, records := range l.mu.records {
 		for i := range records {
 			records[i].count = 0
+			records[i].unflagged = false
 		}
-	}
-}
-
-// The again method checks a repeated delivery. REQUIRES: mu held.
-func (l *Ledger) again(m message, r *record, to *link, connection int32, redelivered bool) {
-	had, since := l.mu.links[r.to], millis(r.delivered)
-	// A client of a paused broker may receive an old delivery late. So this delivery counts as a
-	// duplicate only if the receiving broker has also been healthy ever since the publish.
-	if l.well(had.broker, since) && l.well(to.broker, millis(r.published)) {
-		l.mu.counts.Doubled++
-		l.problem("%v came to b%d (connection %d, redelivered %t), but b%d (connection %d) has held it since %.3f (published %.3f) and is healthy",
-			m, to.broker+1, connection, redelivered, had.broker+1, r.to, since.Seconds(), millis(r.published).Seconds())
-		return
-	}
-	// Only brokers are paused, not clients. So a client has read everything that its broker sent before
-	// the pause. After resuming, the broker must not send messages that other clients got meanwhile.
-	// It can't avoid finishing a write that it had begun. Such a write has only messages from before the
-	// pause, and it precedes all newer ones.
-	pause := l.mu.pauses[to.broker]
-	mayHaveBegun := millis(to.newest) <= pause.from
-	if pause.until > since && l.well(had.broker, since) && !mayHaveBegun {
-		l.mu.counts.Doubled++
-		l.problem("%v came to b%d (connection %d, redelivered %t) after that broker resumed at %.3f, but b%d (connection %d) has held the message since %.3f and is healthy",
-			m, to.broker+1, connection, redelivered, pause.until.Seconds(), had.broker+1, r.to, since.Seconds())
-		return
-	}
-	l.mu.counts.Returned++
-	switch {
-	case !l.well(had.broker, since) && redelivered:
-	case !l.well(had.broker, since) && l.well(to.broker, l.timeline.now()):
-		l.mu.counts.Unflagged++
-	case l.well(to.broker, l.timeline.now()):
-		l.mu.counts.Late++
 	}
 }
 
