@@ -161,7 +161,9 @@ func (r *run) slowDisk(h *host) {
 	slowness := r.Between(50*time.Millisecond, 2*time.Second)
 	r.Fault("each sync of %s takes %v", h.Name, slowness)
 	h.slowness.Store(int64(slowness))
-	r.wait(r.while())
+	length := r.while()
+	r.Ledger.Fault(r.World.Now() + length + slowness)
+	r.wait(length)
 	h.slowness.Store(0)
 	r.wait(slowness) // The last slow sync must not reach into the phase Calm.
 }
@@ -218,6 +220,8 @@ func (r *run) cut(h *host, others ...string) {
 func (r *run) breakRoute(h *host) {
 	if other := r.anyHost(); other != h {
 		r.Fault("the route between %s and %s breaks", h.Name, other.Name)
+		r.Ledger.CutOff(h.Name, r.World.Now())
+		r.Ledger.CutOff(other.Name, r.World.Now())
 		r.bus.Break(h.Host, other.Host)
 	}
 }

@@ -14,9 +14,9 @@ const parkedLimit = "policies/%2F/parked"
 // declareQueues creates the queues and routes that all troupes share. The cluster spreads the queues
 // over its groups in turn, so the routes with several queues cross groups.
 func (r *run) declareQueues() error {
-	dead := &ledger.Queue{Name: "dead", Unordered: true}
+	dead := &ledger.Queue{Name: "dead"}
 	classic := &ledger.Queue{Name: "classic", Dead: dead}
-	parked := &ledger.Queue{Name: "parked", Unordered: true}
+	parked := &ledger.Queue{Name: "parked"}
 	quorum := &ledger.Queue{Name: "quorum", Dead: parked}
 	single := &ledger.Queue{Name: "single", SingleActive: true}
 	events := &ledger.Queue{Name: "events", Stream: true}

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 var (
@@ -51,17 +52,21 @@ func TestWholeBrokersKeepTheirPromises(t *testing.T) {
 		t.Skip("each seed takes several seconds: run make suite NAME=seeds")
 	}
 	reached := map[stage.Event]int{}
+	var shares losses.Shares
 	played := uint64(0)
 	for began := time.Now(); played < count || time.Since(began) < length; played++ {
 		seed := first + played
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			for e, n := range play(t, seed, drawPlan(seed)).Reached() {
+			s := play(t, seed, drawPlan(seed))
+			shares.Add(s.Ledger.Shares())
+			for e, n := range s.Reached() {
 				reached[e] += n
 			}
 		})
 	}
 	if !t.Failed() || played >= longRun { // Otherwise the table would only hide the failure.
 		t.Logf("%d seeds from %d have reached:\n%s", played, first, describeEvents(reached))
+		t.Log(shares)
 	}
 	if played < longRun || *onlyTroupes != "" || *onlyFaults != "" {
 		return

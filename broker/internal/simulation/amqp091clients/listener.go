@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -36,7 +37,7 @@ func (l *listener) session(c *connection) {
 	})
 	l.listen(ch, q)
 	if c.err != nil {
-		l.Ledger.End(q)
+		l.Ledger.End(q, losses.QueueDeleted)
 	}
 	l.deleteQueues(ch)
 }

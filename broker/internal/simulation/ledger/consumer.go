@@ -2,14 +2,11 @@ package ledger
 
 import "time"
 
-// pauseEcho is how long after its pause or cut a broker may not have heard of its successors.
-const pauseEcho = 5 * time.Second
-
 // fate is what has happened to a message in one queue.
 type fate struct {
-	unflagged       int // deliveries without the redelivered flag; in a stream, offsets
+	arrivals        []*arrival // in their order
+	offsets         int        // at which a stream has the message
 	acked, rejected bool
-	settled         time.Duration // when a broker promised that the ack is stored; 0 before
 }
 
 // Consumer is one subscription to a queue, on one connection.
@@ -18,14 +15,30 @@ type Consumer struct {
 	name, broker string
 	queue        *Queue
 	began        time.Duration
-	unflagged    []*Message // in the order of their arrival
+	// newest is the latest time at which one of its messages was sent. So the broker still served it then.
+	newest   time.Duration
+	arrivals []*arrival
 }
 
-// Delivery is one arrival of a message at a consumer.
-type Delivery struct {
+// arrival is one delivery. A client may read slowly, so the ledger knows only bounds for the time at which the
+// queue made it: after notBefore, and before at.
+type arrival struct {
 	consumer *Consumer
-	message  *Message // nil if the body was damaged
+	message  *Message
+	flagged  bool
+	at       time.Duration
+	newest   time.Duration // the consumer's, with this message
+	copies   int           // the message's, at that time
+
+	rejected bool
+	requeued time.Duration // when the consumer gave the message back, or 0
+	stored   time.Duration // when a broker promised that the ack or the rejection is stored, or 0
 }
+
+func (a *arrival) notBefore() time.Duration { return max(a.consumer.began, a.newest) }
+
+// Delivery is one arrival of a message at a consumer. The zero value, which a damaged body gets, records nothing.
+type Delivery struct{ arrival *arrival }
 
 // Consumer begins a subscription through the named broker. Call it before the request is written.
 func (l *Ledger) Consumer(name string, q *Queue, broker string) *Consumer {
@@ -42,31 +55,16 @@ func (c *Consumer) Got(body []byte, redelivered bool) Delivery {
 	defer l.lock()()
 	m := l.identify(c.name, c.queue, body)
 	if m == nil {
-		return Delivery{consumer: c}
+		return Delivery{}
 	}
-	l.config.Tell("%s gets %v from %s, redelivered: %t", c.name, m, c.queue.Name, redelivered)
+	l.config.Tell("%s gets %v from %s at %s, redelivered: %t", c.name, m, c.queue.Name, c.broker, redelivered)
+	l.shares.Deliveries++
+	c.newest = max(c.newest, m.sent)
+	a := &arrival{consumer: c, message: m, flagged: redelivered, at: l.config.Now(), newest: c.newest, copies: m.copies}
 	f := m.fateIn(c.queue)
-	if c.met(l.paused) || c.queue.MayDouble {
-		return Delivery{c, m}
-	}
-	if f.settled > 0 && f.settled < c.began && m.copies == 1 {
-		l.broken(m, "%s got %v from %s, although its ack was stored at %v", c.name, m, c.queue.Name, f.settled)
-	}
-	if redelivered {
-		return Delivery{c, m}
-	}
-	f.unflagged++
-	if f.unflagged > m.copies {
-		l.broken(m, "%v came from %s %d times without the redelivered flag, last to %s", m, c.queue.Name, f.unflagged, c.name)
-	}
-	c.unflagged = append(c.unflagged, m)
-	return Delivery{c, m}
-}
-
-// met reports whether the consumer's broker had one of the faults, which end at the given times.
-func (c *Consumer) met(faults map[string]time.Duration) bool {
-	until, had := faults[c.broker]
-	return had && c.began < until+pauseEcho
+	f.arrivals = append(f.arrivals, a)
+	c.arrivals = append(c.arrivals, a)
+	return Delivery{a}
 }
 
 func (m *Message) fateIn(q *Queue) *fate {
@@ -80,41 +78,44 @@ func (m *Message) fateIn(q *Queue) *fate {
 }
 
 // Message returns the delivered message, or nil if its body was damaged.
-func (d Delivery) Message() *Message { return d.message }
+func (d Delivery) Message() *Message {
+	if d.arrival == nil {
+		return nil
+	}
+	return d.arrival.message
+}
 
 // Acked records that the consumer is about to write an ack, or has taken the message without acks.
 // The message may still come again, because the ack may be lost.
-func (d Delivery) Acked() { d.record("acks", func(f *fate) { f.acked = true }) }
+func (d Delivery) Acked() { d.record("acks", func(f *fate, _ time.Duration) { f.acked = true }) }
 
-// AckStored records that a broker has promised to have stored the ack, by a commit or a receipt. If that broker
-// was absent, the message may have followed its queue to another group, which the ack doesn't reach. Or the
-// leader may have taken it back, and then makes no dead letter of it.
+// AckStored records that a broker has promised to have stored the ack or the rejection, by a commit or a receipt.
 func (d Delivery) AckStored() {
-	d.record("has the promise for its ack of", func(f *fate) {
-		c := d.consumer
-		isDeadLetter := f.rejected && c.queue.Dead != nil
-		mayMiss := (c.queue.mayMove || isDeadLetter) && c.met(c.l.absent)
-		if f.settled == 0 && !mayMiss {
-			f.settled = c.l.config.Now()
-		}
-	})
-	if d.message != nil {
-		d.consumer.l.config.OnPromise()
+	d.record("has the promise for its ack of", func(_ *fate, now time.Duration) { d.arrival.stored = now })
+	if d.arrival != nil {
+		d.arrival.consumer.l.config.OnPromise()
 	}
 }
 
-// Requeued records that the consumer gives the message back. It only adds to the history.
-func (d Delivery) Requeued() { d.record("requeues", func(*fate) {}) }
+// Requeued records that the consumer is about to give the message back.
+func (d Delivery) Requeued() {
+	d.record("requeues", func(_ *fate, now time.Duration) { d.arrival.requeued = now })
+}
 
 // Rejected records that the consumer is about to reject the message without requeue.
-func (d Delivery) Rejected() { d.record("rejects", func(f *fate) { f.rejected = true }) }
+func (d Delivery) Rejected() {
+	d.record("rejects", func(f *fate, _ time.Duration) {
+		f.rejected = true
+		d.arrival.rejected = true
+	})
+}
 
-func (d Delivery) record(verb string, change func(*fate)) {
-	if d.message == nil {
+func (d Delivery) record(verb string, change func(f *fate, now time.Duration)) {
+	if d.arrival == nil {
 		return
 	}
-	c := d.consumer
-	c.l.config.Tell("%s %s %v from %s", c.name, verb, d.message, c.queue.Name)
+	c, m := d.arrival.consumer, d.arrival.message
+	c.l.config.Tell("%s %s %v from %s", c.name, verb, m, c.queue.Name)
 	defer c.l.lock()()
-	change(d.message.fateIn(c.queue))
+	change(m.fateIn(c.queue), c.l.config.Now())
 }

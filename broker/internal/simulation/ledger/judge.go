@@ -3,6 +3,9 @@ package ledger
 import (
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // Totals are the sums of a run.
@@ -21,18 +24,41 @@ func (l *Ledger) Totals() (t Totals) {
 	return t
 }
 
+// excuses are the rows of the manual that this ledger uses.
+var excuses = []*losses.Excuse{
+	losses.PublishedAgain, losses.ConsumerEnded, losses.BrokerAbsent, losses.AckMissed, losses.PausedClock, losses.InexactLink,
+	losses.StreamShovel, losses.QueueDeleted, losses.SessionEnded, losses.QoS0, losses.StoredLate, losses.OvertakenInLink,
+}
+
+// Shares returns how often Judge has used each excuse.
+func (l *Ledger) Shares() (s losses.Shares) {
+	defer l.lock()()
+	for _, e := range excuses {
+		s.Count(e, 0)
+	}
+	s.Add(l.shares)
+	return s
+}
+
+// excuse counts an excuse, unless it is nil. It requires the lock.
+func (l *Ledger) excuse(e *losses.Excuse) {
+	if e != nil {
+		l.shares.Count(e, 1)
+	}
+}
+
 // Owed counts the promised messages that a queue must still deliver, or that no consumer has settled.
 func (l *Ledger) Owed(q *Queue) (n int) {
 	defer l.lock()()
 	for _, m := range l.messages {
-		if slices.Contains(m.debtors(), q) {
+		if slices.Contains(m.debtors(), q) && m.excuseForLoss(q) == nil {
 			n++
 		}
 	}
 	return n
 }
 
-// debtors returns the queues that still owe the message.
+// debtors returns the queues in which no consumer has settled a promised message.
 func (m *Message) debtors() (queues []*Queue) {
 	if !m.promised {
 		return nil
@@ -49,7 +75,7 @@ func (m *Message) debtors() (queues []*Queue) {
 func (m *Message) debtorFrom(q *Queue) *Queue {
 	f := m.fates[q]
 	switch {
-	case q == nil, q.ended, q.MayLoseTransient && m.transient, f != nil && f.acked:
+	case q == nil, f != nil && f.acked:
 		return nil
 	case f != nil && f.rejected:
 		return m.debtorFrom(q.Dead)
@@ -58,52 +84,47 @@ func (m *Message) debtorFrom(q *Queue) *Queue {
 	}
 }
 
-// Judge applies the rules that need the whole run. Call it after all queues were emptied, and all
+// excuseForLoss returns nil if the queue must deliver the message.
+func (m *Message) excuseForLoss(q *Queue) *losses.Excuse {
+	if q.ended == nil && q.MayLoseTransient && m.transient {
+		return losses.QoS0
+	}
+	return q.ended
+}
+
+// Judge applies the rules that need the whole run. Call it once, after all queues were emptied, and all
 // streams were read.
 func (l *Ledger) Judge() {
 	defer l.lock()()
 	for _, m := range l.messages {
-		for _, q := range m.debtors() {
-			l.broken(m, "%v was promised, but is lost in %s", m, q.Name)
+		l.checkLosses(m)
+		for _, q := range slices.SortedFunc(maps.Keys(m.fates), byName) {
+			l.checkRepeats(m, q)
 		}
 	}
 	for _, c := range l.consumers {
-		l.checkOrder(c.name, c.queue, c.unflagged)
+		l.checkOrder(c.name, c.queue, c.arrivals)
 	}
 	for _, r := range l.readers {
 		r.checkGaps()
 	}
 	for stream, known := range l.streams {
-		var inOrder []*Message
+		var inOrder []*arrival
 		for _, offset := range slices.Sorted(maps.Keys(known)) {
-			inOrder = append(inOrder, known[offset])
+			inOrder = append(inOrder, &arrival{message: known[offset]})
 		}
 		l.checkOrder("its readers", stream, inOrder)
 	}
 }
 
-// checkOrder leaves out messages without a promise, and refused or repeated ones: they may be stored late.
-func (l *Ledger) checkOrder(client string, q *Queue, arrived []*Message) {
-	if q.Unordered || q.MayDouble {
-		return
-	}
-	type path struct {
-		publisher *Publisher
-		route     *Route
-	}
-	last := map[path]*Message{}
-	for _, m := range arrived {
-		if !slices.Contains(m.due, q) { // Only its retry may have reached a queue that was bound later.
-			continue
+func byName(a, b *Queue) int { return strings.Compare(a.Name, b.Name) }
+
+func (l *Ledger) checkLosses(m *Message) {
+	for _, q := range m.debtors() {
+		if excuse := m.excuseForLoss(q); excuse != nil {
+			l.excuse(excuse)
+		} else {
+			l.broken(m, "%v was promised, but is lost in %s", m, q.Name)
 		}
-		if !m.promised || m.refused || m.copies > 1 {
-			continue
-		}
-		p := path{m.publisher, m.route}
-		if before := last[p]; before != nil && before.number > m.number {
-			l.broken(m, "%s gave %v to %s after %v, which %s had sent later", q.Name, m, client, before, m.publisher.name)
-			return
-		}
-		last[p] = m
 	}
 }

@@ -4,10 +4,12 @@
 //
 //   - A promised message reaches each queue of its route, and comes until a consumer acks it.
 //   - A message arrives unchanged, only in the queues of its route, and never if it was withdrawn.
-//   - A message arrives without the redelivered flag at most once for each time that it was published.
-//   - A message whose ack is stored never reaches a later consumer.
+//   - A message comes again only with the redelivered flag, and only if its consumer has given it back or lost it.
+//   - A queue doesn't deliver a message whose ack is stored.
 //   - Without the flag, one publisher's promised messages reach a consumer in order.
 //   - All readers of a stream see the same message at an offset, and skip none.
+//
+// Each exception is a row of that page: see package losses. Ledger.Shares says how often a run has needed it.
 //
 // Messages are named m1, m2, and so on, in the history and in their bodies.
 package ledger
@@ -17,6 +19,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // Config connects a ledger with its run. Now and Tell must not call the ledger.
@@ -39,9 +43,12 @@ type Ledger struct {
 	consumers []*Consumer
 	readers   []*Reader
 	streams   map[*Queue]map[uint64]*Message // each stream's messages, by offset
-	paused    map[string]time.Duration       // when each broker's last pause ends
-	absent    map[string]time.Duration       // when each broker's last pause or cut ends
-	found     []finding                      // broken promises that are not reported yet
+	pauses    map[string][]period            // by broker
+	absences  map[string][]period            // by broker: when a leader may give it up
+	links     []*Link
+	faultsEnd time.Duration // the latest known end of a fault
+	shares    losses.Shares
+	found     []finding // broken promises that are not reported yet
 }
 
 type finding struct{ subject, complaint string }
@@ -52,14 +59,15 @@ type Queue struct {
 	Stream bool
 	// Dead gets the messages that consumers reject. Without it, a rejection counts as an ack.
 	Dead *Queue
-	// Unordered and MayDouble switch rules off. Only the manual can justify that.
-	Unordered, MayDouble bool
+	// Link is set by Ledger.Link.
+	Link *Link
 	// SingleActive says that a consumer may get nothing, because another is the active one.
 	SingleActive bool
 	// MayLoseTransient says that the queue delivers a transient message without an ack, as MQTT does with QoS 0.
 	MayLoseTransient bool
 
-	ended, mayMove bool
+	ended   *losses.Excuse
+	mayMove bool
 }
 
 // Route is a way to publish. Every protocol reaches it through the exchange amq.topic, with Key.
@@ -77,7 +85,7 @@ type Route struct {
 func New(c Config) *Ledger {
 	return &Ledger{
 		config: c, streams: map[*Queue]map[uint64]*Message{},
-		paused: map[string]time.Duration{}, absent: map[string]time.Duration{},
+		pauses: map[string][]period{}, absences: map[string][]period{},
 	}
 }
 
@@ -92,32 +100,10 @@ func (l *Ledger) Bind(r *Route, q *Queue) {
 }
 
 // End records that a queue may have ended with its messages, as a clean session of MQTT does.
-func (l *Ledger) End(q *Queue) {
+func (l *Ledger) End(q *Queue, why *losses.Excuse) {
 	l.config.Tell("%s may have ended", q.Name)
 	defer l.lock()()
-	q.ended = true
-}
-
-// Paused records that a broker's clock stands until the given time. The manual allows such a broker to
-// deliver, without the flag, messages that other consumers already have.
-func (l *Ledger) Paused(broker string, until time.Duration) {
-	l.CutOff(broker, until)
-	defer l.lock()()
-	l.paused[broker] = until
-}
-
-// CutOff records that a leader may not hear from a broker until the given time.
-func (l *Ledger) CutOff(broker string, until time.Duration) {
-	defer l.lock()()
-	l.absent[broker] = max(l.absent[broker], until)
-}
-
-// MayMove records that an operator has asked for something that can move the queues to other groups.
-func (l *Ledger) MayMove(queues ...*Queue) {
-	defer l.lock()()
-	for _, q := range queues {
-		q.mayMove = true
-	}
+	q.ended = why
 }
 
 // lock returns the function that unlocks, and then reports the findings.

@@ -23,7 +23,7 @@ func newScene() *scene {
 	s.toStream = &Route{Key: "s", Queues: []*Queue{s.stream}}
 	s.Ledger = New(Config{
 		Now: func() time.Duration {
-			s.now += time.Second
+			s.now += time.Millisecond
 			return s.now
 		},
 		Tell:      func(string, ...any) {},
@@ -45,6 +45,11 @@ func (s *scene) take(q *Queue, m *Message, redelivered bool) Delivery {
 	return s.Consumer("c", q, "b1").Got(m.Body(), redelivered)
 }
 
+// goesOn shows that a consumer is still served.
+func (s *scene) goesOn(c *Consumer) {
+	c.Got(s.Publisher("another").Send(s.toQueue, 1).Body(), false).Acked()
+}
+
 // read gives a new reader the messages at their indexes, except nil.
 func (s *scene) read(messages ...*Message) *Reader {
 	r := s.Reader("r", s.stream)
@@ -64,10 +69,6 @@ var stories = []struct {
 	{"no promise", "", func(s *scene) { s.publisher.Send(s.toQueue, 1).Refused() }},
 	{"never delivered", "lost in q", func(s *scene) { s.promised(s.toQueue) }},
 	{"transient", "lost in q", func(s *scene) { s.promised(s.toQueue).Transient() }},
-	{"transient, and taken without an ack", "", func(s *scene) {
-		s.queue.MayLoseTransient = true
-		s.promised(s.toQueue).Transient()
-	}},
 	{"never acked", "lost in q", func(s *scene) { s.take(s.queue, s.promised(s.toQueue), false) }},
 	{"no dead letter", "lost in dead", func(s *scene) { s.take(s.queue, s.promised(s.toQueue), false).Rejected() }},
 	{"dead letter", "", func(s *scene) {
@@ -82,18 +83,21 @@ var stories = []struct {
 		s.take(s.queue, m, false)
 		m.Withdrawn()
 	}},
-	{"doubled", "2 times without", func(s *scene) {
+	{"doubled", "without the redelivered flag", func(s *scene) {
 		m := s.promised(s.toQueue)
 		s.take(s.queue, m, false)
 		s.take(s.queue, m, false).Acked()
 	}},
-	{"repeated, redelivered, and after a pause", "", func(s *scene) {
+	{"requeued", "", func(s *scene) {
 		m := s.promised(s.toQueue)
-		m.SentAgain()
-		s.take(s.queue, m, false)
-		s.take(s.queue, m, false)
-		s.take(s.queue, m, true)
-		s.Paused("b1", s.now)
+		c := s.Consumer("c", s.queue, "b1")
+		c.Got(m.Body(), false).Requeued()
+		c.Got(m.Body(), true).Acked()
+		s.goesOn(c)
+	}},
+	{"requeued, and without the flag", "without the redelivered flag", func(s *scene) {
+		m := s.promised(s.toQueue)
+		s.take(s.queue, m, true).Requeued()
 		s.take(s.queue, m, false).Acked()
 	}},
 	{"after a stored ack", "its ack was stored", func(s *scene) {
@@ -101,42 +105,17 @@ var stories = []struct {
 		s.take(s.queue, m, false).AckStored()
 		s.take(s.queue, m, true).Acked()
 	}},
-	{"after a stored ack and a cut", "its ack was stored", func(s *scene) {
+	{"after a stored ack, to an older consumer", "its ack was stored", func(s *scene) {
 		m := s.promised(s.toQueue)
-		s.CutOff("b1", s.now)
+		older := s.Consumer("c", s.queue, "b2")
 		s.take(s.queue, m, false).AckStored()
-		s.take(s.queue, m, true).Acked()
-	}},
-	{"after a stored ack and a move", "its ack was stored", func(s *scene) {
-		m := s.promised(s.toQueue)
-		s.MayMove(s.queue)
-		s.take(s.queue, m, false).AckStored()
-		s.take(s.queue, m, true).Acked()
-	}},
-	{"after a stored ack, a cut and a move", "", func(s *scene) {
-		m := s.promised(s.toQueue)
-		s.CutOff("b1", s.now)
-		s.MayMove(s.queue)
-		s.take(s.queue, m, false).AckStored()
-		s.take(s.queue, m, true).Acked()
+		older.Got(m.Body(), true).Acked()
 	}},
 	{"after a stored rejection", "its ack was stored", rejectAndTakeAgain},
-	{"after a stored rejection and a cut", "", func(s *scene) {
-		s.CutOff("b1", s.now)
-		rejectAndTakeAgain(s)
-	}},
 	{"out of order", "had sent later", func(s *scene) {
 		first, second := s.promised(s.toQueue), s.promised(s.toQueue)
 		c := s.Consumer("c", s.queue, "b1")
 		c.Got(second.Body(), false).Acked()
-		c.Got(first.Body(), false).Acked()
-	}},
-	{"passed while it was refused", "", func(s *scene) {
-		first := s.publisher.Send(s.toQueue, 1)
-		first.Refused()
-		c := s.Consumer("c", s.queue, "b1")
-		c.Got(s.promised(s.toQueue).Body(), false).Acked()
-		first.Promised()
 		c.Got(first.Body(), false).Acked()
 	}},
 	{"sent before the binding, and retried", "", func(s *scene) {

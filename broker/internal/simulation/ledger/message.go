@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"strconv"
+	"time"
 )
 
 // Publisher is a sequence of messages whose order the brokers keep: one channel, link or connection, or
@@ -17,6 +18,7 @@ type Publisher struct {
 type Message struct {
 	number    int
 	size      int
+	sent      time.Duration
 	publisher *Publisher
 	route     *Route
 	due       []*Queue // the route's queues when it was sent
@@ -34,7 +36,7 @@ func (l *Ledger) Publisher(name string) *Publisher { return &Publisher{l, name} 
 func (p *Publisher) Send(r *Route, size int) *Message {
 	l := p.l
 	unlock := l.lock()
-	m := &Message{number: len(l.messages) + 1, size: size, publisher: p, route: r, due: r.Queues, copies: 1}
+	m := &Message{number: len(l.messages) + 1, size: size, sent: l.config.Now(), publisher: p, route: r, due: r.Queues, copies: 1}
 	l.messages = append(l.messages, m)
 	unlock()
 	l.config.Tell("%s sends %v to %s", p.name, m, r.Key)

@@ -3,6 +3,8 @@ package ledger
 import (
 	"maps"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // Reader is one subscription to a stream.
@@ -68,9 +70,12 @@ func (l *Ledger) place(stream *Queue, offset uint64, m *Message) {
 	}
 	l.streams[stream][offset] = m
 	f := m.fateIn(stream)
-	f.unflagged++
-	if f.unflagged > m.copies && !stream.MayDouble {
-		l.broken(m, "%v is %d times in %s, last at offset %d", m, f.unflagged, stream.Name, offset)
+	f.offsets++
+	l.shares.Deliveries++
+	if f.offsets > m.copies {
+		l.broken(m, "%v is %d times in %s, last at offset %d", m, f.offsets, stream.Name, offset)
+	} else if f.offsets > 1 {
+		l.excuse(losses.PublishedAgain)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // sharedSubscription is the one that all clients share.
@@ -100,7 +101,7 @@ func (in *inbox) disconnected() {
 	if in.role.lasting || in.subscriptions == nil {
 		return
 	}
-	in.Ledger.End(in.subscriptions[0].queue)
+	in.Ledger.End(in.subscriptions[0].queue, losses.SessionEnded)
 	in.session = session{}
 }
 
@@ -151,9 +152,7 @@ func (in *inbox) receive(l *link, p packet) {
 		return
 	}
 	s := in.subscriptions[i]
-	// A queue may repeat a message of QoS 0 after a failure, and MQTT forbids DUP there.
-	mayBeRepeated := qos == 0 && (in.role.lasting || s.queue == in.shared.queue)
-	d := s.consumer.Got([]byte(p.Get("payload")), isRepeated || mayBeRepeated)
+	d := s.consumer.Got([]byte(p.Get("payload")), isRepeated)
 	in.Tell("has %v with QoS %d and the id %s", d.Message(), qos, id)
 	in.servedInCalm = in.Phase() >= stage.Calm
 	if isRepeated && s.queue == in.shared.queue {
@@ -215,7 +214,7 @@ func (in *inbox) endIfEmpty() bool {
 		in.Reach(cleanLasted)
 	}
 	for _, s := range in.subscriptions {
-		in.Ledger.End(s.queue)
+		in.Ledger.End(s.queue, losses.SessionEnded)
 	}
 	return true
 }

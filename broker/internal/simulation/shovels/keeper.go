@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // quietTime is how long a stream's shovel must pass nothing, to count as having reached the stream's end.
@@ -21,6 +22,11 @@ type keeper struct {
 	route *ledger.Route
 	seen  []apitypes.Link // the latest status of the line's links
 	moves int
+
+	record      *ledger.Link
+	lookedAt    time.Duration // when the keeper asked for the status in seen
+	steadySince time.Duration // since when the links have run unchanged
+	obstructed  bool          // an obstacle may be in place
 }
 
 func (k *keeper) play() {
@@ -28,11 +34,6 @@ func (k *keeper) play() {
 		k.keepMoving()
 	} else {
 		k.keepLinks()
-	}
-	// A link keeps the order, but a refused or a returned message is overtaken. The ledger reads this field
-	// only when it judges.
-	if k.Faults() > 0 || len(k.obstacles) > 0 {
-		k.route.Queues[0].Unordered = true
 	}
 }
 
@@ -51,11 +52,12 @@ func (k *keeper) keepLinks() {
 	for _, o := range k.obstacles {
 		k.insist(o.remove(k.line)...)
 	}
+	k.obstructed = false
 	if k.finite {
 		k.insist(k.define(k.definition()))
 	}
 	for !k.othersHaveReturned() {
-		if k.Phase() == stage.Calm && k.look() && k.allPass(k.seen) {
+		if k.look() && k.Phase() == stage.Calm && k.allPass(k.seen) {
 			k.Progress()
 		}
 		k.pause()
@@ -63,6 +65,7 @@ func (k *keeper) keepLinks() {
 	for k.Context().Err() == nil && !k.hasPassedAll() {
 		k.pause()
 	}
+	k.look()
 }
 
 func (k *keeper) pause() { k.Rest(200*time.Millisecond, 600*time.Millisecond) }
@@ -83,12 +86,16 @@ func (k *keeper) disturb() {
 func (k *keeper) obstruct(o obstacle) {
 	faults := k.Faults()
 	passed := k.allPass(k.seen)
+	k.obstructed = true
+	k.record.Troubled(k.World.Now())
 	k.ask(o.put(k.line)...)
 	k.watchFor(k.Between(500*time.Millisecond, 3*time.Second))
 	if passed && k.Faults() == faults && len(k.seen) > 0 && k.seen[0].Reason != "" {
 		k.Reach(o.event)
 	}
-	k.ask(o.remove(k.line)...)
+	if k.ask(o.remove(k.line)...) {
+		k.obstructed = false
+	}
 }
 
 func (k *keeper) restart(link apitypes.Link) {
@@ -131,13 +138,14 @@ func (k *keeper) publish() {
 
 // look reads and checks the status of the line's links. It reports whether a broker has answered.
 func (k *keeper) look() bool {
+	asked := k.World.Now()
 	links, err := k.links(stage.Pick(k.Actor, k.Brokers))
 	if err != nil {
 		return false
 	}
 	for _, link := range links {
 		k.Tell("sees the %s %s at %q after %d messages: %s", link.Kind, link.State, link.Node, link.Passed, link.Reason)
-		if link.State == apitypes.LinkStopped || link.State == apitypes.LinkRunning && link.ExactlyOnce == k.inexact {
+		if link.State == apitypes.LinkStopped || link.State == apitypes.LinkRunning && link.ExactlyOnce == (k.repeats == losses.InexactLink) {
 			k.Failf("the status of a link is %+v", link)
 		}
 		ranElsewhere := func(old apitypes.Link) bool { return old.Kind == link.Kind && old.Node != "" && old.Node != link.Node }
@@ -145,8 +153,27 @@ func (k *keeper) look() bool {
 			k.Reach(changedBroker)
 		}
 	}
+	k.noteTrouble(links)
 	k.seen = links
+	k.lookedAt = asked
 	return true
+}
+
+// noteTrouble tells the ledger whether the links have run undisturbed since the last look. A line without
+// obstacles is exactly once. Without faults, it must keep the order even if it is restarted or changed.
+func (k *keeper) noteTrouble(links []apitypes.Link) {
+	sameRun := func(a, b apitypes.Link) bool {
+		return a.Node == b.Node && a.Since.Equal(b.Since) && a.LastErrorAt.Equal(b.LastErrorAt)
+	}
+	if !k.obstructed && k.allPass(links) && slices.EqualFunc(links, k.seen, sameRun) {
+		k.record.Steady(k.steadySince)
+		return
+	}
+	k.steadySince = k.World.Now()
+	isFirstLook := k.lookedAt == 0
+	if k.Faults() > 0 || len(k.obstacles) > 0 && !isFirstLook {
+		k.record.Troubled(k.lookedAt)
+	}
 }
 
 // othersHaveReturned reports whether no more messages can reach the source.

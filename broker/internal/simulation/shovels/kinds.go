@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // kind describes a line.
@@ -11,8 +12,8 @@ type kind struct {
 	name string
 	// source holds the arguments of the source. A line without them takes its messages from amq.topic.
 	source stage.Object
-	// mayDouble must follow from docs/operating/losses.md. inexact says that the link's status admits it.
-	mayDouble, inexact bool
+	// repeats, unless it is nil, is the reason why the link may pass a message twice.
+	repeats *losses.Excuse
 	// before returns the requests that must precede the shovel. It may be nil.
 	before func(line) []request
 	// shovel changes the definition of a shovel from the source to the destination. A line without it has moves.
@@ -42,8 +43,8 @@ var kinds = []*kind{
 	{name: "routed", source: strict, before: line.routeToDestination, shovel: toExchange, obstacles: []obstacle{noBinding, noExchange}},
 	{name: "guarded", source: classic, before: line.admitCourier, shovel: asCourier, obstacles: []obstacle{noPermission, noTopic}},
 	{name: "counted", source: classic, shovel: withCount, finite: true},
-	{name: "stream", source: stream, shovel: fromStream, mayDouble: true, obstacles: []obstacle{fullQueue}},
-	{name: "amqp10", source: classic, shovel: overAMQP10, mayDouble: true, inexact: true, obstacles: []obstacle{fullQueue}},
+	{name: "stream", source: stream, shovel: fromStream, repeats: losses.StreamShovel, obstacles: []obstacle{fullQueue}},
+	{name: "amqp10", source: classic, shovel: overAMQP10, repeats: losses.InexactLink, obstacles: []obstacle{fullQueue}},
 	{name: "pool", source: strict, before: line.federateQueue, shovel: fromDownstream, federation: "queue"},
 	{name: "site", before: line.federateExchange, shovel: fromDownstream, federation: "exchange"},
 	{name: "moved", source: classic},

@@ -34,7 +34,8 @@ func remove(path string) request                 { return request{http.MethodDel
 
 // lay declares the line's objects, and offers its ends to all troupes.
 func (l line) lay() error {
-	destination := &ledger.Queue{Name: l.to(), MayDouble: l.mayDouble}
+	destination := &ledger.Queue{Name: l.to()}
+	l.Ledger.Link(destination, l.repeats)
 	if err := l.Declare(l.to(), stage.Object{"x-overflow": "reject-publish"}); err != nil {
 		return err
 	}

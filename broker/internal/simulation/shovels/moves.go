@@ -20,6 +20,7 @@ func (k *keeper) keepMoving() {
 // move returns when its move has ended. Repeating the request starts no second move.
 func (k *keeper) move() {
 	k.moves++
+	began := k.World.Now()
 	path := fmt.Sprintf("moves/%%2F/%s-%d", k.name, k.moves)
 	k.insist(put(path, stage.Object{"queue": k.from(), "to": k.to()}))
 	if k.Misbehaves(5) {
@@ -44,4 +45,9 @@ func (k *keeper) move() {
 	if move.Interrupted {
 		k.Reach(moveRepeated)
 	}
+	if move.Interrupted && k.Faults() > 0 {
+		k.record.Troubled(began)
+		k.steadySince = k.World.Now()
+	}
+	k.record.Steady(k.steadySince)
 }

@@ -67,7 +67,7 @@ func cast(a *stage.Actor) {
 			continue
 		}
 		a.Play(role+k.name, func(a *stage.Actor) {
-			keeper := &keeper{line: line{a, k}, route: a.Routes[i]}
+			keeper := &keeper{line: line{a, k}, route: a.Routes[i], record: a.Routes[i].Queues[0].Link}
 			keeper.play()
 		})
 	}

@@ -166,6 +166,7 @@ func (s *Stage) Close() {
 // Fault records that a broker is killed, paused or cut off.
 func (s *Stage) Fault(format string, args ...any) {
 	s.History.Note(format, args...)
+	s.Ledger.Fault(s.World.Now())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults++

@@ -1,0 +1,57 @@
+package ledger
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// resumeTime is how long after a pause or a cut a broker may need to resume its sessions. A leader can
+	// still give it up meanwhile.
+	resumeTime = 5 * time.Second
+	// wakeTime is how long after its pause a leader may take to learn of its successor, or to miss its mirrors.
+	wakeTime = time.Second
+)
+
+// period includes both of its ends.
+type period struct{ from, until time.Duration }
+
+func (p period) overlaps(other period) bool { return p.from <= other.until && other.from <= p.until }
+
+// Paused records that a broker stands with its clock, from now until the given time.
+func (l *Ledger) Paused(broker string, until time.Duration) {
+	l.CutOff(broker, until)
+	defer l.lock()()
+	l.pauses[broker] = append(l.pauses[broker], period{l.config.Now(), until})
+}
+
+// CutOff records that a leader may not hear from a broker, from now until the given time.
+func (l *Ledger) CutOff(broker string, until time.Duration) {
+	l.Fault(until)
+	defer l.lock()()
+	l.absences[broker] = append(l.absences[broker], period{l.config.Now(), until + resumeTime})
+}
+
+// MayMove records that an operator has asked for something that can move the queues to other groups.
+func (l *Ledger) MayMove(queues ...*Queue) {
+	defer l.lock()()
+	for _, q := range queues {
+		q.mayMove = true
+	}
+}
+
+// mayBeGivenUp reports whether the queue's leader may have given up the consumer's broker between the delivery
+// and the given time.
+func (a *arrival) mayBeGivenUp(by time.Duration) bool {
+	c := a.consumer
+	return slices.ContainsFunc(c.l.absences[c.broker], period{a.notBefore(), by}.overlaps)
+}
+
+// mayBeStale reports whether the delivery may come from a leader that woke up deposed, and knew nothing of the
+// other delivery. Such a leader has only messages from before its pause, and delivers them before all newer ones.
+func (a *arrival) mayBeStale(other *arrival) bool {
+	c := a.consumer
+	return slices.ContainsFunc(c.l.pauses[c.broker], func(pause period) bool {
+		return a.newest <= pause.from && c.began <= pause.until+wakeTime && pause.from <= min(a.at, other.at)
+	})
+}

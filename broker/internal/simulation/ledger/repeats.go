@@ -1,0 +1,123 @@
+package ledger
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
+)
+
+// verdict says why two deliveries can be of the same copy of a message, or else has a complaint. A message
+// that its consumer has requeued needs no excuse.
+type verdict struct {
+	excuse    *losses.Excuse
+	complaint string
+}
+
+// checkRepeats judges each delivery of a message from a queue against the earlier ones.
+func (l *Ledger) checkRepeats(m *Message, q *Queue) {
+	arrivals := m.fates[q].arrivals
+	for i, a := range arrivals[min(1, len(arrivals)):] {
+		earlier := arrivals[:i+1]
+		rivals := a.rivalsAmong(earlier)
+		switch {
+		case len(rivals) == 0:
+			l.excuse(a.excuseAfter(earlier))
+		case len(rivals) < a.copies:
+			l.excuse(losses.PublishedAgain)
+		case q.Link.mayRepeat(m, arrivals[0].at, a.at):
+			l.excuse(q.Link.Repeats)
+		default:
+			l.broken(m, "%s got %v from %s at %v, %s", a.consumer.name, m, q.Name, a.at, compare(rivals[0], a).complaint)
+			return
+		}
+	}
+}
+
+// rivalsAmong returns earlier deliveries that can't share a copy of the message with a, nor with each other.
+func (a *arrival) rivalsAmong(earlier []*arrival) (rivals []*arrival) {
+	for _, e := range earlier {
+		mayShare := func(rival *arrival) bool { return compare(rival, e).complaint == "" }
+		if compare(e, a).complaint != "" && !slices.ContainsFunc(rivals, mayShare) {
+			rivals = append(rivals, e)
+		}
+	}
+	return rivals
+}
+
+// excuseAfter returns the excuse under which a delivery counts: a rare one if it needs any, or else the one for
+// its predecessor. REQUIRES: it has no rivals.
+func (a *arrival) excuseAfter(earlier []*arrival) (excuse *losses.Excuse) {
+	for _, e := range earlier {
+		excuse = compare(e, a).excuse
+		if excuse == losses.PausedClock || excuse == losses.AckMissed {
+			break
+		}
+	}
+	return excuse
+}
+
+// compare judges two deliveries, given in the order of their arrival. The queue may have made them in the other
+// order, if the first was slow on its way.
+func compare(earlier, later *arrival) verdict {
+	inOrder := follows(earlier, later)
+	if inOrder.complaint == "" {
+		return inOrder
+	}
+	if overtaken := follows(later, earlier); overtaken.complaint == "" && later.notBefore() <= earlier.at {
+		return overtaken
+	}
+	if later.mayBeStale(earlier) || earlier.mayBeStale(later) {
+		return verdict{excuse: losses.PausedClock}
+	}
+	return inOrder
+}
+
+// follows judges the assumption that the queue took the message back after the first delivery, and then made
+// the second.
+func follows(first, second *arrival) verdict {
+	v := takenBack(first, second)
+	switch {
+	case second.flagged, v.complaint != "":
+		return v
+	case second.hidesFlag():
+		return verdict{excuse: losses.QoS0}
+	}
+	return complain("without the redelivered flag, although %s got it at %v", first.consumer.name, first.at)
+}
+
+// takenBack says why the queue had the message again before the second delivery.
+func takenBack(first, second *arrival) verdict {
+	c := first.consumer
+	switch {
+	case first.stored > 0:
+		return despiteStoredAck(first, second)
+	case first.requeued > 0 && first.requeued <= second.at:
+		return verdict{}
+	case c.newest <= second.at: // Nothing shows that the consumer lasted until then.
+		return verdict{excuse: losses.ConsumerEnded}
+	case first.mayBeGivenUp(second.at):
+		return verdict{excuse: losses.BrokerAbsent}
+	}
+	return complain("although %s got it at %v, and went on at the healthy broker %s", c.name, first.at, c.broker)
+}
+
+// despiteStoredAck allows only a delivery that the queue made before the ack reached it.
+func despiteStoredAck(first, second *arrival) verdict {
+	q := first.consumer.queue
+	switch {
+	case !first.mayBeGivenUp(min(first.stored, second.at)):
+	case second.notBefore() <= first.stored:
+		return verdict{excuse: losses.BrokerAbsent}
+	case q.mayMove, first.rejected && q.Dead != nil:
+		return verdict{excuse: losses.AckMissed}
+	}
+	return complain("although %s got it at %v, and its ack was stored at %v", first.consumer.name, first.at, first.stored)
+}
+
+// hidesFlag reports whether the protocol can't show the flag: MQTT forbids DUP with QoS 0.
+func (a *arrival) hidesFlag() bool { return a.consumer.queue.MayLoseTransient && a.message.transient }
+
+func complain(format string, args ...any) verdict {
+	return verdict{complaint: fmt.Sprintf(format, args...)}
+}
