@@ -57,27 +57,46 @@ func withSession(t *testing.T, address string, f func(context.Context, *azure.Se
 	must(t, session.Close(ctx))
 }
 
-// sections sends messages of AMQP 1.0 to a stream, and to a queue that then moves to another group.
+// sections sends messages of AMQP 1.0 to a stream and two queues. A consumer annotates the first message of
+// each queue, and one queue then moves to another group.
 func (w *writer) sections(life string) {
-	for _, kind := range []string{"classic", "stream"} {
+	for _, kind := range []string{"classic", "quorum", "stream"} {
 		s := sectioned{Name: life + ".sections." + kind, Stream: kind == "stream"}
 		_, err := w.channel("/").QueueDeclare(s.Name, true, false, false, false, arguments{"x-queue-type": kind}.table())
 		must(w.t, err)
 		withSession(w.t, w.channelAddress(), func(ctx context.Context, session *azure.Session) {
 			sender, err := session.NewSender(ctx, "/queues/"+s.Name, nil)
 			must(w.t, err)
-			for _, m := range sectionedMessages() {
+			for i, m := range sectionedMessages() {
 				must(w.t, sender.Send(ctx, m, nil))
+				if i == 0 && !s.Stream {
+					m.Annotations["x-opt-why"] = "busy"
+					annotate(ctx, w.t, session, s.Name, azure.Annotations{"x-opt-why": "busy"})
+				}
 				encoded, err := m.MarshalBinary()
 				must(w.t, err)
 				s.Messages = append(s.Messages, encoded)
 			}
 		})
-		if !s.Stream {
+		if kind == "classic" {
 			w.move(&queue{name: s.Name})
 		}
 		w.manifest.Sectioned = append(w.manifest.Sectioned, s)
 	}
+}
+
+// annotate returns a queue's only message with annotations. The broker doesn't answer that, so annotate takes
+// the message a second time.
+func annotate(ctx context.Context, t *testing.T, session *azure.Session, queue string, annotations azure.Annotations) {
+	t.Helper()
+	receiver, err := session.NewReceiver(ctx, "/queues/"+queue, nil)
+	must(t, err)
+	m, err := receiver.Receive(ctx, nil)
+	must(t, err)
+	must(t, receiver.ModifyMessage(ctx, m, &azure.ModifyMessageOptions{Annotations: annotations}))
+	_, err = receiver.Receive(ctx, nil)
+	must(t, err)
+	must(t, receiver.Close(ctx))
 }
 
 // compareSections reads the messages of AMQP 1.0 through every broker.

@@ -72,8 +72,8 @@ func get(t *testing.T, ch *amqp091.Channel, queue string) amqp091.Delivery {
 	return d
 }
 
-// next waits for a consumer's next delivery.
-func next(t *testing.T, deliveries <-chan amqp091.Delivery) (d amqp091.Delivery) {
+// next waits for a consumer's next delivery, or for its error.
+func next[T any](t *testing.T, deliveries <-chan T) (d T) {
 	t.Helper()
 	select {
 	case d = <-deliveries:

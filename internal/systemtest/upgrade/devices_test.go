@@ -3,6 +3,7 @@ package upgrade
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,10 @@ type devices struct {
 	// Brief lists the names of sessions that have expired. Each has left a retained will in the topic
 	// NAME/will, and the retained message in NAME/retained has expired too.
 	Brief []string `json:"brief"`
+	// Orphans lists the sessions with a waiting will whose user is deleted.
+	Orphans []string `json:"orphans,omitempty"`
+	// SwappedDots is set if the cluster has stored the setting swappedDots.
+	SwappedDots bool `json:"swapped_dots,omitempty"`
 }
 
 // session is a lasting session whose client is away.
@@ -53,7 +58,13 @@ type session struct {
 
 func (s *session) connect(t *testing.T, address, fields string, want ...string) *mqtttest.Client {
 	t.Helper()
-	return mqtttest.Dial(t, address, s.Version).Connect(fmt.Sprintf("client=%s session-expiry=%d %s", s.Client, s.Expiry, fields), want...)
+	c := mqtttest.Dial(t, address, s.Version)
+	packet := mqtttest.Parse(fmt.Sprintf("CONNECT session-expiry=%d %s", s.Expiry, fields))
+	packet = append(packet, "client="+s.Client) // Parse would split an id with a line break.
+	_, err := c.Socket.Write(packet.Encode(s.Version))
+	must(t, err)
+	c.Expect("CONNACK reason=0x0 " + strings.Join(want, " "))
+	return c
 }
 
 func connectClean(t *testing.T, address string) *mqtttest.Client {
@@ -222,19 +233,22 @@ func (r *reader) awaitExpiries() {
 	}
 	for _, client := range r.manifest.Devices.Brief {
 		expectRetained(r.t, r.mqtt[0], willOf(client))
-		wait.For(r.t, "the end of the session "+client, func() bool { return len(r.queuesOf(client)) == 0 })
+		wait.For(r.t, "the end of the session "+client, func() bool { return len(queuesOf(r.t, r.http[0], client)) == 0 })
 		expectNoRetained(r.t, r.mqtt[0], client+"/retained")
 		(&session{Client: client, Version: 5}).connect(r.t, r.mqtt[0], "", "present=0").Disconnect()
 	}
 }
 
-// queuesOf returns the names of a session's queues.
-func (r *reader) queuesOf(client string) (names []string) {
-	r.t.Helper()
+var hashedName = regexp.MustCompile(`qos[01]-[0-9a-f]+$`)
+
+// queuesOf returns the names of a session's queues. Those of an id with a line break have a hash after their QoS.
+func queuesOf(t *testing.T, api, client string) (names []string) {
+	t.Helper()
 	var all []struct{ Name string }
-	call(r.t, "GET", r.http[0], "/api/queues/%2F", nil, &all)
+	call(t, "GET", api, "/api/queues/%2F", nil, &all)
+	plain, hasBreak := strings.CutSuffix(client, "\n")
 	for _, q := range all {
-		if strings.HasPrefix(q.Name, "mqtt-subscription-"+client) {
+		if strings.HasPrefix(q.Name, "mqtt-subscription-"+plain) && hashedName.MatchString(q.Name) == hasBreak {
 			names = append(names, q.Name)
 		}
 	}
@@ -255,7 +269,7 @@ func (r *reader) resumeSessions() {
 			s.Unreleased = ""
 		}
 		s.receive(c)
-		for _, name := range r.queuesOf(s.Client) {
+		for _, name := range queuesOf(r.t, r.http[0], s.Client) {
 			awaitEmpty(r.t, r.http[0], name)
 		}
 		c.Disconnect()

@@ -11,12 +11,12 @@
 // that it uses the new formats of that release. Then write the data sets with the released binary, and
 // commit them:
 //
-//	make released MIRRORMQ=/path/of/mirrormq RELEASE=1648da75
+//	make released MIRRORMQ=/path/of/mirrormq RELEASE=912453ab
 //
 // The manifest is derived from the publishes and confirms of the scenario's clients,
 // never from data that a broker read back. Only the choices of hash exchanges, the migration's
-// status and the packet ids of MQTT are observed. A data set is kept only if the released binary can
-// itself reopen it and match the manifest.
+// status, the packet ids of MQTT, the identities of messages, and the ids, times and addresses of events are
+// observed. A data set is kept only if the released binary can itself reopen it and match the manifest.
 //
 // From 0.3.0 on, an archive also has the directory remote/, with the broker at the other end of the
 // links and the migration (see links_test.go).

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -12,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -167,17 +167,23 @@ func (w *writer) migrate(life string) {
 	}
 	w.manifest.Migrated, w.manifest.Migration = w.bring("", q), new(migration)
 	// The status shows a count up to a second before the count is stored, so only the logs can tell.
-	count := fmt.Appendf(nil, `%q,"moved":1`, base64.StdEncoding.EncodeToString([]byte(q.name)))
+	count := fmt.Sprintf(`%q,"moved":1`, base64.StdEncoding.EncodeToString([]byte(q.name)))
+	w.awaitInLogs("the migration's count", regexp.QuoteMeta(count))
+	call(w.t, "GET", api, "/api/migration", nil, w.manifest.Migration)
+}
+
+// awaitInLogs waits until the log of each running broker matches a regular expression.
+func (w *writer) awaitInLogs(what, pattern string) {
+	wanted := regexp.MustCompile(pattern)
 	for _, i := range w.running {
-		wait.For(w.t, "the migration's count in the log", func() bool {
+		wait.For(w.t, what+" in the log", func() bool {
 			segments, err := filepath.Glob(filepath.Join(w.brokers.Brokers[i].Config.DataDir(), "log", "wal", "0*"))
 			return err == nil && slices.ContainsFunc(segments, func(path string) bool {
 				segment, _ := os.ReadFile(path) // The broker may have deleted it.
-				return bytes.Contains(segment, count)
+				return wanted.Match(segment)
 			})
 		})
 	}
-	call(w.t, "GET", api, "/api/migration", nil, w.manifest.Migration)
 }
 
 type link struct{ Vhost, Kind, Name, Upstream, State, Reason string }
@@ -213,6 +219,10 @@ func (r *reader) adoptLinks() {
 func (r *reader) useLinks() {
 	r.t.Helper()
 	awaitLinks(r.t, r.http[0], r.manifest.RunningLinks, r.manifest.StoppedLinks)
+	r.usePositions()
+	if r.manifest.Configured {
+		useStaticShovel(r.t, r.cluster)
+	}
 	routes := r.manifest.Remote.Routes
 	if want := r.manifest.Migration; want != nil {
 		routes = append(slices.Clone(routes), r.manifest.Migrated)

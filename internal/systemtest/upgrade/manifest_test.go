@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // manifest describes the expected content of a data set.
@@ -60,6 +62,20 @@ type manifest struct {
 	Sectioned    []sectioned   `json:"sectioned"`
 	// Moving lists the queues in the vhost / whose messages are still in their former group.
 	Moving []string `json:"moving"`
+
+	// The data sets before MirrorMQ 0.5.0 have none of the following fields. All queues are in the vhost /.
+	Gapped  []gapped         `json:"gapped"`
+	Events  []apitypes.Event `json:"events"`
+	Traces  []trace          `json:"traces"`
+	Origins []origin         `json:"origins"`
+	// Kept lists the queues that keep a dead letter.
+	Kept []string `json:"kept"`
+	// Checksummed lists the queues that have one message of a link, with its checksum.
+	Checksummed []string `json:"checksummed"`
+	// Positioned lists the streams whose only message a shovel has copied to the queue NAME.copy.
+	Positioned []string `json:"positioned"`
+	// Configured is set if the brokers have zones, and the last one has a static shovel.
+	Configured bool `json:"configured,omitempty"`
 }
 
 // user returns the user of that name, or nil.

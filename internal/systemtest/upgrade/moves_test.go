@@ -75,4 +75,7 @@ func (r *reader) moveQueues() {
 			r.awaitArrival(&r.queues[i])
 		}
 	}
+	for _, o := range r.manifest.Origins { // These queues have the epoch of the release's move.
+		beginMove(r.t, r.http[0], o.Queue)
+	}
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -17,12 +19,22 @@ import (
 // command runs a command of the released binary against the first running broker.
 func (w *writer) command(args ...string) {
 	w.t.Helper()
+	w.commandWithCode(0, args...)
+}
+
+// withGaps is the exit code of a backup that has a stream with a gap.
+const withGaps = 9
+
+// commandWithCode is like writer.command, and expects the given exit code.
+func (w *writer) commandWithCode(code int, args ...string) {
+	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
 	defer cancel()
 	c := exec.CommandContext(ctx, systemtest.Binary(w.t), args...)
 	c.Env = append(os.Environ(), "MIRRORMQ_API=http://"+w.http(w.running[0]))
-	if out, err := c.CombinedOutput(); err != nil {
-		w.t.Fatalf("mirrormq %q: %v\n%s", args, err, out)
+	out, err := c.CombinedOutput()
+	if c.ProcessState.ExitCode() != code {
+		w.t.Fatalf("mirrormq %q: %v, want the exit code %d\n%s", args, err, code, out)
 	}
 }
 
@@ -49,6 +61,22 @@ func (w *writer) restored(name string) {
 	w.command("backup", "--queue", name, file)
 	call(w.t, "DELETE", w.http(w.running[0]), "/api/queues/%2F/"+name, nil, nil)
 	w.command("restore", file)
+}
+
+// failedRestore restores a queue from a backup without its end. The restore must delete the queue again.
+func (w *writer) failedRestore(name string) {
+	api := w.http(w.running[0])
+	w.declareApart(name, nil)
+	w.send("/", "", name, amqp091.Publishing{Body: []byte("never restored")})
+	file := filepath.Join(w.t.TempDir(), "backup")
+	w.command("backup", "--queue", name, file)
+	call(w.t, "DELETE", api, "/api/queues/%2F/"+name, nil, nil)
+	backup, err := os.ReadFile(file)
+	must(w.t, err)
+	if ask(w.t.Context(), "POST", api, "/api/restore", string(backup[:len(backup)-1]), nil) == nil {
+		w.t.Fatal("the restore of a shortened backup has succeeded, want an error")
+	}
+	w.manifest.Gone = append(w.manifest.Gone, name)
 }
 
 func (w *writer) freeAddress() string {

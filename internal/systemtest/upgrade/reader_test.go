@@ -113,9 +113,20 @@ func (r *reader) compare() {
 func (r *reader) compareProtocols() {
 	r.t.Helper()
 	r.compareStreams()
+	r.compareGaps()
 	r.compareSections()
 	r.compareRetained()
+	r.compareLogins()
+	r.compareTopicKeys()
 	r.resumeSessions()
+}
+
+// compareRecords compares what the brokers remember about earlier changes and messages.
+func (r *reader) compareRecords() {
+	r.t.Helper()
+	r.compareEvents()
+	r.compareTraces()
+	r.compareOrigins()
 }
 
 // read compares one queue's messages, in their order.
@@ -148,7 +159,7 @@ func (r *reader) read(broker int, q *queueState) {
 	}
 }
 
-func asText(t *testing.T, m message) string {
+func asText(t *testing.T, m any) string {
 	t.Helper()
 	text, err := json.MarshalIndent(m, "", "  ")
 	must(t, err)

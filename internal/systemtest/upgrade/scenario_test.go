@@ -57,6 +57,19 @@ func (w *writer) fill(life string) {
 	w.sections(life)
 	w.sessions(life)
 	w.retained(life)
+	w.lookalikes(life)
+	w.deleteDevices(life)
+	w.keptLetter(life)
+	w.restoredGap(life)
+	w.failedRestore(life + ".unrestored")
+	if !w.manifest.Backup {
+		w.events(life)
+		w.traces(life)
+		w.origins(life)
+		w.checksums(life)
+		w.position(life)
+		w.orphanedWill(life)
+	}
 	delayed, retried := w.delays(life+".long", longTTL)
 	w.move(delayed)
 	w.move(retried)
@@ -94,6 +107,13 @@ func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue
 	q := &queue{vhost: vhost, name: name, arguments: a, letters: letters}
 	w.queues = append(w.queues, q)
 	return q
+}
+
+// declareApart declares a durable queue in the vhost / that the model leaves out. Its own check compares it.
+func (w *writer) declareApart(name string, arguments amqp091.Table) {
+	w.t.Helper()
+	_, err := w.channel("/").QueueDeclare(name, true, false, false, false, arguments)
+	must(w.t, err)
 }
 
 // send publishes one message, and expects a confirm.

@@ -26,6 +26,8 @@ type stream struct {
 	Sequences map[string]uint64 `json:"sequences"`
 	// Ages is set if retention removes all messages between the times soon and later.
 	Ages bool `json:"ages,omitempty"`
+	// KeepsValues is set if the chunks keep their filter values, which a link then gets in a header.
+	KeepsValues bool `json:"keeps_values,omitempty"`
 }
 
 // chunk holds the messages of one frame. They have the same filter value, which is empty for none.
@@ -113,11 +115,11 @@ func (w *writer) streamClient() *streamtest.Client {
 	return openStreams(w.t, w.brokers.Brokers[w.running[w.turn%len(w.running)]].Config.StreamAddress())
 }
 
-// streams fills a stream of several segments, a stream with a maximum age, and a super stream.
+// streams fills a stream of several segments, a stream with a maximum age, a cut one, and a super stream.
 func (w *writer) streams(life string) {
 	c := w.streamClient()
 	fill := func(name string, filters ...string) *stream {
-		s := &stream{Name: name, Offsets: map[string]uint64{}, Sequences: map[string]uint64{}}
+		s := &stream{Name: name, Offsets: map[string]uint64{}, Sequences: map[string]uint64{}, KeepsValues: true}
 		s.add(c, "bob", "")
 		s.store(c, "slow")
 		for _, filter := range filters {
@@ -135,6 +137,10 @@ func (w *writer) streams(life string) {
 	})
 	c.Call(proto.OK, proto.Create, life+".stream.aging", streamtest.Words("max-age=1h"))
 	fill(life+".stream.aging", "red").Ages = true
+	c.Call(proto.OK, proto.Create, life+".stream.cut", streamtest.Words(""))
+	cut := fill(life+".stream.cut", "red", "blue", "red")
+	cut.storeInTurn(c)
+	w.cut(cut, 2)
 
 	super := superStream{life + ".super", []string{life + ".super-z", life + ".super-a"}}
 	c.Call(proto.OK, proto.CreateSuperStream, super.Name, super.Partitions, super.Partitions, streamtest.Words(""))
@@ -151,6 +157,10 @@ func (r *reader) compareStreams() {
 		for _, s := range r.manifest.Streams {
 			r.readStream(address, s)
 			r.consumeStream(broker, s)
+			r.compareOffsets(r.http[broker], s)
+			if s.KeepsValues {
+				r.compareValues(broker, s)
+			}
 		}
 		for _, s := range r.manifest.SuperStreams {
 			c := openStreams(r.t, address)
@@ -214,7 +224,11 @@ func (r *reader) consumeStream(broker int, s *stream) {
 func (r *reader) useStreams() {
 	r.t.Helper()
 	for i, s := range r.manifest.Streams {
-		s.goOn(openStreams(r.t, r.stream[i%len(r.stream)]))
+		c := openStreams(r.t, r.stream[i%len(r.stream)])
+		s.goOn(c)
+		if _, hasTurns := s.Offsets[singleActive]; hasTurns {
+			s.storeInTurn(c)
+		}
 	}
 }
 

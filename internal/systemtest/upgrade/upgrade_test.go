@@ -29,7 +29,13 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 			must(t, err)
 			dir := t.TempDir()
 			must(t, unpack(name+".tar.gz", dir))
+			serveRemote(t, dir, m)
 			openTwice(t, dir, m)
+			if m.Configured && len(m.Brokers) > 1 {
+				fresh := t.TempDir()
+				must(t, unpack(name+".tar.gz", fresh))
+				openWithoutLast(t, fresh, m)
+			}
 		})
 	}
 }
@@ -37,7 +43,6 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 // openTwice opens a data set with the current version of the broker, uses it, and opens it again. The
 // second time, the data set also holds data that the current version wrote.
 func openTwice(t *testing.T, dir string, m *manifest) {
-	serveRemote(t, dir, m)
 	c, stop := serve(t, dir, m, m.Ended.Add(soon))
 	r := newReader(t, m, c)
 	if m.Backup {
@@ -49,7 +54,10 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.logIn()
 	r.compareSettings()
 	r.subscribe()
+	r.compareRecords()
+	r.compareKept(m.Backup)
 	r.retry()
+	r.retryChecksums()
 	r.follow()
 	r.compareProtocols()
 	r.awaitExpiries()
@@ -59,6 +67,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 
 	c, stop = serve(t, dir, m, m.Ended.Add(later))
 	r.goOn(c)
+	r.bindKept()
 	for _, q := range m.Later {
 		*r.queue(q.Vhost, q.Name) = q
 	}
@@ -66,6 +75,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.declareAgain()
 	r.logIn()
 	r.compareSettings()
+	r.compareRecords()
 	r.use()
 	r.purgeDelayed()
 	r.useLinks()
@@ -73,6 +83,8 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.useStreams()
 	r.compareProtocols()
 	r.endSessions()
+	r.endOrphans()
+	r.awaitKept()
 	stop()
 }
 
@@ -103,6 +115,12 @@ func configOf(dir, name string, at time.Time) broker.Config {
 // serve starts a data set's brokers with their clocks set to the given time.
 func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop func()) {
 	t.Helper()
+	return serveFirst(t, dir, m, at, len(m.Brokers))
+}
+
+// serveFirst is like serve, and starts only the first n brokers.
+func serveFirst(t *testing.T, dir string, m *manifest, at time.Time, n int) (c cluster, stop func()) {
+	t.Helper()
 	addresses, err := freeport.Addresses(len(m.Brokers))
 	must(t, err)
 	members := make(map[string]string)
@@ -112,13 +130,13 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 		}
 	}
 	definitions := writeFile(t, m.Definitions)
-	brokers := make([]*broker.Broker, len(m.Brokers))
+	brokers := make([]*broker.Broker, n)
 	each := func(f func(ctx context.Context, i int) error) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), wait.Patience)
 		defer cancel()
 		var all sync.WaitGroup
-		for i := range m.Brokers {
+		for i := range n {
 			all.Go(func() {
 				if err := f(ctx, i); err != nil {
 					t.Errorf("broker %s failed: %v", m.Brokers[i], err)
@@ -143,6 +161,15 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 		c.MQTT, c.Stream, c.Protocols = "127.0.0.1:0", "127.0.0.1:0", map[string]string{sessionLimit: "infinity"}
 		if m.Backup {
 			c.Groups = 2 // A queue can then move.
+		}
+		if m.Origins != nil {
+			c.Fsync = "always" // Otherwise messages have no identities.
+		}
+		if m.Configured {
+			c.Zone = zoneOf(c.Name)
+		}
+		if m.Configured && i == len(m.Brokers)-1 {
+			c.Shovels = map[string]string{staticName: staticShovel}
 		}
 		brokers[i], err = broker.Start(ctx, c)
 		return err

@@ -22,7 +22,7 @@ import (
 var release = flag.String("release", "", "write data sets with $MIRRORMQ, and name them by this version or commit")
 
 // maxArchive bounds the size of an archive in the repository.
-const maxArchive = 450 << 10
+const maxArchive = 520 << 10
 
 func TestWriteDataSetsOfARelease(t *testing.T) {
 	if *release == "" {
@@ -34,12 +34,17 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	if !filepath.IsLocal(*release) {
 		t.Fatalf("-release %q is not a valid directory name", *release)
 	}
+	damaged := gapped{Name: "gap.damaged"}
 	t.Run("alone", func(t *testing.T) {
 		w := newWriter(t, 1)
+		w.fillGapped(damaged)
 		w.fill("first")
 		w.pass("much", 60)
 		w.stop(0) // Stopping writes a checkpoint. Only entries that a checkpoint covers are compacted.
+		w.loseSegment(damaged)
+		w.configure()
 		w.start()
+		w.awaitGaps(damaged)
 		w.pass("more", 10)
 		w.stop(0)
 		w.mustHaveCheckpoints()
@@ -55,11 +60,15 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	})
 	t.Run("cluster", func(t *testing.T) {
 		w := newWriter(t, 3)
+		w.fillGapped(damaged)
 		w.fill("first")
 		w.stop(2) // This broker's clients hold unacked messages. The other two brokers form a majority and requeue those messages.
 		w.stop(0, 1)
+		w.loseSegment(damaged)
+		w.configure()
 		w.start()
 		w.replace(2) // This broker gets checkpoints, because the other brokers have deleted their oldest log entries.
+		w.awaitGaps(damaged)
 		w.pass("much", 10)
 		w.stop(0, 1, 2)
 		w.start()
@@ -88,10 +97,11 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.manifest.Backup = true
 		w.fill("first")
 		w.agree()
-		w.command("backup", filepath.Join(w.dir, backupName))
+		w.commandWithCode(withGaps, "backup", filepath.Join(w.dir, backupName))
 		w.kill()
 		m := &w.manifest // A backup has none of the following.
 		m.Producers, m.Migration, m.Migrated, m.SessionKey, m.Definitions = nil, nil, route{}, "", ""
+		m.Devices.SwappedDots = false
 		w.keep("backup", true) // Like a killed broker, a backup does not know which messages the consumers hold.
 	})
 }
@@ -117,9 +127,10 @@ func newWriter(t *testing.T, brokers int) *writer {
 	w := &writer{t: t, dir: t.TempDir(), channels: make(map[string]*amqp091.Channel)}
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
-	w.manifest.Definitions = definitions
+	w.manifest.Definitions, w.manifest.Devices.SwappedDots = definitions, true
 	config := launch.Config{Dir: w.dir, MQTT: true, Stream: true, Args: []string{
-		"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions), "--protocols", "{" + sessionLimit + ": infinity}",
+		"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions),
+		"--protocols", "{" + sessionLimit + ": infinity, " + swappedDots + "}",
 	}}
 	w.startRemote()
 	t.Cleanup(func() { w.remote.Kill() })
@@ -367,9 +378,14 @@ func (w *writer) check(data string) {
 	}
 	r := newReader(w.t, &w.manifest, c)
 	r.compare()
+	r.compareRecords()
+	r.compareKept(w.manifest.Backup)
+	r.retryChecksums()
 	r.compareProtocols()
+	r.usePositions()
 	r.awaitExpiries()
 	r.endSessions()
+	r.endOrphans()
 	w.brokers.Kill()
 	w.running = nil
 	for i, b := range w.brokers.Brokers {
