@@ -19,6 +19,9 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	}
 	w.publish()
 	took, err := w.syncIfDue()
+	if err == nil && w.synced {
+		err = w.log.syncedEnd.advance(w.end)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -30,6 +30,7 @@
 //
 //	DIR/lock                                      flock, held while open
 //	DIR/incarnation                               16 hexadecimal digits
+//	DIR/synced                                    the synced end: how far the log must reach
 //	DIR/wal/%020d                                 segments, named by the sequence of their first record
 //	DIR/wal/spare-N                               files of dropped segments, reused for new segments
 //	DIR/wal/spare-start, spare-release            space reserved for a full disk (reserve.go)
@@ -101,23 +102,33 @@
 // everything from index 0 on, including refill records and the commit index of hard states. All later
 // checkpoints of the group repeat this replacement (forget.go).
 //
+// # Synced end
+//
+// The file "synced" has two slots, at the offsets 0 and 4096. The higher valid one counts:
+//
+//	"MQEND" 0 0 1 | incarnation 8 | sequence 8 | crc32c 4
+//
+// All records before that sequence were synced. synced_end.go says who writes the slots, and when.
+// Releases up to 0.5.0 ignore the file. It stays true beside them, because sequences only grow.
+//
 // # Torn tails and damage
 //
 // A segment is synced before the next one begins. After each fsync, a record of the kind "synced" is
 // written before anything else, unless early appends were written during that fsync. They can put that
 // record off for about 4 MiB. So the meaning of an invalid record depends on where it is:
 //
-//   - In the newest segment, with no "synced" record after it, the record is a torn tail (an
-//     unfinished write). The record was never confirmed, so Open cuts it off, together with any valid
-//     records after it. Preallocated bytes look like a torn tail too (preallocate.go).
+//   - In the newest segment, at or beyond the synced end and with no "synced" record after it, the
+//     record is a torn tail (an unfinished write). Open cuts it off, together with any valid records
+//     after it. Preallocated bytes look like a torn tail too (preallocate.go).
 //   - Anywhere else, an invalid record means damage, because the record was once durable.
 //
 // For damage, Open returns a *DamagedError with the file and offset. It also returns one if
+//   - the log ends before its synced end, or the file with the synced end is unreadable
 //   - a segment is missing at the front, in the middle, or at the end (only sealed segments have a
 //     side index, so if the last segment found has one, a later segment is missing)
 //   - an entry is missing between a group's floor and its last entry
 //   - a group's log ends before its commit index
-//   - the incarnation is missing
+//   - the incarnation is missing, or differs from the one in the file with the synced end
 //   - a checkpoint that forgets a group is damaged.
 //
 // Open does not read the payloads of sealed segments. Damage to those payloads is found by Read,

@@ -19,14 +19,15 @@ const backgroundSyncInterval = 2 * time.Millisecond
 
 // backgroundSync is the result of an fsync that ran beside the writer.
 type backgroundSync struct {
-	upto int64 // the end of the newest segment's records when the fsync began
+	upto int64  // the end of the newest segment's records when the fsync began
+	end  uint64 // writer.end when the fsync began
 	took time.Duration
 	err  error
 }
 
 // isSyncedRecordOverdue reports whether the next batch must wait for its fsync, even if it is early.
-// While writes overlap every fsync, the writer can add no "synced" record, and Open would take damage
-// in that stretch for a torn tail. So the stretch may be about as long as one group commit, and no longer.
+// While writes overlap every fsync, the writer can add no "synced" record, and only the file with the
+// synced end would tell damage in that stretch from a torn tail. So the stretch may be about as long as one group commit, and no longer.
 func (w *writer) isSyncedRecordOverdue() bool { return !w.synced && w.unmarked >= batchBytes }
 
 // syncInBackground starts an fsync of the early appends, unless there are none or an fsync is running.
@@ -42,12 +43,12 @@ func (w *writer) syncInBackground() {
 		}
 		return
 	}
-	result, tail, upto := make(chan backgroundSync, 1), w.tail, w.written
+	result, tail, upto, end := make(chan backgroundSync, 1), w.tail, w.written, w.end
 	w.syncing, w.syncDue, w.nextSync = result, nil, began.Add(backgroundSyncInterval)
 	w.log.queue.setSyncing(began)
 	go func() {
 		err := tail.SyncData()
-		result <- backgroundSync{upto, time.Since(began), err}
+		result <- backgroundSync{upto, end, time.Since(began), err}
 	}()
 }
 
@@ -58,6 +59,10 @@ func (w *writer) endBackgroundSync(s backgroundSync) {
 	w.log.queue.setSyncing(time.Time{})
 	if s.err != nil {
 		w.log.fail(fmt.Errorf("log: sync %s: %w", w.tail.Name(), s.err))
+		return
+	}
+	if err := w.log.syncedEnd.advance(s.end); err != nil {
+		w.log.fail(err)
 		return
 	}
 	if s.upto == w.written {

@@ -40,13 +40,17 @@ func incarnationOfLog(system files.System, dir string) (uint64, error) {
 	if err != nil || id != 0 {
 		return id, err
 	}
+	missing := &DamagedError{File: filepath.Join(dir, incarnationName), Reason: "missing, although the directory holds a log"}
+	if _, err := system.Stat(filepath.Join(dir, syncedEndName)); err == nil {
+		return 0, missing
+	}
 	for _, name := range []string{segmentsName, checkpointsName} {
 		names, err := system.ReadDir(filepath.Join(dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
 		if len(names) > 0 {
-			return 0, &DamagedError{File: filepath.Join(dir, incarnationName), Reason: "missing, although the directory holds a log"}
+			return 0, missing
 		}
 	}
 	return 0, nil

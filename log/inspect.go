@@ -243,10 +243,32 @@ func (v *verifier) segments() error {
 	if len(v.firsts) > 0 && v.firsts[0] > v.catalog.front {
 		v.note(&DamagedError{File: filepath.Join(v.catalog.dir, segmentName(v.catalog.front)), Reason: "missing, although compaction never dropped it"})
 	}
-	if len(v.report.Damaged) == 0 {
-		if err := checkComplete(v.catalog); err != nil {
-			v.note(err)
-		}
+	if len(v.report.Damaged) > 0 {
+		return nil
+	}
+	err := v.end()
+	if err == nil {
+		err = checkComplete(v.catalog)
+	}
+	if err != nil && !v.note(err) {
+		return err
+	}
+	return nil
+}
+
+// end checks that the log reaches its synced end.
+func (v *verifier) end() error {
+	syncedEnd, err := loadSyncedEnd(files.OS, v.dir, v.report.Incarnation)
+	if err != nil || syncedEnd == 0 {
+		return err
+	}
+	if len(v.firsts) == 0 {
+		return &DamagedError{File: v.catalog.dir, Reason: "all segments are missing"}
+	}
+	tail := v.catalog.tail()
+	if err := checkEnd(tail.path, tail.size, tail.first+tail.count, syncedEnd); err != nil {
+		v.report.TornBytes = 0
+		return err
 	}
 	return nil
 }

@@ -46,6 +46,7 @@ type Log struct {
 
 	queue     *queue
 	writer    *writer
+	syncedEnd *syncedEnd
 	compactor *compactor
 	open      *fileCache
 	spares    *spares
@@ -310,7 +311,8 @@ func (l *Log) Close() error {
 		l.queue.close()
 		l.writer.join()
 		l.open.close()
-		l.closed = errors.Join(l.failure.get(), l.lock.Close())
+		err := l.syncedEnd.close()
+		l.closed = errors.Join(l.failure.get(), err, l.lock.Close())
 	}
 	return l.closed
 }

@@ -49,7 +49,10 @@ func Open(dir string, o Options) (_ *Log, err error) {
 	if err := l.initIncarnation(); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
-	r := &recovery{dir: dir, files: o.Files, logger: o.Logger, limit: int64(o.SegmentBytes)}
+	r := &recovery{dir: dir, files: o.Files, logger: o.Logger, limit: int64(o.SegmentBytes), mustExist: o.MustExist}
+	if r.syncedEnd, err = loadSyncedEnd(o.Files, dir, l.incarnation); err != nil {
+		return nil, fmt.Errorf("log: open: %w", err)
+	}
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
@@ -67,6 +70,9 @@ func (l *Log) initIncarnation() (err error) {
 	if l.incarnation != 0 {
 		// The process that created the file may have exited before the file's name was durable.
 		return l.files.SyncDirectory(l.dir)
+	}
+	if l.options.MustExist {
+		return &DamagedError{File: l.dir, Reason: "the log is missing"}
 	}
 	// This comes first, so that the next Open repeats it if the process dies before the incarnation exists.
 	if err := syncParents(l.files, l.dir); err != nil {
@@ -93,8 +99,13 @@ func (l *Log) start(r *recovery) error {
 	w := &writer{log: l, tasks: make(chan *task), done: make(chan struct{}), side: r.side}
 	w.batch = batch{limit: r.limit, segment: tail.id, first: tail.first, offset: tail.size, sequence: tail.first + tail.count}
 	w.synced, w.syncedRecordDue = true, r.syncedRecordDue
+	w.end = r.end
 	if err := w.openTail(tail.path, tail.size); err != nil {
 		return err
+	}
+	// Recovery has made every record durable, and the broker may now acknowledge any of them.
+	if l.syncedEnd, err = openSyncedEnd(l.files, l.dir, l.incarnation, w.end); err != nil {
+		return errors.Join(err, w.tail.Close())
 	}
 	for _, g := range r.catalog.groups {
 		g.writeLast, g.writeHard, g.writeHas = g.last, g.hard, g.hasHard
@@ -103,6 +114,7 @@ func (l *Log) start(r *recovery) error {
 	l.writer = w
 	l.compactor = newCompactor(l)
 	go w.run()
+	go l.syncedEnd.run(l.fail)
 	go l.compactor.run()
 	return nil
 }

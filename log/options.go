@@ -75,6 +75,9 @@ type Options struct {
 	// Defaults 64 MiB and 4096.
 	QueueBytes   int
 	QueueAppends int
+	// MustExist says that the directory has held a log. Open then reports a missing log as damage,
+	// instead of creating one.
+	MustExist bool
 	// Files is the file system that holds the directory. Default: the operating system's.
 	Files files.System
 	// Logger receives reports of repairs and the error that stops the log. Default: none.

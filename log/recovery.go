@@ -19,7 +19,10 @@ type recovery struct {
 	dir             string
 	files           files.System
 	logger          *slog.Logger
-	limit           int64 // segment size in bytes
+	limit           int64  // segment size in bytes
+	mustExist       bool   // Options.MustExist
+	syncedEnd       uint64 // the log must reach this sequence number: see synced_end.go
+	end             uint64 // the initial value of writer.end
 	catalog         *catalog
 	side            sideIndex // side index of the newest segment
 	syncedRecordDue bool      // true if the writer must add a kindSynced record, because the newest record has another kind
@@ -78,6 +81,10 @@ func (r *recovery) loadSegments() error {
 		if len(indexes) > 0 || len(r.catalog.groups) > 0 {
 			return &DamagedError{File: r.catalog.dir, Reason: "no segment, although side indexes or checkpoints exist"}
 		}
+		if r.mustExist || r.syncedEnd > 0 {
+			return &DamagedError{File: r.catalog.dir, Reason: "all segments are missing"}
+		}
+		r.end = 1
 		return r.begin(1)
 	}
 	newest := firsts[len(firsts)-1]

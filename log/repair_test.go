@@ -11,17 +11,19 @@ import (
 )
 
 // The helper tailed makes a log of synced entries 1…3, followed by one batch of two entries. It returns
-// the directory, the newest segment's bytes, and the offset of that batch. The directory is a copy made
-// while the log is open, so no record of kindSynced follows the last batch.
+// the directory, the newest segment's bytes, and the offset of that batch. The directory is a copy, as
+// a crash before the last batch's fsync would leave it.
 func tailed(t *testing.T) (dir string, tail []byte, batch int) {
 	t.Helper()
 	from := t.TempDir()
 	l := mustOpen(t, from, Options{})
 	fill(t, l, 1, 1, 1, 3, 40)
 	batch = tailRecords(l)
+	syncedEnd := mustRead(t, filepath.Join(from, syncedEndName))
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 4, 2, 40)})
 	dir = t.TempDir()
 	copyTree(t, from, dir)
+	mustWrite(t, filepath.Join(dir, syncedEndName), syncedEnd)
 	return dir, mustRead(t, tailFile(t, dir))[:tailRecords(l)], batch
 }
 
@@ -203,9 +205,6 @@ func TestAMissingSegmentIsRefused(t *testing.T) {
 				if !indexes {
 					if err := os.RemoveAll(filepath.Join(again, indexesName)); err != nil {
 						t.Fatal(err)
-					}
-					if k == len(paths)-1 {
-						t.Skip("no remaining file reveals that the newest segment is missing")
 					}
 				}
 				damaged := wantDamage(t, again)

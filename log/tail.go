@@ -46,10 +46,14 @@ func (r *recovery) loadTail(s *segment) error {
 	}
 	r.side.reset(s.first)
 	r.syncedRecordDue = false
+	r.end = s.first
 	bad, err := scanSegment(r.files, s.path, s.first, func(rec record) error {
 		r.catalog.apply(rec)
 		r.side.add(rec)
 		r.syncedRecordDue = rec.kind != kindSynced
+		if rec.kind != kindSynced {
+			r.end = s.first + s.count
+		}
 		return nil
 	})
 	if err != nil {
@@ -57,6 +61,9 @@ func (r *recovery) loadTail(s *segment) error {
 	}
 	if bad != nil {
 		return &DamagedError{File: s.path, Offset: bad.offset, Reason: bad.Error() + ", in data that was synced"}
+	}
+	if err := checkEnd(s.path, s.size, s.first+s.count, r.syncedEnd); err != nil {
+		return err
 	}
 	if mark != nil {
 		if err := r.rewriteClosingRecord(s, mark); err != nil {
@@ -155,11 +162,18 @@ func (r *recovery) rewriteTail(s *segment) error {
 // copyRecords copies the valid records at the start of a segment. It avoids io.Copy, which may copy
 // inside the kernel: some file systems then let both files share the same blocks.
 func (r *recovery) copyRecords(to files.File, from io.Reader, s *segment, size int64) error {
-	bad, err := scanRecords(io.TeeReader(from, to), s.first, size, func(record) error { return nil })
+	next := s.first
+	bad, err := scanRecords(io.TeeReader(from, to), s.first, size, func(record) error {
+		next++
+		return nil
+	})
 	if err != nil || bad == nil {
 		return err
 	}
 	if err := checkTorn(r.files, s.path, s.first, bad); err != nil {
+		return err
+	}
+	if err := checkEnd(s.path, bad.offset, next, r.syncedEnd); err != nil {
 		return err
 	}
 	r.logger.Info("cut off preallocated space or a torn record after the last whole record", "file", s.path, "offset", bad.offset, "bytes", size-bad.offset, "reason", bad.reason)

@@ -34,6 +34,10 @@ type writer struct {
 	dirtyCommits []*group // groups with commitDirty set
 	commitOnly   []*group // groups for which this batch changes only the commit index of the hard state
 
+	// end is the sequence number after the last staged record. It leaves out a final kindSynced record,
+	// which Open cuts off to write it again (tail.go).
+	end uint64
+
 	synced          bool // everything that was written is synced
 	syncedRecordDue bool // the newest segment was synced, but no kindSynced record has been written for that sync yet
 	mustSync        bool // the batch has something that must be synced at once
@@ -349,7 +353,7 @@ func (w *writer) stageTask(t *task) {
 		}
 	}
 	if t.front != nil {
-		for _, g := range w.hardBefore(t.front.id) {
+		for _, g := range w.renewHardStates(t.front.id) {
 			w.stageHard(g)
 		}
 		w.add(record{kind: kindFront, index: t.front.first}, nil, place{})
@@ -365,13 +369,17 @@ func (w *writer) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	return w.log.mu.rewriteKind(id, i, from)
 }
 
-// hardBefore lists the groups whose newest hard state lies in a segment older than the given one.
-func (w *writer) hardBefore(id uint32) []*group {
+// renewHardStates returns the groups whose hard state must be written again before the segments older than
+// the given one are dropped. Their hard state lies in such a segment, or its commit index was below their
+// floor and is now raised to it. Once the entries below the floor are gone, only that index lets Open
+// notice a lost checkpoint.
+func (w *writer) renewHardStates(id uint32) []*group {
 	w.log.mu.RLock()
 	defer w.log.mu.RUnlock()
 	var groups []*group
 	for _, g := range w.log.mu.sorted() {
-		if g.hasHard && g.hardSegment < id {
+		if g.hasHard && (g.hardSegment < id || g.writeHard.Commit < g.floor.Index) {
+			g.writeHard.Commit = max(g.writeHard.Commit, g.floor.Index)
 			groups = append(groups, g)
 		}
 	}
@@ -386,4 +394,7 @@ func (w *writer) add(r record, payload []byte, old place) {
 	}
 	segment := w.batch.add(&r, payload)
 	w.staged = append(w.staged, staged{r, segment, old})
+	if r.kind != kindSynced {
+		w.end = w.batch.sequence
+	}
 }
