@@ -51,6 +51,14 @@ var ErrRemoved = cluster.ErrRemoved
 // another broker. See Survivor.
 var ErrLost = cluster.ErrLost
 
+// ErrLostEntries is the fatal error of a broker whose log lacks entries that it has acknowledged, for
+// example because its data directory is an old copy. The broker must be replaced.
+var ErrLostEntries = replicate.ErrLostEntries
+
+// ErrDiverged is the fatal error of a broker that has committed entries which its cluster has lost.
+// Its data directory may hold the only copy of confirmed messages.
+var ErrDiverged = replicate.ErrDiverged
+
 // ErrDefinitions is returned when a definitions file can't be applied.
 var ErrDefinitions = definitions.ErrFile
 

@@ -31,7 +31,12 @@ func (n *Node) check(m *raftpb.Message) error {
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp:
-		return checkEntries(m)
+		if err := checkEntries(m); err != nil {
+			return err
+		}
+		return n.checkCommitted(m)
+	case raftpb.MsgAppResp:
+		return n.checkAck(m)
 	case raftpb.MsgHeartbeat:
 		return n.checkCommit(m)
 	case raftpb.MsgHeartbeatResp:
@@ -59,16 +64,6 @@ func checkEntries(m *raftpb.Message) error {
 			return fmt.Errorf("%w: the entry with term %d and index %d has the unknown type %d", ErrMessage, e.GetTerm(), e.GetIndex(), e.GetType())
 		}
 		term = e.GetTerm()
-	}
-	return nil
-}
-
-// checkCommit puts the Node in the failed state if the log has lost entries that this member
-// acknowledged. A heartbeat's commit index never exceeds the index that the member has acknowledged,
-// so a commit index beyond the log's end proves the loss.
-func (n *Node) checkCommit(m *raftpb.Message) error {
-	if last := n.storage.terms.last; m.GetTerm() >= n.hardState.Term && m.GetCommit() > last {
-		return n.fail(fmt.Errorf("the log has lost entries: leader %x expects this member to have entry %d, but the log ends at %d", m.GetFrom(), m.GetCommit(), last))
 	}
 	return nil
 }

@@ -83,6 +83,6 @@
 // # Failures
 //
 // Four failures stop the group on this broker, but not the process: a log error, an apply error, an
-// entry that cannot be read back, and a message that contradicts raft's log. The Node then does
-// nothing more and returns ErrFailed.
+// entry that cannot be read back, and a message that contradicts raft's log (lost.go). The Node then
+// does nothing more and returns ErrFailed.
 package replicate

@@ -61,6 +61,17 @@ func (t *terms) at(index uint64) uint64 {
 	return t.runs[i].Term
 }
 
+// contradicts reports whether the log has another entry at the position's index. Below the floor, only a
+// term above the floor's proves that.
+//
+// REQUIRES: p.Index <= last.
+func (t *terms) contradicts(p entry.Position) bool {
+	if floor := t.floor(); p.Index < floor.Index {
+		return p.Term > floor.Term
+	}
+	return p.Term != t.at(p.Index)
+}
+
 // append adds the entry at p, replacing any entries from that index on.
 //
 // REQUIRES: floor < p.Index <= last+1.

@@ -137,8 +137,8 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 		return nil
 	case errors.Is(failed, broker.ErrLost):
 		return startError(failed)
-	case errors.Is(failed, log.ErrDamaged):
-		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "the broker failed: %w", failed)
+	case damageHint(failed) != "":
+		return exit.Errorf(exit.Damaged, damageHint(failed), "the broker failed: %w", failed)
 	case failed != nil:
 		return exit.Errorf(exit.Failure, cmp.Or(diskHint(failed), "nothing that was confirmed is lost; fix the cause and start the broker again"), "the broker failed: %w", failed)
 	case errors.Is(err, context.DeadlineExceeded):
@@ -163,8 +163,8 @@ func startAdvice(err error) (code int, hint string) {
 		return exit.Usage, "nothing in the file was applied"
 	case errors.Is(err, log.ErrLocked):
 		return exit.Failure, "another broker uses this --data directory; stop that broker, or choose another directory"
-	case errors.Is(err, log.ErrDamaged):
-		return exit.Damaged, "see mirrormq log verify; " + damagedHint
+	case damageHint(err) != "":
+		return exit.Damaged, damageHint(err)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return exit.Failure, listenerOf(err) + " listens there; stop it, or choose another --amqp, --http or --backbone, " +
 			"or whichever listener the error names"
@@ -176,6 +176,20 @@ func startAdvice(err error) (code int, hint string) {
 	}
 	// Set the exit code here, because exit.Classify would report a listener's error as a lost connection.
 	return exit.Failure, diskHint(err)
+}
+
+// damageHint returns the remedy if the broker or its cluster has lost data, or "" for other errors.
+func damageHint(err error) string {
+	switch {
+	case errors.Is(err, log.ErrDamaged):
+		return "see mirrormq log verify; " + damagedHint
+	case errors.Is(err, broker.ErrLostEntries):
+		return "--data is an old copy, or its disk has lost writes: start the broker with an empty --data directory and refill it with mirrormq replace"
+	case errors.Is(err, broker.ErrDiverged):
+		return "keep this --data directory, which may have the only copy of confirmed messages. To save them, run mirrormq recover on a copy of it, " +
+			"and start that copy where it can't reach the cluster. Then start this broker with an empty --data directory and refill it with mirrormq replace"
+	}
+	return ""
 }
 
 // diskHint returns the hint for a full or failing disk, or "" for other errors.

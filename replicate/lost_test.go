@@ -1,0 +1,47 @@
+package replicate
+
+import (
+	"errors"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+func TestAnAppendThatContradictsACommittedEntryFailsTheGroup(t *testing.T) {
+	for name, c := range map[string]struct {
+		message *raftpb.Message
+		want    error
+	}{
+		"a new leader's entry in its place": {appendOf(3, 1, 1, 1, Entry{Term: 3, Index: 2}), ErrDiverged},
+		"a later entry of the append":       {appendOf(3, 1, 1, 1, Entry{Term: 2, Index: 2}, Entry{Term: 3, Index: 3}), ErrDiverged},
+		"another previous entry":            {appendOf(3, 3, 3, 1), ErrDiverged},
+		"a later term below the floor":      {appendOf(3, 0, 0, 1, Entry{Term: 3, Index: 1}), ErrDiverged},
+		"repeated entries":                  {appendOf(3, 0, 0, 1, Entry{Term: 1, Index: 1}, Entry{Term: 2, Index: 2}), nil},
+		"an uncommitted entry is replaced":  {appendOf(3, 2, 3, 1, Entry{Term: 3, Index: 4}), nil},
+		"a deposed leader":                  {appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2}), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := follower(t)
+			testsupport.Must(t, m.node.Step(appendOf(2, 1, 1, 3, Entry{Term: 2, Index: 2}, Entry{Term: 2, Index: 3}, Entry{Term: 2, Index: 4})))
+			flush(t, m)
+			m.node.Checkpointed(entry.Position{Term: 2, Index: 2})
+			if err := m.node.Step(c.message); !errors.Is(err, c.want) || !errors.Is(m.node.Err(), c.want) {
+				t.Errorf("Step returned %v, and the member's failure is %v, want %v", err, m.node.Err(), c.want)
+			}
+		})
+	}
+}
+
+func TestALeaderFailsIfAMirrorHasMoreOfItsEntries(t *testing.T) {
+	m := newMember(Config{ID: 1, Voters: []uint64{1}})
+	flush(t, m)
+	s := m.node.Status()
+	ack := func(index uint64) error {
+		return m.node.Step(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: &s.Term, Index: &index})
+	}
+	testsupport.Must(t, ack(s.Last.Index))
+	testsupport.ExpectError(t, "an ack beyond the log's end", ack(s.Last.Index+1), ErrLostEntries)
+}
