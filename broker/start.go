@@ -123,6 +123,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	}
 	b.life.Spawn(b.tickGateways)
 	b.life.Spawn(member.Follow)
+	b.life.Run(b.trustShadows)
 	b.life.Run(b.deadLetters.Run)
 	b.life.Run(b.relocator.Run)
 	b.links = b.startLinks()

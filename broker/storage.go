@@ -26,13 +26,17 @@ func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
 	}
 	return log.Open(c.logDirectory(), log.Options{
 		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger, Observe: registry.ObserveFsync,
-		Files: c.files(), SegmentBytes: c.Machine.Scale.SegmentBytes, SlackBytes: c.Machine.Scale.SlackBytes,
+		MustExist: !cluster.IsNew(c.dataDirectory()), // The layout is written after the log.
+		Files:     c.files(), SegmentBytes: c.Machine.Scale.SegmentBytes, SlackBytes: c.Machine.Scale.SlackBytes,
 	})
 }
 
 // openLayout reads the cluster's members from the data directory. A new broker with Config.Join
 // first joins its cluster.
 func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *log.Log) (*cluster.Layout, error) {
+	if err := b.config.dataDirectory().Repair(b.logger); err != nil {
+		return nil, setting.AboutFlag("data", err)
+	}
 	if err := b.enterCluster(ctx, link); err != nil {
 		return nil, err
 	}
@@ -45,6 +49,16 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 		return nil, setting.AboutFlag("data", err)
 	}
 	return layout, b.config.validateCopies(layout.Copies())
+}
+
+// trustShadows lets the shadows of the data directory's small files count, once the format level allows it.
+func (b *Broker) trustShadows(ctx context.Context) {
+	if b.metadata.AwaitFormatLevel(ctx, topology.ShadowLevel) != nil {
+		return // The broker stops.
+	}
+	if err := b.config.dataDirectory().TrustShadows(); err != nil {
+		b.logger.Error("can't protect the data directory's small files until the next start", "err", err)
+	}
 }
 
 // openGroups restores all groups from the log, and creates b.member, which manages them. It starts

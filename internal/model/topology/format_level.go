@@ -88,7 +88,8 @@ import (
 //	    offers to be quiet in the backbone's hellos, and its alerts (QuietLevel)
 //	    the login in an MQTT session, and AppendDeleteRetained (DeviceControlLevel)
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
-//	6   release 0.6.0
+//	6   release 0.6.0:
+//	    shadows that overrule the small files of a data directory (ShadowLevel)
 const FormatLevel = 6
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -134,6 +135,9 @@ const CatchUpLevel = 5
 // KeptLetterLevel is the format level from which a queue with the strategy at-least-once keeps a dead message
 // until all its targets have it.
 const KeptLetterLevel = 5
+
+// ShadowLevel is the format level from which the shadows of a data directory's small files count.
+const ShadowLevel = 6
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 )
@@ -23,17 +24,28 @@ func (d Directory) pathOf(name string) string { return filepath.Join(d.Path, nam
 
 // has reports whether a file exists.
 func (d Directory) has(name string) (bool, error) {
-	_, err := d.Files.Stat(d.pathOf(name))
+	_, err := d.read(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-func (d Directory) read(name string) ([]byte, error) { return files.ReadFile(d.Files, d.pathOf(name)) }
+// read returns a file's content, from its shadow if that counts.
+func (d Directory) read(name string) ([]byte, error) {
+	if content, ok := d.readShadow(name); ok && d.trustsShadows() {
+		return content, nil
+	}
+	return files.ReadFile(d.Files, d.pathOf(name))
+}
 
 // write writes a file durably and atomically: a crash leaves all of the new content or none of it.
 func (d Directory) write(name string, content []byte) error {
+	if slices.Contains(shadowed, name) {
+		if err := d.writeShadow(name, content); err != nil {
+			return err
+		}
+	}
 	return files.WriteAtomically(d.Files, d.pathOf(name), content)
 }
 
