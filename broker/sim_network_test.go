@@ -37,7 +37,7 @@ func (n *simNetwork) trouble(b *simBroker) {
 		n.heal()
 		return
 	}
-	s.counts.cuts++
+	defer n.countCut()
 	if s.chance(6) {
 		n.part()
 		return
@@ -62,6 +62,16 @@ func (n *simNetwork) trouble(b *simBroker) {
 		}
 	}
 	n.troubled()
+}
+
+// countCut counts nothing if chance has chosen no route between two brokers.
+func (n *simNetwork) countCut() {
+	for ends := range n.cut {
+		if ends[0] != ends[1] {
+			n.s.counts.cuts++
+			return
+		}
+	}
 }
 
 // cutLink cuts the link between two brokers.

@@ -214,6 +214,43 @@ func (s *simulation) trouble() {
 		return
 	}
 	s.after(s.between(50*time.Millisecond, 900*time.Millisecond), s.trouble)
+	s.tryFault()
+}
+
+// lacksFault reports whether the plan has faults, and the run has played none of them. An operator's changes
+// don't count.
+func (s *simulation) lacksFault() (lacks bool) {
+	p, n := s.plan, s.counts
+	for _, kind := range []struct{ odds, played int }{
+		{p.crash, n.crashes}, {p.pause, n.pauses}, {p.cut, n.cuts}, {p.stop, n.stops},
+		{p.stall, n.stalls}, {p.breaks, n.breaks}, {p.lose, n.lost},
+	} {
+		if kind.odds > 0 && kind.played > 0 {
+			return false
+		}
+		lacks = lacks || kind.odds > 0
+	}
+	return lacks
+}
+
+// awaitFault prolongs a run that lacks its faults, until one has had time to act. It returns false if the limit
+// passes without any.
+func (s *simulation) awaitFault(limit time.Duration) bool {
+	if !s.lacksFault() {
+		return true
+	}
+	for end := s.now + limit; s.lacksFault(); s.playFor(20 * time.Millisecond) {
+		if s.now > end {
+			return false
+		}
+		s.after(0, s.tryFault)
+	}
+	s.playFor(time.Second)
+	return true
+}
+
+// tryFault injects one of the plan's faults, if its odds allow.
+func (s *simulation) tryFault() {
 	b := s.brokers[s.random.IntN(len(s.brokers))]
 	group := entry.GroupID(1)
 	if s.plan.groups > 1 {

@@ -48,7 +48,7 @@ var (
 //
 //	sim_test.go           time, randomness, and the phases of a run
 //	sim_processor_test.go pinning the processor
-//	sim_plan_test.go      the faults of a run
+//	sim_plan_test.go      the faults of a run; sim_faults_run_test.go demands that a run plays some
 //	sim_network_test.go   the backbone
 //	sim_link_test.go      the backbone's links
 //	sim_disk_test.go      the logs
@@ -412,6 +412,9 @@ func (s *simulation) declare() {
 
 // heal ends all faults, and waits until the clients have finished their work.
 func (s *simulation) heal() {
+	if !s.awaitFault(time.Minute) {
+		s.fatalf("the run has played none of its faults")
+	}
 	s.tell("heal")
 	s.calm = true
 	s.network.heal()
