@@ -19,7 +19,7 @@ const (
 	fileTorn        stage.Event = "a power failure tears a file"
 	powerAtPromise  stage.Event = "the power fails right after a promise"
 	powerAtStep     stage.Event = "the power fails between two steps of a disk"
-	faultInMove     stage.Event = "a fault meets a queue's move"
+	groupsGrew      stage.Event = "a broker that joins adds a group"
 	countsBalanced  stage.Event = "a queue's totals are compared with its length"
 )
 
@@ -40,8 +40,8 @@ var loggedEvents = []stage.Event{
 
 // allEvents returns the events that a long run must reach.
 func allEvents() []stage.Event {
-	events := []stage.Event{brokerRemoved, diskEndedBroker, fileTorn, powerAtPromise, powerAtStep, faultInMove, countsBalanced}
-	events = slices.Concat(events, loggedEvents, stage.SocketEvents)
+	events := []stage.Event{brokerRemoved, diskEndedBroker, fileTorn, powerAtPromise, powerAtStep, groupsGrew, countsBalanced}
+	events = slices.Concat(events, loggedEvents, stage.SocketEvents, hitEvents())
 	for _, troupe := range troupes {
 		events = append(events, troupe.Events...)
 	}
@@ -84,6 +84,7 @@ func (l brokerLog) Handle(_ context.Context, record slog.Record) error {
 		tell = l.r.History.Note
 	}
 	tell("%s logs %v %s %v", l.name, record.Level, record.Message, attrs)
+	l.r.took(loggedSteps[record.Message], l.name, "")
 	if e := stage.Event(record.Message); slices.Contains(loggedEvents, e) {
 		l.r.Reach(e)
 	}

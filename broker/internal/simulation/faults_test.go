@@ -1,7 +1,10 @@
 package simulation
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
@@ -12,37 +15,59 @@ import (
 // fault is something that happens to a machine, or that an operator does. Faults overlap, so a cluster
 // often loses its majority. Each function returns when its fault is over, except for a broker's downtime.
 type fault struct {
-	name  string
-	needs int // the least number of founders
-	play  func(*run, *host)
+	name   string
+	needs  int  // the least number of founders
+	sudden bool // it takes effect at once, so it can aim at a step
+	play   func(*blow)
 }
 
 var faults = []fault{
-	{"kill", 1, (*run).kill},
-	{"stop", 1, (*run).stopInOrder},
-	{"power", 1, (*run).cutPower},
-	{"power-at-step", 1, (*run).cutPowerAtStep},
-	{"power-at-promise", 1, (*run).cutPowerAtPromise},
-	{"pause", 1, (*run).pause},
-	{"clock", 1, (*run).stepClock},
-	{"slow-disk", 1, (*run).slowDisk},
-	{"full-disk", 1, (*run).fillDisk},
-	{"failed-sync", 1, (*run).failSync},
-	{"cut", 3, (*run).cutPair},
-	{"isolate", 3, (*run).isolate},
-	{"break-route", 3, (*run).breakRoute},
-	{"lost-disk", 3, (*run).loseDisk},
-	{"move", 1, (*run).moveQueue},
-	{"add-group", 1, (*run).addGroup},
-	{"transfer", 3, (*run).transferLeadership},
-	{"drain", 3, (*run).drain},
-	{"power-in-failover", 3, (*run).cutPowerInFailover},
+	{"kill", 1, true, (*blow).kill},
+	{"stop", 1, false, (*blow).stopInOrder},
+	{"power", 1, true, (*blow).cutPower},
+	{"power-of-all", 1, true, (*blow).cutAllPower},
+	{"power-at-step", 1, false, (*blow).cutPowerAtStep},
+	{"power-at-promise", 1, false, (*blow).cutPowerAtPromise},
+	{"pause", 1, true, (*blow).pause},
+	{"clock", 1, false, (*blow).stepClock},
+	{"slow-disk", 1, true, (*blow).slowDisk},
+	{"full-disk", 1, false, (*blow).fillDisk},
+	{"failed-sync", 1, true, (*blow).failSync},
+	{"cut", 3, true, (*blow).cutPair},
+	{"isolate", 3, true, (*blow).isolate},
+	{"cut-one-way", 3, true, (*blow).cutOneWay},
+	{"break-route", 3, true, (*blow).breakRoute},
+	{"lost-disk", 3, false, (*blow).loseDisk},
+	{"move", 1, false, (*blow).moveQueue},
+	{"add-group", 1, false, (*blow).addGroup},
+	{"transfer", 3, false, (*blow).transferLeadership},
+	{"drain", 3, false, (*blow).drain},
+	{"power-in-failover", 3, false, (*blow).cutPowerInFailover},
 }
 
-// while returns how long a fault lasts. Some outlast the leases, and the 5 s of a suspended session.
-func (r *run) while() time.Duration {
-	longest := stage.Pick(r.Actor, []time.Duration{200 * time.Millisecond, 2 * time.Second, 4 * time.Second, 12 * time.Second})
-	return r.Between(longest/4, longest)
+// joining happens once for each of a plan's joiners.
+var joining = fault{"join", 3, false, (*blow).join}
+
+// blow is a fault while it is played. Its choices come from its own random numbers, so they repeat.
+type blow struct {
+	*run
+	victim, peer *host
+	length       time.Duration
+	random       *rand.Rand
+	record       *atomic.Pointer[string] // gets the first line of blow.Fault
+}
+
+// blowAt returns a blow outside of the script.
+func (r *run) blowAt(h *host) *blow {
+	random := rand.New(rand.NewPCG(uint64(r.IntN(1<<30)), 0))
+	return &blow{run: r, victim: h, peer: r.anyHost(), length: drawLength(random), random: random, record: new(atomic.Pointer[string])}
+}
+
+// Fault records that the blow takes effect.
+func (b *blow) Fault(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	b.record.CompareAndSwap(nil, &line)
+	b.run.Fault("%s", line)
 }
 
 func (r *run) wait(d time.Duration) { r.Rest(d, d) }
@@ -52,16 +77,26 @@ func (r *run) anyHost() *host {
 	return stage.Pick(r.Actor, slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool { return !h.started() }))
 }
 
-func (r *run) kill(h *host) {
-	r.Fault("%s is killed", h.Name)
-	h.stayDown(r.while())
-	h.kill()
+// hostNamed returns nil for an unknown name.
+func (r *run) hostNamed(name string) *host {
+	for _, h := range r.hosts {
+		if h.Name == name {
+			return h
+		}
+	}
+	return nil
 }
 
-func (r *run) stopInOrder(h *host) {
-	r.Fault("%s is asked to stop", h.Name)
-	h.stayDown(r.while())
-	_, l := h.now()
+func (b *blow) kill() {
+	b.Fault("%s is killed for %v", b.victim.Name, b.length)
+	b.victim.stayDown(b.length)
+	b.victim.kill()
+}
+
+func (b *blow) stopInOrder() {
+	b.Fault("%s is asked to stop for %v", b.victim.Name, b.length)
+	b.victim.stayDown(b.length)
+	_, l := b.victim.now()
 	l.process.Post(func() {
 		if l.stop != nil {
 			l.stop()
@@ -69,159 +104,178 @@ func (r *run) stopInOrder(h *host) {
 	})
 }
 
-func (r *run) cutPower(h *host) {
-	r.Fault("%s loses its power", h.Name)
-	h.stayDown(r.while())
-	h.losePower()
+func (b *blow) cutPower() {
+	b.Fault("%s loses its power for %v", b.victim.Name, b.length)
+	b.victim.stayDown(b.length)
+	b.victim.losePower()
 }
 
 // cutPowerAtStep also hits the steps of a recovery, a checkpoint or a compaction.
-func (r *run) cutPowerAtStep(h *host) {
-	disk, _ := h.now()
-	if r.Chance(2) {
-		r.kill(h)
+func (b *blow) cutPowerAtStep() {
+	disk, _ := b.victim.now()
+	if b.random.IntN(2) == 0 {
+		b.kill()
 	}
-	disk.After(1+r.IntN(100), func() {
-		r.Reach(powerAtStep)
-		r.cutPower(h)
+	var fired atomic.Bool
+	disk.After(1+b.random.IntN(100), func() {
+		fired.Store(true)
+		b.Reach(powerAtStep)
+		b.cutPower()
 	})
-	r.wait(5 * time.Second)
+	b.wait(5 * time.Second)
 	disk.After(1, nil)
+	if !fired.Load() {
+		b.cutPower()
+	}
 }
 
 // cutPowerAtPromise makes run.onPromise cut the power of all brokers.
-func (r *run) cutPowerAtPromise(*host) { r.awaitsPromise.Store(true) }
+func (b *blow) cutPowerAtPromise() { b.awaitsPromise.Store(b) }
 
 // doubtPromise plays cutPowerAtPromise at a client's wish, if the plan has that fault.
 func (r *run) doubtPromise() {
 	if slices.ContainsFunc(r.plan.faults, func(f fault) bool { return f.name == "power-at-promise" }) {
-		r.cutPowerAtPromise(nil)
+		r.awaitsPromise.CompareAndSwap(nil, r.blowAt(r.anyHost()))
 	}
 }
 
 func (r *run) onPromise() {
-	if r.Phase() != stage.Stormy || !r.awaitsPromise.Swap(false) {
-		return
+	if b := r.awaitsPromise.Swap(nil); b != nil && r.Phase() == stage.Stormy {
+		r.Reach(powerAtPromise)
+		b.cutAllPower()
 	}
-	r.Reach(powerAtPromise)
-	r.cutAllPower()
 }
 
 // cutPowerInFailover pauses a broker that leads only queue groups, and cuts all power before they have a new
 // leader. The metadata goes on meanwhile, so it keeps each change that should have waited for a queue.
-func (r *run) cutPowerInFailover(at *host) {
-	status, err := r.status(at)
-	if err != nil {
-		return
+func (b *blow) cutPowerInFailover() {
+	pause := *b
+	pause.random = rand.New(rand.NewPCG(b.random.Uint64(), 0))
+	status, _ := b.status(b.peer) // Without an answer, the drawn victim is paused.
+	for _, h := range b.hosts {
+		// The first group holds the metadata.
+		if slices.IndexFunc(status.Groups, func(g apitypes.ClusterGroup) bool { return g.Leader == h.Name }) > 0 {
+			pause.victim = h
+			if h == b.victim {
+				break
+			}
+		}
 	}
-	// The first group holds the metadata.
-	leaders := slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool {
-		return slices.IndexFunc(status.Groups, func(g apitypes.ClusterGroup) bool { return g.Leader == h.Name }) <= 0
-	})
-	if len(leaders) == 0 {
-		return
-	}
-	r.faulting.Go(func() { r.pause(stage.Pick(r.Actor, leaders)) })
-	r.Rest(150*time.Millisecond, 300*time.Millisecond)
-	r.cutAllPower()
+	b.faulting.Go(pause.pause)
+	b.wait(between(b.random, 150*time.Millisecond, 300*time.Millisecond))
+	b.cutAllPower()
 }
 
-func (r *run) cutAllPower() {
-	r.Fault("all brokers lose their power")
-	for _, h := range r.hosts {
-		h.stayDown(r.Between(0, time.Second))
+func (b *blow) cutAllPower() {
+	b.Fault("all brokers lose their power")
+	for _, h := range b.hosts {
+		h.stayDown(between(b.random, 0, time.Second))
 		h.losePower()
 	}
 }
 
-func (r *run) pause(h *host) {
+func (b *blow) pause() {
+	h := b.victim
 	_, l := h.now()
-	if l.process.Paused() {
-		return
-	}
-	length := r.while()
-	r.Fault("%s is paused for %v", h.Name, length)
-	r.Ledger.Paused(h.Name, r.World.Now()+length)
+	b.Fault("%s is paused for %v", h.Name, b.length)
+	b.Ledger.Paused(h.Name, b.World.Now()+b.length)
+	l.pauses.Add(1)
 	l.process.Pause()
-	r.wait(length)
-	if r.Chance(2) { // The hypervisor sets the wall clock.
-		h.wallClock.Add(int64(length))
+	b.wait(b.length)
+	if b.random.IntN(2) == 0 { // The hypervisor sets the wall clock.
+		h.wallClock.Add(int64(b.length))
 	}
-	r.History.Note("%s resumes", h.Name)
-	l.process.Resume()
+	if l.pauses.Add(-1) == 0 {
+		b.History.Note("%s resumes", h.Name)
+		l.process.Resume()
+	}
 }
 
-func (r *run) stepClock(h *host) {
-	ahead := stage.Pick(r.Actor, []time.Duration{-time.Hour, -5 * time.Second, 0, 5 * time.Second, time.Hour})
-	r.Fault("the wall clock of %s jumps to %v from the true time", h.Name, ahead)
-	h.wallClock.Store(int64(ahead))
+func (b *blow) stepClock() {
+	ahead := oneOf(b.random, -time.Hour, -5*time.Second, 0, 5*time.Second, time.Hour)
+	b.Fault("the wall clock of %s jumps to %v from the true time", b.victim.Name, ahead)
+	b.victim.wallClock.Store(int64(ahead))
 }
 
-func (r *run) slowDisk(h *host) {
-	slowness := r.Between(50*time.Millisecond, 2*time.Second)
-	r.Fault("each sync of %s takes %v", h.Name, slowness)
-	h.slowness.Store(int64(slowness))
-	length := r.while()
-	r.Ledger.Fault(r.World.Now() + length + slowness)
-	r.wait(length)
-	h.slowness.Store(0)
-	r.wait(slowness) // The last slow sync must not reach into the phase Calm.
+func (b *blow) slowDisk() {
+	slowness := between(b.random, 50*time.Millisecond, 2*time.Second)
+	b.Fault("each sync of %s takes %v, for %v", b.victim.Name, slowness, b.length)
+	b.Ledger.Fault(b.World.Now() + b.length + slowness)
+	b.victim.slowness.Store(int64(slowness))
+	b.wait(b.length)
+	b.victim.slowness.Store(0)
+	b.wait(slowness) // The last slow sync must not reach into the phase Calm.
 }
 
-func (r *run) fillDisk(h *host) {
+func (b *blow) fillDisk() {
+	h := b.victim
 	disk, _ := h.now()
-	free := stage.Pick(r.Actor, []int64{0, 0, 20 << 10, diskFreeLimit / 2})
-	r.Fault("the disk of %s has %d bytes left", h.Name, free)
-	r.SpoilDisk(h.Name)
+	free := oneOf[int64](b.random, 0, 0, 20<<10, diskFreeLimit/2)
+	b.Fault("the disk of %s has %d bytes left for %v", h.Name, free, b.length)
+	b.SpoilDisk(h.Name)
 	disk.SetFree(free)
-	r.wait(r.while())
-	r.History.Note("the disk of %s has room again", h.Name)
+	b.wait(b.length)
+	b.History.Note("the disk of %s has room again", h.Name)
 	disk.SetFree(plenty)
 }
 
-func (r *run) failSync(h *host) {
-	disk, _ := h.now()
-	r.Fault("the next sync of %s fails", h.Name)
-	r.SpoilDisk(h.Name)
+func (b *blow) failSync() {
+	disk, _ := b.victim.now()
+	b.Fault("the next sync of %s fails", b.victim.Name)
+	b.SpoilDisk(b.victim.Name)
 	disk.FailNextSync()
 }
 
-func (r *run) cutPair(h *host) { r.cut(h, r.anyHost().Host) }
+func (b *blow) cutPair() { b.cut("is cut off from", b.World.Cut, b.peer.Host) }
 
-func (r *run) isolate(h *host) {
-	var others []string
-	for _, other := range r.hosts {
-		others = append(others, other.Host)
-	}
-	if r.Chance(3) {
+func (b *blow) isolate() {
+	others := b.otherHosts()
+	if b.random.IntN(3) == 0 {
 		others = append(others, world.OutsideHost)
 	}
-	r.cut(h, others...)
+	b.cut("is cut off from", b.World.Cut, others...)
 }
 
-func (r *run) cut(h *host, others ...string) {
-	others = slices.DeleteFunc(others, func(other string) bool { return other == h.Host })
-	length := r.while()
-	r.Fault("%s is cut off from %v for %v", h.Name, others, length)
-	for _, end := range r.hosts {
+// cutOneWay makes a broker mute or deaf, for one other broker or for all.
+func (b *blow) cutOneWay() {
+	others := oneOf(b.random, []string{b.peer.Host}, b.otherHosts())
+	if b.random.IntN(2) == 0 {
+		b.cut("can't send to", b.World.CutOneWay, others...)
+	} else {
+		b.cut("can't hear", func(victim, other string) { b.World.CutOneWay(other, victim) }, others...)
+	}
+}
+
+func (b *blow) otherHosts() (others []string) {
+	for _, h := range b.hosts {
+		if h != b.victim {
+			others = append(others, h.Host)
+		}
+	}
+	return others
+}
+
+// cut separates the victim from other hosts, with the given function.
+func (b *blow) cut(verb string, separate func(victim, other string), others ...string) {
+	h := b.victim
+	b.Fault("%s %s %v for %v", h.Name, verb, others, b.length)
+	for _, end := range b.hosts {
 		if end == h || slices.Contains(others, end.Host) {
-			r.Ledger.CutOff(end.Name, r.World.Now()+length)
+			b.Ledger.CutOff(end.Name, b.World.Now()+b.length)
 		}
 	}
 	for _, other := range others {
-		r.World.Cut(h.Host, other)
+		separate(h.Host, other)
 	}
-	r.wait(length)
+	b.wait(b.length)
 	for _, other := range others {
-		r.World.Heal(h.Host, other)
+		b.World.Heal(h.Host, other)
 	}
 }
 
-func (r *run) breakRoute(h *host) {
-	if other := r.anyHost(); other != h {
-		r.Fault("the route between %s and %s breaks", h.Name, other.Name)
-		r.Ledger.CutOff(h.Name, r.World.Now())
-		r.Ledger.CutOff(other.Name, r.World.Now())
-		r.bus.Break(h.Host, other.Host)
-	}
+func (b *blow) breakRoute() {
+	b.Fault("the route between %s and %s breaks", b.victim.Name, b.peer.Name)
+	b.Ledger.CutOff(b.victim.Name, b.World.Now())
+	b.Ledger.CutOff(b.peer.Name, b.World.Now())
+	b.bus.Break(b.victim.Host, b.peer.Host)
 }

@@ -273,8 +273,8 @@ func TestFoundingUnderFaultsMakesOneCluster(t *testing.T) {
 func (r *run) disturbFounding() error {
 	for range 4 {
 		r.Rest(0, 60*time.Millisecond)
-		f, h := stage.Pick(r.Actor, []func(*host){r.cutPower, r.pause, r.cutPair}), r.anyHost()
-		r.faulting.Go(func() { f(h) })
+		b := r.blowAt(r.anyHost())
+		r.faulting.Go(stage.Pick(r.Actor, []func(){b.cutPower, b.pause, b.cutPair}))
 	}
 	first := -1
 	for end := r.World.Now() + patience; first < 0; first = slices.IndexFunc(r.hosts, (*host).serves) {
@@ -283,7 +283,7 @@ func (r *run) disturbFounding() error {
 		}
 		r.wait(10 * time.Millisecond)
 	}
-	r.cutPower(r.hosts[first])
+	r.blowAt(r.hosts[first]).cutPower()
 	lost := slices.Delete(slices.Clone(r.hosts), first, first+1)
 	for _, h := range lost {
 		h.wipe()

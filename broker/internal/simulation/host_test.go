@@ -52,6 +52,7 @@ type life struct {
 	process *world.Process
 	mount   *memdisk.Mount
 	ready   atomic.Bool
+	pauses  atomic.Int32       // those that last, because they may overlap
 	stop    context.CancelFunc // belongs to the process's bubble
 }
 
@@ -204,7 +205,10 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		MemoryLimit: 1 << 40, // All brokers share the memory of the test's process.
 		Clock:       func() time.Time { return time.Now().Add(time.Duration(h.wallClock.Load())) },
 		Logger:      r.loggerFor(h, p),
-		Machine:     broker.Machine{Files: mount, Network: p, Bus: r.bus.For(p), Scale: small},
+		Machine:     broker.Machine{Files: watchedFiles{mount, h}, Network: p, Bus: r.bus.For(p), Scale: small},
+	}
+	if r.plan.grows {
+		c.Groups = 0
 	}
 	if len(r.hosts) == 1 || h.listed.Load() < 0 {
 		return c

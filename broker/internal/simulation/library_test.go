@@ -43,7 +43,8 @@ func publishOn(a *stage.Actor, socket *stage.Socket) error {
 	}
 	publisher := a.Ledger.Publisher(a.Name)
 	for a.Working() {
-		m := publisher.Send(stage.Pick(a, a.Routes), a.IntN(10<<10))
+		// Fewer messages are larger, so that the logs still rotate, and absent brokers still need checkpoints.
+		m := publisher.Send(stage.Pick(a, a.Routes), a.IntN(min(max(a.Pace.Stretch, 1), 4)*10<<10))
 		m.Transient()
 		confirm, err := channel.PublishWithDeferredConfirm("amq.topic", m.Route().Key, false, false, amqp091.Publishing{Body: m.Body()})
 		if err != nil {
@@ -53,7 +54,7 @@ func publishOn(a *stage.Actor, socket *stage.Socket) error {
 			m.Promised()
 			a.Progress()
 		}
-		a.Rest(0, 200*time.Millisecond)
+		a.Rest(a.Gap(200 * time.Millisecond))
 	}
 	return connection.Close()
 }

@@ -12,7 +12,11 @@ import (
 // ask sends an operator's request once. The cluster may refuse it, or decide on it without an answer.
 func (r *run) ask(action string, request stage.Object) bool {
 	r.Fault("an operator asks for %s %v", action, request)
-	err := r.APIAt(r.anyHost().Broker, http.MethodPost, "cluster/"+action, request, nil)
+	return r.send(r.anyHost(), action, request)
+}
+
+func (r *run) send(at *host, action string, request stage.Object) bool {
+	err := r.APIAt(at.Broker, http.MethodPost, "cluster/"+action, request, nil)
 	r.History.Note("the answer to %s %v is: %v", action, request, err)
 	return err == nil
 }
@@ -24,46 +28,64 @@ func (r *run) insist(action string, request stage.Object, done func() bool) {
 	}
 }
 
-func (r *run) anyGroup() int { return 1 + r.IntN(r.plan.groups) }
+// request is run.ask for a blow.
+func (b *blow) request(action string, request stage.Object) {
+	b.Fault("an operator asks for %s %v", action, request)
+	b.send(b.peer, action, request)
+}
 
-// moveQueue often adds a fault while the move takes its steps.
-func (r *run) moveQueue(h *host) {
-	queue := stage.Pick(r.Actor, r.Queues)
-	r.Ledger.MayMove(queue)
-	request := stage.Object{"vhost": "/", "queue": queue.Name, "group": r.anyGroup()}
-	r.faulting.Go(func() { r.ask("move", request) })
-	if r.Chance(3) {
+// moveQueue moves a queue to another group. That may be one that a joining broker adds.
+func (b *blow) moveQueue() {
+	groups := b.plan.groups
+	if b.plan.grows {
+		groups += b.plan.joiners
+	}
+	queue, further := oneOf(b.random, b.Queues...), 1+b.random.IntN(max(groups-1, 1))
+	b.Fault("an operator asks to move %s by %d groups", queue.Name, further)
+	var found struct{ Group int }
+	if err := b.APIAt(b.peer.Broker, http.MethodGet, "queues/%2F/"+queue.Name, nil, &found); err != nil {
+		b.History.Note("the operator can't see the group of %s: %v", queue.Name, err)
 		return
 	}
-	r.Rest(0, 20*r.plan.syncTime+20*time.Millisecond)
-	r.Reach(faultInMove)
-	stage.Pick(r.Actor, []func(*host){r.pause, r.pause, r.kill, r.cutPower, r.cutPair})(h)
+	b.Ledger.MayMove(queue)
+	b.took(moveAsked, b.peer.Name, b.victim.Name)
+	b.request("move", stage.Object{"vhost": "/", "queue": queue.Name, "group": 1 + (found.Group-1+further)%groups})
 }
 
-// addGroup makes the cluster move queues to the new group.
-func (r *run) addGroup(*host) {
-	r.Ledger.MayMove(r.Queues...)
-	r.ask("settings", stage.Object{"groups": r.plan.groups + 1})
+// addGroup makes the cluster move queues to a new group. Groups that grow by themselves need only the moves.
+func (b *blow) addGroup() {
+	b.Ledger.MayMove(b.Queues...)
+	if b.plan.grows && b.plan.joiners > 0 {
+		b.request("spread", stage.Object{})
+	} else {
+		b.request("settings", stage.Object{"groups": b.plan.groups + 1})
+	}
 }
 
-func (r *run) transferLeadership(h *host) {
-	r.ask("transfer", stage.Object{"group": r.IntN(r.plan.groups + 1), "to": h.Name})
+func (b *blow) transferLeadership() {
+	b.request("transfer", stage.Object{"group": b.random.IntN(b.plan.groups + 1), "to": b.victim.Name})
 }
 
-func (r *run) drain(h *host) {
-	request := stage.Object{"broker": h.Name}
-	r.ask("drain", request)
-	r.wait(r.while())
-	r.insist("undrain", request, h.leaves.Load)
+func (b *blow) drain() {
+	request := stage.Object{"broker": b.victim.Name}
+	b.request("drain", request)
+	b.wait(b.length)
+	b.insist("undrain", request, b.victim.leaves.Load)
 }
 
-// loseDisk happens once in a run. Two lost disks could be a majority of a message's copies.
-func (r *run) loseDisk(h *host) {
-	if h.joins || r.membersChanged.Swap(true) {
+// loseDisk takes one disk in a run, and later only the power. Two lost disks could be a majority of a message's copies.
+func (b *blow) loseDisk() {
+	h := b.victim
+	b.cutPower()
+	if h.joins || b.membersChanged.Swap(true) {
 		return
 	}
-	r.cutPower(h)
-	r.Fault("%s has lost its disk", h.Name)
+	b.Fault("%s has lost its disk", h.Name)
+	b.replaceDisk(h)
+}
+
+// replaceDisk gives a broker that has ended an empty disk, and lets it into the cluster again.
+func (r *run) replaceDisk(h *host) {
 	r.noteTears(h)
 	h.insertDisk()
 	for r.Context().Err() == nil && !h.serves() {
@@ -85,18 +107,20 @@ func (r *run) status(at *host) (status apitypes.Cluster, err error) {
 	return status, err
 }
 
-// join adds a broker, and sometimes removes another one afterwards.
-func (r *run) join(h *host) {
-	r.Rest(0, r.plan.storm/2)
-	r.Fault("%s joins", h.Name)
+// join adds the victim to the cluster, and sometimes removes a broker afterwards.
+func (b *blow) join() {
+	h := b.victim
+	b.Fault("%s joins", h.Name)
 	h.switchOn()
-	for r.Phase() == stage.Stormy && r.Context().Err() == nil && !h.serves() {
-		r.wait(100 * time.Millisecond)
+	for b.Phase() == stage.Stormy && b.Context().Err() == nil && !h.serves() {
+		b.wait(100 * time.Millisecond)
 	}
-	if r.Chance(2) || r.membersChanged.Swap(true) {
-		return
+	if b.random.IntN(2) == 0 && !b.membersChanged.Swap(true) {
+		b.remove(oneOf(b.random, h, b.peer, b.peer, b.peer))
 	}
-	leaver := r.anyHost()
+}
+
+func (r *run) remove(leaver *host) {
 	leaver.leaves.Store(true)
 	for due := time.Duration(0); r.Context().Err() == nil && !leaver.removed.Load(); r.wait(100 * time.Millisecond) {
 		if r.World.Now() >= due { // An undrain that was under way takes the removal back, so ask again.

@@ -14,15 +14,19 @@ import (
 type plan struct {
 	founders, joiners int
 	founding          string // broker.Config.Founders
-	groups            int
+	groups            int    // at first
+	grows             bool   // the cluster chooses the number of groups
 	publishTimeout    time.Duration
 	syncTime          time.Duration // the longest usual one
 	gap               time.Duration // the longest time between two faults
 	storm             time.Duration // how long the phase Stormy lasts
+	stretch           int           // see stage.Pace
 	observed          bool          // events, the firehose and a trace are on
 	troupes           []stage.Troupe
 	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
 	faults []fault
+	aims   []aim
+	script []incident
 }
 
 // Every quietEvery-th seed has no faults, because only then must the queues' totals balance.
@@ -38,30 +42,32 @@ func drawPlan(seed uint64) plan {
 		publishTimeout: oneOf(random, stage.ShortTimeout, 30*time.Second),
 		syncTime:       oneOf(random, time.Millisecond, 8*time.Millisecond, 30*time.Millisecond),
 		gap:            oneOf(random, 2*time.Second, 4*time.Second, 8*time.Second),
+		stretch:        oneOf(random, 1, 4, 4, 8, 8, 8),
 		storm:          *stormLength,
 		observed:       seed%observedEvery == 0,
+		grows:          random.IntN(2) == 0,
 	}
 	if p.founders == 3 {
-		p.joiners = random.IntN(2)
+		p.joiners = oneOf(random, 0, 0, 0, 1, 1, 2)
 	}
-	for _, f := range faults {
-		if random.IntN(3) == 0 && f.needs <= p.founders {
-			p.faults = append(p.faults, f)
-		}
-	}
-	if seed%quietEvery == 0 {
-		p.joiners = 0
-		p.faults = nil
-	}
-	if *onlyFaults != "" {
+	switch {
+	case *onlyFaults != "":
 		p.faults = named(faults, *onlyFaults, faultName)
 		for _, f := range p.faults {
 			p.founders = max(p.founders, f.needs)
 		}
-		if len(p.faults) == 0 {
-			p.joiners = 0
-		}
+	case seed%quietEvery != 0:
+		p.drawFaults(random)
 	}
+	if len(p.faults) == 0 {
+		p.joiners = 0
+		p.stretch = 1
+	}
+	if p.grows {
+		p.groups = p.founders
+	}
+	p.drawAims(random)
+	p.script = drawScript(seed, p)
 	p.troupes = troupes
 	if *onlyTroupes != "" {
 		p.troupes = named(troupes, *onlyTroupes, troupeName)
@@ -69,12 +75,49 @@ func drawPlan(seed uint64) plan {
 	return p
 }
 
+// drawFaults chooses a third of the kinds, and at least one that can aim.
+func (p *plan) drawFaults(random *rand.Rand) {
+	for len(p.sudden()) == 0 {
+		p.faults = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.needs > p.founders || random.IntN(3) > 0 })
+	}
+}
+
+// drawAims chooses about half of the aims that the plan's brokers and the flags allow.
+func (p *plan) drawAims(random *rand.Rand) {
+	if len(p.sudden()) == 0 {
+		return
+	}
+	for _, a := range aims {
+		chosen := random.IntN(2) == 0
+		if *onlyAims != "" {
+			chosen = lists(*onlyAims, a.name)
+		}
+		if *onlyFaults != "" && len(a.causes) > 0 {
+			a.causes = named(a.causes, *onlyFaults, func(name string) string { return name })
+			chosen = chosen && len(a.causes) > 0
+		}
+		if chosen && (p.founders > 1 || len(a.steps) > 0) {
+			p.aims = append(p.aims, a)
+		}
+	}
+}
+
+// sudden returns the plan's faults that can aim at a step.
+func (p plan) sudden() []fault {
+	return slices.DeleteFunc(slices.Clone(p.faults), func(f fault) bool { return !f.sudden })
+}
+
+// roundTrip returns about the longest time from a publish to its confirm, without faults.
+func (p plan) roundTrip() time.Duration { return p.syncTime + 3*time.Millisecond }
+
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 // named returns the elements that a flag names.
 func named[T any](all []T, flag string, name func(T) string) []T {
-	return slices.DeleteFunc(slices.Clone(all), func(element T) bool { return !slices.Contains(strings.Split(flag, ","), name(element)) })
+	return slices.DeleteFunc(slices.Clone(all), func(element T) bool { return !lists(flag, name(element)) })
 }
+
+func lists(flag, name string) bool { return slices.Contains(strings.Split(flag, ","), name) }
 
 // checkNames returns an error unless a flag lists only names of the elements, and the further known names.
 func checkNames[T any](all []T, flag string, name func(T) string, known ...string) error {
@@ -90,13 +133,23 @@ func checkNames[T any](all []T, flag string, name func(T) string, known ...strin
 }
 
 func faultName(f fault) string         { return f.name }
+func aimName(a aim) string             { return a.name }
 func troupeName(t stage.Troupe) string { return t.Name }
 
-func (p plan) String() string {
+func joinNames[T any](all []T, name func(T) string) string {
 	var names []string
-	for _, f := range p.faults {
-		names = append(names, f.name)
+	for _, element := range all {
+		names = append(names, name(element))
 	}
-	return fmt.Sprintf("%d+%d brokers, %d groups, publish timeout %v, syncs up to %v, faults up to %v apart: %s",
-		p.founders, p.joiners, p.groups, p.publishTimeout, p.syncTime, p.gap, strings.Join(names, ","))
+	return strings.Join(names, ",")
+}
+
+func (p plan) String() string {
+	groups := fmt.Sprint(p.groups, " groups")
+	if p.grows {
+		groups += " that grow"
+	}
+	return fmt.Sprintf("%d+%d brokers, %s, publish timeout %v, syncs up to %v, pauses times %d, faults up to %v apart: %s; aims: %s",
+		p.founders, p.joiners, groups, p.publishTimeout, p.syncTime, max(p.stretch, 1), p.gap,
+		joinNames(p.faults, faultName), joinNames(p.aims, aimName))
 }

@@ -29,17 +29,22 @@ type run struct {
 	bus   *bus.Bus
 	hosts []*host
 
-	awaitsPromise  atomic.Bool    // see cutPowerAtPromise
-	membersChanged atomic.Bool    // a disk was lost, or a broker is being removed
-	faulting       sync.WaitGroup // the faults that are under way
+	played         []atomic.Pointer[string] // by incident: see blow.record
+	lookout        lookout
+	awaitsPromise  atomic.Pointer[blow] // see cutPowerAtPromise
+	membersChanged atomic.Bool          // a disk was lost, or a broker is being removed
+	faulting       sync.WaitGroup       // the faults that are under way
 	background     sync.WaitGroup
 }
 
 func newRun(w *world.World, seed uint64, p plan) *run {
-	r := &run{plan: p, bus: bus.New(w)}
+	r := &run{plan: p, bus: bus.New(w), played: make([]atomic.Pointer[string], len(p.script))}
 	r.Actor = stage.New(w, seed, r.onPromise).NewActor("director")
 	r.Doubt = r.doubtPromise
+	r.Commits = func(broker string) { r.took(commitSent, broker, "") }
+	r.bus.Tap(r.overhear)
 	r.History.Note("seed %d: %v", seed, p)
+	r.History.Tell("the storm's script is:%s", describeScript(p.script))
 	for i := range p.founders + p.joiners {
 		r.addHost(i >= p.founders)
 	}
@@ -47,7 +52,7 @@ func newRun(w *world.World, seed uint64, p plan) *run {
 }
 
 // play goes through the phases. It leaves the failures in the history.
-func (r *run) play() { r.playPhases(r.prepare, r.storm, r.calm, r.end) }
+func (r *run) play() { r.playPhases(r.prepare, r.storm, r.checkPlayed, r.calm, r.end) }
 
 func (r *run) playPhases(phases ...func() error) {
 	for _, phase := range phases {
@@ -111,22 +116,13 @@ func (r *run) observe() error {
 }
 
 func (r *run) storm() error {
+	r.Pace = r.pace()
 	r.Begin(stage.Stormy)
 	for _, troupe := range r.plan.troupes {
 		troupe.Cast(r.NewActor(troupe.Name))
 	}
-	for _, h := range r.hosts[r.plan.founders:] {
-		r.faulting.Go(func() { r.join(h) })
-	}
-	for end := r.World.Now() + r.plan.storm; r.World.Now() < end; {
-		r.Rest(0, min(r.plan.gap, end-r.World.Now())+time.Millisecond)
-		if len(r.History.Failures()) > 0 {
-			return errFailed
-		}
-		if len(r.plan.faults) > 0 && r.World.Now() < end {
-			f := stage.Pick(r.Actor, r.plan.faults)
-			r.faulting.Go(func() { f.play(r, r.anyHost()) })
-		}
+	if err := r.playScript(); err != nil {
+		return err
 	}
 	var over atomic.Bool
 	r.background.Go(func() {
@@ -159,7 +155,7 @@ func (r *run) end() error {
 		return err
 	}
 	r.Ledger.Judge()
-	return r.await("all moves to finish", r.checkMoves)
+	return errors.Join(r.await("all moves to finish", r.checkMoves), r.await("the groups to grow", r.checkGrowth))
 }
 
 // await repeats a check until it passes, or the run fails.
@@ -220,6 +216,22 @@ func (r *run) checkMoves() error {
 		err = fmt.Errorf("%d queues and %d copies still move", status.QueuesRelocating, status.RebalancesLeft)
 	}
 	return err
+}
+
+// checkGrowth demands a group for each broker, unless an operator has chosen their number.
+func (r *run) checkGrowth() error {
+	status, err := r.status(r.servingHost())
+	if err != nil || !r.plan.grows || status.GroupsBy == "operator" {
+		return err
+	}
+	groups := len(status.Groups) - 1 // One holds the metadata.
+	if brokers := len(r.members()); groups < brokers {
+		return fmt.Errorf("%d brokers have %d queue groups, want one for each", brokers, groups)
+	}
+	if groups > r.plan.groups {
+		r.Reach(groupsGrew)
+	}
+	return nil
 }
 
 func (r *run) noteTears(h *host) {

@@ -92,7 +92,7 @@ func (p *publisher) session(c *connection) {
 		if p.Chance(15) {
 			p.publishUnroutable(stage.Pick(p.Actor, channels).channel)
 		}
-		c.rest(0, 600*time.Millisecond)
+		c.rest(p.Gap(600 * time.Millisecond))
 	}
 	// A library holds its publishes back until connection.unblocked, so that must come too.
 	c.await(func() bool {

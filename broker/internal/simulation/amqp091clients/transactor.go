@@ -48,7 +48,7 @@ func (t *transactor) session(c *connection) {
 		default:
 			t.commit(ch, tx)
 		}
-		c.rest(0, 400*time.Millisecond)
+		c.rest(t.Gap(400 * time.Millisecond))
 	}
 }
 
@@ -80,6 +80,7 @@ func (t *transactor) commit(ch *channel, tx transaction) {
 	}
 	sent := time.Now()
 	faults := t.Faults()
+	t.Commits(ch.conn.broker)
 	if ch.call(&amqp.TxCommit{}) == nil {
 		t.Reach(commitInDoubt)
 		t.inDoubt = published[:min(len(published), mostUnconfirmed)]

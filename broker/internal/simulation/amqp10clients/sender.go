@@ -66,7 +66,7 @@ func (s *sender) work() {
 		if s.Misbehaves(12) {
 			s.replaceOutlet(1 + s.IntN(len(s.outlets)-1))
 		}
-		s.linger(time.Millisecond, 400*time.Millisecond)
+		s.linger(s.Gap(400 * time.Millisecond))
 		s.await("room for messages", func() bool { return len(s.inFlight) < maxInFlight })
 	}
 	s.await("the last outcomes", func() bool { return len(s.inFlight) == 0 })

@@ -8,6 +8,7 @@
 //	fault                the route
 //	a kill, a stop       closes once the last message has arrived
 //	a cut                stalls, and breaks after 1 to 3 s
+//	a cut one way        stalls in that direction, and breaks after 1 to 3 s
 //	a loss of power      is silent, and breaks after 1 to 3 s
 //	a pause              stalls, however long the pause lasts
 //
@@ -32,6 +33,7 @@ type Bus struct {
 	mu      sync.Mutex // guards the fields below, and the shared fields of all connections and routes
 	members []*conn    // the open connections of backbones
 	asks    int        // numbers the subjects of replies
+	tap     func(Message)
 }
 
 // New returns a bus without brokers.

@@ -45,6 +45,7 @@ func (c *conn) Publish(subject, reply string, frame []byte) {
 	reached := false
 	for _, r := range c.routes {
 		if matches(r.to.Subject, subject) {
+			r.show(frame)
 			own := bytes.Clone(frame)
 			r.send(func() { r.to.Receive(own) })
 			reached = true
@@ -148,9 +149,10 @@ func (c *conn) openRoutes() {
 // reaches reports whether a handshake with another connection would succeed now.
 func (c *conn) reaches(other *conn) bool {
 	runs := func(p *world.Process) bool { return !p.Ended() && !p.Paused() }
-	return runs(c.process) && runs(other.process) && !c.isCutFrom(other)
+	return runs(c.process) && runs(other.process) && !c.isCutFrom(other) && !other.isCutFrom(c)
 }
 
+// isCutFrom reports whether the direction to the other connection is cut.
 func (c *conn) isCutFrom(other *conn) bool {
 	return c.bus.world.IsCut(c.process.Host(), other.process.Host())
 }

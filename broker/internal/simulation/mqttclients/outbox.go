@@ -84,7 +84,7 @@ func (o *outbox) publishDue(l *link) {
 	if o.role.gap == 0 || !o.Working() || time.Now().Before(o.nextBurst) {
 		return
 	}
-	o.nextBurst = time.Now().Add(o.Between(0, o.role.gap))
+	o.nextBurst = time.Now().Add(o.Between(o.Gap(o.role.gap)))
 	for range min(1+o.IntN(longestBurst), mostFlights-len(o.flights)) {
 		o.publish(l, stage.Pick(o.Actor, []int{0, 1, 1, 1, 2, 2, 2, 2, 2, 2}))
 	}

@@ -76,6 +76,10 @@ type Stage struct {
 	History *History
 	// Doubt says that the client's next promise is of a rare and fragile kind. The run may cut the power then.
 	Doubt func()
+	// Commits says that the client sends a commit to the named broker. The run may aim a fault at it.
+	Commits func(broker string)
+	// Pace doesn't change after Preparing.
+	Pace Pace
 
 	// Brokers lists every broker that may run at some time. The other lists don't change after Preparing.
 	Brokers []Broker

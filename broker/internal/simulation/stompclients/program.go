@@ -50,7 +50,7 @@ func (p *program) publish(s *session) {
 			p.sendWithReceipts(s, 1+p.IntN(8))
 		}
 		s.awaitReceipts(mostInFlight)
-		s.serve(0, 500*time.Millisecond)
+		s.serve(p.Gap(500 * time.Millisecond))
 		if p.promises > before {
 			p.Progress()
 		}
@@ -59,7 +59,7 @@ func (p *program) publish(s *session) {
 
 // sendAndLeave sends to one route, and relies on the receipt of DISCONNECT alone.
 func (p *program) sendAndLeave(s *session) {
-	s.serve(0, 600*time.Millisecond)
+	s.serve(p.Gap(600 * time.Millisecond))
 	p.routes = []*ledger.Route{stage.Pick(p.Actor, p.Routes)}
 	// A standalone broker applies such messages to a classic queue before its sync. A message to any other
 	// queue would wait for the sync, and so hide a receipt that doesn't.

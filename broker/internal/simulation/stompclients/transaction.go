@@ -70,6 +70,7 @@ func (tx *transaction) commit(decide func(m *ledger.Message, promised bool)) {
 	}
 	before := tx.newNumber()
 	faults := tx.Faults()
+	tx.Commits(tx.socket.Broker)
 	tx.ask(func(promised bool) {
 		switch {
 		case !promised: // The ERROR also reports the earlier frames, so no later receipt covers them.

@@ -73,7 +73,7 @@ func (p *producer) publishOn(c *conn) error {
 			if err == nil && p.a.Misbehaves(stay) {
 				return p.leave(c)
 			}
-			burst = time.After(p.a.Between(0, 400*time.Millisecond))
+			burst = time.After(p.a.Between(p.a.Gap(400 * time.Millisecond)))
 		}
 		if err != nil {
 			return err

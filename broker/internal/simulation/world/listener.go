@@ -121,7 +121,7 @@ func (p *Process) connect(address string) (c *Conn, refused bool) {
 		return nil, true
 	}
 	there := p.LaneTo(l.process)
-	if !there.flows() {
+	if !there.flows() || w.cuts[[2]string{l.process.host, p.host}] {
 		return nil, false
 	}
 	ours, theirs := p.pair(there, l.address)

@@ -167,13 +167,18 @@ func (w *World) forget(p *Process) {
 
 // Cut stalls all lanes between two hosts, in both directions, until Heal. Nothing is lost, as with TCP.
 func (w *World) Cut(a, b string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.cuts[[2]string{a, b}] = true
-	w.cuts[[2]string{b, a}] = true
+	w.CutOneWay(a, b)
+	w.CutOneWay(b, a)
 }
 
-// Heal ends the cut between two hosts.
+// CutOneWay stalls the lanes from one host to another, until Heal. No new connection can be made between them.
+func (w *World) CutOneWay(from, to string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.cuts[[2]string{from, to}] = true
+}
+
+// Heal ends the cuts between two hosts, in both directions.
 func (w *World) Heal(a, b string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -181,7 +186,7 @@ func (w *World) Heal(a, b string) {
 	delete(w.cuts, [2]string{b, a})
 }
 
-// IsCut reports whether the lanes between two hosts are stalled.
+// IsCut reports whether the lanes from a to b are stalled.
 func (w *World) IsCut(a, b string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -127,6 +128,25 @@ func TestACutDelaysBytesUntilItHeals(t *testing.T) {
 		w.Cut(host, OutsideHost)
 		_, _ = c.Write([]byte{0})
 		expectRead(t, c, os.ErrDeadlineExceeded)
+		w.Heal(host, OutsideHost)
+		expectRead(t, c, nil)
+	})
+}
+
+func TestACutInOneDirectionLetsTheOtherFlow(t *testing.T) {
+	Run(t, 1, func(w *World) {
+		var heard atomic.Bool
+		_, c := serve(t, w, func(c net.Conn) {
+			_, err := c.Read(make([]byte, 1))
+			heard.Store(err == nil)
+			_, _ = c.Write([]byte{0})
+		})
+		w.CutOneWay(host, OutsideHost)
+		_, _ = c.Write([]byte{0})
+		expectRead(t, c, os.ErrDeadlineExceeded)
+		if !heard.Load() {
+			t.Error("the server has read nothing, want the byte of the open direction")
+		}
 		w.Heal(host, OutsideHost)
 		expectRead(t, c, nil)
 	})
