@@ -141,6 +141,26 @@ func TestTheSyncedEndSurvivesAPowerFailureAfterItsDelay(t *testing.T) {
 	}
 }
 
+func TestWritesThatWereNeverSyncedRaiseNoDoubt(t *testing.T) {
+	for seed := range uint64(20) {
+		synctest.Test(t, func(t *testing.T) {
+			disk := memdisk.New(seed)
+			l, err := open(memoryDir, Options{Fsync: Never}, disk.Mount())
+			testsupport.Must(t, err)
+			mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 1, 40), HardState: &HardState{Term: 1}}) // A new term is synced.
+			fill(t, l, 1, 1, 2, 10, 400)
+			<-time.After(2 * syncedEndDelay)
+			disk.LosePower()
+			_ = l.Close() // The disk is gone.
+
+			l, err = open(memoryDir, Options{}, disk.Mount())
+			testsupport.Must(t, err)
+			wantEntry(t, l, 1, 1, 1, 40)
+			mustClose(t, l)
+		})
+	}
+}
+
 // The stored commit index of an idle group can be far behind its checkpoint.
 func TestALostCheckpointIsNoticedAfterItsEntriesWereDropped(t *testing.T) {
 	dir := t.TempDir()

@@ -134,7 +134,7 @@ func (c damageCase) isWorst() bool {
 		slices.Contains([]string{"removed", "flipped at the end", "shortened at the middle"}, c.harm.name)
 }
 
-// apply returns a damaged copy of an image. The newest segment's end is that of the last message, because
+// apply returns a damaged copy of an image. The last message counts as the newest segment's end, because
 // preallocated bytes follow.
 func (c damageCase) apply(whole image, lastMessage string) image {
 	disk := maps.Clone(whole)
