@@ -16,6 +16,8 @@ import (
 const (
 	brokerRemoved   stage.Event = "a broker has left the cluster"
 	diskEndedBroker stage.Event = "a full or failing disk ends a broker"
+	damageNoticed   stage.Event = "a broker stops for its damaged log"
+	damageVerified  stage.Event = "a verification finds damage that a broker has not met"
 	fileTorn        stage.Event = "a power failure tears a file"
 	powerAtPromise  stage.Event = "the power fails right after a promise"
 	powerAtStep     stage.Event = "the power fails between two steps of a disk"
@@ -40,7 +42,9 @@ var loggedEvents = []stage.Event{
 
 // allEvents returns the events that a long run must reach.
 func allEvents() []stage.Event {
-	events := []stage.Event{brokerRemoved, diskEndedBroker, fileTorn, powerAtPromise, powerAtStep, groupsGrew, countsBalanced}
+	events := []stage.Event{
+		brokerRemoved, diskEndedBroker, damageNoticed, damageVerified, fileTorn, powerAtPromise, powerAtStep, groupsGrew, countsBalanced,
+	}
 	events = slices.Concat(events, loggedEvents, stage.SocketEvents, hitEvents())
 	for _, troupe := range troupes {
 		events = append(events, troupe.Events...)

@@ -38,6 +38,8 @@ var faults = []fault{
 	{"cut-one-way", 3, true, (*blow).cutOneWay},
 	{"break-route", 3, true, (*blow).breakRoute},
 	{"lost-disk", 3, false, (*blow).loseDisk},
+	{"damage", 3, false, (*blow).damageFile},
+	{"flip", 3, false, (*blow).flipBit},
 	{"move", 1, false, (*blow).moveQueue},
 	{"add-group", 1, false, (*blow).addGroup},
 	{"transfer", 3, false, (*blow).transferLeadership},

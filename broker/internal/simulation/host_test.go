@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 const (
@@ -35,11 +36,14 @@ type host struct {
 	r     *run
 	joins bool
 
-	wallClock atomic.Int64 // how far the wall clock is ahead of the process's own
-	slowness  atomic.Int64 // added to each sync
-	leaves    atomic.Bool  // an operator has asked to remove the broker
-	removed   atomic.Bool
-	listed    atomic.Int64 // how many founders the broker lists: 0 for all, -1 for none
+	wallClock  atomic.Int64 // how far the wall clock is ahead of the process's own
+	slowness   atomic.Int64 // added to each sync
+	leaves     atomic.Bool  // an operator has asked to remove the broker
+	removed    atomic.Bool
+	hasBadDisk atomic.Bool  // see blow.claimBadDisk
+	isDamaged  atomic.Bool  // a file of the present disk was damaged
+	needsDisk  atomic.Bool  // the next start is on an empty disk
+	listed     atomic.Int64 // how many founders the broker lists: 0 for all, -1 for none
 
 	mu       sync.Mutex
 	disk     *memdisk.Disk
@@ -111,6 +115,12 @@ func (h *host) restart() {
 	h.downtime = 0
 	h.mu.Unlock()
 	h.r.Rest(downtime, downtime+100*time.Millisecond)
+	if h.needsDisk.Swap(false) {
+		h.r.History.Note("%s gets an empty disk", h.Name)
+		h.r.noteTears(h)
+		h.isDamaged.Store(false)
+		h.insertDisk()
+	}
 	if h.r.Context().Err() == nil && !h.removed.Load() {
 		h.start()
 	}
@@ -164,6 +174,10 @@ func (h *host) judgeExit(err error) {
 	case errors.Is(err, broker.ErrRemoved) && h.leaves.Load():
 		h.removed.Store(true)
 		h.r.Reach(brokerRemoved)
+	case h.isDamaged.Load() && errors.Is(err, log.ErrDamaged):
+		h.r.Fault("%s has noticed its damage", h.Name)
+		h.r.Reach(damageNoticed)
+		h.needsDisk.Store(true)
 	case h.r.MayFail(h.Name) && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO)):
 		h.r.Reach(diskEndedBroker)
 		h.stayDown(time.Second)

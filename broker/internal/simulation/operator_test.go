@@ -73,29 +73,6 @@ func (b *blow) drain() {
 	b.insist("undrain", request, b.victim.leaves.Load)
 }
 
-// loseDisk takes one disk in a run, and later only the power. Two lost disks could be a majority of a message's copies.
-func (b *blow) loseDisk() {
-	h := b.victim
-	b.cutPower()
-	if h.joins || b.membersChanged.Swap(true) {
-		return
-	}
-	b.Fault("%s has lost its disk", h.Name)
-	b.replaceDisk(h)
-}
-
-// replaceDisk gives a broker that has ended an empty disk, and lets it into the cluster again.
-func (r *run) replaceDisk(h *host) {
-	r.noteTears(h)
-	h.insertDisk()
-	for r.Context().Err() == nil && !h.serves() {
-		r.wait(2 * time.Second)
-		if r.lacksData(h) {
-			r.ask("replace", stage.Object{"broker": h.Name})
-		}
-	}
-}
-
 // lacksData reports whether the status shows a broker without its data.
 func (r *run) lacksData(h *host) bool {
 	status, err := r.status(r.anyHost())

@@ -16,6 +16,7 @@ type plan struct {
 	founding          string // broker.Config.Founders
 	groups            int    // at first
 	grows             bool   // the cluster chooses the number of groups
+	badDisk           int    // the index of the only host whose disk may be damaged or lost
 	publishTimeout    time.Duration
 	syncTime          time.Duration // the longest usual one
 	gap               time.Duration // the longest time between two faults
@@ -66,6 +67,7 @@ func drawPlan(seed uint64) plan {
 	if p.grows {
 		p.groups = p.founders
 	}
+	p.badDisk = random.IntN(p.founders)
 	p.drawAims(random)
 	p.script = drawScript(seed, p)
 	p.troupes = troupes

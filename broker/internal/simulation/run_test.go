@@ -32,7 +32,7 @@ type run struct {
 	played         []atomic.Pointer[string] // by incident: see blow.record
 	lookout        lookout
 	awaitsPromise  atomic.Pointer[blow] // see cutPowerAtPromise
-	membersChanged atomic.Bool          // a disk was lost, or a broker is being removed
+	membersChanged atomic.Bool          // a disk is bad, or a broker is being removed
 	faulting       sync.WaitGroup       // the faults that are under way
 	background     sync.WaitGroup
 }
