@@ -48,12 +48,15 @@ func (r *run) startProtocols() *protocolLoad {
 	p := &protocolLoad{run: r, fleet: mqtttest.NewFleet(fleetSize, r.seed), accepted: make(map[string][]uint64)}
 	brokers := r.cluster.Brokers
 	r.awaitMQTT()
-	for name, kind := range map[string]string{sectionsQueue: "quorum", sectionsStream: "stream", roundsStream: "stream"} {
+	for name, kind := range map[string]string{
+		sectionsQueue: "quorum", sectionsStream: "stream", roundsStream: "stream", annotatedQueue: "classic", cutStream: "stream",
+	} {
 		r.must(r.withChannel(brokers[0], func(ch *amqp091.Channel) error {
 			_, err := ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-queue-type": kind, "x-stream-max-segment-size-bytes": 4096})
 			return err
 		}))
 	}
+	r.must(r.withChannel(brokers[0], func(ch *amqp091.Channel) error { return r.publishConfirmed(ch, annotatedQueue, nil) }))
 	r.connect(brokers[0], "client=away session-expiry=3600").Subscribe("rounds:2").Disconnect()
 
 	var devices, publishers sync.WaitGroup
@@ -128,6 +131,7 @@ func (p *protocolLoad) playRounds() {
 		p.rounds++
 		p.streamRound(b, all[(i+1)%len(all)])
 		p.deviceRound(b, all[(i+1)%len(all)])
+		p.recordsRound(b, all[(i+1)%len(all)])
 	}
 	p.await(func() error { return p.fleet.Flows(began) })
 }

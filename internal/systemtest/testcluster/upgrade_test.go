@@ -22,8 +22,8 @@ import (
 var released = flag.String("released", "", "commit of the release to upgrade from")
 
 // A cluster that runs the previous release is upgraded broker by broker, under load. While one broker
-// still runs the old release, each broker leads once, moves a queue, and fails once. Those queues move again
-// when the format level has risen.
+// still runs the old release, each broker leads once, moves a queue, and fails once. A broker of each release
+// loses its data, and gets it back from a leader of the other. The queues move again when the format level has risen.
 func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
@@ -46,6 +46,9 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.upgrade(b[0], today)
 	use()
 	r.upgrade(b[0], old) // A rollback is still possible.
+	r.restartWith(b[0], today, Killed)
+	use()
+	r.restartWith(b[0], old, Killed) // Each release also opens the log that the other has left in a crash.
 	for _, one := range b[:2] {
 		r.upgrade(one, today)
 	}
@@ -56,6 +59,11 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.moveQueue(leader, protocols.busyQueues()[i])
 		use()
 		r.play(Killed, leader, time.Second)
+	}
+	for _, pair := range [][2]*Broker{{b[2], b[0]}, {b[0], b[2]}} {
+		r.lead(pair[0])
+		r.play(Lost, pair[1], 0)
+		use()
 	}
 	if level := r.formatLevel(b[0]); level != before {
 		t.Errorf("the format level is %d, want %d until %s is upgraded", level, before, b[2].Name)
@@ -159,8 +167,14 @@ func startRelease(t *testing.T, binary string) *run {
 // upgrade stops a broker and restarts it with the binary of another release.
 func (r *run) upgrade(b *Broker, binary string) {
 	r.t.Helper()
+	r.restartWith(b, binary, Stopped)
+}
+
+// restartWith ends a broker as the fault does, and restarts it with the binary of another release.
+func (r *run) restartWith(b *Broker, binary string, end Fault) {
+	r.t.Helper()
 	r.play(Fault{
-		"upgraded", Stopped.Strike,
+		end.Name + " and given another release", end.Strike,
 		func(ctx context.Context, c *Cluster, b *Broker) error {
 			b.Upgrade(binary)
 			return c.Restart(ctx, b)
