@@ -11,13 +11,13 @@ export MIRRORMQ ?= $(CURDIR)/$(BINARY)
 DATA ?= data
 # More flags for run, stress, bench, no-worse, and for a suite or a measurement.
 ARGS ?=
-# make no-worse: the paths of the builds to compare with, separated by blanks.
+# make no-worse: the paths of the builds to compare with, separated by blanks. Default: a build of LAST_RELEASE.
 OLD ?=
 # make sim: SEED=0 runs SEEDS seeds; any other value runs only that seed.
 SEED ?= 0
 SEEDS ?= 300
 STEPS ?= 60000
-# make upgrade: the commit of the last release.
+# make upgrade and make no-worse: the commit of the last release.
 export LAST_RELEASE ?= 912453ab
 # make released: the name of MIRRORMQ's release. SETS selects data sets, such as SETS=backup.
 RELEASE ?=
@@ -113,13 +113,17 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
-# All builds run from fresh copies. Most of an idle broker's memory is pages of its binary, and their
-# number depends on the page cache. With five rounds, a build failed against its own copy.
+# All builds run from fresh copies, because the number of a binary's resident pages depends on the page cache.
+# The verdict shows those pages, but doesn't judge them. With five rounds, a build failed against its own copy.
 # Idle brokers get a longer warm-up: about 6 s after its start, a broker releases memory once, and a
 # measurement that included this moment only sometimes varied by 20 %. The light load ends before it.
-no-worse: build ## fail if this build is slower or costs more than a build at the paths OLD (15 minutes for one)
+no-worse: build ## fail if this build is slower or costs more than the last release, or the builds at OLD (15 minutes for one)
 	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" || exit; n=0; against=; \
-	for path in $(or $(OLD),$(error set OLD to the path of a build)); do \
+	if [ -z "$(OLD)" ]; then \
+		git archive --prefix source/ $(LAST_RELEASE) | tar -x -C "$$copies" || exit; \
+		CGO_ENABLED=0 $(GO) build -C "$$copies/source" -trimpath $(TAGS) -o "$$copies/$(LAST_RELEASE)" . || exit; \
+	fi; \
+	for path in $(or $(OLD),"$$copies/$(LAST_RELEASE)"); do \
 		n=$$((n + 1)); cp "$$path" "$$copies/old$$n" || exit; echo "old$$n is $$path"; \
 		against=$${against:+$$against,}old$$n=$$copies/old$$n; \
 	done; \
