@@ -22,8 +22,8 @@ type Backbone struct {
 	rosterNow atomic.Pointer[roster]
 	joining   sync.Mutex // held while the roster changes
 
-	running  atomic.Pointer[embedded] // the embedded NATS server; read it with b.embedded()
-	watching sync.WaitGroup           // waits for watchRoutes and watchDials
+	running  atomic.Value   // the embedded NATS server; read it with b.embedded()
+	watching sync.WaitGroup // waits for watchRoutes and watchDials
 	answers  answers
 	conns    [classes]*conn
 	members  *membership

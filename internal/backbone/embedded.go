@@ -32,7 +32,13 @@ type embedded struct {
 }
 
 // embedded returns the current server, or nil with another carrier.
-func (b *Backbone) embedded() *embedded { return b.running.Load() }
+//
+// Backbone.running is no atomic.Pointer, because every package that imports this one would then
+// compile 1,200 wrappers for the methods of the NATS server.
+func (b *Backbone) embedded() *embedded {
+	e, _ := b.running.Load().(*embedded)
+	return e
+}
 
 // startEmbedded starts a server that dials all current peers. Brokers that join later dial this server.
 func (b *Backbone) startEmbedded(listen string) error {
