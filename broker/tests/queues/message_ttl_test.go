@@ -3,6 +3,7 @@ package queues
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -98,9 +99,23 @@ func TestMessagesRequeuedAfterTheirTTLExpire(t *testing.T) {
 	b, c := bt.StartWithClient(t)
 	c.Declare("q", nil)
 	deliveries := c.Subscribe("q")
-	c.PublishConfirmed("q", bt.Expiring("back", "100"))
-	d := bt.Next(t, deliveries)
-	outlast(c, b, "100")
+	// On a slow machine, the message can expire before its delivery. Then only the next one arrives.
+	var d amqp091.Delivery
+	var ttl string
+	for millis := 100; string(d.Body) != "back"; millis *= 2 {
+		ttl = strconv.Itoa(millis)
+		c.PublishConfirmed("q", bt.Expiring("back", ttl))
+		c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("next")})
+		d = bt.Next(t, deliveries)
+		next := d
+		if string(d.Body) == "back" {
+			next = bt.Next(t, deliveries)
+		} else if millis > 10_000 {
+			t.Fatalf("a message with a TTL of %d ms was not delivered to a waiting consumer", millis)
+		}
+		bt.Must(t, next.Ack(false))
+	}
+	outlast(c, b, ttl)
 	bt.Must(t, d.Nack(false, true))
 	bt.AwaitEmpty(t, b, "q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
