@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // leaderless runs the simulation until a node other than the given one leads. It returns the time
@@ -79,7 +81,7 @@ func TestLeaderlessTimeIsBounded(t *testing.T) {
 				continue // With 3 brokers, a quorum of 2 is a majority.
 			}
 			var took []time.Duration
-			for seed := range uint64(*scenarioSeeds) {
+			for seed := range uint64(testsupport.Size(*scenarioSeeds, 1)) {
 				w := newWorld(t, seed+1, size, c.quorum)
 				old := w.settle()
 				w.steady(old, 2*time.Second)
@@ -138,7 +140,7 @@ func TestALeaderThatIsCutOffStepsDownAndFollowsAfterHealing(t *testing.T) {
 
 func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
 	for _, size := range []int{3, 5} {
-		for seed := range uint64(*scenarioSeeds) {
+		for seed := range uint64(testsupport.Size(*scenarioSeeds, 1)) {
 			w := newWorld(t, seed+1, size, 0)
 			l := w.settle()
 			deaf := w.others(l)[0]

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var (
@@ -112,7 +114,7 @@ func (c *chaos) play() uint64 {
 
 func TestSimulatedGroupsPromoteTheMostCaughtUp(t *testing.T) {
 	cases := []struct{ size, quorum int }{{3, 0}, {5, 0}, {5, 2}, {7, 3}}
-	for _, k := range cases {
+	for _, k := range cases[:testsupport.Size(len(cases), 2)] {
 		t.Run(fmt.Sprintf("%d brokers, quorum %d", k.size, k.quorum), func(t *testing.T) {
 			first, runs := uint64(1), *simRuns
 			if *simSeed != 0 {

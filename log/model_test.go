@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // model is a simple reference for the log: a list of all writes, and the resulting state.
@@ -516,7 +517,7 @@ func TestTheLogMatchesItsModelAcrossPowerFailures(t *testing.T) {
 	t.Parallel()
 	const steps = 300
 	crashes, installed, forgotten, rewritten := 0, 0, 0, uint64(0)
-	for seed := range *twinSeeds {
+	for seed := range testsupport.Size(*twinSeeds, 2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			p := &player{t: t, random: newRandom(t, seed), dir: filepath.Join(t.TempDir(), "log"), done: newModel(), states: map[string]string{}, transfers: map[entry.GroupID]*transfer{}}
 			defer func() { installed, forgotten = installed+p.installed, forgotten+p.forgotten }()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var (
@@ -29,7 +30,7 @@ type faulty struct {
 func TestAllEntriesAreDurableAfterARestart(t *testing.T) {
 	t.Parallel()
 	faults := map[string]int{}
-	first, last := uint64(1), *diskSeeds
+	first, last := uint64(1), testsupport.Size(*diskSeeds, 2)
 	if *diskSeed > 0 {
 		first, last = *diskSeed, *diskSeed
 	}

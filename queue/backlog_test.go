@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // applyOps applies ops as one submission at the given time.
@@ -82,7 +83,7 @@ func TestABacklogReportsTheStateOfEachMessage(t *testing.T) {
 // The test makes random changes, takes a backlog (the messages for a backup) and restores it into
 // another group. That group must then have the same messages in the same order.
 func TestARestoredBacklogEqualsTheOriginal(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range testsupport.Size[uint64](300, 50) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		settings := map[entry.QueueID]Settings{
 			1: {}, 2: {MaxPriority: 3}, 3: {Expires: true, MessageTTL: 50 * time.Second},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func heapInUse() uint64 {
@@ -22,7 +23,7 @@ func heapInUse() uint64 {
 
 // The design promises at most 40 bytes per waiting message, including all overhead.
 func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
-	const n = 1_000_000
+	n := testsupport.Size(1_000_000, 200_000)
 	for _, c := range []struct {
 		name         string
 		queues, size int
@@ -37,14 +38,14 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 			before := heapInUse()
 			m := NewMachine()
 			fillRanked(m, c.queues, n, c.size, c.highest)
-			each := float64(heapInUse()-before) / n
+			each := float64(heapInUse()-before) / float64(n)
 			t.Logf("%.1f bytes per message", each)
 			if each > 40 {
 				t.Errorf("%.1f bytes per message, want at most 40", each)
 			}
 
 			m = restored(t, m)
-			each = float64(heapInUse()-before) / n
+			each = float64(heapInUse()-before) / float64(n)
 			t.Logf("%.1f bytes per message when restored", each)
 			if each > 40 {
 				t.Errorf("%.1f bytes per message after Restore, want at most 40", each)
@@ -56,7 +57,7 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 				must(d.Attach(Consumer{ID: ConsumerID(q + 1), Queue: entry.QueueID(q + 1)}))
 			}
 			d.DispatchPending(func(Delivery) { given++ })
-			each = float64(heapInUse()-before) / n
+			each = float64(heapInUse()-before) / float64(n)
 			t.Logf("%.1f bytes per message when all are delivered", each)
 			if given != n || each > 44 { // The limit includes 8 bytes per unacked message.
 				t.Errorf("%.1f bytes per message with %d delivered, want at most 44 with all delivered", each, given)
@@ -68,7 +69,7 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 
 // Messages that expire may take 16 bytes more.
 func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
-	const n = 1_000_000
+	n := testsupport.Size(1_000_000, 200_000)
 	for _, c := range []struct {
 		name     string
 		size     int
@@ -98,7 +99,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 				payload = AppendSubmission(AppendBatch(payload[:0], int64(i+1)), 0, 0, ops)
 				must(m.Apply(m.Applied()+1, payload, &fx))
 			}
-			each := float64(heapInUse()-before) / n
+			each := float64(heapInUse()-before) / float64(n)
 			t.Logf("%.1f bytes per message", each)
 			if each > 29+16 { // TestAWaitingMessageTakesAtMost40Bytes measures 29 bytes without expiry.
 				t.Errorf("%.1f bytes per message, want at most 45", each)
@@ -114,7 +115,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 					}
 				})
 			}
-			if expired != n {
+			if expired != uint64(n) {
 				t.Errorf("%d messages expired, want %d", expired, n)
 			}
 		})

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var (
@@ -24,7 +26,7 @@ func anyQuorum(size int) plan {
 func smallQuorum() plan { return plan{quorums: []Quorum{2, 2, QuorumMajority}, held: true, needed: 4} }
 
 func play(t *testing.T, size, runs, steps int, p plan) {
-	first := uint64(1)
+	first, runs := uint64(1), testsupport.Size(runs, 2)
 	if *simSeed != 0 {
 		first, runs = *simSeed, 1
 	}

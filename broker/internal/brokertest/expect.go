@@ -69,14 +69,8 @@ func Numbers(n int) (bodies []string) {
 	return bodies
 }
 
-// Size returns its first argument in a full run, and its second argument if the -short flag is set.
-// Test runs that use the race detector set -short.
-func Size(full, short int) int {
-	if testing.Short() {
-		return short
-	}
-	return full
-}
+// Size returns full, or short if the flag -short is set: see testsupport.Size.
+func Size(full, short int) int { return testsupport.Size(full, short) }
 
 // ValueOf returns a function that ends the test on an error, and otherwise returns the value.
 func ValueOf[T any](t testing.TB) func(v T, err error) T {

@@ -180,7 +180,7 @@ func TestADeclareThatRacesWithDeletesSucceeds(t *testing.T) {
 	for i := range 9 {
 		client := bt.NewClient(t, c.Brokers[c.Names[i%3]])
 		clients.Go(func() {
-			for range 60 {
+			for range bt.Size(60, 10) {
 				_, err := client.QueueDeclare("q", true, false, false, false, nil)
 				if err == nil {
 					_, err = client.QueueDelete("q", false, false, false)

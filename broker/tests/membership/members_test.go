@@ -84,7 +84,8 @@ func TestSingleCopyMovesAwayAndBack(t *testing.T) {
 func TestCopiesMoveUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 3 })
-	const rounds, each = 6, 200
+	const each = 200
+	rounds := bt.Size(6, 2)
 	clients := make(map[string]*bt.Raw)
 	for _, name := range c.Names {
 		p := bt.Confirming(t, c.Address(name))
