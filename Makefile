@@ -59,17 +59,29 @@ SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./cli/int
 OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
 LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsCutOff
-# The compiler and the linker save a fifth of their time if they collect garbage less often.
-QUICK_TOOLS := -toolexec 'env GOGC=400'
-# The tests share the build cache of make build, and need no debug information. make check runs vet.
+# This script makes the compiler and the linker cheaper.
+QUICK_TOOLS := -toolexec "'$(CURDIR)/.ci/compile'"
+
+# make test plays the short form of the tests. The gate sets PLAY=all, and so runs all that is left out here.
+ifneq ($(PLAY),all)
+# Of the simulations in package broker, only TestSimulatedClustersKeepTheirPromises and the quick ones remain.
+LONG_SIMULATIONS := $(LONG_SIMULATIONS)|Simulated(Relocations|Streams|Retries|LateQueues|DelayedMessages|ShovelsNever|PowerFailure|ClustersEnqueue|ClustersKeepTheOrder)
+LONG_SIMULATIONS := $(LONG_SIMULATIONS)|LeaderQuorumCanLose|OneCutLinkStopsNoClient
+# These packages hold suites, which skip all or most of their tests without the flag -suite.
+OTHER_TESTS += $(addprefix ./internal/systemtest/,dashboards delays hosts image installed limits links logins migration page programs rabbitmqctl storagetest streamclient wine)
+SHORT := -short
+endif
+
+# The tests share the build cache of make build. make check runs vet.
 TESTING := test stress suite sim upgrade
 $(TESTING): export CGO_ENABLED = 0
-$(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath $(TAGS) -ldflags=-w -vet=off
+$(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath $(TAGS) -vet=off
 
-test: build ## run the tests
+test: build ## run the tests; PLAY=all adds the long repetitions, as in the gate
+	$(if $(filter-out all short,$(PLAY)),$(error PLAY=$(PLAY): use all or short))
 	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."
-	@$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) -timeout 20m -skip '$(LONG_SIMULATIONS)' \
-	$(SLOW_TESTS) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(OTHER_TESTS))")
+	@$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) $(SHORT) -timeout 20m -skip '$(LONG_SIMULATIONS)' $(SLOW_TESTS) \
+	$$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vxF "$$($(GO) list $(OTHER_TESTS))")
 
 check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
