@@ -138,6 +138,9 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 // applyTo applies an op to its queue, which exists.
 func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error {
 	switch op.Kind {
+	case SettleRelocated:
+		q.countAsArrived(op.Ranges)
+		fallthrough
 	case Settle:
 		fx.forgetOwnDeadLetters()
 		fx.Losses.settling(q, op.Ranges)

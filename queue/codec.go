@@ -127,6 +127,8 @@ const (
 	// DeleteOffset forgets a stored offset, and CutStream removes a stream's oldest messages. See stream_offsets.go.
 	DeleteOffset Kind = 59
 	CutStream    Kind = 60
+	// SettleRelocated is a Settle for messages that another group has delivered. See late.go.
+	SettleRelocated Kind = 61
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -137,7 +139,7 @@ func (k Kind) String() string {
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
-		"delete-offset", "cut-stream"}
+		"delete-offset", "cut-stream", "settle-relocated"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

@@ -38,6 +38,7 @@
 //	a consumer can receive, or is skipped           consumer.go: consumer.canReceive
 //	basic.get                                       deliver.go: Dispatcher.Get
 //	an ack, a nack with requeue, a reject           settle.go: Dispatcher.Settle, Requeue, Reject
+//	an ack or a reject comes late                   late.go
 //	a requeued message is ready again               settle.go: Dispatcher.Applied
 //	a channel is closed                             settle.go: Dispatcher.CloseChannels
 //	the high-water mark is raised                   high_water.go: Dispatcher.AppendReserves
@@ -195,6 +196,7 @@
 //	Annotate             58 | queue(8) | id(v) | size(v) | entry.Annotations
 //	DeleteOffset         59 | queue(8) | name size(v) | name
 //	CutStream            60 | queue(8) | offset(v)
+//	SettleRelocated      61 | queue(8) | ranges
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

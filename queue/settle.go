@@ -51,8 +51,7 @@ func (dq *dispatchQueue) requeueSettling(ranges []entry.Range) {
 }
 
 // Reject is like Settle, for messages that will be dead-lettered. It returns the messages that the
-// channel held. Any other message in the ranges must not be dead-lettered: by now it is gone, is
-// being settled, or has been delivered to another channel.
+// channel held. RejectLate handles the others.
 func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range) (held []entry.Range) {
 	d.takeFrom(ch, q, ranges, settlingAs(figures.Rejected), func(id uint64) { held = entry.AppendID(held, entry.MessageID(id)) })
 	return held
@@ -95,7 +94,7 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 func (d *Dispatcher) Resubmitted(ops []byte) {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
-		if op.Kind != Settle {
+		if op.Kind != Settle && op.Kind != SettleRelocated {
 			continue
 		}
 		if dq := d.open(op.Queue); dq != nil {

@@ -31,6 +31,9 @@ type channelQueue struct {
 	deduplicates bool
 	early        bool // settlements may take effect before their fsync, under these policies
 	policies     *topology.Applied
+	// moved is the answer of hasMoved, for this value of Metadata.Relocations.
+	moved       bool
+	relocations uint64
 
 	window *window // set before the first delivery
 	pace   ackPace // guarded by the mutex of channel.unacked

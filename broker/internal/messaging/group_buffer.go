@@ -1,6 +1,8 @@
 package messaging
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -93,7 +95,13 @@ func (b *groupBuffer) confirmTo(to *Channel, tag uint64, mandatory bool, shared 
 // flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
 	b.submitAnnotations()
+	if settled := b.settled; b.published > 0 && slices.ContainsFunc(settled, (*channelQueue).hasMoved) {
+		b.settled = nil // The confirms must not wait for another group.
+		b.flush()
+		b.settled = settled
+	}
 	var settlements []gateway.Settlement
+	var relocated []relocatedAcks
 	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
 	// requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
@@ -104,6 +112,7 @@ func (b *groupBuffer) flush() {
 		if b.ops == nil {
 			b.ops = raftgroup.TakeOps()
 		}
+		relocated = s.appendRelocated(relocated)
 		b.ops, settlements = s.appendOps(b.ops, settlements)
 	}
 	clear(b.settled)
@@ -116,7 +125,7 @@ func (b *groupBuffer) flush() {
 	named := b.named
 	b.mix, b.patient, b.named = raftgroup.Mix{}, false, namedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	s := &submission{confirms: confirms, named: named, Submission: gateway.Submission{
+	s := &submission{confirms: confirms, named: named, relocated: relocated, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,

@@ -276,8 +276,10 @@ func (o *outbox) beginDeadLetters(ch *Channel, size int) {
 }
 
 // endDeadLetters undoes beginDeadLetters. After the channel's last rejection, it calls the callbacks of afterDeadLetters.
-func (o *outbox) endDeadLetters(ch *Channel, size int) {
+// After a failure, awaitStored promises nothing.
+func (o *outbox) endDeadLetters(ch *Channel, size int, failed bool) {
 	o.mu.Lock()
+	o.mu.failed = o.mu.failed || failed
 	o.release(&o.mu.deadLetters, size)
 	waiting := ch.out.dying.finishOne()
 	o.mu.Unlock()

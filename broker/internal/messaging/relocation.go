@@ -22,6 +22,7 @@ import (
 //   - reattach the queue's consumers to the new group (supervisor.attend).
 //
 // Unacked messages stay with the former group, which also receives their acks, nacks and rejects.
+// Acks and rejects then follow the queue: see relocated_acks.go.
 
 // relocationPoll is the polling interval of a connection that waits for a relocation. Relocations
 // are rare and take milliseconds, so a list of waiters isn't worth keeping.

@@ -14,12 +14,13 @@ import (
 // submission is a gateway.Submission in flight, with the publishes that it confirms.
 type submission struct {
 	gateway.Submission
-	buffer   *groupBuffer
-	size     int
-	number   uint64 // see Mark
-	confirms []confirmRange
-	named    namedRoutes
-	result   func(error) // receives a transaction's result, on the group's goroutine
+	buffer    *groupBuffer
+	size      int
+	number    uint64 // see Mark
+	confirms  []confirmRange
+	named     namedRoutes
+	relocated []relocatedAcks
+	result    func(error) // receives a transaction's result, on the group's goroutine
 	// needsQueue is txPart.needsQueue.
 	needsQueue bool
 	// followsRedeclare is set if the buffer's redeclarePace counts the submission.
@@ -61,6 +62,7 @@ func (p *txPart) submit(named namedRoutes, result func(error)) {
 		}}
 		if i == len(p.full) {
 			s.Settlements = p.settlements
+			s.relocated = p.relocated
 		}
 		p.buffer.submit(s, new(slots.Slot), new(tally))
 	}
@@ -93,13 +95,17 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
-	if o.Err != nil || !lacksQueue || s.named.last == nil {
+	checksNames := lacksQueue && s.named.last != nil
+	if o.Err != nil || !checksNames && len(s.relocated) == 0 {
 		s.answer(o)
 		return
 	}
 	go func(o raftgroup.Outcome) {
 		from := s.buffer.submitter
-		o.Err = s.named.check(from.service, from.outbox.client.vhost)
+		o.Err = from.service.forwardAcks(s.relocated)
+		if o.Err == nil && checksNames {
+			o.Err = s.named.check(from.service, from.outbox.client.vhost)
+		}
 		s.answer(o)
 	}(o.Clone())
 }
@@ -146,5 +152,7 @@ func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entr
 	}
 	out := b.submitter.outbox
 	b.submitter.turn.wait(func() { out.beginDeadLetters(ch, size) })
-	b.group.DeadLetter(ch.id, q, messages, func() { out.endDeadLetters(ch, size) })
+	b.group.DeadLetter(ch.id, q, messages, func() {
+		b.submitter.service.forwardRejections(q, messages, func(err error) { out.endDeadLetters(ch, size, err != nil) })
+	})
 }

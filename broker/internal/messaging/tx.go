@@ -46,6 +46,7 @@ type txPart struct {
 	// the quorum is at least a majority.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
+	relocated   []relocatedAcks
 	delays      bool // some publish is delayed
 	// needsQueue is set if some mandatory publish goes only to this group. The commit then fails if a
 	// publish of this part finds its queues deleted: see refuseOrphans.
@@ -184,6 +185,7 @@ func (tx *transaction) appendSettled() {
 	for _, s := range channelQueues {
 		p := tx.part(s.buffer)
 		p.quorum = s.channel.conn.service.quorums.Load().Stronger(p.quorum, replicate.QuorumMajority)
+		p.relocated = s.appendRelocated(p.relocated)
 		p.ops, p.settlements = s.appendOps(p.ops, p.settlements)
 	}
 }

@@ -47,14 +47,12 @@ func (b *blow) moveQueue() {
 		b.History.Note("the operator can't see the group of %s: %v", queue.Name, err)
 		return
 	}
-	b.Ledger.MayMove(queue)
 	b.took(moveAsked, b.peer.Name, b.victim.Name)
 	b.request("move", stage.Object{"vhost": "/", "queue": queue.Name, "group": 1 + (found.Group-1+further)%groups})
 }
 
 // addGroup makes the cluster move queues to a new group. Groups that grow by themselves need only the moves.
 func (b *blow) addGroup() {
-	b.Ledger.MayMove(b.Queues...)
 	if b.plan.grows && b.plan.joiners > 0 {
 		b.request("spread", stage.Object{})
 	} else {

@@ -79,7 +79,6 @@ func TestAFaultHitsTheBrokerThatTakesItsStep(t *testing.T) {
 
 // stir moves a queue to each group, and the leadership of one group to each broker.
 func (b *blow) stir() {
-	b.Ledger.MayMove(b.Queues[0])
 	for group := range b.plan.groups {
 		b.ask("move", stage.Object{"vhost": "/", "queue": b.Queues[0].Name, "group": group + 1})
 	}

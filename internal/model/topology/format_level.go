@@ -90,6 +90,7 @@ import (
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
 //	6   release 0.6.0:
 //	    shadows that overrule the small files of a data directory (ShadowLevel)
+//	    the op queue.SettleRelocated (LateAckLevel)
 const FormatLevel = 6
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -138,6 +139,9 @@ const KeptLetterLevel = 5
 
 // ShadowLevel is the format level from which the shadows of a data directory's small files count.
 const ShadowLevel = 6
+
+// LateAckLevel is the format level from which acks and rejections follow their queue to another group.
+const LateAckLevel = 6
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

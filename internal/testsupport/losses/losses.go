@@ -23,7 +23,6 @@ var (
 	PublishedAgain = row("published again", "A publisher gets a nack, no answer, or the error 541")
 	ConsumerEnded  = row("consumer ended", "A consumer, its connection or its broker fails before its ack is stored.")
 	BrokerAbsent   = row("broker paused or cut off", "A consumer's broker is paused or cut off.")
-	AckMissed      = row("late ack without effect", "A consumer's broker is paused or cut off.")
 	PausedWriter   = row("broker paused in a write", "A broker is paused while it writes to a consumer.")
 	PausedClock    = row("broker paused with its clock", "A broker's virtual machine is [paused with its clock]")
 	InexactLink    = row("link is not exactly once", "A link fails or changes its broker, and is not [exactly once]")

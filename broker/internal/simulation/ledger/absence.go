@@ -32,14 +32,6 @@ func (l *Ledger) CutOff(broker string, until time.Duration) {
 	l.absences[broker] = append(l.absences[broker], period{l.config.Now(), until + resumeTime})
 }
 
-// MayMove records that an operator has asked for something that can move the queues to other groups.
-func (l *Ledger) MayMove(queues ...*Queue) {
-	defer l.lock()()
-	for _, q := range queues {
-		q.mayMove = true
-	}
-}
-
 // mayBeGivenUp reports whether the queue's leader may have given up the consumer's broker between the delivery
 // and the given time.
 func (a *arrival) mayBeGivenUp(by time.Duration) bool {

@@ -30,7 +30,6 @@ type arrival struct {
 	newest   time.Duration // the consumer's, with this message
 	copies   int           // the message's, at that time
 
-	rejected bool
 	requeued time.Duration // when the consumer gave the message back, or 0
 	stored   time.Duration // when a broker promised that the ack or the rejection is stored, or 0
 }
@@ -104,10 +103,7 @@ func (d Delivery) Requeued() {
 
 // Rejected records that the consumer is about to reject the message without requeue.
 func (d Delivery) Rejected() {
-	d.record("rejects", func(f *fate, _ time.Duration) {
-		f.rejected = true
-		d.arrival.rejected = true
-	})
+	d.record("rejects", func(f *fate, _ time.Duration) { f.rejected = true })
 }
 
 func (d Delivery) record(verb string, change func(f *fate, now time.Duration)) {

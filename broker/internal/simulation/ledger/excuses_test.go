@@ -87,18 +87,6 @@ var excuseStories = []excuseStory{
 		}
 		c.Got(m.Body(), true).Acked()
 	}},
-	{losses.AckMissed, []string{"no cut", "no move"}, func(s *scene, twist string) {
-		m := s.promised(s.toQueue)
-		first := s.take(s.queue, m, false)
-		if twist != "no cut" {
-			s.CutOff("b1", s.now)
-		}
-		if twist != "no move" {
-			s.MayMove(s.queue)
-		}
-		first.AckStored()
-		s.take(s.queue, m, true).Acked()
-	}},
 	{losses.PausedClock, []string{"only a cut", "a newer message", "after a newer message", "a later consumer", "acked before"}, pausedLeader},
 	{losses.InexactLink, linkTwists, func(s *scene, twist string) { repeatInLink(s, losses.InexactLink, twist) }},
 	{losses.StreamShovel, linkTwists, func(s *scene, twist string) { repeatInLink(s, losses.StreamShovel, twist) }},

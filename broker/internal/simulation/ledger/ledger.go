@@ -66,8 +66,7 @@ type Queue struct {
 	// MayLoseTransient says that the queue delivers a transient message without an ack, as MQTT does with QoS 0.
 	MayLoseTransient bool
 
-	ended   *losses.Excuse
-	mayMove bool
+	ended *losses.Excuse
 }
 
 // Route is a way to publish. Every protocol reaches it through the exchange amq.topic, with Key.

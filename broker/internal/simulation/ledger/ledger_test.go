@@ -112,6 +112,10 @@ var stories = []struct {
 		older.Got(m.Body(), true).Acked()
 	}},
 	{"after a stored rejection", "its ack was stored", rejectAndTakeAgain},
+	{"after a stored rejection and a cut", "its ack was stored", func(s *scene) {
+		s.CutOff("b1", s.now)
+		rejectAndTakeAgain(s)
+	}},
 	{"out of order", "had sent later", func(s *scene) {
 		first, second := s.promised(s.toQueue), s.promised(s.toQueue)
 		c := s.Consumer("c", s.queue, "b1")

@@ -45,12 +45,12 @@ func (a *arrival) rivalsAmong(earlier []*arrival) (rivals []*arrival) {
 	return rivals
 }
 
-// excuseAfter returns the excuse under which a delivery counts: a rare one if it needs any, or else the one for
-// its predecessor. REQUIRES: it has no rivals.
+// excuseAfter returns the excuse under which a delivery counts: losses.PausedClock if it needs that, or else
+// the one for its predecessor. REQUIRES: it has no rivals.
 func (a *arrival) excuseAfter(earlier []*arrival) (excuse *losses.Excuse) {
 	for _, e := range earlier {
 		excuse = compare(e, a).excuse
-		if excuse == losses.PausedClock || excuse == losses.AckMissed {
+		if excuse == losses.PausedClock {
 			break
 		}
 	}
@@ -104,13 +104,8 @@ func takenBack(first, second *arrival) verdict {
 
 // despiteStoredAck allows only a delivery that the queue made before the ack reached it.
 func despiteStoredAck(first, second *arrival) verdict {
-	q := first.consumer.queue
-	switch {
-	case !first.mayBeGivenUp(min(first.stored, second.at)):
-	case second.notBefore() <= first.stored:
+	if second.notBefore() <= first.stored && first.mayBeGivenUp(min(first.stored, second.at)) {
 		return verdict{excuse: losses.BrokerAbsent}
-	case q.mayMove, first.rejected && q.Dead != nil:
-		return verdict{excuse: losses.AckMissed}
 	}
 	return complain("although %s got it at %v, and its ack was stored at %v", first.consumer.name, first.at, first.stored)
 }

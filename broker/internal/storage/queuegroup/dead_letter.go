@@ -121,20 +121,6 @@ func (g *Group) removeDeadNow() {
 	g.removeDead()
 }
 
-// reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It
-// calls the callback afterwards, unless the loop ends first.
-//
-// A gateway that resumes its session repeats the request. So this method skips messages that are
-// already being dead-lettered, or have since been delivered to another channel. If it skips all
-// messages, it calls the callback once the jobs in progress have finished.
-func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range, done func()) {
-	if held := g.dispatcher.Reject(channel, q, ranges); len(held) > 0 {
-		g.deadLetter(q, queue.Rejected, channel, held, done)
-	} else {
-		g.afterDeadLettering(q, done)
-	}
-}
-
 // deadLetter adds a job, which startDeadLettering starts later. REQUIRES: the dispatcher no longer
 // delivers the messages.
 func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range, done func()) *deadLetterJob {

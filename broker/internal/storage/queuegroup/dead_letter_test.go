@@ -18,9 +18,8 @@ type deadLetterLog struct{ taken []*deadletter.Job }
 func (l *deadLetterLog) Take(x *deadletter.Job) { l.taken = append(l.taken, x) }
 func (*deadLetterLog) IsTopologyReady() bool    { return true }
 
-// Regression: a resuming gateway repeated a rejection, and messages that other consumers had
-// received meanwhile were dead-lettered.
-func TestRepeatedRejectionSkipsReassignedMessages(t *testing.T) {
+// Regression: the rejection was answered, but the other consumer could still requeue its message.
+func TestALateRejectionAlsoKillsReassignedMessages(t *testing.T) {
 	u, b1, b2 := newLeaderWithTwoPeers(t)
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker
@@ -32,19 +31,21 @@ func TestRepeatedRejectionSkipsReassignedMessages(t *testing.T) {
 	u.forget(b2, func() { b2.DeadLetter(b2.holder, record, []entry.Range{{First: 1, Last: 3}}, func() {}) })
 	b1.expect("1r")
 	b2.returns()
-	if taken := worker.taken; len(taken) != 1 || len(taken[0].Ranges) != 1 || taken[0].Ranges[0] != (entry.Range{First: 2, Last: 3}) {
-		t.Errorf("the worker got %d jobs, want one with messages 2 and 3", len(taken))
+	if taken := worker.taken; len(taken) != 1 || entry.Count(taken[0].Ranges) != 3 || taken[0].Ranges[0].First != 1 {
+		t.Errorf("the worker got %d jobs, want one with the messages 1 to 3", len(taken))
 	}
-	// b2 reports messages 2 and 3 as unacked until they are dead-lettered. It loses only message 1,
-	// which b1 now holds.
+	// b2 reports the messages as unacked until they are dead-lettered.
 	b2.resets()
 	b2.returns()
-	if !b2.Unacked(b2.holder, linkQueue).Has(3) || b2.Unacked(b2.holder, linkQueue).Has(1) {
-		t.Errorf("b2 has %v, want message 3 but not 1", b2.Unacked(b2.holder, linkQueue).Ranges())
+	if !b2.Unacked(b2.holder, linkQueue).Has(3) {
+		t.Errorf("b2 has %v, want message 3", b2.Unacked(b2.holder, linkQueue).Ranges())
 	}
-	b1.settle(false, 1)
+	b1.settle(true, 1)
 	b1.expect("")
-	u.expectLeft(0, 2)
+	u.expectLeft(0, 3)
+	if len(worker.taken) != 1 {
+		t.Errorf("the worker got %d jobs, want no further one after the repeated rejection", len(worker.taken))
+	}
 }
 
 // Regression: a repeated rejection was answered before the log marked the message as redelivered.

@@ -56,6 +56,7 @@ type Group struct {
 	hasStreams     bool                       // the group has had a stream since this broker began to lead
 	departing      map[entry.QueueID]struct{} // queues whose consumers are following them to another group
 	onArrival      map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
+	lateRejections []func()                   // see rejectLate
 	// demandCalls holds the calls in which federation links wait for a queue's demand to change.
 	demandCalls []demandCall
 	// deadLettering tracks the messages that are being dead-lettered.

@@ -77,7 +77,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 			from.AfterReadIndex(func() { g.serveStream(m, reply) })
 		}
 	case gateway.MsgDeadLetter:
-		g.reject(m.Channel, m.Queue, m.Ranges, from.IfServed(done))
+		g.reject(from, m, from.IfServed(done))
 	}
 }
 

@@ -120,6 +120,7 @@ func (g *Group) Follow() {
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
 	g.consumers.clear()
 	clear(g.onArrival)
+	g.lateRejections = nil
 	clear(g.departing)
 	g.closing, g.demandCalls, g.forecast, g.afterDispatch = nil, nil, nil, nil
 	clear(g.receivers)
@@ -136,6 +137,7 @@ func (g *Group) AfterRound() {
 	if g.dispatcher != nil {
 		g.finishClosing()
 		g.dispatcher.AdvanceClock(g.time())
+		g.repeatLateRejections()
 		if !g.server.Recovering() {
 			g.dispatch()
 			g.warnOfLimited()

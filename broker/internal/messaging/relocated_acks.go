@@ -1,0 +1,119 @@
+package messaging
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// An ack or a rejection goes to the group that delivered its message. If that group had given this broker up,
+// it has requeued the message, which may have followed its queue to another group. So once the queue has begun
+// to move, the settlement follows it too, group by group, and counts as stored only after the last.
+//
+// The local topology is recent enough for that, although this broker may have been cut off. A queue switches
+// groups only after every broker has seen its hold, and the earlier submissions of all brokers are applied.
+
+var errUnknownGroup = errors.New("this broker doesn't know the queue's new group yet")
+
+// trail is how far a settlement has followed its queue.
+type trail struct {
+	service *Service
+	queue   *topology.Queue // the record in which the queue's group is the last one that was reached
+	hold    uint64          // the epoch of the last hold whose destination was reached
+}
+
+// advance returns the next group that may have the messages, or 0.
+func (t *trail) advance() entry.GroupID {
+	now := t.service.currentRecord(t.queue)
+	switch {
+	case now.Arrival == t.queue.Arrival && (now.Next == 0 || now.Epoch == t.hold):
+		return 0
+	case t.service.metadata.FormatLevel() < topology.LateAckLevel:
+		return 0
+	case now.PlaceBeforeEpochs() != t.queue.PlaceBeforeEpochs(): // The ids may name other messages now.
+		return 0
+	case now.Arrival != t.queue.Arrival:
+		t.queue = now
+		return now.Group
+	}
+	t.hold = now.Epoch // The queue may have switched already.
+	return now.Next
+}
+
+// follow calls send for one group after the other, and then done. Safe from any goroutine.
+func (t *trail) follow(send func(to Group, done func(error)), done func(error)) {
+	id := t.advance()
+	if id == 0 {
+		done(nil)
+		return
+	}
+	to := t.service.config.Group(id)
+	if to == nil {
+		done(errUnknownGroup)
+		return
+	}
+	send(to, func(err error) {
+		if err != nil {
+			done(err)
+		} else {
+			t.follow(send, done)
+		}
+	})
+}
+
+// relocatedAcks are acks, or rejections without dead letters, that must follow their queue.
+type relocatedAcks struct {
+	queue    *topology.Queue // the record at their delivery
+	messages []entry.Range
+}
+
+// hasMoved reports whether the queue has begun to leave the group that made the deliveries. It reads the
+// topology only after a step of some relocation.
+func (s *channelQueue) hasMoved() bool {
+	service := s.channel.conn.service
+	if count := service.metadata.Relocations(); count != s.relocations {
+		s.relocations = count
+		s.moved = (&trail{service: service, queue: s.queue}).advance() != 0
+	}
+	return s.moved
+}
+
+// appendRelocated must precede appendOps.
+func (s *channelQueue) appendRelocated(acks []relocatedAcks) []relocatedAcks {
+	if !s.hasMoved() || len(s.acked)+len(s.refused) == 0 {
+		return acks
+	}
+	return append(acks, relocatedAcks{s.queue, slices.Concat(s.acked, s.refused)})
+}
+
+// forwardAcks lets acks follow their queues. REQUIRES: their own group has stored them. Otherwise the acks of a
+// transaction could take effect without its publishes.
+func (s *Service) forwardAcks(acks []relocatedAcks) error {
+	ended := make(chan error, len(acks))
+	for _, a := range acks {
+		send := func(to Group, done func(error)) {
+			ops := queue.AppendSettleRelocated(raftgroup.TakeOps(), a.queue.ID, a.messages)
+			to.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Done: func(o raftgroup.Outcome) { done(o.Err) }})
+		}
+		(&trail{service: s, queue: a.queue}).follow(send, func(err error) { ended <- err })
+	}
+	var failure error
+	for range acks {
+		failure = errors.Join(failure, <-ended)
+	}
+	return failure
+}
+
+// forwardRejections lets rejections follow their queue, and then calls done. REQUIRES: their own group has
+// answered, so no message is still on its way from there.
+func (s *Service) forwardRejections(q *topology.Queue, messages []entry.Range, done func(error)) {
+	send := func(to Group, done func(error)) {
+		to.Call(gateway.NewDeadLetter(0, q.ID, messages), func(reply *gateway.Message) { done(reply.Err()) })
+	}
+	(&trail{service: s, queue: q}).follow(send, done)
+}
