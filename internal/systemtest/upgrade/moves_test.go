@@ -78,4 +78,5 @@ func (r *reader) moveQueues() {
 	for _, o := range r.manifest.Origins { // These queues have the epoch of the release's move.
 		beginMove(r.t, r.http[0], o.Queue)
 	}
+	r.compareOrigins() // This waits for the messages. A stop during a move would mark others as redelivered.
 }
