@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // killed makes a log of five entries, and returns a copy of it as a kill right after the last append
@@ -168,7 +169,7 @@ func TestALostCheckpointIsNoticedAfterItsEntriesWereDropped(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 3, 2*small), HardState: &HardState{Term: 1}})
 	l.Release(1, 1, 2, 3)
 	mustCheckpoint(t, l, 1, 1, 3, "state")
-	testsupport.Must(t, l.compactor.compactOldest())
+	wait.For(t, "the entries to be dropped", func() bool { return l.Stats().Segments == 1 })
 	mustClose(t, l)
 	testsupport.Must(t, os.RemoveAll(filepath.Join(dir, checkpointsName)))
 	wantDamage(t, dir)
