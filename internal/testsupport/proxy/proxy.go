@@ -22,7 +22,12 @@ const (
 	Silent Mode = "silent"
 	// Drops discards the bytes. The sender never blocks, and the receiver's stream has a hole afterwards.
 	Drops Mode = "drops"
+	// Narrow simulates a network with a wrong MTU. A connection passes bytes until more than narrowMTU
+	// arrive at once, and is Silent from then on.
+	Narrow Mode = "narrow"
 )
+
+const narrowMTU = 1400
 
 // The two directions of a connection.
 const (
@@ -118,7 +123,7 @@ func (p *Proxy) Close() {
 // serve forwards one connection. While the way to the target is silent, it waits, as a SYN would.
 func (p *Proxy) serve(near net.Conn) {
 	defer p.remove(near)
-	if !p.add(near) || p.await(near, toTarget) == Broken {
+	if !p.add(near) || p.await(near, toTarget, 0) == Broken {
 		return
 	}
 	far, err := net.Dial("tcp", p.target)
@@ -145,10 +150,10 @@ func (p *Proxy) carry(r io.Reader, from, to net.Conn, direction int) {
 		if err != nil {
 			return
 		}
-		switch p.await(from, direction) {
+		switch p.await(from, direction, n) {
 		case Broken:
 			return
-		case Passes:
+		case Passes, Narrow:
 			if _, err := to.Write(b[:n]); err != nil {
 				return
 			}
@@ -156,12 +161,12 @@ func (p *Proxy) carry(r io.Reader, from, to net.Conn, direction int) {
 	}
 }
 
-// await waits while a direction is silent, and returns its mode. It returns Broken once c is closed.
-func (p *Proxy) await(c net.Conn, direction int) Mode {
+// await waits while a direction holds back so many bytes, and returns its mode. It returns Broken once c is closed.
+func (p *Proxy) await(c net.Conn, direction, size int) Mode {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for ; p.mu.conns[c]; p.changed.Wait() {
-		if mode := p.mu.modes[direction]; mode != Silent {
+		if mode := p.mu.modes[direction]; mode != Silent && (mode != Narrow || size <= narrowMTU) {
 			return mode
 		}
 	}
