@@ -108,12 +108,15 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 	if !c.b.roster().has(h.sender) {
 		return // The sender has left, or it has joined and this broker does not know that yet.
 	}
-	if c.b.epochs[h.sender].Load() == h.epoch {
+	if h.kind != kindKnock && c.b.epochs[h.sender].Load() == h.epoch {
 		c.b.noteHeard(h.sender)
 	}
 	switch h.kind {
 	case kindHello, kindLeave, kindLeft, kindAlert:
 		c.receiveMember(h, rest, via)
+	case kindPadding:
+	case kindKnock:
+		c.receiveKnock(h, rest)
 	case kindBeat:
 		hello, datagram, err := parseBeat(rest)
 		if err != nil {
@@ -161,6 +164,15 @@ func (c *conn) receiveMember(h head, rest []byte, via uint8) {
 		e.kind = eventLeft
 	}
 	c.b.members.post(e)
+}
+
+func (c *conn) receiveKnock(h head, rest []byte) {
+	v, err := parseControl(h.kind, rest)
+	if err != nil {
+		c.b.malformed(c.class, h.sender)
+		return
+	}
+	c.b.members.post(event{kind: eventKnock, peer: h.sender, pair: v.pair, deaf: v.deaf})
 }
 
 // receiveLink handles a link's control frame. It ignores the frame unless the frame has the current

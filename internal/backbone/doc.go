@@ -102,6 +102,8 @@
 //	gap       … | your epoch 8 | generation 4
 //	beat      … | size of the hello 1 | hello without its head | datagram's payload
 //	detour    … | recipient 1 | relay 1 | frame
+//	padding   … | random bytes
+//	knock     … | hash of names 8 | gets no hellos 1
 //
 // The field "sender" is a broker's number, and "epoch" is a random number that the sender chose at
 // startup. The field "heard" is the epoch that the sender has heard from the recipient, or 0. The
@@ -121,6 +123,11 @@
 // NATS servers in a full mesh do not forward for each other. If the route between two brokers is
 // cut, a third broker that reaches both acts as a relay. Within half a second, each of the two brokers
 // starts to wrap its frames for the other broker in detour frames (detour.go).
+//
+// # Large packets
+//
+// Some hellos follow a frame of padding. So a route that loses large packets, as with a wrong MTU, counts as
+// cut. Knocks let both ends log that cause (padding.go). Older releases ignore both kinds of frame.
 //
 // # Generations of a link
 //

@@ -21,6 +21,8 @@ const (
 	kindDetour
 	kindBeat
 	kindAlert
+	kindPadding
+	kindKnock
 )
 
 // The flags of a hello.
@@ -60,7 +62,8 @@ type control struct {
 	incarnation, heard uint64 // hello
 	direct             bool   // hello: the sender receives the recipient's frames without a detour; not sent before format level 1
 	quiet              bool   // hello: the sender offers to be quiet; not sent before format level 5
-	pair               uint64 // hello: a hash of both brokers' names (see pairOf); not sent between the cluster's founders
+	pair               uint64 // hello, knock: a hash of both brokers' names (see pairOf); not in hellos between the cluster's founders
+	deaf               bool   // knock: the sender gets the recipient's knocks, but not its hellos
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
 	number             uint64 // probe: number of the last frame written
@@ -87,13 +90,13 @@ func parseHead(b []byte) (h head, rest []byte, err error) {
 		return head{}, nil, errFrame
 	}
 	h = head{kind: kind(b[0]), sender: b[1], epoch: binary.LittleEndian.Uint64(b[2:])}
-	if h.kind < kindHello || h.kind > kindAlert || h.sender >= maxBrokers || h.epoch == 0 {
+	if h.kind < kindHello || h.kind > kindKnock || h.sender >= maxBrokers || h.epoch == 0 {
 		return head{}, nil, errFrame
 	}
 	return h, b[headSize:], nil
 }
 
-// appendControl encodes a frame of any kind except kindDatagram and kindData.
+// appendControl encodes a frame of any kind that has no payload.
 func appendControl(dst []byte, h head, c control) []byte {
 	le := binary.LittleEndian
 	dst = appendHead(dst, h)
@@ -109,6 +112,12 @@ func appendControl(dst []byte, h head, c control) []byte {
 		return dst
 	case kindLeave, kindAlert:
 		return dst
+	case kindKnock:
+		dst = le.AppendUint64(dst, c.pair)
+		if c.deaf {
+			return append(dst, 1)
+		}
+		return append(dst, 0)
 	}
 	dst = le.AppendUint64(dst, c.yours)
 	if h.kind == kindLeft {
@@ -154,6 +163,7 @@ func parseBeat(b []byte) (hello, datagram []byte, err error) {
 var controlSizes = [...]int{
 	kindHello: 16, kindLeave: 0, kindLeft: 8, kindDatagram: -1, kindData: -1,
 	kindOpen: 12, kindProbe: 20, kindAck: 28, kindGap: 12, kindDetour: -1, kindBeat: -1, kindAlert: 0,
+	kindPadding: -1, kindKnock: 9,
 }
 
 // parseControl decodes the bytes after the head of a control frame.
@@ -173,6 +183,11 @@ func parseControl(k kind, b []byte) (control, error) {
 		return c, nil
 	case kindLeave, kindAlert:
 		return c, nil
+	case kindKnock:
+		if b[8] > 1 {
+			return control{}, errFrame
+		}
+		return control{pair: le.Uint64(b), deaf: b[8] == 1}, nil
 	}
 	c.yours = le.Uint64(b)
 	if k == kindLeft {

@@ -9,7 +9,7 @@ import (
 
 func TestFramesReadBackAsWritten(t *testing.T) {
 	v := control{incarnation: 1, heard: 2, yours: 3, generation: 4, number: 5, received: 6, consumed: -7}
-	for k := kindHello; k <= kindAlert; k++ {
+	for k := kindHello; k <= kindKnock; k++ {
 		if controlSizes[k] < 0 {
 			continue
 		}
@@ -62,6 +62,7 @@ func FuzzFrame(f *testing.F) {
 		f.Add(appendControl(nil, head{kind: k, sender: 1, epoch: 2}, control{yours: 3, generation: 4}))
 	}
 	f.Add(appendControl(nil, head{kind: kindHello, epoch: 2}, control{heard: 1, pair: 2}))
+	f.Add(appendControl(nil, head{kind: kindKnock, epoch: 2}, control{pair: 2, deaf: true}))
 	f.Add(append(appendData(nil, head{kind: kindData, epoch: 1}, 3, 0, []target{{1, 2, 3}, {2, 3, 4}}), "abc"...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, rest, err := parseHead(b)

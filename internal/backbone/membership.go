@@ -28,6 +28,7 @@ type event struct {
 	pair        uint64 // see pairOf
 	direct      bool   // the peer receives this broker's hellos directly, not through a relay
 	quiet       bool   // the peer offers to be quiet
+	deaf        bool   // the peer gets this broker's knocks, but not its hellos
 	via         uint8  // the broker that relayed the hello, or noDetour
 }
 
@@ -41,6 +42,7 @@ const (
 	eventRouteLost
 	eventPeerAdded // there is a new peer
 	eventAlert     // a broker has found a peer overdue
+	eventKnock
 )
 
 // membership tracks which peers are up. Its goroutine owns the peers' state, and calls
@@ -53,8 +55,10 @@ type membership struct {
 	stop     chan struct{}
 	done     chan struct{}
 
-	peers        [maxBrokers]peer      // by broker number; this broker's own entry is unused
-	paths        [maxBrokers]*peerPath // by broker number; m.path creates each entry on first use
+	peers        [maxBrokers]peer        // by broker number; this broker's own entry is unused
+	paths        [maxBrokers]*peerPath   // by broker number; m.path creates each entry on first use
+	packets      [maxBrokers]packetCheck // by broker number
+	padding      []byte                  // the frame, or nil before its first use
 	leaving      chan struct{}
 	leaveUnacked map[uint8]bool // peers that have not acked this broker's planned stop
 	helloSlot    int64          // the time slot (of length helloEvery) in which all peers were last sent a hello
@@ -142,7 +146,7 @@ func (m *membership) handle(e event, now time.Time) {
 		return
 	}
 	r := m.b.roster()
-	if !r.has(e.peer) || e.kind == eventHello && e.pair != r.pairs[e.peer] {
+	if !r.has(e.peer) || (e.kind == eventHello || e.kind == eventKnock) && e.pair != r.pairs[e.peer] {
 		return // The peer has left, or its slot now belongs to another broker.
 	}
 	p := &m.peers[e.peer]
@@ -153,7 +157,9 @@ func (m *membership) handle(e event, now time.Time) {
 		}
 		m.receiveOffer(e, now)
 		m.path(e.peer).hello(now, e.via, e.direct)
-		if e.via != noDetour {
+		if e.via == noDetour {
+			m.packets[e.peer].knocks = 0
+		} else {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
 			if !p.up && !m.b.detours.has(e.peer) {
 				return // The links would open over the cut route, and that would take the peer down again.
@@ -185,6 +191,8 @@ func (m *membership) handle(e event, now time.Time) {
 	case eventAlert:
 		m.quiet.alertUntil = now.Add(alertFor)
 		m.updateQuiet(now, 0)
+	case eventKnock:
+		m.receiveKnock(e, now)
 	case eventLeft:
 		m.leaveAcked(e.peer)
 	}
@@ -265,6 +273,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		}
 	}
 	m.tickQuiet(now, patience, overdue)
+	m.tickPackets(now, overdue)
 	return interval
 }
 
@@ -334,6 +343,7 @@ func (m *membership) hello(n uint8, beat []byte) {
 	if len(beat) > 0 && m.b.epochs[n].Load() != 0 {
 		frame = appendBeat(hello, beat)
 	}
+	m.pad(n, now)
 	m.b.conns[Beats].w.control(item{subject: m.b.subject(Beats, 1<<n), reply: m.b.noRespondersReply(Beats, n), bytes: frame})
 	m.helloOnDetours(n, frame)
 }

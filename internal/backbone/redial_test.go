@@ -74,7 +74,7 @@ func TestALostRouteCausesFramesOnlyToItsBroker(t *testing.T) {
 			}
 		}
 	}
-	if frames != 1+classes {
-		t.Errorf("%d frames, want a hello and a probe for each class", frames)
+	if frames != 2+classes {
+		t.Errorf("%d frames, want a hello with its padding, and a probe for each class", frames)
 	}
 }

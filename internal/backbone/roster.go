@@ -159,7 +159,7 @@ func (m *membership) remove(name string) {
 		c.in.forget(n)
 	}
 	b.callbacks.Unlock()
-	m.peers[n], m.paths[n] = peer{}, nil
+	m.peers[n], m.paths[n], m.packets[n] = peer{}, nil, packetCheck{}
 	for _, other := range b.roster().others {
 		w := m.path(other)
 		w.by[n] = (time.Time{})

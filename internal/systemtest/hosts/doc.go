@@ -1,6 +1,6 @@
 // Package hosts tests a cluster whose brokers run on separate hosts. Each host is a network
 // namespace with one broker and its clients, on a virtual Ethernet. So a test can cut a single link
-// or one direction of it, or drop some of its packets. The links of package testcluster can't do
+// or one direction of it, or drop some of its packets, such as the large ones. The links of package testcluster can't do
 // that. Brokers, clients and the ledger of messages come from testcluster. This package also starts
 // the brokers of packaging/kubernetes as their pods would, with a DNS server that begins to resolve
 // their names only after a delay.

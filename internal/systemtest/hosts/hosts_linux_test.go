@@ -66,6 +66,10 @@ type bed struct {
 	loads []*testcluster.Load
 	// restarted is true if clients have lost their connections. In that case redeliveries are expected.
 	restarted bool
+	// size is the mean size of the loads' messages.
+	size int
+	// stall is the longest time that clients may stall after a change of the network.
+	stall time.Duration
 }
 
 // newBed makes hosts, without brokers.
@@ -75,7 +79,7 @@ func newBed(t *testing.T, hosts int) *bed {
 	if lacks := missing(); lacks != "" {
 		systemtest.Impossible(t, "creating separate hosts needs "+lacks)
 	}
-	b := &bed{t: t}
+	b := &bed{t: t, size: 256, stall: cutStall}
 	var err error
 	if b.network, err = NewNetwork(hosts); err != nil {
 		t.Fatal(err)
@@ -125,7 +129,7 @@ func (b *bed) start(config testcluster.Config) {
 	for _, at := range b.cluster.Brokers {
 		queue := "of " + at.Name
 		b.must(declare(at, queue))
-		load, err := b.cluster.StartLoad(ctx, testcluster.LoadConfig{Queue: queue, Rate: 40, Window: 100, Size: 256})
+		load, err := b.cluster.StartLoad(ctx, testcluster.LoadConfig{Queue: queue, Rate: 40, Window: 100, Size: b.size})
 		b.must(err)
 		b.t.Cleanup(load.Close)
 		b.loads = append(b.loads, load)
@@ -188,8 +192,8 @@ func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	for i, l := range b.loads {
 		s := l.End(b.cluster.Brokers...)
 		b.t.Logf("%s, queue %d: %v", what, i+1, s)
-		if s.Confirms.Length > cutStall || s.Deliveries.Length > cutStall {
-			b.must(fmt.Errorf("%s: clients of queue %d stalled for longer than %v", what, i+1, cutStall))
+		if s.Confirms.Length > b.stall || s.Deliveries.Length > b.stall {
+			b.must(fmt.Errorf("%s: clients of queue %d stalled for longer than %v", what, i+1, b.stall))
 		}
 	}
 }

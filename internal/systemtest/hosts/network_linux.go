@@ -19,7 +19,7 @@ import (
 // Network is a set of hosts on one Ethernet: a bridge, and a namespace for each host.
 type Network struct {
 	hosts []*host
-	lost  map[direction]int // packet loss in percent
+	lost  map[direction]string // the nftables expression that selects the lost packets
 }
 
 // direction is one direction of a link, given by the hosts' indexes.
@@ -32,7 +32,7 @@ type host struct {
 
 // NewNetwork creates n hosts. REQUIRES: this process runs in private namespaces (see enclose).
 func NewNetwork(n int) (*Network, error) {
-	network := &Network{lost: make(map[direction]int)}
+	network := &Network{lost: make(map[direction]string)}
 	if err := run("ip link add hosts type bridge", "ip link set hosts up"); err != nil {
 		return nil, err
 	}
@@ -84,16 +84,34 @@ func (n *Network) Hosts() (hosts []testcluster.Host) {
 // Lose drops a percentage of the packets from one host to another. A percentage of 100 cuts that
 // direction, and 0 restores it.
 func (n *Network) Lose(percent, from, to int) error {
-	n.lost[direction{from, to}] = percent
+	if percent == 0 {
+		return n.drop("", from, to)
+	}
+	return n.drop(fmt.Sprintf("numgen random mod 100 <= %d", percent-1), from, to)
+}
+
+// LoseLarge drops the packets from one host to another that exceed an MTU, and sends no ICMP error.
+func (n *Network) LoseLarge(mtu, from, to int) error {
+	return n.drop(fmt.Sprintf("meta length > %d", mtu), from, to)
+}
+
+// drop replaces the expression that selects the lost packets of one direction. With "", none is lost.
+func (n *Network) drop(selection string, from, to int) error {
+	n.lost[direction{from, to}] = selection
 	h := n.hosts[to]
 	rules := []string{fmt.Sprintf("ip netns exec %s nft flush chain ip cuts in", h.name)}
-	for d, percent := range n.lost {
-		if d.to == to && percent > 0 {
-			rules = append(rules, fmt.Sprintf("ip netns exec %s nft add rule ip cuts in ip saddr %s numgen random mod 100 <= %d drop",
-				h.name, n.hosts[d.from].address, percent-1))
+	for d, selection := range n.lost {
+		if d.to == to && selection != "" {
+			rules = append(rules, fmt.Sprintf("ip netns exec %s nft add rule ip cuts in ip saddr %s %s drop",
+				h.name, n.hosts[d.from].address, selection))
 		}
 	}
 	return run(rules...)
+}
+
+// Throttle limits the rate at which a host sends, with a queue of 200 ms.
+func (n *Network) Throttle(host, kilobits int) error {
+	return run(fmt.Sprintf("tc -n %s qdisc replace dev eth0 root tbf rate %dkbit burst 16kb latency 200ms", n.hosts[host].name, kilobits))
 }
 
 // Cut cuts the link between two hosts.
@@ -139,7 +157,7 @@ func missing() string {
 	if os.Getuid() != 0 {
 		return "root"
 	}
-	for _, tool := range []string{"ip", "nft"} {
+	for _, tool := range []string{"ip", "nft", "tc"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return tool
 		}
