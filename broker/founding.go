@@ -19,11 +19,19 @@ const (
 // foundingPatience is how long a majority of founders waits for the silent ones.
 const foundingPatience = 10 * time.Second
 
+// foundingDelay is how long empty founders listen for brokers that joined later. Such a broker dials them once
+// a second, or every two seconds while their hosts are down.
+const foundingDelay = 2500 * time.Millisecond
+
+func (c Config) foundingDelay() time.Duration {
+	return cmp.Or(c.Machine.Scale.FoundingDelay, foundingDelay)
+}
+
 func (b *Broker) founding() membership.Founding {
 	logged := ""
 	return membership.Founding{
 		NeedsAll: b.config.Founders == foundersAll, Patience: cmp.Or(b.config.Machine.Scale.FoundingPatience, foundingPatience),
-		Service: b.config.discoveryService(), Identity: b.log.Incarnation(),
+		Delay: b.config.foundingDelay(), Service: b.config.discoveryService(), Identity: b.log.Incarnation(),
 		Waits: func(reason string) {
 			b.life.SetNotReady(reason)
 			if reason != logged {
@@ -40,7 +48,7 @@ func (b *Broker) awaitFounders(ctx context.Context) error {
 		return nil
 	}
 	b.life.SetNotReady("this broker has no data, and asks the other brokers")
-	return b.awaitOthers(func() error { return b.member.Found(ctx, b.founding()) })
+	return b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return b.member.Found(ctx, b.founding()) })
 }
 
 // mayGrow reports whether a single broker opens to the listed ones. A plain list of one keeps the layout
@@ -68,17 +76,25 @@ func (b *Broker) enterCluster(ctx context.Context, link *membership.Link) (err e
 		b.life.SetNotReady("this broker asks the other brokers whether they have a cluster")
 		hasData := !cluster.IsNew(b.config.dataDirectory())
 		err = b.awaitOthers(func() error { return link.FoundAlone(ctx, b.founding(), hasData) })
-	default:
+	case len(b.config.Cluster) != 1:
 		return nil
+	}
+	if err == nil && len(b.config.Cluster) == 1 && cluster.IsNew(b.config.dataDirectory()) {
+		b.life.SetNotReady("this broker has no data, and listens for other brokers")
+		err = b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return link.AwaitFormerCluster(ctx, b.founding()) })
+		err = setting.AboutFlag("backbone", err)
 	}
 	b.config.Cluster = link.Config().Peers
 	return err
 }
 
 // awaitOthers runs a step of the start that may wait for ever. After leaderTimeout, it refuses clients.
-func (b *Broker) awaitOthers(step func() error) error {
+func (b *Broker) awaitOthers(step func() error) error { return b.awaitOthersFor(leaderTimeout, step) }
+
+// awaitOthersFor is like awaitOthers, for a step that usually takes longer.
+func (b *Broker) awaitOthersFor(patience time.Duration, step func() error) error {
 	refused := make(chan struct{})
-	timer := time.AfterFunc(leaderTimeout, func() {
+	timer := time.AfterFunc(patience, func() {
 		defer close(refused)
 		b.refuseClients()
 	})

@@ -42,6 +42,8 @@ type Scale struct {
 	KeepRelocated time.Duration
 	// FoundingPatience is how long a majority of founders waits for the silent ones.
 	FoundingPatience time.Duration
+	// FoundingDelay is how long empty founders listen for the brokers of a former cluster.
+	FoundingDelay time.Duration
 }
 
 // files returns the file system that holds the data directory.

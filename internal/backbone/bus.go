@@ -25,8 +25,8 @@ type Subscriber struct {
 	// Subject may have the wildcards "*" and ">". Receive gets the other brokers' messages that match it.
 	Subject string
 	Receive func(frame []byte)
-	// RequestSubject is "" if the connection takes no requests. The replies to a request are published
-	// on the subject that Request gets.
+	// RequestSubject is "" if the connection takes no requests. They come from Dial or from Publish. The
+	// replies to a request are published on the subject that Request gets.
 	RequestSubject string
 	Request        func(reply string, request []byte)
 	// NoResponders gets the reply subject of a publish for which this broker knows no subscriber.
@@ -78,6 +78,45 @@ func (k busCarrier) ask(ctx context.Context, c Config, addresses []string, reque
 		return busRoute{r}, err
 	})
 }
+
+func (k busCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
+	box := &busInbox{subject: subject, replies: make(chan []byte, 2*maxBrokers)}
+	var err error
+	box.conn, err = k.bus.Connect(Subscriber{
+		Class: Beats, Subject: subject, Receive: box.receive, NoResponders: func(string) {}, RouteLost: func(string) {},
+	})
+	return box, err
+}
+
+// busInbox implements inbox.
+type busInbox struct {
+	conn    BusConn
+	subject string
+	replies chan []byte
+}
+
+func (i *busInbox) receive(reply []byte) {
+	select {
+	case i.replies <- reply:
+	default: // The request is repeated.
+	}
+}
+
+func (i *busInbox) request(subject string, request []byte) error {
+	i.conn.Publish(subject, i.subject, request)
+	return nil
+}
+
+func (i *busInbox) next(ctx context.Context) ([]byte, error) {
+	select {
+	case reply := <-i.replies:
+		return reply, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (i *busInbox) close() { i.conn.Close() }
 
 // busConn implements natsConn.
 type busConn struct{ BusConn }

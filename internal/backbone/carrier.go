@@ -11,6 +11,8 @@ type carrier interface {
 	connect(*conn) (natsConn, error)
 	// ask makes one attempt to get an answer for the function Ask.
 	ask(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error)
+	// openInbox makes a connection for Backbone.AskConnected, which receives the given subject.
+	openInbox(b *Backbone, subject string) (inbox, error)
 }
 
 // carrier returns the carrier that c selects.

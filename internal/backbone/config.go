@@ -61,6 +61,10 @@ type Config struct {
 	// call to return. Default: no broker can join.
 	Answer func(ctx context.Context, request []byte) []byte
 
+	// OnStranger is called for each frame from a broker that has joined a cluster with these Founders, but
+	// is not a peer. It must not block. Default: none.
+	OnStranger func()
+
 	// Handler gets everything that arrives. Required.
 	Handler Handler
 	// HoldBroken lists the traffic classes whose links, once broken, refuse messages with ErrHeld until
@@ -130,6 +134,9 @@ func (c Config) withDefaults() Config {
 	c.Window = cmp.Or(c.Window, 16*mebibyte)
 	c.Transit = cmp.Or(c.Transit, 4*mebibyte)
 	c.Silence = cmp.Or(c.Silence, time.Second)
+	if c.OnStranger == nil {
+		c.OnStranger = func() {}
+	}
 	if c.Beat == nil {
 		c.Beat = func() []byte { return nil }
 	}

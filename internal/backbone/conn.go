@@ -106,6 +106,9 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 		return
 	}
 	if !c.b.roster().has(h.sender) {
+		if int(h.sender) >= c.b.founders {
+			c.b.config.OnStranger()
+		}
 		return // The sender has left, or it has joined and this broker does not know that yet.
 	}
 	if h.kind != kindKnock && c.b.epochs[h.sender].Load() == h.epoch {

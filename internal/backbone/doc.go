@@ -64,6 +64,8 @@
 //	mirrormq.CLUSTER.ask                the request, in the NATS account of the class "beats"
 //	mirrormq.CLUSTER.ask.RANDOM         the answer: kind 1 | …
 //
+// [Backbone.AskConnected] sends such a request to all brokers that have dialed this one.
+//
 // # Subjects
 //
 // A subject ends with one token per broker: 1 for a recipient, otherwise 0. If all recipients are

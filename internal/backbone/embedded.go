@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 )
 
 // embeddedCarrier is the carrier that runs a NATS server in this process.
@@ -20,6 +21,12 @@ func (embeddedCarrier) ask(ctx context.Context, c Config, addresses []string, re
 	return askRoutes(ctx, askSubject(c.Cluster), addresses, request, func(address string) (askingRoute, error) {
 		return openRoute(ctx, c, address)
 	})
+}
+
+func (embeddedCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
+	e := b.embedded()
+	user := e.users[Beats]
+	return openNATSInbox("", subject, nats.InProcessServer(e.Server), nats.UserInfo(user.Username, user.Password))
 }
 
 // embedded is the NATS server in this process, with the NATS users for this broker's own connections.

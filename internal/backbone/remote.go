@@ -22,6 +22,10 @@ func (externalCarrier) ask(ctx context.Context, c Config, _ []string, request []
 	return askNATS(ctx, c, request)
 }
 
+func (externalCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
+	return openNATSInbox(b.config.NATS, subject, append(b.config.remoteTLS(), nats.Name("mirrormq "+b.config.Name+" looks for its cluster"))...)
+}
+
 // remote is one traffic class's connection to the external NATS servers.
 type remote struct {
 	nc *nats.Conn

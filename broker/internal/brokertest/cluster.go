@@ -53,6 +53,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		config.Groups, config.Cluster, config.ClusterSecret = 1, addresses, "of this test"
 		config.PublishTimeout = 20 * Timeout // Avoid nacks on a busy machine.
 		config.Machine.Scale.FoundingPatience = 100 * time.Millisecond
+		config.Machine.Scale.FoundingDelay = time.Millisecond
 		for _, f := range change {
 			f(&config)
 		}

@@ -209,7 +209,8 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 	}
 	for g, w := range s.Gateways.All() {
 		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasCopy(name, g) {
-			return apitypes.Refused("group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", g, name)
+			return apitypes.Refused("group %d, which %s had a copy of, has no leader: start the brokers with its other copies first; "+
+				`if most of its copies are lost, see "A majority is lost for good" in the manual`, g, name)
 		}
 	}
 	c.Replace(name, id)

@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -35,7 +37,8 @@ type Acceptance struct {
 	Agreed, Missing []string
 	// Away lists the missing brokers that are not connected.
 	Away []string
-	// IsDoubted is true if a connected broker has not accepted this one.
+	// IsDoubted is true if a connected broker has not accepted this one, or is a replacement. Only a cluster
+	// that exists has replacements.
 	IsDoubted bool
 	// IsExpected is true if a broker with data has accepted this one. So the cluster exists already.
 	IsExpected bool
@@ -78,7 +81,9 @@ func (c *Cluster) acceptedBy(name string, applied uint64) {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	if p := c.peers.mu.byName[name]; p != nil {
-		p.accepts, p.hasData = true, applied > 0
+		// A peer that this broker has met with other data may have accepted it while both were empty.
+		wasReplaced := p.state == peerWiped && c.peers.mu.incarnations[name] != 0
+		p.accepts, p.hasData = true, applied > 0 && !wasReplaced
 	}
 	c.founding.wake()
 }
@@ -98,7 +103,7 @@ func (c *Cluster) Acceptance() (a Acceptance) {
 		}
 		p := c.peers.get(name)
 		a.IsExpected = a.IsExpected || p.accepts && p.hasData
-		a.IsDoubted = a.IsDoubted || !p.accepts && p.state != peerAway
+		a.IsDoubted = a.IsDoubted || !p.accepts && p.state != peerAway || IsReplacement(p.incarnation)
 		if p.accepts && p.state == peerTrusted {
 			a.Agreed = append(a.Agreed, name)
 			continue
@@ -109,6 +114,11 @@ func (c *Cluster) Acceptance() (a Acceptance) {
 		}
 	}
 	return a
+}
+
+// AskConnected puts a question to all brokers that have connected to this one, also to unknown ones.
+func (c *Cluster) AskConnected(ctx context.Context, q backbone.Question) error {
+	return c.backbone().AskConnected(ctx, q)
 }
 
 // Expects reports whether a broker with the given list of founders and data directory is a founder of

@@ -58,18 +58,19 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 // noBackbone is a placeholder until the backbone has started. It reaches no broker.
 type noBackbone struct{}
 
-func (noBackbone) Send(backbone.Class, string, []byte) error          { return backbone.ErrDown }
-func (noBackbone) Broadcast(backbone.Class, []byte) error             { return nil }
-func (noBackbone) SendLink(backbone.Class, []string, ...[]byte) error { return backbone.ErrDown }
-func (noBackbone) Writable(backbone.Class, string, int) bool          { return false }
-func (noBackbone) Consumed(backbone.Class, string, int)               {}
-func (noBackbone) Heard(string) time.Time                             { return time.Time{} }
-func (noBackbone) HasLeft(string) bool                                { return false }
-func (noBackbone) IsQuiet(string) bool                                { return false }
-func (noBackbone) DeadLink(string) (backbone.Class, bool)             { return 0, false }
-func (noBackbone) Detour(string) string                               { return "" }
-func (noBackbone) Reopen(backbone.Class, string)                      {}
-func (noBackbone) Leave(context.Context) error                        { return nil }
-func (noBackbone) Close() error                                       { return nil }
-func (noBackbone) AddPeer(string, uint8, string) error                { return nil }
-func (noBackbone) RemovePeer(string)                                  {}
+func (noBackbone) Send(backbone.Class, string, []byte) error             { return backbone.ErrDown }
+func (noBackbone) Broadcast(backbone.Class, []byte) error                { return nil }
+func (noBackbone) SendLink(backbone.Class, []string, ...[]byte) error    { return backbone.ErrDown }
+func (noBackbone) Writable(backbone.Class, string, int) bool             { return false }
+func (noBackbone) Consumed(backbone.Class, string, int)                  {}
+func (noBackbone) Heard(string) time.Time                                { return time.Time{} }
+func (noBackbone) HasLeft(string) bool                                   { return false }
+func (noBackbone) IsQuiet(string) bool                                   { return false }
+func (noBackbone) DeadLink(string) (backbone.Class, bool)                { return 0, false }
+func (noBackbone) Detour(string) string                                  { return "" }
+func (noBackbone) Reopen(backbone.Class, string)                         {}
+func (noBackbone) Leave(context.Context) error                           { return nil }
+func (noBackbone) Close() error                                          { return nil }
+func (noBackbone) AskConnected(context.Context, backbone.Question) error { return backbone.ErrDown }
+func (noBackbone) AddPeer(string, uint8, string) error                   { return nil }
+func (noBackbone) RemovePeer(string)                                     {}

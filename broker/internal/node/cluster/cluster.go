@@ -39,6 +39,7 @@ type Backbone interface {
 	Close() error
 	AddPeer(name string, slot uint8, address string) error
 	RemovePeer(name string)
+	AskConnected(context.Context, backbone.Question) error
 }
 
 // Connector joins a backbone.

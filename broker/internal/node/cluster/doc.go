@@ -14,7 +14,8 @@
 //
 // An empty broker doesn't vote until the other listed brokers have accepted its data directory
 // (acceptance.go). Package membership decides whether it needs all of them, and asks those that don't
-// connect. Brokers of two clusters with the same list refuse each other (other_cluster.go).
+// connect. It also listens for brokers that joined later. Brokers of two clusters with the same list
+// refuse each other (other_cluster.go).
 //
 // # How does a joining broker get its copies?
 //

@@ -119,17 +119,18 @@ func (b testBackbone) Broadcast(c backbone.Class, payload []byte) error {
 	return nil
 }
 
-func (testBackbone) Writable(backbone.Class, string, int) bool { return true }
-func (testBackbone) Consumed(backbone.Class, string, int)      {}
-func (testBackbone) Heard(string) time.Time                    { return time.Now() }
-func (testBackbone) HasLeft(string) bool                       { return false }
-func (testBackbone) IsQuiet(string) bool                       { return false }
-func (testBackbone) DeadLink(string) (backbone.Class, bool)    { return 0, false }
-func (testBackbone) Detour(string) string                      { return "" }
-func (testBackbone) Reopen(backbone.Class, string)             {}
-func (testBackbone) Leave(context.Context) error               { return nil }
-func (testBackbone) Close() error                              { return nil }
-func (b testBackbone) RemovePeer(name string)                  { b.from.forgotten = append(b.from.forgotten, name) }
+func (testBackbone) Writable(backbone.Class, string, int) bool             { return true }
+func (testBackbone) Consumed(backbone.Class, string, int)                  {}
+func (testBackbone) Heard(string) time.Time                                { return time.Now() }
+func (testBackbone) HasLeft(string) bool                                   { return false }
+func (testBackbone) IsQuiet(string) bool                                   { return false }
+func (testBackbone) DeadLink(string) (backbone.Class, bool)                { return 0, false }
+func (testBackbone) Detour(string) string                                  { return "" }
+func (testBackbone) Reopen(backbone.Class, string)                         {}
+func (testBackbone) Leave(context.Context) error                           { return nil }
+func (testBackbone) AskConnected(context.Context, backbone.Question) error { return backbone.ErrDown }
+func (testBackbone) Close() error                                          { return nil }
+func (b testBackbone) RemovePeer(name string)                              { b.from.forgotten = append(b.from.forgotten, name) }
 
 func (b testBackbone) AddPeer(name string, _ uint8, _ string) error {
 	b.from.added = append(b.from.added, name)

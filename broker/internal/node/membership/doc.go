@@ -2,12 +2,13 @@
 // package "cluster" decides what the member list should be, and the package "metadata" replicates that
 // list. This package requests changes and carries out their local effects.
 //
-//	link.go         connecting, announcing this broker's address, letting others join a standalone broker
-//	founding.go     whether a listed broker founds a cluster, joins one, or waits
-//	survey.go       asking brokers whether they have a cluster
-//	join.go         the join request, and the answer to it
-//	member.go       reacting to changes of the member list
-//	copies.go       opening and dropping this broker's copies of queue groups
-//	lost_queues.go  deleting the in-memory queues of an unreachable broker
-//	removal.go      learning that this broker was removed
+//	link.go            connecting, announcing this broker's address, letting others join a standalone broker
+//	founding.go        whether a listed broker founds a cluster, joins one, or waits
+//	former_cluster.go  listening for brokers that joined later, which an empty founder doesn't know
+//	survey.go          asking brokers whether they have a cluster
+//	join.go            the join request, and the answer to it
+//	member.go          reacting to changes of the member list
+//	copies.go          opening and dropping this broker's copies of queue groups
+//	lost_queues.go     deleting the in-memory queues of an unreachable broker
+//	removal.go         learning that this broker was removed
 package membership

@@ -21,6 +21,8 @@ type Founding struct {
 	// NeedsAll is true if every listed broker must agree. Otherwise a majority is enough after Patience.
 	NeedsAll bool
 	Patience time.Duration
+	// Delay is how long the founders listen for the brokers of a former cluster, once they have met.
+	Delay time.Duration
 	// Service is a HOST:PORT that resolves to brokers that the list may lack, or "".
 	Service string
 	// Identity is the id of this broker's data directory.
@@ -32,9 +34,11 @@ type Founding struct {
 // Found waits until this founding broker may vote. If it finds a cluster that it is no founder of, it joins
 // that one, and returns cluster.ErrDataLost.
 func (m *Member) Found(ctx context.Context, f Founding) error {
+	defer m.Link.listen(ctx, f, m.Cluster.AskConnected)()
 	began := time.Now()
 	due := time.NewTimer(min(surveyInterval, f.Patience))
 	defer due.Stop()
+	var met meeting
 	for isDue := false; ; {
 		before := m.Cluster.Acceptance()
 		var found survey
@@ -42,7 +46,8 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			found = m.Link.survey(ctx, f, before.Away)
 			due.Reset(surveyInterval)
 		}
-		a := m.Cluster.Acceptance()
+		a, seen := m.Cluster.Acceptance(), m.Link.sightings.get()
+		delay := met.remainingDelay(a.Agreed, f.Delay, time.Now())
 		isSurveyed := isDue && slices.Equal(a.Away, before.Away)
 		isUnopposed := isSurveyed && !found.mayHaveData && !a.IsDoubted
 		switch {
@@ -50,7 +55,15 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			return context.Cause(ctx)
 		case len(found.clusters) > 0:
 			return m.joinInstead(ctx, f, found.clusters)
-		case a.IsExpected, len(before.Missing)+len(found.unknown) == 0:
+		case seen.founders != nil:
+			return m.returnInstead(ctx, f)
+		case a.IsExpected:
+			return m.endFounding()
+		case seen.witness != "":
+			f.Waits(seen.whyWait())
+		case delay > 0 && len(a.Agreed) >= len(a.Missing):
+			due.Reset(min(delay, surveyInterval))
+		case len(before.Missing)+len(a.Missing)+len(found.unknown) == 0:
 			return m.endFounding()
 		case !f.NeedsAll && isUnopposed && len(a.Agreed) >= len(a.Missing) && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
@@ -69,6 +82,21 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 	}
 }
 
+// meeting records when the set of agreed founders last changed. A founder that has just arrived may be the
+// only one that a former cluster reaches, so all wait for its sighting.
+type meeting struct {
+	agreed []string
+	since  time.Time
+}
+
+// remainingDelay returns how much longer the agreed founders must listen. It is not positive once they are done.
+func (m *meeting) remainingDelay(agreed []string, delay time.Duration, now time.Time) time.Duration {
+	if m.since.IsZero() || !slices.Equal(agreed, m.agreed) {
+		m.agreed, m.since = agreed, now
+	}
+	return delay - now.Sub(m.since)
+}
+
 func (m *Member) endFounding() error {
 	if err := m.Cluster.EndFounding(); err != nil {
 		return err
@@ -82,6 +110,18 @@ func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error
 		return err
 	}
 	members, err := m.Link.awaitAdmission(ctx, f, at)
+	if err != nil {
+		return err
+	}
+	return m.Cluster.JoinInstead(members)
+}
+
+// returnInstead is like joinInstead, for a cluster that has dialed this broker.
+func (m *Member) returnInstead(ctx context.Context, f Founding) error {
+	if err := m.Cluster.CheckUnused(); err != nil {
+		return err
+	}
+	members, err := m.Link.awaitReturn(ctx, f, m.Cluster.AskConnected)
 	if err != nil {
 		return err
 	}
@@ -105,7 +145,7 @@ func (l *Link) awaitAdmission(ctx context.Context, f Founding, at []string) (*to
 		if errors.Is(err, errRefused) {
 			f.Waits(err.Error())
 		} else {
-			f.Waits("this broker has no data, and the existing cluster has not admitted it yet: that needs a majority of its brokers")
+			f.Waits("this broker has no data, and the existing cluster has not admitted it yet: that needs a majority of its brokers; " + recoveryHint)
 		}
 		if base.Sleep(ctx, surveyInterval) != nil {
 			return nil, context.Cause(ctx)

@@ -39,6 +39,8 @@ type joinRequest struct {
 	Member uint64 `json:"member,omitempty"`
 	// Founders holds the sender's list of brokers if the request is only a survey. It uses Name and Identity.
 	Founders []string `json:"founders,omitempty"`
+	// FoundedBy is set if the request may reach several clusters. Only the one with these founders answers.
+	FoundedBy []string `json:"founded_by,omitempty"`
 }
 
 type joinAnswer struct {
@@ -87,6 +89,11 @@ func (l *Link) askToJoin(ctx context.Context, ask asker, own string, at []string
 	if err != nil {
 		return nil, err
 	}
+	return parseAdmission(reply)
+}
+
+// parseAdmission returns the members in the answer to a join request.
+func parseAdmission(reply []byte) (*topology.Members, error) {
 	var answer joinAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil {
 		return nil, fmt.Errorf("the cluster's answer: %w", err)
@@ -118,6 +125,8 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	case err != nil:
 	case len(r.Founders) > 0:
 		answer.Standing = m.answerSurvey(r)
+	case r.FoundedBy != nil && !slices.Equal(r.FoundedBy, m.Layout.Members().Founders):
+		err = errNotForThisBroker
 	case r.Member != 0:
 		answer, err = m.hasRemoved(ctx, r.Member)
 	default:

@@ -23,6 +23,7 @@ type Link struct {
 	data       cluster.Directory
 	config     atomic.Pointer[backbone.Config]
 	nextSecret atomic.Value // a string; "" if the secret is unchanged
+	sightings  sightings
 }
 
 // NewLink returns the link of the broker with the given data directory.
@@ -34,6 +35,7 @@ func NewLink(data cluster.Directory, c backbone.Config) *Link {
 	l := &Link{data: data}
 	l.nextSecret.Store("")
 	c.NextSecret = func() string { return l.nextSecret.Load().(string) }
+	c.OnStranger = l.sightings.noteStranger
 	l.config.Store(&c)
 	return l
 }

@@ -36,6 +36,10 @@ type standing struct {
 	Expects bool `json:"expects,omitempty"`
 	// Founders holds the sorted names of the brokers that have founded the broker's cluster.
 	Founders []string `json:"founders,omitempty"`
+	// IsStranger is true if the broker knows no member with the sender's name.
+	IsStranger bool `json:"stranger,omitempty"`
+	// Witness is set by an empty broker that has seen a cluster. It names a broker of that cluster.
+	Witness string `json:"witness,omitempty"`
 }
 
 // survey holds the answers of brokers that are not connected to this one, such as those with another list.
@@ -64,8 +68,14 @@ func (s survey) whyWait(missing []string) string {
 func (m *Member) answerSurvey(r joinRequest) *standing {
 	return &standing{
 		Name: m.name, IsEmpty: m.Cluster.IsFounding(), Expects: m.Cluster.Expects(r.Name, r.Founders, r.Identity),
-		Founders: m.Layout.Members().Founders,
+		Founders: m.Layout.Members().Founders, IsStranger: m.Layout.Members().Named(r.Name) == nil, Witness: m.Link.sightings.get().witness,
 	}
+}
+
+func surveyRequest(config backbone.Config, f Founding) []byte {
+	founders := slices.Sorted(maps.Keys(config.Peers))
+	request, _ := json.Marshal(joinRequest{Name: config.Name, Identity: f.Identity, Member: noMember, Founders: founders}) // It always encodes.
+	return request
 }
 
 // survey asks the named brokers, and all addresses of f.Service, in parallel. It asks no broker through
@@ -86,8 +96,7 @@ func (l *Link) survey(ctx context.Context, f Founding, names []string) (s survey
 	for _, name := range names {
 		asked[config.Peers[name]] = name
 	}
-	founders := slices.Sorted(maps.Keys(config.Peers))
-	request, _ := json.Marshal(joinRequest{Name: config.Name, Identity: f.Identity, Member: noMember, Founders: founders}) // It always encodes.
+	request := surveyRequest(config, f)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for at, name := range base.InKeyOrder(asked) {

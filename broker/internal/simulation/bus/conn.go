@@ -50,6 +50,11 @@ func (c *conn) Publish(subject, reply string, frame []byte) {
 			r.send(func() { r.to.Receive(own) })
 			reached = true
 		}
+		if r.to.RequestSubject == subject {
+			own := bytes.Clone(frame)
+			r.send(func() { r.to.Request(reply, own) })
+			reached = true
+		}
 	}
 	if !reached && reply != "" {
 		c.enqueue(func() { c.NoResponders(reply) })

@@ -1,0 +1,157 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A founder that has lost its data doesn't know the brokers that joined later, so it can't dial them. But
+// they keep dialing it. So an empty broker listens for Founding.Delay before it founds a cluster, and
+// surveys all brokers that have connected.
+
+// listenInterval is the pause between two surveys of the connected brokers.
+const listenInterval = 250 * time.Millisecond
+
+// recoveryHint tells the operator what to do if a former cluster can't admit this broker.
+const recoveryHint = `if most of its brokers have lost their data, see "A majority is lost for good" in the manual`
+
+// sighting is what an empty broker has learned of a cluster that exists already. It never forgets that,
+// because the cluster's data outlasts a silence.
+type sighting struct {
+	// witness names a broker of that cluster. It is "" if no cluster was seen.
+	witness string
+	// founders is nil, unless that cluster knows this broker with other data. It then has that cluster's founders.
+	founders []string
+}
+
+func (s sighting) whyWait() string {
+	return "this broker has no data, and founds no cluster because " + s.witness + " has one already: " +
+		"once that cluster is ready and reaches this broker, run mirrormq replace; " + recoveryHint
+}
+
+// sightings holds the sighting of a Link.
+type sightings struct {
+	mu   sync.Mutex
+	best sighting
+}
+
+func (s *sightings) get() sighting {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.best
+}
+
+// add keeps the first sighting that has founders, or else the first of all.
+func (s *sightings) add(next sighting) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.best.witness == "" || s.best.founders == nil && next.founders != nil {
+		s.best = next
+	}
+}
+
+// noteStranger records a hello from a broker that has joined a cluster with this broker's list of founders.
+// That needs no answer to a survey, which external NATS may pass to other brokers.
+func (s *sightings) noteStranger() { s.add(sighting{witness: "a broker that joined later"}) }
+
+// connectedAsker is Backbone.AskConnected.
+type connectedAsker func(context.Context, backbone.Question) error
+
+// listen surveys the connected brokers until the returned function is called.
+func (l *Link) listen(ctx context.Context, f Founding, ask connectedAsker) (stop func()) {
+	config := l.Config()
+	q := backbone.Question{Request: surveyRequest(config, f), RepeatAfter: listenInterval}
+	q.Answered = func(reply []byte) bool {
+		var answer joinAnswer
+		if json.Unmarshal(reply, &answer) == nil && answer.Standing != nil {
+			l.sightings.add(answer.Standing.sighting(config))
+		}
+		return l.sightings.get().founders != nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var asking sync.WaitGroup
+	asking.Go(func() { _ = ask(ctx, q) }) // It fails only when it is stopped.
+	return func() {
+		cancel()
+		asking.Wait()
+	}
+}
+
+// sighting returns what a connected broker's answer proves to the empty broker with the given settings.
+func (s *standing) sighting(config backbone.Config) sighting {
+	_, isListed := config.Peers[s.Name]
+	hasOtherList := !slices.Equal(s.Founders, slices.Sorted(maps.Keys(config.Peers)))
+	switch {
+	case s.IsStranger, config.NATS != "" && hasOtherList: // The answer comes from an unrelated cluster.
+		return sighting{}
+	case s.IsEmpty:
+		return sighting{witness: s.Witness}
+	case isListed: // It may have just founded the new cluster. Its acceptance decides.
+		return sighting{}
+	case s.Expects:
+		return sighting{witness: s.Name}
+	}
+	return sighting{witness: s.Name, founders: s.Founders}
+}
+
+// awaitReturn asks the sighted cluster until it returns its members, among which this broker has other data.
+func (l *Link) awaitReturn(ctx context.Context, f Founding, ask connectedAsker) (members *topology.Members, err error) {
+	config, seen := l.Config(), l.sightings.get()
+	f.Waits(seen.whyWait())
+	request, _ := json.Marshal(joinRequest{ // It always encodes.
+		Name: config.Name, Backbone: config.Peers[config.Name], Identity: f.Identity, Level: topology.FormatLevel,
+		At: slices.Sorted(maps.Values(config.Peers)), FoundedBy: seen.founders,
+	})
+	err = ask(ctx, backbone.Question{Request: request, RepeatAfter: surveyInterval, Answered: func(reply []byte) bool {
+		var refusal error
+		if members, refusal = parseAdmission(reply); refusal != nil {
+			f.Waits(refusal.Error())
+		}
+		return refusal == nil
+	}})
+	return members, err
+}
+
+// withoutPeers is the handler of a backbone that has no peers, and so calls none of its methods.
+type withoutPeers struct{ backbone.Handler }
+
+// AwaitFormerCluster is the wait of an empty broker that lists only itself, and so has no founding phase.
+// It returns after f.Delay if no cluster shows up. Otherwise it waits until that cluster has sent its members.
+// REQUIRES: the broker's own backbone has not started.
+func (l *Link) AwaitFormerCluster(ctx context.Context, f Founding) error {
+	config := l.Config()
+	config.Handler = withoutPeers{}
+	config.Answer, config.Detours = nil, nil // Both need the topology, which is not open yet.
+	listener, err := backbone.Start(ctx, config)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	defer l.listen(ctx, f, listener.AskConnected)()
+	for end := time.Now().Add(f.Delay); ; {
+		switch seen := l.sightings.get(); {
+		case seen.founders != nil:
+			members, err := l.awaitReturn(ctx, f, listener.AskConnected)
+			if err != nil {
+				return fmt.Errorf("join: %w", err)
+			}
+			return l.enter(config.Peers, members, f.Identity)
+		case seen.witness != "":
+			f.Waits(seen.whyWait())
+		case !time.Now().Before(end):
+			return nil
+		}
+		if base.Sleep(ctx, min(listenInterval, max(f.Delay, time.Millisecond))) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package backbone
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// Question is a request for the brokers that are connected to this one.
+type Question struct {
+	Request []byte
+	// RepeatAfter is the silence after which the request is sent again. A broker that works on its answer
+	// sends a sign of life twice a second.
+	RepeatAfter time.Duration
+	// Answered gets each answer, and returns true to end the question.
+	Answered func(answer []byte) (isFinal bool)
+}
+
+// AskConnected puts a question to Config.Answer of all brokers that have a route to this one, whether or not
+// they are its peers. So it reaches brokers whose addresses this one doesn't know, if they dial it. This
+// broker may answer too. External NATS passes each request to one broker, which may be of any cluster.
+//
+// It returns nil after the final answer, and otherwise the cause of ctx's end. It must return before Close.
+func (b *Backbone) AskConnected(ctx context.Context, q Question) error {
+	for {
+		// An error means that the NATS server is away, or restarts.
+		if err := b.askThroughInbox(ctx, q); err == nil {
+			return nil
+		}
+		if base.Sleep(ctx, askPause) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (b *Backbone) askThroughInbox(ctx context.Context, q Question) error {
+	subject := askSubject(b.config.Cluster)
+	box, err := b.config.carrier().openInbox(b, subject+"."+rand.Text())
+	if err != nil {
+		return err
+	}
+	defer box.close()
+	for isDue := true; ctx.Err() == nil; {
+		if isDue {
+			if err := box.request(subject, q.Request); err != nil {
+				return err
+			}
+		}
+		brief, cancel := context.WithTimeout(ctx, q.RepeatAfter)
+		reply, err := box.next(brief)
+		isDue = brief.Err() != nil
+		cancel()
+		switch {
+		case err != nil && !isDue:
+			return err
+		case len(reply) > 0 && reply[0] == answerFollows && q.Answered(reply[1:]):
+			return nil
+		}
+	}
+	return ctx.Err()
+}
+
+// inbox is an extra connection of the class Beats. It sends requests, and receives the replies of any
+// number of brokers.
+type inbox interface {
+	request(subject string, request []byte) error
+	// next waits for a reply, which may be empty.
+	next(context.Context) ([]byte, error)
+	close()
+}
+
+// natsInbox is the inbox for the embedded server and for external ones.
+type natsInbox struct {
+	nc      *nats.Conn
+	replies *nats.Subscription
+}
+
+func openNATSInbox(url, subject string, options ...nats.Option) (inbox, error) {
+	nc, err := nats.Connect(url, append(options, nats.Timeout(reachTime), nats.NoReconnect())...)
+	if err != nil {
+		return nil, err
+	}
+	replies, err := nc.SubscribeSync(subject)
+	if err != nil {
+		nc.Close()
+		return nil, err
+	}
+	return natsInbox{nc, replies}, nil
+}
+
+func (i natsInbox) request(subject string, request []byte) error {
+	return i.nc.PublishRequest(subject, i.replies.Subject, request)
+}
+
+func (i natsInbox) next(ctx context.Context) ([]byte, error) {
+	m, err := i.replies.NextMsgWithContext(ctx)
+	if errors.Is(err, nats.ErrNoResponders) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.Data, nil
+}
+
+func (i natsInbox) close() { i.nc.Close() }
