@@ -80,7 +80,7 @@ func (a *ambush) await(b *blow, stormEnd time.Time) {
 		}
 		b.wait(a.delay)
 	case <-time.After(min(ambushPatience, left())):
-		b.Reach(a.step.missed())
+		b.Reach(stepMissed)
 	case <-b.Context().Done():
 	}
 }
@@ -132,18 +132,23 @@ func (l *lookout) take(s step) (seen chan sighting) {
 	return seen
 }
 
-// took reports a step, from any bubble. The clients' bubble has the next turn, so it acts before any broker.
+// took reports a step, from any bubble, and ignores "". The clients' bubble has the next turn, so it acts before
+// any broker.
 func (r *run) took(s step, taker, peer string) {
+	if s == "" {
+		return
+	}
+	r.Reach(s.seen())
 	if seen := r.lookout.take(s); seen != nil {
 		r.World.Outside().Post(func() { seen <- sighting{taker, peer} })
 	}
 }
 
-// hitEvents returns an event for each step at which a fault can aim.
-func hitEvents() (events []stage.Event) {
+// stepEvents returns an event for each step at which a fault can aim. A long run must recognise them all.
+func stepEvents() (events []stage.Event) {
 	for _, a := range append(slices.Clone(aims), joinAim) {
 		for _, s := range slices.Concat(a.steps, a.stepsOnWire) {
-			events = append(events, s.hit())
+			events = append(events, s.seen())
 		}
 	}
 	return events

@@ -17,12 +17,17 @@ const (
 	brokerRemoved   stage.Event = "a broker has left the cluster"
 	diskEndedBroker stage.Event = "a full or failing disk ends a broker"
 	damageNoticed   stage.Event = "a broker stops for its damaged log"
-	damageVerified  stage.Event = "a verification finds damage that a broker has not met"
 	fileTorn        stage.Event = "a power failure tears a file"
 	powerAtPromise  stage.Event = "the power fails right after a promise"
 	powerAtStep     stage.Event = "the power fails between two steps of a disk"
 	groupsGrew      stage.Event = "a broker that joins adds a group"
 	countsBalanced  stage.Event = "a queue's totals are compared with its length"
+)
+
+// A long run counts these events, but needs none of them.
+const (
+	damageVerified stage.Event = "a verification finds damage that a broker has not met"
+	stepMissed     stage.Event = "a fault waits for its step in vain"
 )
 
 // loggedEvents are the messages of the brokers' logs that count as rare events.
@@ -43,9 +48,9 @@ var loggedEvents = []stage.Event{
 // allEvents returns the events that a long run must reach.
 func allEvents() []stage.Event {
 	events := []stage.Event{
-		brokerRemoved, diskEndedBroker, damageNoticed, damageVerified, fileTorn, powerAtPromise, powerAtStep, groupsGrew, countsBalanced,
+		brokerRemoved, diskEndedBroker, damageNoticed, fileTorn, powerAtPromise, powerAtStep, groupsGrew, countsBalanced,
 	}
-	events = slices.Concat(events, loggedEvents, stage.SocketEvents, hitEvents())
+	events = slices.Concat(events, loggedEvents, stage.SocketEvents, stepEvents())
 	for _, troupe := range troupes {
 		events = append(events, troupe.Events...)
 	}

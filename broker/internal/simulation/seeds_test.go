@@ -38,7 +38,7 @@ var (
 var steadySeeds = []uint64{1, 2, 3}
 
 // longRun is the number of seeds that must reach every rare event.
-const longRun = 150
+const longRun = 300
 
 // The clients misbehave in this run too, but the brokers have no faults.
 func TestASimulatedClusterServesAllProtocols(t *testing.T) {

@@ -55,8 +55,8 @@ const (
 	copyBegun           step = "a broker gets a copy of a group"
 )
 
-func (s step) hit() stage.Event    { return stage.Event("a fault hits as " + s) }
-func (s step) missed() stage.Event { return stage.Event("a fault waits in vain until " + s) }
+func (s step) seen() stage.Event { return stage.Event("step: " + s) }
+func (s step) hit() stage.Event  { return stage.Event("a fault hits as " + s) }
 
 var (
 	loggedSteps = map[string]step{
