@@ -4,10 +4,15 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"path/filepath"
 	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -49,6 +54,52 @@ func (w *writer) deleteDevices(life string) {
 	s.Expiry = 0
 	s.connect(w.t, address, "clean=1").Disconnect()
 	wait.For(w.t, "the end of the shared queue", func() bool { return len(queuesOf(w.t, api, s.Client)) == 0 })
+}
+
+// withdrawRetained publishes a retained message that a full queue refuses. The former message must stay.
+func (w *writer) withdrawRetained(life string) {
+	name, stays := life+".refusing", "retain=1 qos=1 payload=stays topic="+life+"/refusing"
+	w.declareApart(name, amqp091.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	must(w.t, w.channel("/").QueueBind(name, name, "amq.topic", false, nil))
+	c := connectClean(w.t, w.mqttAddress())
+	c.Publish(stays)
+	c.Send("PUBLISH id=1 retain=1 qos=1 payload=refused topic=" + life + "/refusing")
+	c.Expect("PUBACK id=1 reason=0x97")
+	c.Disconnect()
+	w.manifest.Devices.Retained = append(w.manifest.Devices.Retained, stays)
+}
+
+// connectIn connects to the session that has its vhost's name.
+func connectIn(t *testing.T, address, vhost string, want ...string) *mqtttest.Client {
+	t.Helper()
+	s := session{Client: vhost, Version: 5, Expiry: math.MaxUint32}
+	return s.connect(t, address, "password=guest user="+vhost+":guest", want...)
+}
+
+// restoredSession restores a vhost with a session, which converts the keys of the session's bindings.
+func (w *writer) restoredSession(life string) {
+	api, vhost, all := w.http(w.running[0]), life+"-devices", permission{".*", ".*", ".*"}
+	call(w.t, "PUT", api, "/api/vhosts/"+vhost, object{}, nil)
+	call(w.t, "PUT", api, "/api/permissions/"+vhost+"/guest", all, nil)
+	connectIn(w.t, w.brokers.Brokers[w.running[0]].Config.MQTTAddress(), vhost).Subscribe("a.dot/#:0").Disconnect()
+	file := filepath.Join(w.t.TempDir(), "backup")
+	w.command("backup", "--vhost", vhost, file)
+	call(w.t, "DELETE", api, "/api/vhosts/"+vhost, nil, nil)
+	w.command("restore", file)
+	call(w.t, "PUT", api, "/api/permissions/"+vhost+"/guest", all, nil)
+	w.manifest.user("guest").Permissions[vhost] = all
+	w.manifest.Devices.Restored = append(w.manifest.Devices.Restored, vhost)
+}
+
+// resumeRestored checks that each restored session still gets the messages of its subscription.
+func (r *reader) resumeRestored() {
+	r.t.Helper()
+	for _, vhost := range r.manifest.Devices.Restored {
+		c := connectIn(r.t, r.mqtt[0], vhost, "present=1")
+		c.Send("PUBLISH topic=a.dot/b payload=probe")
+		c.Expect("PUBLISH topic=a.dot/b payload=probe")
+		c.Disconnect()
+	}
 }
 
 // orphanedWill leaves a session with a waiting will, and deletes its user. The user has the session's name.

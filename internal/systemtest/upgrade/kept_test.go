@@ -23,6 +23,17 @@ func (w *writer) keptLetter(life string) {
 	w.manifest.Kept = append(w.manifest.Kept, name)
 }
 
+// deliveredLetter lets a queue with the same strategy pass a dead letter to its target.
+func (w *writer) deliveredLetter(life string) {
+	letters := w.declare("/", life+".at-least-once.letters", arguments{}, nil)
+	q := w.declare("/", life+".at-least-once", arguments{"x-queue-type": "quorum"}, letters)
+	w.set("/api/policies/%2F/"+q.name, object{
+		"pattern": "^" + q.name + "$", "apply-to": "queues", "definition": object{"dead-letter-strategy": "at-least-once", "overflow": "reject-publish"},
+	})
+	w.publishSome(q, 2)
+	w.reject(q, "rejected", 1)
+}
+
 // compareKept checks that each queue still keeps its dead letter, and gives it to no client. A restore makes
 // it an ordinary message, which compareKept rejects again.
 func (r *reader) compareKept(restored bool) {

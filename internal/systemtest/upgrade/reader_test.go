@@ -119,6 +119,7 @@ func (r *reader) compareProtocols() {
 	r.compareLogins()
 	r.compareTopicKeys()
 	r.resumeSessions()
+	r.resumeRestored()
 }
 
 // compareRecords compares what the brokers remember about earlier changes and messages.

@@ -59,7 +59,9 @@ func (w *writer) fill(life string) {
 	w.retained(life)
 	w.lookalikes(life)
 	w.deleteDevices(life)
+	w.withdrawRetained(life)
 	w.keptLetter(life)
+	w.deliveredLetter(life)
 	w.restoredGap(life)
 	w.failedRestore(life + ".unrestored")
 	if !w.manifest.Backup {
@@ -69,6 +71,7 @@ func (w *writer) fill(life string) {
 		w.checksums(life)
 		w.position(life)
 		w.orphanedWill(life)
+		w.restoredSession(life)
 	}
 	delayed, retried := w.delays(life+".long", longTTL)
 	w.move(delayed)
