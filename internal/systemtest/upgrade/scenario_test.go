@@ -239,6 +239,7 @@ func (w *writer) deadLetters(life string) {
 	w.publishSome(limited, 3)
 	w.giveBack(limited, 20)
 	limited.messages[0].returns, limited.messages[0].redelivered = 20, true
+	awaitReady(w.t, w.channel("/"), limited.name, 3) // Another connection's get could overtake the last nack.
 	w.giveBack(limited, 1)
 	limited.die(0, "delivery_limit", time.Now())
 	awaitReady(w.t, w.channel("/"), letters.name, len(letters.messages))
