@@ -24,6 +24,7 @@ type bug struct {
 	name     string
 	breaks   string // the description
 	file     string // from the root of the repository
+	hold     string // the first words of the hold whose fence the bug breaks, or ""
 	old, new string // whole lines
 	catcher  catcher
 }
@@ -90,6 +91,8 @@ func (b *bug) set(key, value string) error {
 	switch key {
 	case "file":
 		b.file = value
+	case "hold":
+		b.hold = value
 	case "package":
 		b.catcher.pkg = value
 	case "test":

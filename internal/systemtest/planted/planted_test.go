@@ -3,6 +3,7 @@ package planted
 import (
 	"flag"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,6 +38,45 @@ func TestEveryBugAppliesAndHasItsTest(t *testing.T) {
 		}
 		if err != nil {
 			t.Errorf("adapt %s.txt in %s to the code: %v", b.name, *folder, err)
+		}
+	}
+}
+
+// readHolds returns the first column of the table "Holds and their fences".
+func readHolds(t *testing.T, root string) (holds []string) {
+	t.Helper()
+	page, err := readText(filepath.Join(root, "docs/contributing/architecture.md"))
+	testsupport.Must(t, err)
+	_, rest, found := strings.Cut(page, "\n| hold | fence | code |\n| --- | --- | --- |\n")
+	if !found {
+		t.Fatal("architecture.md lacks the table of holds and their fences")
+	}
+	table, _, _ := strings.Cut(rest, "\n\n")
+	for row := range strings.Lines(table) {
+		hold, _, _ := strings.Cut(strings.TrimPrefix(row, "| "), " |")
+		holds = append(holds, hold)
+	}
+	return holds
+}
+
+func TestEveryFenceHasABug(t *testing.T) {
+	root, bugs := load(t)
+	holds := readHolds(t, root)
+	hasBug := make(map[string]bool)
+	for _, b := range bugs {
+		if b.hold == "" {
+			continue
+		}
+		named := slices.DeleteFunc(slices.Clone(holds), func(hold string) bool { return !strings.HasPrefix(hold, b.hold) })
+		if len(named) != 1 {
+			t.Errorf("%d holds of architecture.md begin with %q, which %s.txt names; want one", len(named), b.hold, b.name)
+			continue
+		}
+		hasBug[named[0]] = true
+	}
+	for _, hold := range holds {
+		if !hasBug[hold] {
+			t.Errorf("no bug breaks the fence of %q: plant one with the field hold, as doc.go shows", hold)
 		}
 	}
 }
