@@ -35,6 +35,26 @@ func TestASeedDrawsOneScriptWithFaults(t *testing.T) {
 	}
 }
 
+func TestTheSteadySeedsPlayEveryFaultAndAim(t *testing.T) {
+	var scripts string
+	var aimed []aim
+	for _, seed := range steadySeeds {
+		p := drawPlan(seed)
+		scripts += describeScript(p.script)
+		aimed = append(aimed, p.aims...)
+	}
+	for _, f := range append(slices.Clone(faults), joining) {
+		if !strings.Contains(scripts, " "+f.name+",") {
+			t.Errorf("no steady seed plays the fault %s, want one more seed in the list", f.name)
+		}
+	}
+	for _, a := range aims {
+		if !lists(joinNames(aimed, aimName), a.name) {
+			t.Errorf("no steady seed has the aim %s, want one more seed in the list", a.name)
+		}
+	}
+}
+
 func TestASeedRepeatsItsFaults(t *testing.T) {
 	p := smallPlan(4*time.Second, named(faults, "kill,power,pause,clock,slow-disk,cut-one-way,isolate,move,transfer", faultName)...)
 	p.gap /= 2
