@@ -39,11 +39,12 @@ func (a *arrival) mayBeGivenUp(by time.Duration) bool {
 	return slices.ContainsFunc(c.l.absences[c.broker], period{a.notBefore(), by}.overlaps)
 }
 
-// mayBeStale reports whether the delivery may come from a leader that woke up deposed, and knew nothing of the
-// other delivery. Such a leader has only messages from before its pause, and delivers them before all newer ones.
+// mayBeStale reports whether the delivery may come from a leader that woke up deposed, and knew nothing of another
+// consumer's delivery. Such a leader has only messages from before its pause, and delivers them before all newer ones.
 func (a *arrival) mayBeStale(other *arrival) bool {
 	c := a.consumer
-	return slices.ContainsFunc(c.l.pauses[c.broker], func(pause period) bool {
-		return a.newest <= pause.from && c.began <= pause.until+wakeTime && pause.from <= min(a.at, other.at)
+	return c != other.consumer && slices.ContainsFunc(c.l.pauses[c.broker], func(pause period) bool {
+		awake := pause.until + wakeTime
+		return a.newest <= pause.from && pause.from <= min(a.at, other.at) && max(c.began, other.notBefore()) <= awake
 	})
 }

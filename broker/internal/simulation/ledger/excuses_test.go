@@ -88,6 +88,24 @@ var excuseStories = []excuseStory{
 		c.Got(m.Body(), true).Acked()
 	}},
 	{losses.PausedClock, []string{"only a cut", "a newer message", "after a newer message", "a later consumer", "acked before"}, pausedLeader},
+	// A slow consumer of the new leader may read its delivery after the stale one.
+	{losses.PausedClock, []string{"a later consumer", "after the stored ack", "the same consumer"}, func(s *scene, twist string) {
+		m := s.promised(s.toQueue)
+		s.Paused("b1", s.now+time.Second)
+		c := s.Consumer("c", s.queue, "b2")
+		stale := s.take(s.queue, m, false)
+		switch twist {
+		case "a later consumer":
+			s.now += time.Second + wakeTime
+			c = s.Consumer("c", s.queue, "b2")
+		case "the same consumer":
+			c = stale.arrival.consumer
+		case "after the stored ack":
+			stale.AckStored()
+			c = s.Consumer("c", s.queue, "b2")
+		}
+		c.Got(m.Body(), false).Acked()
+	}},
 	{losses.InexactLink, linkTwists, func(s *scene, twist string) { repeatInLink(s, losses.InexactLink, twist) }},
 	{losses.StreamShovel, linkTwists, func(s *scene, twist string) { repeatInLink(s, losses.StreamShovel, twist) }},
 	{losses.QueueDeleted, []string{"another queue"}, func(s *scene, twist string) { loseWithQueue(s, losses.QueueDeleted, twist) }},
@@ -197,6 +215,7 @@ func loseWithQueue(s *scene, why *losses.Excuse, twist string) {
 		s.End(s.dead, why)
 	} else {
 		s.End(s.queue, why)
+		s.promised(s.toQueue)
 	}
 }
 

@@ -121,10 +121,11 @@ func byName(a, b *Queue) int { return strings.Compare(a.Name, b.Name) }
 
 func (l *Ledger) checkLosses(m *Message) {
 	for _, q := range m.debtors() {
-		if excuse := m.excuseForLoss(q); excuse != nil {
-			l.excuse(excuse)
-		} else {
+		switch excuse := m.excuseForLoss(q); {
+		case excuse == nil:
 			l.broken(m, "%v was promised, but is lost in %s", m, q.Name)
+		case q.ended == nil || m.sent <= q.endedAt: // A later message was never meant for that queue.
+			l.excuse(excuse)
 		}
 	}
 }

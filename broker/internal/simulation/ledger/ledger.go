@@ -66,7 +66,8 @@ type Queue struct {
 	// MayLoseTransient says that the queue delivers a transient message without an ack, as MQTT does with QoS 0.
 	MayLoseTransient bool
 
-	ended *losses.Excuse
+	ended   *losses.Excuse
+	endedAt time.Duration
 }
 
 // Route is a way to publish. Every protocol reaches it through the exchange amq.topic, with Key.
@@ -103,6 +104,7 @@ func (l *Ledger) End(q *Queue, why *losses.Excuse) {
 	l.config.Tell("%s may have ended", q.Name)
 	defer l.lock()()
 	q.ended = why
+	q.endedAt = l.config.Now()
 }
 
 // lock returns the function that unlocks, and then reports the findings.

@@ -17,44 +17,45 @@ type verdict struct {
 // checkRepeats judges each delivery of a message from a queue against the earlier ones.
 func (l *Ledger) checkRepeats(m *Message, q *Queue) {
 	arrivals := m.fates[q].arrivals
-	for i, a := range arrivals[min(1, len(arrivals)):] {
-		earlier := arrivals[:i+1]
-		rivals := a.rivalsAmong(earlier)
+	for i := 1; i < len(arrivals); i++ {
+		a, earlier := arrivals[i], arrivals[:i]
+		rivals := a.rivalsAmong(earlier, conflict)
+		unexplained := a.rivalsAmong(earlier, conflictDespitePauses)
 		switch {
 		case len(rivals) == 0:
-			l.excuse(a.excuseAfter(earlier))
+			l.excuse(compare(arrivals[i-1], a).excuse)
 		case len(rivals) < a.copies:
 			l.excuse(losses.PublishedAgain)
 		case q.Link.mayRepeat(m, arrivals[0].at, a.at):
 			l.excuse(q.Link.Repeats)
+		case len(unexplained) < a.copies:
+			l.excuse(losses.PausedClock)
 		default:
-			l.broken(m, "%s got %v from %s at %v, %s", a.consumer.name, m, q.Name, a.at, compare(rivals[0], a).complaint)
+			l.broken(m, "%s got %v from %s at %v, %s", a.consumer.name, m, q.Name, a.at, compare(unexplained[0], a).complaint)
 			return
 		}
 	}
 }
 
-// rivalsAmong returns earlier deliveries that can't share a copy of the message with a, nor with each other.
-func (a *arrival) rivalsAmong(earlier []*arrival) (rivals []*arrival) {
+// rivalsAmong returns earlier deliveries that are in conflict with a, and with each other. Each needs a copy of
+// the message for itself.
+func (a *arrival) rivalsAmong(earlier []*arrival, conflict func(earlier, later *arrival) bool) (rivals []*arrival) {
 	for _, e := range earlier {
-		mayShare := func(rival *arrival) bool { return compare(rival, e).complaint == "" }
-		if compare(e, a).complaint != "" && !slices.ContainsFunc(rivals, mayShare) {
+		mayShare := func(rival *arrival) bool { return !conflict(rival, e) }
+		if conflict(e, a) && !slices.ContainsFunc(rivals, mayShare) {
 			rivals = append(rivals, e)
 		}
 	}
 	return rivals
 }
 
-// excuseAfter returns the excuse under which a delivery counts: losses.PausedClock if it needs that, or else
-// the one for its predecessor. REQUIRES: it has no rivals.
-func (a *arrival) excuseAfter(earlier []*arrival) (excuse *losses.Excuse) {
-	for _, e := range earlier {
-		excuse = compare(e, a).excuse
-		if excuse == losses.PausedClock {
-			break
-		}
-	}
-	return excuse
+func conflict(earlier, later *arrival) bool { return compare(earlier, later).complaint != "" }
+
+func conflictDespitePauses(earlier, later *arrival) bool {
+	// The ack of a stale delivery counts like any other.
+	ignoresAck := earlier.stored > 0 && earlier.stored < later.notBefore()
+	isStale := later.mayBeStale(earlier) || earlier.mayBeStale(later) && !ignoresAck
+	return conflict(earlier, later) && !isStale
 }
 
 // compare judges two deliveries, given in the order of their arrival. The queue may have made them in the other
@@ -66,9 +67,6 @@ func compare(earlier, later *arrival) verdict {
 	}
 	if overtaken := follows(later, earlier); overtaken.complaint == "" && later.notBefore() <= earlier.at {
 		return overtaken
-	}
-	if later.mayBeStale(earlier) || earlier.mayBeStale(later) {
-		return verdict{excuse: losses.PausedClock}
 	}
 	return inOrder
 }
