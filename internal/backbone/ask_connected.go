@@ -65,6 +65,9 @@ func (b *Backbone) askThroughInbox(ctx context.Context, q Question) error {
 	return ctx.Err()
 }
 
+// maxReplies bounds the replies that wait in an inbox. Each broker sends two for a request.
+const maxReplies = 4 * maxBrokers
+
 // inbox is an extra connection of the class Beats. It sends requests, and receives the replies of any
 // number of brokers.
 type inbox interface {
@@ -81,7 +84,7 @@ type natsInbox struct {
 }
 
 func openNATSInbox(url, subject string, options ...nats.Option) (inbox, error) {
-	nc, err := nats.Connect(url, append(options, nats.Timeout(reachTime), nats.NoReconnect())...)
+	nc, err := nats.Connect(url, append(options, nats.Timeout(reachTime), nats.NoReconnect(), nats.SyncQueueLen(maxReplies))...)
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (k busCarrier) ask(ctx context.Context, c Config, addresses []string, reque
 }
 
 func (k busCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
-	box := &busInbox{subject: subject, replies: make(chan []byte, 2*maxBrokers)}
+	box := &busInbox{subject: subject, replies: make(chan []byte, maxReplies)}
 	var err error
 	box.conn, err = k.bus.Connect(Subscriber{
 		Class: Beats, Subject: subject, Receive: box.receive, NoResponders: func(string) {}, RouteLost: func(string) {},
