@@ -64,9 +64,6 @@ QUICK_TOOLS := -toolexec "'$(CURDIR)/.ci/compile'"
 
 # make test plays the short form of the tests. The gate sets PLAY=all, and so runs all that is left out here.
 ifneq ($(PLAY),all)
-# Of the simulations in package broker, only TestSimulatedClustersKeepTheirPromises and the quick ones remain.
-LONG_SIMULATIONS := $(LONG_SIMULATIONS)|Simulated(Relocations|Streams|Retries|LateQueues|DelayedMessages|ShovelsNever|PowerFailure|ClustersEnqueue|ClustersKeepTheOrder)
-LONG_SIMULATIONS := $(LONG_SIMULATIONS)|LeaderQuorumCanLose|OneCutLinkStopsNoClient
 # These packages hold suites, which skip all or most of their tests without the flag -suite.
 OTHER_TESTS += $(addprefix ./internal/systemtest/,dashboards delays hosts image installed limits links logins migration page programs rabbitmqctl storagetest streamclient wine)
 SHORT := -short

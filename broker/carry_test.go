@@ -72,6 +72,7 @@ func expectCarried(t *testing.T, step string, since time.Time, before, after map
 }
 
 func TestRelocationAndBackupTakeWaitingMessagesAlong(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	b := c.Brokers["b1"]

@@ -181,6 +181,7 @@ func TestAMirrorThatWasAwayCatchesUp(t *testing.T) {
 }
 
 func TestCatchUpSurvivesLeaderLoss(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := newCatchupTest(t, true)
 	missed := c.miss()
@@ -195,6 +196,7 @@ func TestCatchUpSurvivesLeaderLoss(t *testing.T) {
 }
 
 func TestCatchUpStartsOverAfterMirrorRestart(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := newCatchupTest(t, true)
 	missed := c.miss()

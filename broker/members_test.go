@@ -134,6 +134,7 @@ func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 }
 
 func TestInterruptedRecoveryMustBeRepeated(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	p := bt.Confirming(t, c.Address("b1"))

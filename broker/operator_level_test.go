@@ -12,6 +12,7 @@ import (
 )
 
 func TestChangesOfStreamsAndDevicesWaitForTheFormatLevel(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	cluster := bt.NewCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
 	cluster.Start("b1", "b2") // The level doesn't rise by itself while a broker is missing.

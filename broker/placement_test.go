@@ -75,6 +75,7 @@ func (c *moveTest) allThere(name string) {
 // majority of the group's members is down, and another former member starts an empty copy. The two
 // former members must not elect a leader.
 func TestFormerMembersCannotElectALeader(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := newMoveTest(t, 5, 3)
 	has, free := c.placed()

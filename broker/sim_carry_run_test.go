@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 func TestSimulatedRelocationsCarryDelayedMessages(t *testing.T) {
+	testsupport.Long(t)
 	plan := simPlan{
 		name: "delays, rehomes", brokers: 3, copies: 3, founders: 3, queues: 3, groups: 2, rehomes: 20,
 		slow: 20 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, least: 10 * time.Second, priorities: 2,

@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // When one link is cut, the clients of all brokers keep working, because leadership moves to a broker
 // that still reaches all other brokers.
 func TestOneCutLinkStopsNoClient(t *testing.T) {
+	testsupport.Long(t)
 	for seed := range uint64(2) {
 		plan := simPlan{
 			name: "a link is cut", brokers: 3 + 2*int(seed%2), queues: 3, groups: 3, copies: 3 + 2*int(seed%2), founders: 5, slow: 2 * time.Millisecond,

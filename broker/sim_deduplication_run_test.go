@@ -8,10 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 func TestSimulatedClustersEnqueueEachKeyOnce(t *testing.T) {
+	testsupport.Long(t)
 	seed := cmp.Or(*simSeed, 1)
 	plan := simPlan{
 		name: "deduplication", brokers: 3, copies: 3, founders: 3, queues: 3, groups: 2, crash: 3, transfer: 4, rehomes: 2,

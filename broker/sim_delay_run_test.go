@@ -5,9 +5,12 @@ package broker
 import (
 	"fmt"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestSimulatedDelayedMessagesSurviveFaults(t *testing.T) {
+	testsupport.Long(t)
 	seeds := uint64(max(*simSeeds/20, 1))
 	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
 		plan := drawPlan(seed)

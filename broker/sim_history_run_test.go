@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // simSeedsPerHistoryRun scales -sim.seeds down. A run takes about a second.
 const simSeedsPerHistoryRun = 125
 
 func TestSimulatedLateQueuesGetTheRecentHistory(t *testing.T) {
+	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerHistoryRun) {
 		brokers := 3 + 2*int(seed%4/3) // With five brokers, some must fetch the history from others.
 		plan := simPlan{

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestSimulatedClustersKeepTheOrderOfEachKey(t *testing.T) {
+	testsupport.Long(t)
 	const likely = 10 // By default the first seed is 11, which has crashes, checkpoints and relocations.
 	first, seeds := *simFirst+likely, max(*simSeeds/25, 1)
 	if *simSeed != 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -39,6 +40,7 @@ type simPowerMessage struct {
 const simSeedsPerPowerRun = 10
 
 func TestASimulatedPowerFailureBreaksNoPromise(t *testing.T) {
+	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerPowerRun) {
 		plan := simPlan{name: "power", brokers: 1, founders: 1, copies: 1, groups: 1 + int(seed%2), checkpoint: 32 << 10, usual: "majority"}
 		plan.linger = raftgroup.AckLinger * time.Duration(seed/2%2)

@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 func TestSimulatedRetriesAreNeverEarly(t *testing.T) {
+	testsupport.Long(t)
 	for seed := range uint64(2) {
 		plan := drawPlan(*simFirst + seed)
 		plan.name, plan.retries, plan.returns, plan.crash = plan.name+", retries", true, 3, 3
@@ -22,6 +24,7 @@ func TestSimulatedRetriesAreNeverEarly(t *testing.T) {
 }
 
 func TestSimulatedRelocationsCarryPauses(t *testing.T) {
+	testsupport.Long(t)
 	plan := simPlan{
 		name: "retries, rehomes", brokers: 3, copies: 3, founders: 3, queues: 3, groups: 2, rehomes: 20, retries: true, returns: 3,
 		slow: 2 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, least: 6 * time.Second,

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -73,6 +74,7 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 // If a confirmed message is only on the leader's disk, it can be lost with that broker, as the table
 // of quorums in docs/operating/clusters.md says. The function simulate checks that nothing else is lost.
 func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
+	testsupport.Long(t)
 	const likely = 25 // This seed is known to lose a message, so it is tried first.
 	for i := range uint64(40) {
 		seed := (likely + i) % 40

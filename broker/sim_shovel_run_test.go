@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // simShovelCount is the number of shovels with which a run begins.
@@ -125,6 +126,7 @@ func TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce(t *testing.T) {
 // The faults last about as long as a broker's lease on its links, or as long as the leader waits
 // before it reassigns those links. Bugs are most likely to show near these two limits.
 func TestSimulatedShovelsNeverRunTwice(t *testing.T) {
+	testsupport.Long(t)
 	first, seeds := *simFirst, max(1, *simSeeds/simSeedsPerShovelRun)
 	if *simSeed != 0 {
 		seeds = 1

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 	"github.com/mirrormq/mirrormq/queue"
@@ -28,6 +29,7 @@ import (
 const simSeedsPerStreamRun = 60
 
 func TestSimulatedStreamsKeepTheirMessages(t *testing.T) {
+	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerStreamRun) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			if first, again := playStreams(t, seed), playStreams(t, seed); first != again {

@@ -118,6 +118,7 @@ func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
 
 // Regression: below format level 5, a late broker confirmed a message that the newly bound queue missed.
 func TestALateBrokerSeesANewBindingAtALowFormatLevel(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := newCluster(t, 5, func(c *broker.Config) { c.Groups = 1 })
 	c.Start("b1", "b2", "b3", "b4") // The level stays at 0 until b5 has been seen.

@@ -13,6 +13,7 @@ import (
 // The first leader passes the requests to its mirrors, but never hears of their copies. The next leader
 // commits them, and then takes the gateway's second attempts for repeats, which have no results.
 func TestARefusalOutlastsTheTopologysLeader(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	leader := c.PreferredLeader(entry.Topology)

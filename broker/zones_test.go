@@ -19,6 +19,7 @@ func inZones(zones string) func(*broker.Config) {
 
 // Neighbours in the list share a zone, so the founders' placement alone would not survive the loss.
 func TestSixBrokersSurviveTheLossOfAZone(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	const groups, each = 3, 20
 	c := startFormedCluster(t, 6, inZones("aabbcc"), func(c *broker.Config) { c.Groups = groups })

@@ -3,7 +3,6 @@
 package testsupport
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"strings"
@@ -34,15 +33,6 @@ func ExpectText(t testing.TB, what, text, want string) {
 	if !strings.Contains(text, want) {
 		t.Errorf("%s: want %q in this text:\n%s", what, want, text)
 	}
-}
-
-// Size returns full, or short if the flag -short is set, as it is in `make test` and under the race
-// detector. Use it for the number of seeds, rounds or messages. The gate runs the full size.
-func Size[N cmp.Ordered](full, short N) N {
-	if testing.Short() {
-		return min(full, short) // A flag may have lowered the full size.
-	}
-	return full
 }
 
 // TCPPair returns both ends of a TCP connection on the loopback interface. They are closed when the

@@ -72,6 +72,12 @@ func Numbers(n int) (bodies []string) {
 // Size returns full, or short if the flag -short is set: see testsupport.Size.
 func Size(full, short int) int { return testsupport.Size(full, short) }
 
+// Long skips a test in `make test`: see testsupport.Long.
+func Long(t testing.TB) {
+	t.Helper()
+	testsupport.Long(t)
+}
+
 // ValueOf returns a function that ends the test on an error, and otherwise returns the value.
 func ValueOf[T any](t testing.TB) func(v T, err error) T {
 	return func(v T, err error) T {

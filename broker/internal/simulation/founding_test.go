@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // outwait outlasts the patience of a majority of founders.
@@ -116,6 +117,7 @@ func (r *run) awaitView(at, of *host, holds func(apitypes.Broker) bool) func() e
 func (r *run) replace(h *host) { r.insist("replace", stage.Object{"broker": h.Name}, h.serves) }
 
 func TestTwoLostDisksFoundNoSecondCluster(t *testing.T) {
+	testsupport.Long(t)
 	for _, c := range []struct{ rule, survivor string }{{"all", "cut"}, {"all", "paused"}, {"all", "down"}, {"majority", "late"}} {
 		t.Run(c.rule+" "+c.survivor, func(t *testing.T) {
 			playFounding(t, 1, c.rule, func(r *run) []func() error {
@@ -198,6 +200,7 @@ func TestASecondClusterIsFoundBesideOneThatWasStandalone(t *testing.T) {
 }
 
 func TestALongerListGrowsOneBroker(t *testing.T) {
+	testsupport.Long(t)
 	for name, listed := range map[string]int{"standalone": -1, "a list of one": 1} {
 		t.Run(name, func(t *testing.T) {
 			playFounding(t, 1, "all", func(r *run) []func() error {
@@ -263,6 +266,7 @@ func TestTwoStandaloneBrokersDoNotBothOpen(t *testing.T) {
 
 // The first broker to serve keeps its disk. The others lose theirs at that moment.
 func TestFoundingUnderFaultsMakesOneCluster(t *testing.T) {
+	testsupport.Long(t)
 	for seed := range max(*seeds, 3) {
 		playFounding(t, seed+1, "all", func(r *run) []func() error {
 			return []func() error{do((*host).switchOn, r.hosts...), r.disturbFounding}

@@ -56,6 +56,7 @@ func (s *rawSession) takeInSteps(parts ...*wire.Frame) []*wire.Frame {
 
 // Together, the rests of these messages exceed what all clients may hold.
 func TestReceiversWithClosedWindowsKeepTheirConnections(t *testing.T) {
+	bt.Long(t)
 	b, old, c := littleMemory(t)
 	old.Declare("s", stream)
 	text := numbered()

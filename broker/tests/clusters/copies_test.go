@@ -14,6 +14,7 @@ import (
 // Quorums count only the group's members. A quorum above the number of members is refused, and a
 // majority of the members is enough.
 func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartCluster(t, 5, func(c *broker.Config) { c.Copies = 3 })
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -47,6 +48,7 @@ func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
 }
 
 func TestStartReportsMismatchedCopiesFlag(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	bt.Admit(t)
 	addresses := make(map[string]string)

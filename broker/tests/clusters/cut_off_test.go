@@ -90,6 +90,7 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 }
 
 func TestAnswersWithoutAMajorityHaveItsKind(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	b := c.Brokers["b1"]

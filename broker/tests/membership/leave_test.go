@@ -16,6 +16,7 @@ import (
 // Then it is removed. After that it can't start with its old data, but it can join again with an
 // empty directory.
 func TestBrokerLeavesWithActiveClients(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
 	p := bt.Confirming(t, c.Address("b1"))

@@ -31,6 +31,7 @@ func TestADeadBrokerIsRemovedAfterAnotherHasJoined(t *testing.T) {
 }
 
 func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 4)
 	c.Stop("b2")
@@ -50,6 +51,7 @@ func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {
 
 // While b2 is stopped, b1 needs b3 for a majority. So b3 leaves only when b2 is back.
 func TestRemovedBrokerStaysUntilOthersHaveMajority(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	c.Stop("b2")
@@ -72,6 +74,7 @@ func TestRemovedBrokerStaysUntilOthersHaveMajority(t *testing.T) {
 
 // The first b3 died and was removed, and another broker has joined under its name.
 func TestRemovedBrokerCannotRestartAfterItsNameIsReused(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 4)
 	first := c.Configs["b3"]

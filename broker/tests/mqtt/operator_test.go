@@ -57,6 +57,7 @@ func TestAnOperatorDeletesASessionAtAnyBroker(t *testing.T) {
 }
 
 func TestDeletingUnusedSessionsMakesRoomAndSparesTheOthers(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	b := startSmall(t)
 	connected := b.connect(lasting + "connected").Subscribe("t:1")

@@ -225,6 +225,7 @@ func (b served) relocate(queue string) {
 
 // The crash leaves all messages in doubt. There are more devices than the producers that a queue takes along.
 func TestQoS2InDoubtComesOnceAfterItsQueuesHaveMoved(t *testing.T) {
+	bt.Long(t)
 	data, twoGroups := t.TempDir(), func(c *broker.Config) { c.Groups, c.Fsync = 2, "always" }
 	b, devices := start(t, in(data), twoGroups), bt.Numbers(120)
 	filters := map[string]string{"stays": "all:2", "moves": "all:2", "moves-too": "all:2", "alone": "one:2"}

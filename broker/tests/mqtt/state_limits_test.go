@@ -142,6 +142,7 @@ func TestUnusedSessionsLockOutOnlyNewLastingOnes(t *testing.T) {
 }
 
 func TestSessionsThatGrowByTakeoversKeepTheLimit(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	b := startSmall(t)
 	const sessions = 200
@@ -173,6 +174,7 @@ func sessionBindings(client string, from, to int) string {
 }
 
 func TestTheQueuesOfSessionsLockOutNoOtherQueue(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	b := startSmall(t)
 	b.connect(lasting + "unused").Subscribe("t:1").Disconnect()
@@ -200,6 +202,7 @@ func TestTheQueuesOfSessionsLockOutNoOtherQueue(t *testing.T) {
 }
 
 func TestStateAboveALoweredLimitStaysAndFitsAnEqualBroker(t *testing.T) {
+	bt.Long(t)
 	data, large := t.TempDir(), " qos=1 retain=1 payload="+strings.Repeat("x", 3<<20)
 	b := start(t, in(data), func(c *broker.Config) { c.Fsync = "always" })
 	for _, topic := range []string{"r/a", "r/b", "r/c", "r/d"} {

@@ -67,6 +67,7 @@ func expectAllBut(t *testing.T, b *broker.Broker, gap apitypes.StreamGap) {
 }
 
 func TestABrokerThatReturnsCopiesAllButAGap(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
 	c.Stop("b3")
@@ -157,6 +158,7 @@ func TestABackupSavesAllButAGapAndItsRestoreKeepsTheOffsets(t *testing.T) {
 }
 
 func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := damagedButAtB3(t)
 	c.Start("b1", "b2")
@@ -199,6 +201,7 @@ func TestTheOnlyGoodChunkOutlivesFewerCopies(t *testing.T) {
 }
 
 func TestTheOnlyGoodChunkOutlivesARemovalWithoutASuccessor(t *testing.T) {
+	bt.Long(t)
 	t.Parallel()
 	c := damagedButAtB3(t)
 	c.Start("b1", "b2")
