@@ -22,7 +22,7 @@ type Backbone struct {
 	rosterNow atomic.Pointer[roster]
 	joining   sync.Mutex // held while the roster changes
 
-	running  atomic.Value   // the embedded NATS server; read it with b.embedded()
+	running  atomic.Value   // the embedded NATS server; read it with embeddedOf(b)
 	watching sync.WaitGroup // waits for watchRoutes and watchDials
 	answers  answers
 	conns    [classes]*conn
@@ -87,7 +87,7 @@ func (b *Backbone) start() error {
 		go c.w.run()
 	}
 	go b.members.run()
-	if b.embedded() != nil {
+	if embeddedOf(b) != nil {
 		b.watching.Go(b.watchRoutes)
 	}
 	return nil
@@ -121,10 +121,10 @@ func (b *Backbone) other(name string) (uint8, bool) {
 // Addr returns the address on which the embedded server listens for routes. Without that server it
 // returns "".
 func (b *Backbone) Addr() string {
-	if b.embedded() == nil {
+	if embeddedOf(b) == nil {
 		return ""
 	}
-	return b.embedded().ClusterAddr().String()
+	return embeddedOf(b).ClusterAddr().String()
 }
 
 // Send sends a datagram to a peer. The datagram may get lost. Send never blocks, and copies the
@@ -343,7 +343,7 @@ func (b *Backbone) stopNATS() {
 			c.bus.close()
 		}
 	}
-	if s := b.embedded(); s != nil {
+	if s := embeddedOf(b); s != nil {
 		s.Shutdown()
 		s.WaitForShutdown()
 	}

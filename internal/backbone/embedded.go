@@ -24,7 +24,7 @@ func (embeddedCarrier) ask(ctx context.Context, c Config, addresses []string, re
 }
 
 func (embeddedCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
-	e := b.embedded()
+	e := embeddedOf(b)
 	user := e.users[Beats]
 	return openNATSInbox("", subject, nats.InProcessServer(e.Server), nats.UserInfo(user.Username, user.Password))
 }
@@ -38,11 +38,11 @@ type embedded struct {
 	atStart *roster           // the brokers that were known when the server started
 }
 
-// embedded returns the current server, or nil with another carrier.
+// embeddedOf returns the current server, or nil with another carrier.
 //
-// Backbone.running is no atomic.Pointer, because every package that imports this one would then
-// compile 1,200 wrappers for the methods of the NATS server.
-func (b *Backbone) embedded() *embedded {
+// No field or method of Backbone may name the server's type. Otherwise every package that can reach a
+// Backbone compiles the server's generic types once more, which takes a second each time.
+func embeddedOf(b *Backbone) *embedded {
 	e, _ := b.running.Load().(*embedded)
 	return e
 }

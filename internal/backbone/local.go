@@ -111,7 +111,7 @@ func (l *local) run(r *bufio.Reader) {
 
 // dial makes a connection with its subscriptions.
 func (l *local) dial() (*bufio.Reader, error) {
-	embedded := l.c.b.embedded()
+	embedded := embeddedOf(l.c.b)
 	pipe, err := embedded.InProcessConn()
 	if err != nil {
 		return nil, err

@@ -24,12 +24,12 @@ func TestLocalClientReconnects(t *testing.T) {
 	b1.awaitNoDials(t, "b3") // The server has now reloaded its options.
 	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("before")))
 	b2.awaitCount(t, "message", "b1", 1)
-	clients, err := b1.b.embedded().Connz(&server.ConnzOptions{})
+	clients, err := embeddedOf(b1.b).Connz(&server.ConnzOptions{})
 	if err != nil || len(clients.Conns) != classes {
 		t.Fatalf("the server has %d clients (%v), want one per class", len(clients.Conns), err)
 	}
 	for _, client := range clients.Conns {
-		testsupport.Must(t, b1.b.embedded().DisconnectClientByID(client.Cid))
+		testsupport.Must(t, embeddedOf(b1.b).DisconnectClientByID(client.Cid))
 	}
 	b1.awaitCount(t, "broken", "b2", 1)
 	// A link may reopen more than once, as each side notices the disconnect. Resend lost messages.

@@ -85,7 +85,7 @@ func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 				config.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(redialed, t.Output()), nil)).With("self", name)
 				c.configs[name] = config
 				r := c.start(name)
-				servers[name], dials[name] = r.b.embedded(), logDials(r.b)
+				servers[name], dials[name] = embeddedOf(r.b), logDials(r.b)
 			}
 			for name, r := range c.live {
 				r.awaitServer(t, "stops dialing", func(string) bool { return dials[name].ended() })
@@ -94,8 +94,8 @@ func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 			c.awaitMesh()
 			redialed.await(t)
 			for self, r := range c.live {
-				r.awaitServer(t, "has routes to all peers", func(name string) bool { return r.b.embedded().hasRoutes(name) })
-				if r.b.embedded() != servers[self] {
+				r.awaitServer(t, "has routes to all peers", func(name string) bool { return embeddedOf(r.b).hasRoutes(name) })
+				if embeddedOf(r.b) != servers[self] {
 					t.Errorf("%s has restarted its server, want only a redial", self)
 				}
 			}
@@ -158,9 +158,9 @@ type dialLogger struct {
 }
 
 func logDials(b *Backbone) *dialLogger {
-	l := &dialLogger{Logger: b.embedded().Logger()}
+	l := &dialLogger{Logger: embeddedOf(b).Logger()}
 	l.last.Store(new(time.Now()))
-	b.embedded().SetLoggerV2(l, true, false, false)
+	embeddedOf(b).SetLoggerV2(l, true, false, false)
 	return l
 }
 

@@ -150,7 +150,7 @@ func (b *Backbone) watchRoutes() {
 		select {
 		case <-ticker.C:
 		case name := <-forgotten:
-			err := b.embedded().redial(name)
+			err := embeddedOf(b).redial(name)
 			b.config.Logger.Warn("dialing a broker again: the NATS server had stopped dialing it, which happens after a name has resolved to the wrong host", "broker", name, "err", err)
 			continue
 		case n := <-b.lostRoutes:
@@ -161,7 +161,7 @@ func (b *Backbone) watchRoutes() {
 		}
 		before := found
 		found = make(map[uint64]int)
-		for _, r := range b.embedded().deadRoutes() {
+		for _, r := range embeddedOf(b).deadRoutes() {
 			if found[r.Rid] = before[r.Rid] + 1; found[r.Rid] == deadChecks {
 				b.config.Logger.Warn("restarting the NATS server: a closed route to a broker is still registered and blocks new ones",
 					"broker", r.RemoteName, "class", r.Account)
@@ -169,10 +169,10 @@ func (b *Backbone) watchRoutes() {
 				break
 			}
 		}
-		if err := b.embedded().updateRoutes(b.config.Name, b.roster()); err != nil {
+		if err := embeddedOf(b).updateRoutes(b.config.Name, b.roster()); err != nil {
 			b.config.Logger.Error("the NATS server keeps dialing an address that a broker no longer uses", "err", err)
 		}
-		if err := b.embedded().updatePings(len(b.roster().others), b.config.routeGrace()); err != nil {
+		if err := embeddedOf(b).updatePings(len(b.roster().others), b.config.routeGrace()); err != nil {
 			b.config.Logger.Warn("the NATS server keeps its former interval of pings", "err", err)
 		}
 		if len(found) == 0 {
@@ -203,8 +203,8 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 // connections to the server reconnect by themselves.
 func (b *Backbone) restartEmbedded() {
 	listen := b.Addr()
-	b.embedded().Shutdown()
-	b.embedded().WaitForShutdown()
+	embeddedOf(b).Shutdown()
+	embeddedOf(b).WaitForShutdown()
 	for {
 		err := b.startEmbedded(listen)
 		if err == nil {
@@ -261,7 +261,7 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 // because on a busy machine some logins always time out.
 func (b *Backbone) isForgotten(ctx context.Context, n uint8, logins *int) (bool, error) {
 	for {
-		r, s := b.roster(), b.embedded()
+		r, s := b.roster(), embeddedOf(b)
 		if !s.atStart.has(n) || b.isLinkedDirectly(n) || s.hasRoutes(r.names[n]) {
 			*logins = 0
 			return false, nil // Either the peer is responsible for dialing, or a direct route to it exists.

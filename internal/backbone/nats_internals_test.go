@@ -116,7 +116,7 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	for began := time.Now(); time.Since(began) < patience; {
 		closeUnregistered(t, b, id, class)
-		if slices.ContainsFunc(b.embedded().deadRoutes(), func(r *server.RouteInfo) bool { return r.RemoteID == id }) {
+		if slices.ContainsFunc(embeddedOf(b).deadRoutes(), func(r *server.RouteInfo) bool { return r.RemoteID == id }) {
 			return
 		}
 	}
@@ -157,7 +157,7 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 			<-free
 		},
 	}}
-	b.embedded().SetLoggerV2(l, true, false, false)
+	embeddedOf(b).SetLoggerV2(l, true, false, false)
 	first.register(b, first.name(), Transfer)
 	<-has[0]
 	// The goroutines of the next two registrations each take the lock twice: to read, then to register.
@@ -195,7 +195,7 @@ func TestDeadRegisteredRouteIsReplaced(t *testing.T) {
 			w := c.wire()
 			w.between("b1", "b2", proxy.Silent)
 			b1, b2 := c.start("b1"), c.start("b2")
-			leaveDeadRoute(t, b1.b, b2.b.embedded().ID(), class)
+			leaveDeadRoute(t, b1.b, embeddedOf(b2.b).ID(), class)
 			t.Parallel() // Call Parallel late, because no other test may run during leaveDeadRoute.
 			w.between("b1", "b2", proxy.Passes)
 			c.awaitMesh()

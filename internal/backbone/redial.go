@@ -46,7 +46,7 @@ func (b *Backbone) redialSoon(n uint8) {
 // on a starved machine each new loss would cause the next redial. The argument last holds the time of the
 // previous redial. REQUIRES: called by watchRoutes.
 func (b *Backbone) redialLost(ctx context.Context, n uint8, last *time.Time) {
-	s, name := b.embedded(), b.name(n)
+	s, name := embeddedOf(b), b.name(n)
 	if _, dials := s.dialed[name]; !dials || time.Since(*last) < redialPause {
 		return
 	}

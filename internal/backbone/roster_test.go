@@ -256,7 +256,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 func (r *recorder) awaitNoDials(t *testing.T, name string) {
 	t.Helper()
 	r.await(t, "the end of the dials to "+name, func() bool {
-		v, err := r.b.embedded().Varz(nil)
+		v, err := embeddedOf(r.b).Varz(nil)
 		testsupport.Must(t, err)
 		return !slices.Contains(v.Cluster.URLs, r.b.config.Peers[name])
 	})
