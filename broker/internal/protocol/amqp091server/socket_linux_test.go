@@ -86,11 +86,9 @@ func TestDisconnectedBlockedPublishersDoNotCountTowardLimits(t *testing.T) {
 }
 
 // loseHost simulates an unreachable client host: it drops all packets that arrive for a connection.
+// It demands a higher TTL than the client sends. A socket filter would need root on recent kernels.
 func loseHost(t *testing.T, c served) {
-	control(t, c, func(fd int) error {
-		dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
-	})
+	control(t, c, func(fd int) error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MINTTL, 255) })
 }
 
 // control calls f with the file descriptor of a connection.
