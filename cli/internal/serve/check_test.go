@@ -12,7 +12,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 // contents returns a snapshot of a directory's files, for comparison.
@@ -74,6 +76,9 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 	file := filepath.Join(dir, "file")
 	damaged := filepath.Join(dir, "damaged")
 	alone := filepath.Join(dir, "alone")
+	empty, err := log.Open(filepath.Join(alone, "log"), log.Options{}) // Members without a log would be damage.
+	testsupport.Must(t, err)
+	testsupport.Must(t, empty.Close())
 	for path, text := range map[string]string{
 		file: "text",
 		filepath.Join(damaged, "log", "incarnation"): "text",
