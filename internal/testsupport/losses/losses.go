@@ -27,6 +27,7 @@ var (
 	PausedClock    = row("broker paused with its clock", "A broker's virtual machine is [paused with its clock]")
 	InexactLink    = row("link is not exactly once", "A link fails or changes its broker, and is not [exactly once]")
 	StreamShovel   = row("shovel reads a stream", "A shovel [reads a stream]")
+	ShovelRewound  = row("shovel is stored again", "You store such a shovel again")
 )
 
 // These rows excuse a loss. QoS0 also excuses a second delivery without the flag.

@@ -108,6 +108,25 @@ var excuseStories = []excuseStory{
 	}},
 	{losses.InexactLink, linkTwists, func(s *scene, twist string) { repeatInLink(s, losses.InexactLink, twist) }},
 	{losses.StreamShovel, linkTwists, func(s *scene, twist string) { repeatInLink(s, losses.StreamShovel, twist) }},
+	{losses.ShovelRewound, []string{"only restarted", "rewound before", "rewound afterwards"}, func(s *scene, twist string) {
+		s.Link(s.queue, losses.StreamShovel)
+		if twist == "rewound before" {
+			s.queue.Link.Rewinds()
+			s.recover()
+		}
+		m := s.promised(s.toQueue)
+		s.take(s.queue, m, false).Acked()
+		s.now += 2 * positionTime
+		s.queue.Link.Troubled(s.now)
+		if twist == "" {
+			s.queue.Link.Rewinds()
+		}
+		s.take(s.queue, m, false)
+		if twist == "rewound afterwards" {
+			s.now += time.Second
+			s.queue.Link.Rewinds()
+		}
+	}},
 	{losses.QueueDeleted, []string{"another queue"}, func(s *scene, twist string) { loseWithQueue(s, losses.QueueDeleted, twist) }},
 	{losses.SessionEnded, []string{"another queue"}, func(s *scene, twist string) { loseWithQueue(s, losses.SessionEnded, twist) }},
 	{losses.QoS0, qos0Twists, func(s *scene, twist string) { s.promisedAtQoS0(twist) }},

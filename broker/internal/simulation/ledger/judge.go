@@ -27,7 +27,7 @@ func (l *Ledger) Totals() (t Totals) {
 // excuses are the rows of the manual that this ledger uses.
 var excuses = []*losses.Excuse{
 	losses.PublishedAgain, losses.ConsumerEnded, losses.BrokerAbsent, losses.PausedClock, losses.InexactLink,
-	losses.StreamShovel, losses.QueueDeleted, losses.SessionEnded, losses.QoS0, losses.StoredLate, losses.OvertakenInLink,
+	losses.StreamShovel, losses.ShovelRewound, losses.QueueDeleted, losses.SessionEnded, losses.QoS0, losses.StoredLate, losses.OvertakenInLink,
 }
 
 // Shares returns how often Judge has used each excuse.

@@ -25,6 +25,7 @@ type Link struct {
 
 	l        *Ledger
 	troubles []period
+	rewinds  []time.Duration
 }
 
 // Link adds a link to a queue, before the queue's first use.
@@ -48,6 +49,23 @@ func (l *Ledger) Fault(until time.Duration) {
 func (k *Link) Troubled(since time.Duration) {
 	defer k.l.lock()()
 	k.trouble(since)
+}
+
+// Rewinds records a request that makes the link read its stream from the first message again. The request
+// takes effect before the link has recovered from this trouble.
+func (k *Link) Rewinds() {
+	defer k.l.lock()()
+	now := k.l.config.Now()
+	k.trouble(now)
+	k.rewinds = append(k.rewinds, now)
+}
+
+// mayReplay reports whether a rewind can have passed the message again by the given time.
+func (k *Link) mayReplay(m *Message, again time.Duration) bool {
+	return k != nil && slices.ContainsFunc(k.rewinds, func(asked time.Duration) bool {
+		covers := func(trouble period) bool { return trouble.from <= asked && max(asked, m.sent) <= trouble.until }
+		return asked <= again && slices.ContainsFunc(k.troubles, covers)
+	})
 }
 
 func (k *Link) trouble(since time.Duration) {

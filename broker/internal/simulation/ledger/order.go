@@ -47,6 +47,8 @@ func (l *Ledger) excuseForOrder(q *Queue, newer, late *arrival) *losses.Excuse {
 		return losses.OvertakenInLink
 	case q.Link != nil && q.Link.mayRepeat(m, m.fates[q].arrivals[0].at, late.at):
 		return q.Link.Repeats
+	case q.Link.mayReplay(m, late.at):
+		return losses.ShovelRewound
 	case !q.Stream && late.hidesFlag() && slices.ContainsFunc(l.consumers, followsAnother):
 		return losses.QoS0
 	}

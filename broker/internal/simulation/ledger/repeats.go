@@ -28,6 +28,8 @@ func (l *Ledger) checkRepeats(m *Message, q *Queue) {
 			l.excuse(losses.PublishedAgain)
 		case q.Link.mayRepeat(m, arrivals[0].at, a.at):
 			l.excuse(q.Link.Repeats)
+		case q.Link.mayReplay(m, a.at):
+			l.excuse(losses.ShovelRewound)
 		case len(unexplained) < a.copies:
 			l.excuse(losses.PausedClock)
 		default:

@@ -76,11 +76,19 @@ func (k *keeper) disturb() {
 		k.obstruct(stage.Pick(k.Actor, k.obstacles))
 	case n == 0 && len(k.seen) > 0:
 		k.restart(stage.Pick(k.Actor, k.seen))
-	case n == 1 && k.ask(k.define(k.definition())):
+	case n == 1 && k.redefine():
 		k.Reach(redefined)
 	case n == 2 && k.source != nil && !k.isStream():
 		k.relocateSource()
 	}
+}
+
+// redefine stores the shovel again. One that reads a stream then begins at its first message.
+func (k *keeper) redefine() bool {
+	if k.isStream() {
+		k.record.Rewinds()
+	}
+	return k.ask(k.define(k.definition()))
 }
 
 func (k *keeper) obstruct(o obstacle) {
