@@ -89,6 +89,9 @@ func (o *Outlook) checkData() error {
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}
+	if found.Incarnation == 0 && !cluster.IsNew(c.dataDirectory()) {
+		return setting.Errorf("data", "data directory: %w", log.Missing(c.logDirectory()))
+	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if c.mustJoin() {
 		return nil // The broker learns the numbers of copies and groups when it joins.

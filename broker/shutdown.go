@@ -56,6 +56,10 @@ func (b *Broker) stop(ctx context.Context) error {
 	if b.listeners != nil {
 		b.listeners.Close()
 	}
+	if failure := b.life.Failure(); errors.Is(failure, ErrLostEntries) {
+		// Only the present leader knows of the loss. After a restart, the broker could help to elect another.
+		errs = append(errs, b.log.Condemn(failure.Error()))
+	}
 	if b.log != nil {
 		err := b.log.Close()
 		if b.life.Failure() == nil {

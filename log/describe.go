@@ -33,6 +33,9 @@ func Describe(dir string) (Summary, error) {
 	if s.Incarnation, err = incarnationOfLog(files.OS, dir); s.Incarnation == 0 {
 		return s, err
 	}
+	if err := checkNotCondemned(files.OS, dir); err != nil {
+		return s, err
+	}
 	if s.Bytes, err = sizeOf(dir); err != nil {
 		return s, err
 	}

@@ -31,6 +31,7 @@
 //	DIR/lock                                      flock, held while open
 //	DIR/incarnation                               16 hexadecimal digits
 //	DIR/synced                                    the synced end: how far the log must reach
+//	DIR/condemned                                 text; if it exists, the log has lost entries (condemn.go)
 //	DIR/wal/%020d                                 segments, named by the sequence of their first record
 //	DIR/wal/spare-N                               files of dropped segments, reused for new segments
 //	DIR/wal/spare-start, spare-release            space reserved for a full disk (reserve.go)

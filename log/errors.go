@@ -34,6 +34,9 @@ type DamagedError struct {
 	Reason string
 }
 
+// Missing returns the error for a directory that has held a log, and has none now.
+func Missing(dir string) error { return &DamagedError{File: dir, Reason: "the log is missing"} }
+
 // Error names the file and the offset.
 func (e *DamagedError) Error() string {
 	return fmt.Sprintf("log: damaged: %s at offset %d: %s", e.File, e.Offset, e.Reason)

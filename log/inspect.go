@@ -164,6 +164,9 @@ func Verify(dir string) (report Report, err error) {
 	if v.report.Incarnation, err = loadIncarnation(files.OS, dir); err != nil && !v.note(err) {
 		return v.report, err
 	}
+	if err := checkNotCondemned(files.OS, dir); err != nil && !v.note(err) {
+		return v.report, err
+	}
 	if err := v.checkpoints(); err != nil {
 		return v.report, err
 	}

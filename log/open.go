@@ -46,6 +46,9 @@ func Open(dir string, o Options) (_ *Log, err error) {
 	}()
 	l := &Log{dir: dir, options: o, files: o.Files, lock: lock, open: &fileCache{files: o.Files}}
 	l.failure.ch = make(chan struct{})
+	if err := checkNotCondemned(o.Files, dir); err != nil {
+		return nil, fmt.Errorf("log: open: %w", err)
+	}
 	if err := l.initIncarnation(); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
@@ -72,7 +75,7 @@ func (l *Log) initIncarnation() (err error) {
 		return l.files.SyncDirectory(l.dir)
 	}
 	if l.options.MustExist {
-		return &DamagedError{File: l.dir, Reason: "the log is missing"}
+		return Missing(l.dir)
 	}
 	// This comes first, so that the next Open repeats it if the process dies before the incarnation exists.
 	if err := syncParents(l.files, l.dir); err != nil {

@@ -76,13 +76,15 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 	file := filepath.Join(dir, "file")
 	damaged := filepath.Join(dir, "damaged")
 	alone := filepath.Join(dir, "alone")
+	clitest.ServeAt(t, alone).End(t)
+	emptied := filepath.Join(dir, "emptied")
 	empty, err := log.Open(filepath.Join(alone, "log"), log.Options{}) // Members without a log would be damage.
 	testsupport.Must(t, err)
 	testsupport.Must(t, empty.Close())
 	for path, text := range map[string]string{
 		file: "text",
 		filepath.Join(damaged, "log", "incarnation"): "text",
-		filepath.Join(alone, "members"):              "alone\ncopies 1\ngroups 1\n",
+		filepath.Join(emptied, "members"):            "alone\ncopies 1\ngroups 1\n",
 	} {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
@@ -106,9 +108,10 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 		{exit.Failure, "--pprof " + l.Addr().String(), "pprof: listen tcp " + l.Addr().String()},
 		{exit.Failure, "--max-connections 1000000000", "max connections 1000000000"},
 		{exit.Failure, "--data " + filepath.Join(file, "data"), "data directory: "},
-		{exit.Failure, "--data " + alone + " --name b1 --cluster b1=127.0.0.1:0", "members: the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join"},
+		{exit.Failure, "--data " + alone + " --name b1 --cluster b1=127.0.0.1:0", ": the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join"},
 		{exit.Failure, "--name b1 --cluster b1=0.0.0.0:0", "routes on 0.0.0.0:0 need TLS or a secret"},
 		{exit.Damaged, "--data " + damaged, "is not an incarnation"},
+		{exit.Damaged, "--data " + emptied, "the log is missing"},
 	} {
 		for _, check := range []string{"", "--check"} {
 			args := strings.Fields("serve --amqp 127.0.0.1:0 --http - --data " + filepath.Join(dir, "new") + " " + c.flags + " " + check)
