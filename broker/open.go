@@ -60,7 +60,8 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	c := b.raft
 	c.Group, c.Log, c.Promised = g, in.entries, in.promises.Of(g)
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
-	c.Members, c.Applied, c.Notify, c.Logger = from.Members, from.At, l.Notify, b.logger
+	c.Members, c.History, c.Applied = from.Members, from.History, from.At
+	c.Notify, c.Logger = l.Notify, b.logger
 	c.Transport, c.Feeder = b.cluster.NewRaftTransport(g), b.cluster.Transfers().NewFeeder(l, g, c.Log)
 	// The topology group sends appends and commit indexes without delay, because each topology change
 	// waits until all brokers have applied the change.
@@ -74,6 +75,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	l.SetConsensus(raftgroup.Raft{Node: node})
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
+		KeepsHistory: func() bool { return b.metadata.FormatLevel() >= topology.TermHistoryLevel },
 	})
 	if err := b.cluster.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)

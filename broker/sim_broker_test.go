@@ -250,12 +250,12 @@ func restoreSim[T any](p *simProcess, g entry.GroupID, fresh func() T, read func
 		return fresh(), raftgroup.CheckpointInfo{}, nil
 	}
 	var none T
-	members, in, err := raftgroup.ReadMembers(bytes.NewReader(l.checkpoint))
+	head, in, err := raftgroup.ReadHead(bytes.NewReader(l.checkpoint))
 	if err != nil {
 		return none, raftgroup.CheckpointInfo{}, err
 	}
 	state, err := read(in)
-	return state, raftgroup.CheckpointInfo{At: l.floor, Members: members}, err
+	return state, raftgroup.CheckpointInfo{At: l.floor, Head: head}, err
 }
 
 // loopConfig adapts the broker's loop configuration to virtual time.

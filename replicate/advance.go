@@ -219,6 +219,7 @@ func (n *Node) apply(m *raftpb.Message, apply Apply) error {
 			return fmt.Errorf("apply entry %d/%d: %w", e.GetTerm(), e.GetIndex(), err)
 		}
 		n.applied = entry.Position{Term: e.GetTerm(), Index: e.GetIndex()}
+		n.history = n.history.add(n.applied)
 		n.uncommitted -= min(n.uncommitted, uint64(len(payload)))
 		n.appliedBytes += uint64(len(payload)) + entryOverhead
 	}

@@ -292,7 +292,7 @@ func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	if behind := one.node.NeedSnapshot(nil); !slices.Equal(behind, []uint64{2}) {
 		t.Fatalf("NeedSnapshot() = %v, want [2]; mirrors %+v", behind, one.node.Mirrors(nil))
 	}
-	_, err := two.node.Install(stale.at, stale.members)
+	_, err := two.node.Install(stale.at, stale.members, nil)
 	testsupport.ExpectError(t, "installing a checkpoint from before the member was added", err, ErrMembers)
 	one.checkpoint(uint64(len(one.applied)))
 	if adopted, err := two.install(one.log.newest()); !adopted || err != nil {
@@ -331,7 +331,7 @@ func TestAFailedInstallStopsTheMember(t *testing.T) {
 	if adopted, err := c[2].install(leader.log.newest()); !adopted || err != nil {
 		t.Fatalf("install returned %t, %v, want the checkpoint adopted", adopted, err)
 	}
-	_, err := c[2].node.Install(entry.Position{Term: 1, Index: 2}, leader.node.Members())
+	_, err := c[2].node.Install(entry.Position{Term: 1, Index: 2}, leader.node.Members(), nil)
 	testsupport.ExpectError(t, "a second Install", err, ErrInstalling)
 	// Appends that arrive meanwhile wait for the checkpoint.
 	testsupport.Must(t, c[2].node.Step(appendOfLeader(1, 3, 1, 1, 2, Entry{Term: 1, Index: 3, Payload: []byte("b")})))
@@ -361,7 +361,7 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 	}
 	_, err := n.Offer(entry.Position{})
 	testsupport.ExpectError(t, "Offer", err, ErrFailed)
-	_, err = n.Install(entry.Position{}, Members{})
+	_, err = n.Install(entry.Position{}, Members{}, nil)
 	testsupport.ExpectError(t, "Install", err, ErrFailed)
 	if n.ConfirmedIndex(QuorumLeader)+n.Match(1) != 0 || len(n.NeedSnapshot(nil))+len(n.Mirrors(nil)) != 0 {
 		t.Error("the failed member still acts as a leader")

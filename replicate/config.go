@@ -47,6 +47,8 @@ type Config struct {
 	// Members is the group's configuration at the position Config.Applied. The owner stores the
 	// configuration with the checkpoint. If this field is empty, Config.Voters is used.
 	Members Members
+	// History is the group's history at the position Config.Applied. It may be empty.
+	History History
 	// Promised is the position at which this member's earlier log ended, if that log was discarded.
 	// Until its new log reaches that position, the member does not lead and does not vote for a
 	// candidate whose log ends before that position.

@@ -85,7 +85,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 }
 
 // Install makes raft adopt a snapshot at a position that the group has committed. The owner has
-// already received the snapshot's state, members and live message bodies.
+// already received the snapshot's state, members, history and live message bodies. The history may be empty.
 //
 // If Install returns true:
 //  1. The state machine now has the snapshot's state: the next entry to be applied is
@@ -99,7 +99,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 //
 // Errors: ErrInstalling while another snapshot is being installed or an Advance is due;
 // ErrMembers if the given members don't include this member; ErrFailed.
-func (n *Node) Install(at entry.Position, members Members) (adopted bool, err error) {
+func (n *Node) Install(at entry.Position, members Members, history History) (adopted bool, err error) {
 	switch {
 	case n.err != nil:
 		return false, n.err
@@ -107,6 +107,10 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 		return false, ErrInstalling
 	case !members.Has(n.config.ID):
 		return false, fmt.Errorf("%w: %x is not among %+v", ErrMembers, n.config.ID, members)
+	}
+	history = history.orOnly(at)
+	if err := n.checkSnapshot(at, history); err != nil {
+		return false, err
 	}
 	defer n.recoverRaft(&err)
 	n.lastAck = ack{}
@@ -124,6 +128,7 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 	if err := n.handle(ready, nil); err != nil {
 		return false, n.fail(err)
 	}
+	n.history = history
 	return true, nil
 }
 

@@ -60,3 +60,16 @@ func (n *Node) checkCommitted(m *raftpb.Message) error {
 	}
 	return nil
 }
+
+// checkSnapshot fails the Node if a snapshot would replace committed entries that it doesn't include.
+func (n *Node) checkSnapshot(at entry.Position, history History) error {
+	commit := min(n.hardState.Commit, n.storage.terms.last, at.Index)
+	if commit < n.storage.terms.floor().Index {
+		return nil
+	}
+	theirs := terms{runs: history, last: at.Index}
+	if theirs.contradicts(entry.Position{Term: n.storage.terms.at(commit), Index: commit}) {
+		return n.fail(fmt.Errorf("%w: it has committed the entries up to %d, but the leader's checkpoint has other ones", ErrDiverged, commit))
+	}
+	return nil
+}

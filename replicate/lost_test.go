@@ -2,6 +2,7 @@ package replicate
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -44,4 +45,43 @@ func TestALeaderFailsIfAMirrorHasMoreOfItsEntries(t *testing.T) {
 	}
 	testsupport.Must(t, ack(s.Last.Index))
 	testsupport.ExpectError(t, "an ack beyond the log's end", ack(s.Last.Index+1), ErrLostEntries)
+}
+
+func TestASnapshotMustIncludeTheCommittedEntries(t *testing.T) {
+	for name, c := range map[string]struct {
+		history History
+		want    error
+	}{
+		"the next term begins after them": {History{{Term: 1, Index: 1}, {Term: 2, Index: 2}, {Term: 3, Index: 4}}, nil},
+		"the next term replaces one":      {History{{Term: 1, Index: 1}, {Term: 2, Index: 2}, {Term: 3, Index: 3}}, ErrDiverged},
+		"their term is missing":           {History{{Term: 1, Index: 1}, {Term: 3, Index: 7}}, ErrDiverged},
+		"the history begins after them":   {History{{Term: 3, Index: 4}}, nil},
+		"there is no history":             {nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := follower(t)
+			testsupport.Must(t, m.node.Step(appendOf(2, 1, 1, 3, Entry{Term: 2, Index: 2}, Entry{Term: 2, Index: 3}, Entry{Term: 2, Index: 4})))
+			flush(t, m)
+			if want := (History{{}, {Term: 1, Index: 1}, {Term: 2, Index: 2}}); !slices.Equal(m.node.History(), want) {
+				t.Fatalf("the history is %v, want %v", m.node.History(), want)
+			}
+			adopted, err := m.node.Install(entry.Position{Term: 3, Index: 9}, m.node.Members(), c.history)
+			if !errors.Is(err, c.want) || adopted != (c.want == nil) {
+				t.Fatalf("Install returned %v and %v, want the error %v", adopted, err, c.want)
+			}
+			if adopted && c.history != nil && !slices.Equal(m.node.History(), c.history) {
+				t.Errorf("the history is %v, want the snapshot's", m.node.History())
+			}
+		})
+	}
+}
+
+func TestAHistoryKeepsOnlyTheLatestTerms(t *testing.T) {
+	h := History{{}}
+	for term := uint64(1); term <= 2*maxHistory; term++ {
+		h = h.add(entry.Position{Term: term, Index: 2 * term}).add(entry.Position{Term: term, Index: 2*term + 1})
+	}
+	if want := (entry.Position{Term: maxHistory + 1, Index: 2 * (maxHistory + 1)}); len(h) != maxHistory || h[0] != want {
+		t.Errorf("the history has %d terms from %v on, want %d from %v on", len(h), h[0], maxHistory, want)
+	}
 }

@@ -90,7 +90,7 @@ func (m *member) install(c checkpoint) (adopted bool, err error) {
 	if needed, err := m.node.Offer(c.at); err != nil || !needed {
 		return false, err
 	}
-	if adopted, err = m.node.Install(c.at, c.members); adopted {
+	if adopted, err = m.node.Install(c.at, c.members, nil); adopted {
 		m.applied = slices.Clone(c.machine)
 		m.log.replace(c, func(err error) { m.installed = append(m.installed, err) })
 	}

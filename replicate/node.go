@@ -51,6 +51,7 @@ type Node struct {
 	hardState HardState
 
 	applied entry.Position
+	history History // Invariant: it is not empty, and ends in the term of applied.
 	// uncommitted counts the payload bytes that were proposed since this member became leader, and
 	// are not yet applied. proposed counts the proposed entries that are not yet handed to the log.
 	uncommitted uint64
@@ -145,6 +146,7 @@ func New(config Config) (node *Node, err error) {
 		loggedState: handed,
 		hardState:   state,
 		applied:     config.Applied,
+		history:     config.History.orOnly(config.Applied),
 		dirty:       true,
 
 		contacts:       make(map[uint64]contact),

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -103,9 +104,9 @@ func (r *run) withChannel(h *host, use func(*amqp091.Channel) error) error {
 	return use(channel)
 }
 
-// publish publishes messages of the given size at b1, ten at a time.
+// publish publishes messages of the given size at the first broker that serves, ten at a time.
 func (c *crash) publish(r *run, queue string, count, size int) error {
-	return r.withChannel(r.hosts[0], func(channel *amqp091.Channel) error {
+	return r.withChannel(r.hosts[slices.IndexFunc(r.hosts, (*host).serves)], func(channel *amqp091.Channel) error {
 		if err := channel.Confirm(false); err != nil {
 			return err
 		}
@@ -168,12 +169,19 @@ func (m image) write(system files.System) error {
 }
 
 // restart starts brokers on the crash's disks, and demands a healthy cluster with all confirmed messages.
-// Only the named broker may report a loss. restart returns these reports.
+// order has the brokers' numbers, and a + where clients fill the queues. Only the named broker may report a
+// loss. restart returns these reports.
 func (c crash) restart(t *testing.T, order, suspect string) (losses []error) {
 	var mu sync.Mutex
 	playScene(t, 1, crashPlan, func(r *run) {
 		start := func() error {
 			for _, number := range order {
+				if number == '+' {
+					if err := c.fill(r); err != nil {
+						return err
+					}
+					continue
+				}
 				h := r.hosts[number-'1']
 				if err := c.disks[number-'1'].write(h.mount()); err != nil {
 					return err
@@ -198,31 +206,33 @@ func (c crash) restart(t *testing.T, order, suspect string) (losses []error) {
 	return losses
 }
 
+// runOnce starts a broker, and returns the error with which it exits. It replaces a broker that lacks its data.
+func (r *run) runOnce(h *host) (exit error) {
+	l := &life{mount: h.mount()}
+	l.process = r.World.Start(h.Host, func(p *world.Process) {
+		defer l.mount.Detach()
+		exit = h.serve(p, l)
+	})
+	h.mu.Lock()
+	h.life = l
+	h.mu.Unlock()
+	for end := r.World.Now() + 4*patience; r.Context().Err() == nil && r.World.Now() < end; {
+		r.wait(time.Second)
+		if l.process.Ended() {
+			return exit
+		}
+		if !h.serves() && r.lacksData(h) {
+			_ = r.APIAt(r.anyHost().Broker, http.MethodPost, "cluster/replace", stage.Object{"broker": h.Name}, nil) // The loop repeats it.
+		}
+	}
+	return errors.New("it keeps running")
+}
+
 // operate keeps a broker running. When the broker reports a loss, it follows the remedy at once: it empties
 // the disk, and replaces the broker.
 func (r *run) operate(h *host, onLoss func(error)) {
-	run := func() (exit error) {
-		l := &life{mount: h.mount()}
-		l.process = r.World.Start(h.Host, func(p *world.Process) {
-			defer l.mount.Detach()
-			exit = h.serve(p, l)
-		})
-		h.mu.Lock()
-		h.life = l
-		h.mu.Unlock()
-		for r.Context().Err() == nil {
-			r.wait(time.Second)
-			if l.process.Ended() {
-				return exit
-			}
-			if !h.serves() && r.lacksData(h) {
-				_ = r.APIAt(r.anyHost().Broker, http.MethodPost, "cluster/replace", stage.Object{"broker": h.Name}, nil) // The loop repeats it.
-			}
-		}
-		return nil
-	}
 	r.background.Go(func() {
-		for err := run(); r.Context().Err() == nil; err = run() {
+		for err := r.runOnce(h); r.Context().Err() == nil; err = r.runOnce(h) {
 			r.History.Note("%s exits: %v", h.Name, err)
 			switch {
 			case errors.Is(err, log.ErrDamaged), errors.Is(err, broker.ErrLostEntries), errors.Is(err, broker.ErrDiverged):

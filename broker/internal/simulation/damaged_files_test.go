@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"bytes"
-	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -10,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/mirrormq/mirrormq/broker"
 )
 
 var damageShare = flag.Int("damage.every", 0, "play one in so many cases of damaged files; 1 plays all")
@@ -186,16 +183,5 @@ func TestOneDamagedDiskLosesNothing(t *testing.T) {
 			after.disks[1] = c.apply(after.disks[1], waiting[len(waiting)-1])
 			t.Log("b2 has reported:", after.restart(t, c.order, "b2"))
 		})
-	}
-}
-
-// b2 returns with an older copy of its directory, and elects a leader with b3, which was behind.
-func TestABrokerSaysThatItsClusterHasLostCommittedEntries(t *testing.T) {
-	after := recordCrash(t, true)
-	after.disks[1] = after.older
-	waiting := after.confirmed["waiting"]
-	after.confirmed["waiting"] = waiting[:len(waiting)-lastMessages]
-	if losses := after.restart(t, "231", "b1"); len(losses) != 1 || !errors.Is(losses[0], broker.ErrDiverged) {
-		t.Errorf("b1 has reported %v, want that it has entries which its cluster has lost", losses)
 	}
 }

@@ -91,6 +91,7 @@ import (
 //	6   release 0.6.0:
 //	    shadows that overrule the small files of a data directory (ShadowLevel)
 //	    the op queue.SettleRelocated (LateAckLevel)
+//	    the history of terms in a checkpoint (TermHistoryLevel)
 const FormatLevel = 6
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -139,6 +140,9 @@ const KeptLetterLevel = 5
 
 // ShadowLevel is the format level from which the shadows of a data directory's small files count.
 const ShadowLevel = 6
+
+// TermHistoryLevel is the format level from which a checkpoint lists the first entries of the latest terms.
+const TermHistoryLevel = 6
 
 // LateAckLevel is the format level from which acks and rejections follow their queue to another group.
 const LateAckLevel = 6

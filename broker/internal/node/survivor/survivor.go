@@ -218,7 +218,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 }
 
 func (s *Survivor) writeCheckpoint(id entry.GroupID, at entry.Position, state func(io.Writer) error) error {
-	return s.log.Checkpoint(id, at, raftgroup.WithMembers(replicate.Members{Voters: []uint64{s.layout.ID()}}, state))
+	return s.log.Checkpoint(id, at, raftgroup.WithHead(raftgroup.Head{Members: replicate.Members{Voters: []uint64{s.layout.ID()}}}, state))
 }
 
 // Lacks returns the groups in which another survivor of the same cluster is ahead of s.

@@ -32,7 +32,7 @@ func readState(s log.State) (*queue.Machine, error) {
 		return nil, err
 	}
 	defer r.Close()
-	_, in, err := raftgroup.ReadMembers(r)
+	_, in, err := raftgroup.ReadHead(r)
 	if err != nil {
 		return nil, err
 	}

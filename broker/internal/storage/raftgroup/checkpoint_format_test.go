@@ -3,28 +3,29 @@ package raftgroup
 import (
 	"bytes"
 	"io"
-	"slices"
+	"reflect"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-func TestCheckpointRecordsMembers(t *testing.T) {
+func TestCheckpointRecordsItsHead(t *testing.T) {
 	members := replicate.Members{Voters: []uint64{3, 5}, Learners: []uint64{7}}
 	state := func(w io.Writer) error { _, err := io.WriteString(w, "MMQC state"); return err }
-	var with, without bytes.Buffer
-	testsupport.Must(t, WithMembers(members, state)(&with))
-	testsupport.Must(t, state(&without))
-	for _, x := range []struct {
-		file io.Reader
-		want []uint64
-	}{{&with, members.Voters}, {&without, nil}} {
-		got, in, err := ReadMembers(x.file)
+	for _, want := range []Head{{}, {Members: members}, {members, replicate.History{entry.Position{}, {Term: 2, Index: 300}}}} {
+		write := WithHead(want, state)
+		if want.Members.Empty() { // as the first release wrote it
+			write = state
+		}
+		var file bytes.Buffer
+		testsupport.Must(t, write(&file))
+		got, in, err := ReadHead(&file)
 		testsupport.Must(t, err)
 		rest, err := io.ReadAll(in)
-		if err != nil || string(rest) != "MMQC state" || !slices.Equal(got.Voters, x.want) {
-			t.Errorf("got members %v, state %q, error %v; want voters %v and the state unchanged", got, rest, err, x.want)
+		if err != nil || string(rest) != "MMQC state" || !reflect.DeepEqual(got, want) {
+			t.Errorf("got the head %v, state %q, error %v; want the head %v and the state unchanged", got, rest, err, want)
 		}
 	}
 }

@@ -56,6 +56,8 @@ type CheckpointConfig struct {
 	Last entry.Position
 	// MinBytes is how much the log must grow between checkpoints. Zero means minCheckpointBytes.
 	MinBytes int64
+	// KeepsHistory reports whether checkpoints may hold the history of terms. Nil means that they may not.
+	KeepsHistory func() bool
 }
 
 // Checkpointer writes a durable group's checkpoints, and installs checkpoints that another
@@ -154,7 +156,11 @@ func (k *Checkpointer) AfterRound(l *Loop) {
 // Capture returns the applied position and a function that writes a checkpoint at that position.
 // Another goroutine may call the function.
 func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error) {
-	return k.applied, WithMembers(k.config.Node.Members(), k.state.Snapshot())
+	head := Head{Members: k.config.Node.Members()}
+	if k.config.KeepsHistory != nil && k.config.KeepsHistory() {
+		head.History = k.config.Node.History()
+	}
+	return k.applied, WithHead(head, k.state.Snapshot())
 }
 
 // Install makes another broker's checkpoint the group's state. When Install returns true, the caller
@@ -163,14 +169,14 @@ func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error
 //
 // Errors: replicate.ErrInstalling if the caller should retry soon; any error from
 // replicate.Node.Install.
-func (k *Checkpointer) Install(l *Loop, at entry.Position, members replicate.Members, adopt func(), written chan struct{}) (bool, error) {
+func (k *Checkpointer) Install(l *Loop, at entry.Position, head Head, adopt func(), written chan struct{}) (bool, error) {
 	if l.err != nil {
 		return false, l.err
 	}
 	if l.term != 0 || k.config.Node.Status().Role == replicate.Leader || k.writing() {
 		return false, replicate.ErrInstalling
 	}
-	adopted, err := k.config.Node.Install(at, members)
+	adopted, err := k.config.Node.Install(at, head.Members, head.History)
 	l.Wake()
 	if adopted {
 		adopt()

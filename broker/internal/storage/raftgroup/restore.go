@@ -7,13 +7,12 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // CheckpointInfo is a checkpoint's metadata. It is zero if there is no checkpoint.
 type CheckpointInfo struct {
-	At      entry.Position
-	Members replicate.Members // empty if an earlier release wrote the checkpoint
+	At entry.Position
+	Head
 }
 
 // Restore opens a group's newest checkpoint and decodes its state with read. If there is no
@@ -28,7 +27,7 @@ func Restore[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Re
 		return none, CheckpointInfo{}, err
 	}
 	defer r.Close()
-	members, in, err := ReadMembers(r)
+	head, in, err := ReadHead(r)
 	if err != nil {
 		return none, CheckpointInfo{}, fmt.Errorf("checkpoint of group %d at %v: %w", g, at, err)
 	}
@@ -36,5 +35,5 @@ func Restore[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Re
 	if err != nil {
 		return none, CheckpointInfo{}, fmt.Errorf("checkpoint of group %d at %v: %w", g, at, err)
 	}
-	return state, CheckpointInfo{At: at, Members: members}, nil
+	return state, CheckpointInfo{At: at, Head: head}, nil
 }

@@ -252,7 +252,7 @@ func (s *receiver) complete(end []byte) error {
 	if err != nil {
 		return err
 	}
-	members, state, err := raftgroup.ReadMembers(content)
+	head, state, err := raftgroup.ReadHead(content)
 	if err != nil {
 		return err
 	}
@@ -263,11 +263,11 @@ func (s *receiver) complete(end []byte) error {
 	if err != nil {
 		return err
 	}
-	return s.install(members, adopt)
+	return s.install(head, adopt)
 }
 
 // install installs the checkpoint, first in memory and then in the log.
-func (s *receiver) install(members replicate.Members, adopt func()) error {
+func (s *receiver) install(head raftgroup.Head, adopt func()) error {
 	type outcome struct {
 		adopted bool
 		err     error
@@ -278,7 +278,7 @@ func (s *receiver) install(members replicate.Members, adopt func()) error {
 	for {
 		// Ignore cancellation: once the group's loop has the request, the loop may adopt the checkpoint.
 		o, err := raftgroup.Ask(context.WithoutCancel(s.context), s.replica.loop, func() outcome {
-			adopted, err := s.replica.checkpoints.Install(s.replica.loop, s.at, members, adopt, written)
+			adopted, err := s.replica.checkpoints.Install(s.replica.loop, s.at, head, adopt, written)
 			return outcome{adopted, err}
 		})
 		switch {
