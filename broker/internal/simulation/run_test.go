@@ -52,7 +52,9 @@ func newRun(w *world.World, seed uint64, p plan) *run {
 }
 
 // play goes through the phases. It leaves the failures in the history.
-func (r *run) play() { r.playPhases(r.prepare, r.awaitPreferredLeaders, r.storm, r.checkPlayed, r.calm, r.end) }
+func (r *run) play() {
+	r.playPhases(r.prepare, r.awaitPreferredLeaders, r.storm, r.checkPlayed, r.calm, r.end)
+}
 
 func (r *run) playPhases(phases ...func() error) {
 	for _, phase := range phases {
