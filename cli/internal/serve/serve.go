@@ -186,8 +186,8 @@ func damageHint(err error) string {
 	case errors.Is(err, broker.ErrLostEntries):
 		return "--data is an old copy, or its disk has lost writes: start the broker with an empty --data directory and refill it with mirrormq replace"
 	case errors.Is(err, broker.ErrDiverged):
-		return "keep this --data directory, which may have the only copy of confirmed messages. To save them, run mirrormq recover on a copy of it, " +
-			"and start that copy where it can't reach the cluster. Then start this broker with an empty --data directory and refill it with mirrormq replace"
+		return "keep this --data directory, which may have the only copy of confirmed messages. Save them with mirrormq recover, backup and restore, " +
+			`as "A broker or its cluster has lost entries" in the manual says. Only then empty the directory, and refill it with mirrormq replace`
 	}
 	return ""
 }

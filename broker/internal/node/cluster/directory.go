@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 // Directory is a broker's data directory. Its methods read and write the small files in it.
@@ -52,13 +53,21 @@ func (d Directory) write(name string, content []byte) error {
 // readJSON decodes a file into v. If the file does not exist, v stays unchanged.
 func (d Directory) readJSON(name string, v any) error {
 	content, err := d.read(name)
-	if err == nil {
-		err = json.Unmarshal(content, v)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil {
 		return fmt.Errorf("%s: %w", d.pathOf(name), err)
 	}
+	if err := json.Unmarshal(content, v); err != nil {
+		return d.damaged(name, err)
+	}
 	return nil
+}
+
+// damaged returns the error for a file that can't be decoded, and that no shadow repairs.
+func (d Directory) damaged(name string, why error) error {
+	return &log.DamagedError{File: d.pathOf(name), Reason: why.Error()}
 }
 
 // writeJSON encodes v, and writes it as write does.

@@ -23,15 +23,15 @@ func readMembers(data Directory) (*topology.Members, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	var m *topology.Members
-	if err == nil {
-		m, err = decodeMembers(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", data.pathOf(stateFile), err)
 	}
+	m, err := decodeMembers(content)
 	if err == nil && m == nil {
 		err = errors.New("the file is empty")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", data.pathOf(stateFile), err)
+		return nil, data.damaged(stateFile, err)
 	}
 	return m, nil
 }

@@ -104,7 +104,7 @@ func (c *Cluster) AwaitsReplace() bool { return c.Layout.replaced && !c.hasEntri
 // WarnIfNotMember logs a warning if this broker is a replacement that is not admitted yet.
 // Called before the groups' loops run.
 func (c *Cluster) WarnIfNotMember() {
-	if c.Layout.replaced && !c.elections.Get(entry.Topology).node.Members().Has(c.Layout.id) {
+	if c.AwaitsReplace() {
 		c.Logger.Warn("this broker has lost its data, and waits until it is let in as a new member",
 			"command", "mirrormq replace "+c.Layout.self+" --api URL of another broker")
 	}

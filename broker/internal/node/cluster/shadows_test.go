@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -59,4 +60,15 @@ func TestAnOlderReleaseMayChangeFilesUntilTheShadowsCount(t *testing.T) {
 	if got, err := d.read(replacementFile); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a file that was never written reads as %q (%v), want none", got, err)
 	}
+}
+
+func TestAnUnreadableFileWithoutAShadowIsDamage(t *testing.T) {
+	d := Directory{memdisk.New(1).Mount(), "/"}
+	for _, name := range []string{stateFile, peersFile} {
+		testsupport.Must(t, files.WriteAtomically(d.Files, d.pathOf(name), nil))
+	}
+	_, err := readMembers(d)
+	testsupport.ExpectError(t, "reading the members", err, log.ErrDamaged)
+	_, err = readIncarnations(d)
+	testsupport.ExpectError(t, "reading the incarnations", err, log.ErrDamaged)
 }
