@@ -8,7 +8,11 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 )
+
+// The generator asks the go command where the specification is.
+func init() { isolate.AdmitTools() }
 
 func TestGeneratedMethodsAreUpToDate(t *testing.T) {
 	want, err := generate()
