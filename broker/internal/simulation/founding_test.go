@@ -162,6 +162,24 @@ func TestAMajorityFoundsAClusterThatTheLastBrokerEnters(t *testing.T) {
 	})
 }
 
+// Otherwise they would hand their groups over ten seconds later, when clients are already at work.
+func TestANewClusterElectsItsPreferredLeadersFirst(t *testing.T) {
+	for seed := range uint64(10) {
+		p := plan{founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: 8 * time.Millisecond}
+		playScene(t, seed+1, p, func(r *run) {
+			r.playPhases(do((*host).switchOn, r.hosts...), r.awaitHealth, func() error {
+				status, err := r.status(r.hosts[0])
+				for _, g := range status.Groups {
+					if g.Leader != g.Preferred {
+						err = errors.Join(err, fmt.Errorf("%q leads a group that prefers %s", g.Leader, g.Preferred))
+					}
+				}
+				return err
+			})
+		})
+	}
+}
+
 func TestAllFoundersWaitWhileTwoAreCutApart(t *testing.T) {
 	playFounding(t, 1, "all", func(r *run) []func() error {
 		r.World.Cut(r.hosts[1].Host, r.hosts[2].Host)

@@ -53,7 +53,7 @@ func newRun(w *world.World, seed uint64, p plan) *run {
 
 // play goes through the phases. It leaves the failures in the history.
 func (r *run) play() {
-	r.playPhases(r.prepare, r.awaitPreferredLeaders, r.storm, r.checkPlayed, r.calm, r.end)
+	r.playPhases(r.prepare, r.storm, r.checkPlayed, r.calm, r.end)
 }
 
 func (r *run) playPhases(phases ...func() error) {
@@ -103,23 +103,6 @@ func (r *run) prepare() error {
 		return r.observe()
 	}
 	return nil
-}
-
-// awaitPreferredLeaders keeps the leaders of a run without faults from changing, which would reset the queues'
-// totals. A new cluster may elect others first, and hand over after 10 s.
-func (r *run) awaitPreferredLeaders() error {
-	if len(r.plan.script) > 0 {
-		return nil
-	}
-	return r.await("the preferred leaders", func() error {
-		status, err := r.status(r.servingHost())
-		for _, g := range status.Groups {
-			if g.Leader != g.Preferred {
-				return fmt.Errorf("%q leads a group that prefers %s", g.Leader, g.Preferred)
-			}
-		}
-		return err
-	})
 }
 
 // observe gives events, the firehose and a trace their work, so that the ledger shows whether they harm a message.

@@ -50,8 +50,8 @@ type election struct {
 	told, stableAt membershipVersion
 	// The flag votes is true once this broker's copy is a voter. Until then the copy may be far behind.
 	votes atomic.Bool
-	// alone is true if the broker was standalone in the last round, so the elector did not run.
-	alone bool
+	// suspended is true if the elector did not run in the last round.
+	suspended bool
 	// quiescentAt is when the loop last became quiescent (idle). The field behind counts the ticks for
 	// which this copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
@@ -102,12 +102,19 @@ func (c *Cluster) RemoveGroup(g entry.GroupID) {
 // AfterRound implements raftgroup.Elections.
 func (e *election) AfterRound(ticked bool) {
 	if e.cluster.Alone() {
-		e.alone = true
+		e.suspended = true
+		return
+	}
+	// A founding broker hears no elector. If its round began meanwhile, the round would be over before the
+	// preferred leader could take part.
+	if e.cluster.IsFounding() && len(e.voters) > 1 {
+		e.suspended = true
+		e.node.DisableElectionTimeout(true)
 		return
 	}
 	now := e.loop.Now()
-	if e.alone { // Start a new elector. The old one heard nothing while the broker was standalone, and would conclude that the leader is silent.
-		e.alone = false
+	if e.suspended { // Start a new elector. The old one heard nothing, and would conclude that the leader is silent.
+		e.suspended = false
 		if err := e.newElector(now); err != nil {
 			e.cluster.Broker.Fail(err)
 			return

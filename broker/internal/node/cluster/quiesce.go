@@ -46,7 +46,7 @@ func (e *election) Quiesced(now time.Time) {
 
 func (e *election) Roused(now time.Time) {
 	e.behind = 0
-	if e.cluster.Alone() || e.alone {
+	if e.cluster.Alone() || e.suspended {
 		return
 	}
 	if heard, known := e.cluster.watch.Remove(now, e.group); known {
