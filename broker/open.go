@@ -75,7 +75,8 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	l.SetConsensus(raftgroup.Raft{Node: node})
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
-		KeepsHistory: func() bool { return b.metadata.FormatLevel() >= topology.TermHistoryLevel },
+		// Release 0.5.0 must be able to read the topology's head. It then refuses the data, and names their level.
+		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.TermHistoryLevel },
 	})
 	if err := b.cluster.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)
