@@ -41,8 +41,13 @@ type Delivery struct{ arrival *arrival }
 
 // Consumer begins a subscription through the named broker. Call it before the request is written.
 func (l *Ledger) Consumer(name string, q *Queue, broker string) *Consumer {
+	return l.ConsumerSince(name, q, broker, l.config.Now())
+}
+
+// ConsumerSince is like Consumer, for a subscription whose request was written at an earlier time.
+func (l *Ledger) ConsumerSince(name string, q *Queue, broker string, began time.Duration) *Consumer {
 	l.config.Tell("%s consumes from %s at %s", name, q.Name, broker)
-	c := &Consumer{l: l, name: name, broker: broker, queue: q, began: l.config.Now()}
+	c := &Consumer{l: l, name: name, broker: broker, queue: q, began: began}
 	defer l.lock()()
 	l.consumers = append(l.consumers, c)
 	return c

@@ -89,7 +89,8 @@ func (in *inbox) connected(l *link) {
 	in.answers.connected()
 	subscribe := packet{"SUBSCRIBE", "id=65535"}
 	for _, s := range in.subscriptions {
-		s.consumer = in.Ledger.Consumer(in.Name, s.queue, l.socket.Broker)
+		// The broker resumes a session at its CONNECT, and the client may read the CONNACK much later.
+		s.consumer = in.Ledger.ConsumerSince(in.Name, s.queue, l.socket.Broker, l.dialed)
 		subscribe = append(subscribe, fmt.Sprintf("filter=%s:%d", s.filter, s.qos))
 	}
 	if !in.subscribed || in.Chance(3) { // Many programs subscribe after each CONNACK.
