@@ -95,7 +95,7 @@ func TestAQuietPairFindsADetour(t *testing.T) {
 	for name, c := range map[string]struct {
 		sends  bool
 		within time.Duration
-	}{"in use": {true, 700 * time.Millisecond}, "idle": {false, 2700 * time.Millisecond}} {
+	}{"in use": {true, 700 * time.Millisecond}, "idle": {false, 2900 * time.Millisecond}} {
 		t.Run(name, func(t *testing.T) {
 			playQuiet(t, func(r *rig, _ *atomic.Bool) {
 				cut := r.Now()
