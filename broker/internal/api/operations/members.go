@@ -67,6 +67,9 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	if err := s.Serving(); err != nil {
 		return err
 	}
+	if err := s.Metadata.Refresh(ctx); err != nil { // In a stale topology, the queue may seem to be there already.
+		return fmt.Errorf("no majority of the brokers has told where the queue is: %w", err)
+	}
 	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
 	switch {
 	case q == nil:
@@ -115,6 +118,9 @@ func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
 	}
 }
 
+// changeMembers commits an operator's change of the member list. It also commits a change that seems to
+// be needless, because this broker's list may be stale. The list's version reveals that, and the change
+// is then tried on the current list.
 func (s *Source) changeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
 	if err := s.Serving(); err != nil {
 		return err
@@ -124,6 +130,9 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	var refusal error
 	err := s.Metadata.ChangeMembers(ctx, func(m *topology.Members) (next *topology.Members, err error) {
 		next, refusal = change(m)
+		if next == nil {
+			next = m.NextVersion()
+		}
 		return next, refusal
 	})
 	switch {
