@@ -13,10 +13,12 @@ import (
 //go:embed page.html
 var pageText string
 
-var page = template.Must(template.New("page").Parse(pageText))
-
 // WriteHTML writes a self-contained page with inline SVG charts.
 func (d Document) WriteHTML(w io.Writer) error {
+	page, err := template.New("page").Parse(pageText)
+	if err != nil {
+		return err
+	}
 	view := pageView{Document: d, Date: d.When.Format(time.RFC1123), CommandLine: strings.Join(d.Command, " ")}
 	for _, c := range d.Comparisons {
 		view.Scenarios = append(view.Scenarios, viewOf(c))

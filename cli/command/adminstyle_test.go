@@ -39,7 +39,7 @@ func TestTheAnswerToRabbitmqadminSyntaxRepeatsNothingOfTheLine(t *testing.T) {
 		"-u app --pass secret list queues",
 	} {
 		words, _ := splitLine("mirrormq " + line)
-		f := exit.Classify(adminstyle.Guard(newApp(nil, io.Discard, io.Discard), words, func() error { return exit.Usagef("failed") }))
+		f := exit.Classify(adminstyle.Guard(newApp(commands(), nil, io.Discard, io.Discard), words, func() error { return exit.Usagef("failed") }))
 		answer := f.Error() + "\n" + f.Hint
 		if f.Code != exit.Usage || !strings.Contains(answer, "takes the broker from -H and -P") || strings.Contains(answer, "secret") {
 			t.Errorf("%s: want a usage error that names -H and -P, and no password, got %d %s", line, f.Code, answer)

@@ -32,7 +32,8 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if rest, is := admintool.Invoked(args); is {
 		return admintool.Run(ctx, rest, stdin, stdout, stderr)
 	}
-	err := execute(ctx, newApp(stdin, stdout, stderr), translateAliases(args))
+	args = translateAliases(args)
+	err := execute(ctx, newApp(commandsFor(args), stdin, stdout, stderr), args)
 	if err == nil {
 		return exit.OK
 	}
@@ -79,7 +80,7 @@ func hidden(c *cli.Command) *cli.Command {
 	return c
 }
 
-func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
+func newApp(commands []*cli.Command, stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	return &cli.App{
 		Name:    "mirrormq",
 		Usage:   "a replicated message queue broker that RabbitMQ's clients can use",
@@ -91,11 +92,20 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 
 Or start three brokers that mirror one another:
    mirrormq cluster --data ./cluster`,
-		Commands:  diagnose.Wrap(commands()),
+		Commands:  diagnose.Wrap(commands),
 		Reader:    stdin,
 		Writer:    stdout,
 		ErrWriter: stderr,
 	}
+}
+
+// commandsFor returns the commands that a command line can reach. A broker would keep the flags of all
+// other commands for as long as it runs, and they take 250 KiB.
+func commandsFor(args []string) []*cli.Command {
+	if len(args) > 1 && args[1] == "serve" {
+		return []*cli.Command{serve.Command()}
+	}
+	return commands()
 }
 
 // commands returns all commands in the order of the help: in groups, with the most used first.

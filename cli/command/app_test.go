@@ -97,7 +97,7 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 			walk(here, c.Subcommands)
 		}
 	}
-	walk(nil, newApp(nil, io.Discard, io.Discard).Commands)
+	walk(nil, newApp(commands(), nil, io.Discard, io.Discard).Commands)
 	clitest.Run(t, "", "--help").Want(t, exit.OK)
 	if r := clitest.Run(t, ""); !strings.Contains(r.Stdout, "Exit codes:") || r.Code != exit.OK {
 		t.Errorf("no arguments: got %+v, want the help and exit code 0", r)

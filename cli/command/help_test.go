@@ -30,7 +30,7 @@ func everyCommand() map[string]*cli.Command {
 			walk(strings.TrimSpace(path+" "+sub.Name), sub)
 		}
 	}
-	app := newApp(nil, io.Discard, io.Discard)
+	app := newApp(commands(), nil, io.Discard, io.Discard)
 	walk("", &cli.Command{Usage: app.Usage, Description: app.Description, Subcommands: app.Commands})
 	return all
 }

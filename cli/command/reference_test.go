@@ -49,7 +49,7 @@ func linkTo(heading string) string {
 }
 
 func TestTheReferenceIsCurrent(t *testing.T) {
-	all := listedCommands(listedCommand{Command: &cli.Command{Subcommands: newApp(nil, io.Discard, io.Discard).Commands}})
+	all := listedCommands(listedCommand{Command: &cli.Command{Subcommands: newApp(commands(), nil, io.Discard, io.Discard).Commands}})
 	page := flagPage{reference.New("Commands", "the commands' help texts"), map[string]string{}}
 	page.Add("`mirrormq COMMAND --help` says more, and has examples. [Scripting](scripting.md) covers addresses, JSON and exit codes. " +
 		"RabbitMQ's tools have [their own page](../from-rabbitmq/tools.md).")

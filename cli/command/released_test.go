@@ -25,7 +25,7 @@ func releasedLines(t *testing.T, file string) []string {
 }
 
 func TestReleasedCommandsFlagsAndVariablesStillExist(t *testing.T) {
-	root := &cli.Command{Subcommands: newApp(nil, io.Discard, io.Discard).Commands}
+	root := &cli.Command{Subcommands: newApp(commands(), nil, io.Discard, io.Discard).Commands}
 	var command *cli.Command
 	var path string
 	for _, line := range releasedLines(t, "released.txt") {

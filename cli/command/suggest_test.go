@@ -51,7 +51,7 @@ func TestCompletionSuggestsTheNextWord(t *testing.T) {
 		"serve --config ":                  "files",
 		"status --nonsense --api http://x": "",
 	} {
-		s := suggester{app: newApp(nil, io.Discard, io.Discard), ask: func(_ *suggester, things, _ string) []suggestion {
+		s := suggester{app: newApp(commands(), nil, io.Discard, io.Discard), ask: func(_ *suggester, things, _ string) []suggestion {
 			return []suggestion{{text: things}, {text: "\x1b" + things}}
 		}}
 		list, files := s.suggest(strings.Split(line, " "))
@@ -83,7 +83,7 @@ func TestCompletionQueriesTheBrokerOnTheCommandLine(t *testing.T) {
 	} {
 		t.Setenv("MIRRORMQ_API", c.api)
 		t.Setenv("MIRRORMQ_URL", c.url)
-		s := suggester{app: newApp(nil, io.Discard, io.Discard)}
+		s := suggester{app: newApp(commands(), nil, io.Discard, io.Discard)}
 		words := strings.Split(c.line, " ")
 		s.read(words[:len(words)-1])
 		addresses := ""

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -212,17 +213,25 @@ func isAPI(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, apiPrefi
 
 // router finds the route of a request. http.ServeMux is unsuitable: it redirects a path that
 // contains "..", which is a valid object name, and its 404 response is plain text.
+//
+// A router lists its routes at its first request, because they take 100 KiB.
 type router struct {
+	table func() routeTable
+}
+
+type routeTable struct {
 	routes   []route
 	segments [][]string // each route's path, split at slashes
 }
 
-func newRouter(routes []route) *router {
-	t := &router{routes: routes}
-	for _, r := range routes {
-		t.segments = append(t.segments, strings.Split(r.path, "/"))
-	}
-	return t
+func newRouter(list func() []route) *router {
+	return &router{table: sync.OnceValue(func() routeTable {
+		table := routeTable{routes: list()}
+		for _, r := range table.routes {
+			table.segments = append(table.segments, strings.Split(r.path, "/"))
+		}
+		return table
+	})}
 }
 
 // ServeHTTP implements http.Handler.
@@ -238,9 +247,10 @@ func (t *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (t *router) find(r *http.Request) (*route, []string) {
 	// A trailing slash is ignored: "/api/connections/" returns the list, as in RabbitMQ.
 	segments := strings.Split(strings.TrimSuffix(pathOf(r), "/"), "/")
-	for i, pattern := range t.segments {
+	table := t.table()
+	for i, pattern := range table.segments {
 		if args, ok := match(pattern, segments); ok {
-			return &t.routes[i], args
+			return &table.routes[i], args
 		}
 	}
 	return nil, nil

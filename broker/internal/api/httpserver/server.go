@@ -102,7 +102,9 @@ func New(c Config) *Server {
 	s.sampler = sampling.New(sampling.Config{Source: c.Source, AskReports: s.askReports, Interval: c.SampleInterval})
 	s.sessions = s.newSessions()
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
-	s.asked = newRouter(append(s.routes(false), route{reportPath, administrating, map[string]handler{http.MethodGet: s.clientReport}}))
+	s.asked = newRouter(func() []route {
+		return append(s.routes(false), route{reportPath, administrating, onGet(s.clientReport)})
+	})
 	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
 	s.http.RegisterOnShutdown(s.streams.stop)
@@ -140,7 +142,7 @@ func (s *Server) Handler() http.Handler {
 	if s.config.Prove != nil {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
 	}
-	router := newRouter(s.withScriptRoute(s.routes(true)))
+	router := newRouter(func() []route { return s.withScriptRoute(s.routes(true)) })
 	api, login := ownOrigin(s.authenticated(s.named(router))), ownOrigin(http.HandlerFunc(s.login))
 	mux.Handle("GET /{$}", s.authenticated(http.HandlerFunc(index)))
 	files := webpage.Handler(mux)
