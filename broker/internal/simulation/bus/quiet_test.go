@@ -91,6 +91,8 @@ func TestAnAlertTakesNoLivingPeerDown(t *testing.T) {
 	})
 }
 
+// An idle pair's time depends on when its next hello was due, which takes up to 2 s. That hello is overdue
+// after 250 ms, and a relay is proved after 200 ms more. The rest of the bound is for ticks and relayed hellos.
 func TestAQuietPairFindsADetour(t *testing.T) {
 	for name, c := range map[string]struct {
 		sends  bool
