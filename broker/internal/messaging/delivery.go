@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
@@ -30,15 +31,19 @@ func (d *Delivery) History() convert.History {
 	return convert.History{Redelivered: d.Redelivered, Returns: max(d.of.deliveries, uint32(d.of.acquired)), Failures: d.of.deliveries}
 }
 
-// withCounts adds the headers that count a message's returns, as RabbitMQ's quorum queues do.
+// withCounts adds the headers that count a message's returns. As in RabbitMQ, a quorum queue has one, and a
+// classic queue has none. A queue with delayed retry has both. The queue's settings decide, and not the counts: every
+// queue counts the returns that are no failures, and some libraries refuse a header that is not text.
 func (d *delivery) withCounts(properties []byte) []byte {
 	add := func(name string, n int64) {
 		properties = amqp.RawProperties(properties).AppendWithInteger(make([]byte, 0, len(properties)+32), name, n)
 	}
-	if d.deliveries > 0 && (d.acquired > 0 || d.to.queue.Type == "quorum") {
+	retry := queueargs.Retry(d.to.queue)
+	retries := d.acquired > 0 && retry.Enabled()
+	if d.deliveries > 0 && (retries || d.to.queue.Type == "quorum") {
 		add("x-delivery-count", int64(d.deliveries))
 	}
-	if d.acquired > 0 && !d.to.channel.conn.link { // A link would pass the header on.
+	if retries && !d.to.channel.conn.link { // A link would pass the header on.
 		add("x-acquired-count", int64(d.acquired))
 	}
 	return properties
