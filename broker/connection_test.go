@@ -87,9 +87,9 @@ func (g callOrder) Submit(s *gateway.Submission) {
 	g.Group.Submit(s)
 }
 
-func (g callOrder) EndChannel(h queue.ChannelID, failed gateway.Failed, done func()) {
+func (g callOrder) EndChannel(h queue.ChannelID, failed gateway.Failed, sentAway bool, done func()) {
 	g.calls <- "closed"
-	g.Group.EndChannel(h, failed, done)
+	g.Group.EndChannel(h, failed, sentAway, done)
 }
 
 func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {

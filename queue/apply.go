@@ -182,6 +182,8 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.touch(q, fx)
 	case Configure:
 		return m.configure(q, op, fx)
+	case NoteConsumer:
+		q.noteConsumer(fx)
 	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Vacate:
 		m.applyRelocationStep(q, op, fx)
 	case ReportUnacked:

@@ -129,6 +129,8 @@ const (
 	CutStream    Kind = 60
 	// SettleRelocated is a Settle for messages that another group has delivered. See late.go.
 	SettleRelocated Kind = 61
+	// NoteConsumer records that an auto-delete queue has had a consumer. See auto_delete.go.
+	NoteConsumer Kind = 62
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -139,7 +141,7 @@ func (k Kind) String() string {
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
-		"delete-offset", "cut-stream", "settle-relocated"}
+		"delete-offset", "cut-stream", "settle-relocated", "note-consumer"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

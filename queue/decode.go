@@ -336,7 +336,7 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.skew = decodeZigzag(r.AtMost(2 * maxSkew))
 	case RestoreStream:
 		op.Number, op.part = r.Uvarint(), chunks.ReadPart(r, op.Queue)
-	case MarkRedelivered, Arrived, DelayedArrived, Trim:
+	case MarkRedelivered, Arrived, DelayedArrived, Trim, NoteConsumer:
 	default:
 		r.Fail("kind of op")
 	}

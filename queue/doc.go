@@ -66,6 +66,7 @@
 //	a late step of a relocation is refused          handover.go
 //	a producer's retry follows a relocation         producer_epochs.go
 //	a deleted queue is recreated after a crash      recreate.go
+//	an auto-delete queue gets its first consumer    auto_delete.go
 //	a stream gets a chunk, or loses a segment       stream.go: Machine.seal, Machine.trim
 //
 // # The states of a message
@@ -197,6 +198,7 @@
 //	DeleteOffset         59 | queue(8) | name size(v) | name
 //	CutStream            60 | queue(8) | offset(v)
 //	SettleRelocated      61 | queue(8) | ranges
+//	NoteConsumer         62 | queue(8)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

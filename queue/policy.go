@@ -12,8 +12,8 @@ import (
 // Machine.configure applies that op on every copy. Then Dispatcher.configured updates the leader's
 // dispatcher.
 
-// AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority
-// and SingleActive keep their original values, and QuorumPriorities stays set. The op requires format level 1 or higher.
+// AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority, SingleActive,
+// AutoDelete and HadConsumer keep their values, and QuorumPriorities stays set. The op requires format level 1 or higher.
 //
 // As in RabbitMQ, a new TTL applies only to future messages. Other limits apply at once. When a
 // byte limit is added, existing messages count with their whole content size, because their body
@@ -26,6 +26,7 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 func (s Settings) Configured(next Settings) Settings {
 	next.QuorumPriorities = s.QuorumPriorities || next.QuorumPriorities && s.MaxPriority == 0
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
+	next.AutoDelete, next.HadConsumer = s.AutoDelete, s.HadConsumer
 	if next.Stream.Enabled() != s.Stream.Enabled() {
 		next.Stream = s.Stream
 	}

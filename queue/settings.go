@@ -54,6 +54,12 @@ type Settings struct {
 
 	// Stream needs format level 4. A stream has none of the settings above, except its names and its ack quorum.
 	Stream StreamSettings
+
+	// The remaining fields need format level 6.
+
+	// AutoDelete makes the group's leader delete the queue once it has lost its last consumer. It is false for a queue
+	// in memory. HadConsumer is set by the op NoteConsumer, and only with AutoDelete: see auto_delete.go.
+	AutoDelete, HadConsumer bool
 }
 
 // maxSettings is the maximum size of a queue's encoded settings, in bytes.
@@ -83,6 +89,8 @@ const (
 	tagGroupHeader = 15
 
 	tagStream = 16
+
+	tagAutoDelete = 17 // the value is 1 if the queue has had a consumer, and otherwise 0
 )
 
 func (s *Settings) append(dst []byte) []byte {
@@ -113,7 +121,10 @@ func (s *Settings) append(dst []byte) []byte {
 		text(tagDeduplication, string(s.Deduplication.append(nil)))
 	}
 	text(tagGroupHeader, s.GroupHeader)
-	return append(s.Stream.append(dst), s.Extra...)
+	dst = s.Stream.append(dst)
+	number(tagAutoDelete, s.AutoDelete && !s.HadConsumer, 0)
+	number(tagAutoDelete, s.AutoDelete && s.HadConsumer, 1)
+	return append(dst, s.Extra...)
 }
 
 var errSettings = fmt.Errorf("%w settings", ErrMalformed)
@@ -171,6 +182,8 @@ func parseSettings(b []byte) (s Settings, err error) {
 			s.GroupHeader = r.Text()
 		case tagStream:
 			s.Stream = readStreamSettings(&r)
+		case tagAutoDelete:
+			s.AutoDelete, s.HadConsumer = true, number(1) == 1
 		default:
 			r.Bytes()
 			s.Extra = append(s.Extra, b[start:r.Offset()]...)

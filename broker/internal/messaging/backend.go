@@ -99,8 +99,8 @@ type Group interface {
 	// that settles them. The callback runs when the messages are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
 	// EndChannel detaches a channel's consumers and requeues its unsettled messages. Only the failed ones
-	// count against their delivery limit. The callback runs when the requeue is applied.
-	EndChannel(channel queue.ChannelID, failed gateway.Failed, done func())
+	// count against their delivery limit. The callback runs when the requeue is applied. For sentAway, see gateway.NewSentAway.
+	EndChannel(channel queue.ChannelID, failed gateway.Failed, sentAway bool, done func())
 	// Stream describes a stream, and what it knows about a name. Unlike the other methods, it waits for the leader.
 	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
 	// SearchStream and SubmitAndWait also wait for the leader: see gateway.Client.

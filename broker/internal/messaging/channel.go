@@ -168,7 +168,7 @@ func (ch *Channel) release(done func()) {
 	ch.groups, ch.channelQueues = nil, nil
 	wait := base.NewCountdown(len(groups)+1, done)
 	for _, b := range groups {
-		b.group.EndChannel(ch.id, failed[b], wait.Done)
+		b.group.EndChannel(ch.id, failed[b], ch.conn.life.sentAway.Load(), wait.Done)
 	}
 	ch.conn.outbox.afterDeadLetters(ch, wait.Done)
 }

@@ -196,7 +196,7 @@ func (s *Service) CloseConnection(name, reason string) bool {
 	for _, c := range s.connections.list() {
 		if c.name == name {
 			found = true
-			c.life.forceClosed(amqp.ConnectionForced("%s", reason))
+			c.life.closeForOperator(amqp.ConnectionForced("%s", reason))
 		}
 	}
 	return found

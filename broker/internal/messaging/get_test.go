@@ -25,7 +25,7 @@ func (g *gettingGroup) Get(_ entry.QueueID, _ queue.ChannelID, _ bool, done func
 	done(gateway.GetReply{Found: true, Written: func() { g.told <- "written" }})
 }
 
-func (g *gettingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, done func()) {
+func (g *gettingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, _ bool, done func()) {
 	g.told <- "closed"
 	done()
 }

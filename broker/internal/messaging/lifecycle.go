@@ -40,6 +40,7 @@ type lifecycle struct {
 
 	state          atomic.Uint32
 	forced         atomic.Bool            // the broker closed the connection, and the client is not at fault
+	sentAway       atomic.Bool            // the broker stops, drains or fails, so the client's consumers don't leave by choice
 	cause          atomic.Pointer[string] // why the connection ends
 	cancelRequests context.CancelFunc     // set once, by start
 }
@@ -59,6 +60,9 @@ func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now(
 
 // fail implements Connection.Fail.
 func (l *lifecycle) fail(e *amqp.Error) {
+	if e.Code == amqp.CodeInternalError {
+		l.sentAway.Store(true)
+	}
 	failed := l.outbox.failConnection(&l.state, e)
 	if failed {
 		l.log.Info("connection closed", "code", e.Code, "text", e.Text)
@@ -69,6 +73,12 @@ func (l *lifecycle) fail(e *amqp.Error) {
 // forceClosed closes a connection whose client is not at fault. Publishes without confirms are
 // still accepted until the client notices the close.
 func (l *lifecycle) forceClosed(e *amqp.Error) {
+	l.sentAway.Store(true)
+	l.closeForOperator(e)
+}
+
+// closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left.
+func (l *lifecycle) closeForOperator(e *amqp.Error) {
 	l.forced.Store(true)
 	l.fail(e)
 }

@@ -93,7 +93,7 @@ type closingGroup struct {
 	closed int
 }
 
-func (g *closingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, done func()) {
+func (g *closingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, _ bool, done func()) {
 	g.closed++
 	done()
 }

@@ -31,7 +31,8 @@ type QueueSpec struct {
 	Passive bool
 	// SkipCounts says that the client needs no counts, which cost a request to the queue's leader.
 	SkipCounts bool
-	// ForSubscriber says that the protocol makes the queue for a subscription. If it is exclusive, it gets a bound.
+	// ForSubscriber says that the protocol makes the queue for a subscription. No policy mirrors it.
+	// If it is exclusive, it gets a bound.
 	ForSubscriber bool
 	// OtherPrefix begins a generated name in place of "amq.gen-", if the user's rights allow only that.
 	OtherPrefix string
@@ -132,6 +133,9 @@ func (ch *Channel) wantedQueue(m *QueueSpec) topology.Queue {
 	if m.Exclusive {
 		wanted.Owner = c.id
 	}
+	if m.ForSubscriber {
+		wanted.Mirroring = topology.Unmirrored
+	}
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
 		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
 	}
@@ -179,7 +183,8 @@ func (ch *Channel) checkNewQueue(s *topology.State, wanted *topology.Queue) *amq
 	if refusal := topology.CheckNewQueue(wanted); refusal != nil {
 		return refusal
 	}
-	if !queueargs.InMemory(wanted) {
+	s.WithPolicies(wanted)
+	if wanted.WantsStorage(s.FormatLevel()) {
 		if refusal := topology.CheckAckQuorum(wanted, c.service.quorums.Load().Copies()); refusal != nil {
 			return refusal
 		}

@@ -42,7 +42,7 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 		c.ExpectEmpty(name)
 	}
 	// Repeat the check with an in-memory queue, which the test suite of RabbitMQ's Go client uses.
-	_, err := c.QueueDeclare("memory", true, true, false, false, amqp091.Table{"x-message-ttl": int32(100)})
+	_, err := c.QueueDeclare("memory", false, true, false, false, amqp091.Table{"x-message-ttl": int32(100)})
 	bt.Must(t, err)
 	c.PublishConfirmed("memory", amqp091.Publishing{Body: []byte("ttl")})
 	bt.AwaitEmpty(t, b, "memory")

@@ -42,7 +42,7 @@ func BackupCommand() *cli.Command {
 exchanges, bindings, and the durable queues with their messages. Clients keep
 working meanwhile. Each queue is copied as it was at one moment, and includes the
 messages confirmed before then. Unacknowledged messages are restored as ready.
-Exclusive, auto-delete and non-durable queues are left out.
+Exclusive and other in-memory queues are left out.
 
 FILE appears only when it is complete. Use - for standard output. A backup contains
 the clients' messages, so protect it like the brokers' disks. --check lists the

@@ -113,7 +113,7 @@ func TestPoliciesAreSetListedAndDeleted(t *testing.T) {
 	run("policy list --operator --json").WantOut(t, "[]\n")
 	run("policy delete p --operator").Want(t, exit.NotFound, `no operator policy "p"`)
 	run("policy set p . --ttl 1s --vhost none").Want(t, exit.NotFound, `no vhost "none"`)
-	run("policy set old ^none --arg ha-mode=all").Want(t, exit.OK, "ha-mode has no effect", "nothing yet")
+	run("policy set old ^none --arg queue-mode=lazy").Want(t, exit.OK, "queue-mode has no effect", "nothing yet")
 	for line, want := range map[string]string{
 		"p .": "at least one setting", "p ( --ttl 1s": "missing closing )", "p . --operator --dead-letter x": "can't have --dead-letter",
 		"p . --arg x-message-ttl:=1": "did you mean message-ttl,", "p . --ttl 1s --apply-to some": "use queues,", "p . --max-priority 1": "no such flag",

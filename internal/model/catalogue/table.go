@@ -237,6 +237,12 @@ func placement() []Argument {
 		PolicyKey: "queue-master-locator", OperatorPolicy: true, PolicyRefusal: "invalid queue-master-locator value",
 		Title: "Master locator", Help: "This is an older name for the leader locator of classic queues.",
 	}, {
+		PolicyKey: "ha-mode", Classic: Taken, Kind: Choice,
+		Choices:        []string{"all", "exactly", "nodes"},
+		OperatorPolicy: true, PolicyRefusal: notValid + "ha-mode value",
+		Title: "Mirroring mode",
+		Help:  "New queues that are not durable are stored and replicated too, except those of replies and subscriptions. --copies sets the number of copies.",
+	}, {
 		Name: "x-hash-on", Exchange: "x-consistent-hash", Kind: Text,
 		Title: "Hashed header (LavinMQ)", Help: "This is LavinMQ's name for hash-header.",
 	}, {
@@ -248,9 +254,9 @@ func placement() []Argument {
 
 // These texts say why a setting has no effect. The first two are for Help, the others for NoEffect.
 const (
-	allMirrored = "Every durable queue has as many copies as the cluster's --copies says."
+	allMirrored = "Every replicated queue has as many copies as the cluster's --copies says."
 	onDisk      = "Messages are on disk, and the latest are in memory too."
-	mirrored    = "all queues are mirrored, as many times as --copies says"
+	mirrored    = "a replicated queue has as many copies as --copies says"
 	stored      = "messages are on disk, and the latest in memory too"
 )
 
@@ -313,11 +319,6 @@ func ofMirroring() []Argument {
 	}, {
 		Name: "x-copies", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Count, Min: 1,
 		Title: "Copies", Help: allMirrored,
-	}, {
-		PolicyKey: "ha-mode", Classic: Taken, Kind: Choice,
-		Choices:        []string{"all", "exactly", "nodes"},
-		OperatorPolicy: true, PolicyRefusal: notValid + "ha-mode value",
-		Title: "Mirroring mode", Help: allMirrored, NoEffect: mirrored,
 	}, {
 		PolicyKey: "ha-params", Classic: Taken, Kind: Count,
 		OperatorPolicy: true,

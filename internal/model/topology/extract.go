@@ -1,10 +1,6 @@
 package topology
 
-import (
-	"slices"
-
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-)
+import "slices"
 
 // Selection selects a part of the topology.
 type Selection struct {
@@ -31,7 +27,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() { // Declaring a history succeeds only if its exchange is extracted.
 			continue
 		}
-		if !q.Durable || q.Exclusive || q.AutoDelete || q.Group >= entry.Volatile {
+		if q.Exclusive || q.InMemory() {
 			leftOut = append(leftOut, q)
 			continue
 		}

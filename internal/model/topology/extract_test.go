@@ -54,6 +54,9 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 	}
 	for i, q := range []Queue{{Name: "b", Durable: true, Arguments: amqp.Table{"x-expires": int32(5)}}, {Name: "a", Durable: true}, {Name: "gone", AutoDelete: true, Durable: true}, {Name: "mine", Exclusive: true, Owner: "c"}} {
 		q.ID, q.Vhost, q.Group, q.Broker = entry.QueueID(i+1), "/", 3, "b1"
+		if q.AutoDelete { // It is older than StorageLevel.
+			q.Group = entry.Volatile
+		}
 		do(declareQueue{&q})
 	}
 	do(relocateQueue{1, Home{Group: 3}, Home{Group: 3, Next: 4}}) // Groups are specific to a cluster, and are not extracted.

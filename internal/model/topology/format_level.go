@@ -91,6 +91,7 @@ import (
 //	6   release 0.6.0:
 //	    shadows that overrule the small files of a data directory (ShadowLevel)
 //	    the op queue.SettleRelocated (LateAckLevel)
+//	    stored auto-delete and non-durable queues, queue.Settings.AutoDelete, and the op queue.NoteConsumer (StorageLevel)
 //	    the history of terms in a checkpoint (TermHistoryLevel)
 const FormatLevel = 6
 

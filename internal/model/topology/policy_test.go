@@ -93,9 +93,9 @@ func TestPoliciesAreExtractedWithTheirVhost(t *testing.T) {
 }
 
 func TestWithoutEffectListsIgnoredSettings(t *testing.T) {
-	p := Policy{Definition: amqp.Table{"ha-mode": "all", "max-length": int64(1), "federation-upstream": "x"}}
-	if got := p.WithoutEffect(); !strings.Contains(got, "ha-mode: ") || strings.Contains(got, "federation-upstream") || strings.Contains(got, "max-length") {
-		t.Errorf("WithoutEffect is %q, want ha-mode, but neither federation-upstream nor max-length", got)
+	p := Policy{Definition: amqp.Table{"ha-mode": "all", "ha-sync-mode": "manual", "max-length": int64(1), "federation-upstream": "x"}}
+	if got := p.WithoutEffect(); !strings.HasPrefix(got, "ha-sync-mode: ") || strings.Contains(got, "; ") {
+		t.Errorf("WithoutEffect is %q, want only ha-sync-mode", got)
 	}
 }
 

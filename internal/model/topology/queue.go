@@ -29,6 +29,8 @@ type Queue struct {
 	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
 	// does the same.
 	Durable, Exclusive, AutoDelete bool
+	// Mirroring is a part of the request to declare a queue. The registry doesn't keep it.
+	Mirroring Mirroring
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
 	// For a volatile (in-memory) queue, Broker is the broker that holds the messages, and Boot

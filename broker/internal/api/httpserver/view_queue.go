@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // queueViewer returns a function that builds a queue's view with the requested history. If the
@@ -49,14 +50,13 @@ const messageMemory = 28
 // segmentMemory is the memory of a stream's segment, in bytes. A stream needs none for a message.
 const segmentMemory = 96
 
-// storageOf counts a queue's messages in memory and on disk. Exclusive, auto-delete and non-durable
-// queues keep their messages in memory.
+// storageOf counts a queue's messages in memory and on disk.
 func storageOf(q *apitypes.Queue) *apitypes.QueueStorage {
 	overhead := q.Messages*messageMemory + q.ExtraMemory
 	if q.QueueStream != nil {
 		overhead = q.Segments * segmentMemory
 	}
-	if q.Durable && !q.Exclusive && !q.AutoDelete {
+	if entry.GroupID(q.Group) < entry.Volatile {
 		return &apitypes.QueueStorage{Memory: overhead, MessagesPersistent: q.Messages, BytesPersistent: q.Bytes}
 	}
 	return &apitypes.QueueStorage{Memory: overhead + q.Bytes, MessagesRAM: q.Messages, ReadyRAM: q.Ready, UnackedRAM: q.Unacked, BytesRAM: q.Bytes}

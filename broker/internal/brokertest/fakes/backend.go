@@ -73,7 +73,7 @@ func (g *ConfirmingGroup) Submit(s *gateway.Submission) {
 	s.Done(raftgroup.Outcome{})
 }
 
-func (*ConfirmingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, done func()) { done() }
+func (*ConfirmingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, _ bool, done func()) { done() }
 
 // Count returns how often text occurs in the submitted ops.
 func (g *ConfirmingGroup) Count(text string) int {

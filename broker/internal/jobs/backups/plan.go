@@ -89,6 +89,9 @@ func compare(wanted, now *topology.State, by string) *plan {
 			continue
 		}
 		p.check(topology.CheckQueueEquivalent(existing, q))
+		if existing.InMemory() {
+			p.conflicts = append(p.conflicts, fmt.Sprintf("queue %q in vhost %q exists in the memory of one broker", q.Name, q.Vhost))
+		}
 		p.existing[q] = existing
 	}
 	p.policies = missing(p, wanted.Policies(), now.Policies(), func(one topology.Policy) string {

@@ -69,7 +69,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	}
 	level := s.Metadata.FormatLevel()
 	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
-		topology.CheckQueueLevel(level, p.queues...)); err != nil {
+		topology.CheckQueueLevel(level, p.queues...), checkStored(level, p.queues)); err != nil {
 		return done, apitypes.Refused("%w", err)
 	}
 	if err := checkDelayed(level, &r.Head); err != nil {
@@ -82,6 +82,17 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		return job.done, stopped(err, job.undo(ctx))
 	}
 	return job.done, nil
+}
+
+// checkStored refuses the queues that a cluster of the given format level would keep in memory.
+func checkStored(level uint64, queues []*topology.Queue) error {
+	for _, q := range queues {
+		if level < topology.StorageLevel && !q.WantsStorage(level) {
+			return fmt.Errorf("queue %q in vhost %q is auto-delete or not durable, and only release 0.6.0 stores such a queue: upgrade all brokers first",
+				q.Name, q.Vhost)
+		}
+	}
+	return nil
 }
 
 // choose returns the part of a backup that is selected.
@@ -156,7 +167,8 @@ func (j *restoration) declare(ctx context.Context) error {
 		ctx, cancel := j.CallContext(ctx)
 		defer cancel()
 		made, created, err := j.Metadata.DeclareQueueWithin(ctx, j.plan.limits, topology.Queue{
-			Vhost: q.Vhost, Name: q.Name, Durable: true, Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum,
+			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete, Mirroring: topology.Mirrored,
+			Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum,
 		})
 		if err == nil && !created {
 			err = errors.New("another client declared it during the restore")

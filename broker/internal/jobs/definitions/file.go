@@ -101,7 +101,7 @@ func appendSection[T any](to *[]Defined[T], name string, section []Defined[T]) {
 	}
 }
 
-// Transient returns those queues and exchanges that don't survive a restart, with their bindings. It
+// Transient returns those queues and exchanges that may not survive a restart, with their bindings. It
 // considers only the selected vhosts.
 func (d *File) Transient(vhosts func(name string) bool) *File {
 	type object struct {

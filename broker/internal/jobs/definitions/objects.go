@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -128,15 +129,36 @@ func (p *plan) planQueues(d *File) error {
 			p.skipIfDifferent(at, topology.CheckQueueEquivalent(existing, wanted))
 			return nil
 		}
+		p.attachPolicies(wanted)
 		if err := checkNew(p.checkQueue(wanted, at), wanted.Name, wanted.Arguments); err != nil {
 			return err
 		}
 		p.made++
-		p.now.WithPolicies(wanted)
 		p.named.queues[key{q.Vhost, wanted.Name}] = wanted
 		p.queues = append(p.queues, wanted)
 		return nil
 	})
+}
+
+// attachPolicies gives a new queue the policies that it has after the import. They decide whether it is stored.
+func (p *plan) attachPolicies(q *topology.Queue) {
+	if p.previews == nil {
+		byVhost := make(map[string][]topology.Policy)
+		for _, one := range slices.Concat(p.now.Policies(), p.policies) {
+			byVhost[one.Vhost] = append(byVhost[one.Vhost], one)
+		}
+		p.previews = make(map[string]func(*topology.Queue))
+		for _, one := range p.policies {
+			if p.previews[one.Vhost] == nil {
+				p.previews[one.Vhost], _ = topology.Preview(byVhost[one.Vhost]) // planPolicies has checked the patterns.
+			}
+		}
+	}
+	if attach := p.previews[q.Vhost]; attach != nil {
+		attach(q)
+	} else {
+		p.now.WithPolicies(q)
+	}
 }
 
 func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
@@ -149,7 +171,7 @@ func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
 		rest.Arguments = topology.WithoutOnceIgnored(q.Arguments)
 		refusal = p.excuse(at, refusal, topology.CheckNewQueue(&rest))
 	}
-	if refusal != nil || queueargs.InMemory(q) {
+	if refusal != nil || !q.WantsStorage(p.rules.level) {
 		return refusal
 	}
 	return topology.CheckAckQuorum(q, p.copies)

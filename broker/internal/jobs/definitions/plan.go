@@ -33,6 +33,8 @@ type plan struct {
 		queues    map[key]*topology.Queue
 		exchanges map[key]*topology.Exchange
 	}
+	// previews attaches policies to the queues of each vhost whose policies the import changes. It is nil until needed.
+	previews          map[string]func(*topology.Queue)
 	defaults          *topology.State // a fresh topology, to look up defaults
 	made, kept        int
 	skipped, warnings []string

@@ -24,7 +24,7 @@ type assigned struct {
 }
 
 // assign chooses the group of a new queue. The caller must call the returned function once the queue is
-// registered or the declare has failed. A queue that is tied to its broker or connection goes to the
+// registered or the declare has failed. A queue that is not stored goes to this broker's
 // in-memory group. For other queues, the queue's leader locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
@@ -40,7 +40,7 @@ type assigned struct {
 // Two brokers that declare at the same time may choose the same group. Preventing that would cost each
 // declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
 func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
-	if queueargs.InMemory(q) {
+	if !q.WantsStorage(m.FormatLevel()) {
 		return m.MemoryGroup(), func() {}
 	}
 	p := &m.assignments
@@ -58,7 +58,7 @@ func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	}
 }
 
-// eachAssigned chooses a group for each durable queue, and calls fn with the queue and the group. Each
+// eachAssigned chooses a group for each stored queue, and calls fn with the queue and the group. Each
 // choice takes the earlier choices into account. REQUIRES: m.assignments is locked.
 func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
 	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -70,7 +69,7 @@ func (m *Store) assignAll(queues []*topology.Queue) {
 	var logged []*topology.Queue
 	for _, q := range queues {
 		q.ID = entry.QueueID(base.RandomID())
-		if queueargs.InMemory(q) {
+		if !q.WantsStorage(m.FormatLevel()) {
 			q.Group, q.Broker, q.Boot = m.MemoryGroup(), m.Layout.Self(), m.Boot
 		} else {
 			logged = append(logged, q)

@@ -36,6 +36,21 @@ func (m *Store) warnOfDrops(queues ...*topology.Queue) {
 	}
 }
 
+// warnOfUnstored logs one warning if this broker has queues in memory that a declare would now store. They are older than
+// their policy, or than the format level.
+func (m *Store) warnOfUnstored(queues []*topology.Queue) {
+	var unstored []*topology.Queue
+	for _, q := range queues {
+		if q.InMemory() && q.Boot == m.Boot && q.WantsStorage(m.FormatLevel()) {
+			unstored = append(unstored, q)
+		}
+	}
+	if len(unstored) > 0 {
+		m.Logger.Warn("queues that exist stay in memory, and are lost with this broker: only new ones are replicated",
+			"queues", len(unstored), "first", unstored[0].Name, "vhost", unstored[0].Vhost)
+	}
+}
+
 // warnOfFormerRules names the policies that are not revised. It does so once, as soon as a change would revise them.
 func (r *replica) warnOfFormerRules() {
 	if r.rulesChecked || !r.quorums.known.Load() || r.mu.state.FormatLevel() < topology.RevisionLevel {
@@ -53,6 +68,7 @@ func (r *replica) warnOfFormerRules() {
 // applyPolicies applies the queues' current policy settings in the groups that this broker leads.
 func (m *Store) applyPolicies(queues []*topology.Queue) {
 	m.Observer.OnPolicies(queues)
+	m.warnOfUnstored(queues)
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {

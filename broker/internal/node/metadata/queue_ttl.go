@@ -6,8 +6,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // Expired unregisters a queue that its group has deleted as unused (x-expires).
@@ -29,6 +31,19 @@ func (m *Store) Expired(id entry.QueueID) {
 	})
 }
 
+// NoteConsumer makes a stored auto-delete queue count as having had a consumer. So it ends unless one comes in time.
+// For other queues it does nothing.
+func (m *Store) NoteConsumer(ctx context.Context, vhost, name string) error {
+	q := m.Queue(vhost, name)
+	if q == nil || !q.AutoDelete || q.InMemory() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
+	defer cancel()
+	_, err := m.Gateways.Get(q.Group).SubmitAndWait(ctx, queue.AppendNoteConsumer(raftgroup.TakeOps(), q.ID))
+	return err
+}
+
 // Deleted is called when a group led by this broker has deleted a queue for a client. Normally the
 // client's broker unregisters the queue. Deleted does so too, in case the client's broker was cut off.
 // If the queue stayed registered, publishes to it would be dropped until the next run of Reconcile.
@@ -41,14 +56,15 @@ func (m *Store) Deleted(id entry.QueueID) {
 	})
 }
 
-// finishExpiries unregisters queues that the group's previous leader deleted as expired but did not
+// finishExpiries unregisters queues that the group's previous leader deleted as unused but did not
 // unregister. Queues are created before they are registered, so a registered queue that is missing
 // from its group must have been deleted.
 func (m *Store) finishExpiries(g *queuegroup.Group) {
 	var left []entry.QueueID
 	m.View(func(s *topology.State) {
 		for _, q := range s.AllQueues() {
-			if q.Argument("x-expires") == nil || q.Group != g.ID() {
+			endsByItself := q.Argument("x-expires") != nil || q.AutoDelete && !q.InMemory()
+			if !endsByItself || q.Group != g.ID() {
 				continue
 			}
 			if _, there := g.State().Queue(q.ID); !there {

@@ -303,7 +303,8 @@ const autoDeleteTimeout = time.Second
 const maxAbandoned = 4096
 
 // LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
-// when the queue is deleted, or after autoDeleteTimeout.
+// when the queue is deleted, or after autoDeleteTimeout. A stored queue is only unregistered, and only if
+// its group has deleted it: a request from here could reach a later leader, which may be waiting for a consumer.
 func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := m.Spawn(func() {
@@ -322,14 +323,19 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 			context.AfterFunc(ctx, func() { m.abandoned.Add(-1) })
 		})
 		defer timeout.Stop()
+		var err error
+		if q.InMemory() {
+			_, err = m.deleteQueue(ctx, q, true, false)
+		} else {
+			err = m.unregisterMissing(ctx, q)
+		}
 		var precondition *amqp.Error
-		_, err := m.deleteQueue(ctx, q, true, false)
 		if err != nil && m.Context.Err() == nil && !errors.As(err, &precondition) {
 			m.Logger.Warn("can't delete an auto-delete queue", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		}
 	})
 	if !spawned {
-		then() // The broker is stopping, which deletes the queue anyway.
+		then() // The broker is stopping, which deletes a queue in memory. The next leader unregisters a stored one.
 	}
 }
 

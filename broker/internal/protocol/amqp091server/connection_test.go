@@ -19,7 +19,7 @@ type silentGroup struct{ messaging.Group }
 
 func (silentGroup) Submit(*gateway.Submission) {}
 
-func (silentGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, done func()) { done() }
+func (silentGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, _ bool, done func()) { done() }
 
 // A connection can be closed even while its reader waits for a group that has no majority.
 func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {

@@ -175,11 +175,11 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 }
 
 // CloseChannel is like EndChannel, for a channel that may have sent all its messages.
-func (c *Client) CloseChannel(id queue.ChannelID, done func()) { c.EndChannel(id, nil, done) }
+func (c *Client) CloseChannel(id queue.ChannelID, done func()) { c.EndChannel(id, nil, false, done) }
 
 // EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the given ones
-// count as failed deliveries.
-func (c *Client) EndChannel(id queue.ChannelID, failed Failed, done func()) {
+// count as failed deliveries. For sentAway, see NewSentAway.
+func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, done func()) {
 	c.mu.Lock()
 	if c.mu.err != nil {
 		c.mu.Unlock()
@@ -196,7 +196,11 @@ func (c *Client) EndChannel(id queue.ChannelID, failed Failed, done func()) {
 	withdrawn := c.withdrawCalls(id)
 	connected := c.mu.state != disconnected
 	if connected {
-		c.callLocked(NewClose(id), func(*Message) { done() })
+		request := NewClose(id)
+		if sentAway {
+			request = NewSentAway(id)
+		}
+		c.callLocked(request, func(*Message) { done() })
 	}
 	c.mu.Unlock()
 	for _, w := range withdrawn {

@@ -118,6 +118,15 @@ func (m *Message) remaining() uint64 { return m.n }
 // NewClose closes a channel.
 func NewClose(id queue.ChannelID) *Message { return &Message{Kind: MsgClose, Channel: id} }
 
+// NewSentAway closes a channel whose broker has disconnected the client, because that broker stops, drains or fails.
+// A stored auto-delete queue then waits for a new consumer. Releases up to 0.5.0 ignore the flag.
+func NewSentAway(id queue.ChannelID) *Message {
+	return &Message{Kind: MsgClose, Channel: id, n: flagBits(true)}
+}
+
+// IsSentAway reports whether m was created by NewSentAway.
+func (m *Message) IsSentAway() bool { return m.Kind == MsgClose && m.flag(0) }
+
 // NewDeadLetter rejects messages. The call is answered once their dead letters are in the target
 // queues.
 func NewDeadLetter(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {

@@ -41,5 +41,6 @@ func (d Defaults) Settings(q *topology.Queue, formatLevel uint64) queue.Settings
 	s.QuorumPriorities = q.Type == "quorum" && s.MaxPriority == 0
 	s.Deduplication = deduplication(q)
 	s.GroupHeader = q.GroupHeader()
+	s.AutoDelete = q.AutoDelete && !q.InMemory() // Such a queue exists only from topology.StorageLevel on.
 	return s
 }

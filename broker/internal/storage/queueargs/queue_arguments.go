@@ -112,7 +112,3 @@ func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool
 func DeadLettersAtLeastOnce(q *topology.Queue) bool {
 	return q.Type == "quorum" && q.Argument("x-dead-letter-strategy") == "at-least-once" && q.Argument("x-overflow") == "reject-publish"
 }
-
-// InMemory reports whether q is kept in the memory of one broker only. Such a queue is lost with its
-// broker. An exclusive queue is also deleted when its connection ends.
-func InMemory(q *topology.Queue) bool { return !q.Durable || q.Exclusive || q.AutoDelete }

@@ -15,14 +15,15 @@ import (
 // closingChannel is a channel that waits for finishClosing.
 type closingChannel struct {
 	id   queue.ChannelID
+	how  parting
 	done func()
 	gone []*consumer // set by removeChannels
 }
 
 // closeChannel schedules a close: the next call of finishClosing closes the channel and runs the
 // callback.
-func (g *Group) closeChannel(channel queue.ChannelID, done func()) {
-	g.closing = append(g.closing, closingChannel{id: channel, done: done})
+func (g *Group) closeChannel(channel queue.ChannelID, how parting, done func()) {
+	g.closing = append(g.closing, closingChannel{id: channel, how: how, done: done})
 }
 
 // finishClosing detaches the consumers of the closing channels and requeues their messages.
@@ -43,7 +44,7 @@ func (g *Group) Release(from *gateway.Session) {
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {
 		g.holdTurnsOf(channel)
-		g.closeChannel(channel, func() {})
+		g.closeChannel(channel, withBroker, func() {})
 	}
 	closed, requeued := g.removeChannels()
 	g.traceAbandoned(requeued)
@@ -92,7 +93,7 @@ func (g *Group) channelsGone(closed []closingChannel) {
 		wait := base.NewCountdown(len(ch.gone)+1, ch.done)
 		for _, c := range ch.gone {
 			if last[c.Queue] == c {
-				g.consumerGone(c.Queue, wait.Done)
+				g.consumerGone(c, ch.how, wait.Done)
 			} else {
 				wait.Done()
 			}

@@ -71,7 +71,7 @@ type Metadata interface {
 	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
 	TakeLead(*Group)
 	// LastConsumerGone must call the callback: after deleting the queue if it is an auto-delete queue,
-	// and at once otherwise.
+	// and at once otherwise. The group has deleted a stored auto-delete queue before it calls this.
 	LastConsumerGone(q entry.QueueID, then func())
 	// Expired is called after the group has deleted an unused queue.
 	Expired(entry.QueueID)

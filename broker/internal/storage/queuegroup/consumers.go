@@ -53,6 +53,8 @@ type consumer struct {
 	turn               *gateway.Turn // nil unless the consumer takes turns
 	// granted is the epoch of its applied op BeginTurn, until the consumer is told.
 	granted uint64
+	// graceEnd is the end of the consumer's returnGrace on the group's clock, or 0.
+	graceEnd int64
 }
 
 // consumers indexes the consumers of a group. Invariant: byChannel and byID hold the same
@@ -133,6 +135,7 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	c := &consumer{Consumer: spec, session: s, unwritten: unwritten, traffic: g.trafficOf(spec.Queue)}
 	_, c.ofStream = g.state.Stream(spec.Queue, "")
 	g.consumers.add(c)
+	g.noteConsumer(c)
 	g.dispatcher.Reattach(c.ID, uint32(inFlight))
 	if !s.gateway.Ready() {
 		g.dispatcher.Suspend(c.Channel)
@@ -176,7 +179,7 @@ func (g *Group) forget(c *consumer) {
 
 // detach removes a consumer (basic.cancel). The consumer gets no delivery after the callback is
 // called. Its unacked messages stay with its channel.
-func (g *Group) detach(id queue.ConsumerID, done func()) {
+func (g *Group) detach(id queue.ConsumerID, how parting, done func()) {
 	c := g.consumers.byID[id]
 	if c == nil || c.detached {
 		if c != nil {
@@ -189,7 +192,7 @@ func (g *Group) detach(id queue.ConsumerID, done func()) {
 	g.dispatcher.Detach(id)
 	c.detached = true
 	g.forget(c)
-	g.consumerGone(c.Queue, done)
+	g.consumerGone(c, how, done)
 }
 
 // cancel removes a consumer whose queue was deleted, and tells its client.
@@ -201,16 +204,28 @@ func (g *Group) cancel(spec queue.Consumer) {
 }
 
 // consumerGone records that a queue lost a consumer. An auto-delete queue that lost its last
-// consumer is deleted before the callback is called.
-func (g *Group) consumerGone(q entry.QueueID, done func()) {
-	g.ttl.used(q)
-	if g.dispatcher.Consumers(q) > 0 || g.loop.Err() != nil {
+// consumer is deleted before the callback is called, unless it waits for a new one: see auto_delete.go.
+func (g *Group) consumerGone(c *consumer, how parting, done func()) {
+	g.ttl.used(c.Queue)
+	info, there := g.state.Queue(c.Queue)
+	switch {
+	case !there || g.dispatcher.Consumers(c.Queue) > 0 || g.loop.Err() != nil:
 		done()
-		return
+	case !info.Settings.AutoDelete:
+		g.config.Metadata.LastConsumerGone(c.Queue, g.onLoop(done))
+	case g.hasLeft(c, how):
+		g.endNow(c.Queue, done)
+	default:
+		g.awaitConsumer(&info)
+		done()
 	}
-	g.config.Metadata.LastConsumerGone(q, func() {
-		if !g.loop.Call(done) {
-			done()
+}
+
+// onLoop returns a function that runs f on the loop's goroutine, or at once if the loop has ended.
+func (g *Group) onLoop(f func()) func() {
+	return func() {
+		if !g.loop.Call(f) {
+			f()
 		}
-	})
+	}
 }

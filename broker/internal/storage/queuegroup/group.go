@@ -50,6 +50,7 @@ type Group struct {
 	deletions      deletions
 	forecast       *forecast // nil unless a queue was redeclared recently
 	ttl            queueTTL
+	unconsumed     queueTTL // the timers of stored auto-delete queues without consumers
 	due            dueState
 	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock
 	turnsHeldUntil int64                      // see holdTurns; on the group's clock

@@ -30,6 +30,8 @@ type expiringQueue struct {
 	// deleting is true while the deletion is pending. The queue can't be used any more, but clients
 	// learn that only after the deletion is committed.
 	deleting bool
+	// ended answers the last consumer of an auto-delete queue. It is nil unless that consumer has left: see endNow.
+	ended func()
 }
 
 // watch starts a queue's timer.
@@ -83,21 +85,25 @@ func (t *queueTTL) setDeleting(q *expiringQueue) {
 // startTTL starts the timers of all queues. It takes O(queues) time.
 func (g *Group) startTTL() {
 	g.ttl = queueTTL{now: func() time.Time { return g.loop.Now() }, queues: make(map[entry.QueueID]*expiringQueue)}
+	g.unconsumed = queueTTL{now: g.ttl.now, queues: make(map[entry.QueueID]*expiringQueue)}
 	for _, q := range g.state.Queues() {
 		g.watchQueue(q)
 	}
 }
 
 func (g *Group) watchQueue(q entry.QueueID) {
-	if info, _ := g.state.Queue(q); info.Settings.UnusedFor != 0 {
+	info, _ := g.state.Queue(q)
+	if info.Settings.UnusedFor != 0 {
 		g.ttl.watch(q, info.Settings.UnusedFor)
 	}
+	g.awaitConsumer(&info)
 }
 
 // updateTTL updates the timers of the queues that an entry deleted, created or configured.
 func (g *Group) updateTTL(fx *queue.Effects) {
 	for _, q := range fx.Deleted {
 		g.ttl.forget(q)
+		g.unconsumed.forget(q)
 	}
 	for _, q := range fx.Created {
 		g.watchQueue(q)

@@ -120,7 +120,7 @@ func (g *Group) expel(q entry.QueueID) {
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
 		if c := g.consumers.byID[id]; c.Queue == q && c.Priority != gateway.RelocationPriority && !c.detached {
 			c.expelled = true
-			g.detach(id, func() {})
+			g.detach(id, withBroker, func() {})
 		}
 	}
 }

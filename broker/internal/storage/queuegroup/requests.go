@@ -44,7 +44,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgClose:
 		g.loop.Flush()
 		delete(s.open, m.Channel)
-		g.closeChannel(m.Channel, done)
+		g.closeChannel(m.Channel, parting(m.IsSentAway()), done)
 	case gateway.MsgCount:
 		g.serveCount(from, m, reply)
 	case gateway.MsgPurge:
@@ -99,7 +99,7 @@ func (g *Group) serveDetach(m *gateway.Message, done func()) {
 		if c := g.consumers.byID[m.Consumer.ID]; c != nil && follows {
 			g.departing[c.Queue] = struct{}{}
 		}
-		g.detach(m.Consumer.ID, done)
+		g.detach(m.Consumer.ID, parting(follows), done)
 	}
 }
 

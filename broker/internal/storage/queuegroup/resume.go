@@ -187,7 +187,7 @@ func (g *Group) FinishResume(from *gateway.Session) {
 		case !s.isOpen(channel):
 		case !resuming[channel].reported: // The channel was closed meanwhile.
 			delete(s.open, channel)
-			g.closeChannel(channel, func() {})
+			g.closeChannel(channel, withBroker, func() {})
 		default:
 			resumed = append(resumed, channel)
 			g.removeCancelled(channel, resuming[channel])
@@ -227,7 +227,7 @@ func (g *Group) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 		if c.detached {
 			g.forget(c)
 		} else {
-			g.detach(c.ID, func() {})
+			g.detach(c.ID, withBroker, func() {})
 		}
 	}
 }

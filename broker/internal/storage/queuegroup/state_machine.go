@@ -118,6 +118,7 @@ func (g *Group) Follow() {
 	g.config.Tap.LostLead()
 	g.cancelDeadLettering()
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
+	g.unconsumed = queueTTL{}
 	g.consumers.clear()
 	clear(g.onArrival)
 	g.lateRejections = nil
@@ -145,6 +146,7 @@ func (g *Group) AfterRound() {
 			g.proposeDue()
 			g.proposeTrim()
 			g.deleteUnused()
+			g.deleteUnconsumed()
 			g.answerDemandCalls()
 			g.passTurns()
 			if g.dispatcher.NeedsReserve() {
@@ -190,8 +192,10 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	note(g.dispatcher.NextDue())
 	note(g.nextTrim())
 	note(g.turnsHeldUntil, len(g.consumers.teams.changed) > 0) // Also once it has passed: a quiescent leader starts no turn.
-	if len(g.ttl.checks) > 0 && (due.IsZero() || g.ttl.checks[0].check.Before(due)) {
-		due = g.ttl.checks[0].check
+	for _, checks := range [...]checkHeap{g.ttl.checks, g.unconsumed.checks} {
+		if len(checks) > 0 && (due.IsZero() || checks[0].check.Before(due)) {
+			due = checks[0].check
+		}
 	}
 	return due, true
 }

@@ -76,7 +76,7 @@ func (g *Group) reportTurn(c *consumer, turn gateway.Turn) {
 // cancelReplaced ends a consumer whose turn has gone to another one without its knowledge. Its client
 // subscribes again. If it were only told to stop, it would wait for its last offset to be stored.
 func (g *Group) cancelReplaced(c *consumer) {
-	g.detach(c.ID, func() {})
+	g.detach(c.ID, byClient, func() {})
 	c.session.gateway.Send(gateway.NewCancelled(c.ID))
 }
 

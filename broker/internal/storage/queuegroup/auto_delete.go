@@ -1,0 +1,116 @@
+package queuegroup
+
+import (
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// A stored auto-delete queue ends at once if the leader sees its last consumer leave. If the queue loses that consumer
+// in any other way, it waits for a new one. That covers all that a leader can't know: a consumer that ended during an
+// election, a broken link, a restart of all brokers or a relocation. The log only says that the queue has had a consumer,
+// so each new leader starts the wait again.
+//
+// The leader proposes the deletion itself. So a leader that was paused can't delete a queue that waits at its successor.
+//
+// Metadata.LastConsumerGone deletes the auto-delete queues in memory.
+
+const (
+	// consumerWait is how long a queue waits for a new consumer.
+	consumerWait = 30 * time.Minute
+	// returnGrace is how long the end of a consumer is still blamed on its broker, after that broker has returned from a
+	// pause or a network partition. A paused broker reports its consumers before it notices that their clients have given up.
+	returnGrace = 10 * time.Second
+	// leaveTimeout is how long the last consumer waits for its queue's end. Dead letters and relocations delay that end.
+	leaveTimeout = time.Second
+)
+
+// parting says how a consumer has ended.
+type parting bool
+
+const (
+	byClient   parting = false // its client has cancelled it, or has closed or lost its channel
+	withBroker parting = true  // its broker has sent it away, or the leader doesn't know
+)
+
+// noteConsumer stops an auto-delete queue's wait for a consumer.
+func (g *Group) noteConsumer(c *consumer) {
+	info, _ := g.state.Queue(c.Queue)
+	if !info.Settings.AutoDelete || c.Priority == gateway.RelocationPriority {
+		return
+	}
+	g.unconsumed.forget(c.Queue)
+	if !info.Settings.HadConsumer {
+		g.ownOps = queue.AppendNoteConsumer(g.ownOps, c.Queue)
+	}
+	if g.sessions.recovered && !c.session.gateway.Ready() { // The leader had given this consumer up.
+		c.graceEnd = g.time() + int64(returnGrace)
+	}
+}
+
+// hasLeft reports whether a consumer has ended by its client's choice. A link never has: it replaces its consumer
+// when it changes its broker.
+func (g *Group) hasLeft(c *consumer, how parting) bool {
+	return how == byClient && !c.OfLink && c.Priority != gateway.RelocationPriority && g.time() >= c.graceEnd
+}
+
+// awaitConsumer starts the wait of an auto-delete queue that has had a consumer, has none now, and isn't waiting yet.
+func (g *Group) awaitConsumer(info *queue.Info) {
+	if info.Settings.HadConsumer && g.dispatcher.Consumers(info.ID) == 0 && g.unconsumed.queues[info.ID] == nil {
+		g.unconsumed.watch(info.ID, consumerWait)
+	}
+}
+
+// endNow makes deleteUnconsumed delete a queue in this round, if it can. The callback runs when the queue
+// is unregistered, or after leaveTimeout.
+func (g *Group) endNow(q entry.QueueID, done func()) {
+	answer := sync.OnceFunc(g.onLoop(done))
+	timeout := time.AfterFunc(leaveTimeout, answer)
+	g.unconsumed.forget(q)
+	g.unconsumed.watch(q, 0)
+	g.unconsumed.queues[q].ended = func() {
+		timeout.Stop()
+		answer()
+	}
+}
+
+// deleteUnconsumed proposes to delete the auto-delete queues whose time has come, with their messages.
+func (g *Group) deleteUnconsumed() {
+	now := g.loop.Now()
+	for q := g.unconsumed.next(now); q != nil; q = g.unconsumed.next(now) {
+		if !g.mayEnd(q.id) {
+			g.unconsumed.checkAt(q, now.Add(raftgroup.TickInterval))
+			continue
+		}
+		g.unconsumed.checkAt(q, now.Add(consumerWait)) // Applying the deletion removes the timer.
+		info, _ := g.state.Queue(q.id)
+		g.proposeDeletion(q.id, false, func(*gateway.Message) {
+			if q.ended != nil {
+				g.config.Metadata.LastConsumerGone(q.id, q.ended)
+				return
+			}
+			g.loop.Logger().Warn("an auto-delete queue has ended, because no new consumer has come",
+				"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "waited", consumerWait, "messages", info.Messages+info.Delayed)
+			g.config.Metadata.LastConsumerGone(q.id, func() {})
+		})
+	}
+}
+
+// mayEnd reports whether a queue without consumers can be deleted now. Its dead letters must have left, and a
+// requeue may still cause one. While it changes groups, it may have consumers in the other group.
+func (g *Group) mayEnd(id entry.QueueID) (may bool) {
+	info, _ := g.state.Queue(id)
+	if !g.isThereToStay(id) || g.requeues[id] > 0 || g.isDeadLettering(id) || info.Sealed {
+		return false
+	}
+	g.config.Metadata.View(func(s *topology.State) {
+		q := s.QueueByID(id)
+		may = q != nil && q.Home() == topology.Home{Group: g.config.ID}
+	})
+	return may
+}

@@ -1,0 +1,63 @@
+package topology
+
+import (
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A queue is either stored or in memory. A stored queue is in a replicated group, and on the disks of its copies.
+// A queue in memory is in the group of the broker that declared it, and is lost with that broker. The choice is made
+// once, when the queue is declared. Neither a later policy nor a higher format level changes it.
+
+// StorageLevel is the format level from which durable auto-delete queues are stored, and so are the
+// queues that a policy mirrors.
+const StorageLevel = 6
+
+// Mirroring overrules the policies in choosing whether a new queue is stored.
+type Mirroring uint8
+
+// The values of Mirroring.
+const (
+	ByPolicy Mirroring = iota
+	// Unmirrored is for the queue of a subscription, whose messages must not wait for disks.
+	Unmirrored
+	// Mirrored is for a queue from a backup, which was stored when the backup was made.
+	Mirrored
+)
+
+// InMemory reports whether a declared queue is in the memory of one broker.
+func (q *Queue) InMemory() bool { return q.Group >= entry.Volatile }
+
+// WantsStorage reports whether q is stored if it is declared at the given format level.
+// REQUIRES: a new queue has its policies: see State.WithPolicies.
+func (q *Queue) WantsStorage(level uint64) bool {
+	switch {
+	case q.Exclusive:
+		return false
+	case level < StorageLevel:
+		return q.Durable && !q.AutoDelete
+	case q.Durable || q.Mirroring == Mirrored:
+		return true
+	case q.AutoDelete || q.Mirroring == Unmirrored || strings.HasPrefix(q.Name, reservedPrefix):
+		return false // Such a queue holds replies or a subscription.
+	}
+	return q.Policies().mirrors()
+}
+
+// mirrors reports whether the policies ask for more than one copy of a classic queue. a may be nil.
+func (a *Applied) mirrors() bool {
+	if a == nil {
+		return false
+	}
+	mode := a.Definition["ha-mode"]
+	copies, _ := amqp.Integer(a.Definition["ha-params"])
+	return mode == "all" || mode == "nodes" || mode == "exactly" && copies > 1
+}
+
+// IsTemporary reports whether a queue belongs to its present clients, so that a copy in another cluster
+// would be of no use.
+func (q *Queue) IsTemporary() bool {
+	return q.Exclusive || q.AutoDelete && (!q.Durable || strings.HasPrefix(q.Name, reservedPrefix))
+}
