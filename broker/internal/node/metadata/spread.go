@@ -163,9 +163,8 @@ func surpluses(counts []int, movable [][]*topology.Queue) []int {
 // during a relocation, until its slowest consumer has acked. One that deduplicates without a window can move
 // only while it is empty.
 func staysInItsGroup(q *topology.Queue) bool {
-	if q.Group >= entry.Volatile || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {
+	if q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {
 		return true
 	}
-	d := queueargs.Settings(q).Deduplication
-	return d.Header != "" && d.Size == 0
+	return queueargs.DeduplicatesWithoutWindow(q)
 }

@@ -5,7 +5,24 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
+
+func TestSpreadingSkipsAQueueThatDeduplicatesWithoutAWindow(t *testing.T) {
+	queues := []*topology.Queue{
+		{Name: "plain", Group: 1},
+		{Name: "without a window", Group: 1, Arguments: amqp.Table{"x-message-deduplication": true}},
+		{Name: "with a size", Group: 1, Arguments: amqp.Table{"x-message-deduplication": true, "x-cache-size": int32(9)}},
+		{Name: "with a time", Group: 1, Arguments: amqp.Table{"x-message-deduplication": true, "x-cache-ttl": int32(9)}},
+	}
+	var got []string
+	for _, q := range movableQueues(queues, 1)[0] {
+		got = append(got, q.Name)
+	}
+	if want := []string{"plain", "with a size", "with a time"}; !slices.Equal(got, want) {
+		t.Errorf("the movable queues are %q, want %q", got, want)
+	}
+}
 
 func TestSpreadingPlansTheFewestMoves(t *testing.T) {
 	for _, c := range []struct{ counts, movable, want []int }{
