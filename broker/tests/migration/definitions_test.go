@@ -76,7 +76,7 @@ const exportOfRabbitMQ4 = `{
 "queues":[{"name":"plain","vhost":"/"},{"name":"lavin","vhost":"/","arguments":{"x-delivery-limit":3,"x-max-length":9}},
   {"name":"jobs","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"patient","vhost":"/","arguments":{"x-queue-type":"quorum"}},
   {"name":"capped","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"own","vhost":"/","arguments":{"x-queue-type":"quorum","x-delivery-limit":50}},
-  {"name":"events","vhost":"/","arguments":{"x-queue-type":"stream"}},{"name":"listener","vhost":"/","auto_delete":true}],
+  {"name":"events","vhost":"/","arguments":{"x-queue-type":"stream"}},{"name":"listener","vhost":"/","durable":false,"auto_delete":true}],
 "bindings":[{"source":"shop","vhost":"/","destination":"jobs","destination_type":"queue","routing_key":"job"},
   {"source":"shop","vhost":"/","destination":"events","destination_type":"queue","routing_key":"#"},
   {"source":"shop","vhost":"/","destination":"listener","destination_type":"queue"},{"source":"later","vhost":"/","destination":"jobs","destination_type":"queue"}]}`
@@ -95,12 +95,12 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 	m := s.start()
 	want := []string{
 		"exchange 'broken'", "policy 'default_operator_policy_AWS_managed'", "user 'monitoring-AWS", "exchange 'later'",
-		"permission 'monitoring-AWS", "binding 'jobs'", "policy 'ha'", "x-delivery-limit of queue 'lavin'", "password and tags of user 'guest'",
+		"permission 'monitoring-AWS", "binding 'jobs'", "x-delivery-limit of queue 'lavin'", "password and tags of user 'guest'",
 	}
 	if !slices.EqualFunc(m.LeftOut, want, strings.HasPrefix) {
 		t.Errorf("the migration left out %q, want texts that begin with %q", m.LeftOut, want)
 	}
-	if want := (apitypes.MigrationTotals{Users: 1, Policies: 3, Exchanges: 1, Queues: 7, Bindings: 2}); m.Made != want {
+	if want := (apitypes.MigrationTotals{Users: 1, Policies: 4, Exchanges: 1, Queues: 7, Bindings: 2}); m.Made != want {
 		t.Errorf("the migration made %+v, want %+v", m.Made, want)
 	}
 	bt.Request(t, s.here, "app:secret", "GET", "whoami", "", 200)

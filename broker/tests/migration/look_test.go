@@ -55,8 +55,8 @@ func (s *sides) expectLookToFail(want string) {
 func TestLookReportsAndChangesNothing(t *testing.T) {
 	s := sidesToLookAt(t)
 	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/ha", `{"pattern":".*","definition":{"ha-mode":"all"}}`, 201)
-	if report := s.expectReport(3, "policy-definitions"); report.Comes.Queues != 1 || report.Connections != 1 {
-		t.Errorf("the report is %+v, want one queue and one connection", report)
+	if report := s.expectReport(3); report.Comes.Queues != 1 || report.Comes.Policies != 1 || report.Connections != 1 {
+		t.Errorf("the report is %+v, want one queue, one policy and one connection", report)
 	}
 	if bt.HasQueue(t, s.here, "orders") {
 		t.Error("the look has created a queue")

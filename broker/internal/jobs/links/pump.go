@@ -43,6 +43,9 @@ type Pump struct {
 	ConsumerArguments amqp091.Table
 	// Exclusive makes the source refuse other consumers while the pump consumes.
 	Exclusive bool
+	// Polls makes the pump use basic.get in place of a consumer, whose end would delete an auto-delete queue with its
+	// messages. The three fields above then have no effect.
+	Polls bool
 	// Prefetch bounds the unacked messages; 0 means maxPrefetch.
 	Prefetch int
 	AckMode  AckMode

@@ -26,6 +26,7 @@ type consumer struct {
 	once       *once
 	tag        string
 	messages   chan *message // of the current basic.consume
+	poller     *poller       // nil unless Pump.Polls is set
 	goroutines sync.WaitGroup
 
 	countsReturns bool   // the broker counts what the link returns against a delivery limit
@@ -65,7 +66,9 @@ func (c *consumer) subscribe(tag string, prefetch int, arguments amqp091.Table) 
 func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err error) {
 	c.goroutines.Wait()
 	var deliveries <-chan amqp091.Delivery
-	if trial && c.countsReturns {
+	if c.pump.Polls {
+		deliveries = c.poll(prefetch)
+	} else if trial && c.countsReturns {
 		deliveries, err = c.consumeFirst()
 	}
 	c.fullPrefetch = prefetch
@@ -141,6 +144,10 @@ func fieldSize(value any) int {
 // cancel does not wait for cancel-ok, because that reply may be queued behind messages that the
 // socket is not reading yet.
 func (c *consumer) cancel() {
+	if c.poller != nil {
+		c.poller.stop()
+		return
+	}
 	c.goroutines.Go(func() { _ = c.Cancel(c.currentTag, false) }) // An error closes the channel, which the pump sees.
 }
 
@@ -185,6 +192,9 @@ func (c *consumer) isFull() bool       { return c.end.socket.isFull() }
 
 func (c *consumer) ack(acks []ack) error {
 	c.pump.cursor.acked(acks)
+	if c.poller != nil {
+		defer c.poller.acked(acks)
+	}
 	return c.explain(c.end.socket.batch(func() error {
 		for _, a := range acks {
 			if err := c.Ack(a.tag, a.multiple); err != nil {
@@ -206,6 +216,9 @@ func (c *consumer) close(finished bool) error {
 		})
 	}
 	defer c.goroutines.Wait()
+	if c.poller != nil {
+		_ = c.end.socket.within(lastAckTimeout, c.poller.finish)
+	}
 	if err := c.failure(); err != nil {
 		return err
 	}

@@ -196,9 +196,10 @@ func (v *survey) readOld(ctx context.Context, old *oldbroker.Client) error {
 
 func (v *survey) readHere(ctx context.Context, s *session) error {
 	var queues []apitypes.Queue
-	err := s.getHere(ctx, "queues?columns=vhost,name,type,exclusive,auto_delete,messages_ready,messages_unacknowledged,messages_delayed", &queues)
+	err := s.getHere(ctx, "queues?columns=vhost,name,type,durable,exclusive,auto_delete,messages_ready,messages_unacknowledged,messages_delayed", &queues)
 	for _, q := range queues {
-		if slices.Contains(s.vhosts, q.Vhost) && !q.Exclusive && !q.AutoDelete && q.Type != "stream" && !links.IsHelper(q.Name) {
+		record := topology.Queue{Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete}
+		if slices.Contains(s.vhosts, q.Vhost) && !record.IsTemporary() && q.Type != "stream" && !links.IsHelper(q.Name) {
 			v.queues = append(v.queues, surveyedQueue{queueKey: queueKey{q.Vhost, q.Name}, ready: q.Ready, unacked: q.Unacked})
 			if q.Delayed > 0 { // A bridge takes these messages when they are due.
 				v.delayed = fmt.Sprintf("%s holds %s", queueKey{q.Vhost, q.Name}, counted(q.Delayed, "delayed message"))

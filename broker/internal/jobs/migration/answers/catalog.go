@@ -55,7 +55,8 @@ func NewCatalog() *Catalog {
 	return &Catalog{at: time.Now(), queues: map[string]bool{}, exchanges: map[string]*Exchange{}, bindings: map[string][]binding{}}
 }
 
-// AddQueue lists a queue. A queue is temporary if it is exclusive or auto-delete.
+// AddQueue lists a queue. A queue is temporary if it is exclusive or auto-delete. That includes a durable one, which
+// has a bridge only while both sides have it.
 func (c *Catalog) AddQueue(name string, isTemporary bool) { c.queues[name] = isTemporary }
 
 // AddExchange lists an exchange.

@@ -160,7 +160,7 @@ func (b *Bridges) Run(ctx context.Context) {
 
 // isBridged reports whether a queue of this cluster gets a bridge.
 func isBridged(q *topology.Queue) bool {
-	return q != nil && !q.Exclusive && !q.AutoDelete && !q.IsStream() && !links.IsHelper(q.Name)
+	return q != nil && !q.IsTemporary() && !q.IsStream() && !links.IsHelper(q.Name)
 }
 
 // list brings the list of queues up to date with the topology, and returns the list. A deleted queue

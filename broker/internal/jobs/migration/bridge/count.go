@@ -75,9 +75,9 @@ func (q *queue) maySkipOldBroker(r reading, c *Config) bool {
 	return unused && !q.mode.drains() && r.began.Sub(before.Checked) < idlePolls*c.Poll
 }
 
-// runsSoFar returns worker.runs, or 0 if w is nil.
+// runsSoFar returns worker.runs, or 0 if w is nil or never has a consumer.
 func (w *worker) runsSoFar() uint64 {
-	if w == nil {
+	if w == nil || w.polls {
 		return 0
 	}
 	return w.runs.Load()

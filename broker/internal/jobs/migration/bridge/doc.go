@@ -1,6 +1,6 @@
 // Package bridge passes the messages of one vhost between the old broker and this cluster. It bridges
-// each queue of this cluster that is not exclusive, auto-delete or a stream to the old broker's queue of the
-// same name.
+// each queue of this cluster that is neither temporary nor a stream to the old broker's queue of the
+// same name. A durable auto-delete queue is read with basic.get, because the end of a consumer would delete it.
 //
 // # When does a message pass?
 //

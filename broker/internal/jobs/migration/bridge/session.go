@@ -154,7 +154,7 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 	}
 	working, stop := context.WithCancel(connected)
 	w := &worker{
-		queue: q, old: old, direction: to, onDemand: to == toHere && !q.mode.drains(), exclusive: exclusive,
+		queue: q, old: old, direction: to, onDemand: to == toHere && !q.mode.drains(), exclusive: exclusive, polls: q.record.AutoDelete,
 		part: s.config.Attempt.Part(s.config.Vhost, q.name), stop: stop, done: make(chan struct{}),
 		hasEnded: func() bool { return s.twinHasEnded(q) },
 	}

@@ -31,6 +31,7 @@ type worker struct {
 	direction direction
 	onDemand  bool // whether the worker waits for demand in this cluster
 	exclusive bool
+	polls     bool // see links.Pump.Polls
 	part      *links.Attempt
 	hasEnded  func() bool // see session.twinHasEnded
 	stop      context.CancelFunc
@@ -103,7 +104,7 @@ func (w *worker) run(ctx, working context.Context, s *session) (err error) {
 func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *links.Pump {
 	q := w.queue
 	return &links.Pump{
-		From: from, To: to, Queue: q.name, Prefetch: prefetch, Exclusive: w.exclusive,
+		From: from, To: to, Queue: q.name, Prefetch: prefetch, Exclusive: w.exclusive, Polls: w.polls,
 		ConsumerTag: consumerTag, ConsumerArguments: amqp091.Table{"x-priority": int32(consumerPriority)},
 		Rewrite: func(d *amqp091.Delivery, out *links.Outgoing) bool {
 			w.take(d)

@@ -41,7 +41,6 @@ func adapt(d *definitions.File) *adapted {
 	leaveOutLockOuts(d)
 	leaveOutAmazon(d)
 	d.RemoveUnsupported()
-	leaveOutMirroring(d)
 	for i := range d.Queues {
 		fitArguments(d, &d.Queues[i])
 	}
@@ -83,7 +82,7 @@ func isPredeclared(exchange string) bool {
 func dropUncopied(d *definitions.File) {
 	queues := make(map[object]bool)
 	drop(&d.Queues, func(q *topology.Queue, _ definitions.Position) bool {
-		unwanted := q.Exclusive || q.AutoDelete || links.IsHelper(q.Name)
+		unwanted := q.IsTemporary() || links.IsHelper(q.Name)
 		queues[queueNamed(q.Vhost, q.Name)] = !unwanted
 		return unwanted
 	})
@@ -116,26 +115,6 @@ func leaveOutAmazon(d *definitions.File) {
 	drop(&d.Users, func(u *definitions.User, at definitions.Position) bool {
 		return leaveOut(strings.HasSuffix(u.Name, "-AWS-OWNED-DO-NOT-DELETE"), at, userKind)
 	})
-}
-
-// leaveOutMirroring removes the policies that only mirror queues.
-//
-// Other policies keep their ha-… settings, which have no effect. Those settings restrict a policy to
-// classic queues. Without them, the policy's TTL or length limit would also apply to quorum queues.
-func leaveOutMirroring(d *definitions.File) {
-	var kept []definitions.Defined[topology.Policy]
-	for _, one := range d.Policies {
-		onlyMirrors := len(one.Is.Definition) > 0
-		for name := range one.Is.Definition {
-			onlyMirrors = onlyMirrors && strings.HasPrefix(name, "ha-")
-		}
-		if onlyMirrors && !d.OverridesAnother(&one.Is) {
-			d.LeftOut = append(d.LeftOut, one.At.LeftOut("", "MirrorMQ mirrors all durable queues without a policy"))
-		} else {
-			kept = append(kept, one)
-		}
-	}
-	d.Policies = kept
 }
 
 // fitArguments removes the arguments that MirrorMQ refuses, because the queue's messages need a queue here.

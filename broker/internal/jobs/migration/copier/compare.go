@@ -15,6 +15,7 @@ type difference struct {
 	old, here changes
 	known     memory               // replaces the memory
 	missing   map[fingerprint]bool // replaces Copier.missing
+	deserted  []*topology.Queue    // this cluster's auto-delete queues that have just ended at the old broker
 }
 
 // compare decides what to copy. live is Export.Live, and missing comes from the previous round.
@@ -25,6 +26,9 @@ type difference struct {
 //	one side       none     added to the other side
 //	one side       local    nothing
 //	one side       shared   nothing, except that a binding is removed from that side too
+//
+// An auto-delete queue ends on each side by itself, but a copy that never gets a consumer would stay and fill up. So
+// such a queue is copied only to this cluster, for as long as the old broker has it.
 func compare(old, here inventory, live bool, known memory, missing map[fingerprint]bool) *difference {
 	d := &difference{
 		old: changes{inventory{}, inventory{}, inventory{}}, here: changes{inventory{}, inventory{}, inventory{}},
@@ -42,6 +46,12 @@ func compare(old, here inventory, live bool, known memory, missing map[fingerpri
 			switch {
 			case side.other[o] != nil:
 				d.known[f] = shared
+			case isAutoDeleteQueue(definition) && side.isHere:
+				if live && remembered && was == shared {
+					d.deserted = append(d.deserted, definition.(*topology.Queue))
+				}
+			case isAutoDeleteQueue(definition) && live:
+				side.theirs.add[o] = definition
 			case !remembered || was == local && !side.isHere:
 				if !side.isHere || isRouting(o) && old[object{kind: vhostKind, name: o.vhost}] != nil {
 					side.theirs.add[o] = definition

@@ -13,12 +13,13 @@ import (
 )
 
 // side builds an inventory. "x" is an exchange, "q" a queue, "b" the binding between them, and "u" a user.
-// "a" is the exchange with auto-delete.
+// "a" is the exchange with auto-delete, and "d" the queue.
 func side(objects string) inventory {
 	all := map[rune]any{
 		'v': &definitions.Vhost{Vhost: topology.Vhost{Name: "/"}}, 'u': &definitions.User{User: topology.User{Name: "u"}},
 		'x': &topology.Exchange{Vhost: "/", Name: "x"}, 'q': &topology.Queue{Vhost: "/", Name: "q"},
 		'a': &topology.Exchange{Vhost: "/", Name: "x", AutoDelete: true},
+		'd': &topology.Queue{Vhost: "/", Name: "q", Durable: true, AutoDelete: true},
 		'b': &topology.Binding{Vhost: "/", Source: "x", Destination: "q"},
 	}
 	in := inventory{}
@@ -34,6 +35,9 @@ func (d *difference) String() string {
 		for o := range work {
 			words = append(words, what+o.kind)
 		}
+	}
+	for range d.deserted {
+		words = append(words, "deserted")
 	}
 	slices.Sort(words)
 	return strings.Join(words, " ")
@@ -52,6 +56,10 @@ func TestCompareCopiesAdditionsAndUnbindings(t *testing.T) {
 		{name: "a binding from before the migration", rounds: "xq/xqb xq/xqb xq/xqb"},
 		{name: "a queue deleted here", rounds: "xqb/xqb xqb/x xqb/x xqb/x"},
 		{name: "a queue deleted at the old broker", rounds: "xqb/xqb x/xqb x/xqb x/xqb"},
+		{name: "an auto-delete queue declared here", rounds: "x/x x/xdb"},
+		{name: "an auto-delete queue ends here", rounds: "xdb/xdb xdb/x xdb/x", want: "here+binding here+queue"},
+		{name: "an auto-delete queue ends at the old broker", rounds: "xdb/xdb x/xdb", want: "deserted"},
+		{name: "its copy is deserted only once", rounds: "xdb/xdb x/xdb x/xdb"},
 		{name: "a user deleted here", rounds: "u/u u/ u/"},
 		{name: "a deleted queue is declared again", rounds: "xqb/xqb xqb/x xqb/xq", want: "here+binding"},
 		{name: "a queue deleted on both sides is new again", rounds: "q/q / q/", want: "here+queue"},

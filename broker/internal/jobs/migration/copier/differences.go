@@ -30,15 +30,16 @@ func (c *Copier) differences(old *adapted, there, here inventory) (list []apityp
 			if reason := differenceOf(there[o], mine); reason != "" {
 				add(o, reason)
 			}
-		case !remembered, x != nil && x.AutoDelete, isAccess(o) && o.name == c.config.Owner:
+		case !remembered, x != nil && x.AutoDelete, isAutoDeleteQueue(mine), isAccess(o) && o.name == c.config.Owner:
 		case !isBinding && was == shared:
 			add(o, "the old broker no longer lists it, but it stays in this cluster")
 		case isBinding && was == local && there.canBind(b):
 			add(o, "only this cluster binds it to '"+b.Source+"', so it misses the messages that are published at the old broker")
 		}
 	}
-	for o := range there {
-		if was, remembered := c.known[o.fingerprint()]; o.kind == queueKind && here[o] == nil && remembered && was == shared {
+	for o, theirs := range there {
+		was, remembered := c.known[o.fingerprint()]
+		if o.kind == queueKind && !isAutoDeleteQueue(theirs) && here[o] == nil && remembered && was == shared {
 			add(o, "it was deleted in this cluster, so it misses the messages that are published here")
 		}
 	}
@@ -47,6 +48,11 @@ func (c *Copier) differences(old *adapted, there, here inventory) (list []apityp
 		return cmp.Or(cmp.Compare(rank[a.Kind], rank[b.Kind]), cmp.Compare(a.String(), b.String()))
 	})
 	return list
+}
+
+func isAutoDeleteQueue(definition any) bool {
+	q, isQueue := definition.(*topology.Queue)
+	return isQueue && q.AutoDelete
 }
 
 func isAccess(o object) bool {

@@ -52,7 +52,7 @@ func (c *Copier) Sync(ctx context.Context) ([]apitypes.LeftOut, error) {
 	for _, work := range []inventory{d.here.add, d.old.add, d.old.unbind} {
 		maps.DeleteFunc(work, func(o object, _ any) bool { return c.refused[o.fingerprint()].round != 0 })
 	}
-	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, d), c.unbindHere(ctx, d.here.unbind))
+	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, d), c.unbindHere(ctx, d.here.unbind), c.desert(ctx, d.deserted))
 	last := c.store(ctx)
 	if last == nil {
 		last = c.deleteTwins(ctx, ended, all)
@@ -102,6 +102,17 @@ func (c *Copier) addHere(ctx context.Context, old *adapted, add inventory) error
 	}
 	if done.Made > 0 {
 		c.config.Logger.Info("the migration copied new definitions from the old broker", "number", done.Made)
+	}
+	return nil
+}
+
+// desert makes auto-delete queues wait for a consumer, as if their last one had gone with its broker. That consumer
+// has left the old broker, and may be on its way here.
+func (c *Copier) desert(ctx context.Context, queues []*topology.Queue) error {
+	for _, q := range queues {
+		if err := c.config.Metadata.NoteConsumer(ctx, q.Vhost, q.Name); err != nil {
+			return fmt.Errorf("queue '%s' in vhost '%s' has ended at the old broker, and may stay in this cluster: %w", q.Name, q.Vhost, err)
+		}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 const (
@@ -50,9 +51,14 @@ func (q *Queue) IsDown() bool {
 	return slices.Contains([]string{"down", "crashed", "stopped", "minority", "closed", "paused"}, q.State)
 }
 
+// record returns the queue as this cluster would declare it, without its arguments.
+func (q *Queue) record() *topology.Queue {
+	return &topology.Queue{Vhost: q.Vhost, Name: q.Name, Type: q.Type, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete}
+}
+
 // IsBridged reports whether a migration brings the queue's messages.
 func (q *Queue) IsBridged() bool {
-	return !q.Exclusive && !q.AutoDelete && (q.Type == "classic" || q.Type == "quorum") && !strings.HasPrefix(q.Name, delayPrefix)
+	return !q.record().IsTemporary() && (q.Type == "classic" || q.Type == "quorum") && !strings.HasPrefix(q.Name, delayPrefix)
 }
 
 // Setting returns the queue's argument x-NAME, or else the policy's setting NAME, or else nil.

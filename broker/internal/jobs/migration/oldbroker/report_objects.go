@@ -20,7 +20,7 @@ var adviceByKind = map[string]string{
 	"queue":    "Check that the clients work without them. If a whole queue is left out, consume its messages at the old broker.",
 	"exchange": "Change their publishers and bindings to an exchange type that MirrorMQ has, before those clients move.",
 	"binding":  "Bind these queues and exchanges anew, once their sources and destinations have replacements.",
-	"policy":   "Nothing is needed for mirroring, or for the policies of a hosted service. Check that the queues work without the others.",
+	"policy":   "Durable queues are replicated without a policy, and other queues need one with ha-mode. Check that the queues work without these policies.",
 	"user":     "Check that each client has a login in this cluster before it moves.",
 }
 
@@ -93,7 +93,7 @@ func (s *survey) checkStreams(f *findings) {
 	for _, q := range s.queues {
 		if q.Type == "stream" {
 			streams = append(streams, s.counted(q.QueueName, q.Ready, "messages"))
-		} else if q.Exclusive || q.AutoDelete {
+		} else if q.record().IsTemporary() {
 			temporary = append(temporary, s.counted(q.QueueName, q.Ready+q.Unacked, "messages"))
 		}
 	}
@@ -101,8 +101,13 @@ func (s *survey) checkStreams(f *findings) {
 		"During the migration, each side's stream keeps only what is published on that side, and the finish does not wait for its readers.",
 		"Move a stream's publishers first. Let each reader finish at the old broker, and then start it here at the offset 'first'. "+
 			"If you need the old messages here, copy them with a shovel before the publishers move.")
-	f.about(temporary, note, "temporary-queues", "Exclusive and auto-delete queues are not copied, and neither are their waiting messages. Clients declare such queues anew.",
+	f.about(temporary, note, "temporary-queues", "These queues are exclusive, or auto-delete without being durable or having a name of their own. "+
+		"They are not copied, and neither are their waiting messages. Clients declare such queues anew.",
 		"Let each client empty its queue before it moves.")
+	f.about(s.bridged(func(q *Queue) bool { return q.AutoDelete }), note, "auto-delete-queues",
+		"These durable auto-delete queues come with their messages. But each side still deletes its queue, with the messages that wait there, "+
+			"when its own last consumer leaves.",
+		"Let the last consumer at the old broker empty its queue before it moves.")
 }
 
 func (s *survey) checkDisk(f *findings, comes apitypes.MigrationTotals) {
@@ -163,8 +168,9 @@ func (s *survey) checkQueueSettings(f *findings) {
 		"If one of these queues serves as a delay, expect delays of up to twice the TTL.")
 	f.about(s.bridged(func(q *Queue) bool { return q.Setting("expires") != nil }), note, "expiring-queues",
 		"These queues expire when nobody uses them. The migration counts as a use.", "Expect them to stay until after the finish.")
-	f.about(s.bridged(func(q *Queue) bool { return !q.Durable }), note, "transient-queues",
-		"These queues are not durable. Their messages come, but are lost if the broker that holds them stops.", "Declare a queue as durable if its messages matter.")
+	f.about(s.bridged(s.staysInMemory()), note, "transient-queues",
+		"These queues are not durable, and no policy in this cluster mirrors them. Their messages come, but are lost if the broker that holds them stops.",
+		"If a queue's messages matter, declare it as durable, or give it a policy with ha-mode before the start.")
 	f.about(s.bridged((*Queue).IsDown), warning, "queues-down",
 		"These queues don't deliver at present, so their messages can't come.", "Start the old broker's missing nodes, or repair the queues.")
 }

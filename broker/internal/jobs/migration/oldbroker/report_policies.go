@@ -10,12 +10,30 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// checkPolicies compares the settings that policies give to each queue on both sides.
-func (s *survey) checkPolicies(f *findings) {
+// previewPolicies returns a function for each vhost, which gives a queue the policies that it will have in this cluster.
+func (s *survey) previewPolicies() map[string]func(*topology.Queue) {
 	attach := make(map[string]func(*topology.Queue))
 	for _, vhost := range s.vhosts {
 		attach[vhost], _ = topology.Preview(s.preview.Policies[vhost]) // The import has checked the patterns.
 	}
+	return attach
+}
+
+// staysInMemory returns a function that reports whether this cluster will keep a queue in memory.
+func (s *survey) staysInMemory() func(*Queue) bool {
+	attach := s.previewPolicies()
+	return func(q *Queue) bool {
+		mine := q.record()
+		if attach[q.Vhost] != nil {
+			attach[q.Vhost](mine)
+		}
+		return !mine.WantsStorage(topology.FormatLevel)
+	}
+}
+
+// checkPolicies compares the settings that policies give to each queue on both sides.
+func (s *survey) checkPolicies(f *findings) {
+	attach := s.previewPolicies()
 	var differing, unknown []string
 	for _, q := range s.queues {
 		if !q.IsBridged() || attach[q.Vhost] == nil {
