@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -21,8 +22,12 @@ func TestAlarmBlocksPublishersOnAllBrokers(t *testing.T) {
 		t.Helper()
 		conn := bt.Dial(t, c.Address(name))
 		told := conn.NotifyBlocked(make(chan amqp091.Blocking, 10))
-		err := bt.OpenChannel(t, conn).PublishWithContext(t.Context(), "", "nowhere", false, false, amqp091.Publishing{})
-		bt.Must(t, err)
+		ch := bt.OpenChannel(t, conn)
+		go func() { // Only a publish during an alarm blocks the connection.
+			for base.Sleep(t.Context(), 10*time.Millisecond) == nil {
+				_ = ch.Publish("", "nowhere", false, false, amqp091.Publishing{}) // It fails once the broker has stopped.
+			}
+		}()
 		return told
 	}
 	expectOf := func(told chan amqp091.Blocking, active bool, reason string) {

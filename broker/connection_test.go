@@ -43,10 +43,13 @@ func TestBehaviour26Blocked(t *testing.T) {
 	old.Content()
 
 	f.Block("low on disk")
+	c.ExpectSilence() // A connection is neither blocked nor notified until it publishes during the alarm.
+	idle.ExpectSilence()
+	c.Publish("", "nowhere", "body")
+	old.Publish("", "nowhere", "body")
 	if m := bt.Receive[*amqp.ConnectionBlocked](c, 0); m.Reason != "low on disk" {
 		t.Errorf("connection.blocked is %+v, want the reason 'low on disk'", m)
 	}
-	idle.ExpectSilence() // A connection that doesn't publish is neither blocked nor notified.
 	c.Send(1, &amqp.ChannelFlow{Active: true})
 	old.Send(1, &amqp.ChannelFlow{Active: true})
 	idle.Publish("", "nowhere", "body")
@@ -61,6 +64,49 @@ func TestBehaviour26Blocked(t *testing.T) {
 	bt.Receive[*amqp.ChannelFlowOk](old, 1)
 	c.ExpectSilence()
 	idle.ExpectSilence()
+
+	f.Block("low on memory") // Each alarm begins anew.
+	defer f.Block("")
+	c.ExpectSilence()
+}
+
+func TestAnAlarmBlocksTheRestOfAMessage(t *testing.T) {
+	t.Parallel()
+	f, address := serveFront(t, broker.StartInMemory(t, 1))
+	c := bt.OpenChannelRaw(t, address)
+	c.Declare("q")
+	c.Write(amqp.AppendHeader(amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"}), 1, 4, []byte{0, 0}))
+	c.OpenChannel(2) // The answer shows that the broker has read the message's header.
+	f.Block("low on disk")
+	c.Write(amqp.AppendBody(nil, 1, 4096, []byte("body")))
+	bt.Receive[*amqp.ConnectionBlocked](c, 0)
+	f.Block("")
+	bt.Receive[*amqp.ConnectionUnblocked](c, 0)
+	c.ExpectQueue("q", "body")
+}
+
+func TestAnAlarmBlocksOnlyACommitWithPublishes(t *testing.T) {
+	t.Parallel()
+	f, address := serveFront(t, broker.StartInMemory(t, 1))
+	publisher, worker := bt.OpenChannelRaw(t, address), bt.OpenChannelRaw(t, address)
+	worker.Declare("q", bt.DurableQueue)
+	worker.Publish("", "q", "before")
+	job, _, _ := worker.Get("q")
+	bt.Call[*amqp.TxSelectOk](worker, &amqp.TxSelect{})
+	bt.Call[*amqp.TxSelectOk](publisher, &amqp.TxSelect{})
+	publisher.Publish("", "q", "held")
+	publisher.ExpectSilence()
+
+	f.Block("low on disk")
+	worker.Send(1, &amqp.BasicAck{DeliveryTag: job.DeliveryTag})
+	bt.Call[*amqp.TxCommitOk](worker, &amqp.TxCommit{})
+	publisher.Send(1, &amqp.TxCommit{})
+	bt.Receive[*amqp.ConnectionBlocked](publisher, 0)
+	worker.ExpectQueue("q")
+	f.Block("")
+	bt.Receive[*amqp.ConnectionUnblocked](publisher, 0)
+	bt.Receive[*amqp.TxCommitOk](publisher, 1)
+	worker.ExpectQueue("q", "held")
 }
 
 func TestBehaviour20SilentClientIsDropped(t *testing.T) {
@@ -423,8 +469,8 @@ func TestMessagesAreRequeuedWhenBlockedClientDies(t *testing.T) {
 	c.Get("q")
 	f.Block("low on memory")
 	defer f.Block("")
-	bt.Receive[*amqp.ConnectionBlocked](c, 0)
 	c.Write(bt.PublishFrames(10, "q", "more"))
+	bt.Receive[*amqp.ConnectionBlocked](c, 0)
 	c.Socket.Close()
 	bt.Call[*amqp.BasicConsumeOk](other, &amqp.BasicConsume{Queue: "q"})
 	if d, body := other.Delivery(); body != "held" || !d.Redelivered {

@@ -3,7 +3,8 @@ package messaging
 // BlockState says how an alarm affects a client. The HTTP API shows these values.
 type BlockState string
 
-// A client is Blocking during an alarm until it publishes, and Blocked from then on.
+// A client is Blocking during an alarm until it publishes, and Blocked from then until the alarm ends. Its publishes
+// before the alarm don't count, so a worker that only consumes meanwhile can drain the backlog.
 const (
 	NoAlarm  BlockState = "running"
 	Blocking BlockState = "blocking"
@@ -18,8 +19,9 @@ func (s *Service) Block(reason string) {
 	defer r.mu.Unlock() // Keep the lock, so that consecutive alarms reach each connection in order.
 	r.mu.blocked = reason
 	if reason == "" {
-		s.passed[LatePublishes].Store(0)
-		s.passed[Wills].Store(0)
+		for kind := range passages {
+			s.passed[kind].Store(0)
+		}
 	}
 	for _, c := range r.mu.open {
 		c.outbox.block(reason)
@@ -33,19 +35,44 @@ type Passage uint8
 const (
 	LatePublishes Passage = iota
 	Wills
+	// WithinWindows are the messages that a window of AMQP 1.0 had allowed before the alarm.
+	WithinWindows
 	passages
 )
 
-// allowance is in bytes. It doesn't grow with the memory, because the alarm may be the disk's.
-const allowance = 4 << 20
+// allowance returns bytes. They don't grow with a large memory, because the alarm may be the disk's.
+func (s *Service) allowance(kind Passage) int64 {
+	if kind == WithinWindows {
+		return min(32<<20, s.held.limit/2)
+	}
+	return 4 << 20
+}
 
 // PassAlarm counts a message of so many bytes against its allowance, and reports whether it fits. Without an alarm
 // every message fits.
 func (c *Connection) PassAlarm(kind Passage, size int) bool {
 	const overhead = 64 // A message takes memory even without a body.
 	s := c.service
-	return c.BlockState() == NoAlarm || s.passed[kind].Add(int64(size+overhead)) <= allowance
+	return c.BlockState() == NoAlarm || s.passed[kind].Add(int64(size+overhead)) <= s.allowance(kind)
 }
+
+// IsBlocking reports whether the client's next publish would block it. It takes no lock.
+func (c *Connection) IsBlocking() bool { return c.outbox.blocking.Load() }
+
+// WillPublish says that the reader's next input is a publish, or a piece of one. During an alarm, that blocks the
+// client at its next Pause.
+func (c *Connection) WillPublish() {
+	if c.IsBlocking() {
+		c.outbox.setPublishing()
+	}
+}
+
+// BlockAtEachAlarm makes each alarm block the client at once. It serves a protocol that must withdraw the client's
+// permission to publish: see ReadDuringAlarms.
+func (c *Connection) BlockAtEachAlarm() { c.outbox.blockAtEachAlarm() }
+
+// HoldsPublishes reports whether Commit would publish messages. An alarm then blocks it like a publish.
+func (ch *Channel) HoldsPublishes() bool { return ch.tx != nil && ch.tx.bytes > 0 }
 
 // WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client.
 // REQUIRES: the reader has not paused yet.
@@ -54,7 +81,8 @@ func (c *Connection) WhileBlocked(look func()) { c.stalls.look.Store(&look) }
 // clientAlarm is what an alarm means for one client. The outbox's mutex guards it.
 type clientAlarm struct {
 	reason     string // why publishers are blocked, "" when they are not
-	publishing bool   // the client has published, so it can be blocked
+	publishing bool   // the client has published during this alarm
+	always     bool   // see Connection.BlockAtEachAlarm
 	told       bool   // the client was told that it is blocked
 	readsOn    bool   // see Connection.ReadDuringAlarms
 }
@@ -63,7 +91,7 @@ func (a *clientAlarm) state() BlockState {
 	switch {
 	case a.reason == "":
 		return NoAlarm
-	case a.publishing:
+	case a.publishing || a.always:
 		return Blocked
 	}
 	return Blocking

@@ -58,7 +58,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.quota = quota{service: s, client: info, channels: &c.channels, outbox: out}
 	c.turn = readerTurn{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
 	c.submitter = submitter{service: s, outbox: out, turn: &c.turn, tally: &c.tally, cancelled: c.supervisor.consumerCancelled}
-	c.publisher = publisher{service: s, client: info, outbox: out}
+	c.publisher = publisher{service: s, client: info}
 	c.access = access{service: s, client: info, life: &c.life, submitter: &c.submitter}
 	c.access.setIdentity(client.Identity)
 	c.router = router{service: s, client: info, access: &c.access, submitter: &c.submitter}
@@ -217,9 +217,6 @@ func (c *Connection) TakeRefused() bool { return c.outbox.takeRefused() }
 // TakeBlind reports whether a publish without a confirm may have missed a queue since the last call, because this
 // broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
 func (c *Connection) TakeBlind() bool { return c.publisher.takeBlind() }
-
-// WillPublish marks the client as a publisher, so that an alarm blocks it at its next Pause.
-func (c *Connection) WillPublish() { c.publisher.willPublish() }
 
 // SetSettled gives a sequence number of an MQTT client's publishes. Each publish up to that number is stored
 // already, or the client will never repeat it. This keeps the queues' records small.

@@ -19,6 +19,7 @@
 //		if no input is buffered { c.Flush() }
 //		read the next request; if Peer.Interrupt ends the read, call c.Attend()
 //		if c.State() != Running { c.Release(); leave the loop, perhaps after late publishes }
+//		if the request is a publish, or a piece of one { c.WillPublish() }
 //		if c.MustPause() { c.Pause(…) }
 //		ch.Await(), then call the request's method on the Channel ch
 //	}
@@ -144,7 +145,7 @@
 //	                         group (each connection may always have one small submission in flight)
 //	groupBuffer.deadLetter   while too many of the client's rejected messages await dead-lettering
 //	Connection.Pause         while the client has more than 4 MiB of unread confirms, returns and
-//	                         replies, or while an alarm blocks publishers
+//	                         replies, or from a publish during an alarm until that alarm ends
 //	holding.awaitContents    until there is room for a large message that has begun to arrive
 //	                         (holding.go)
 //	inputBudget.Await        until there is room for the buffer of a frame (input_memory.go)

@@ -1,8 +1,29 @@
 package messaging
 
+import "math"
+
 // A consumer of AMQP 1.0 pulls: it gets only as many messages as its client has asked for, and settling
 // gives no credit. The connection's writer keeps that account, because it knows what was really sent. It passes
 // the credit on to the group in portions, in place of the credit for written deliveries.
+
+// Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). The credit may use all 32 bits, so it is
+// not the difference of two serial numbers.
+type Credit struct {
+	Count uint32 // the deliveries so far, with the credit that drains have used up; it wraps around
+	Left  uint32 // the messages that the receiver still wants
+}
+
+// Set takes the receiver's credit, which begins at the receiver's count. The deliveries on their way use a part of it.
+func (c *Credit) Set(count, credit uint32) {
+	onTheirWay := int64(int32(c.Count - count))
+	c.Left = uint32(min(max(int64(credit)-onTheirWay, 0), math.MaxUint32))
+}
+
+// Use counts n deliveries.
+func (c *Credit) Use(n uint32) {
+	c.Count += n
+	c.Left -= min(n, c.Left)
+}
 
 // Puller is the protocol's side of a consumer that pulls. Only the connection's writer calls its methods.
 type Puller interface {
@@ -20,14 +41,14 @@ type Puller interface {
 	AppendCredit(dst []byte, count, credit uint32, drained bool) (extended []byte, done bool)
 }
 
-// linkCredit is the account of a channel's one consumer that pulls. The writer owns it. The counts wrap around.
+// linkCredit is the account of a channel's one consumer that pulls. The writer owns it.
 type linkCredit struct {
 	Puller
-	consumer    *consumer // nil until it is attached; a relocation replaces it
-	former      *consumer // a replaced consumer, whose held-back deliveries come first
-	sent, limit uint32
-	drain       bool
-	answerDue   bool
+	consumer  *consumer // nil until it is attached; a relocation replaces it
+	former    *consumer // a replaced consumer, whose held-back deliveries come first
+	credit    Credit
+	drain     bool
+	answerDue bool
 }
 
 // pulled is a consumer's part of the account. The writer owns it.
@@ -38,15 +59,16 @@ type pulled struct {
 }
 
 // left returns how many more messages the client wants.
-func (l *linkCredit) left() int { return int(max(int32(l.limit-l.sent), 0)) }
+func (l *linkCredit) left() int { return int(min(l.credit.Left, math.MaxInt32)) }
 
-// SetCredit lets the channel's consumer get messages until it has had so many in all. With drain, the consumer
+// SetCredit lets the channel's consumer get more messages: see Credit.Set. With drain, the consumer
 // gets what the queue has now, and loses the rest of its credit. If drain or echo is set, Puller.AppendCredit
-// follows the deliveries. REQUIRES: the channel's consumer pulls, and limit is less than 2^31 ahead of the deliveries.
-func (ch *Channel) SetCredit(limit uint32, drain, echo bool) {
+// follows the deliveries. REQUIRES: the channel's consumer pulls.
+func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	l := ch.link
 	ch.conn.SendInTurn(0, func(dst []byte) []byte {
-		l.limit, l.drain, l.answerDue = limit, drain, drain || echo || l.answerDue && !l.drain
+		l.credit.Set(count, credit)
+		l.drain, l.answerDue = drain, drain || echo || l.answerDue && !l.drain
 		if l.consumer != nil {
 			l.consumer.exhausted = false
 		}
@@ -66,9 +88,9 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 		return dst
 	}
 	if l.drain {
-		l.sent += uint32(l.left())
+		l.credit.Use(l.credit.Left)
 	}
-	dst, done := l.AppendCredit(dst, l.sent, uint32(l.left()), l.drain)
+	dst, done := l.AppendCredit(dst, l.credit.Count, l.credit.Left, l.drain)
 	l.answerDue = !done
 	return dst
 }

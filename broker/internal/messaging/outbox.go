@@ -65,6 +65,7 @@ type outbox struct {
 
 	checkRead atomic.Bool // the reader must call awaitReadable before it handles more input
 	called    atomic.Bool // see callReader
+	blocking  atomic.Bool // the state of mu.alarm is Blocking
 }
 
 // channelOutput is one channel's share of the outbox. The outbox's mutex guards it, so only the outbox's
@@ -435,15 +436,26 @@ func (o *outbox) block(reason string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.alarm.reason = reason
+	if reason == "" {
+		o.mu.alarm.publishing = false
+	}
 	o.updateBlocked()
 	o.room.Broadcast()
 }
 
-// setPublishing records that the client has published. From now on the client can be blocked.
+// setPublishing blocks the client until the current alarm ends, if there is one.
 func (o *outbox) setPublishing() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.mu.alarm.publishing = true
+	o.mu.alarm.publishing = o.mu.alarm.reason != ""
+	o.updateBlocked()
+}
+
+// blockAtEachAlarm implements Connection.BlockAtEachAlarm.
+func (o *outbox) blockAtEachAlarm() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.alarm.always = true
 	o.updateBlocked()
 }
 
@@ -459,6 +471,7 @@ func (o *outbox) readDuringAlarms(goesOn bool) {
 // blocked or unblocked. REQUIRES: mu held.
 func (o *outbox) updateBlocked() {
 	alarm := &o.mu.alarm
+	o.blocking.Store(alarm.state() == Blocking)
 	blocked := alarm.state() == Blocked
 	if blocked {
 		o.checkRead.Store(true)

@@ -17,24 +17,14 @@ import (
 type publisher struct {
 	service *Service
 	client  *clientInfo
-	outbox  *outbox
 
-	publishes bool   // the client has published
-	blind     bool   // see Connection.TakeBlind
-	settled   uint64 // see Connection.SetSettled
+	blind   bool   // see Connection.TakeBlind
+	settled uint64 // see Connection.SetSettled
 
 	// One publish may pass through all three buffers, so they can't share their memory.
 	linkProperties    []byte // see withoutLinkProducer
 	delayProperties   []byte // see withNegatedDelay
 	sectionProperties []byte // see withSections
-}
-
-// willPublish implements Connection.WillPublish. Only its first call takes a lock.
-func (p *publisher) willPublish() {
-	if !p.publishes {
-		p.publishes = true
-		p.outbox.setPublishing()
-	}
 }
 
 func (p *publisher) setSettled(sequence uint64) { p.settled = sequence }

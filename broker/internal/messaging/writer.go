@@ -209,7 +209,8 @@ func (w *writer) encode(d *delivery) error {
 func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody []byte) error {
 	to, channel := d.to, d.to.channel
 	if channel.link != nil {
-		channel.link.sent, to.granted = channel.link.sent+1, max(to.granted-1, 0)
+		channel.link.credit.Use(1)
+		to.granted = max(to.granted-1, 0)
 	}
 	e := encoded{delivery: d, from: len(w.buffer)}
 	if to.noAck {

@@ -50,6 +50,26 @@ func TestADrainEndsWithTheCreditOrWithTheMessages(t *testing.T) {
 	}
 }
 
+func TestADrainUsesUpTheLargestCredits(t *testing.T) {
+	b, old, c := start(t)
+	old.Declare("s", stream)
+	for _, source := range []string{"/queues/q", "/queues/s", "/management"} {
+		s := dialRaw(t, b).begin(0, wide)
+		l, count := s.receiver(source, settled), uint32(0)
+		for _, credit := range []uint32{1<<31 - 1, 1 << 31, 1<<32 - 1} {
+			s.credit(l, count, credit, echo)
+			s.expectCredit(count, credit, false)
+			if source != "/management" {
+				c.send(source, message("1"))
+				s.expectMessage("1")
+			}
+			s.credit(l, count, credit, drain)
+			count += credit
+			s.expectCredit(count, 0, true)
+		}
+	}
+}
+
 func TestALinksCountMayWrapAround(t *testing.T) {
 	b, _, c := start(t)
 	s := dialRaw(t, b).begin(0, wide)

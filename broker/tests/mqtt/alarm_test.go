@@ -111,3 +111,18 @@ func TestATakeoverCountsTheMessagesOfABlockedConnection(t *testing.T) {
 	b.connect("clean=1 client=c")
 	b.awaitReplacedMessages(4)
 }
+
+func TestOnlyAPublishDuringAnAlarmBlocks(t *testing.T) {
+	b := start(t)
+	device := b.clean()
+	device.Publish("topic=state qos=1 retain=1 payload=before")
+	b.raiseDiskAlarm()
+	device.Subscribe("state:1").Receive("payload=before")
+	device.Sync()
+	if b.hasBlockedClient() {
+		t.Fatal("a client that has published only before the alarm is blocked, want it served")
+	}
+	_, err := device.Socket.Write([]byte("\x30\x80\x80\x40")) // A PUBLISH of 1 MiB begins.
+	bt.Must(t, err)
+	wait.For(t, "the client to be blocked before the rest arrives", b.hasBlockedClient)
+}

@@ -283,15 +283,15 @@ func TestBehaviour27Heartbeats(t *testing.T) {
 	_, address := bt.StartBroker(t)
 	quiet := time.Now()
 	c := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})
-	// The client stays silent. It receives a heartbeat in each interval, and is disconnected after two
+	// The client stays silent. It receives two heartbeats in each interval, and is disconnected after two
 	// and a half intervals. So the heartbeats measure the time, also if the machine stands still.
-	const most = 6
+	const most = 7
 	beats := 0
 	for beats <= most && nextIsHeartbeat(t, c) {
 		beats++
 	}
-	if took := time.Since(quiet); beats < 2 || beats > most || took < 2*time.Second {
-		t.Errorf("got %d heartbeats in %v, want 2 to %d heartbeats and a disconnect after at least 2s", beats, took, most)
+	if took := time.Since(quiet); beats < 4 || beats > most || took < 2*time.Second {
+		t.Errorf("got %d heartbeats in %v, want 4 to %d heartbeats and a disconnect after at least 2s", beats, took, most)
 	}
 }
 
@@ -311,7 +311,7 @@ func TestBehaviour27AnyTrafficCountsAsHeartbeat(t *testing.T) {
 	c := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})
 	c.OpenChannel(1)
 	// The client answers each heartbeat with a method. A silent client would not get this many heartbeats.
-	for beats := range 5 {
+	for beats := range 8 {
 		if !nextIsHeartbeat(t, c) {
 			t.Fatalf("the broker closed the socket after %d heartbeats, want it open", beats)
 		}

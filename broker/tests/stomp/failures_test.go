@@ -60,6 +60,24 @@ func TestAnAlarmBlocksOnlySenders(t *testing.T) {
 	}
 }
 
+func TestOnlyASendDuringAnAlarmBlocks(t *testing.T) {
+	b := start(t)
+	c := b.login()
+	fill(c, "before")
+	c.Do("BEGIN transaction:t")
+	c.Send("SEND destination:/queue/q transaction:t", "held")
+	c.Do("BEGIN transaction:acks")
+	b.put("broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, int64(1<<60)))
+	c.Do("SUBSCRIBE id:s destination:/queue/q ack:client")
+	c.Do("ACK transaction:acks" + idOf(c.Expect("MESSAGE", "before")))
+	c.Do("COMMIT transaction:acks")
+	c.Send("COMMIT transaction:t")
+	b.awaitBlocked(c)
+	b.awaitMessages("q", 0, 0)
+	b.put("broker/settings", `{"disk_free_limit":{"bytes":1}}`)
+	c.Expect("MESSAGE", "held")
+}
+
 func (b served) awaitBlocked(c *stomptest.Client) {
 	b.t.Helper()
 	wait.For(b.t, "the client to be blocked", func() bool {

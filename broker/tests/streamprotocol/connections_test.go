@@ -160,6 +160,7 @@ func TestAnAlarmBlocksOnlyPublishers(t *testing.T) {
 	p := b.publisher()
 	p.Publish(one, 0, "before")
 	b.put("broker/settings", `{"memory_limit":{"bytes":1}}`)
+	p.ExpectSilence("s") // The publish before the alarm doesn't count.
 	p.SendWords(one, 1, "waits")
 	wait.For(t, "the publisher to be blocked", func() bool {
 		return slices.ContainsFunc(b.connections(), func(d apitypes.Connection) bool { return d.State == "blocked" })

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sys/unix"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -48,6 +49,10 @@ func TestADiskIsNearlyFull(t *testing.T) {
 
 	r.must(leaveFree(b, limit/2))
 	for _, p := range []*session{publisher, elsewhere} {
+		r.until("a publish is blocked", func() bool {
+			r.must(p.Publish("", "nowhere", false, false, amqp091.Publishing{}))
+			return len(p.blocked) > 0
+		})
 		if told := r.told(p); !told.Active || told.Reason != "low on disk" {
 			r.fail(fmt.Errorf("a publisher got %+v, want to be blocked for low disk", told))
 		}

@@ -79,6 +79,9 @@ func (c *connection) read(ctx context.Context) error {
 		if err != nil {
 			return c.unreadable(err)
 		}
+		if c.IsBlocking() && c.publishes(frame) {
+			c.WillPublish()
+		}
 		if c.MustPause() {
 			c.ending.Pause(nextOf(frame), len(frame.Payload))
 		}
@@ -118,6 +121,19 @@ func nextOf(f amqp.Frame) transport.Next {
 		return transport.Settlement
 	}
 	return transport.Request
+}
+
+// publishes reports whether a frame is a part of a publish, or the commit of a transaction with publishes.
+func (c *connection) publishes(f amqp.Frame) bool {
+	if nextOf(f) == transport.Message {
+		return true
+	}
+	ch := c.channels[f.Channel]
+	if id, _, _ := amqp.CutMethod(f.Payload); id != amqp.IDTxCommit || ch == nil {
+		return false
+	}
+	ch.Await()
+	return ch.HoldsPublishes()
 }
 
 // unreadable handles the end of the stream and a malformed frame.

@@ -31,6 +31,7 @@ type connection struct {
 	route      []byte // the exchange and the key of a message that names them itself
 	publishers int    // the sessions that publish
 	alarmBytes int    // see countDuringAlarm
+	receives   bool   // the client has attached a link on which it receives from a queue
 	hasWarned  bool   // of dropped annotations
 
 	alarmed    atomic.Bool           // an alarm blocks publishers
@@ -224,7 +225,10 @@ func (p peer) Describe(d *apitypes.Connection) {
 	p.DescribeTLS(d)
 }
 
-func (peer) AppendHeartbeat(dst []byte) []byte {
+func (p peer) AppendHeartbeat(dst []byte) []byte {
+	if p.c.closed.Load() {
+		return dst
+	}
 	return amqp10.AppendFrameHeader(dst, amqp10.FrameAMQP, 0)
 }
 

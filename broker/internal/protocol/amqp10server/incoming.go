@@ -15,10 +15,11 @@ type incoming struct {
 	credit uint32   // the messages that the client may still begin
 
 	// These fields describe the current message.
-	arrival  arrival
-	delivery sent
-	parts    messaging.Assembly // the payloads so far
-	returned bool               // it has reached no queue
+	arrival    arrival
+	delivery   sent
+	parts      messaging.Assembly // the payloads so far
+	returned   bool               // it has reached no queue
+	overflowed bool               // see overflow
 
 	unconfirmed transport.Unconfirmed[sent] // empty if all messages of the link are settled by their sender
 }
@@ -31,6 +32,7 @@ type incoming struct {
 //	the last        endMessage        betweenMessages
 //
 // In the state betweenMessages, beginMessage comes before that step. A step's fault leads to failed.
+// For a message that has overflowed during an alarm, skipOverflowed replaces the last two steps.
 type arrival uint8
 
 const (
@@ -52,9 +54,7 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 	if s.nextIncoming == s.incomingLimit {
 		return nil, faultf(ofSession, "session:window-violation", "the client has sent more transfers than the session's window allows")
 	}
-	if s.windowClosed && !s.grant.covers(s.nextIncoming, len(f.Payload)) {
-		s.conn.countDuringAlarm(len(f.Payload))
-	}
+	overflows := s.countDuringAlarm(len(f.Payload))
 	s.nextIncoming++
 	s.grant.note(len(f.Payload))
 	l, err := s.link(f.Fields[transferHandle])
@@ -63,7 +63,7 @@ func (s *session) transfer(ctx context.Context, f *amqp10.Frame) (*link, error) 
 	case l.consumes:
 		err = faultf(ofSession, "illegal-state", "the link with the handle %d only sends to the client", l.handle)
 	case l.takesMessages():
-		err = l.receive(ctx, f)
+		err = l.receive(ctx, f, overflows)
 		if err != nil {
 			l.resetMessage()
 			l.arrival = failed
@@ -98,7 +98,7 @@ func (s *session) needsWindow() bool {
 }
 
 // receive takes a transfer frame through one step of the machine that the type arrival describes.
-func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
+func (l *link) receive(ctx context.Context, f *amqp10.Frame, overflows bool) error {
 	if bad := checkTransfer(&f.Fields); bad != nil {
 		return bad
 	}
@@ -110,10 +110,15 @@ func (l *link) receive(ctx context.Context, f *amqp10.Frame) error {
 	if f.Fields[transferSettled].IsTrue() { // Any frame may settle its message, and no later frame undoes that.
 		l.delivery.settled = true
 	}
+	if overflows {
+		l.overflow()
+	}
 	switch {
 	case f.Fields[transferAborted].IsTrue():
 		l.resetMessage()
 		return nil
+	case l.overflowed:
+		return l.skipOverflowed(f.Fields[transferMore].IsTrue())
 	case f.Fields[transferMore].IsTrue():
 		return l.continueMessage(f.Payload)
 	default:
@@ -182,6 +187,7 @@ func (l *link) endMessage(ctx context.Context, payload []byte) error {
 // would count as held for ever.
 func (l *link) resetMessage() {
 	l.conn.Discard(&l.parts)
+	l.overflowed = false
 	l.arrival = betweenMessages
 }
 

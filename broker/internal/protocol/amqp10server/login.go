@@ -145,12 +145,12 @@ func (c *connection) open(identity *login.Identity) *fault {
 	if named {
 		c.vhost = vhost
 	}
-	// Some clients send only at the announced timeout, so the broker announces half of its own, and sends at half of theirs.
-	c.Heartbeat.In, c.Heartbeat.Out = c.server.IdleTimeout/2, time.Duration(f[4].Or(0))*time.Millisecond/2
+	// Some clients send only at the announced timeout, so the broker announces half of its own.
+	c.Heartbeat.In, c.Heartbeat.Out = c.server.IdleTimeout/2, time.Duration(f[4].Or(0))*time.Millisecond
 	switch {
 	case c.frameSize < minFrame:
 		return faultf(ofConnection, "frame-size-too-small", "max-frame-size %d is below %d", c.frameSize, minFrame)
-	case c.Heartbeat.Out > 0 && c.Heartbeat.Out < minIdleTimeout/2:
+	case c.Heartbeat.Out > 0 && c.Heartbeat.Out < minIdleTimeout:
 		return faultf(ofConnection, "not-allowed", "idle-time-out must be 0, or at least %d ms", minIdleTimeout.Milliseconds())
 	case c.server.Transport.Service.FormatLevel() < topology.AMQP10Level:
 		return faultf(ofConnection, "not-implemented", "AMQP 1.0 begins to work once all brokers of the cluster are upgraded")
@@ -159,7 +159,7 @@ func (c *connection) open(identity *login.Identity) *fault {
 	}
 	properties, _ := convert.ToField(f[openProperties]).(amqp.Table)
 	client := messaging.Client{
-		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out, Properties: properties,
+		User: identity.Name, Identity: identity, Vhost: c.vhost, Heartbeat: c.Heartbeat.Out / 2, Properties: properties,
 		CountsAs:     figures.LabelAMQP10,
 		HidesClosing: true, // The tests of RabbitMQ's JavaScript client take a closing connection for the new one.
 	}

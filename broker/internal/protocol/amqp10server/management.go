@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
 
@@ -19,8 +20,8 @@ const (
 	maxResponses = 1024
 )
 
-// responder is the part of a link on which the client receives responses. The writer owns it. The counts wrap around.
-type responder struct{ responded, responseLimit uint32 }
+// responder is the part of a link on which the client receives responses. The writer owns it.
+type responder struct{ responseCredit messaging.Credit }
 
 // manage handles a request. A request that fails gets a response too, unless the user lacks a permission.
 func (l *link) manage(ctx context.Context, m *amqp10.Message) error {
@@ -105,31 +106,28 @@ func (l *link) respond(response []byte) {
 }
 
 // creditResponses is like Channel.SetCredit, for a link with responses.
-func (l *link) creditResponses(limit uint32, drain, echo bool) {
+func (l *link) creditResponses(count, credit uint32, drain, echo bool) {
 	o := &l.session.out
 	l.conn.inTurn(0, func(dst []byte) []byte {
-		l.responseLimit = limit
+		account := &l.responseCredit
+		account.Set(count, credit)
 		dst = o.appendResponses(dst)
 		if drain {
-			l.responded += l.responseCredit()
+			account.Use(account.Left)
 		}
 		if drain || echo {
-			return o.appendCredit(dst, l, l.responded, l.responseCredit(), drain)
+			return o.appendCredit(dst, l, account.Count, account.Left, drain)
 		}
 		return dst
 	})
 }
 
-func (r *responder) responseCredit() uint32 {
-	return uint32(max(int32(r.responseLimit-r.responded), 0))
-}
-
 // appendResponses appends the waiting responses that may go now.
 func (o *output) appendResponses(dst []byte) []byte {
 	o.responses = slices.DeleteFunc(o.responses, func(r waiting) bool {
-		goes := o.hasRoom() && r.of.responseCredit() > 0
+		goes := o.hasRoom() && r.of.responseCredit.Left > 0
 		if goes {
-			r.of.responded++
+			r.of.responseCredit.Use(1)
 			r.of.conn.holdOutput(-len(r.bytes))
 			dst = o.appendTransfer(dst, o.beginDelivery(r.of), r.bytes)
 		}

@@ -71,6 +71,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 	if err != nil {
 		return nil, err
 	}
+	l.conn.receives = true
 	if answer == nil {
 		answer = dynamicTerminus(amqp10.Source, l.ReplyQueue(), volatileQueue)
 	}

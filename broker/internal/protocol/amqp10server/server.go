@@ -24,8 +24,8 @@ const (
 	window = 2048
 )
 
-// maxAlarmBytes is what the windows of a connection allow together. As much again may arrive after an alarm has
-// closed them. Then the broker stops reading, as it does for the other protocols.
+// maxAlarmBytes is what the windows of a connection allow together. As much again may always arrive after an alarm
+// has closed them: see window.go.
 const maxAlarmBytes = 4 << 20
 
 // Server serves connections of AMQP 1.0.

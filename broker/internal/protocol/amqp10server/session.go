@@ -32,6 +32,7 @@ func (c *connection) begin() {
 	s := &session{conn: c, channel: c.frame.Channel, links: make(map[uint32]*link)}
 	s.nextIncoming = f[beginNextOutgoingID].Or(0)
 	s.incomingLimit = s.nextIncoming + window
+	s.grant.farthest = s.nextIncoming
 	room := s.grant.renew(s.nextIncoming, c.windowBytes())
 	s.out = output{
 		session:  s,
@@ -162,14 +163,14 @@ func (s *session) flow(f *amqp10.Fields) (*link, error) {
 		return nil, nil
 	}
 	l, err := s.link(f[flowHandle])
-	creditLimit := f[flowDeliveryCount].Or(0) + min(f[flowLinkCredit].Or(0), math.MaxInt32/2)
+	count, credit := f[flowDeliveryCount].Or(0), f[flowLinkCredit].Or(0)
 	drain := f[flowDrain].IsTrue()
 	switch {
 	case err != nil || l.detached:
 	case l.consumes && l.manages:
-		l.creditResponses(creditLimit, drain, echo)
+		l.creditResponses(count, credit, drain, echo)
 	case l.consumes:
-		l.SetCredit(creditLimit, drain, echo)
+		l.SetCredit(count, credit, drain, echo)
 	case echo || f[flowDeliveryCount].Or(l.count) != l.count: // A sender may give up its credit by advancing its count.
 		l.count = f[flowDeliveryCount].Or(l.count)
 		s.sendFlow(l)

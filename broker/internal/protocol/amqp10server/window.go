@@ -1,10 +1,17 @@
 package amqp10server
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+)
 
 // A window counts frames, whatever their size, and an alarm can't take it back. So a session gets only as many
 // frames as fit into its share of maxAlarmBytes, if they are as large as its recent ones. During an alarm the
 // broker reads those, and so still reaches the acks and the credit behind them.
+//
+// A client may use its window for much larger frames. The broker reads maxAlarmBytes of those, and then as many as
+// the allowance of all clients has room for. The rest overflows: see link.overflow.
 
 // minWindow keeps a session going whose share is small.
 const minWindow = 4
@@ -13,6 +20,7 @@ const minWindow = 4
 type grant struct {
 	size, limit uint32 // the frames of the latest window that was open, and the id of the first one beyond it
 	frameBytes  int    // the payload that each of them may have
+	farthest    uint32 // the highest limit so far; the client may not have seen a lower one yet
 
 	// The largest payloads of the current and of the previous period. A period has the frames of a full window.
 	largest, largestBefore int
@@ -41,6 +49,9 @@ func (g *grant) fitting(bytes int) uint32 {
 func (g *grant) renew(next uint32, bytes int) uint32 {
 	g.size = g.fitting(bytes)
 	g.limit = next + g.size
+	if !g.allows(g.limit) {
+		g.farthest = g.limit
+	}
 	g.frameBytes = max(bytes/int(g.size), g.expected())
 	return g.size
 }
@@ -55,6 +66,9 @@ func (g *grant) covers(id uint32, payload int) bool {
 	return int32(g.limit-id) > 0 && payload <= g.frameBytes
 }
 
+// allows reports whether some window has had room for a transfer.
+func (g *grant) allows(id uint32) bool { return int32(g.farthest-id) > 0 }
+
 // willPublish precedes the credit of a link on which the client publishes.
 func (s *session) willPublish() {
 	if s.publishes {
@@ -62,19 +76,51 @@ func (s *session) willPublish() {
 	}
 	s.publishes = true
 	s.conn.publishers++
-	s.conn.WillPublish()
+	s.conn.BlockAtEachAlarm()
 	if s.mustCloseWindow() { // The first credit comes with a closed window, so the client could not use the open one.
-		s.grant.limit = s.nextIncoming
+		s.grant.limit, s.grant.farthest = s.nextIncoming, s.nextIncoming
 	}
 }
 
 // windowBytes returns the share of each session.
 func (c *connection) windowBytes() int { return maxAlarmBytes / max(c.publishers, 1) }
 
-// countDuringAlarm counts a payload that has arrived after an alarm closed the windows, and that no grant covers.
-func (c *connection) countDuringAlarm(size int) {
+// countDuringAlarm counts the next transfer's payload, if an alarm has closed the window and no grant covers the
+// transfer. It reports whether the transfer overflows. It stops the reader of a client that ignores its window.
+func (s *session) countDuringAlarm(size int) (overflows bool) {
+	if !s.windowClosed || s.grant.covers(s.nextIncoming, size) {
+		return false
+	}
+	c := s.conn
 	c.alarmBytes += size
-	if c.alarmBytes > maxAlarmBytes {
+	switch {
+	case c.alarmBytes <= maxAlarmBytes:
+	case s.grant.allows(s.nextIncoming):
+		return !c.PassAlarm(messaging.WithinWindows, size)
+	default:
 		c.ReadDuringAlarms(false)
 	}
+	return false
+}
+
+// overflow handles a message for which an alarm leaves no room. If its client also receives, the broker rejects the
+// message and reads on, because only that client may be able to end the alarm. Otherwise the reader stops, as it
+// must if the client expects no outcome.
+func (l *link) overflow() {
+	if l.delivery.settled || !l.conn.receives {
+		l.conn.ReadDuringAlarms(false)
+		return
+	}
+	l.resetMessage()
+	l.overflowed = true
+}
+
+// skipOverflowed drops a frame of a message that has overflowed, and rejects the message at its last frame.
+func (l *link) skipOverflowed(more bool) error {
+	if more {
+		l.arrival = withinMessage
+		return nil
+	}
+	l.resetMessage()
+	return l.reject(faultf(ofLink, "resource-limit-exceeded", "an alarm blocks publishers: send the message again"))
 }

@@ -110,6 +110,9 @@ func (c *connection) read(ctx context.Context) error {
 		p, size, err := mqtt.Cut(c.Unread(), c.server.maxPacket())
 		c.Take(size)
 		c.packetSize = size
+		if size == 0 && c.isWithinPublish() {
+			c.WillPublish()
+		}
 		if err == nil && !c.Admit(nextOf(p.Kind), size) {
 			c.countUnread(p)
 			err = errDisconnect
@@ -137,6 +140,12 @@ func (c *connection) read(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// isWithinPublish reports whether an incomplete packet is a PUBLISH. An alarm must stop it before it takes memory.
+func (c *connection) isWithinPublish() bool {
+	begun := c.Unread()
+	return len(begun) > 0 && mqtt.AnnouncedKind(begun) == mqtt.KindPublish
 }
 
 func nextOf(k mqtt.Kind) transport.Next {

@@ -94,6 +94,9 @@ func (c *connection) read(ctx context.Context) error {
 	for {
 		f, used, err := c.parser.Cut(c.Input.Unread())
 		c.Input.Discard(used)
+		if c.IsBlocking() && c.commitsMessages(f) {
+			c.WillPublish()
+		}
 		switch {
 		case err != nil:
 			c.report(&refusal{message: "Bad frame", detail: err.Error(), fatal: true}, receipt{})

@@ -112,7 +112,7 @@ func (c *connection) negotiate(f *stomp.Frame) error {
 			*field = max(time.Duration(ms)*time.Millisecond, time.Second)
 		}
 	}
-	c.Heartbeat.Out = c.wantsBeats / 2 // Some clients, such as stompit, allow a heartbeat almost no delay.
+	c.Heartbeat.Out = c.wantsBeats
 	return nil
 }
 

@@ -69,6 +69,15 @@ func (c *connection) begin(_ context.Context, f *stomp.Frame, r receipt) error {
 	return tx.EnableTransactions()
 }
 
+// commitsMessages reports whether a frame is the COMMIT of a transaction with messages. The frame may be nil.
+func (c *connection) commitsMessages(f *stomp.Frame) bool {
+	if f == nil || string(f.Command) != "COMMIT" {
+		return false
+	}
+	tx, err := c.transactionOf(f)
+	return err == nil && tx.HoldsPublishes()
+}
+
 // commit stores the messages first, and then settles. So a failure between the two steps loses nothing.
 func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) error {
 	tx, err := c.transactionOf(f)

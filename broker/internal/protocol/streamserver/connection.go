@@ -99,6 +99,9 @@ func (c *connection) read(ctx context.Context) error {
 		} else if err != nil {
 			c.Fail(&amqp.Error{Code: amqp.CodeSyntaxError, Text: err.Error()})
 		}
+		if used == 0 && c.isWithinPublish() {
+			c.WillPublish()
+		}
 		if !c.Admit(c.next(used), used) || c.State() != messaging.Running {
 			return nil
 		}
@@ -116,6 +119,12 @@ func (c *connection) read(ctx context.Context) error {
 		}
 		c.request = proto.Request{} // An idle connection must not keep that frame's buffer alive.
 	}
+}
+
+// isWithinPublish reports whether an incomplete frame is a publish. An alarm must stop it before it takes memory.
+func (c *connection) isWithinPublish() bool {
+	key, known := proto.AnnouncedKey(c.Unread())
+	return known && key == proto.Publish
 }
 
 func (c *connection) next(used int) transport.Next {

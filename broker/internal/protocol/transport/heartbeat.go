@@ -14,10 +14,13 @@ import (
 // errHeartbeat ends a connection whose client sends nothing any more.
 var errHeartbeat = errors.New("missed heartbeats from client")
 
-// Heartbeat sends a heartbeat when nothing else was sent for half an interval, and ends the
+// Heartbeat sends two heartbeats in each interval, and ends the
 // connection when nothing was received for two intervals. It counts bytes, not frames, because a
 // large frame may take more than two intervals to arrive. An idle connection needs only a timer for
 // this, not a goroutine. A "beat" is one firing of that timer.
+//
+// Other output doesn't replace a heartbeat. The timer can't tell when that output was written, so the gap after it
+// could last a whole interval, and some clients give up after one.
 type Heartbeat struct {
 	// Out and In are the intervals of the broker's and of the client's heartbeats; 0 for none.
 	Out, In time.Duration
@@ -30,13 +33,14 @@ type Heartbeat struct {
 	// OnSilence ends the connection of a silent client. If it is nil, the socket is just closed.
 	OnSilence func()
 
-	began          time.Time
-	heard          time.Duration // the last sign of life, since began; owned by the timer
-	readAt         atomic.Int64  // the last call of noteRead that had new bytes, since began
-	read           atomic.Uint64 // the bytes that were received by then
-	quiet          uint32        // beats since something was received; owned by the timer
-	received, sent uint64        // the socket's traffic at the last beat; owned by the timer
-	mu             struct {
+	began     time.Time
+	heard     time.Duration // the last sign of life, since began; owned by the timer
+	readAt    atomic.Int64  // the last call of noteRead that had new bytes, since began
+	read      atomic.Uint64 // the bytes that were received by then
+	quiet     uint32        // beats since something was received; owned by the timer
+	received  uint64        // the socket's input at the last beat; owned by the timer
+	sinceSent time.Duration // the periods since the last heartbeat; owned by the timer
+	mu        struct {
 		sync.Mutex
 		timer *time.Timer // nil unless the heartbeats run
 	}
@@ -79,10 +83,10 @@ func (h *Heartbeat) beat(c *messaging.Connection, s *Socket) {
 		}
 		return
 	}
-	if sent := s.sent.Load(); sent == h.sent && h.Out > 0 {
+	h.sinceSent += h.period()
+	if h.Out > 0 && h.sinceSent+h.period() > h.Out/2 { // The next beat would be too late.
+		h.sinceSent = 0
 		c.SendHeartbeat()
-	} else {
-		h.sent = sent
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
