@@ -40,6 +40,7 @@ func NewRaw(t testing.TB, socket net.Conn) *Raw {
 type RawOptions struct {
 	User, Password, Vhost string
 	Mechanism, Response   string
+	Product               string
 	Capabilities          amqp.Table
 	ChannelMax            uint16
 	FrameMax              uint32
@@ -57,8 +58,12 @@ func (c *Raw) Login(o RawOptions) {
 	if o.Mechanism == "" {
 		o.Mechanism, o.Response = "PLAIN", "\x00"+o.User+"\x00"+o.Password
 	}
+	properties := amqp.Table{"capabilities": o.Capabilities}
+	if o.Product != "" {
+		properties["product"] = o.Product
+	}
 	c.Send(0, &amqp.ConnectionStartOk{
-		ClientProperties: amqp.Table{"capabilities": o.Capabilities},
+		ClientProperties: properties,
 		Mechanism:        o.Mechanism, Response: o.Response, Locale: "en_US",
 	})
 }

@@ -23,6 +23,7 @@ import (
 //  4. The channel requeues the consumer's deliveries, and forgets their tags (takeBack).
 //  5. The consumer is detached. Only now can another consumer become the single active consumer, and
 //     that consumer gets the requeued messages first.
+//  6. The client gets a cancel. The protocol closes the channel if the client overlooks that (CancelWatcher).
 
 // drainTime is how long step 3 may take. After that, the client counts as not reading.
 const drainTime = 2 * time.Second
@@ -93,10 +94,11 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	}
 	reads := c.outbox.awaitDrained()
 	ch.takeBack(of)
+	// Some clients recognize this error by RabbitMQ's whole text.
+	why := amqp.PreconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
+		"This timeout value can be configured, see consumers doc guide to learn more", ch.number, timeout.Milliseconds())
 	if !reads || of.consumer == 0 || !c.hearsCancels {
-		// Some clients recognize this error by RabbitMQ's whole text.
-		ch.Fail(amqp.PreconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
-			"This timeout value can be configured, see consumers doc guide to learn more", ch.number, timeout.Milliseconds()))
+		ch.Fail(why)
 		return
 	}
 	if s == nil {
@@ -106,7 +108,25 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	detached := make(chan struct{})
 	s.channelQueue.buffer.group.Detach(s.id, func() { close(detached) })
 	<-detached
-	c.outbox.endTimedOut(s)
+	c.outbox.endTimedOut(s, why)
+}
+
+// watchCancel calls CancelWatcher.WatchCancel, if the protocol has it. Safe from any goroutine.
+func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
+	if watcher, has := ch.sink.(CancelWatcher); has {
+		watcher.WatchCancel(why, timedOut)
+	}
+}
+
+// whyLost returns an error if the consumer's queue has ended with the broker that had it in memory. It returns nil
+// after a deletion, of which that broker tells. Safe from any goroutine.
+func (s *consumer) whyLost() *amqp.Error {
+	c := s.channel.conn
+	q, _ := c.outbox.placeOf(s)
+	if !c.service.isElsewhere(q) || s.channelQueue.buffer.group.InSession() { // A queue in memory is never relocated.
+		return nil
+	}
+	return topology.NoSuchQueue(q.Vhost, q.Name)
 }
 
 // takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.

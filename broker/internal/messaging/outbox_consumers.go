@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -187,7 +188,7 @@ func (o *outbox) finishCancel(s *consumer, answer bool) {
 }
 
 // endTimedOut removes a consumer that has timed out and is detached, and tells the client.
-func (o *outbox) endTimedOut(s *consumer) {
+func (o *outbox) endTimedOut(s *consumer, why *amqp.Error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := &s.channel.out
@@ -196,12 +197,14 @@ func (o *outbox) endTimedOut(s *consumer) {
 	if out.tags[s.tag] == s {
 		o.dropTag(s.channel, s.tag)
 		o.tellCancelled(s.channel, s.tag)
+		s.channel.watchCancel(why, true)
 	}
 }
 
 // endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client.
 func (o *outbox) endWithoutQueue(s *consumer) {
 	s.lostBodies.Store(s.channel.conn.service.isElsewhere(s.queue))
+	lost := s.whyLost()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := &s.channel.out
@@ -214,8 +217,11 @@ func (o *outbox) endWithoutQueue(s *consumer) {
 	o.dropTag(s.channel, s.tag)
 	if out.deleting == s.queue.ID {
 		out.cancelled = append(out.cancelled, s.tag)
-	} else {
-		o.tellCancelled(s.channel, s.tag)
+		return
+	}
+	o.tellCancelled(s.channel, s.tag)
+	if lost != nil {
+		s.channel.watchCancel(lost, false)
 	}
 }
 

@@ -80,6 +80,13 @@ type Sink interface {
 	Failed(error)
 }
 
+// CancelWatcher is a Sink whose clients may overlook Sink.AppendCancelled, and would then wait for ever.
+type CancelWatcher interface {
+	// WatchCancel says that the broker has ended a consumer although no client has deleted its queue. The protocol
+	// may close the channel with the given error, so that the client notices. The rules for an Encode apply.
+	WatchCancel(why *amqp.Error, timedOut bool)
+}
+
 // Delivery is a message for a consumer, or the answer to Get.
 type Delivery struct {
 	Tag         uint64 // counts the channel's deliveries from 1; see Channel.Settle

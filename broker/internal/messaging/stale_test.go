@@ -202,3 +202,5 @@ func TestAMessageWithLargeHeadersIsHeldBackAfterAPause(t *testing.T) {
 	u.owner = gateway.Owned
 	u.expect("1 2")
 }
+
+func (owningGroup) InSession() bool { return false }

@@ -122,6 +122,23 @@ func TestAConsumerTimeoutEndsOnlyItsSubscription(t *testing.T) {
 	c.ExpectSilence()
 }
 
+func TestOnlyAClientThatIsSilentAfterATimeoutLosesItsConnection(t *testing.T) {
+	b := start(t, func(c *broker.Config) { c.ConsumerTimeout = 200 * time.Millisecond })
+	fill(b.login(), "1")
+	timeOut := func(c *stomptest.Client) {
+		c.Do("SUBSCRIBE id:s destination:/queue/q ack:client")
+		c.Expect("MESSAGE")
+		c.Expect("ERROR subscription:s")
+	}
+	relay, deaf := b.login(), b.login()
+	timeOut(relay)
+	relay.Do("SEND destination:/topic/other")
+	timeOut(deaf)
+	bt.Must(t, deaf.Write("\n")) // A heartbeat is no answer.
+	expectFatal(deaf, "timed out")
+	relay.ExpectSilence()
+}
+
 func TestTransactionsHoldTheirFrames(t *testing.T) {
 	b := start(t)
 	c, a := b.login(), b.amqp()

@@ -2,6 +2,7 @@ package amqp091server
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -13,7 +14,8 @@ type channel struct {
 	number  uint16
 	closed  bool // the client has sent channel.close; only the reader uses this field
 	// early is a count of the connection's received bytes, taken before the broker sent its close-ok.
-	early uint64
+	early  uint64
+	answer transport.Answer // to a basic.cancel; any goroutine may use it
 }
 
 // reply queues a method for the client, if the channel is still open.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -30,8 +31,9 @@ type connection struct {
 	ending    transport.Ending
 	heartbeat transport.Heartbeat
 
-	closed     uint16 // the number of channels for which channel.closed is set
-	closeAsked bool   // the client has sent connection.close and waits for close-ok
+	closed     uint16      // the number of channels for which channel.closed is set
+	closeAsked bool        // the client has sent connection.close and waits for close-ok
+	hasDeaf    atomic.Bool // see callCloseDeaf
 }
 
 // serve runs a connection, from the protocol header until the socket closes.
@@ -74,6 +76,7 @@ func (c *connection) read(ctx context.Context) error {
 		c.ending.Release()
 		if err != nil && c.isInterrupt(err) {
 			c.ending.Interrupted()
+			c.closeDeaf()
 			continue
 		}
 		if err != nil {
@@ -198,6 +201,7 @@ func (c *connection) channelFrame(ctx context.Context, f amqp.Frame) {
 	case !ch.IsOpen():
 		ch.discard(f)
 	default:
+		ch.answer.Note()
 		if id, err := ch.frame(ctx, f); err != nil {
 			// Acks that came before the error are valid. They must reach their groups before the
 			// groups learn that the channel is closed, or the groups would requeue the acked messages.

@@ -6,6 +6,7 @@
 //	connection.start to open-ok       handshake.go
 //	the reader's loop, channel.open   connection.go
 //	the methods of a channel          methods.go, publish.go, channel.go
+//	a basic.cancel without answer     cancels.go
 //	all output                        output.go
 //	connection.close                  closing.go, late_publishes.go
 //

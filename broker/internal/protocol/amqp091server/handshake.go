@@ -39,10 +39,11 @@ var errAMQP10 = errors.New("the client speaks AMQP 1.0")
 
 // session holds the parameters negotiated in the handshake.
 type session struct {
-	mechanism  string
-	channelMax uint16
-	frameMax   uint32
-	can        capabilities
+	mechanism      string
+	channelMax     uint16
+	frameMax       uint32
+	can            capabilities
+	ignoresCancels bool
 }
 
 // capabilities lists the optional parts of the protocol that a client understands.
@@ -244,6 +245,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	}
 	s := &c.session
 	s.mechanism, s.can = ok.Mechanism, clientCapabilities(ok.ClientProperties)
+	s.ignoresCancels = ignoresCancels(ok.ClientProperties, s.can)
 	// The Rust client lapin writes nothing between connection.blocked and connection.unblocked, and RabbitMQ
 	// tolerates that. Only the product name distinguishes lapin from a client that hangs.
 	c.heartbeat.PausesWhileBlocked = ok.ClientProperties["product"] == "lapin"

@@ -39,7 +39,8 @@ type connection struct {
 	numbers       map[uint16]bool // of the open channels
 	opened        uint64          // the number of channels so far
 
-	fatal atomic.Pointer[refusal] // why the reader has ended the connection
+	fatal       atomic.Pointer[refusal] // why the reader has ended the connection
+	afterCancel transport.Answer
 }
 
 // refusal is the content of an ERROR. As in RabbitMQ, it leaves the connection open, unless it is fatal.
@@ -125,6 +126,7 @@ func nextOf(f *stomp.Frame) transport.Next {
 
 // handle handles a frame, and reports its error. It returns errDisconnect or nil.
 func (c *connection) handle(ctx context.Context, f *stomp.Frame) (err error) {
+	c.afterCancel.Note()
 	if f.Command != nil {
 		c.receiving = nil
 	}

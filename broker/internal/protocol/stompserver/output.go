@@ -157,6 +157,13 @@ func (s sink) AppendCancelled(dst []byte, _ string) []byte {
 	return s.ch.conn.appendError(dst, r, "subscription", s.ch.id)
 }
 
+// WatchCancel implements messaging.CancelWatcher. Most libraries only pass an ERROR on, and subscribe again after
+// the connection's end. A client that goes on sending keeps its connection, because a relay may share it.
+func (s sink) WatchCancel(why *amqp.Error, _ bool) {
+	c := s.ch.conn
+	c.afterCancel.Expect(c.Connection, why, func() { c.Fail(why) })
+}
+
 // AppendClose ends a subscription whose right is revoked, or whose client does not read.
 func (s sink) AppendClose(dst []byte, e *amqp.Error) []byte {
 	s.ch.cancelled.Store(true)
