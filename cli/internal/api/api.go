@@ -99,6 +99,9 @@ func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Clie
 			addresses = append(addresses, addresses[i])
 			continue
 		}
+		if a.source == brokerurl.LoginVariable {
+			a = a.orLocalOperator(ctx, c)
+		}
 		err = fn(ctx, a)
 		a.Close()
 		var f *exit.Error

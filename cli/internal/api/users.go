@@ -7,6 +7,10 @@ import (
 	"net/url"
 	"os"
 
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/places"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -25,8 +29,48 @@ func LocalData() string { return cmp.Or(os.Getenv("MIRRORMQ_DATA"), places.Local
 // AsLocalOperator returns a client for the same broker that logs in with the token in LocalData. It returns a
 // itself if the user has given a login, or if that directory is not this broker's.
 func (a *Client) AsLocalOperator(ctx context.Context) *Client {
+	if a.User != "guest" || a.password != "guest" {
+		return a
+	}
+	return a.withToken(ctx)
+}
+
+// orLocalOperator returns a, unless the broker refuses its login. It then uses the token in LocalData, because
+// a container's secret may no longer match the stored password. The token is not the first choice, because it
+// has no permissions in any vhost.
+func (a *Client) orLocalOperator(ctx context.Context, c *cli.Context) *Client {
+	isRefused := &brokerurl.InUse(c).IsLoginRefused
+	if !isRefused.Load() && !a.isRefused(ctx) {
+		return a
+	}
+	local := a.withToken(ctx)
+	if local == a {
+		return a
+	}
+	a.Close()
+	if !isRefused.Swap(true) {
+		ui.Say(c, "note: the broker refuses the login of user %q in %s, so this command uses the data directory's token", a.User, a.source)
+	}
+	return local
+}
+
+// isRefused reports whether the broker refuses the client's login, or all logins from its address.
+func (a *Client) isRefused(ctx context.Context) bool {
+	answer, err := a.Send(ctx, http.MethodGet, "whoami", nil, 0)
+	if err != nil {
+		return false // The command's own request reports the error.
+	}
+	defer answer.Body.Close()
+	return answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusTooManyRequests
+}
+
+// HasToken reports whether the client logs in with a data directory's token, and so as no user.
+func (a *Client) HasToken() bool { return a.token != "" }
+
+// withToken returns a client that logs in with the token in LocalData, or a if that directory is not this broker's.
+func (a *Client) withToken(ctx context.Context) *Client {
 	access, err := localaccess.Read(LocalData())
-	if err != nil || a.User != "guest" || a.password != "guest" || access.API != a.base.Scheme+"://"+a.Host() {
+	if err != nil || access.API != a.base.Scheme+"://"+a.Host() {
 		return a
 	}
 	local := *a

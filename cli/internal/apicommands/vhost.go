@@ -97,6 +97,9 @@ func vhostAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) e
 		return err
 	}
 	ui.WarnOfBlanks(c, name)
+	if a.HasToken() {
+		return ui.Report(c, map[string]string{"name": name}, "vhost %q was created; no user has permissions in it yet", name)
+	}
 	return ui.Report(c, map[string]string{"name": name}, "vhost %q was created; %s may do everything in it", name, a.User)
 }
 

@@ -3,7 +3,9 @@ package brokerurl
 import (
 	"cmp"
 	"context"
+	"net/url"
 	"os"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -24,6 +26,10 @@ const (
 	URLVariable = "MIRRORMQ_URL"
 	APIVariable = "MIRRORMQ_API"
 )
+
+// LoginVariable holds USER:PASSWORD for the default addresses. Unlike a URL it needs no escaping, so a
+// container's definition can build it from a secret.
+const LoginVariable = "MIRRORMQ_LOCAL_LOGIN"
 
 // URLFlag returns the flag --url.
 func URLFlag() cli.Flag {
@@ -48,6 +54,8 @@ func Choose(want Protocol, typedURL, typedAPI string) (*List, error) {
 		return ParseAPIs("--api", typedAPI)
 	case typedURL != "":
 		return ParseList("--url", typedURL)
+	case urls == "" && apis == "" && os.Getenv(LoginVariable) != "":
+		return localWithLogin(want, os.Getenv(LoginVariable))
 	case want == HTTP && apis != "":
 		return ParseAPIs(APIVariable, apis)
 	case want == HTTP && (urls == "" || hasAMQPScheme(urls)):
@@ -57,6 +65,18 @@ func Choose(want Protocol, typedURL, typedAPI string) (*List, error) {
 	default:
 		return localUnless(AMQP, APIVariable, apis)
 	}
+}
+
+// localWithLogin returns the default address of a protocol, with the login USER:PASSWORD.
+func localWithLogin(want Protocol, login string) (*List, error) {
+	user, password, isPair := strings.Cut(login, ":")
+	if !isPair || user == "" {
+		return nil, exit.Usagef("%s: write USER:PASSWORD", LoginVariable)
+	}
+	l, _ := localUnless(want, "", "") // Only a variable's value can be invalid.
+	l.Source = LoginVariable
+	l.Addresses[0].login, l.Addresses[0].whole = url.UserPassword(user, password), ""
+	return l, nil
 }
 
 // listKey is the key of the command's List in the app's Metadata.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
@@ -20,6 +21,9 @@ type List struct {
 	// Source names the flag or the variable that holds the list, for messages.
 	Source    string
 	Addresses []Address
+	// IsLoginRefused is set once the broker has refused the login of LoginVariable. A command that polls
+	// then doesn't repeat that login, which would fill the broker's log.
+	IsLoginRefused atomic.Bool
 
 	// named is set if the list is the default address, although a variable names brokers: see released.go.
 	named *List

@@ -80,7 +80,7 @@ func badFlag(flag, format string, args ...any) error {
 
 // misspeltVariables maps each misspelt MIRRORMQ_ variable to the name that was probably intended.
 func misspeltVariables(c *cli.Context) map[string]string {
-	known := []string{"MIRRORMQ_URL", "MIRRORMQ_API"} // Other commands read these two variables.
+	known := []string{"MIRRORMQ_URL", "MIRRORMQ_API", "MIRRORMQ_LOCAL_LOGIN"} // Other commands read these variables.
 	for _, f := range c.Command.Flags {
 		known = append(known, envName(f.Names()[0])...)
 	}
