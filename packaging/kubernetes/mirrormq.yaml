@@ -8,9 +8,11 @@ apiVersion: v1
 kind: Service
 metadata:
   name: mirrormq
-  labels: {app.kubernetes.io/name: mirrormq}
+  labels:
+    app.kubernetes.io/name: "mirrormq"
+    app.kubernetes.io/instance: "mirrormq"
 spec:
-  selector: {app.kubernetes.io/name: mirrormq}
+  selector: {app.kubernetes.io/name: "mirrormq"}
   ports:
     - {name: amqp, port: 5672, targetPort: amqp}
     - {name: http, port: 15672, targetPort: http}
@@ -26,12 +28,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: mirrormq-brokers
-  labels: {app.kubernetes.io/name: mirrormq}
+  labels:
+    app.kubernetes.io/name: "mirrormq"
+    app.kubernetes.io/instance: "mirrormq"
 spec:
   clusterIP: None
   # A broker becomes ready only after it reaches the others, so its name must resolve earlier.
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: mirrormq}
+  selector: {app.kubernetes.io/name: "mirrormq"}
   ports:
     - {name: backbone, port: 6222, targetPort: backbone}
     - {name: amqp, port: 5672, targetPort: amqp}
@@ -41,17 +45,21 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: mirrormq
-  labels: {app.kubernetes.io/name: mirrormq}
+  labels:
+    app.kubernetes.io/name: "mirrormq"
+    app.kubernetes.io/instance: "mirrormq"
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: mirrormq}
+    matchLabels: {app.kubernetes.io/name: "mirrormq"}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: mirrormq
-  labels: {app.kubernetes.io/name: mirrormq}
+  labels:
+    app.kubernetes.io/name: "mirrormq"
+    app.kubernetes.io/instance: "mirrormq"
 spec:
   replicas: 3
   serviceName: mirrormq-brokers
@@ -60,10 +68,12 @@ spec:
   # Give a restarted broker time to regain leadership before the next one is upgraded.
   minReadySeconds: 10
   selector:
-    matchLabels: {app.kubernetes.io/name: mirrormq}
+    matchLabels: {app.kubernetes.io/name: "mirrormq"}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: mirrormq}
+      labels:
+        app.kubernetes.io/name: "mirrormq"
+        app.kubernetes.io/instance: "mirrormq"
     spec:
       # Longer than --stop-timeout, within which a broker hands over its leadership.
       terminationGracePeriodSeconds: 40
@@ -86,12 +96,12 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {app.kubernetes.io/name: mirrormq}
+                  matchLabels: {app.kubernetes.io/name: "mirrormq"}
             - weight: 50
               podAffinityTerm:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
-                  matchLabels: {app.kubernetes.io/name: mirrormq}
+                  matchLabels: {app.kubernetes.io/name: "mirrormq"}
       containers:
         - name: mirrormq
           image: mirrormq
@@ -120,17 +130,14 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             # All brokers need the same secret. To change it, delete all pods at once.
             - name: MIRRORMQ_CLUSTER_SECRET
-              valueFrom: {secretKeyRef: {name: mirrormq, key: cluster-secret}}
+              valueFrom: {secretKeyRef: {name: "mirrormq", key: "cluster-secret"}}
             - name: MIRRORMQ_ADMIN_USER
-              value: admin
+              value: "admin"
             - name: MIRRORMQ_ADMIN_PASSWORD
-              valueFrom: {secretKeyRef: {name: mirrormq, key: admin-password}}
-            # For commands such as: kubectl exec mirrormq-0 -- mirrormq status. The password must
-            # not contain characters that need URL escaping.
-            - name: MIRRORMQ_API
-              value: http://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:15672
-            - name: MIRRORMQ_URL
-              value: amqp://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:5672/
+              valueFrom: {secretKeyRef: {name: "mirrormq", key: "admin-password"}}
+            # For commands such as: kubectl exec mirrormq-0 -- mirrormq status
+            - name: MIRRORMQ_LOCAL_LOGIN
+              value: $(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)
           ports:
             - {name: amqp, containerPort: 5672}
             - {name: http, containerPort: 15672}

@@ -3,9 +3,11 @@ package kubernetes
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -36,6 +38,7 @@ func TestHelmRendersThePlainManifest(t *testing.T) {
 	s := newSite(t)
 	s.run("helm lint --strict --set image=mirrormq,monitor.enabled=true " + chart)
 	text := s.run("helm template mirrormq --set image=mirrormq " + chart)
+	text = regexp.MustCompile(`.*(managed-by|helm.sh/chart): .*\n`).ReplaceAllString(text, "")
 	if !reflect.DeepEqual(objects(t, text), objects(t, s.run("cat "+pods.Manifests))) {
 		t.Errorf("want the objects of %s, got\n%s", pods.Manifests, text)
 	}
@@ -50,10 +53,56 @@ func TestGrowingAndShrinkingTheChart(t *testing.T) {
 	l.settle(3)
 	s.follow("Growing", 1)
 	l.settle(5)
-	s.follow("Shrinking", 0)
-	s.follow("Growing", 1, "replicas=5", "replicas=3")
+
+	forgetful := s.block("The Helm chart", 1, "--reuse-values", "")
+	s.expectFailure(forgetful, "replicas: 3 would drop mirrormq-3, mirrormq-4", "set replicas=5")
+	s.run("kubectl delete --wait=false pvc/data-mirrormq-4") // A ready broker is a member, whatever its volume.
+	s.expectFailure(forgetful, "replicas: 3 would drop mirrormq-3, mirrormq-4")
+	s.follow("The Helm chart", 1)
+	l.settle(5)
+
+	s.follow("Shrinking", 1)
 	l.settle(3)
+	s.run("kubectl wait --for delete pvc/data-mirrormq-3 pvc/data-mirrormq-4 --timeout 2m")
+	s.expectFailure("helm upgrade mirrormq "+chart+" --reuse-values --set replicas=2", "would drop mirrormq-2,")
 	l.finish()
+}
+
+func TestHelmRefusesWrongValues(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	for value, want := range map[string]string{
+		"replicaCount=5":                          "'replicaCount' not allowed",
+		"tls.secretName=tls":                      "'secretName' not allowed",
+		"service.type=Public":                     "/service/type",
+		"replicas=65":                             "/replicas",
+		"config.cluster-size=5":                   "the chart sets the flag --cluster-size",
+		`podLabels.app\.kubernetes\.io/name=shop`: "the chart sets app.kubernetes.io/name",
+	} {
+		s.expectFailure("helm template mirrormq "+chart+" --set image=mirrormq --set '"+value+"'", want)
+	}
+}
+
+func TestAConfigurationAndDefinitions(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.follow("The Helm chart", 0, "--set", "--set replicas=1 --set")
+	s.write("definitions.json", `{"vhosts": [{"name": "defined"}]}`)
+	expectLimit := func(bytes string) {
+		s.awaitCluster(1)
+		var nodes []struct {
+			Limit json.Number `json:"disk_free_limit"`
+		}
+		testsupport.Must(t, s.api(0).Get(t.Context(), "/api/nodes", &nodes))
+		if got := fmt.Sprint(nodes); got != "[{"+bytes+"}]" {
+			t.Errorf("got the limits %s for free disk space, want %s", got, bytes)
+		}
+	}
+	s.follow("Configuration and definitions", 0)
+	expectLimit("1073741824")
+	testsupport.ExpectText(t, "the vhosts", s.run("kubectl exec mirrormq-0 -- mirrormq vhost list"), "defined")
+	s.follow("The Helm chart", 1, "--set", "--set config.disk-free-limit=1MiB --set")
+	expectLimit("1048576")
 }
 
 // monitorKind lets Kubernetes store a PodMonitor without Prometheus's operator.

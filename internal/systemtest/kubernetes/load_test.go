@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"sync"
@@ -62,7 +63,7 @@ func (p pause) String() string {
 func (s *site) startLoad(brokers int) *load {
 	s.t.Helper()
 	s.awaitCluster(brokers)
-	s.addresses.Store(service, s.run("kubectl get service mirrormq -o jsonpath={.spec.clusterIP}"))
+	s.findService()
 	ctx, stop := context.WithCancel(s.t.Context())
 	l := &load{site: s, stopPublishers: stop}
 	l.mu.owed, l.mu.delivered, l.mu.lastConfirm = map[int]bool{}, map[int]bool{}, map[string]time.Time{}
@@ -107,7 +108,7 @@ func (l *load) connect(ctx context.Context, target string, work func(*amqp091.Ch
 	}
 	defer socket.Close()
 	defer context.AfterFunc(ctx, func() { socket.Close() })()
-	connection, err := amqp091.DialConfig(scheme+"://admin:"+l.password+"@"+service, amqp091.Config{
+	connection, err := amqp091.DialConfig(scheme+"://"+url.UserPassword(l.user, l.password).String()+"@"+service, amqp091.Config{
 		TLSClientConfig: l.tls.Clone(), Heartbeat: 10 * time.Second,
 		Dial: func(string, string) (net.Conn, error) {
 			return socket, socket.SetDeadline(time.Now().Add(wait.Patience))

@@ -58,23 +58,34 @@ func TestTheFirstStart(t *testing.T) {
 	l.finish()
 }
 
-func TestAnUpgradeFromTheLastRelease(t *testing.T) {
-	t.Parallel()
+// newReleasedSite is like newNamedSite, but the site has the files of the last release.
+func newReleasedSite(t *testing.T, name string) *site {
 	systemtest.Suite(t)
 	if *released == "" {
 		t.Skip("skipped: this clone has no history")
 	}
-	s := newSite(t)
+	s := newNamedSite(t, name)
 	s.copyPackaging(*released)
+	return s
+}
+
+func (s *site) expectNewImage() {
+	s.t.Helper()
+	if images := s.run("kubectl get pods -o jsonpath={..containers[0].image}"); strings.Count(images, ":new") != 3 {
+		s.t.Errorf("the pods run %s, want the new image", images)
+	}
+}
+
+func TestAnUpgradeFromTheLastRelease(t *testing.T) {
+	t.Parallel()
+	s := newReleasedSite(t, "mirrormq")
 	s.follow("The plain manifest", 0, "$TAG", "released")
 	l := s.startLoad(3)
 	s.copyPackaging(root)
 	s.follow("The plain manifest", 0)
 	l.settle(3)
 	l.note("the upgrade paused confirms for %v", l.takePause())
-	if images := s.run("kubectl get pods -o jsonpath={..containers[0].image}"); strings.Count(images, ":new") != 3 {
-		t.Errorf("the pods run %s, want the new image", images)
-	}
+	s.expectNewImage()
 	s.follow("Growing", 0)
 	l.settle(5)
 	l.finish()

@@ -26,27 +26,33 @@ const patience = 8 * time.Minute
 
 // site is a namespace for one cluster, with a folder in which its commands run.
 type site struct {
-	t                        *testing.T
-	namespace, dir, password string
-	began                    time.Time
-	tls                      *tls.Config // for clients; nil for plain AMQP
-	addresses                sync.Map    // the newest IP address of each pod, by name
+	t              *testing.T
+	namespace, dir string
+	name           string // of the StatefulSet and the Service
+	user, password string
+	began          time.Time
+	tls            *tls.Config // for clients; nil for plain AMQP
+	addresses      sync.Map    // the newest IP address of each pod, by podName
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T) *site { return newNamedSite(t, "mirrormq") }
+
+// newNamedSite prepares a namespace, with the secret for a cluster of the given name.
+func newNamedSite(t *testing.T, name string) *site {
 	systemtest.Suite(t)
 	if _, err := os.Stat("/run/etcd"); err != nil {
 		t.Fatal("this test changes its Kubernetes, so it runs only on the node of .ci/kube: use make suite NAME=kubernetes")
 	}
-	s := &site{t: t, dir: t.TempDir(), began: time.Now()}
+	s := &site{t: t, dir: t.TempDir(), name: name, user: "admin", began: time.Now()}
 	s.write("kubeconfig", readFile(t, os.Getenv("KUBECONFIG")))
-	s.namespace = s.run(`echo '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"generateName": "test-"}}' |
+	s.namespace = s.run(`echo '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"generateName": "test-",
+		"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}' |
 		kubectl create -f - -o jsonpath={.metadata.name}`)
 	s.run("kubectl config set-context --current --namespace " + s.namespace)
 	t.Cleanup(s.close)
 	s.copyPackaging(root)
-	s.follow("Kubernetes", 1)
-	s.password = s.run("kubectl get secret mirrormq -o jsonpath={.data.admin-password} | base64 -d")
+	s.follow("Kubernetes", 1, "mirrormq", name)
+	s.password = s.run("kubectl get secret " + name + " -o jsonpath={.data.admin-password} | base64 -d")
 	s.watchPods()
 	return s
 }
@@ -69,7 +75,7 @@ func (s *site) write(name, text string) {
 func (s *site) copyPackaging(tree string) {
 	tree, err := filepath.Abs(tree)
 	testsupport.Must(s.t, err)
-	s.run("cp -r '" + tree + "/packaging' . && sed -i 's/cpu: 500m/cpu: 50m/; s/memory: 2Gi/memory: 256Mi/' packaging/*/*.yaml")
+	s.run("rm -rf packaging && cp -r '" + tree + "/packaging' . && sed -i 's/cpu: 500m/cpu: 50m/; s/memory: 2Gi/memory: 256Mi/' packaging/*/*.yaml")
 }
 
 func (s *site) command(ctx context.Context, script string) *exec.Cmd {
@@ -94,9 +100,30 @@ func (s *site) run(script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// follow runs a block of commands from the manual. It counts the blocks below a heading from 0. The changes
-// are pairs of an old and a new text.
+// expectFailure runs a script that must fail with the given texts.
+func (s *site) expectFailure(script string, texts ...string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	defer cancel()
+	out, err := s.command(ctx, script).CombinedOutput()
+	if err == nil {
+		s.t.Fatalf("%s\nwant a failure, got:\n%s", script, out)
+	}
+	for _, text := range texts {
+		testsupport.ExpectText(s.t, "the output of "+script, string(out), text)
+	}
+}
+
+// follow runs a block of commands from the manual. See block.
 func (s *site) follow(heading string, block int, changes ...string) {
+	s.t.Helper()
+	s.run(s.block(heading, block, changes...))
+	s.note("followed %q", heading)
+}
+
+// block returns a block of commands from the manual. It counts the blocks below a heading from 0. The changes
+// are pairs of an old and a new text.
+func (s *site) block(heading string, block int, changes ...string) string {
 	s.t.Helper()
 	_, section, _ := strings.Cut(readFile(s.t, root+"docs/start/kubernetes.md"), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
@@ -104,8 +131,7 @@ func (s *site) follow(heading string, block int, changes ...string) {
 	if len(parts) <= 2*block+1 {
 		s.t.Fatalf("the manual has no block %d below the heading %q", block, heading)
 	}
-	s.run(strings.NewReplacer(changes...).Replace(parts[2*block+1]))
-	s.note("followed %q", heading)
+	return strings.NewReplacer(changes...).Replace(parts[2*block+1])
 }
 
 func (s *site) note(format string, args ...any) {
@@ -123,7 +149,7 @@ func (s *site) watchPods() {
 	watching.Go(func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			if name, ip, _ := strings.Cut(lines.Text(), " "); ip != "" {
-				s.addresses.Store(name, ip)
+				s.addresses.Store(strings.Replace(name, s.name, "mirrormq", 1), ip)
 			}
 		}
 		err := c.Wait()
@@ -139,6 +165,11 @@ func podName(number int) string { return fmt.Sprint("mirrormq-", number) }
 // service names the Service wherever a pod's name may stand.
 const service = "mirrormq"
 
+// findService notes the Service's address, which changes if the Service is created again.
+func (s *site) findService() {
+	s.addresses.Store(service, s.run("kubectl get service "+s.name+" -o jsonpath={.spec.clusterIP}"))
+}
+
 func (s *site) dial(target, port string) (net.Conn, error) {
 	ip, isKnown := s.addresses.Load(target)
 	if !isKnown {
@@ -150,7 +181,7 @@ func (s *site) dial(target, port string) (net.Conn, error) {
 
 func (s *site) api(pod int) systemtest.API {
 	return systemtest.API{
-		URL: "http://" + podName(pod), User: "admin", Password: s.password,
+		URL: "http://" + podName(pod), User: s.user, Password: s.password,
 		Dial: func(context.Context, string, string) (net.Conn, error) { return s.dial(podName(pod), "15672") },
 	}
 }
@@ -190,7 +221,7 @@ func (s *site) awaitCluster(brokers int) {
 			return s.api(pod).Get(s.t.Context(), "/readyz", nil)
 		})
 	}
-	s.run(fmt.Sprintf("kubectl wait --for jsonpath={.status.readyReplicas}=%d statefulset/mirrormq --timeout %v", brokers, patience))
+	s.run(fmt.Sprintf("kubectl wait --for jsonpath={.status.readyReplicas}=%d statefulset/%s --timeout %v", brokers, s.name, patience))
 	s.note("%d brokers are ready", brokers)
 }
 

@@ -1,11 +1,20 @@
 {{- /*
-`make generate` writes packaging/kubernetes/mirrormq.yaml from this file, without Helm. So use only the
-functions that internal/systemtest/kubernetes/chart_test.go defines.
+`make generate` writes packaging/kubernetes/mirrormq.yaml from this file and _names.tpl, without Helm. So
+use only the functions that internal/systemtest/kubernetes/chart_test.go defines.
 
-The labels hold only the release's name, because an existing StatefulSet can't change its selector.
+With --reuse-values, Helm takes the defaults from the previous chart. So every value that chart 0.1.0 lacks
+may be missing, and has its default in the templates too.
 */ -}}
-{{- $name := .Release.Name }}
-{{- $labels := printf "{app.kubernetes.io/name: %s}" $name }}
+{{- $name := include "mirrormq.fullname" . }}
+{{- if gt (len $name) 52 }}{{ fail (printf "the name %s has more than 52 characters, too many for its pods' labels: set fullnameOverride" $name) }}{{ end }}
+{{- $labels := include "mirrormq.labels" . | nindent 4 }}
+{{- $selector := include "mirrormq.selector" . }}
+{{- $secret := include "mirrormq.secret" . }}
+{{- $service := or .Values.service dict }}
+{{- $definitions := or .Values.definitions dict }}
+{{- $hasDefinitions := or $definitions.existingSecret $definitions.existingConfigMap }}
+{{- $given := dict }}
+{{- range .Values.env }}{{ $_ := set $given .name true }}{{ end }}
 {{- $tls := .Values.tls }}
 {{- $on := .Values.listeners }}
 {{- $plain := list "stomp" "web-stomp" "mqtt" "web-mqtt" "stream" }}
@@ -22,9 +31,19 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{ $labels }}
+  labels:
+    {{- $labels }}
+  {{- with $service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
-  selector: {{ $labels }}
+  {{- range $field := list "type" "externalTrafficPolicy" "loadBalancerClass" "loadBalancerSourceRanges" }}
+  {{- with index $service $field }}
+  {{- dict $field . | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
+  selector: {{ $selector }}
   ports:
     {{- range $on }}
     - {name: {{ . }}, port: {{ index $ports . }}, targetPort: {{ . }}}
@@ -39,12 +58,13 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-brokers
-  labels: {{ $labels }}
+  labels:
+    {{- $labels }}
 spec:
   clusterIP: None
   # A broker becomes ready only after it reaches the others, so its name must resolve earlier.
   publishNotReadyAddresses: true
-  selector: {{ $labels }}
+  selector: {{ $selector }}
   ports:
     - {name: backbone, port: 6222, targetPort: backbone}
     - {name: amqp, port: 5672, targetPort: amqp}
@@ -54,17 +74,19 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
-  labels: {{ $labels }}
+  labels:
+    {{- $labels }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{ $labels }}
+    matchLabels: {{ $selector }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {{ $labels }}
+  labels:
+    {{- $labels }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-brokers
@@ -73,10 +95,24 @@ spec:
   # Give a restarted broker time to regain leadership before the next one is upgraded.
   minReadySeconds: 10
   selector:
-    matchLabels: {{ $labels }}
+    matchLabels: {{ $selector }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels:
+        {{- include "mirrormq.podLabels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- if or .Values.podAnnotations .Values.config }}
+      annotations:
+        {{- with .Values.config }}
+        # A new sum restarts the brokers one by one.
+        checksum/config: {{ toYaml . | sha256sum | quote }}
+        {{- end }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- end }}
     spec:
       # Longer than --stop-timeout, within which a broker hands over its leadership.
       terminationGracePeriodSeconds: 40
@@ -84,13 +120,21 @@ spec:
       # Kubernetes would set variables such as MIRRORMQ_PORT, which look like broker settings.
       enableServiceLinks: false
       securityContext:
+        {{- with .Values.podSecurityContext }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+        {{- end }}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (.Values.affinity).podAntiAffinity }}
         podAntiAffinity:
           # Make this rule required if you always have three or more nodes. If two brokers share a
           # node, its failure costs the majority.
@@ -99,12 +143,13 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{ $labels }}
+                  matchLabels: {{ $selector }}
             - weight: 50
               podAffinityTerm:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
-                  matchLabels: {{ $labels }}
+                  matchLabels: {{ $selector }}
+        {{- end }}
       {{- if .Values.zones }}
       # A volume ties its pod to a zone for good, so a pod rather waits than starts in the wrong one.
       topologySpreadConstraints:
@@ -112,15 +157,19 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
-            matchLabels: {{ $labels }}
+            matchLabels: {{ $selector }}
       {{- end }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
+      {{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
+      {{- with index $.Values $field }}
+      {{- dict $field . | toYaml | nindent 6 }}
+      {{- end }}
       {{- end }}
       containers:
         - name: mirrormq
           image: {{ or .Values.image (fail "image: name your image, as REGISTRY/mirrormq:TAG") }}
+          {{- with .Values.imagePullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           args:
             - serve
             - --name=$(POD_NAME)
@@ -143,6 +192,12 @@ spec:
             - --cluster-tls-key=/etc/mirrormq/brokers-tls/tls.key
             - --cluster-tls-ca=/etc/mirrormq/brokers-tls/ca.crt
             {{- end }}
+            {{- if .Values.config }}
+            - --config=/etc/mirrormq/config/mirrormq.yaml
+            {{- end }}
+            {{- if $hasDefinitions }}
+            - --load-definitions=/etc/mirrormq/definitions
+            {{- end }}
             - --backbone=0.0.0.0:6222
             # The other brokers have this address with another number. Clients are given these hosts too.
             - --discover=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).svc:6222
@@ -154,20 +209,20 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- if not (or $given.MIRRORMQ_CLUSTER_SECRET $given.MIRRORMQ_CLUSTER_SECRET_FILE) }}
             # All brokers need the same secret. To change it, delete all pods at once.
             - name: MIRRORMQ_CLUSTER_SECRET
-              valueFrom: {secretKeyRef: {name: {{ $name }}, key: cluster-secret}}
+              valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ include "mirrormq.clusterSecretKey" . | quote }}}}
+            {{- end }}
+            {{- if not $given.MIRRORMQ_ADMIN_USER }}
             - name: MIRRORMQ_ADMIN_USER
-              value: admin
+              value: {{ or (.Values.auth).username "admin" | quote }}
+            {{- end }}
+            {{- if not (or $given.MIRRORMQ_ADMIN_PASSWORD $given.MIRRORMQ_ADMIN_PASSWORD_FILE) }}
             - name: MIRRORMQ_ADMIN_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ $name }}, key: admin-password}}
-            # For commands such as: kubectl exec mirrormq-0 -- mirrormq status. The password must
-            # not contain characters that need URL escaping.
-            - name: MIRRORMQ_API
-              value: http://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:15672
-            - name: MIRRORMQ_URL
-              value: amqp://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:5672/
-            {{- if .Values.zones }}
+              valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ include "mirrormq.passwordKey" . | quote }}}}
+            {{- end }}
+            {{- if and .Values.zones (not $given.MIRRORMQ_ZONE) }}
             # Kubernetes copies this label from the node. Without the label, the broker has no zone.
             - name: MIRRORMQ_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
@@ -175,6 +230,15 @@ spec:
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+            {{- if not $given.MIRRORMQ_LOCAL_LOGIN }}
+            # For commands such as: kubectl exec {{ $name }}-0 -- mirrormq status
+            - name: MIRRORMQ_LOCAL_LOGIN
+              value: $(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)
+            {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: amqp, containerPort: 5672}
             - {name: http, containerPort: 15672}
@@ -223,13 +287,39 @@ spec:
             {{- if $tls.brokersSecret }}
             - {name: brokers-tls, mountPath: /etc/mirrormq/brokers-tls, readOnly: true}
             {{- end }}
-      {{- if or $tls.secret $tls.brokersSecret }}
+            {{- if .Values.config }}
+            - {name: config, mountPath: /etc/mirrormq/config, readOnly: true}
+            {{- end }}
+            {{- if $hasDefinitions }}
+            - {name: definitions, mountPath: /etc/mirrormq/definitions, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or $tls.secret $tls.brokersSecret .Values.config $hasDefinitions .Values.extraVolumes }}
       volumes:
         {{- with $tls.secret }}
         - {name: tls, secret: {secretName: {{ . }}}}
         {{- end }}
         {{- with $tls.brokersSecret }}
         - {name: brokers-tls, secret: {secretName: {{ . }}}}
+        {{- end }}
+        {{- if .Values.config }}
+        - {name: config, configMap: {name: {{ $name }}-config}}
+        {{- end }}
+        {{- if $hasDefinitions }}
+        - name: definitions
+          projected:
+            sources:
+              {{- with $definitions.existingSecret }}
+              - secret: {name: {{ quote . }}}
+              {{- end }}
+              {{- with $definitions.existingConfigMap }}
+              - configMap: {name: {{ quote . }}}
+              {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}
   volumeClaimTemplates:

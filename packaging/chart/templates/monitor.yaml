@@ -2,15 +2,12 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "mirrormq.fullname" . }}
   labels:
-    app.kubernetes.io/name: {{ .Release.Name }}
-    {{- with .Values.monitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- merge dict (or .Values.monitor.labels dict) (include "mirrormq.labels" . | fromYaml) | toYaml | nindent 4 }}
 spec:
   selector:
-    matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}
+    matchLabels: {{ include "mirrormq.selector" . }}
   podMetricsEndpoints:
     # MirrorMQ's own metrics.
     - {port: http, path: /metrics}
