@@ -56,6 +56,9 @@ type Config struct {
 	STOMP, STOMPS, WebSTOMP, WebSTOMPS string
 	// MQTT, MQTTS, WebMQTT and WebMQTTS are the same for MQTT.
 	MQTT, MQTTS, WebMQTT, WebMQTTS string
+	// WebAMQP and WebAMQPS are the addresses of the listeners for AMQP 0-9-1 and 1.0 over WebSocket, without and
+	// with TLS. Default none.
+	WebAMQP, WebAMQPS string
 	// Stream and Streams are the addresses of the listeners for the stream protocol, without and with TLS.
 	Stream, Streams string
 	// Protocols holds the other settings of these protocols, with the keys of rabbitmq.conf, such as stomp.default_user.

@@ -63,6 +63,10 @@ data: /var/lib/mirrormq
 #web-mqtt: 0.0.0.0:15675
 #web-mqtts: 0.0.0.0:15676
 
+# AMQP 0-9-1 and 1.0 over WebSocket, without and with TLS. See docs/messaging/web-amqp.md.
+#web-amqp: 0.0.0.0:15678
+#web-amqps: 0.0.0.0:15677
+
 # The stream protocol, without and with TLS. See docs/messaging/stream-protocol.md.
 #stream: 0.0.0.0:5552
 #streams: 0.0.0.0:5551

@@ -128,7 +128,7 @@ func plainConfig() v1.Config {
 		Entrypoint: []string{"/usr/bin/mirrormq"}, Cmd: []string{"serve"},
 		Env:          []string{"PATH=/usr/bin:/usr/lib/mirrormq/bin", "MIRRORMQ_CONFIG=/etc/mirrormq/mirrormq.yaml"},
 		Volumes:      map[string]struct{}{"/var/lib/mirrormq": {}},
-		ExposedPorts: map[string]struct{}{"5672/tcp": {}, "15672/tcp": {}, "15692/tcp": {}, "61613/tcp": {}, "15674/tcp": {}, "1883/tcp": {}, "15675/tcp": {}, "5552/tcp": {}},
+		ExposedPorts: map[string]struct{}{"5672/tcp": {}, "15672/tcp": {}, "15692/tcp": {}, "61613/tcp": {}, "15674/tcp": {}, "1883/tcp": {}, "15675/tcp": {}, "15678/tcp": {}, "5552/tcp": {}},
 	}
 }
 

@@ -107,7 +107,7 @@ func rabbitmqConfig() v1.Config {
 			"MIRRORMQ_RABBITMQ_CONFIG=/etc/rabbitmq", "MIRRORMQ_DATA=/var/lib/rabbitmq/mirrormq",
 		},
 		Volumes:      map[string]struct{}{"/var/lib/rabbitmq": {}},
-		ExposedPorts: map[string]struct{}{"5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {}, "15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "61613/tcp": {}, "15674/tcp": {}, "1883/tcp": {}, "15675/tcp": {}, "5552/tcp": {}},
+		ExposedPorts: map[string]struct{}{"5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {}, "15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "61613/tcp": {}, "15674/tcp": {}, "1883/tcp": {}, "15675/tcp": {}, "15678/tcp": {}, "5552/tcp": {}},
 		Healthcheck: &v1.HealthConfig{
 			Test:     []string{"CMD", "rabbitmq-diagnostics", "-q", "check_running"},
 			Interval: 5 * time.Second, Timeout: 10 * time.Second, StartPeriod: 5 * time.Minute, Retries: 6,

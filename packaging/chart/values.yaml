@@ -36,8 +36,8 @@ resources:
   limits: {memory: 2Gi}
 
 # The ports of the Service, named as the flags of `mirrormq serve`:
-#   without TLS   amqp   http   mqtt   web-mqtt   stomp   web-stomp   stream
-#   with TLS      amqps  https  mqtts  web-mqtts  stomps  web-stomps  streams  prometheus-tls
+#   without TLS   amqp   http   mqtt   web-mqtt   stomp   web-stomp   stream   web-amqp
+#   with TLS      amqps  https  mqtts  web-mqtts  stomps  web-stomps  streams  web-amqps  prometheus-tls
 # The pods themselves always serve http and prometheus, for probes and metrics.
 listeners: [amqp, http]
 

@@ -22,6 +22,7 @@ spec:
     # - {name: mqtt, port: 1883, targetPort: mqtt}
     # - {name: web-mqtt, port: 15675, targetPort: web-mqtt}
     # - {name: stream, port: 5552, targetPort: stream}
+    # - {name: web-amqp, port: 15678, targetPort: web-amqp}
 ---
 # This service gives each broker a DNS name for other brokers and clients.
 apiVersion: v1
@@ -117,6 +118,7 @@ spec:
             # - --mqtt=0.0.0.0:1883
             # - --web-mqtt=0.0.0.0:15675
             # - --stream=0.0.0.0:5552
+            # - --web-amqp=0.0.0.0:15678
             - --backbone=0.0.0.0:6222
             # The other brokers have this address with another number. Clients are given these hosts too.
             - --discover=$(POD_NAME).mirrormq-brokers.$(POD_NAMESPACE).svc:6222
@@ -148,6 +150,7 @@ spec:
             - {name: mqtt, containerPort: 1883}
             - {name: web-mqtt, containerPort: 15675}
             - {name: stream, containerPort: 5552}
+            - {name: web-amqp, containerPort: 15678}
           # A broker has started once it has caught up and reaches the others, so that the next may stop.
           # It may wait for an operator. Killing it would only make it start over, so it gets a day.
           startupProbe:

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"context"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -26,7 +27,7 @@ func (c *Connection) announce(begins bool) {
 
 // announce is silent for the protocols whose clients know nothing of channels.
 func (ch *Channel) announce(begins bool) {
-	if c := ch.conn; c.isObserved() && c.protocolName() == "AMQP 0-9-1" {
+	if c := ch.conn; c.isObserved() && strings.HasSuffix(c.protocolName(), "AMQP 0-9-1") {
 		c.service.config.Clients.OnChannel(ch.describe(), begins)
 	}
 }

@@ -25,7 +25,7 @@ type protocolPlugin struct {
 	name             string // without rabbitmq_; also the first part of the plugin's keys
 	plain, secure    string // the flags of its listeners
 	port, securePort string // their defaults
-	over             string // for a WebSocket plugin: the plugin whose protocol it carries, and which it enables
+	over             string // for a WebSocket plugin: the plugin whose protocol it carries, and which it enables; no plugin is named amqp
 }
 
 var protocolPlugins = pluginsBesideAMQP()

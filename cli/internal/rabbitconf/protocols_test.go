@@ -75,6 +75,23 @@ func expectProtocols(t *testing.T, installation files, want string) {
 	}
 }
 
+func TestWebAMQPOpensItsListenersOnlyWithItsPlugin(t *testing.T) {
+	issued := testcert.NewAuthority(t).Issue("broker")
+	secure := "web_amqp.ssl.port = 1\nweb_amqp.ssl.certfile = " + issued.CertFile + "\nweb_amqp.ssl.keyfile = " + issued.KeyFile
+	for name, c := range map[string]struct {
+		files files
+		want  string
+	}{
+		"defaults":  {files{}, "--web-amqp=0.0.0.0:15678|!--web-amqps|!notable"},
+		"no plugin": {files{"enabled_plugins": "[].", conf: "web_amqp.tcp.port = 1"}, "!--web-amqp|rabbitmq_web_amqp is not enabled"},
+		"settings":  {files{conf: "web_amqp.tcp.ip = 10.0.0.1\nweb_amqp.ws_path = /amqp"}, `--web-amqp=10.0.0.1:15678|{"web_amqp.ws_path":"/amqp"}`},
+		"tls":       {files{conf: secure}, "--web-amqps=0.0.0.0:1|--tls-cert="},
+	} {
+		c.files["enabled_plugins"] = cmp.Or(c.files["enabled_plugins"], "[rabbitmq_web_amqp, rabbitmq_management].")
+		t.Run(name, func(t *testing.T) { expectProtocols(t, c.files, c.want) })
+	}
+}
+
 func TestMQTTOpensItsListenersOnlyIfThatIsSafe(t *testing.T) {
 	const open, closed = "--mqtt=0.0.0.0:1883|--web-mqtt=0.0.0.0:15675|", "!--mqtt|!--web-mqtt|"
 	issued := testcert.NewAuthority(t).Issue("broker")

@@ -21,6 +21,7 @@ func opensPort(plugin string) bool {
 // dependenciesOf returns the built-in plugins that a plugin enables implicitly.
 func dependenciesOf(name string) []string {
 	switch {
+	case name == "rabbitmq_web_amqp": // AMQP itself is no plugin.
 	case opensPort(name) && strings.HasPrefix(name, "rabbitmq_web_"):
 		return []string{strings.Replace(name, "web_", "", 1)}
 	case name == "rabbitmq_management", name == "rabbitmq_prometheus":

@@ -159,6 +159,18 @@ var Listeners = []Listener{
 		Aliases: "streams stream+tls stream+ssl",
 		Clients: "clients of the stream protocol with TLS",
 	},
+	{
+		Flag: "web-amqp", Field: "WebAMQP", Protocol: ProtocolAMQP, WebSocket: true, Proxy: ProxyByKey,
+		Port: 15678, Plugin: "web_amqp", Name: "http/web-amqp", Purpose: "AMQP over WebSockets",
+		Aliases: "web-amqp web_amqp webamqp",
+		Clients: "AMQP clients over WebSocket",
+	},
+	{
+		Flag: "web-amqps", Field: "WebAMQPS", Protocol: ProtocolAMQP, WebSocket: true, TLS: true, Proxy: ProxyByKey,
+		Port: 15677, Plugin: "web_amqp", Name: "https/web-amqp", Purpose: "AMQP over WebSockets and TLS (HTTPS)",
+		Aliases: "web-amqps web-amqp/tls web-amqp/ssl web_amqp/tls web_amqp/ssl",
+		Clients: "AMQP clients over WebSocket with TLS",
+	},
 }
 
 // CarriesMessages reports whether the listener's clients publish and consume.
@@ -166,11 +178,13 @@ func (l Listener) CarriesMessages() bool {
 	return l.Protocol != ProtocolHTTP && l.Protocol != ProtocolMetrics
 }
 
-// IsBesideAMQP reports whether the listener carries messages in another protocol than AMQP. Such a listener
+// IsBesideAMQP reports whether the listener carries messages in another way than AMQP over TCP. Such a listener
 // is off by default, and its flag and its keys in rabbitmq.conf follow one pattern.
-func (l Listener) IsBesideAMQP() bool { return l.CarriesMessages() && l.Protocol != ProtocolAMQP }
+func (l Listener) IsBesideAMQP() bool {
+	return l.CarriesMessages() && (l.Protocol != ProtocolAMQP || l.WebSocket)
+}
 
-// IsCore reports whether the listener serves AMQP, HTTP or metrics. Its flag and its keys are written out by hand.
+// IsCore reports whether the listener serves AMQP over TCP, HTTP or metrics. Its flag and its keys are written out by hand.
 func (l Listener) IsCore() bool { return !l.IsBesideAMQP() }
 
 // AsksForCertificates reports whether the broker's CA for clients applies. It spares the ports for browsers.

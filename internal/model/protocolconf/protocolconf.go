@@ -19,8 +19,8 @@ type Config struct {
 	STOMP  STOMP
 	MQTT   MQTT
 	Stream Stream
-	// WebSTOMP and WebMQTT have what differs over WebSocket.
-	WebSTOMP, WebMQTT Web
+	// WebAMQP, WebSTOMP and WebMQTT have what differs over WebSocket.
+	WebAMQP, WebSTOMP, WebMQTT Web
 	// Anonymous is the login of an AMQP 1.0 client that chooses the mechanism ANONYMOUS. An empty user refuses it.
 	Anonymous Login
 
@@ -121,6 +121,8 @@ func (c *Config) setters() map[string]func(string) error {
 		"mqtt.sparkplug":                           optional(&m.Sparkplug),
 		"web_mqtt.ws_path":                         path(&c.WebMQTT.Path),
 
+		"web_amqp.ws_path": path(&c.WebAMQP.Path),
+
 		"stream.advertised_host":     host(&c.Stream.Host),
 		"stream.advertised_tls_host": host(&c.Stream.TLSHost),
 		"stream.advertised_port":     number(&c.Stream.Port, 1, math.MaxUint16),
@@ -161,6 +163,7 @@ func Parse(values map[string]string) (Config, error) {
 		WebSTOMP:  Web{Path: "/ws"},
 		MQTT:      MQTT{Anonymous: true, User: "guest", Password: "guest", Vhost: "/", Exchange: "amq.topic", MaxExpiry: 86400, Prefetch: 10, MaxAliases: 16},
 		WebMQTT:   Web{Path: "/ws"},
+		WebAMQP:   Web{Path: "/ws"},
 		Stream:    Stream{FrameMax: 1 << 20, Heartbeat: 60},
 		Anonymous: Login{"guest", "guest"},
 		proxied:   map[string]bool{},

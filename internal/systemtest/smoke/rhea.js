@@ -1,11 +1,13 @@
-// rhea, which speaks AMQP 1.0, against the broker at AMQP_URL.
+// rhea, which speaks AMQP 1.0, against the broker at AMQP_URL. An argument names a WebSocket to use instead.
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const rhea = require("rhea");
 
 async function main() {
   const url = new URL(process.env.AMQP_URL);
-  const connection = rhea.connect({ host: url.hostname, port: url.port, username: url.username, password: url.password, reconnect: false, max_frame_size: 4096 });
+  const web = process.argv[2];
+  const place = web ? { connection_details: rhea.websocket_connect(require("ws"))(web, ["amqp"]) } : { host: url.hostname, port: url.port };
+  const connection = rhea.connect({ ...place, username: url.username, password: url.password, reconnect: false, max_frame_size: 4096 });
   const address = `/queue/smoke-rhea-${process.pid}`; // An address of version 1 declares its queue.
 
   // More messages than either side's window holds, and one of many frames.

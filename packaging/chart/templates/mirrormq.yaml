@@ -17,11 +17,12 @@ may be missing, and has its default in the templates too.
 {{- range .Values.env }}{{ $_ := set $given .name true }}{{ end }}
 {{- $tls := .Values.tls }}
 {{- $on := .Values.listeners }}
-{{- $plain := list "stomp" "web-stomp" "mqtt" "web-mqtt" "stream" }}
-{{- $secure := list "amqps" "https" "prometheus-tls" "stomps" "web-stomps" "mqtts" "web-mqtts" "streams" }}
+{{- $plain := list "stomp" "web-stomp" "mqtt" "web-mqtt" "stream" "web-amqp" }}
+{{- $secure := list "amqps" "https" "prometheus-tls" "stomps" "web-stomps" "mqtts" "web-mqtts" "streams" "web-amqps" }}
 {{- $ports := dict "amqp" 5672 "amqps" 5671 "http" 15672 "https" 15671 "prometheus" 15692 "prometheus-tls" 15691
       "stomp" 61613 "stomps" 61614 "web-stomp" 15674 "web-stomps" 15673
-      "mqtt" 1883 "mqtts" 8883 "web-mqtt" 15675 "web-mqtts" 15676 "stream" 5552 "streams" 5551 }}
+      "mqtt" 1883 "mqtts" 8883 "web-mqtt" 15675 "web-mqtts" 15676 "stream" 5552 "streams" 5551
+      "web-amqp" 15678 "web-amqps" 15677 }}
 {{- range $on }}
   {{- if not (index $ports .) }}{{ fail (printf "listeners: %v is unknown; values.yaml lists the names" .) }}{{ end }}
   {{- if and (has . $secure) (not $tls.secret) }}{{ fail (printf "listeners: %s needs tls.secret" .) }}{{ end }}

@@ -60,12 +60,13 @@ func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 }
 
 // leaveSocket sends close-ok, if the client waits for it, and lets the client close the socket.
-// If err is not nil, leaveSocket closes the socket at once.
+// If err is not nil, leaveSocket closes the socket at once, unless a WebSocket's close needs its answer.
 func (c *connection) leaveSocket(err error) {
 	if err == nil && c.closeAsked {
 		err = c.writeMethod(&amqp.ConnectionCloseOk{})
-	} else if err == nil {
-		// The client has answered connection.close. It may now be waiting for the end of the
+	}
+	if c.socket.Web != nil || err == nil && !c.closeAsked {
+		// A client that has answered connection.close may now be waiting for the end of the
 		// stream, and may have sent more data after its answer.
 		err = c.socket.CloseWrite()
 	}

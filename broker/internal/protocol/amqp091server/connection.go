@@ -39,7 +39,7 @@ type connection struct {
 // serve runs a connection, from the protocol header until the socket closes.
 func (c *connection) serve(ctx context.Context, name string) {
 	if err := c.handshake(ctx, name); err == errAMQP10 {
-		c.server.config.AMQP10(ctx, c.socket.Conn, c.socket.Input)
+		c.server.config.AMQP10(ctx, &c.socket)
 		return
 	} else if err != nil {
 		if !errors.Is(err, errNoLogin) {
@@ -51,6 +51,7 @@ func (c *connection) serve(ctx context.Context, name string) {
 	ctx = c.Start(ctx)
 	c.heartbeat.Start(c.Connection, &c.socket)
 	c.startEnding()
+	c.socket.Web.Serve(c.Connection)
 	c.Turn().Begin()
 	c.reader.SetSlot(c.Turn())
 	c.reader.SetBudget(c.InputBudget())

@@ -129,12 +129,17 @@ func (c *connection) handshake(ctx context.Context, name string) error {
 	if err := c.socket.ShakeHands(ctx); err != nil {
 		return err
 	}
+	if path := c.server.webPath; path != "" {
+		if err := c.socket.UpgradeToAMQP(path, frameSize); err != nil {
+			return err
+		}
+	}
 	if err := c.reader.ProtocolHeader(); err != nil {
 		if errors.Is(err, amqp.ErrProtocolHeader) {
 			if header := string(c.reader.Unread()[:len(amqp10.SASLHeader)]); c.server.config.AMQP10 != nil && (header == amqp10.SASLHeader || header == amqp10.ProtocolHeader) {
 				return errAMQP10
 			}
-			c.socket.Conn.Write([]byte(amqp.ProtocolHeader))
+			c.socket.WriteNow([]byte(amqp.ProtocolHeader))
 			c.awaitClose()
 		}
 		return err
@@ -197,7 +202,7 @@ func (c *connection) refuse(e *amqp.Error) error {
 // last frames.
 func (c *connection) awaitClose() {
 	c.socket.Conn.SetReadDeadline(time.Now().Add(transport.CloseTimeout))
-	if _, wrapped := c.socket.Conn.(interface{ NetConn() net.Conn }); !wrapped { // not with TLS or the PROXY protocol
+	if _, wrapped := c.socket.Conn.(interface{ NetConn() net.Conn }); !wrapped || c.socket.Web != nil { // not over bare TLS or PROXY
 		c.socket.CloseWrite()
 	}
 	var sink [512]byte
@@ -253,6 +258,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	if err != nil {
 		return err
 	}
+	given.Origin = c.socket.Origin()
 	err = c.admit(ctx, given, client)
 	c.socket.Conn.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
 	if err != nil {

@@ -1,6 +1,8 @@
 package amqp091server
 
 import (
+	"encoding/binary"
+
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -16,7 +18,7 @@ type peer struct {
 
 func (p peer) Describe(d *apitypes.Connection) {
 	s := &p.c.session
-	d.Protocol, d.AuthMechanism, d.FrameMax, d.ChannelMax = "AMQP 0-9-1", s.mechanism, s.frameMax, int(s.channelMax)
+	d.Protocol, d.AuthMechanism, d.FrameMax, d.ChannelMax = p.ProtocolName("AMQP 0-9-1"), s.mechanism, s.frameMax, int(s.channelMax)
 	p.DescribeTLS(d)
 }
 
@@ -90,3 +92,9 @@ func (s sink) AppendClose(dst []byte, e *amqp.Error) []byte {
 }
 
 func (s sink) Failed(err error) { s.ch.conn.report(s.ch, s.ch.pending, err) }
+
+// frameSize returns the size of the frame with which the broker's output begins.
+func frameSize(output []byte) int {
+	const lengthAt, overhead = 3, 8 // AMQP 0-9-1, section 4.2.3
+	return int(binary.BigEndian.Uint32(output[lengthAt:])) + overhead
+}

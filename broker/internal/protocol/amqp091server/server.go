@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // Config configures a Server.
@@ -24,8 +23,9 @@ type Config struct {
 	// ClientAddresses returns the URLs at which the given client can reach the cluster's brokers. It
 	// returns no URLs for a standalone broker, and must not block.
 	ClientAddresses func(client net.Addr) []any
-	// AMQP10 serves a client whose input begins with a protocol header of AMQP 1.0. It may be nil.
-	AMQP10 func(context.Context, net.Conn, *buffers.Reader)
+	// AMQP10 serves a client whose input begins with a protocol header of AMQP 1.0. It takes the socket over,
+	// and may be nil.
+	AMQP10 func(context.Context, *transport.Socket)
 }
 
 // Server serves AMQP connections.
@@ -33,6 +33,7 @@ type Server struct {
 	*transport.Server
 	config     Config
 	properties amqp.Table // the server properties for connection.start
+	webPath    string     // "" unless the clients speak WebSocket
 }
 
 // New returns a server for some of the sockets of the given transport. Without Mechanisms, it offers PLAIN and AMQPLAIN.
@@ -42,6 +43,13 @@ func New(sockets *transport.Server, config Config) *Server {
 		config.Mechanisms = passwordMechanisms
 	}
 	return &Server{Server: sockets, config: config, properties: serverProperties(config)}
+}
+
+// OverWebSocket returns a server for the clients of WebSocket that ask for the given path.
+func (s *Server) OverWebSocket(path string) *Server {
+	web := *s
+	web.webPath = path
+	return &web
 }
 
 // ServeConn serves one connection until it has ended.

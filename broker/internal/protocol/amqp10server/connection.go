@@ -2,7 +2,6 @@ package amqp10server
 
 import (
 	"context"
-	"net"
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -10,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
-	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
@@ -41,9 +39,12 @@ type connection struct {
 	heldOutput int                   // the bytes that wait for windows and credit, in all sessions; owned by the writer
 }
 
-func (c *connection) serve(ctx context.Context, socket net.Conn, input *buffers.Reader) {
-	_, err := c.Open(ctx, c.server.Transport, socket, nil, nil)
-	c.Input.TakeOver(input)
+func (c *connection) serve(ctx context.Context, socket *transport.Socket) {
+	_, err := c.Open(ctx, c.server.Transport, socket.Conn, nil, nil)
+	if socket.Web != nil {
+		c.Socket.UseWeb(socket.Web, frameSize)
+	}
+	c.Input.TakeOver(socket.Input)
 	if err == nil {
 		err = c.handshake(ctx)
 	}
@@ -216,7 +217,7 @@ type peer struct {
 }
 
 func (p peer) Describe(d *apitypes.Connection) {
-	d.Protocol = "AMQP 1-0"
+	d.Protocol = p.ProtocolName("AMQP 1-0")
 	d.AuthMechanism = p.c.mechanism
 	d.ContainerID = p.c.container
 	d.FrameMax = uint32(p.c.frameSize)

@@ -15,6 +15,9 @@ const transferOverhead = 48
 // messaging load the body more often for a client with a small window.
 const maxBacklog = 128 << 10
 
+// frameSize returns the size of the frame with which the broker's output begins.
+func frameSize(output []byte) int { return int(binary.BigEndian.Uint32(output)) }
+
 // output is the part of a session that the connection's writer owns. The ids wrap around.
 type output struct {
 	session          *session

@@ -2,13 +2,11 @@ package amqp10server
 
 import (
 	"context"
-	"net"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
-	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
 // CompatibleVersion is the RabbitMQ version whose AMQP 1.0 clients can expect. They choose features by it.
@@ -39,8 +37,8 @@ type Server struct {
 	IdleTimeout time.Duration
 }
 
-// Serve serves one connection until it has ended. It takes over the input, which begins with a protocol header.
-func (s *Server) Serve(ctx context.Context, socket net.Conn, input *buffers.Reader) {
+// Serve serves one connection until it has ended. It takes over the socket, whose input begins with a protocol header.
+func (s *Server) Serve(ctx context.Context, socket *transport.Socket) {
 	c := &connection{server: s}
-	c.serve(ctx, socket, input)
+	c.serve(ctx, socket)
 }

@@ -99,7 +99,12 @@ func (s starter) startAMQP() *amqp091server.Server {
 	config.Settings = s.Shared
 	config.AMQP10 = amqp10.Serve
 	server := amqp091server.New(s.transport, config)
-	s.serve(protocolconf.ProtocolAMQP, func(protocolconf.Listener) transport.Protocol { return server })
+	s.serve(protocolconf.ProtocolAMQP, func(l protocolconf.Listener) transport.Protocol {
+		if l.WebSocket {
+			return server.OverWebSocket(s.protocols.WebAMQP.Path)
+		}
+		return server
+	})
 	return server
 }
 

@@ -111,6 +111,7 @@ func (c *Conn) Begin(ctx context.Context) context.Context {
 	if c.web != nil {
 		c.WhileBlocked(c.noticeWebClose)
 	}
+	c.Socket.Web.Serve(c.Connection)
 	c.Turn().Begin()
 	c.Input.SetSlot(c.Turn())
 	c.Input.SetBudget(c.InputBudget())

@@ -154,6 +154,9 @@ func (h *Heartbeat) isAlive(c *messaging.Connection, socket *Socket, stalled boo
 	}
 	s := inspect(socket.Conn)
 	h.received += s.unread
+	if socket.Web != nil {
+		h.received += socket.Web.readAhead.Load()
+	}
 	return h.received != before || !s.known || (paused || s.unread >= mayBeFull) && !s.unanswered
 }
 

@@ -23,6 +23,7 @@ var ErrEvicted = errors.New("client has left, and a new one needs its place")
 type Socket struct {
 	Conn  net.Conn
 	Input *buffers.Reader
+	Web   *WebStream // nil unless the client speaks AMQP over WebSocket
 
 	tls     *tls.ConnectionState // nil without TLS
 	sink    *buffers.Sink        // owned by the connection's writer
@@ -63,15 +64,31 @@ func (s *Socket) DescribeTLS(d *apitypes.Connection) {
 	}
 }
 
+// ProtocolName returns a protocol's name for the list of connections.
+func (s *Socket) ProtocolName(overTCP string) string {
+	if s.Web != nil {
+		return "Web " + overTCP
+	}
+	return overTCP
+}
+
 // WriteNow writes past the connection's writer. REQUIRES: the writer has not started, or has ended.
 func (s *Socket) WriteNow(b []byte) error {
 	s.sent.Add(uint64(len(b)))
+	if s.Web != nil {
+		return s.Web.write(b)
+	}
 	_, err := s.Conn.Write(b)
 	return err
 }
 
 // CloseWrite shuts down the writing side of the socket.
 func (s *Socket) CloseWrite() error {
+	if s.Web != nil {
+		if err := s.Web.writeClose(); err != nil {
+			return err
+		}
+	}
 	half, ok := s.Conn.(interface{ CloseWrite() error }) // TCP and TLS sockets have it
 	if !ok {
 		return errors.ErrUnsupported
@@ -84,6 +101,11 @@ func (s *Socket) IsEvicted() bool { return s.evicted.Load() }
 
 // Write implements messaging.Peer. So do the following methods.
 func (s *Socket) Write(b []byte, slot *slots.Slot) error {
+	if s.Web != nil {
+		slot.End()
+		defer slot.Begin()
+		return s.WriteNow(b)
+	}
 	if s.sink == nil {
 		s.sink = buffers.NewSink(s.Conn, slot)
 	}

@@ -33,13 +33,10 @@ type Connection struct {
 // These lists hold parts of the names of the protocols that MirrorMQ serves.
 var (
 	alwaysServed   = []string{"0-9", "0-8", "AMQP 1"}
-	servedOnDemand = []string{"STOMP", "MQTT", "stream"} // Their listeners are off by default.
+	servedOnDemand = []string{"STOMP", "MQTT", "stream", "Web AMQP"} // Their listeners are off by default.
 )
 
 func (c Connection) speaks(protocols []string) bool {
-	if strings.HasPrefix(c.Protocol, "Web AMQP") { // MirrorMQ has no AMQP over WebSocket.
-		return false
-	}
 	return slices.ContainsFunc(protocols, func(name string) bool { return strings.Contains(c.Protocol, name) })
 }
 

@@ -64,19 +64,20 @@ func TestReportOnRabbitMQ3WithPlugins(t *testing.T) {
 		"exchanges": `[{"name":"later","type":"x-delayed-message","messages_delayed":3},{"name":"seen","type":"x-recent-history"},{"name":"parts","type":"x-modulus-hash"}]`,
 		"consumers": `[{"queue":{"name":"big"},"exclusive":true,"channel_details":[]}]`,
 		"connections": `[{"user":"me","peer_host":"h1","protocol":"AMQP 1.0"},{"user":"me","peer_host":"h4","protocol":"Web AMQP 1.0"},
+			{"user":"me","peer_host":"h5","protocol":"JMS 2.0"},
 			{"user":"ldap","peer_host":"h2","protocol":"AMQP 0-9-1"},
 			{"user":"me","peer_host":"h3","auth_mechanism":"EXTERNAL","protocol":"Web STOMP 1.2"},{"name":"shovel","user":"none","type":"direct","protocol":"Direct 0-9-1"}]`,
 		"user-limits": `[{"user":"me","value":{"max-connections":6}}]`,
 	})).report()
 	expectFindings(t, report,
 		"left-out delayed-messages: later (3 waiting messages)", "left-out caches: exchange seen", "left-out shards: parts",
-		"left-out streams: log (7 messages)", "left-out protocols: Web AMQP 1.0: me (h4)", "left-out external-users: ldap", "unread counts: lost",
-		"warning permissions: /", "warning hashes: parts", "warning listeners: Web STOMP 1.2: me (h3)",
+		"left-out streams: log (7 messages)", "left-out protocols: JMS 2.0: me (h5)", "left-out external-users: ldap", "unread counts: lost",
+		"warning permissions: /", "warning hashes: parts", "warning listeners: Web AMQP 1.0: me (h4), Web STOMP 1.2: me (h3)",
 		"warning certificate-logins: me (h3)", "warning disk", "warning exclusive-consumers: big",
 		"warning single-active-consumer: one", "warning length-limits: ring", "warning queues-down: lost", "warning connection-limits: user me (limit 6)",
 		"note temporary-queues: mine (1 message)", "note internal-clients: shovel", "note version", "note unacked: big (2 unacked messages)",
 		"note full-queues: full", "note ttl: ring")
-	if report.Comes.Messages != 7 || report.Connections != 5 {
+	if report.Comes.Messages != 7 || report.Connections != 6 {
 		t.Errorf("the report has %d messages and %d connections, want 7 and 5", report.Comes.Messages, report.Connections)
 	}
 }
