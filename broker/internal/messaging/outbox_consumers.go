@@ -219,10 +219,10 @@ func (o *outbox) endWithoutQueue(s *consumer) {
 		out.cancelled = append(out.cancelled, s.tag)
 		return
 	}
-	o.tellCancelled(s.channel, s.tag)
-	if lost != nil {
+	if lost != nil { // This comes first, so that a protocol can send its close instead of the cancel.
 		s.channel.watchCancel(lost, false)
 	}
+	o.tellCancelled(s.channel, s.tag)
 }
 
 // tellCancelled tells the client that the broker has ended a consumer. REQUIRES: mu held.

@@ -37,6 +37,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 	if priority, ok := amqp.Integer(convert.ToField(attach[attachProperties].Lookup("rabbitmq:priority"))); ok {
 		spec.Arguments["x-priority"] = priority
 	}
+	var declares bool
 	switch dynamic := source[terminusDynamic].IsTrue(); {
 	case attach[attachRcvSettleMode].Or(0) == modeSecond:
 		err = faultf(ofLink, "not-implemented", "rcv-settle-mode second is not supported")
@@ -53,7 +54,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		spec.Queue = l.own
 		answer = dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
 	default:
-		spec.Queue, err = l.findSource(ctx, &source)
+		spec.Queue, declares, err = l.findSource(ctx, &source)
 		if err == nil {
 			answer, err = l.describeSource(&source, &spec)
 		}
@@ -63,10 +64,14 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		l.source = spec.Queue
 	}
 	if err == nil {
-		err = l.conn.awaitMajority(ctx, spec.Queue)
+		err = l.consume(ctx, spec)
 	}
-	if err == nil {
-		err = l.finish(l.Consume(ctx, spec, func(string) {}))
+	// A queue in a failed broker's memory exists until the cluster gives it up, and the consume waits for that.
+	if declares && hasCode(err, amqp.CodeNotFound) {
+		err = l.declareMissing(ctx, spec.Queue, &source)
+		if err == nil {
+			err = l.consume(ctx, spec)
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -78,32 +83,40 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 	return answer, nil
 }
 
-// findSource returns the queue of a source. For an exchange, it binds a queue of the link's own.
-func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue string, err error) {
+func (l *link) consume(ctx context.Context, spec messaging.ConsumerSpec) error {
+	if err := l.conn.awaitMajority(ctx, spec.Queue); err != nil {
+		return err
+	}
+	return l.finish(l.Consume(ctx, spec, func(string) {}))
+}
+
+// findSource returns the queue of a source, and whether its address declares a missing queue. For an exchange, it
+// binds a queue of the link's own.
+func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue string, declares bool, err error) {
 	a, bad := l.addressIn(source)
 	switch {
 	case bad != nil:
-		return "", bad
+		return "", false, bad
 	case a.declares:
-		return string(a.key), l.declareMissing(ctx, string(a.key), source)
+		return string(a.key), true, l.declareMissing(ctx, string(a.key), source)
 	case a.isQueue:
-		return string(a.key), nil
+		return string(a.key), false, nil
 	case len(a.exchange) == 0 || bytes.HasPrefix(source[terminusAddress].Bytes, []byte("/exchanges/")):
-		return "", faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[terminusAddress].Bytes)
+		return "", false, faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[terminusAddress].Bytes)
 	}
 	b := topology.Binding{Vhost: l.conn.vhost, Source: string(a.exchange), RoutingKey: string(a.key)}
 	if err := l.conn.MayBind(b.Source, b.RoutingKey); err != nil {
-		return "", err
+		return "", false, err
 	}
 	if err := l.declareOwn(ctx, ""); err != nil {
-		return "", err
+		return "", false, err
 	}
 	if source[terminusDurable].Or(0) > 0 {
 		l.conn.Log.Warn("a subscription to an exchange is not durable, and ends with its link: bind a durable queue, and use /queues/QUEUE",
 			"link", l.name, "address", string(source[terminusAddress].Bytes))
 	}
 	b.Destination = l.own
-	return l.own, l.finish(l.Bind(ctx, b, func() {}))
+	return l.own, false, l.finish(l.Bind(ctx, b, func() {}))
 }
 
 // describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.

@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Clients recover from a lost connection, and from little else:
 //
 //   - RabbitMQ's clients for Java and Go give up a link or a declare that fails during their recovery.
 //   - rhea, and so RabbitMQ's client for JavaScript, reconnects after a close only for connection:forced.
+//   - rhea never restores a link that the broker has detached, and Moleculer doesn't even report its end.
 //   - The Java client and rhea take each failed SASL outcome as final, even the temporary one.
 //
 // So a failure that may pass ends the connection: with connection:forced, or during the login without an answer.
@@ -24,6 +26,14 @@ const (
 // forced returns the fault after which clients connect again.
 func forced(format string, args ...any) *fault {
 	return faultf(ofConnection, "connection:forced", "Connection forced: "+format, args...) // Clients look for these words.
+}
+
+// WatchCancel implements messaging.CancelWatcher. It ends the connection instead of the link if the receiver's
+// queue was lost with another broker. A consumer timeout ends only the link.
+func (s sink) WatchCancel(_ *amqp.Error, timedOut bool) {
+	if !timedOut {
+		s.fail(forced("a receiver's queue was lost with the broker that had it in memory: connect again"))
+	}
 }
 
 // isJavaClient reports whether the open in c.frame comes from RabbitMQ's Java client, which needs two exceptions:
