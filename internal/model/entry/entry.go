@@ -16,8 +16,8 @@ const (
 	// Topology is the group of vhosts, users, exchanges, bindings and the
 	// queue registry.
 	Topology GroupID = 0
-	// Volatile is the group of a broker's in-memory queues (exclusive,
-	// auto-delete, non-durable). It has no log and is never replicated.
+	// Volatile is the group of a broker's in-memory queues (exclusive and
+	// most non-durable ones). It has no log and is never replicated.
 	Volatile GroupID = 1 << 31
 )
 

@@ -51,6 +51,9 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 	if f.File.HasLinks() { // Below LinkLevel, links are stored, but stay stopped.
 		wanted = max(wanted, topology.LinkLevel)
 	}
+	if f.File.needsStorageLevel() { // Below that level, some queues would stay in memory for good.
+		wanted = max(wanted, topology.StorageLevel)
+	}
 	life.SetNotReady("definitions are being applied")
 	for waited := time.Duration(0); s.Metadata.FormatLevel() < wanted && waited < formatTimeout; waited += formatInterval {
 		if err := base.Sleep(ctx, formatInterval); err != nil {
@@ -63,6 +66,14 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 		return nil
 	}
 	return s.apply(ctx, f)
+}
+
+// needsStorageLevel reports whether the file may declare a queue that is stored only from topology.StorageLevel on.
+func (d *File) needsStorageLevel() bool {
+	mirrors := slices.ContainsFunc(d.Policies, func(p Defined[topology.Policy]) bool { return p.Is.Definition["ha-mode"] != nil })
+	return slices.ContainsFunc(d.Queues, func(q Defined[topology.Queue]) bool {
+		return q.Is.Durable && q.Is.AutoDelete || !q.Is.Durable && mirrors
+	})
 }
 
 // hasStreams reports whether the file may declare a stream. The argument is the broker's default queue type.

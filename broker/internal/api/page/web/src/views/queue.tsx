@@ -170,10 +170,14 @@ export function Queue({ route: { path, query } }: { route: Route }) {
   );
 }
 
+/** firstMemoryGroup is entry.Volatile: the groups from here on are in one broker's memory. */
+const firstMemoryGroup = 2 ** 31;
+
 function lasts(q: QueueInfo): string {
   if (q.exclusive) return `exclusive: as long as the connection ${q.owner_pid_details?.name ?? ""}`;
   if (q.auto_delete) return "auto-delete: until its last consumer leaves";
-  return q.durable ? "durable: on disk, on all its brokers" : "transient: until its broker stops";
+  if (q.durable) return "durable: on disk, on all its brokers";
+  return q.group < firstMemoryGroup ? "mirrored: on disk, on all its brokers" : "transient: until its broker stops";
 }
 
 /** retention describes a stream's limits. A policy overrides an argument. */
