@@ -37,6 +37,7 @@ func (s *Source) Listener(policy Policy) (*tls.Config, error) {
 	if err != nil {
 		return nil, s.config.wrap(err)
 	}
+	s.followLists(lists)
 	var mu sync.Mutex
 	var made *tls.Config
 	var from *pair

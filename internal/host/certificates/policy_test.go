@@ -208,6 +208,7 @@ func TestADownloadedListIsSharedAndOutlastsABadAnswer(t *testing.T) {
 	} {
 		answer.Store(step.answer)
 		r.location(site.URL).loading.next = time.Time{}
+		r.refreshNow(t.Context(), site.URL).Wait()
 		for range 2 {
 			testsupport.ExpectText(t, fmt.Sprint("step ", i), fmt.Sprint(r.checkChain([]*x509.Certificate{alice, c.staff.Own()})), step.want)
 		}

@@ -1,6 +1,7 @@
 package certificates
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -40,13 +41,12 @@ const (
 	maxListBytes = 8 << 20
 	maxLocations = 1024 // the files and URLs whose lists stay in memory
 
-	downloadEvery = time.Minute
-	retryEvery    = 5 * time.Second
-	// staleAfter is the time without a download after which all handshakes wait for the next one.
-	staleAfter = 2 * downloadEvery
+	// retryEvery is the least time between two downloads of a URL that handshakes wait for.
+	retryEvery = 5 * time.Second
 )
 
-// revocations holds the lists of one listener. Handshakes load them, so it needs no goroutine.
+// revocations holds the lists of one listener. A handshake waits for a download only if no current list
+// covers a certificate. All other downloads run in the background: see revocation_refresh.go.
 type revocations struct {
 	Revocation
 	logger *slog.Logger
@@ -59,11 +59,12 @@ type revocations struct {
 // location is a file or a URL. Its last good lists stay in use while it fails.
 type location struct {
 	lists   atomic.Pointer[[]*revocationList]
-	tried   atomic.Int64 // when the last download ended, in Unix seconds
+	issuer  atomic.Pointer[x509.Certificate] // set while the URL is refreshed in the background
 	loading struct {
 		sync.Mutex             // held during I/O, so that many handshakes cause one load
 		file       os.FileInfo // at the last read
-		next       time.Time   // of the next download
+		next       time.Time   // of the next download that a handshake may start
+		refresh    time.Time   // of the next download in the background
 	}
 }
 
@@ -74,8 +75,9 @@ func (l *location) current() []*revocationList {
 	return nil
 }
 
-func (l *location) covers(c *x509.Certificate) bool {
-	return slices.ContainsFunc(l.current(), func(list *revocationList) bool { return list.covers(c, time.Now()) })
+// isCovered reports whether the lists include a current one for a certificate.
+func isCovered(c, issuer *x509.Certificate, lists []*revocationList) bool {
+	return slices.ContainsFunc(lists, func(list *revocationList) bool { return list.isFrom(issuer) && list.covers(c, time.Now()) })
 }
 
 // openRevocations fails if the directories leave the listener without the lists that it needs.
@@ -116,17 +118,13 @@ func (r *revocations) checkChain(chain []*x509.Certificate) error {
 }
 
 func (r *revocations) check(c, issuer *x509.Certificate, stored []*revocationList) error {
-	covered := false
-	for _, list := range slices.Concat(stored, r.published(c, issuer)) {
-		if !list.isFrom(issuer) {
-			continue
-		}
-		if list.serials[c.SerialNumber.String()] {
+	lists := slices.Concat(stored, r.published(c, issuer, isCovered(c, issuer, stored)))
+	for _, list := range lists {
+		if list.isFrom(issuer) && list.serials[c.SerialNumber.String()] {
 			return fmt.Errorf("the certificate of %s is revoked", c.Subject)
 		}
-		covered = covered || list.covers(c, time.Now())
 	}
-	if !covered && r.Check != CheckBestEffort {
+	if r.Check != CheckBestEffort && !isCovered(c, issuer, lists) {
 		return fmt.Errorf("the certificate of %s needs a current revocation list from %s, and crl_sources has none", c.Subject, issuer.Subject)
 	}
 	return nil
@@ -191,53 +189,68 @@ func (r *revocations) update(l *location, name string, lists []*revocationList, 
 
 // published returns the lists at a certificate's distribution points, up to the first that covers it.
 // It begins with a point that has done so before, because each try of a dead one takes the whole timeout.
-func (r *revocations) published(c, issuer *x509.Certificate) (lists []*revocationList) {
+// If a stored list covers the certificate, it leaves all downloads to the background.
+func (r *revocations) published(c, issuer *x509.Certificate, isStored bool) (lists []*revocationList) {
 	var proven, others []string
 	for _, url := range c.CRLDistributionPoints {
 		switch {
 		case r.Download == 0 || !strings.HasPrefix(url, "http"):
-		case r.location(url).covers(c):
+		case isCovered(c, issuer, r.location(url).current()):
 			proven = append(proven, url)
 		default:
 			others = append(others, url)
 		}
 	}
 	for _, url := range append(proven, others...) {
-		lists = append(lists, r.atURL(url, c, issuer)...)
-		if r.location(url).covers(c) {
+		l := r.location(url)
+		if !isStored && !isCovered(c, issuer, l.current()) {
+			r.await(l, url, issuer)
+		}
+		lists = append(lists, l.current()...)
+		found := isCovered(c, issuer, lists)
+		if found || isStored {
+			l.issuer.Store(issuer)
+		}
+		if found {
 			break
 		}
 	}
 	return lists
 }
 
-func (r *revocations) atURL(url string, c, issuer *x509.Certificate) []*revocationList {
-	l := r.location(url)
-	if !l.covers(c) || time.Since(time.Unix(l.tried.Load(), 0)) > staleAfter {
-		l.loading.Lock()
-	} else if !l.loading.TryLock() { // A slow server holds up only one handshake.
-		return l.current()
-	}
+// await downloads a URL for a handshake, or waits for the download that is under way.
+func (r *revocations) await(l *location, url string, issuer *x509.Certificate) {
+	l.loading.Lock()
 	defer l.loading.Unlock()
 	if time.Now().Before(l.loading.next) {
-		return l.current()
+		return
 	}
-	lists, err := r.download(url, issuer)
-	l.loading.next = time.Now().Add(downloadEvery)
-	if err != nil {
-		l.loading.next = time.Now().Add(retryEvery)
+	if r.load(context.Background(), l, url, issuer) {
+		l.loading.next = l.loading.refresh
 	}
-	lists = r.update(l, url, lists, err)
-	l.tried.Store(time.Now().Unix())
-	return lists
 }
 
-func (r *revocations) download(url string, issuer *x509.Certificate) ([]*revocationList, error) {
+// load downloads a URL, and reports whether it got a list. REQUIRES: l.loading held.
+func (r *revocations) load(ctx context.Context, l *location, url string, issuer *x509.Certificate) bool {
+	lists, err := r.download(ctx, url, issuer)
+	if ctx.Err() != nil { // The broker stops.
+		return false
+	}
+	r.update(l, url, lists, err)
+	l.loading.next, l.loading.refresh = time.Now().Add(retryEvery), time.Now().Add(downloadEvery)
+	return err == nil
+}
+
+func (r *revocations) download(ctx context.Context, url string, issuer *x509.Certificate) ([]*revocationList, error) {
 	client := http.Client{
 		Timeout:   r.Download,
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
 	}
-	answer, err := client.Get(url)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}

@@ -95,11 +95,15 @@ func (l *revocationList) isFrom(issuer *x509.Certificate) bool {
 	return true
 }
 
+func (l *revocationList) isExpired(now time.Time) bool {
+	end := l.signed.TBSCertList.NextUpdate
+	return !end.IsZero() && now.After(end)
+}
+
 // covers reports whether the list would name a certificate of its issuer, if that were revoked.
 func (l *revocationList) covers(c *x509.Certificate, now time.Time) bool {
-	end := l.signed.TBSCertList.NextUpdate
 	switch {
-	case l.partial, !end.IsZero() && now.After(end):
+	case l.partial, l.isExpired(now):
 		return false
 	case l.scope.OnlyUsers && c.IsCA, l.scope.OnlyAuthorities && !c.IsCA:
 		return false

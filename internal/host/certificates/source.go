@@ -64,6 +64,7 @@ type Source struct {
 		refused contents // the latest invalid contents
 		told    bool     // the error about those invalid contents has been logged
 		warned  time.Time
+		lists   []*revocations // of the listeners that download revocation lists
 	}
 }
 
@@ -87,8 +88,10 @@ func Open(c Config) (*Source, error) {
 // Lives returns the validity periods of the current certificate and authority.
 func (s *Source) Lives() []Validity { return s.current.Load().validities(s.config.Files) }
 
-// Follow polls for changed files until ctx ends.
+// Follow polls for changed files, and refreshes the listeners' downloaded revocation lists, until ctx ends.
 func (s *Source) Follow(ctx context.Context) {
+	var downloads sync.WaitGroup
+	defer downloads.Wait()
 	look := time.NewTicker(pollInterval)
 	defer look.Stop()
 	for {
@@ -96,9 +99,27 @@ func (s *Source) Follow(ctx context.Context) {
 		case <-look.C:
 			s.poll()
 			s.warn(time.Now())
+			s.refreshLists(ctx, &downloads)
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// followLists makes Follow refresh a listener's lists, if the listener downloads any.
+func (s *Source) followLists(lists *revocations) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if lists.Check != CheckNone && lists.Download > 0 {
+		s.mu.lists = append(s.mu.lists, lists)
+	}
+}
+
+func (s *Source) refreshLists(ctx context.Context, downloads *sync.WaitGroup) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, lists := range s.mu.lists {
+		lists.refresh(ctx, downloads)
 	}
 }
 
