@@ -13,6 +13,8 @@ import (
 // different results on different brokers. Matcher therefore splits off the lookaheads at the start of
 // each alternative, and matches them as separate expressions at the same position. It does not support
 // backreferences, or lookaheads in any other place: NewMatcher returns an error for them.
+//
+// Every broker compiles the patterns of the topology, so a wider syntax would need a format level.
 type Matcher struct{ alternatives []alternative }
 
 // An alternative matches at a position if its main expression and all positive lookaheads match
@@ -32,10 +34,35 @@ func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 		}
 		return &Matcher{[]alternative{{rest: whole}}}, nil
 	}
-	m := &Matcher{}
 	flags, text := cutFlags(text)
+	return withLookaheads(flags, text, maxSteps)
+}
+
+// NewFilter is like NewMatcher, for a pattern that selects from a list and is not stored. The text may begin
+// with several groups of flags, so that the caller can put (?i) before it. maxSteps bounds all parts together.
+func NewFilter(text string, maxSteps int) (*Matcher, error) {
+	whole, err := Compile(text, maxSteps)
+	if err == nil {
+		return &Matcher{[]alternative{{rest: whole}}}, nil
+	}
+	if len(text) > maxSteps || nextLookahead(text) < 0 {
+		return nil, err
+	}
+	if tooLarge(strings.NewReplacer("(?=", "(?:", "(?!", "(?:").Replace(text), maxSteps) {
+		return nil, errSteps(maxSteps)
+	}
+	flags := ""
+	for next, rest := cutFlags(text); next != ""; next, rest = cutFlags(rest) {
+		flags, text = flags+next, rest
+	}
+	return withLookaheads(flags, text, maxSteps)
+}
+
+// withLookaheads compiles an expression whose leading flags are already cut off.
+func withLookaheads(flags, text string, maxSteps int) (*Matcher, error) {
+	m := &Matcher{}
 	if later := laterFlags(text); later != "" {
-		return nil, fmt.Errorf("in an expression with lookaheads, flags can only be at the beginning: %q", later)
+		return nil, fmt.Errorf("in an expression with lookaheads, flags can only be at the beginning, as in (?i)^(?!amq).*: %q", later)
 	}
 	for _, part := range split(text) {
 		a, err := newAlternative(flags, part, maxSteps)
@@ -113,13 +140,13 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 		rest = rest[end+1:]
 	}
 	if len(a.not)+len(a.and) == 0 {
-		whole, err := compileOwn(flags+text, maxSteps)
+		whole, err := Compile(flags+text, maxSteps)
 		a.rest = whole
 		return a, err
 	}
 	a.anywhere = !anchored
 	if !anchored && looksBack(text) {
-		return a, fmt.Errorf("a lookahead needs a ^ before it if ^, \\A or \\b comes later: %q", text)
+		return a, fmt.Errorf(`a lookahead needs a ^ before it if ^, \A or \b comes later, as in ^(?!amq).*\bjobs: %q`, text)
 	}
 	var err error
 	a.rest, err = compileAt(flags, rest, maxSteps)
@@ -128,18 +155,10 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 
 // compileAt compiles an expression anchored at the start of the input.
 func compileAt(flags, text string, maxSteps int) (*regexp.Regexp, error) {
-	if _, err := compileOwn(flags+text, maxSteps); err != nil { // Check the text alone first: an unbalanced ")" would close the group added below.
+	if _, err := Compile(flags+text, maxSteps); err != nil { // Check the text alone first: an unbalanced ")" would close the group added below.
 		return nil, err
 	}
-	return compileOwn(flags+`\A(?:`+text+")", maxSteps)
-}
-
-// compileOwn is like Compile, but returns a clear error for a misplaced lookahead.
-func compileOwn(text string, maxSteps int) (*regexp.Regexp, error) {
-	if at := nextLookahead(text); at >= 0 {
-		return nil, fmt.Errorf("a lookahead can only be at the beginning of the expression or of an alternative: %q", text[at:])
-	}
-	return Compile(text, maxSteps)
+	return Compile(flags+`\A(?:`+text+")", maxSteps)
 }
 
 func cutAnchor(text string) (rest string, found bool) {

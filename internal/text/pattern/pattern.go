@@ -4,6 +4,7 @@
 package pattern
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"regexp/syntax"
@@ -21,12 +22,22 @@ func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
 	}
 	parsed, err := syntax.Parse(text, flags)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(findUnsupported(text), err)
 	}
-	if n := steps(parsed, maxSteps); n > maxSteps {
-		return nil, fmt.Errorf("regular expression of over %d steps when its repetitions are expanded", maxSteps)
+	if steps(parsed, maxSteps) > maxSteps {
+		return nil, errSteps(maxSteps)
 	}
 	return regexp.Compile(text)
+}
+
+func errSteps(maxSteps int) error {
+	return fmt.Errorf("regular expression of over %d steps when its repetitions are expanded", maxSteps)
+}
+
+// tooLarge reports whether an expression is valid, and has more than maxSteps steps.
+func tooLarge(text string, maxSteps int) bool {
+	parsed, err := syntax.Parse(text, flags)
+	return err == nil && steps(parsed, maxSteps) > maxSteps
 }
 
 // steps counts an expression's steps. The result is capped at enough+1.

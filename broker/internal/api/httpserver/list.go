@@ -94,10 +94,11 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 }
 
 // abortCheck returns a function that reports whether the caller should give up at item i. The caller
-// should give up once filterTime has passed or the client is gone.
+// should give up once filterTime has passed or the client is gone. It looks often, because a
+// lookahead without an anchor is tried at each position of a name.
 func abortCheck(r *http.Request) (shouldAbort func(i int) bool) {
 	latest := time.Now().Add(filterTime)
-	return func(i int) bool { return i%256 == 255 && (r.Context().Err() != nil || time.Now().After(latest)) }
+	return func(i int) bool { return i%4 == 3 && (r.Context().Err() != nil || time.Now().After(latest)) }
 }
 
 // wantedPage is the page that a request asks for.
@@ -194,11 +195,11 @@ func nameFilter(name string, isRegexp bool) (func(string) bool, error) {
 		lower := strings.ToLower(name)
 		return func(s string) bool { return strings.Contains(strings.ToLower(s), lower) }, nil
 	}
-	re, err := pattern.Compile("(?i)"+name, maxFilter)
+	matcher, err := pattern.NewFilter("(?i)"+name, maxFilter)
 	if err != nil {
 		return nil, err
 	}
-	return re.MatchString, nil
+	return matcher.Match, nil
 }
 
 // itself is the view of an item that needs no conversion.
