@@ -28,6 +28,9 @@ import (
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
 
+// IsActive reports whether a precedence belongs to a consumer that has become active.
+func IsActive(precedence uint64) bool { return precedence&activeFlag != 0 }
+
 // precedes reports whether a consumer with precedence a becomes active before one with precedence b.
 func precedes(a, b uint64) bool {
 	if (a|b)&activeFlag != 0 {

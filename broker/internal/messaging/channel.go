@@ -47,12 +47,13 @@ type Channel struct {
 	state  atomic.Uint32
 	busy   chan struct{} // nil when no request is waiting
 
-	mode      atomic.Uint32 // a channelMode
-	incoming  incoming
-	tx        *transaction
-	lastQueue string      // the last declared queue, which an empty name stands for
-	replies   *consumer   // the last consumer of direct replies
-	link      *linkCredit // nil unless the channel's consumer pulls; set before that consumer starts
+	mode        atomic.Uint32 // a channelMode
+	incoming    incoming
+	tx          *transaction
+	lastQueue   string      // the last declared queue, which an empty name stands for
+	replies     *consumer   // the last consumer of direct replies
+	link        *linkCredit // nil unless the channel's consumer pulls; set before that consumer starts
+	uncommitted uncommitted
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool
 	releases    bool // see ReleaseAtClose

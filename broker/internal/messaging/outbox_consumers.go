@@ -428,12 +428,20 @@ func (o *outbox) mayConsumeFrom(ch *Channel, q entry.QueueID) bool {
 
 // describeConsumers appends the wanted consumers to a list. The callback must not call the outbox.
 func (o *outbox) describeConsumers(list []apitypes.Consumer, wanted func(*consumer) bool) []apitypes.Consumer {
+	contenders := make(map[int]*consumer) // by their index in the list
 	o.mu.Lock()
-	defer o.mu.Unlock()
 	for _, s := range o.mu.consumers {
-		if wanted(s) {
-			list = append(list, s.describe())
+		if !wanted(s) {
+			continue
 		}
+		if single, _ := s.queue.Arguments["x-single-active-consumer"].(bool); single {
+			contenders[len(list)] = s
+		}
+		list = append(list, s.describe())
+	}
+	o.mu.Unlock()
+	for i, s := range contenders {
+		list[i].Active, list[i].Status = s.singleActivity()
 	}
 	return list
 }

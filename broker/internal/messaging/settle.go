@@ -26,6 +26,7 @@ func (ch *Channel) Settle(tag uint64, multiple bool, to Outcome) error {
 	one := func(tag uint64, d unackedDelivery) {
 		if ch.tx != nil {
 			ch.tx.settled = append(ch.tx.settled, txSettlement{tag, d, to})
+			ch.uncommitted.settlements.Add(1)
 		} else {
 			d.channelQueue.settle(d.message, to)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // This file describes connections, channels and consumers for the HTTP API.
@@ -94,6 +95,7 @@ func (ch *Channel) describe() apitypes.Channel {
 		Confirm:    mode == modeConfirm, Transactional: mode == modeTx,
 		Prefetch: ch.prefetch.Load(), GlobalPrefetch: ch.globalPrefetch.Load(), Unacked: uint64(ch.unacked.len()),
 	}
+	d.Uncommitted, d.AcksPending = uint64(ch.uncommitted.publishes.Load()), uint64(ch.uncommitted.settlements.Load())
 	var answered uint64
 	d.Counters, d.Consumers, answered = c.outbox.figuresOf(ch)
 	// Read the count of publishes last, so that it is never smaller than the count of confirms.
@@ -138,6 +140,14 @@ func (s *consumer) describe() apitypes.Consumer {
 		Timeout: int(s.timeout().Milliseconds()),
 		Channel: s.channel.details(), Queue: apitypes.QueueName{Vhost: s.queue.Vhost, Name: s.queue.Name},
 	}
+}
+
+// singleActivity is like activity, in a queue with a single active consumer. It takes the gateway's lock.
+func (s *consumer) singleActivity() (active bool, status string) {
+	if queue.IsActive(s.channelQueue.buffer.group.Precedence(s.id)) {
+		return true, "single_active"
+	}
+	return false, "waiting"
 }
 
 // Count fills in the totals that come from the broker's connections.

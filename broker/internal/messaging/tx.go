@@ -3,6 +3,7 @@ package messaging
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -37,6 +38,16 @@ type transaction struct {
 	refusal error
 }
 
+// uncommitted counts the contents of a channel's open transaction. Any goroutine may read it.
+type uncommitted struct{ publishes, settlements atomic.Uint32 }
+
+// beginTransaction gives the channel an empty transaction.
+func (ch *Channel) beginTransaction() {
+	ch.tx = new(transaction)
+	ch.uncommitted.publishes.Store(0)
+	ch.uncommitted.settlements.Store(0)
+}
+
 // txPart holds a transaction's ops for one group.
 type txPart struct {
 	buffer *groupBuffer
@@ -66,7 +77,7 @@ func (ch *Channel) EnableTransactions() error {
 		return amqp.PreconditionFailed("cannot switch from confirm to tx mode")
 	}
 	if ch.tx == nil {
-		ch.tx = new(transaction)
+		ch.beginTransaction()
 	}
 	ch.mode.Store(modeTx)
 	return nil
@@ -106,6 +117,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
 		added += len(p.ops) - before + len(t.queues)*referenceBytes
 	}
+	ch.uncommitted.publishes.Add(1)
 	tx.bytes += added
 	ch.conn.Hold(added)
 	if tx.bytes > maxTxBytes+int(ch.conn.service.config.MaxMessageSize) {
@@ -143,7 +155,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	if tx.refusal != nil {
 		return cmp.Or(ch.Rollback(), tx.refusal)
 	}
-	ch.tx = new(transaction)
+	ch.beginTransaction()
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
 	tx.appendSettled()
@@ -229,7 +241,7 @@ func (ch *Channel) Rollback() error {
 	}
 	settled := ch.tx.settled
 	ch.dropTransaction()
-	ch.tx = new(transaction)
+	ch.beginTransaction()
 	for _, s := range settled {
 		ch.unacked.restore(s.tag, s.delivery)
 		from := s.delivery.channelQueue
