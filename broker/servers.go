@@ -36,6 +36,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
 		Life: b.life, Listeners: set, Network: b.config.network(), Alarms: monitor, Store: store, MaxConnections: limits.Connections,
 		FrameMax: b.config.FrameMax, OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
+		DefaultDeliveryLimit: b.config.DefaultDeliveryLimit, EventExchange: b.config.EventExchange,
 	})
 }
 

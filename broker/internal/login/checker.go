@@ -64,6 +64,7 @@ type Checker struct {
 	Log      *slog.Logger
 
 	remoteGuest atomic.Bool // see AdmitRemoteGuest
+	attempts    attempts
 	throttle
 }
 
@@ -102,6 +103,7 @@ func (c *Checker) Authenticate(ctx context.Context, given Credentials) (id *Iden
 		}
 		endTurn()
 	}
+	c.attempts.count(given.Protocol, err)
 	if err == nil {
 		return id, nil
 	}

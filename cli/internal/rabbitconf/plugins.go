@@ -9,33 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/erlang"
 )
 
-// builtIn lists the plugins that cause no warning, because the broker does their work. The names
-// lack the prefix rabbitmq_.
-var builtIn = withProtocolPlugins([]string{
-	"management", "management_agent", "web_dispatch", "prometheus", "shovel", "shovel_management", "federation", "federation_management",
-	"consistent_hash_exchange", "random_exchange", "recent_history_exchange", "delayed_message_exchange", "message_deduplication",
-	"exchange_federation", "queue_federation", "federation_common", "event_exchange",
-	"auth_mechanism_ssl", "auth_backend_oauth2", "auth_backend_ldap", "auth_backend_http", "auth_backend_cache",
-	"stream_management", "peer_discovery_k8s", "peer_discovery_common",
-})
-
-func withProtocolPlugins(names []string) []string {
-	for _, p := range protocolPlugins {
-		names = append(names, p.name)
-	}
-	return names
-}
-
-// BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.
-func BuiltInPlugins() (names []string) {
-	for _, name := range slices.Sorted(slices.Values(builtIn)) {
-		names = append(names, "rabbitmq_"+name)
-	}
-	return names
-}
+// BuiltInPlugins returns the names of the plugins whose work the broker can do, sorted.
+func BuiltInPlugins() []string { return protocolconf.Plugins(protocolconf.Listeners, true) }
 
 // Plugins describes the plugins that RabbitMQ's configuration enables.
 type Plugins struct {
@@ -108,7 +87,7 @@ func (t *translator) addPlugins() {
 			t.set("event-exchange", "true", s, "")
 		case name == "trust_store":
 			t.leaveRisky(s, true, "every certificate that the CA signed is accepted: disable the plugin, and use a CA that signs only these clients")
-		case !slices.Contains(builtIn, name):
+		case !slices.Contains(BuiltInPlugins(), "rabbitmq_"+name):
 			t.warn(s, "MirrorMQ does not have this plugin")
 		}
 	}

@@ -92,7 +92,7 @@ func (x *ctl) list(ctx context.Context, path string, columns []column) error {
 }
 
 // itemOf returns an item of a list with the given fields.
-func itemOf(fields object) gjson.Result { return gjson.Parse(encode(fields)) }
+func itemOf(fields any) gjson.Result { return gjson.Parse(encode(fields)) }
 
 // derive sets a field of each item to a value that the callback computes from the item.
 func derive[T any](items []gjson.Result, field string, value func(item gjson.Result) T) {

@@ -3,12 +3,13 @@ package rabbitmqctl
 import (
 	"context"
 	"fmt"
-	"regexp"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/pattern"
 )
 
 var pluginCommands = []command{
@@ -21,7 +22,8 @@ var pluginCommands = []command{
 }
 
 func listPlugins(ctx context.Context, x *ctl, args []string) error {
-	pattern, err := regexp.Compile(append(args, ".*")[0])
+	text := append(args, ".*")[0]
+	matcher, err := pattern.NewFilter(text, math.MaxInt32)
 	if err != nil {
 		return badArgument("%v", err)
 	}
@@ -29,14 +31,14 @@ func listPlugins(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	x.say("Listing plugins with pattern \"%s\" ...", pattern)
+	x.say("Listing plugins with pattern \"%s\" ...", text)
 	shown, status := builtInPlugins, "[failed to contact "+x.broker+" - status not shown]"
 	if x.has("enabled") {
 		shown = onlyBuiltIn(p.enabled)
 	} else if x.has("implicitly-enabled") {
 		shown = onlyBuiltIn(withDependencies(p.enabled))
 	}
-	shown = slices.DeleteFunc(slices.Clone(shown), func(name string) bool { return !pattern.MatchString(name) })
+	shown = slices.DeleteFunc(slices.Clone(shown), func(name string) bool { return !matcher.Match(name) })
 	if x.wantsJSON() {
 		return x.answer("", p.describe(shown))
 	}

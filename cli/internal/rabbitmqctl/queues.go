@@ -32,7 +32,7 @@ var (
 		messages_ram messages_persistent consumers consumer_utilisation consumer_capacity memory state type leader members online vhost owner_pid=owner_pid_details.name
 		messages_ready_ram messages_unacknowledged_ram message_bytes_ram message_bytes_persistent head_message_timestamp disk_reads disk_writes
 		exclusive_consumer_pid exclusive_consumer_tag slave_pids synchronised_slave_pids mirror_pids synchronised_mirror_pids recoverable_slaves
-		messages_delayed next_delayed_at messages_retried messages_deduplicated consumer_timeouts keys_held`)
+		messages_delayed next_delayed_at messages_retried messages_deduplicated consumer_timeouts keys_held delivery_limit`)
 	exchangeColumns = parseColumns("name type durable auto_delete internal arguments policy")
 	bindingColumns  = parseColumns("source_name=source source_kind destination_name=destination destination_kind=destination_type routing_key arguments")
 )

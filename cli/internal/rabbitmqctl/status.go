@@ -141,8 +141,8 @@ func status(ctx context.Context, x *ctl, _ []string) error {
 	pid, _ := strconv.Atoi(n.PID)
 	if x.wantsJSON() {
 		return x.answer("", object{
-			"active_plugins": []string{}, "alarms": alarms, "data_directory": n.DataDirectory, "disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit,
-			"erlang_version": o.Runtime, "is_under_maintenance": false, "listeners": listeners, "os": runtime.GOOS, "pid": pid,
+			"active_plugins": n.Plugins, "alarms": alarms, "data_directory": n.DataDirectory, "disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit,
+			"erlang_version": o.Runtime, "is_under_maintenance": n.BeingDrained, "listeners": listeners, "os": runtime.GOOS, "pid": pid,
 			"file_descriptors": object{"total_used": n.FilesUsed, "total_limit": n.FilesTotal, "sockets_used": n.SocketsUsed, "sockets_limit": n.SocketsTotal},
 			"memory":           object{"strategy": "rss", "total": object{"rss": n.MemoryUsed, "allocated": n.MemoryUsed, "erlang": n.MemoryUsed}},
 			"product_name":     o.ProductName, "product_version": o.ProductVersion, "rabbitmq_version": o.RabbitMQVersion, "uptime": n.Uptime / 1000,
@@ -156,7 +156,7 @@ func status(ctx context.Context, x *ctl, _ []string) error {
 	}
 	x.writeSections([]section{
 		{"Runtime", []string{
-			"OS PID: " + n.PID, "OS: " + runtime.GOOS, fmt.Sprintf("Uptime (seconds): %d", n.Uptime/1000), "Is under maintenance?: false",
+			"OS PID: " + n.PID, "OS: " + runtime.GOOS, fmt.Sprintf("Uptime (seconds): %d", n.Uptime/1000), fmt.Sprint("Is under maintenance?: ", n.BeingDrained),
 			"RabbitMQ version: " + o.RabbitMQVersion, "Product: " + o.ProductName + " " + o.ProductVersion, "Node name: " + x.broker,
 		}},
 		{"Data directory", []string{"Node data directory: " + n.DataDirectory}},
@@ -192,19 +192,19 @@ func clusterStatus(ctx context.Context, x *ctl, _ []string) error {
 	}
 	for _, n := range nodes {
 		all = append(all, n.Name)
+		state[n.Name] = maintenanceOf(&n)
+		maintenance = append(maintenance, "Node: "+n.Name+", status: "+state[n.Name])
 		if !n.Running {
 			continue
 		}
 		running = append(running, n.Name)
 		described[n.Name] = map[string]string{"rabbitmq_name": "RabbitMQ", "rabbitmq_version": n.Compatible, "erlang_version": o.Runtime}
 		versions = append(versions, fmt.Sprintf("%s: RabbitMQ %s on %s", n.Name, n.Compatible, o.Runtime))
-		state[n.Name] = "not under maintenance"
-		maintenance = append(maintenance, "Node: "+n.Name+", status: not under maintenance")
 	}
-	var flags []object
+	flags := apitypes.FeatureFlags()
 	var flagLines []string
-	for _, name := range featureFlags {
-		flags, flagLines = append(flags, describeFlag(name)), append(flagLines, "Flag: "+name+", state: enabled")
+	for _, flag := range flags {
+		flagLines = append(flagLines, "Flag: "+flag.Name+", state: "+flag.State)
 	}
 	if x.wantsJSON() {
 		return x.answer("", object{
@@ -217,4 +217,15 @@ func clusterStatus(ctx context.Context, x *ctl, _ []string) error {
 		{"Maintenance status", maintenance}, {"Alarms", alarmTexts(alarms)}, {"Network Partitions", nil}, {"Listeners", ports}, {"Feature flags", flagLines},
 	})
 	return nil
+}
+
+// maintenanceOf says in RabbitMQ's words whether a broker is drained.
+func maintenanceOf(n *apitypes.Node) string {
+	switch {
+	case !n.Running:
+		return "unknown"
+	case n.BeingDrained:
+		return "marked for maintenance"
+	}
+	return "not under maintenance"
 }

@@ -38,8 +38,8 @@ type Node struct {
 	LoginBackendsDown map[string]bool `json:"-"`
 }
 
-// NodeBasics holds fields that RabbitMQ's tools require in a node. Their values are the same for
-// every broker.
+// NodeBasics holds fields that RabbitMQ's tools require in a node. Only a broker itself knows its Plugins,
+// and whether an operator has stopped its clients (BeingDrained).
 type NodeBasics struct {
 	RatesMode    string   `json:"rates_mode"`
 	Plugins      []string `json:"enabled_plugins"`
@@ -64,6 +64,14 @@ type Peer struct {
 	DiskFreeLimit int64  `json:"disk_free_limit"` // 0
 	FilesTotal    int    `json:"fd_total"`        // 0
 	NodeBasics
+}
+
+// LoginAttempts counts the logins over one protocol at one broker, since that broker's start.
+type LoginAttempts struct {
+	Protocol  string `json:"protocol"`
+	All       uint64 `json:"auth_attempts"`
+	Failed    uint64 `json:"auth_attempts_failed"`
+	Succeeded uint64 `json:"auth_attempts_succeeded"`
 }
 
 // Log describes the write-ahead log.

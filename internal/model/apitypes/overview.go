@@ -11,20 +11,27 @@ const FollowedRabbitMQ = "3.13.7"
 
 // Overview is the summary that GET /api/overview returns.
 type Overview struct {
-	ManagementVersion string         `json:"management_version"`
-	RabbitMQVersion   string         `json:"rabbitmq_version"`
-	Runtime           string         `json:"erlang_version"`      // the Go version
-	RuntimeInFull     string         `json:"erlang_full_version"` // the Go version
-	ProductName       string         `json:"product_name"`
-	ProductVersion    string         `json:"product_version"`
-	ClusterName       string         `json:"cluster_name"`
-	RatesMode         string         `json:"rates_mode"`
-	StatisticsQueue   int            `json:"statistics_db_event_queue"` // always 0 in MirrorMQ
-	ExchangeTypes     []ExchangeType `json:"exchange_types"`
-	MessageStats      MessageStats   `json:"message_stats"`
-	ChurnRates        ChurnRates     `json:"churn_rates"`
-	QueueTotals       QueueTotals    `json:"queue_totals"`
-	ObjectTotals      ObjectTotals   `json:"object_totals"`
+	ManagementVersion string `json:"management_version"`
+	RabbitMQVersion   string `json:"rabbitmq_version"`
+	Runtime           string `json:"erlang_version"`      // the Go version
+	RuntimeInFull     string `json:"erlang_full_version"` // the Go version
+	ProductName       string `json:"product_name"`
+	ProductVersion    string `json:"product_version"`
+	ClusterName       string `json:"cluster_name"`
+	RatesMode         string `json:"rates_mode"`
+	StatisticsQueue   int    `json:"statistics_db_event_queue"` // always 0 in MirrorMQ
+	DefaultQueueType  string `json:"default_queue_type"`
+	// These three fields are switches of RabbitMQ's management plugin. MirrorMQ has no such switches, and
+	// reports their defaults.
+	StatisticsOff         bool `json:"disable_stats"`
+	TotalsWhileOff        bool `json:"enable_queue_totals"`
+	TakesOperatorPolicies bool `json:"is_op_policy_updating_enabled"`
+
+	ExchangeTypes []ExchangeType `json:"exchange_types"`
+	MessageStats  MessageStats   `json:"message_stats"`
+	ChurnRates    ChurnRates     `json:"churn_rates"`
+	QueueTotals   QueueTotals    `json:"queue_totals"`
+	ObjectTotals  ObjectTotals   `json:"object_totals"`
 	// Brokers lists the brokers whose clients are counted. It is a MirrorMQ extension.
 	Brokers []string `json:"brokers,omitempty"`
 

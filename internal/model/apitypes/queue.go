@@ -22,6 +22,9 @@ type Queue struct {
 	Policy     *string        `json:"policy"`
 	Operator   *string        `json:"operator_policy"`
 	Effective  map[string]any `json:"effective_policy_definition"` // the policy merged with the operator policy
+	// DeliveryLimit is the limit in force on a quorum queue, or nil if nothing sets one. RabbitMQ sends a number
+	// or the text "unlimited".
+	DeliveryLimit any `json:"delivery_limit,omitempty"`
 
 	Consumers       int      `json:"consumers"`
 	Messages        uint64   `json:"messages"`
@@ -47,6 +50,7 @@ type Queue struct {
 	Owner        *Owner        `json:"owner_pid_details,omitempty"`
 	Leader       string        `json:"leader,omitempty"`
 	Members      []string      `json:"members,omitempty"`
+	Online       []string      `json:"online,omitempty"` // the members that run
 	// Details and Holders are set only in the response for a single queue. Holders is a MirrorMQ extension.
 	Details *[]Consumer `json:"consumer_details,omitempty"`
 	Holders *[]Holder   `json:"unacknowledged_details,omitempty"`

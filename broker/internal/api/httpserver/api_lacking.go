@@ -16,8 +16,8 @@ func (s *Server) lackingRoutes() []route {
 		need  right
 		paths string
 	}{
-		{managing, "extensions"},
-		{monitoring, "feature-flags deprecated-features deprecated-features/used auth/attempts/N auth/attempts/N/source"},
+		{managing, "extensions deprecated-features deprecated-features/used"},
+		{monitoring, "auth/attempts/N/source"},
 		{administrating, "users/N/queues"},
 	} {
 		for path := range strings.FieldsSeq(list.paths) {

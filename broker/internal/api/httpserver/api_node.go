@@ -36,6 +36,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 		Runtime: runtime.Version(), RuntimeInFull: runtime.Version(),
 		ProductName: "MirrorMQ", ProductVersion: s.config.Version,
 		ClusterName: cluster.ClusterName, RatesMode: "basic",
+		DefaultQueueType: cmp.Or(s.config.DefaultQueueType, "classic"), TakesOperatorPolicies: true,
 		MessageStats: *whole.Stats(&totals.Counters), ChurnRates: s.sampler.ChurnRates(&totals), QueueTotals: queues,
 		ObjectTotals: apitypes.ObjectTotals{
 			Channels: totals.Channels, Connections: totals.Connections, Consumers: totals.Consumers,
@@ -174,6 +175,22 @@ func (s *Server) forwardedTo(w http.ResponseWriter, r *http.Request, broker stri
 	return false
 }
 
+// loginAttempts lists a broker's logins by protocol.
+func (s *Server) loginAttempts(w http.ResponseWriter, r *http.Request, args []string) {
+	var list []apitypes.LoginAttempts
+	switch {
+	case args[0] == s.self():
+		list = s.config.Authenticator.Checker().Attempts()
+	case !checkFound(w, s.isMember(args[0])), s.forwardedTo(w, r, args[0]):
+		return
+	}
+	writeList(w, r, list, func(a *apitypes.LoginAttempts) string { return a.Protocol }, itself)
+}
+
+func (s *Server) isMember(broker string) bool {
+	return slices.ContainsFunc(s.brokers(), func(b apitypes.Broker) bool { return b.Name == broker })
+}
+
 // brokers returns all members, including this broker, sorted by name.
 func (s *Server) brokers() []apitypes.Broker {
 	list := s.config.Source.Cluster().Brokers
@@ -254,7 +271,7 @@ func (s *Server) writeMemory(w http.ResponseWriter, r *http.Request, broker stri
 		}
 		memory["other_system"] = used
 		writeJSON(w, object{"memory": memory})
-	case slices.ContainsFunc(s.brokers(), func(b apitypes.Broker) bool { return b.Name == broker }):
+	case s.isMember(broker):
 		if !s.forwardedTo(w, r, broker) {
 			writeJSON(w, object{"memory": "not_available"}) // RabbitMQ's response for a node that is down.
 		}

@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -31,8 +32,11 @@ func shownOf(r *http.Request, list []apitypes.Queue) int {
 	if !query.Has("page") || err != nil || wrong != nil {
 		return len(list)
 	}
-	shown := 0
+	shown, shouldAbort := 0, abortCheck(r)
 	for i := range list {
+		if shouldAbort(i) {
+			return size
+		}
 		if shown < size && named(list[i].Name) {
 			shown++
 		}
@@ -78,15 +82,34 @@ func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []str
 	if !checkFound(w, err == nil) {
 		return
 	}
-	members := []object{}
+	if q.Node != s.self() && slices.Contains(q.Online, q.Node) && s.forwardedTo(w, r, q.Node) {
+		return // Only the leader knows which copies can vote.
+	}
+	members, learners := []object{}, s.learnersOf(q.Group)
 	for _, name := range q.Members {
-		state := "follower"
-		if name == q.Node {
+		state, membership := "follower", "voter"
+		switch {
+		case !slices.Contains(q.Online, name):
+			state, membership = "noproc", ""
+		case name == q.Node:
 			state = "leader"
+		case learners[name]:
+			membership = "promotable"
 		}
-		members = append(members, object{"Node Name": name, "Raft State": state, "Membership": "voter"})
+		members = append(members, object{"Node Name": name, "Raft State": state, "Membership": membership})
 	}
 	writeJSON(w, members)
+}
+
+// learnersOf returns the brokers whose new copies can't vote yet, if this broker leads the group.
+func (s *Server) learnersOf(group uint32) map[string]bool {
+	learners := make(map[string]bool)
+	for _, g := range filter(s.groups(), func(g *apitypes.ClusterGroup) bool { return g.ID == group }) {
+		for _, m := range g.Mirrors {
+			learners[m.Name] = m.Learner
+		}
+	}
+	return learners
 }
 
 func (s *Server) queueBindings(w http.ResponseWriter, r *http.Request, args []string) {

@@ -22,7 +22,7 @@ var neededRights = []struct {
 	{policymaking, `\w+ (parameters|global-parameters|policies/\*/\*).*`},
 	{policymaking, `(PUT|POST|DELETE) (message-traces|shovels|federation-links)/.*`},
 	{managing, `\w+ mqtt/(deletion/)?retained/.*`},
-	{monitoring, `GET (cluster|nodes|broker|shovels|mqtt|health/checks/links|feature-flags|deprecated-features|auth/attempts)(/.*)?`},
+	{monitoring, `GET (cluster|nodes|broker|shovels|mqtt|health/checks/links|auth/attempts)(/.*)?`},
 }
 
 func TestEveryRouteRefusesTheTagsBelowItsRight(t *testing.T) {

@@ -122,7 +122,9 @@ func (s *Server) resources() []route {
 		{"auth/hash_password/*", managing, onGet(s.hashPassword)},
 		{"reset", administrating, onDelete(s.resetStatistics)},
 		{"reset/*", administrating, onDelete(s.resetStatistics)},
-		{"feature-flags/*/enable", administrating, map[string]handler{http.MethodPut: s.nothingToDo}},
+		{"feature-flags", managing, onGet(featureFlags)},
+		{"feature-flags/*/enable", administrating, map[string]handler{http.MethodPut: enableFeatureFlag}},
+		{"auth/attempts/*", monitoring, onGet(s.loginAttempts)},
 		{"definitions", administrating, exported},
 		{"definitions/*", administrating, exported},
 		{"all-configuration", administrating, exported}, // An older name.

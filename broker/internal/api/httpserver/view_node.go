@@ -26,6 +26,7 @@ func newPeerView(b *apitypes.Broker) apitypes.Peer {
 func (s *Server) nodeView(n *apitypes.Node) apitypes.Node {
 	v, log := *n, s.config.Source.Log()
 	v.Type, v.NodeBasics, v.Partitions, v.Version = "disc", nodeBasics, []string{}, s.config.Version
+	v.Plugins, v.BeingDrained = notNil(n.Plugins), n.BeingDrained
 	v.Running, v.Uptime = s.config.Source.Healthy() == nil, time.Since(n.Started).Milliseconds()
 	v.PID, v.Processors, v.Goroutines = strconv.Itoa(os.Getpid()), runtime.GOMAXPROCS(0), runtime.NumGoroutine()
 	v.SocketsUsed = s.config.Source.Totals(nil).Connections

@@ -169,6 +169,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			queues[i].Policy, queues[i].Operator, queues[i].Effective = apitypes.OrNull(applied.Policy), apitypes.OrNull(applied.Operator), applied.Definition
 			queues[i].OverflowByPolicy = q.OverflowByPolicy()
 		}
+		s.addDeliveryLimit(&queues[i], q)
 		if q.Owner != "" { // A connection at another broker is shown by its id.
 			queues[i].Owner = &apitypes.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}
 		}
@@ -179,11 +180,12 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		leader, members := s.Home(id)
 		members = slices.Clone(members) // The group's queues share this copy.
 		state := stateOf(leader, members, living)
+		online := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !slices.Contains(living, name) })
 		ids := make([]entry.QueueID, len(indexes))
 		for i, index := range indexes {
 			ids[i] = records[index].ID
 			q := &queues[index]
-			q.Node, q.State, q.Members = leader, state, members
+			q.Node, q.State, q.Members, q.Online = leader, state, members, online
 		}
 		asking.Go(func() {
 			counts, term := count(id, ids)

@@ -33,6 +33,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
@@ -47,6 +48,9 @@ type Config struct {
 	Name, Data string
 	// AckQuorum is the default ack quorum of queues.
 	AckQuorum string
+	// DefaultDeliveryLimit and EventExchange are described in broker.Config.
+	DefaultDeliveryLimit int
+	EventExchange        bool
 	// Addresses holds the backbone addresses of the cluster's brokers, by name.
 	Addresses map[string]string
 	Started   time.Time
@@ -171,6 +175,8 @@ func (s *Source) Node() apitypes.Node {
 		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
 		SocketsTotal: s.MaxConnections, CertificateEnds: s.Listeners.CertificateEnds(),
 	}
+	node.Plugins = protocolconf.Plugins(s.Listeners.Rows(), s.EventExchange)
+	node.BeingDrained = s.Clients() == apitypes.ClientsStopped
 	if s.isOpen.Load() {
 		node.LoginBackendsDown = s.Logins.BackendsDown()
 	}
