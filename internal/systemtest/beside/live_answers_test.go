@@ -28,6 +28,14 @@ func (s starter) checkActiveConsumer() {
 	s.awaitSelection("consumers", `#(consumer_tag=="second").[active,activity_status]`, `[false,"waiting"]`)
 	s.must(s.ch.Cancel("first", false))
 	s.awaitSelection("queues/%2f/single", `consumer_details.#.[consumer_tag,active,activity_status]`, `[["second",true,"single_active"]]`)
+	s.awaitSelection("queues/%2f/single", "[single_active_consumer_tag,exclusive_consumer_tag]", `["second",null]`)
+
+	s.queue("sole", lasting, nil)
+	_, _, err := s.ch.Get("sole", true)
+	s.must(err)
+	_, err = s.ch.Consume("sole", "only", false, true, false, false, nil)
+	s.must(err)
+	s.awaitSelection("queues/%2f/sole", "[single_active_consumer_tag,exclusive_consumer_tag,message_stats.get_empty]", `[null,"only",1]`)
 }
 
 func (s starter) checkUncommitted() {

@@ -70,7 +70,28 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 	if found := shownTo(viewerOf(r), s.sampler.QueueAttention(q.Key())); len(found) > 0 {
 		v.AttentionDetails = &found
 	}
-	writeObject(w, r, v)
+	writeObject(w, r, withSoleConsumer(v, list))
+}
+
+// detailedQueue has the fields that only a queue's consumers can tell. Lists of queues lack them, because
+// they don't ask each broker for its consumers.
+type detailedQueue struct {
+	apitypes.Queue
+	SingleActive *string `json:"single_active_consumer_tag"`
+	Only         *string `json:"exclusive_consumer_tag"`
+}
+
+func withSoleConsumer(q apitypes.Queue, consumers []apitypes.Consumer) detailedQueue {
+	v := detailedQueue{Queue: q}
+	for _, c := range consumers {
+		switch {
+		case c.Exclusive:
+			v.Only = &c.Tag
+		case c.Status == "single_active" && q.QueueStream == nil: // A stream has one for each name of readers.
+			v.SingleActive = &c.Tag
+		}
+	}
+	return v
 }
 
 // queueMembers lists the brokers that have a copy of a queue, in RabbitMQ's format.

@@ -199,7 +199,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 				}
 				q.Counters = figures.Counters{
 					Publish: c.Published, Confirm: c.Published, Deliver: c.Delivered, DeliverNoAck: c.DeliveredNoAck,
-					Redeliver: c.Redelivered, Get: c.Got, GetNoAck: c.GotNoAck, Ack: c.Acked,
+					Redeliver: c.Redelivered, Get: c.Got, GetNoAck: c.GotNoAck, GetEmpty: c.GotNothing, Ack: c.Acked,
 				}
 			}
 		})

@@ -12,7 +12,7 @@ import (
 // QueueTraffic counts what consumers did with a queue. A new leader continues counting from the
 // totals that its broker has recorded.
 type QueueTraffic struct {
-	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck uint64
+	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck, GotNothing uint64
 	figures.Events
 }
 
@@ -49,10 +49,10 @@ func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed
 // countFields is the number of values in the counts of one queue. Release 0.2.0 knows only the first
 // minCountFields, and release 0.3.0 the first fieldsWithoutReasons. Each request says how many values
 // its sender knows, and the reply has no more.
-const countFields, minCountFields, fieldsWithoutReasons = 40, 13, 20
+const countFields, minCountFields, fieldsWithoutReasons = 41, 13, 20
 
-// The values of figures.Removed and figures.Discarded begin at these indexes. ExtraMemory and a
-// stream's values follow them.
+// The values of figures.Removed and figures.Discarded begin at these indexes. ExtraMemory, a
+// stream's values and GotNothing follow them. Release 0.5.0 knows all but the last.
 const removedAt, discardedAt, extraMemoryAt = 22, 32, 37
 
 // NewCount asks for a queue's counts. The counts reflect all earlier submissions: see
@@ -103,7 +103,7 @@ func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err 
 			c.Ready, c.Unacked, uint64(c.Consumers), c.Bytes, c.Published,
 			c.Delivered, c.DeliveredNoAck, c.Redelivered, c.Got, c.Acked, c.GotNoAck, c.Number, uint64(c.Oldest),
 			c.Delayed, uint64(c.DueIn), c.Deduplicated, c.Retried, c.ConsumerTimeouts, c.HeldKeys, c.OverDeliveryLimit,
-			flagBits(c.GetsDeadLetters), c.DeadLettered, extraMemoryAt: c.ExtraMemory, c.FirstOffset, c.Segments,
+			flagBits(c.GetsDeadLetters), c.DeadLettered, extraMemoryAt: c.ExtraMemory, c.FirstOffset, c.Segments, c.GotNothing,
 		}
 		copy(all[removedAt:discardedAt], c.Removed[:])
 		copy(all[discardedAt:], c.Discarded[:])
@@ -128,6 +128,7 @@ func (m *Message) Counts(counts []QueueCounts) error {
 			FirstOffset: n[extraMemoryAt+1], Segments: n[extraMemoryAt+2],
 			QueueTraffic: QueueTraffic{
 				Delivered: n[5], DeliveredNoAck: n[6], Redelivered: n[7], Got: n[8], Acked: n[9], GotNoAck: n[10],
+				GotNothing: n[extraMemoryAt+3],
 				Events: figures.Events{
 					Deduplicated: n[15], Retried: n[16], ConsumerTimeouts: n[17], OverDeliveryLimit: n[19],
 					Removed: figures.Removed(n[removedAt:]), Fates: figures.Fates{DeadLettered: n[21], Discarded: figures.Discarded(n[discardedAt:])},

@@ -165,7 +165,11 @@ func TestBrokersExchangeTheCountsThatBothKnow(t *testing.T) {
 	older.Removed = figures.Removed{figures.Acked: 12, figures.TakenWithoutAck: 9 + 13, figures.OverDeliveryLimit: 20, figures.Duplicate: 16}
 	all.GetsDeadLetters, all.DeadLettered, all.ExtraMemory = true, 21, 37
 	all.Removed, all.Discarded = figures.Removed{22, 23, 24, 25, 26, 27, 28, 29, 30, 31}, figures.Discarded{32, 33, 34, 35, 36}
-	for known, want := range map[uint64]QueueCounts{minCountFields: someCounts, fieldsWithoutReasons: older, countFields: all, countFields + 1: all} {
+	withoutEmptyGets := all
+	all.GotNothing = 40
+	for known, want := range map[uint64]QueueCounts{
+		minCountFields: someCounts, fieldsWithoutReasons: older, 40: withoutEmptyGets, countFields: all, countFields + 1: all,
+	} {
 		request, got := NewCountNow(2, 3), make([]QueueCounts, 2)
 		request.m = known
 		err := NewCountReply(request, func(entry.QueueID) QueueCounts { return all }, nil).Counts(got)

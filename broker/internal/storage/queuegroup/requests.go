@@ -203,6 +203,7 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 		case g.getAwaitsArrival(q):
 			g.onArrival[q] = append(g.onArrival[q], func() { take(leadershipConfirmed) })
 		case leadershipConfirmed:
+			g.trafficOf(q).GotNothing++
 			reply(gateway.NewReply(gateway.ErrNoMessage))
 		default:
 			// The queue looks empty, but an earlier publish may not be applied yet, or another broker

@@ -42,10 +42,10 @@ func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	return uint64(group)<<32 + term + c.Number
 }
 
-func fieldsOf(t *gateway.QueueTraffic) (all [6 + figures.EventCounts]*uint64) {
+func fieldsOf(t *gateway.QueueTraffic) (all [7 + figures.EventCounts]*uint64) {
 	events := t.Counts()
 	n := copy(all[:], events[:])
-	copy(all[n:], []*uint64{&t.Delivered, &t.DeliveredNoAck, &t.Redelivered, &t.Got, &t.Acked, &t.GotNoAck})
+	copy(all[n:], []*uint64{&t.Delivered, &t.DeliveredNoAck, &t.Redelivered, &t.Got, &t.Acked, &t.GotNoAck, &t.GotNothing})
 	return all
 }
 
