@@ -25,7 +25,7 @@ var (
 	someResults     = []queue.OpResult{{Op: 200, Kind: 2, Code: 3, N: 400}}
 	someConsumer    = queue.Consumer{ID: 2, Channel: 3, Queue: 4, Exclusive: true, Prefetch: 5, MaxUnwritten: 6, Priority: -7, Precedence: 8}
 	oneDelivery     = []queue.Delivery{{Consumer: 2, Channel: 3, Queue: 4, Message: 5, Ref: entry.Ref{Index: 6, Offset: 7, Size: 8}, Deliveries: 9, Redelivered: true}}
-	someCounts      = QueueCounts{Ready: 1, Unacked: 2, Consumers: 3, Bytes: 4, Published: 5, Number: 6, Oldest: 7, QueueTraffic: QueueTraffic{8, 9, 10, 11, 12, 13, figures.Events{}}}
+	someCounts      = QueueCounts{Ready: 1, Unacked: 2, Consumers: 3, Bytes: 4, Published: 5, Number: 6, Oldest: 7, QueueTraffic: QueueTraffic{8, 9, 10, 11, 12, 13, 0, figures.Events{}}}
 	someFetch       = NewFetch(2, 3, []entry.Ref{{Index: 4, Offset: 5, Size: 6}})
 	someChunkFetch  = NewFetchChunks(2, 3, ChunkRequest{chunks.Query{Queue: 4, Offset: 5, Time: 6, Hint: someRun.Place, MaxBytes: 7}, 8, true})
 	someRun         = chunks.Run{Place: chunks.Place{Segment: 9, Slot: 10, Position: 11}, Data: someBytes, End: 12}
@@ -69,8 +69,8 @@ var examples = map[string]*Message{
 	"detach":               NewDetach(2, true),
 	"detach-clients":       NewDetachClients(2),
 	"detach-time-out":      NewTimeOut(2, 0),
-	"count-leased":         NewCountAs(2, Leased),
-	"count-forecast":       NewCountAs(2, Forecast),
+	"count-leased":         fromRelease050(NewCountAs(2, Leased)),
+	"count-forecast":       fromRelease050(NewCountAs(2, Forecast)),
 	"get":                  NewGet(2, 3, true),
 	"get-reply":            NewGetReply(oneDelivery, nil, 4),
 	"close":                NewClose(2),
@@ -157,6 +157,15 @@ func fromRelease020(request *Message) *Message {
 	return request
 }
 
+// fieldsOf050 is the number of counts that release 0.5.0 knows.
+const fieldsOf050 = 40
+
+// fromRelease050 is like fromRelease020.
+func fromRelease050(request *Message) *Message {
+	request.m = fieldsOf050
+	return request
+}
+
 func TestBrokersExchangeTheCountsThatBothKnow(t *testing.T) {
 	all := someCounts
 	all.Delayed, all.DueIn, all.Events = 14, 15, figures.Events{Deduplicated: 16, Retried: 17, ConsumerTimeouts: 18}
@@ -168,7 +177,7 @@ func TestBrokersExchangeTheCountsThatBothKnow(t *testing.T) {
 	withoutEmptyGets := all
 	all.GotNothing = 40
 	for known, want := range map[uint64]QueueCounts{
-		minCountFields: someCounts, fieldsWithoutReasons: older, 40: withoutEmptyGets, countFields: all, countFields + 1: all,
+		minCountFields: someCounts, fieldsWithoutReasons: older, fieldsOf050: withoutEmptyGets, countFields: all, countFields + 1: all,
 	} {
 		request, got := NewCountNow(2, 3), make([]QueueCounts, 2)
 		request.m = known
