@@ -76,6 +76,8 @@ type Broker struct {
 	earlyTick chan struct{}     // wakes tickGateways
 	tap       traces.Tap
 
+	majorityInDoubt chan struct{} // wakes watchCutOff
+
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
 	groups   base.Table[entry.GroupID, *queuegroup.Group] // the local queue groups
@@ -122,7 +124,7 @@ func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
 		raft: c.sharedRaft(), counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
-		tap: traces.Tap{Broker: c.Name, Now: c.Clock},
+		tap: traces.Tap{Broker: c.Name, Now: c.Clock}, majorityInDoubt: make(chan struct{}, 1),
 	}
 }
 

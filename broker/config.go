@@ -153,6 +153,16 @@ type Config struct {
 	// nacked. The wait for a leader counts towards this timeout only while earlier publishes make no
 	// progress. Default 30 s.
 	PublishTimeout time.Duration
+	// PauseMinority makes a broker close its clients' connections and ports while it can't reach a majority of
+	// the brokers. The HTTP API stays reachable. Default: the clients stay, and most of their requests wait.
+	PauseMinority bool
+	// MemoryQueueGrace is how long a broker may be unreachable before the cluster deletes its in-memory queues.
+	// It should be the same on all brokers. Default 2 s, from 1 s to 10 min.
+	MemoryQueueGrace time.Duration
+	// UnackedGrace is how long a group's leader keeps the consumers of an unreachable broker, with their unacked
+	// messages. It should be the same on all brokers. From 1 s to 10 min. Default: 5 s while other brokers reach
+	// that broker, and otherwise no time.
+	UnackedGrace time.Duration
 	// CommitDelay is how long the broker may delay a batch, so that more publishes share one write and
 	// fsync. The delay is measured from the previous batch. Default 0: no delay.
 	CommitDelay time.Duration
@@ -242,6 +252,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.SubscriberLimit, 32<<20)
 	setDefault(&c.Heartbeat, time.Minute)
 	setDefault(&c.PublishTimeout, 30*time.Second)
+	setDefault(&c.MemoryQueueGrace, 2*time.Second)
 	setDefault(&c.FrameMax, 131072)
 	setDefault(&c.ChannelMax, 2047)
 	if len(c.Join) > 0 {

@@ -16,10 +16,10 @@ func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 	b, address := bt.StartBroker(t)
 	client := bt.Requester(t, address)
 	bt.Must(t, b.Metadata().DeleteMemoryQueues(t.Context(), "b1", 0))
-	if m := bt.Receive[*amqp.BasicCancel](client, 1); m.ConsumerTag != "answers" {
-		t.Errorf("basic.cancel is %+v, want the consumer tag \"answers\"", m)
+	if m := bt.Receive[*amqp.ConnectionClose](client, 0); m.ReplyCode != amqp.CodeConnectionForced {
+		t.Errorf("connection.close is %+v, want the code 320", m)
 	}
-	bt.Call[*amqp.BasicConsumeOk](client, &amqp.BasicConsume{Queue: bt.ReplyTo, ConsumerTag: "answers", NoAck: true})
+	client = bt.Requester(t, address)
 	client.Declare("rpc")
 	client.Publish("", "rpc", "ask", bt.WantsReply)
 	_, p, _ := client.Get("rpc")

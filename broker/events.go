@@ -48,6 +48,7 @@ func (b events) OnPeerDown(name string) {
 	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name, group) })
 	if b.life.Ready() {
 		b.messaging.BrokerLost()
+		b.checkMajoritySoon()
 	}
 }
 
@@ -105,6 +106,7 @@ func (b events) OnTracing(vhosts []string) { b.tap.SetFirehoses(vhosts) }
 func (b events) OnMembers(m *topology.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	b.member.SetMembers(m)
+	b.checkMajoritySoon()   // A new member may be unreachable from the beginning.
 	if b.messaging != nil { // The topology's lock guards the field: see serve.
 		b.messaging.SetCopies(b.layout.PresentCopies())
 	}
@@ -115,6 +117,13 @@ func (b events) OnMembers(m *topology.Members) {
 func (b *Broker) recheckStale() {
 	if b.life.Ready() {
 		b.messaging.RecheckStale()
+	}
+}
+
+// queuesLost closes the connections whose in-memory queues the cluster has deleted.
+func (b *Broker) queuesLost(queues []*topology.Queue) {
+	if b.life.Ready() {
+		b.messaging.QueuesLost(queues)
 	}
 }
 

@@ -104,7 +104,7 @@ func (b *Broker) clusterConfig(layout *cluster.Layout, link *membership.Link, pa
 func (b *Broker) newMember(store *metadata.Store, copies membership.Copies, keep func(*topology.Members) error) *membership.Member {
 	return membership.New(membership.Config{
 		Life: b.life, Link: b.link, Layout: b.layout, Cluster: b.cluster, Metadata: store, Copies: copies, KeepMembers: keep,
-		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Logger: b.logger,
+		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Logger: b.logger, MemoryQueueGrace: b.config.MemoryQueueGrace,
 	})
 }
 
@@ -147,13 +147,15 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 func (b *Broker) openMemoryGroup(id entry.GroupID, loop raftgroup.Config) {
 	l, order := b.newGroupLoop(id, loop), raftgroup.NewMemoryLog()
 	l.SetConsensus(order)
-	b.addGroup(queuegroup.Config{ID: id, Loop: l, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order}})
+	b.addGroup(queuegroup.Config{ID: id, Loop: l, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order}, OnLost: b.queuesLost})
 }
 
 // newGroupLoop creates the loop of a queue group, and the server that answers the group's gateways.
 func (b *Broker) newGroupLoop(id entry.GroupID, config raftgroup.Config) *raftgroup.Loop {
 	l := raftgroup.New(config)
-	b.servers.Put(id, gateway.NewServer(l, id, b.cluster.Serving))
+	server := gateway.NewServer(l, id, b.cluster.Serving)
+	server.SetGrace(b.config.UnackedGrace)
+	b.servers.Put(id, server)
 	return l
 }
 

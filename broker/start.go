@@ -158,6 +158,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.operations.Traces.Begin()
 	b.startServers(set, limits)
 	b.life.Spawn(b.watchLog)
+	b.life.Run(b.watchCutOff)
 	b.life.Spawn(b.metadata.Sweep)
 	b.life.Spawn(b.metadata.Spread)
 	b.life.Spawn(func() { b.member.ChooseGroups(b.config.Groups) })

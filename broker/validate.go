@@ -96,9 +96,21 @@ func (c Config) validate() error {
 	if c.MemoryLimit < 0 || c.DiskFreeLimit < 0 {
 		refuse("memory-high-watermark", "memory and disk limits: must not be negative")
 	}
+	c.validateGraces(refuse)
 	c.validateClients(refuse)
 	c.validateEvents(refuse)
 	return errors.Join(errs...)
+}
+
+// validateGraces checks the times for which the cluster waits for an unreachable broker.
+func (c Config) validateGraces(refuse func(flag, format string, args ...any)) {
+	isValid := func(grace time.Duration) bool { return grace >= time.Second && grace <= 10*time.Minute }
+	if !isValid(c.MemoryQueueGrace) {
+		refuse("memory-queue-grace", "memory queue grace %v: must be from 1s to 10m", c.MemoryQueueGrace)
+	}
+	if c.UnackedGrace != 0 && !isValid(c.UnackedGrace) {
+		refuse("unacked-grace", "unacked grace %v: must be from 1s to 10m", c.UnackedGrace)
+	}
 }
 
 // validateContents checks the users, the defaults, the settings of the protocols and the logins, and the definitions.

@@ -234,6 +234,16 @@ data: /var/lib/mirrormq
 # This broker's failure domain. Each queue's copies are spread over the zones.
 #zone: eu-west-1a
 
+# With true, this broker sends its clients away while it can't reach a majority. Set that in production.
+#pause-minority: false
+
+# The in-memory queues of an unreachable broker end after this time. The same on all brokers.
+#memory-queue-grace: 2s
+
+# The unacked messages of an unreachable broker go to other consumers after this time. The same on all
+# brokers. With 0s they wait 5s while other brokers reach that broker, and otherwise not at all.
+#unacked-grace: 0s
+
 # The addresses announced to clients, for example behind a proxy. - announces none.
 #advertise-amqp: mq1.example.com:5672
 #advertise-amqps: mq1.example.com:5671

@@ -23,6 +23,7 @@ type connections struct {
 		places  int                    // number of open connections whose clients have not left
 		blocked string                 // why publishers are blocked, "" if they are not
 		closing *amqp.Error            // set when the broker stops; refuses new connections
+		away    *amqp.Error            // see Service.SendAway
 		ended   ended
 		endedIn map[string]figures.Counters // the counters of ended, by vhost
 		endedAs protocolCounts
@@ -45,13 +46,15 @@ func newConnections(limit int) *connections {
 }
 
 // add adds a connection, or returns why it is refused: there are too many connections, or the
-// broker is stopping.
+// broker is stopping or cut off.
 func (r *connections) add(c *Connection) *amqp.Error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case r.mu.closing != nil:
 		return r.mu.closing
+	case r.mu.away != nil && !c.inProcess:
+		return r.mu.away
 	case r.limit > 0 && r.mu.places >= r.limit && !c.essential:
 		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit).OfKind(amqp.KindLimitReached)
 	}
@@ -70,12 +73,14 @@ func (r *connections) freePlace() {
 	r.mu.places--
 }
 
-// keeps reports whether the connection with this id still owns its exclusive queues.
-func (r *connections) keeps(id string) bool {
+// owner returns the connection with this id if it still owns its exclusive queues, and otherwise nil.
+func (r *connections) owner(id string) *Connection {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := r.mu.open[id]
-	return c != nil && !c.exclusive.areGivenUp()
+	if c := r.mu.open[id]; c != nil && !c.exclusive.areGivenUp() {
+		return c
+	}
+	return nil
 }
 
 func (r *connections) remove(c *Connection) {

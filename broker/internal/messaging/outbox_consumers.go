@@ -225,9 +225,10 @@ func (o *outbox) endWithoutQueue(s *consumer) {
 	o.tellCancelled(s.channel, s.tag)
 }
 
-// tellCancelled tells the client that the broker has ended a consumer. REQUIRES: mu held.
+// tellCancelled tells the client that the broker has ended a consumer. It says nothing after the connection's
+// close, because a library would not restore that consumer on its next connection. REQUIRES: mu held.
 func (o *outbox) tellCancelled(ch *Channel, tag string) {
-	if o.client.hearsCancels && ch.IsOpen() {
+	if o.client.hearsCancels && ch.IsOpen() && !o.mu.closing {
 		o.put(func(dst []byte) []byte { return ch.sink.AppendCancelled(dst, tag) })
 	}
 }

@@ -87,7 +87,7 @@ func (ch *Channel) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	if err != nil {
 		return err
 	}
-	if orphan != nil && c.service.connections.keeps(orphan.Owner) {
+	if orphan != nil && c.service.connections.owner(orphan.Owner) != nil {
 		return topology.CheckQueueEquivalent(orphan, &wanted)
 	}
 	if m.Exclusive {

@@ -46,6 +46,8 @@ func (l *lastLoss) isRecent() bool {
 
 // endCutOffReaders costs O(connections + consumers).
 func (s *Service) endCutOffReaders() {
+	// SendAway is about to close all connections, and a library would not restore a cancelled reader afterwards.
+	keepsOwners := !s.config.PausesMinority || !s.isCutOff()
 	for _, c := range s.connections.unsorted() {
 		if c.link {
 			continue // A shovel would begin at its first offset again, and so skip or repeat messages.
@@ -53,7 +55,7 @@ func (s *Service) endCutOffReaders() {
 		for _, reader := range c.outbox.allConsumers() {
 			switch {
 			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
-			case reader.stream.chunks, c.exclusive.mayExist():
+			case reader.stream.chunks, keepsOwners && c.exclusive.mayExist():
 				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
 				// their connection, so its client gets only a cancel.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)

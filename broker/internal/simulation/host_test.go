@@ -221,6 +221,9 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		Logger:      r.loggerFor(h, p),
 		Machine:     broker.Machine{Files: watchedFiles{mount, h}, Network: p, Bus: r.bus.For(p), Scale: small},
 	}
+	if r.plan.configure != nil {
+		r.plan.configure(&c)
+	}
 	if r.plan.grows {
 		c.Groups = 0
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 )
 
@@ -24,6 +25,7 @@ type plan struct {
 	stretch           int           // see stage.Pace
 	observed          bool          // events, the firehose and a trace are on
 	troupes           []stage.Troupe
+	configure         func(*broker.Config) // changes each broker's settings; may be nil
 	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
 	faults []fault
 	aims   []aim
@@ -34,6 +36,9 @@ type plan struct {
 const quietEvery = 50
 
 const observedEvery = 4
+
+// In the seeds that end in pausingDigit, a cut-off broker sends its clients away.
+const pausingDigit = 7
 
 func drawPlan(seed uint64) plan {
 	random := rand.New(rand.NewPCG(seed, 2))
@@ -47,6 +52,9 @@ func drawPlan(seed uint64) plan {
 		storm:          *stormLength,
 		observed:       seed%observedEvery == 0,
 		grows:          random.IntN(2) == 0,
+	}
+	if seed%10 == pausingDigit {
+		p.configure = pausesMinority
 	}
 	if p.founders == 3 {
 		p.joiners = oneOf(random, 0, 0, 0, 1, 1, 2)

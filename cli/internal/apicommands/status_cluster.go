@@ -33,6 +33,9 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	if !hasMajority(v) {
 		p.Line("%s", s.Alarm("No majority can be reached from here: nothing is confirmed"))
 	}
+	if v.Paused {
+		p.Line("%s", s.Alarm(pausedText(v)))
+	}
 	if names := onLoopback(v); len(names) > 0 {
 		p.Line("%s", s.Alarm("Other machines can't reach the loopback address of "+strings.Join(names, ", ")+": change it in --backbone or --cluster"))
 	}
@@ -110,6 +113,11 @@ func BrokerState(b *apitypes.Broker) string {
 		return "up, but the way to it is CUT: " + b.Detour + " passes messages on"
 	}
 	return "up"
+}
+
+// pausedText describes a queried broker that keeps its clients away.
+func pausedText(v *apitypes.Cluster) string {
+	return v.Name + " has sent its clients away, and refuses new ones until it is back with the majority"
 }
 
 // hasMajority reports whether the queried broker can reach a majority.

@@ -79,6 +79,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	if !hasMajority(v.cluster) {
 		alarm("No majority can be reached from here: nothing is confirmed")
 	}
+	if v.cluster.Paused {
+		alarm("%s", pausedText(v.cluster))
+	}
 	for _, b := range v.cluster.Brokers {
 		if b.Running && b.Alarm != "" {
 			alarm("ALARM at %s: %s, publishers are blocked everywhere", b.Name, b.Alarm)

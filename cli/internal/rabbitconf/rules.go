@@ -68,6 +68,14 @@ func definitionsPath(t *translator, s Setting) {
 	}
 }
 
+// pausesMinority translates the handling of network partitions. No mode discards the data of either side.
+func pausesMinority(mode string) (string, string) {
+	if mode != "pause_minority" {
+		return "", "brokers without a majority wait, and lose nothing that was confirmed; pause_minority would also send their clients away"
+	}
+	return "true", ""
+}
+
 func sessionTimeout(t *translator, s Setting) {
 	if minutes, err := strconv.ParseUint(s.Value, 10, 26); err != nil || minutes == 0 {
 		t.leaveRisky(s, minutes == 0, "a session lasts 8 hours: write a number of minutes")
@@ -159,7 +167,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "distribution.listener.port_range.max", why: "the brokers use one port"},
 	{key: cookie, do: ignore},
 	{key: distributionProtocol, why: "set cluster-tls-cert, cluster-tls-key and cluster-tls-ca for TLS between brokers", risky: losesClusterTLS},
-	{key: "cluster_partition_handling", why: "brokers without a majority wait: nothing that was confirmed is lost, and neither side's data is discarded"},
+	{key: "cluster_partition_handling", flag: "pause-minority", into: pausesMinority},
 	{key: "cluster_partition_handling.*", why: "brokers without a majority wait"},
 	{key: "cluster_keepalive_interval", why: tuned},
 	{key: "mirroring_sync_batch_size", why: tuned},

@@ -55,7 +55,9 @@ func TestSettingsBecomeFlags(t *testing.T) {
 		verified: {"tls-client-ca", "/ca.pem"},
 		verified + "ssl_options.fail_if_no_peer_cert = true":  {"tls-client-ca", "/ca.pem"},
 		verified + "ssl_options.fail_if_no_peer_cert = false": {"tls-client-ca", ""},
-		"connection_max = 7": {"max-connections", "7"},
+		"cluster_partition_handling = pause_minority":         {"pause-minority", "true"},
+		"cluster_partition_handling = ignore":                 {"pause-minority", ""},
+		"connection_max = 7":                                  {"max-connections", "7"},
 		"cluster_formation.classic_config.nodes.1 = rabbit@a\ncluster_formation.classic_config.nodes.2 = rabbit@b": {"cluster", "a=a:6222,b=b:6222"},
 	} {
 		if flags, _ := translate(t, text); flags[want[0]] != want[1] {

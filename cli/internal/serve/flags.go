@@ -98,7 +98,7 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, placementFlags(), foundingFlags(), pageFlags(), linkFlags(), eventFlags(), protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, placementFlags(), foundingFlags(), partitionFlags(), pageFlags(), linkFlags(), eventFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
 
@@ -151,6 +151,24 @@ func foundingFlags() []cli.Flag {
 		&cli.IntFlag{
 			Name: "cluster-size", EnvVars: envName("cluster-size"), DefaultText: "none",
 			Usage: "with --discover, the first `N` brokers found the cluster, and further ones join it",
+		},
+	}
+}
+
+// partitionFlags returns the flags that say what happens when brokers can't reach each other.
+func partitionFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{
+			Name: "pause-minority", EnvVars: envName("pause-minority"),
+			Usage: "while this broker can't reach a majority, close its clients' connections and refuse new ones, so that they use other brokers",
+		},
+		&cli.DurationFlag{
+			Name: "memory-queue-grace", EnvVars: envName("memory-queue-grace"), Value: 2 * time.Second,
+			Usage: "delete the in-memory queues of a broker that is unreachable for `TIME`; give each broker the same value",
+		},
+		&cli.DurationFlag{
+			Name: "unacked-grace", EnvVars: envName("unacked-grace"), DefaultText: "5s while other brokers reach it, else at once",
+			Usage: "requeue the unacked messages of a broker that is unreachable for `TIME`; give each broker the same value",
 		},
 	}
 }
@@ -228,6 +246,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		HTTPPathPrefix: c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
+		PauseMinority: c.Bool("pause-minority"), MemoryQueueGrace: c.Duration("memory-queue-grace"), UnackedGrace: c.Duration("unacked-grace"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
 		DefaultQueueType: cmdline.Keyword(c, "default-queue-type"), ClusterName: c.String("cluster-name"),
 		Founders: cmdline.Keyword(c, "founders"), Discover: c.String("discover"), ClusterSize: c.Int("cluster-size"),
@@ -347,7 +366,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
 		errs = append(errs, oneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
 	}
-	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout", "http-session-time"} {
+	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout", "http-session-time", "memory-queue-grace"} {
 		if c.IsSet(flag) && c.Duration(flag) <= 0 {
 			errs = append(errs, badFlag(flag, "--%s %v: must be above 0", flag, c.Duration(flag)))
 		}

@@ -15,6 +15,7 @@ var Help = help.Layout{
 			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
 			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "nats",
 		}},
+		{Title: "Network partitions", Flags: []string{"pause-minority", "memory-queue-grace", "unacked-grace"}},
 		{Title: "First user and vhost", Flags: []string{
 			"admin-user", "admin-password-file", "admin-password", "remote-guest", "no-guest", "guest-password",
 			"default-vhost", "default-tags", "default-configure", "default-write", "default-read",

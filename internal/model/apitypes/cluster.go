@@ -9,6 +9,8 @@ import (
 type Cluster struct {
 	Name      string `json:"name"` // the responding broker's name
 	AckQuorum string `json:"ack_quorum"`
+	// Paused says that the responding broker keeps its clients away, because it is or was cut off.
+	Paused bool `json:"paused,omitempty"`
 
 	Brokers    []Broker       `json:"brokers"`
 	Groups     []ClusterGroup `json:"groups"`

@@ -86,7 +86,7 @@ func lag(index, target uint64) uint64 { return target - min(index, target) }
 
 // Cluster implements httpserver.Source.
 func (s *Source) Cluster() apitypes.Cluster {
-	v := apitypes.Cluster{Name: s.Name, ClusterName: s.Name, AckQuorum: s.AckQuorum}
+	v := apitypes.Cluster{Name: s.Name, ClusterName: s.Name, AckQuorum: s.AckQuorum, Paused: s.Life.Paused()}
 	self := apitypes.Broker{Name: s.Name, Address: s.addressOf(s.Name), Running: s.Healthy() == nil, Since: s.Started, Alarm: s.Alarms.Resources().Alarm}
 	self.AlarmKinds = self.Alarm.Kinds()
 	v.Brokers = append(v.Brokers, self)

@@ -65,7 +65,7 @@ func (s *Source) setClients(state apitypes.Clients) error {
 	}
 	s.clients.Lock()
 	defer s.clients.Unlock()
-	if err := s.Listeners.Suspend(state != apitypes.ClientsServed); err != nil {
+	if err := s.Listeners.Suspend(state != apitypes.ClientsServed || s.Life.Paused()); err != nil {
 		return apitypes.Refused("%w", err)
 	}
 	s.clients.state = state

@@ -30,6 +30,7 @@ type State struct {
 	ready          atomic.Bool
 	readySince     atomic.Pointer[time.Time]
 	hasStarted     atomic.Bool // see Started
+	paused         atomic.Bool // see SetPaused
 	notReadyReason atomic.Pointer[error]
 	cluster        atomic.Pointer[cluster.Cluster]
 
@@ -100,12 +101,28 @@ func (s *State) setNotReady(kind amqp.Kind, reason string) {
 	s.ready.Store(false)
 }
 
+// SetPaused records whether the broker keeps its clients away, because it is or was cut off.
+func (s *State) SetPaused(paused bool) { s.paused.Store(paused) }
+
+// Paused returns the value of the last SetPaused.
+func (s *State) Paused() bool { return s.paused.Load() }
+
+var errCatchingUp = apitypes.WithKind(apitypes.KindStarting, errors.New("the broker was cut off, and refuses clients until it has caught up"))
+
 // Readiness returns the reason why clients have to wait, or nil if they are served.
 func (s *State) Readiness() error {
-	if err := s.CutOff(); err != nil || s.Ready() {
+	err := s.CutOff()
+	switch {
+	case err != nil && s.Paused():
+		return fmt.Errorf("%w; it refuses clients until it is back", err)
+	case err != nil:
 		return err
+	case !s.Ready():
+		return *s.notReadyReason.Load()
+	case s.Paused():
+		return errCatchingUp
 	}
-	return *s.notReadyReason.Load()
+	return nil
 }
 
 // Fail records a fatal error. Only the first call has an effect.
@@ -135,9 +152,9 @@ func (s *State) SetCluster(c *cluster.Cluster) { s.cluster.Store(c) }
 // Cluster returns the broker's cluster, or nil before it has started.
 func (s *State) Cluster() *cluster.Cluster { return s.cluster.Load() }
 
-// cutOffTimeout is how long a client's AMQP method waits if this broker can't reach a majority. The
-// method does not fail at once, because the other brokers may be back in a moment.
-const cutOffTimeout = 3 * time.Second
+// CutOffTimeout is how long a broker without a majority waits before it fails a client's method, or sends its
+// clients away. The other brokers may be back in a moment.
+const CutOffTimeout = 3 * time.Second
 
 var errTooLong = fmt.Errorf("no answer within %v", gateway.CallTimeout)
 
@@ -166,7 +183,11 @@ func (s *State) CutOff() error {
 func (s *State) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, gateway.CallTimeout, errTooLong)
-	timer := time.AfterFunc(cutOffTimeout, func() {
+	patience := CutOffTimeout
+	if s.Paused() { // That time has passed already, and a client's socket closes only after its last calls.
+		patience = 0
+	}
+	timer := time.AfterFunc(patience, func() {
 		for ctx.Err() == nil {
 			if err := s.CutOff(); err != nil {
 				giveUp(err)

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// memoryQueueGrace is how long a broker may be unreachable before its in-memory queues are deleted.
-	memoryQueueGrace = 2 * time.Second
 	// maxGraceStep is the most that the time between two checks adds to the grace period. A longer gap
 	// means that this process was paused or starved, so the other broker had no chance to reconnect.
 	maxGraceStep = 4 * raftgroup.TickInterval
@@ -66,7 +64,7 @@ func (m *Member) isGone(name string, waited *grace) bool {
 		return false
 	}
 	since, announced := m.Cluster.Outage(name)
-	return announced || waited.hasPassed(time.Now(), since)
+	return announced || waited.watch(time.Now(), since) >= m.MemoryQueueGrace
 }
 
 // grace measures for how long this broker has watched one outage of another broker.
@@ -76,13 +74,13 @@ type grace struct {
 	watched time.Duration
 }
 
-// hasPassed records a check, and reports whether the outage has lasted for memoryQueueGrace. A broker
+// watch records a check, and returns for how long the outage has been watched. A broker
 // that was back between two checks has a new outage, which gets a new grace period.
-func (g *grace) hasPassed(now, outage time.Time) bool {
+func (g *grace) watch(now, outage time.Time) time.Duration {
 	if g.checked.IsZero() || !outage.Equal(g.outage) {
 		*g = grace{outage: outage, checked: now}
 	}
 	g.watched += min(now.Sub(g.checked), maxGraceStep)
 	g.checked = now
-	return g.watched >= memoryQueueGrace
+	return g.watched
 }

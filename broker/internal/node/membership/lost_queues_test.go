@@ -6,13 +6,13 @@ import (
 )
 
 func TestTheGracePeriodCountsOnlyOneOutageThatThisBrokerHasWatched(t *testing.T) {
-	const step = 100 * time.Millisecond
+	const step, memoryQueueGrace = 100 * time.Millisecond, 2 * time.Second
 	var g grace
 	now := time.Unix(1000, 0)
 	outage := now
 	passesWithin := func(d time.Duration) (passed bool) {
 		for range d / step {
-			passed = g.hasPassed(now, outage)
+			passed = g.watch(now, outage) >= memoryQueueGrace
 			now = now.Add(step)
 		}
 		return passed

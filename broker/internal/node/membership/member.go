@@ -35,6 +35,8 @@ type Config struct {
 	// KeepMembers persists the member list for the next start.
 	KeepMembers func(*topology.Members) error
 	Logger      *slog.Logger
+	// MemoryQueueGrace is how long a broker may be unreachable before its in-memory queues are deleted.
+	MemoryQueueGrace time.Duration
 }
 
 // Member is this broker as a member of its cluster.

@@ -356,6 +356,11 @@ func (m *Store) Leads(q *topology.Queue) bool {
 // REQUIRES: the topology's write lock is held. So if the dead-letter worker misses a queue in the
 // topology and then asks the queue's group, the group already has the queue's last record.
 func (m *Store) discard(queues []*topology.Queue, vhosts []string) {
+	if len(queues) > 0 {
+		if g := m.Groups.Get(m.MemoryGroup()); g != nil {
+			g.ReportLost(queues)
+		}
+	}
 	for _, q := range queues {
 		if m.Leads(q) {
 			m.Counters.QueuesDeleted.Add(1)

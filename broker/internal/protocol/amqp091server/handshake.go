@@ -67,6 +67,9 @@ func clientCapabilities(properties amqp.Table) capabilities {
 // and RabbitMQ's client libraries ignore it.
 const clusterNodesKey = "cluster_nodes"
 
+// cutOffKey is the server property of a broker without a majority. The Go SDK prefers other brokers.
+const cutOffKey = "mirrormq_cut_off"
+
 // CompatibleVersion is the RabbitMQ version whose behaviour clients can expect.
 const CompatibleVersion = "3.13.7"
 
@@ -115,6 +118,9 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 		capabilities[name] = true
 	}
 	properties["capabilities"] = capabilities
+	if s.Service.LacksMajority() {
+		properties[cutOffKey] = true
+	}
 	if nodes := s.config.ClientAddresses(client); len(nodes) > 0 {
 		properties[clusterNodesKey] = nodes
 	}

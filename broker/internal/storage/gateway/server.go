@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -14,7 +15,8 @@ const (
 	// maxBacklog bounds the messages buffered for a resuming session. It also bounds the messages
 	// buffered while a new leader applies the commits of earlier terms.
 	maxBacklog = 1 << 14
-	// SuspendTimeout is how long a session may stay suspended before its messages are requeued.
+	// SuspendTimeout is how long a session may stay suspended before its messages are requeued, unless
+	// Server.SetGrace gives another time.
 	SuspendTimeout = 5 * time.Second
 	// remindAfter is how long a session is suspended before the Server asks its Client to resume.
 	remindAfter = time.Second
@@ -31,6 +33,7 @@ type Server struct {
 	handler Handler
 	peers   Peers
 	living  func() []string
+	grace   time.Duration // see SetGrace
 
 	sessions []*Session // ascending by broker
 	recovery recovery
@@ -84,6 +87,12 @@ func (srv *Server) Handle(h Handler) { srv.handler = h }
 
 // JoinCluster sets the Peers. Call it before the loop runs.
 func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
+
+// SetGrace lets every suspended session last for the given time, even if its broker is lost. With 0, a session
+// lasts for SuspendTimeout, and ends with the loss of its broker. Call it before the loop runs.
+func (srv *Server) SetGrace(grace time.Duration) { srv.grace = grace }
+
+func (srv *Server) suspendTimeout() time.Duration { return cmp.Or(srv.grace, SuspendTimeout) }
 
 // OnLoop schedules f on the group's loop. It returns false if the loop has ended. Safe from any
 // goroutine.
@@ -201,7 +210,7 @@ func (srv *Server) LinkBroken(broker string) {
 
 func (srv *Server) suspend(s *Session) {
 	if s.suspendedUntil.IsZero() {
-		s.suspendedUntil = srv.loop.Now().Add(SuspendTimeout)
+		s.suspendedUntil = srv.loop.Now().Add(srv.suspendTimeout())
 		srv.handler.Suspend(s)
 	}
 }
@@ -210,7 +219,8 @@ func (srv *Server) suspend(s *Session) {
 // leader that is itself cut off can't commit, so it dismisses no session. If the lost broker is
 // reachable again after the commit, that broker keeps its messages. If the commit took longer than
 // SuspectTimeout, several links were broken and the lost broker may be about to reconnect. In that
-// case, the broker may still resume its session within AliveTime.
+// case, the broker may still resume its session within AliveTime. After SetGrace, BrokerLost only suspends
+// the session.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)
@@ -218,6 +228,9 @@ func (srv *Server) BrokerLost(broker string) {
 		return
 	}
 	srv.suspend(s)
+	if srv.grace > 0 {
+		return
+	}
 	l := srv.loop
 	since := l.Now()
 	l.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})

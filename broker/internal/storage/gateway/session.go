@@ -89,7 +89,7 @@ func (s *Session) expired() bool {
 // it learns of the broken link. But its MsgHello may reach the loop before the Server's own report of
 // that break. The report then suspends the new session, and the Client would wait for its results forever.
 func (s *Session) remind() {
-	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= SuspendTimeout-remindAfter {
+	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {
 		s.reminded = true
 		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package cluster repeats it.
 	}

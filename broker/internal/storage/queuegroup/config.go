@@ -46,6 +46,8 @@ type Config struct {
 	Spawn func(func()) bool
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
+	// OnLost runs on the loop, and must not block: see Group.ReportLost. It may be nil.
+	OnLost func([]*topology.Queue)
 }
 
 // Cluster knows a group's other copies. cluster.Cluster implements it.

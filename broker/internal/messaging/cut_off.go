@@ -1,0 +1,42 @@
+package messaging
+
+import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+
+// The Go SDK has its own copies of these names.
+const (
+	// cutOffProperty is true in the properties of a client that wants the warnings of WarnOfCutOff.
+	cutOffProperty = "mirrormq_hears_cut_off"
+	// cutOffReason marks such a warning. AMQP 0-9-1 has no other notice than connection.blocked, so the warning
+	// takes that form. It blocks nothing, and no connection.unblocked follows.
+	cutOffReason = "mirrormq_cut_off"
+)
+
+// WarnOfCutOff tells the clients that have asked for it that this broker has no majority. O(connections).
+func (s *Service) WarnOfCutOff() {
+	for _, c := range s.connections.unsorted() {
+		if c.properties[cutOffProperty] == true && c.life.isRunning() {
+			c.Send(func(dst []byte) []byte { return c.peer.AppendBlocked(dst, cutOffReason) })
+		}
+	}
+}
+
+// SendAway closes the connections as a stop does, and refuses new ones until Readmit. It spares those of the
+// broker itself, such as the HTTP API's.
+func (s *Service) SendAway(reason string) {
+	refusal := amqp.ConnectionForced("%s; try another broker", reason).OfKind(amqp.KindShutdown)
+	s.connections.setAway(refusal)
+	for _, c := range s.connections.unsorted() {
+		if !c.inProcess {
+			c.life.forceClosed(refusal)
+		}
+	}
+}
+
+// Readmit undoes SendAway.
+func (s *Service) Readmit() { s.connections.setAway(nil) }
+
+func (r *connections) setAway(refusal *amqp.Error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.away = refusal
+}
