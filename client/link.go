@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,16 +103,16 @@ func (l *link) run(ctx context.Context, s *session) {
 	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
 	for shortLived := 0; ; {
 		begun := time.Now()
-		select {
-		case <-s.done:
-		case <-ctx.Done():
+		left := l.stay(ctx, s)
+		if ctx.Err() != nil {
 			s.close()
 			return
 		}
+		reason := cmp.Or(left, s.err)
 		l.set(nil)
 		l.counts.reconnects.Add(1)
-		l.logger.Warn("connection lost", "role", l.role, "broker", s.from.address, "reason", s.err)
-		l.notify(newStatus(l.role, Connecting, s.from.address, s.err))
+		l.logger.Warn("connection lost", "role", l.role, "broker", s.from.address, "reason", reason)
+		l.notify(newStatus(l.role, Connecting, s.from.address, reason))
 		if time.Since(begun) > stableAfter {
 			shortLived = 0
 			pauses.reset()
@@ -162,13 +163,20 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 // round tries each broker once. It stops if a broker refuses the login or the vhost, since all other
 // brokers would do the same. A broker may refuse a login by just closing the socket. But a dying
 // broker also closes the socket, so this counts as a refusal only after two brokers have done it.
+// A broker that is cut off from its cluster gets a second attempt, after all others have failed.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0
-	for _, to := range l.endpoints.round(lost) {
-		s, err := l.attempt(ctx, to)
+	brokers := l.endpoints.round(lost)
+	firstAttempts := len(brokers)
+	for i := 0; i < len(brokers); i++ {
+		s, err := l.attempt(ctx, brokers[i], i < firstAttempts)
 		if err == nil {
 			return s, nil
+		}
+		if errors.Is(err, errCutOff) {
+			brokers = append(brokers, brokers[i])
+			continue
 		}
 		errs = append(errs, err)
 		if errors.Is(err, amqp091.ErrVhost) || errors.Is(err, amqp091.ErrCredentials) {
@@ -181,7 +189,8 @@ func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	return nil, errors.Join(errs...)
 }
 
-func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
+// attempt connects to one broker. If needsMajority is set, it returns errCutOff for a broker without one.
+func (l *link) attempt(ctx context.Context, to endpoint, needsMajority bool) (*session, error) {
 	s, err := openSession(ctx, l.config, to, l.role, func(state State, reason error) {
 		if state == Blocked {
 			l.logger.Warn("the broker blocks publishers", "role", l.role, "broker", to.address, "reason", reason)
@@ -194,6 +203,10 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 		return nil, err
 	}
 	l.endpoints.learn(to, clusterNodes(s.conn.Properties))
+	if needsMajority && s.beganCutOff() {
+		s.close()
+		return nil, errCutOff
+	}
 	if err := l.prepare(ctx, s); err != nil {
 		s.close()
 		return nil, fmt.Errorf("client: prepare the connection to %s: %w", to.address, err)

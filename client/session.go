@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -25,6 +26,9 @@ type session struct {
 	done chan struct{} // closed when the connection is gone
 	err  error         // why the connection ended; set before session.done is closed
 
+	warned   chan struct{} // holds a token after the broker has said that it is cut off
+	warnedAt atomic.Pointer[time.Time]
+
 	mu struct {
 		sync.Mutex
 		free   chan struct{} // closed while the broker accepts publishes
@@ -42,7 +46,7 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 		}
 		return nil, &ConnectError{Broker: to.address, User: to.user, Vhost: to.vhost, Err: err, Kind: KindOf(err)}
 	}
-	s := &session{conn: conn, pipe: pipe, from: to, done: make(chan struct{})}
+	s := &session{conn: conn, pipe: pipe, from: to, done: make(chan struct{}), warned: make(chan struct{}, 1)}
 	s.mu.free = make(chan struct{})
 	close(s.mu.free)
 	closed := conn.NotifyClose(make(chan *amqp091.Error, 1))
@@ -90,6 +94,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 		config.TLSClientConfig = c.TLS.Clone() // Clone the TLS config, because amqp091-go sets the server's name in it.
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
+	config.Properties[hearsCutOffProperty] = true
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
 	conn, err := amqp091.DialConfig(to.url, config)
 	if !release() {
@@ -110,6 +115,10 @@ func (s *session) watch(closed <-chan *amqp091.Error, blocked <-chan amqp091.Blo
 		case b, ok := <-blocked:
 			if !ok {
 				blocked = nil
+				continue
+			}
+			if b.Reason == cutOffMark {
+				s.noteWarning()
 				continue
 			}
 			s.block(b)
