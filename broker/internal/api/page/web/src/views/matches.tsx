@@ -13,24 +13,11 @@ interface Preview {
   rivals: Policy[]; // the other policies of the same kind in its virtual host
 }
 
-/** tester returns a test for names, or undefined if the browser can't compile the pattern. */
-function tester(pattern: string): RegExp | undefined {
-  try {
-    const anyCase = pattern.startsWith("(?i)");
-    return new RegExp(pattern.slice(anyCase ? 4 : 0), anyCase ? "i" : "");
-  } catch {
-    return undefined;
-  }
-}
-
-/** selection tells which queues or exchanges a policy applies to. It has no matches if the pattern is unusable. */
+/** selection tells which queues or exchanges a policy applies to. */
 function selection({ policy: p, types, operator, rivals }: Preview) {
-  // The broker's filter for lists ignores case unless told otherwise. Unlike a policy, it takes no lookaheads.
-  const inBrowser = /\(\?[=!]/.test(p.pattern);
-  const test = inBrowser ? tester(p.pattern) : /^/;
   return {
-    filter: inBrowser ? "" : `(?-i)${p.pattern}`,
-    matches: test && ((x: Named) => test.test(x.name) && x.name !== "" && (!types || types.includes(x.type))),
+    filter: `(?-i)${p.pattern}`, // The broker's filter for lists ignores case unless told otherwise.
+    matches: (x: Named) => x.name !== "" && (!types || types.includes(x.type)),
     rivalOf: (x: Named) => rivals.find((r) => r.name === (operator ? x.operator_policy : x.policy)),
     beats: (r: Policy) => r.priority > p.priority || (r.priority === p.priority && r.name < p.name),
   };
@@ -41,14 +28,14 @@ export function Matches({ kind, ...preview }: Preview & { kind: "queues" | "exch
   const { types, rivals } = preview;
   const { filter, matches: test, rivalOf, beats } = selection(preview);
   const found = useNames(kind, preview.policy.vhost, filter, true, fetched);
-  if (found.failure || !test) {
-    const why = found.failure?.message.replace(/^name is/, "The pattern is").replace(/\(\?i\)\(\?-i\)/, "");
-    return <p class="failure">{why ?? "The pattern is not a regular expression that this browser can try."}</p>;
+  if (found.failure) {
+    const why = found.failure.message.replace(/^name is/, "The pattern is").replace(/\(\?i\)\(\?-i\)/, "");
+    return <p class="failure">{why}</p>;
   }
   if (!found.current && found.items.length === 0) return <p>Looking for {kind}…</p>;
   const matches = found.items.filter(test);
   const met = rivals.filter((r) => matches.some((x) => rivalOf(x) === r));
-  const exact = found.complete || (filter !== "" && !types);
+  const exact = found.complete || !types;
   const total = exact && !found.complete ? found.total : matches.length;
   const noun = `${types ? `${types.join(" or ")} ` : ""}${kind.slice(0, -1)}`.trim();
   return (
