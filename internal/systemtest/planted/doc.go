@@ -1,5 +1,6 @@
 // Package planted proves that our tests can fail. It plants one small bug at a time, and demands that a named
-// test catches it. Go's flag -overlay gives the compiler a changed copy of one file, so the source stays as it is.
+// test catches it. Go's flag -overlay gives the compiler changed copies of the files, so the source stays as it is.
+// Most bugs share their test programs: see switched.go. So one bug that doesn't compile can fail many trials.
 //
 // Each file in the folder bugs describes one bug:
 //

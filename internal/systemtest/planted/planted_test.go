@@ -84,7 +84,9 @@ func TestEveryFenceHasABug(t *testing.T) {
 func TestEveryBugIsCaught(t *testing.T) {
 	systemtest.Suite(t)
 	root, bugs := load(t)
-	r := newRunner(root, t.TempDir(), *limit)
+	r, err := newRunner(root, t.TempDir(), *limit, bugs)
+	testsupport.Must(t, err)
+	t.Logf("%d of %d bugs have a switch", len(r.switched), len(bugs))
 	var tried int
 	var missed []string
 	for _, b := range bugs {

@@ -29,10 +29,12 @@ const shownLines = 30
 
 // runner plants bugs, one at a time.
 type runner struct {
-	root    string // the absolute path of the module
-	scratch string // a folder for the changed copy
-	limit   time.Duration
-	clean   map[string]result // the runs without a bug, by their arguments; several bugs can share a test
+	root     string          // the absolute path of the module
+	scratch  string          // a folder for the changed copies and the test programs
+	shared   string          // the overlay with all bugs that have a switch
+	switched map[string]bool // their names
+	limit    time.Duration
+	clean    map[string]result // the runs without a bug, by their arguments; several bugs can share a test
 }
 
 // result is what one call of `go test` has shown.
@@ -47,14 +49,25 @@ type result struct {
 // event is a line of `go test -json`.
 type event struct{ Action, Test, Output string }
 
-func newRunner(root, scratch string, limit time.Duration) *runner {
-	return &runner{root: root, scratch: scratch, limit: limit, clean: make(map[string]result)}
+// build is a way to compile the tests.
+type build struct {
+	overlay string // the path of the argument for Go's flag -overlay
+	bug     string // the bug to switch on, or ""
+}
+
+// newRunner returns a runner that compiles these bugs together. It can try other bugs too.
+func newRunner(root, scratch string, limit time.Duration, bugs []bug) (r *runner, err error) {
+	r = &runner{root: root, scratch: scratch, limit: limit, clean: make(map[string]result)}
+	var files map[string]string
+	files, r.switched = switchAll(root, bugs)
+	r.shared, err = r.writeOverlay("shared", files)
+	return r, err
 }
 
 // try returns nil if a bug's test passes without the bug, and fails with it for the right reason. It also returns
 // that failure's output.
 func (r *runner) try(ctx context.Context, b bug) (failure string, err error) {
-	overlay, err := r.writeOverlay(b)
+	with, err := r.plant(b)
 	if err != nil {
 		return "", err
 	}
@@ -62,7 +75,7 @@ func (r *runner) try(ctx context.Context, b bug) (failure string, err error) {
 	if err := r.checkClean(ctx, c); err != nil {
 		return "", fmt.Errorf("without the bug: %w", err)
 	}
-	planted, err := r.run(ctx, c, "-overlay="+overlay)
+	planted, err := r.run(ctx, c, with)
 	switch {
 	case err != nil:
 		return "", err
@@ -76,28 +89,44 @@ func (r *runner) try(ctx context.Context, b bug) (failure string, err error) {
 	return planted.linesAbout(c.failure), nil
 }
 
-// writeOverlay writes the file with the bug, and returns the path of the argument for Go's flag -overlay.
-func (r *runner) writeOverlay(b bug) (string, error) {
+// plant returns a build that has the bug.
+func (r *runner) plant(b bug) (build, error) {
+	if r.switched[b.name] {
+		return build{overlay: r.shared, bug: b.name}, nil
+	}
 	text, err := b.apply(r.root)
 	if err != nil {
-		return "", err
+		return build{}, err
 	}
-	changed := filepath.Join(r.scratch, "changed.go")
-	overlay := filepath.Join(r.scratch, "overlay.json")
-	list, err := json.Marshal(map[string]map[string]string{"Replace": {filepath.Join(r.root, b.file): changed}})
+	overlay, err := r.writeOverlay("single", map[string]string{b.file: text})
+	return build{overlay: overlay}, err
+}
+
+// writeOverlay writes changed files, and returns the path of the argument for Go's flag -overlay.
+func (r *runner) writeOverlay(name string, files map[string]string) (string, error) {
+	copies := make(map[string]string)
+	for path, text := range files {
+		changed := filepath.Join(r.scratch, fmt.Sprintf("%s-%d.go", name, len(copies)))
+		if err := os.WriteFile(changed, []byte(text), 0o600); err != nil {
+			return "", err
+		}
+		copies[filepath.Join(r.root, path)] = changed
+	}
+	list, err := json.Marshal(map[string]map[string]string{"Replace": copies})
 	if err != nil {
 		return "", err
 	}
-	return overlay, errors.Join(os.WriteFile(changed, []byte(text), 0o600), os.WriteFile(overlay, list, 0o600))
+	overlay := filepath.Join(r.scratch, name+".json")
+	return overlay, os.WriteFile(overlay, list, 0o600)
 }
 
-// checkClean checks that a test passes on the real source. The text of its failure must not appear
+// checkClean checks that a test passes with all bugs off. The text of its failure must not appear
 // then, because that text would not tell one failure from another.
 func (r *runner) checkClean(ctx context.Context, c catcher) (err error) {
 	key := strings.Join(c.arguments(), " ")
 	clean, known := r.clean[key]
 	if !known {
-		if clean, err = r.run(ctx, c); err != nil {
+		if clean, err = r.run(ctx, c, build{overlay: r.shared}); err != nil {
 			return err
 		}
 		r.clean[key] = clean
@@ -122,11 +151,14 @@ func (c *catcher) arguments() []string {
 }
 
 // run runs a test. It turns vet off, which would refuse some bugs, such as unreachable code.
-func (r *runner) run(ctx context.Context, c catcher, buildFlags ...string) (result, error) {
-	arguments := append([]string{"test", "-json", "-count=1", "-vet=off", "-timeout=" + r.limit.String()}, buildFlags...)
+// It keeps the test's program, so that Go links it only once for all bugs with a switch.
+func (r *runner) run(ctx context.Context, c catcher, b build) (result, error) {
+	program := filepath.Join(r.scratch, "programs", c.pkg, filepath.Base(b.overlay)+".test")
+	arguments := []string{"test", "-json", "-count=1", "-vet=off", "-timeout=" + r.limit.String(), "-overlay=" + b.overlay, "-o=" + program}
 	command := exec.CommandContext(ctx, "go", append(arguments, c.arguments()...)...)
 	command.Dir = r.root
 	command.Env = append(os.Environ(), "MIRRORMQ_SETUP_TIMEOUTS=") // .ci/recheck can't repeat a test of another package.
+	command.Env = append(command.Env, switchVariable+"="+b.bug)
 	var complaints bytes.Buffer
 	command.Stderr = &complaints
 	events, err := command.Output()

@@ -69,7 +69,8 @@ func TestABugThatNoLongerFitsIsFound(t *testing.T) {
 
 func TestOnlyTheRightFailureCatchesABug(t *testing.T) {
 	systemtest.Suite(t)
-	r := newRunner(sampleRoot(t), t.TempDir(), time.Minute)
+	r, err := newRunner(sampleRoot(t), t.TempDir(), time.Minute, nil)
+	testsupport.Must(t, err)
 	for _, c := range []struct {
 		name, from, to string
 		want           error
@@ -96,4 +97,20 @@ func TestOnlyTheRightFailureCatchesABug(t *testing.T) {
 		_, err := r.try(t.Context(), sampleWith(t, "return 41", `println("want 42"); select {}`))
 		testsupport.ExpectError(t, "the trial", err, errHangs)
 	})
+}
+
+func TestOnlyTheChosenBugIsSwitchedOn(t *testing.T) {
+	systemtest.Suite(t)
+	wrong, harmless := sampleWith(t, "", ""), sampleWith(t, "return 41", "return 6 * 7")
+	outside := sampleWith(t, "return 41", "return 41\n}\n\nfunc unused() int {\n\treturn 0")
+	wrong.name, harmless.name, outside.name = "wrong", "harmless", "outside"
+	r, err := newRunner(sampleRoot(t), t.TempDir(), time.Minute, []bug{wrong, harmless, outside})
+	testsupport.Must(t, err)
+	if want := map[string]bool{"wrong": true, "harmless": true}; !reflect.DeepEqual(r.switched, want) {
+		t.Errorf("the bugs %v have a switch, want %v", r.switched, want)
+	}
+	for b, want := range map[*bug]error{&wrong: nil, &harmless: errSurvives, &outside: nil} {
+		_, err := r.try(t.Context(), *b)
+		testsupport.ExpectError(t, b.name, err, want)
+	}
 }
