@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// The former group takes the message back from the lost broker, and passes it on. The ack then finds nothing
+// The former group takes the message back from the lost broker, and passes it on. The ack must follow it
 // there. An urgent message keeps the copy in its queue until the client has finished with the first delivery.
 func TestQoS2ComesOnceAfterAMoveAndACut(t *testing.T) {
 	c := startCluster(t, func(c *broker.Config) { c.Groups = 2 })

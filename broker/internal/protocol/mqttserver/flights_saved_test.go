@@ -44,3 +44,22 @@ func TestAReceivedMessageOfQoS2IsNotSentAgainAfterReconnects(t *testing.T) {
 		}
 	}
 }
+
+// A copy may be on its way although the ack is stored: after a pause, or from the new group of a queue that has moved.
+func TestAnOrphanedMessageOfQoS2IsNotSentAgainAfterPubComp(t *testing.T) {
+	m := &message{topic: []byte("a"), hasTopic: true, uid: 3, qos: 2}
+	c := reconnect(t, withFlights())
+	first := outgoing{message: m, qos: 2, from: source{ch: &channel{qos: 2, ids: ownIDs}, tag: 7}}
+	again := first
+	c.sender.admit(&first)
+	f := c.sender.mu.list[0]
+	f.isWritten = true
+	c.sender.acknowledge(mqtt.KindPubRec, f.id, mqtt.Success)
+	f.sources = nil // The ack is stored.
+	c.sender.orphan(f)
+	c.sender.acknowledge(mqtt.KindPubComp, f.id, mqtt.Success)
+	c.sender.admit(&again)
+	if again.message != nil {
+		t.Error("the client gets the copy after PUBCOMP, want the message only once")
+	}
+}
