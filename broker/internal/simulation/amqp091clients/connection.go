@@ -145,7 +145,7 @@ func (c *connection) handle(next *command) {
 	switch m := next.method.(type) {
 	case *amqp.ConnectionClose:
 		c.control.send(&amqp.ConnectionCloseOk{})
-		c.fail(&closure{code: m.ReplyCode, text: m.ReplyText, connection: true, answers: m.ClassID != 0})
+		c.fail(&closure{code: m.ReplyCode, text: m.ReplyText, connection: true, answers: m.ClassID != 0, badDisk: c.actor.MayFail(c.broker)})
 	case *amqp.ConnectionBlocked:
 		c.actor.Tell("is blocked: %s", m.Reason)
 		c.blocked = true

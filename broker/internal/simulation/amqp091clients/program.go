@@ -3,6 +3,7 @@ package amqp091clients
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
@@ -18,6 +19,7 @@ type closure struct {
 	text       string
 	connection bool
 	answers    bool // it names the method that has caused it
+	badDisk    bool // its broker's disk has had a fault
 }
 
 func (c *closure) Error() string { return fmt.Sprintf("closed with %d %s", c.code, c.text) }
@@ -53,11 +55,16 @@ func (p *program) reconnect(session func(*connection)) {
 }
 
 // isExcused reports whether a fault or an operator explains an error. The code 541 must answer a request,
-// which may find no leader in time. Without a request it says that a message is damaged.
+// which may find no leader in time. Without a request it says that a message is damaged, which needs a bad disk.
 func (p *program) isExcused(err error) bool {
 	var c *closure
-	if errors.As(err, &c) {
-		return c.code == amqp.CodeConnectionForced || c.code == amqp.CodeInternalError && c.answers && p.Faults() > 0
+	switch {
+	case !errors.As(err, &c):
+		return errors.Is(err, errInterrupted)
+	case c.code != amqp.CodeInternalError:
+		return c.code == amqp.CodeConnectionForced
+	case c.answers:
+		return p.Faults() > 0
 	}
-	return errors.Is(err, errInterrupted)
+	return c.badDisk && strings.HasSuffix(c.text, "can't be read")
 }
