@@ -78,7 +78,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 		return apitypes.Refused("queue %q is in the memory of one broker", name)
 	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):
 		return apitypes.NotFound("%w", cluster.ErrNoGroup)
-	case q.Group == to:
+	case q.Group == to && q.Next == 0:
 		return nil
 	case q.IsStream():
 		return apitypes.Refused("queue %q is a stream, which stays in its group: place group %d on other brokers instead", name, q.Group)
