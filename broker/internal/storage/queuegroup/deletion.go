@@ -30,10 +30,10 @@ func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply fun
 		g.afterDeletion(from, m.Queue, func() {
 			g.removeDeadNow() // A publish or a requeue of this round may have made messages die.
 			switch {
-			case ifUnused && g.dispatcher.Consumers(m.Queue) > 0:
-				reply(gateway.NewReply(gateway.ErrInUse))
 			case ifEmpty && g.dispatcher.Ready(m.Queue) > 0:
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
+			case ifUnused && g.dispatcher.Consumers(m.Queue) > 0:
+				reply(gateway.NewReply(gateway.ErrInUse))
 			case !deadLettered && g.isDeadLettering(m.Queue):
 				reply(gateway.NewReply(gateway.ErrDeadLettering))
 			case ifEmpty && g.mayKeepDead(m.Queue):
