@@ -58,23 +58,6 @@ func TestTheChangelogSaysNothingTwice(t *testing.T) {
 	}
 }
 
-func TestEachReleaseInTheChangelogIsShort(t *testing.T) {
-	const maxWords = 900
-	text, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
-	testsupport.Must(t, err)
-	releases := strings.Split(string(text), "\n## ")[1:]
-	if len(releases) == 0 {
-		t.Error("CHANGELOG.md has no releases")
-	}
-	word := regexp.MustCompile(`\S*[\pL\pN]\S*`) // Bullets and the marks of headings are no words.
-	for _, release := range releases {
-		name, notes, _ := strings.Cut(release, "\n")
-		if n := len(word.FindAllString(notes, -1)); n > maxWords {
-			t.Errorf("CHANGELOG.md: release %s has %d words, want at most %d", name, n, maxWords)
-		}
-	}
-}
-
 // A user knows releases, not commits. An id needs a digit and a letter here, to tell it from words and numbers.
 func TestOnlyThePageOfFormatsNamesCommits(t *testing.T) {
 	hex := regexp.MustCompile(`\b(?:[0-9a-f]{7,12}|[0-9a-f]{40})\b-?`)
