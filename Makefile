@@ -65,7 +65,7 @@ QUICK_TOOLS := -toolexec "'$(CURDIR)/.ci/compile'"
 # make test plays the short form of the tests. The gate sets PLAY=all, and so runs all that is left out here.
 ifneq ($(PLAY),all)
 # These packages hold suites, which skip all or most of their tests without the flag -suite.
-OTHER_TESTS += $(addprefix ./internal/systemtest/,applications dashboards delays hosts image installed limits links logins migration page programs rabbitmqctl storagetest streamclient wine)
+OTHER_TESTS += $(addprefix ./internal/systemtest/,applications dashboards delays differential hosts image installed limits links logins migration page programs rabbitmqctl storagetest streamclient wine)
 SHORT := -short
 endif
 
