@@ -153,6 +153,18 @@ var excuseStories = []excuseStory{
 		}
 		s.overtake(m)
 	}},
+	{losses.StoredLate, []string{"no repeat", "a promise for the newer one"}, func(s *scene, twist string) {
+		m, newer := s.promised(s.toQueue), s.publisher.Send(s.toQueue, 20)
+		if twist != "no repeat" {
+			m.Resumed()
+		}
+		if twist == "a promise for the newer one" {
+			newer.Promised()
+		}
+		c := s.Consumer("c", s.queue, "b1")
+		c.Got(newer.Body(), false).Acked()
+		c.Got(m.Body(), false).Acked()
+	}},
 	{losses.OvertakenInLink, []string{"no link", "recovered before", "only afterwards"}, func(s *scene, twist string) {
 		if twist != "no link" {
 			s.Link(s.queue, nil)

@@ -26,6 +26,7 @@ type Message struct {
 	copies              int // how often the brokers may store it
 	promised, withdrawn bool
 	refused, transient  bool
+	resumed             bool // see Resumed
 	fates               map[*Queue]*fate
 }
 
@@ -77,6 +78,9 @@ func (m *Message) Refused() { m.record("has a refusal for", func() { m.refused =
 // SentAgain records a repeat that the brokers can't recognise, so they may store one more copy. Don't
 // call it for a repeat that they promise to drop.
 func (m *Message) SentAgain() { m.record("repeats", func() { m.copies++ }) }
+
+// Resumed records a repeat on a new connection that the brokers promise to drop if they have the message.
+func (m *Message) Resumed() { m.record("resumes", func() { m.resumed = true }) }
 
 // Withdrawn records that the message must never arrive: it was rolled back, or never sent in whole.
 func (m *Message) Withdrawn() {

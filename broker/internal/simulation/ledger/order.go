@@ -43,6 +43,8 @@ func (l *Ledger) excuseForOrder(q *Queue, newer, late *arrival) *losses.Excuse {
 	switch {
 	case !m.promised, m.refused, m.copies > 1:
 		return losses.StoredLate
+	case m.resumed && !newer.message.promised: // A closing connection of MQTT takes only messages of QoS 0.
+		return losses.StoredLate
 	case q.Link.wasTroubled(period{m.sent, newer.at}):
 		return losses.OvertakenInLink
 	case q.Link != nil && q.Link.mayRepeat(m, m.fates[q].arrivals[0].at, late.at):

@@ -69,6 +69,7 @@ func (o *outbox) connected(l *link) {
 			f.message.SentAgain()
 		case "PUBREC":
 			o.Tell("repeats %v with QoS 2 and the id %s", f.message, f.id)
+			f.message.Resumed()
 			if o.Faults() > f.faults {
 				o.Reach(publishRepeated)
 			}
