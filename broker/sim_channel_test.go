@@ -105,7 +105,7 @@ func (ch *simChannel) receiver(g entry.GroupID) *gateway.Receiver {
 	if ch.receivers[g] == nil {
 		ch.receivers[g] = &gateway.Receiver{
 			Deliver: func(deliveries []queue.Delivery, round uint32) { ch.deliver(g, deliveries, round) },
-			Cancelled: func(id queue.ConsumerID) {
+			Cancelled: func(id queue.ConsumerID, _ bool) {
 				if i := slices.IndexFunc(ch.consumers, func(c *simConsumer) bool { return c.ID == id }); i >= 0 && ch.p.where(ch.consumers[i].Queue).Group != g {
 					ch.follow(ch.consumers[i])
 					return

@@ -119,11 +119,11 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 }
 
 // whyLost returns an error if the consumer's queue has ended with the broker that had it in memory. It returns nil
-// after a deletion, of which that broker tells. Safe from any goroutine.
-func (s *consumer) whyLost() *amqp.Error {
+// after a deletion, of which that broker tells its attached consumers. Safe from any goroutine.
+func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.outbox.placeOf(s)
-	if !c.service.isElsewhere(q) || s.channelQueue.buffer.group.InSession() { // A queue in memory is never relocated.
+	if !unseen || !c.service.isElsewhere(q) { // A queue in memory is never relocated.
 		return nil
 	}
 	return topology.NoSuchQueue(q.Vhost, q.Name)

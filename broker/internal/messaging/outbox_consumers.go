@@ -202,9 +202,9 @@ func (o *outbox) endTimedOut(s *consumer, why *amqp.Error) {
 }
 
 // endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client.
-func (o *outbox) endWithoutQueue(s *consumer) {
+func (o *outbox) endWithoutQueue(s *consumer, unseen bool) {
 	s.lostBodies.Store(s.channel.conn.service.isElsewhere(s.queue))
-	lost := s.whyLost()
+	lost := s.whyLost(unseen)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := &s.channel.out

@@ -106,7 +106,7 @@ func (s *consumer) followQueue() {
 	attach := func(then func()) {
 		b.group.Attach(spec, &b.receiver, func(err error) {
 			if err != nil {
-				c.supervisor.consumerCancelled(next.id) // The queue was deleted, or has an exclusive consumer.
+				c.supervisor.consumerCancelled(next.id, false) // The queue was deleted, or has an exclusive consumer.
 			}
 			then()
 		})

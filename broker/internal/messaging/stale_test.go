@@ -181,7 +181,7 @@ func TestWaitingDeliveriesEndWithTheirQueueInAnotherBrokersMemory(t *testing.T) 
 	u.a.queue.Group = u.conn.service.metadata.MemoryGroup() + 1
 	u.a.channelQueue.buffer.id = u.a.queue.Group
 	u.put(u.a, 1)
-	u.conn.outbox.endWithoutQueue(u.a)
+	u.conn.outbox.endWithoutQueue(u.a, false)
 	u.expect("")
 }
 
@@ -202,5 +202,3 @@ func TestAMessageWithLargeHeadersIsHeldBackAfterAPause(t *testing.T) {
 	u.owner = gateway.Owned
 	u.expect("1 2")
 }
-
-func (owningGroup) InSession() bool { return false }

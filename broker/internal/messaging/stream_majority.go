@@ -59,7 +59,7 @@ func (s *Service) endCutOffReaders() {
 				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
 				// their connection, so its client gets only a cancel.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)
-				c.supervisor.consumerCancelled(reader.id)
+				c.supervisor.consumerCancelled(reader.id, false)
 			default: // Other clients would take a cancel for a deletion. After this error, they reconnect.
 				c.life.forceClosed(s.noMajority(reader.queue))
 			}

@@ -21,7 +21,7 @@ type submitter struct {
 	outbox    *outbox
 	turn      *readerTurn
 	tally     *tally
-	cancelled func(queue.ConsumerID) // see gateway.Receiver
+	cancelled func(queue.ConsumerID, bool) // see gateway.Receiver
 
 	// The buffers have a lock because waiting requests look them up too.
 	buffers struct {

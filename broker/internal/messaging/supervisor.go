@@ -52,7 +52,7 @@ func (v *supervisor) followRelocatedQueues() {
 			s.followQueue()
 		} else if v.service.isGone(s.queue) {
 			// The queue was deleted before the consumer could follow it, so no group tells the consumer.
-			v.consumerCancelled(s.id)
+			v.consumerCancelled(s.id, true)
 		}
 	}
 }
@@ -64,14 +64,15 @@ func (v *supervisor) hasToFollow(s *consumer) bool {
 }
 
 // consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it.
-func (v *supervisor) consumerCancelled(id queue.ConsumerID) {
+// gateway.Receiver explains the argument "unseen".
+func (v *supervisor) consumerCancelled(id queue.ConsumerID, unseen bool) {
 	s := v.outbox.consumerByID(id)
 	switch {
 	case s == nil:
 	case v.hasToFollow(s):
 		v.attendSoon() // The queue was not deleted: it was relocated.
 	default:
-		v.outbox.endWithoutQueue(s)
+		v.outbox.endWithoutQueue(s, unseen)
 	}
 }
 

@@ -13,7 +13,11 @@ import (
 // rhea and Moleculer attach their receivers once for each connection. So a receiver that loses its queue with another
 // broker must lose its connection, and the attach that follows a broker's failure must succeed.
 func TestAReceiverOfAMQP10RecoversFromTheLossOfItsQueue(t *testing.T) {
-	for _, fault := range []Fault{Killed, Stopped} {
+	restarted := Fault{Name: "restarted at once", Strike: func(ctx context.Context, c *Cluster, b *Broker) error {
+		c.Kill(b)
+		return c.Restart(ctx, b)
+	}}
+	for _, fault := range []Fault{Killed, Stopped, restarted} {
 		t.Run(fault.Name, func(t *testing.T) {
 			t.Parallel()
 			r := startBrokers(t, directory(t), 3)

@@ -124,6 +124,8 @@ type consumer struct {
 	unwritten idset.Set
 	// detached is set if the consumer was detached before all those messages were written.
 	detached bool
+	// resuming is set from the Client's report of the consumer until the leader's answer.
+	resuming bool
 	turn     *turn // nil unless the consumer takes turns
 }
 

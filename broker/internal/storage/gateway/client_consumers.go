@@ -15,8 +15,9 @@ type Receiver struct {
 	// Deliver receives deliveries, and the epoch in which they arrived. Each pause of the process
 	// starts a new epoch (see Config.Pause).
 	Deliver func(deliveries []queue.Delivery, epoch uint32)
-	// Cancelled is called when the consumer's queue is deleted (basic.cancel).
-	Cancelled func(queue.ConsumerID)
+	// Cancelled is called when the consumer's queue is deleted (basic.cancel). The argument "unseen" is true if the
+	// queue ended while the consumer had no leader: its group was given up, or it could not attach again.
+	Cancelled func(id queue.ConsumerID, unseen bool)
 }
 
 // GetReply answers basic.get. GetReply.Found is false if the queue is empty.

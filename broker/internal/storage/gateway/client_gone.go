@@ -58,7 +58,7 @@ func (c *Client) endGone() {
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
 		if f := cancelled[id]; !f.detached {
-			f.to.Cancelled(id)
+			f.to.Cancelled(id, true)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,7 +19,9 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	there := u.Remote
 	away := link(func(*Message) bool { return false })
 	u.ledBy("b2", 1)
-	to := &Receiver{Cancelled: func(id queue.ConsumerID) { u.told = append(u.told, "cancelled") }}
+	to := &Receiver{Cancelled: func(_ queue.ConsumerID, unseen bool) {
+		u.told = append(u.told, fmt.Sprint("cancelled, unseen: ", unseen))
+	}}
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 5}, to, func(error) {})
 	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: 1})
 	u.GiveUp() // This has no effect: the broker is still connected.
@@ -49,7 +52,7 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u.Tick() // A detach doesn't wait for an unreachable leader.
 	u.expect(nil, "cancel")
 	u.GiveUp()
-	u.expect(nil, "publish", "consume", "get", "dead letters", "cancelled")
+	u.expect(nil, "publish", "consume", "get", "dead letters", "cancelled, unseen: true")
 	ask("after")
 	u.Tick()
 	u.expect(nil, "cancel", "publish", "consume", "get", "dead letters")
@@ -76,6 +79,28 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	if u.IsGone() || len(u.sent) != 1 {
 		t.Errorf("with the broker back, IsGone returns %v, and the client sent %v; want false and one submission", u.IsGone(), u.sent)
 	}
+}
+
+// Regression test: a broker restarted before its group was given up, and the loss of its queues passed for a deletion.
+func TestACancelTellsWhetherTheConsumerWasAttached(t *testing.T) {
+	u := newClientUnderTest(t, 1)
+	u.ledBy("b2", 1)
+	to := &Receiver{Cancelled: func(id queue.ConsumerID, unseen bool) { u.told = append(u.told, fmt.Sprint(id, " unseen: ", unseen)) }}
+	receive := func(m *Message, call uint64) {
+		m.Group, m.Term, m.Call = u.Group, 1, call
+		u.Receive("b2", m)
+	}
+	for id := queue.ConsumerID(1); id <= 3; id++ {
+		u.Attach(queue.Consumer{ID: id, Channel: 1, Queue: 5}, to, func(error) {})
+		receive(NewAttachReply(id, 0, nil), uint64(id))
+	}
+	receive(NewCancelled(1), 0)
+	u.LinkBroken("b2")
+	u.ledBy("b2", 1)
+	receive(NewCancelled(2), 0)
+	receive(NewAttachReply(3, 0, nil), 0)
+	receive(NewCancelled(3), 0)
+	u.expect(nil, "1 unseen: false", "2 unseen: true", "3 unseen: false")
 }
 
 // Regression test: the next leader applied a submission although the submitter had stopped waiting.

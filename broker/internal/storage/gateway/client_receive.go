@@ -1,6 +1,10 @@
 package gateway
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+
+	"github.com/mirrormq/mirrormq/queue"
+)
 
 // Receive handles a message from a broker. It ignores messages unless they come from the current
 // term's leader.
@@ -49,6 +53,7 @@ func (c *Client) Receive(from string, m *Message) {
 	case MsgReply:
 		if f := c.mu.consumers.all[m.Consumer.ID]; f != nil {
 			f.Precedence = m.Consumer.Precedence
+			f.resuming = false
 		}
 		w := c.answered(m)
 		c.mu.Unlock()
@@ -59,12 +64,7 @@ func (c *Client) Receive(from string, m *Message) {
 		c.deliver(m)
 		c.takeResults(m.Term, m.Results)
 	case MsgCancelled:
-		f := c.mu.consumers.all[m.Consumer.ID]
-		c.mu.consumers.remove(m.Consumer.ID)
-		c.mu.Unlock()
-		if f != nil {
-			f.to.Cancelled(m.Consumer.ID)
-		}
+		c.cancelled(m.Consumer.ID)
 	case MsgTurn:
 		c.turnChanged(m)
 	case MsgResults:
@@ -72,6 +72,16 @@ func (c *Client) Receive(from string, m *Message) {
 		c.takeResults(m.Term, m.Results)
 	default:
 		c.mu.Unlock()
+	}
+}
+
+// cancelled removes a consumer, and tells its connection. REQUIRES: mu held. cancelled unlocks mu.
+func (c *Client) cancelled(id queue.ConsumerID) {
+	f := c.mu.consumers.all[id]
+	c.mu.consumers.remove(id)
+	c.mu.Unlock()
+	if f != nil {
+		f.to.Cancelled(id, f.resuming)
 	}
 }
 

@@ -183,6 +183,7 @@ func (c *Client) sendConsumers() {
 		}
 		m := NewAttach(f.Consumer, f.uncredited, held)
 		m.Call = attaching[id]
+		f.resuming = true
 		c.toLeader(m)
 		if f.turn != nil {
 			c.toLeader(NewTurn(id, f.turn.Turn))

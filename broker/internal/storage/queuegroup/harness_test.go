@@ -104,7 +104,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 				p.take(d)
 			}
 		}
-		p.to.Cancelled = func(queue.ConsumerID) { p.cancels++ }
+		p.to.Cancelled = func(queue.ConsumerID, bool) { p.cancels++ }
 		p.start(entry.SessionID(i + 1))
 		u.peers = append(u.peers, p)
 	}

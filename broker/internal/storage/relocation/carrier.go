@@ -90,7 +90,7 @@ func newCarrier(w *Worker, q *topology.Queue, switched time.Time) *carrier {
 		c.keyed = s.FormatLevel() >= topology.FeatureLevel && q.GroupHeader() != ""
 	})
 	c.receiver.Deliver = c.deliver
-	c.receiver.Cancelled = func(queue.ConsumerID) { c.change(func() { c.mu.failed = true }) }
+	c.receiver.Cancelled = func(queue.ConsumerID, bool) { c.change(func() { c.mu.failed = true }) }
 	return c
 }
 
