@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-
 	"github.com/mirrormq/mirrormq/queue"
 )
 
