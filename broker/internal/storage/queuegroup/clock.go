@@ -20,6 +20,7 @@ type clock struct {
 	// is true.
 	ahead int64
 	known bool
+	term  uint64 // the term of the leader whose entries have set the clock
 }
 
 func newClock(wall, monotonic func() time.Time) clock {
@@ -45,14 +46,23 @@ func (c *clock) set(now int64) {
 	}
 }
 
+// follow is like set, and forgets the estimates from earlier terms. Each leader lags behind the one before. If
+// a mirror kept the earlier time, it would skip that lag when it takes over, and release delayed messages early.
+func (c *clock) follow(term uint64, now int64) {
+	if term != c.term {
+		c.term, c.known = term, false
+	}
+	c.set(now)
+}
+
 // setClock sets a mirror's clock from an applied entry if that entry is the leader's latest, and
 // therefore fresh. It skips raft's own entries, which carry no time.
 func (g *Group) setClock(index uint64, payload []byte) {
 	if len(payload) == 0 || g.dispatcher != nil || g.config.Cluster == nil {
 		return
 	}
-	if last := g.config.Cluster.LeaderPosition(g.ID()).Index; last > 0 && index >= last {
-		g.clock.set(g.state.Now())
+	if last := g.config.Cluster.LeaderPosition(g.ID()); last.Index > 0 && index >= last.Index {
+		g.clock.follow(last.Term, g.state.Now())
 	}
 }
 

@@ -47,3 +47,17 @@ func TestGroupClockFollowsElapsedTime(t *testing.T) {
 		})
 	}
 }
+
+func TestAMirrorTakesOverWithTheTimeOfTheLastLeader(t *testing.T) {
+	now := time.Unix(12345, 0)
+	read := func() time.Time { return now }
+	clock := newClock(read, read)
+	clock.follow(1, int64(100*time.Second))
+	now = now.Add(5 * time.Second)
+	last := int64(103 * time.Second) // The second leader lags by 2 s.
+	clock.follow(2, last)
+	now = now.Add(time.Second)
+	if passed := time.Duration(clock.now(last) - last); passed != time.Second {
+		t.Errorf("the group's time has advanced by %v since the last entry, want 1 s", passed)
+	}
+}
