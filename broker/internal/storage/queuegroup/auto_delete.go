@@ -54,9 +54,23 @@ func (g *Group) noteConsumer(c *consumer) {
 }
 
 // hasLeft reports whether a consumer has ended by its client's choice. A link never has: it replaces its consumer
-// when it changes its broker.
+// when it changes its broker. During a recovery or a relocation, the leader may not know all other consumers.
 func (g *Group) hasLeft(c *consumer, how parting) bool {
+	if !g.sessions.recovered || !g.isAtRest(c.Queue) {
+		return false
+	}
 	return how == byClient && !c.OfLink && c.Priority != gateway.RelocationPriority && g.time() >= c.graceEnd
+}
+
+// expectReturn is called when the leader gives up consumers of the chosen queues, whose clients may still be connected
+// to a paused or cut-off broker. None of the present consumers then counts as the last. It takes O(consumers) time.
+func (g *Group) expectReturn(chosen func(entry.QueueID) bool) {
+	end := g.time() + int64(consumerWait)
+	for _, c := range g.consumers.byID {
+		if chosen(c.Queue) {
+			c.graceEnd = end
+		}
+	}
 }
 
 // awaitConsumer starts the wait of an auto-delete queue that has had a consumer, has none now, and isn't waiting yet.
@@ -103,14 +117,19 @@ func (g *Group) deleteUnconsumed() {
 
 // mayEnd reports whether a queue without consumers can be deleted now. Its dead letters must have left, and a
 // requeue may still cause one. While it changes groups, it may have consumers in the other group.
-func (g *Group) mayEnd(id entry.QueueID) (may bool) {
+func (g *Group) mayEnd(id entry.QueueID) bool {
 	info, _ := g.state.Queue(id)
 	if !g.isThereToStay(id) || g.requeues[id] > 0 || g.isDeadLettering(id) || info.Sealed {
 		return false
 	}
+	return g.isAtRest(id)
+}
+
+// isAtRest reports whether a queue is in this group, and no relocation is under way.
+func (g *Group) isAtRest(id entry.QueueID) (is bool) {
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
-		may = q != nil && q.Home() == topology.Home{Group: g.config.ID}
+		is = q != nil && q.Home() == topology.Home{Group: g.config.ID}
 	})
-	return may
+	return is
 }

@@ -116,6 +116,47 @@ func TestAnAutoDeleteQueueWaitsIfItsConsumerGoesWithItsBroker(t *testing.T) {
 	}
 }
 
+// The client of the missing consumer may still be connected to its paused broker.
+func TestAnAutoDeleteQueueWaitsIfItsLastKnownConsumerLeavesWhileAnotherIsMissing(t *testing.T) {
+	for name, lose := range map[string]func(u *leaderUnderTest, b1, b2 *peerUnderTest){
+		"its broker fails": func(u *leaderUnderTest, _, b2 *peerUnderTest) { u.forget(b2, func() {}) },
+		"the leader fails too": func(u *leaderUnderTest, b1, _ *peerUnderTest) {
+			u.leadsAnew("b1")
+			b1.SetLeader("leader", 2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			u, b1, b2 := newAutoDeleteTest(t)
+			b1.consume(1)
+			b2.consume(2)
+			u.run()
+			lose(u, b1, b2)
+			u.expectAfter(time.Minute, true)
+			if n := u.dispatcher.Consumers(linkQueue); n != 1 {
+				t.Fatalf("the leader knows %d consumers, want 1", n)
+			}
+			b1.Detach(1, func() {})
+			u.expectWait()
+		})
+	}
+}
+
+// An end right after the relocation would take the messages of clients that have declared the queue meanwhile.
+func TestAnAutoDeleteQueueWaitsIfItsConsumerLeavesDuringARelocation(t *testing.T) {
+	u, b1, _ := newAutoDeleteTest(t)
+	b1.consume(1)
+	u.run()
+	setHome := func(home topology.Home) {
+		q := u.broker.topology.QueueByID(linkQueue)
+		q.Group, q.Next, q.Former = home.Group, home.Next, home.Former
+	}
+	setHome(topology.Home{Group: 1, Former: 2})
+	b1.Detach(1, func() {})
+	u.run()
+	setHome(topology.Home{Group: 1})
+	u.expectWait()
+}
+
 func TestTheEndOfALinksConsumerStartsTheWait(t *testing.T) {
 	u, b1, _ := newAutoDeleteTest(t)
 	b1.consume(1, func(c *queue.Consumer) { c.OfLink = true })

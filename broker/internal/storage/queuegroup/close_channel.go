@@ -47,6 +47,13 @@ func (g *Group) Release(from *gateway.Session) {
 		g.closeChannel(channel, withBroker, func() {})
 	}
 	closed, requeued := g.removeChannels()
+	lost := make(map[entry.QueueID]bool)
+	for _, ch := range closed {
+		for _, c := range ch.gone {
+			lost[c.Queue] = true
+		}
+	}
+	g.expectReturn(func(q entry.QueueID) bool { return lost[q] })
 	g.traceAbandoned(requeued)
 	g.unlogSession(from)
 	g.requeue(requeued, g.requeueLost)

@@ -77,6 +77,7 @@ func (g *Group) PrepareDispatch() bool {
 		g.dispatcher.Recovered()
 		if ops := g.redeliverMissing(); len(ops) > 0 {
 			g.holdTurns()
+			g.expectReturn(func(entry.QueueID) bool { return true }) // The log doesn't say what a missing session consumed.
 			g.proposeBeforeDispatch(ops)
 		}
 	}
