@@ -118,12 +118,13 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 	}
 }
 
-// whyLost returns an error if the consumer's queue has ended with the broker that had it in memory. It returns nil
-// after a deletion, of which that broker tells its attached consumers. Safe from any goroutine.
+// whyLost returns an error if the consumer's queue has ended while the consumer was not attached to it: with the
+// broker that had it in memory, or during this broker's absence. It returns nil after a deletion of which the
+// queue's leader has told its consumers. Safe from any goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.outbox.placeOf(s)
-	if !unseen || !c.service.isElsewhere(q) { // A queue in memory is never relocated.
+	if !unseen || q.Group == c.service.metadata.MemoryGroup() {
 		return nil
 	}
 	return topology.NoSuchQueue(q.Vhost, q.Name)

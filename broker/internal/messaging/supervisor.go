@@ -52,7 +52,7 @@ func (v *supervisor) followRelocatedQueues() {
 			s.followQueue()
 		} else if v.service.isGone(s.queue) {
 			// The queue was deleted before the consumer could follow it, so no group tells the consumer.
-			v.consumerCancelled(s.id, true)
+			v.consumerCancelled(s.id, s.queue.InMemory())
 		}
 	}
 }
