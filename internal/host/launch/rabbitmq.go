@@ -112,6 +112,7 @@ func (RabbitMQ) Tool(ctx context.Context, c Config, name string, args ...string)
 	cmd := exec.CommandContext(ctx, rabbitScript(name), args...)
 	cmd.Env = append(os.Environ(), rabbitEnvironment(c)...)
 	cmd.Env = append(cmd.Env, "RABBITMQ_CTL_ERL_ARGS="+frugalErlang+" -kernel inet_dist_use_interface {127,0,0,1}")
+	cmd.Env = append(cmd.Env, "LC_ALL=C.UTF-8") // Elixir warns of any other encoding.
 	return cmd
 }
 
