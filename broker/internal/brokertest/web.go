@@ -47,9 +47,18 @@ func (w *WebSocket) WriteFrame(f ws.Frame) error {
 
 func (w *WebSocket) Write(b []byte) (int, error) { return len(b), w.WriteFrame(ws.NewBinaryFrame(b)) }
 
+func (w *WebSocket) readFrame() (f ws.Frame, err error) {
+	if f.Header, err = ws.ReadHeader(w.Conn); err != nil {
+		return f, err
+	}
+	f.Payload = make([]byte, f.Header.Length)
+	_, err = io.ReadFull(w.Conn, f.Payload)
+	return f, err
+}
+
 func (w *WebSocket) Read(p []byte) (int, error) {
 	for len(w.unread) == 0 {
-		f, err := ws.ReadFrame(w.Conn)
+		f, err := w.readFrame()
 		if err != nil {
 			return 0, err
 		}

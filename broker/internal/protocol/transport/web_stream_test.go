@@ -37,8 +37,9 @@ func TestAMessageHasWholeFramesHoweverTheyAreWritten(t *testing.T) {
 		var joined []byte
 		var sizes []int
 		for conn.written.Len() > 0 {
-			f, err := ws.ReadFrame(&conn.written)
+			header, err := ws.ReadHeader(&conn.written)
 			testsupport.Must(t, err)
+			f := ws.Frame{Header: header, Payload: conn.written.Next(int(header.Length))}
 			if f.Header.OpCode == ws.OpPong {
 				continue
 			}
