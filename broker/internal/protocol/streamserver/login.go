@@ -65,7 +65,10 @@ func (c *connection) greet(ctx context.Context, client *messaging.Client) error 
 	case r.Key == proto.Open && loggedIn:
 		client.Vhost = r.Text
 		if refusal := c.Connect(*client, peer{&c.Socket, c}); refusal != nil {
-			c.Farewell = c.appendAnswer(nil, proto.VhostRefused)
+			// A broker that sends its clients away closes without an answer, because they take that code as final.
+			if refusal.Code != amqp.CodeConnectionForced {
+				c.Farewell = c.appendAnswer(nil, proto.VhostRefused)
+			}
 			return refusal
 		}
 		host, port, _ := net.SplitHostPort(s.Advertised(s.scheme)[s.Broker])
