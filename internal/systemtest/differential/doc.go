@@ -5,6 +5,7 @@
 //	facts_test.go     turns frames and JSON into named values, and compares them
 //	pair_test.go      sends each call to both brokers, and waits until they agree
 //	script_test.go    draws the steps; queues_test.go, messages_test.go and alarm_test.go have them
+//	lists_test.go     compares the lists of the HTTP API
 //	known_test.go     the deliberate differences, each with its place in the manual
 //
 // `make suite NAME=differential` runs it.

@@ -32,6 +32,7 @@ var knownDifferences = []known{
 	{"- **`CC`.**", fields("dead letter/CC")},
 	{"- **A nack**", fields("basic.nack/(Multiple|Requeue)")},
 	{"- **A quorum queue's consumer count**", fields("(quorum|queue.declare-ok)/ConsumerCount")},
+	{"| a deleted queue's consumers", nil}, // script.lists leaves them out.
 	{"| names and addresses", fields("queues/(node|leader|members|online)", "consumers/channel_details/(connection_name|name|node|peer_port)")},
 	{"| rates and counters", fields(".*(messages|ready|unacknowledged|reductions)_details", ".*/message_stats", "queues/consumer_(capacity|utilisation)")},
 	{"| sizes", fields("queues/(memory|message_bytes|message_bytes_(ready|unacknowledged))")},

@@ -33,6 +33,9 @@ func (s *script) lists(b *server) facts {
 		var items []map[string]any
 		testsupport.Must(s.t, b.api.Get(s.t.Context(), list+"/"+s.vhost, &items))
 		for _, item := range items {
+			if list == "consumers" && b == s.servers[0] && !s.hasConsumer(item["consumer_tag"]) {
+				continue // RabbitMQ goes on listing the consumers of a deleted quorum queue.
+			}
 			var name []any
 			for _, key := range keys {
 				name = append(name, item[key])
@@ -41,4 +44,13 @@ func (s *script) lists(b *server) facts {
 		}
 	}
 	return f
+}
+
+func (s *script) hasConsumer(tag any) bool {
+	for _, w := range s.workers {
+		if w.consumes != nil && w.tag == tag {
+			return true
+		}
+	}
+	return false
 }

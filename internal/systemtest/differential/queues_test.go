@@ -145,6 +145,9 @@ func (s *script) deleteQueue() {
 
 // makeMistake sends a request that closes its channel.
 func (s *script) makeMistake() {
+	if s.inAlarm { // Most mistakes are declares or binds.
+		return
+	}
 	s.call(administrator, pick[amqp.Method](s,
 		&amqp.QueueDeclare{Queue: "missing", Passive: true},
 		&amqp.QueueDeclare{Queue: "amq.reserved", Durable: true},

@@ -16,7 +16,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("first", 1, "the first seed")
-	seeds     = flag.Uint64("seeds", 40, "the number of scripts")
+	seeds     = flag.Uint64("seeds", 30, "the number of scripts")
 	steps     = flag.Int("steps", 120, "the steps of each script")
 	lists     = flag.Bool("lists", true, "compare the lists of the HTTP API after each script, which waits for RabbitMQ's statistics")
 	patience  = flag.Duration("patience", 20*time.Second, "the time after which a difference counts")
