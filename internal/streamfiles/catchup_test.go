@@ -217,13 +217,13 @@ func TestChunksFromBeforeARestartAreSyncedToo(t *testing.T) {
 			testsupport.Must(b.t, b.Sync())
 		},
 	}
-	for name, finish := range finishes {
+	for _, name := range slices.Sorted(maps.Keys(finishes)) {
 		for seed := range uint64(10) {
 			disk := memdisk.New(seed)
 			b := onDisk(t, disk)
 			b.interrupt(newBroker(t, 2*segmentSlots+1))
 			b.open(state{})
-			finish(b)
+			finishes[name](b)
 			want := b.contents(disk)
 			disk.LosePower()
 			if got := b.contents(disk); !maps.EqualFunc(got, want, bytes.Equal) {
