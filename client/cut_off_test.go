@@ -38,15 +38,19 @@ func TestClientLeavesACutOffBroker(t *testing.T) {
 		got <- string(d.Body)
 		return nil
 	})
+	passes := func(body string) {
+		if err := p.Publish(deadline(t), client.Message{RoutingKey: "q", Body: []byte(body)}); err != nil {
+			t.Fatal(err)
+		}
+		for last := ""; last != body; { // The cut may lose the ack of the earlier message.
+			last = await(t, got, "the message "+body)
+		}
+	}
+	passes("before") // A subscription that is still on its way would fail with another reason.
 	changes := c.Watch()
 
 	cluster.Cut(lost, proxy.Silent, proxy.Silent)
-	if err := p.Publish(deadline(t), client.Message{RoutingKey: "q", Body: []byte("x")}); err != nil {
-		t.Fatal(err)
-	}
-	if body := await(t, got, "the message"); body != "x" {
-		t.Errorf("the consumer got %q, want x", body)
-	}
+	passes("after")
 	if first := await(t, changes, "a change"); first.State != client.Connecting || !strings.Contains(first.Reason.Error(), "cut off") {
 		t.Errorf("the first change is %+v, want Connecting because the broker is cut off", first)
 	}
