@@ -59,6 +59,9 @@ func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
 func (b *Broker) WhyFailed() error                  { return b.life.Failure() }
 func (b *Broker) CheckpointNow()                    { b.checkpointNow() }
 
+// BeginClosing takes the first step of a stop, and leaves the sockets of unfinished handshakes open.
+func (b *Broker) BeginClosing() { b.messaging.CloseAll(stopReason) }
+
 func (b *Broker) Tap() *traces.Tap { return &b.tap }
 
 // AMQPConfig returns the whole configuration of the server of AMQP 0-9-1.

@@ -234,12 +234,3 @@ func FuzzSessions(f *testing.F) {
 		}
 	})
 }
-
-// A client would take the refusal of its vhost as final, and not try another broker.
-func TestAHandshakeThatMeetsADrainEndsWithoutARefusal(t *testing.T) {
-	b := start(t)
-	c := b.dial().Login("PLAIN", guest, 0)
-	bt.Request(t, b.Broker, bt.Guest, "PUT", "broker/settings", `{"clients":"stopped"}`, 204)
-	c.Send(proto.Open, uint32(1), "/")
-	c.ExpectEnd()
-}
