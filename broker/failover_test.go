@@ -131,7 +131,7 @@ func TestUnusedQueuesExpireAfterFailover(t *testing.T) {
 	bt.Request(t, cluster.Brokers[leader], bt.Guest, "PUT", "policies/%2f/p", `{"pattern":"^consumed$","definition":{"expires":1000}}`, 201)
 	declared := time.Now()
 	c.Declare("unused", bt.ExpiresAfter(1000))
-	cluster.cut(leader)
+	cluster.Stop(leader) // After a failure, the queue waits for that broker's consumers. The simulation plays that.
 	cluster.Leader(bt.FirstGroup, leader)
 	bt.AwaitDeleted(t, cluster.Brokers[mirrors[1]], "unused")
 	if took := time.Since(declared); took < time.Second {

@@ -168,6 +168,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	}
 	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
+	c.MayHaveClients = b.cluster.MayHaveClients
 	c.Tap, c.Spawn = &b.tap, b.life.Spawn
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {

@@ -2,9 +2,12 @@ package simulation
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 )
@@ -32,4 +35,47 @@ func (r *run) declareBriefQueue(paused, at *host) error {
 		}
 	}
 	return err
+}
+
+// Regression: the queue counted as unused, and ended with its confirmed messages under a connected consumer.
+func TestAQueueWithExpiryWaitsForAnAbsentBroker(t *testing.T) {
+	for name, absence := range absences {
+		t.Run(name+" mirror", func(t *testing.T) {
+			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, mirror, leader) })
+		})
+		t.Run(name+" leader", func(t *testing.T) {
+			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, leader, mirror) })
+		})
+	}
+}
+
+// expireDuring demands that a consumer's queue outlasts 20 s of its broker's absence, but not two minutes.
+func (r *run) expireDuring(absence func(*run, *host) func(), victim, other *host) error {
+	_, consumer, err := r.openAt(victim)
+	_, publisher, publisherError := r.openAt(other)
+	if err = errors.Join(err, publisherError); err != nil {
+		return err
+	}
+	_, err = consumer.QueueDeclare("brief", true, false, false, false, amqp091.Table{"x-expires": int32(1000)})
+	deliveries, consumeError := consumer.Consume("brief", "", false, false, false, false, nil)
+	end := absence(r, victim)
+	r.wait(20 * time.Second)
+	err = errors.Join(err, consumeError, publisher.Publish("", "brief", false, false, amqp091.Publishing{Body: []byte("kept")}))
+	end()
+	if err != nil {
+		return err
+	}
+	if d := <-deliveries; string(d.Body) != "kept" {
+		return errors.New("the queue has expired under its consumer, want a delivery")
+	}
+
+	r.wait(30 * time.Second)
+	end = absence(r, victim)
+	defer end()
+	r.wait(2 * time.Minute)
+	_, err = publisher.QueueDeclarePassive("brief", true, false, false, false, nil)
+	if refusal, ok := errors.AsType[*amqp091.Error](err); !ok || refusal.Code != amqp091.NotFound {
+		return fmt.Errorf("after an absence of two minutes, a passive declare got %v, want 404", err)
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -293,6 +294,13 @@ func (c *Cluster) Living() []string {
 // Serving returns the brokers from Living plus the removed brokers that are still reachable, sorted.
 // Clients of a removed broker keep their resources until that broker stops.
 func (c *Cluster) Serving() []string { return c.peers.serving() }
+
+// MayHaveClients returns all members, except those that have announced their stop.
+func (c *Cluster) MayHaveClients() []string {
+	return slices.DeleteFunc(slices.Clone(c.Layout.Names()), func(name string) bool {
+		return name != c.Layout.self && c.backbone().HasLeft(name)
+	})
+}
 
 // others returns the brokers from Living, except this broker.
 func (c *Cluster) others() []string {

@@ -77,7 +77,8 @@ func (u *workerTest) open(id entry.GroupID) {
 	u.groups[id] = queuegroup.New(queuegroup.Config{
 		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order},
 		Metadata: u, DeadLetters: u.worker, Counters: &queuegroup.Counters{},
-		AnnounceLead: func(term uint64) { w.SetLeader(self, term) },
+		MayHaveClients: func() []string { return []string{self} },
+		AnnounceLead:   func(term uint64) { w.SetLeader(self, term) },
 	})
 	go l.Run()
 	if err := w.AwaitLeader(u.t.Context()); err != nil {

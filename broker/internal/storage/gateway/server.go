@@ -181,6 +181,12 @@ func (srv *Server) Session(id entry.SessionID) *Session {
 	return nil
 }
 
+// HasResumed reports whether a broker has a session, and has reported all its consumers.
+func (srv *Server) HasResumed(broker string) bool {
+	s := srv.find(broker)
+	return s != nil && s.Ready()
+}
+
 // Lead starts serving Clients in the loop's current term.
 func (srv *Server) Lead() {
 	srv.beginRecovery()

@@ -124,6 +124,11 @@ func TestAnAutoDeleteQueueWaitsIfItsLastKnownConsumerLeavesWhileAnotherIsMissing
 			u.leadsAnew("b1")
 			b1.SetLeader("leader", 2)
 		},
+		"the leader changes later": func(u *leaderUnderTest, b1, b2 *peerUnderTest) {
+			u.forget(b2, func() {})
+			u.leadsAnew("b1")
+			b1.SetLeader("leader", 2)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, b1, b2 := newAutoDeleteTest(t)

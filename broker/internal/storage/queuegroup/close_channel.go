@@ -54,6 +54,7 @@ func (g *Group) Release(from *gateway.Session) {
 		}
 	}
 	g.expectReturn(func(q entry.QueueID) bool { return lost[q] })
+	g.beginAbsenceGrace()
 	g.traceAbandoned(requeued)
 	g.unlogSession(from)
 	g.requeue(requeued, g.requeueLost)

@@ -34,6 +34,8 @@ type Config struct {
 	Metadata    Metadata
 	DeadLetters DeadLetterWorker
 	Counters    *Counters
+	// MayHaveClients returns the brokers that may have clients, whether they are reachable or not.
+	MayHaveClients func() []string
 	// Clock is the wall clock. The group uses it to work out how much older its messages became while
 	// no broker was running, and to date the chunks of streams. Default: the loop's clock.
 	Clock func() time.Time

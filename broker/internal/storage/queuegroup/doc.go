@@ -29,7 +29,7 @@
 //	a gateway resumes its session after a broken link        resume.go
 //	a new leader finds out which sessions existed before     session_log.go
 //	a queue is deleted by a client                           deletion.go
-//	a queue is deleted because it is unused (x-expires)      queue_ttl.go
+//	a queue is deleted because it is unused (x-expires)      queue_ttl.go, absent.go
 //	a stored auto-delete queue loses its last consumer       auto_delete.go
 //	an entry is applied before its fsync                     early.go
 //	a policy changes a queue's settings                      policies.go

@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -50,7 +51,8 @@ type Group struct {
 	deletions      deletions
 	forecast       *forecast // nil unless a queue was redeclared recently
 	ttl            queueTTL
-	unconsumed     queueTTL // the timers of stored auto-delete queues without consumers
+	unconsumed     queueTTL  // the timers of stored auto-delete queues without consumers
+	absenceEnd     time.Time // see absent.go
 	due            dueState
 	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock
 	turnsHeldUntil int64                      // see holdTurns; on the group's clock

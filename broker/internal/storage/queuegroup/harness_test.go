@@ -30,6 +30,7 @@ type groupUnderTest struct {
 type fakeBroker struct {
 	topology *topology.State
 	living   []string
+	members  []string
 	orphaned int // calls of LastConsumerGone
 }
 
@@ -54,7 +55,7 @@ func newGroupUnderTest(t *testing.T, id entry.GroupID, loop raftgroup.Config) gr
 	server := gateway.NewServer(l, id, func() []string { return broker.living })
 	return groupUnderTest{New(Config{
 		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: MemoryBodies{Log: order}, Counters: &Counters{},
-		Metadata: broker, AnnounceLead: func(uint64) {},
+		Metadata: broker, AnnounceLead: func(uint64) {}, MayHaveClients: func() []string { return broker.members },
 	}), l, server, broker}
 }
 
@@ -97,6 +98,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 	u.run()
 	u.clock = u.clock.Add(2 * loop.ReadLease) // A new leader waits for former leases.
 	u.run()
+	u.broker.members = names
 	for i, name := range names {
 		p := &peerUnderTest{leader: u, name: name, holder: queue.ChannelID(10 * (i + 1))}
 		p.to.Deliver = func(deliveries []queue.Delivery, _ uint32) {

@@ -126,7 +126,14 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 // the client learns the true outcome of the deletion, even if the leader changes.
 func (g *Group) deleteUnused() {
 	now := g.loop.Now()
+	if g.ttl.next(now) == nil {
+		return
+	}
+	assumed := g.assumedUse(now)
 	for q := g.ttl.next(now); q != nil; q = g.ttl.next(now) {
+		if assumed.After(q.lastUsed) {
+			q.lastUsed = assumed
+		}
 		expires := q.lastUsed.Add(q.unusedFor)
 		switch {
 		case g.dispatcher.Consumers(q.id) > 0, g.hasDelayed(q.id):

@@ -75,9 +75,11 @@ func (g *Group) PrepareDispatch() bool {
 	if !l.recovered {
 		l.recovered = true
 		g.dispatcher.Recovered()
+		if g.missesBroker() {
+			g.expectReturn(func(entry.QueueID) bool { return true }) // The log doesn't say what its clients consume.
+		}
 		if ops := g.redeliverMissing(); len(ops) > 0 {
 			g.holdTurns()
-			g.expectReturn(func(entry.QueueID) bool { return true }) // The log doesn't say what a missing session consumed.
 			g.proposeBeforeDispatch(ops)
 		}
 	}

@@ -105,6 +105,7 @@ func (g *Group) Lead(term uint64) {
 	g.dispatcher.SweepIf(g.maySweep)
 	g.releaseBodies()
 	g.startTTL()
+	g.beginAbsenceGrace()
 	g.startCounting()
 	g.inheritDeadLettering()
 	g.config.Metadata.TakeLead(g)

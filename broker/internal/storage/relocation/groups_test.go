@@ -42,7 +42,8 @@ func startGroup(t *testing.T, id entry.GroupID, metadata fixedTopology) *gateway
 	client := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1, Self: self, Local: servers})
 	queuegroup.New(queuegroup.Config{
 		ID: id, Loop: loop, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: log},
-		Metadata: metadata, Counters: &queuegroup.Counters{}, AnnounceLead: func(term uint64) { client.SetLeader(self, term) },
+		MayHaveClients: func() []string { return []string{self} },
+		Metadata:       metadata, Counters: &queuegroup.Counters{}, AnnounceLead: func(term uint64) { client.SetLeader(self, term) },
 	})
 	go loop.Run()
 	t.Cleanup(func() {
