@@ -376,7 +376,7 @@ func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64
 	start := time.Now()
 	return until(ctx, func() bool {
 		isOver := duration > 0 && time.Since(start) >= duration
-		return isOver || sum(r.publishers, confirmedOf) >= confirmed && r.caughtUp(confirmed)
+		return isOver || (sum(r.publishers, confirmedOf) >= confirmed && r.caughtUp(confirmed))
 	})
 }
 

@@ -129,7 +129,7 @@ func (s *Scenario) validate() error {
 	case s.AMQP10 && (s.KillAfter > 0 || s.QueueType == "stream"):
 		return errors.New("bench: the scenario amqp10 takes neither --kill-after nor --queue-type stream")
 	case s.Connections > 0: // idle scenarios have no publishers or consumers to check
-	case !s.FanOut && s.Queues > s.Publishers || s.Consumers > 0 && s.Queues > s.Consumers:
+	case (!s.FanOut && s.Queues > s.Publishers) || (s.Consumers > 0 && s.Queues > s.Consumers):
 		return fmt.Errorf("bench: %d queues need at least as many publishers and consumers", s.Queues)
 	case s.Duration <= 0 && s.Count <= 0:
 		return errors.New("bench: give a duration or a count")

@@ -38,7 +38,7 @@ func confirmSome(t *rapid.T, w *window, outstanding map[uint64]int64) {
 	multiple := rapid.Bool().Draw(t, "multiple")
 	want := map[int64]bool{}
 	for candidate, at := range outstanding {
-		if candidate == tag || multiple && candidate < tag {
+		if candidate == tag || (multiple && candidate < tag) {
 			want[at] = true
 			delete(outstanding, candidate)
 		}

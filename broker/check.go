@@ -194,7 +194,7 @@ func (o *Outlook) checkCertificates() error {
 	if len(c.TLSOptions) > 0 {
 		o.TLS = c.listeners().DescribeTLS()
 	}
-	if !c.clustered() || c.clusterTLS() && sources.cluster == nil {
+	if !c.clustered() || (c.clusterTLS() && sources.cluster == nil) {
 		return err
 	}
 	if c.mustJoin() {

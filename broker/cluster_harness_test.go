@@ -170,7 +170,7 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 		// A relocation gives up after two seconds, which a busy machine can exceed. Its last step or its
 		// undoing may then still be pending.
 		timedOut = timedOut || errors.Is(err, context.DeadlineExceeded)
-		if errors.Is(err, metadata.ErrNotNow) || errors.Is(err, context.DeadlineExceeded) || timedOut && err == nil && len(moved) == 0 {
+		if errors.Is(err, metadata.ErrNotNow) || errors.Is(err, context.DeadlineExceeded) || (timedOut && err == nil && len(moved) == 0) {
 			return b.Metadata().Queue("/", name).Group == to
 		}
 		if err != nil || len(moved) != 1 {

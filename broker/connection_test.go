@@ -365,7 +365,7 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 		c.Publish("", "q", fmt.Sprint(held+i))
 	}
 	for _, consumer := range []*bt.Raw{c, other} {
-		if d, body := consumer.Delivery(); d.Redelivered || body != "10" && body != "11" {
+		if d, body := consumer.Delivery(); d.Redelivered || (body != "10" && body != "11") {
 			t.Errorf(bt.BrokenPromise+"got message %q, redelivered %t; want 10 or 11, not redelivered", body, d.Redelivered)
 		}
 	}

@@ -63,7 +63,7 @@ func (c Config) beginsAlone() bool {
 	if !c.mayGrow() {
 		return false
 	}
-	return cluster.IsStandalone(c.dataDirectory()) || len(c.Cluster) == 1 && cluster.IsNew(c.dataDirectory())
+	return cluster.IsStandalone(c.dataDirectory()) || (len(c.Cluster) == 1 && cluster.IsNew(c.dataDirectory()))
 }
 
 // enterCluster does what needs other brokers before the layout can be read.

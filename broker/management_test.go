@@ -162,7 +162,7 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 			count = len(s.Queues("new"))
 			_, vhost = s.Vhost("new")
 		})
-		if count > 0 && count < n || vhost != (count == n) {
+		if (count > 0 && count < n) || vhost != (count == n) {
 			t.Fatalf("%d of %d queues exist, vhost exists: %v; want all or nothing", count, n, vhost)
 		}
 		return true

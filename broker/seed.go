@@ -92,8 +92,8 @@ func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
 func (b *Broker) warnOfLateSeed() {
 	c, late := b.config, false
 	b.metadata.View(func(t *topology.State) {
-		late = c.AdminUser != "" && t.User(c.AdminUser) == nil ||
-			cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.GuestHasDefaultPassword()
+		late = (c.AdminUser != "" && t.User(c.AdminUser) == nil) ||
+			(cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.GuestHasDefaultPassword())
 	})
 	if late {
 		b.metadata.Logger.Warn("the default user and password are ignored, because this is not the first start: use rabbitmqctl add_user or change_password",

@@ -141,7 +141,7 @@ func (s *simulation) died(name string) bool {
 // stood reports whether a broker's process is paused, or was paused recently.
 func (s *simulation) stood(name string) bool {
 	p := s.broker(name).process
-	return p != nil && (p.paused || p.went > 0 && s.now-p.went < 2*simSilence)
+	return p != nil && (p.paused || (p.went > 0 && s.now-p.went < 2*simSilence))
 }
 
 // open wires a broker as Start does, but with the simulated parts.

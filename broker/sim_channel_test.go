@@ -186,7 +186,7 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 			s.fatalf("%s got message %d/%d after it was closed", ch, d.Queue, d.Message)
 		}
 		if !slices.ContainsFunc(ch.consumers, func(c *simConsumer) bool {
-			return !c.cancelled && (c.ID == d.Consumer && (c.attached || c.follows) || slices.Contains(c.former, d.Consumer))
+			return !c.cancelled && ((c.ID == d.Consumer && (c.attached || c.follows)) || slices.Contains(c.former, d.Consumer))
 		}) {
 			s.fatalf("channel %s got message %d/%d for consumer %d, which is not one of the channel's consumers", ch, d.Queue, d.Message, d.Consumer)
 		}

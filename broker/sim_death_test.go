@@ -189,7 +189,7 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 	}
 	death.arrived = m.deaths.next()
 	for _, turn := range death.turns {
-		excused := !death.promised || turn.order == simRemovals && m.s.now >= death.at+simMovePatience
+		excused := !death.promised || (turn.order == simRemovals && m.s.now >= death.at+simMovePatience)
 		if turn.event < m.deaths.reached[turn.order] && !excused {
 			m.s.fatalf("the dead letter of %s arrived after a later dead letter, want the order of %s", content, turn.order)
 		}
@@ -224,7 +224,7 @@ func (m *simModel) died(q *simQueue, message *simMessage) bool {
 	}
 	expired := s.plan.ttl > 0 && m.groups[message.at.group].time-message.time >= s.plan.ttl.Nanoseconds()
 	overflown := s.plan.length > 0 && q.newest >= uint64(message.id)+uint64(s.plan.length)
-	if s.plan.rejects > 0 && m.deaths.of(message.content).arrived == 0 || s.plan.rejects == 0 && !expired && !overflown {
+	if (s.plan.rejects > 0 && m.deaths.of(message.content).arrived == 0) || (s.plan.rejects == 0 && !expired && !overflown) {
 		return false
 	}
 	message.gone, message.settled, message.settledAt = true, true, s.now

@@ -70,7 +70,7 @@ func newSimRecentHistory(s *simulation, length int) *simRecentHistory {
 
 // op records a committed op.
 func (c *simRecentHistory) op(op *queue.Op, payload []byte) {
-	if op.Kind != queue.Enqueue && op.Kind != queue.EnqueueExpiring || op.Former != 0 { // A relocation adds no message.
+	if (op.Kind != queue.Enqueue && op.Kind != queue.EnqueueExpiring) || op.Former != 0 { // A relocation adds no message.
 		return
 	}
 	content, err := entry.ParseContent(payload[op.Offset : op.Offset+op.Size])
@@ -276,7 +276,7 @@ func (c *simRecentHistory) checkCopies(b *simBind) {
 		times[m]++
 		switch {
 		case slices.Contains(m.routed, b.queue.ID):
-			if times[m] > 2 || times[m] > 1 && m.place < 0 {
+			if times[m] > 2 || (times[m] > 1 && m.place < 0) {
 				c.s.fatalf("%s gets %s %d times, want the message and at most one copy from the history", b.queue.Name, m.body, times[m])
 			}
 		case m.place < 0 || m.place <= last:

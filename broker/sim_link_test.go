@@ -43,7 +43,7 @@ func (b *simBackbone) renew(key simLinkKey, down bool) {
 	l.life++
 	l.written, l.received, l.used, l.open, l.down, l.progress = 0, 0, false, false, down, b.s.now
 	l.consumed, l.queued = 0, 0
-	l.held = l.held || tell && key.class == backbone.Gateway
+	l.held = l.held || (tell && key.class == backbone.Gateway)
 	if !down {
 		b.frame(key, l, l.life, 0, nil)
 	}
@@ -58,7 +58,7 @@ func (b *simBackbone) renew(key simLinkKey, down bool) {
 func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	b.credited(key, l, l.consumed)
 	owed := key.class == backbone.Transfer && l.consumed < l.written
-	if l.down || l.received >= l.written && l.open && !owed {
+	if l.down || (l.received >= l.written && l.open && !owed) {
 		return
 	}
 	s := b.s
@@ -79,7 +79,7 @@ func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 		b.gram(b.p, l.to, func(to *simProcess) {
 			in := to.backbone.in[simLinkKey{key.class, b.p.of.name}]
 			switch {
-			case in.epoch != epoch || in.life < life || in.life == life && (in.broken || written >= in.next):
+			case in.epoch != epoch || in.life < life || (in.life == life && (in.broken || written >= in.next)):
 				if in.epoch == epoch && in.life == life {
 					in.broken = true
 				}
@@ -118,7 +118,7 @@ func (b *simBackbone) frame(key simLinkKey, l *simOut, life, number uint64, payl
 func (b *simBackbone) arrives(from *simProcess, class backbone.Class, life, number uint64, payload []byte) {
 	l := b.in[simLinkKey{class, from.of.name}]
 	if number == 0 {
-		if l.epoch > from.epoch || l.epoch == from.epoch && life < l.life {
+		if l.epoch > from.epoch || (l.epoch == from.epoch && life < l.life) {
 			return
 		}
 		reset := false

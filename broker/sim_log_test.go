@@ -161,7 +161,7 @@ func (c simCheckpoints) install(g entry.GroupID, at entry.Position, state []byte
 		return errSimDisk
 	}
 	seen := simLogOf(d.seen, g)
-	if at.Index < seen.floor.Index || at.Index == seen.floor.Index && at != seen.floor {
+	if at.Index < seen.floor.Index || (at.Index == seen.floor.Index && at != seen.floor) {
 		return fmt.Errorf("the checkpoint at %v is older than the floor %v", at, seen.floor)
 	}
 	continues := seen.has(at)

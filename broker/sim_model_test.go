@@ -316,7 +316,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	s.tell("%s gets %d/%d %s redelivered %v in term %d", ch, d.Queue, d.Message, message.content, d.Redelivered, term)
 	excused := message.given > 0 && s.troubled+simExcuse >= message.first
 	for _, h := range message.holds {
-		excused = excused || h.by.disturbed(h.at) || h.term != term && h.by.p.of.bumpy >= h.at
+		excused = excused || h.by.disturbed(h.at) || (h.term != term && h.by.p.of.bumpy >= h.at)
 	}
 	for _, h := range message.holds {
 		if h.by.closed || excused {
@@ -425,7 +425,7 @@ func (m *simModel) alone(ch *simChannel, d simDelivery) {
 func (m *simModel) release(ch *simChannel, d simDelivery) {
 	message := m.held(d)
 	for _, h := range message.holds {
-		message.late = message.late || h.by == ch && ch.disturbed(h.at)
+		message.late = message.late || (h.by == ch && ch.disturbed(h.at))
 	}
 	message.holds = slices.DeleteFunc(message.holds, func(h simHold) bool { return h.by == ch })
 }

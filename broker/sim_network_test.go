@@ -126,7 +126,7 @@ func (n *simNetwork) delay() time.Duration {
 // gram sends a datagram, which may be lost.
 func (n *simNetwork) gram(from *simProcess, to *simBroker, do func(*simProcess)) {
 	s := n.s
-	lost := n.cut[[2]string{from.of.name, to.name}] || !s.calm && s.chance(s.plan.drop)
+	lost := n.cut[[2]string{from.of.name, to.name}] || (!s.calm && s.chance(s.plan.drop))
 	if lost {
 		return
 	}
@@ -244,7 +244,7 @@ func (b *simBackbone) disturb(name string) {
 	if there || !here {
 		b.s.broker(name).disturbed = b.s.now
 	}
-	if here || !there && !b.s.died(name) {
+	if here || (!there && !b.s.died(name)) {
 		b.p.of.disturbed = b.s.now
 	}
 	switch {

@@ -54,8 +54,8 @@ func (m *simModel) disks(c *simConfirm) (n int) {
 	}
 	for _, b := range m.s.brokers {
 		l := simLogOf(b.disk.durable, at.group)
-		if !committed && l.contains(c.content) ||
-			committed && (at.index <= l.floor.Index || l.has(entry.Position{Term: m.groups[at.group].log[at.index-1].term, Index: at.index})) {
+		if (!committed && l.contains(c.content)) ||
+			(committed && (at.index <= l.floor.Index || l.has(entry.Position{Term: m.groups[at.group].log[at.index-1].term, Index: at.index}))) {
 			n++
 		}
 	}
@@ -91,7 +91,7 @@ func (m *simModel) kept() {
 		}
 		m.s.counts.forgotten++
 		m.s.tell("%s was confirmed with quorum %d and is lost", c.content, c.quorum)
-		if !c.early(m.s) || !c.by.dead || c.quorum != replicate.QuorumLeader && unclean == 0 {
+		if !c.early(m.s) || !c.by.dead || (c.quorum != replicate.QuorumLeader && unclean == 0) {
 			m.s.fatalf("%s was confirmed with a quorum of %d disks and is lost (%d unclean promotions, its broker is dead: %v)",
 				c.content, c.by.broker.metadata.AckQuorums().Disks(c.quorum), unclean, c.by.dead)
 		}

@@ -143,7 +143,7 @@ func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 
 func (m *simModel) abandon(at simPlace, number uint64) {
 	q := m.queues[at]
-	if q == nil || q.epoch != 0 || q.moved == nil && number != 0 || q.moved != nil && q.moved.number != number {
+	if q == nil || q.epoch != 0 || (q.moved == nil && number != 0) || (q.moved != nil && q.moved.number != number) {
 		return
 	}
 	if q.live+len(q.delayed) > 0 {

@@ -149,7 +149,7 @@ type simEvents []simEvent
 
 func (e simEvents) Len() int { return len(e) }
 func (e simEvents) Less(i, j int) bool {
-	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].number < e[j].number
+	return e[i].at < e[j].at || (e[i].at == e[j].at && e[i].number < e[j].number)
 }
 func (e simEvents) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
 func (e *simEvents) Push(x any)   { *e = append(*e, x.(simEvent)) }
@@ -380,7 +380,7 @@ func (s *simulation) declare() {
 			return
 		}
 		p := s.brokers[i%len(s.brokers)].process
-		if p == nil || !p.ready || (s.plan.keyed || s.plan.retries || s.plan.consumerTimeout > 0) && p.broker.metadata.FormatLevel() < topology.FeatureLevel {
+		if p == nil || !p.ready || ((s.plan.keyed || s.plan.retries || s.plan.consumerTimeout > 0) && p.broker.metadata.FormatLevel() < topology.FeatureLevel) {
 			i++
 			continue
 		}

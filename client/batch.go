@@ -64,7 +64,7 @@ func collect(ctx context.Context, arrivals <-chan *Delivery, due chan<- []*Deliv
 		in, out := arrivals, due
 		if len(batch) == size {
 			in = nil
-		} else if len(batch) == 0 || !waited && arrivals != nil {
+		} else if len(batch) == 0 || (!waited && arrivals != nil) {
 			out = nil
 		}
 		select {

@@ -366,7 +366,7 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 				refused = time.Now()
 			}
 			mine := k.client.declared.of(k.queue)
-			if k.current == nil || time.Since(refused) > refusedFor || replyCode(err) == amqp091.NotFound && len(mine) == 0 {
+			if k.current == nil || time.Since(refused) > refusedFor || (replyCode(err) == amqp091.NotFound && len(mine) == 0) {
 				return nil, err
 			}
 			// Redeclare the queue, because the broker may have deleted it when the old connection ended.

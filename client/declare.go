@@ -39,8 +39,8 @@ func (d *declared) forget(item Declaration) {
 	d.mu.list = slices.DeleteFunc(d.mu.list, func(other Declaration) bool {
 		b, is := other.(Binding)
 		return other.id() == id ||
-			is && id.kind == "queue" && b.Queue == id.name ||
-			is && id.kind == "exchange" && (b.Exchange == id.name || b.ToExchange == id.name)
+			(is && id.kind == "queue" && b.Queue == id.name) ||
+			(is && id.kind == "exchange" && (b.Exchange == id.name || b.ToExchange == id.name))
 	})
 }
 
@@ -64,7 +64,7 @@ func (d *declared) all(role Role) []Declaration {
 	for _, item := range d.mu.list {
 		q, _ := item.(Queue)
 		b, _ := item.(Binding)
-		if role == Consuming || !exclusive[q.Name] && !exclusive[b.Queue] {
+		if role == Consuming || (!exclusive[q.Name] && !exclusive[b.Queue]) {
 			list = append(list, item)
 		}
 	}

@@ -47,7 +47,7 @@ type DelayedRetry struct {
 }
 
 func (r *DelayedRetry) valid() bool {
-	return r == nil || r.Min > 0 && (r.Max == 0 || r.Max >= r.Min) && r.Multiplier >= 0
+	return r == nil || (r.Min > 0 && (r.Max == 0 || r.Max >= r.Min) && r.Multiplier >= 0)
 }
 
 func (r *DelayedRetry) addTo(table arguments) {
@@ -73,7 +73,7 @@ type Deduplication struct {
 // deduplicationHeader holds a message's key. An argument of the same name chooses another header.
 const deduplicationHeader = "x-deduplication-header"
 
-func (d *Deduplication) valid() bool { return d == nil || d.Size >= 0 && d.TTL >= 0 }
+func (d *Deduplication) valid() bool { return d == nil || (d.Size >= 0 && d.TTL >= 0) }
 
 func (d *Deduplication) addTo(table arguments) {
 	if d != nil {

@@ -64,7 +64,7 @@ func TestEachTopicOfTheGuideBeginsWithAnExample(t *testing.T) {
 
 func TestTheGuidesExamplesRun(t *testing.T) {
 	// With the race detector, the build cache lacks the packages that the examples need.
-	if info, _ := debug.ReadBuildInfo(); testing.Short() || info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if info, _ := debug.ReadBuildInfo(); testing.Short() || (info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})) {
 		t.Skip("skipped with -short or -race")
 	}
 	parallel(t)

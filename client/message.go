@@ -108,7 +108,7 @@ func (m *Message) validate() error {
 	if m.DeliverAfter < 0 {
 		return invalid("DeliverAfter %v: must not be negative", m.DeliverAfter)
 	}
-	if at := !m.DeliverAt.IsZero(); m.Delay > 0 && (at || m.DeliverAfter > 0) || at && m.DeliverAfter > 0 {
+	if at := !m.DeliverAt.IsZero(); (m.Delay > 0 && (at || m.DeliverAfter > 0)) || (at && m.DeliverAfter > 0) {
 		return invalid("Delay, DeliverAfter and DeliverAt: set at most one of them")
 	}
 	return checkTable("headers", m.Headers)

@@ -31,7 +31,7 @@ func (p *pipe) Write(b []byte) (int, error) {
 			return 0, err
 		}
 	}
-	if p.mu.holders == 0 && len(p.mu.kept) == 0 || len(b) > pipeSize {
+	if (p.mu.holders == 0 && len(p.mu.kept) == 0) || len(b) > pipeSize {
 		return p.Conn.Write(b)
 	}
 	p.mu.kept = append(p.mu.kept, b...)

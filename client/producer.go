@@ -307,7 +307,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 			p.mu.waiting.push(record)
 			p.mu.live++
 			record.generation.live++
-			if p.mu.channel == nil || p.mu.live == 1 && p.mu.flight.len > 0 {
+			if p.mu.channel == nil || (p.mu.live == 1 && p.mu.flight.len > 0) {
 				// Wake Producer.settle, because the message may time out, or may be confirmed before
 				// earlier messages that were abandoned.
 				signal(p.sent)

@@ -91,7 +91,7 @@ func (p *Producer) take() *pending {
 	defer p.mu.Unlock()
 	waiting := &p.mu.waiting
 	p.dropEmpty()
-	if waiting.len == 0 || p.mu.flight.len > 0 && p.mu.probing > 0 || p.isFarAhead(waiting.at(0).sequence) {
+	if waiting.len == 0 || (p.mu.flight.len > 0 && p.mu.probing > 0) || p.isFarAhead(waiting.at(0).sequence) {
 		return nil
 	}
 	r := waiting.pop()

@@ -113,7 +113,7 @@ func TestOnlyTheRefusedMessageFails(t *testing.T) {
 	for i, confirmation := range confirmations {
 		err := confirmation.Wait(deadline(t))
 		var refused *client.BrokerError
-		if i%50 == 25 && !errors.As(err, &refused) || i%50 != 25 && err != nil {
+		if (i%50 == 25 && !errors.As(err, &refused)) || (i%50 != 25 && err != nil) {
 			t.Errorf("message %d: %v, want a BrokerError for the bad messages and nil for the others", i, err)
 		}
 	}

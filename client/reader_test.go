@@ -122,7 +122,7 @@ func TestAReaderReportsRemovedMessagesAndAReplacedStream(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if missed += r.Missed; r.Offset != read+missed || r.Offset == 6 && missed == 0 {
+		if missed += r.Missed; r.Offset != read+missed || (r.Offset == 6 && missed == 0) {
 			t.Fatalf("the slow reader is at offset %d, with %d read and %d missed; want a gap that adds up", r.Offset, read, missed)
 		}
 	}

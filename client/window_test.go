@@ -164,7 +164,7 @@ func TestTagRangesAgreeWithSet(t *testing.T) {
 						t.Fatalf("the runs %v include tag %d, want only settled tags above %d", r, tag, low)
 					}
 				}
-				if set[run.first-1] && run.first-1 > low || set[run.last+1] {
+				if (set[run.first-1] && run.first-1 > low) || set[run.last+1] {
 					t.Fatalf("the runs are %v, want consecutive tags in a single run", r)
 				}
 			}

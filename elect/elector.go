@@ -192,7 +192,7 @@ func (e *Elector) SetState(now time.Time, local LocalState) {
 		e.clearLeader(now)
 	}
 	if local.Role != Leader && local.Leader != "" && local.Leader != e.config.Self && local.Term >= e.fenceTerm &&
-		(local.Term > e.leader.term || local.Term == e.leader.term && e.leader.name == "") {
+		(local.Term > e.leader.term || (local.Term == e.leader.term && e.leader.name == "")) {
 		e.setLeader(now, local.Leader, local.Term)
 	}
 	e.step(now)
@@ -334,7 +334,7 @@ func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 //     notices if that leader is lost. A broker that is being removed has only raft's timeout for that,
 //     and refuses its vote until then.
 func (e *Elector) DisablesElectionTimeout() bool {
-	return e.local.Role != Leader && e.needsFences() || e.self >= 0 && e.LeaderQuiescent()
+	return (e.local.Role != Leader && e.needsFences()) || (e.self >= 0 && e.LeaderQuiescent())
 }
 
 func (e *Elector) voter(name string) *voter {

@@ -70,7 +70,7 @@ func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 		e.timeout.observe(now.Sub(v.positionAt), e.config.Timing.LeaderTimeout)
 	}
 	first := v.round != m.Round || v.positionAt.IsZero() || now.Sub(v.positionAt) > e.positionLifetime()
-	if !first && (v.fenced && !m.Fenced || m.Term < v.term) {
+	if !first && ((v.fenced && !m.Fenced) || m.Term < v.term) {
 		return // The message is stale. It lacks a known fence or has a lower term, yet fences stay and terms only grow.
 	}
 	if m.Fenced && (!v.fenced || v.round != m.Round) {
@@ -158,7 +158,7 @@ func (e *Elector) sendPosition(now time.Time) {
 	if now.Sub(e.round.opened) > slowResendAfter {
 		interval *= 4
 	}
-	if m != e.round.message && age >= minResend || age >= interval {
+	if (m != e.round.message && age >= minResend) || age >= interval {
 		e.round.sentAt, e.round.message = now, m
 		e.broadcast(m)
 	}

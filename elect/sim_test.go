@@ -105,7 +105,7 @@ func (c *chaos) play() uint64 {
 	// broker.
 	c.run(12 * time.Second)
 	for _, n := range c.nodes {
-		if l := c.settle(); n.elector.Status().Leader != l.name || n.role == raft.StateLeader && n != l {
+		if l := c.settle(); n.elector.Status().Leader != l.name || (n.role == raft.StateLeader && n != l) {
 			c.fatalf("%s leads, but %s disagrees: %+v", l.name, n.name, n.elector.Status())
 		}
 	}

@@ -223,7 +223,7 @@ func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 	d.mu.killed = false
 	named, made := false, 0
 	d.hook(func(step, path string) error {
-		named = named || step == "syncdir" && path == wal
+		named = named || (step == "syncdir" && path == wal)
 		if filepath.Dir(path) == index {
 			made++
 			if !named {

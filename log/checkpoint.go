@@ -141,7 +141,7 @@ func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []re
 	if g == nil {
 		g = newGroup(id)
 	}
-	if at.Index < g.floor.Index || at.Index == g.floor.Index && at != g.floor {
+	if at.Index < g.floor.Index || (at.Index == g.floor.Index && at != g.floor) {
 		return nil, false, fmt.Errorf("log: checkpoint of group %d at %v is behind the group's floor %v", id, at, g.floor)
 	}
 	from := uint64(math.MaxUint64)
@@ -151,7 +151,7 @@ func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []re
 		from = min(g.committed(), at.Index) + 1
 	}
 	for _, r := range g.replaced {
-		if r.from == 0 || r.before > l.mu.segments[0].first && r.from < from {
+		if r.from == 0 || (r.before > l.mu.segments[0].first && r.from < from) {
 			replaced = append(replaced, r)
 		}
 	}

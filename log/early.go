@@ -86,7 +86,7 @@ func (w *writer) awaitBackgroundSync() error {
 // fsync of its own, the call waits for the running fsync, so that the next batch also gets the appends
 // that arrive meanwhile.
 func (w *writer) checkBackgroundSync() {
-	if len(w.syncing) > 0 || w.syncing != nil && !w.log.queue.areEarly() {
+	if len(w.syncing) > 0 || (w.syncing != nil && !w.log.queue.areEarly()) {
 		w.endBackgroundSync(<-w.syncing)
 	}
 }

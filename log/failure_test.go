@@ -221,7 +221,7 @@ func TestTheQueueTracksTheWritersLastProgress(t *testing.T) {
 		want := func(seconds int, slowest time.Duration) {
 			t.Helper()
 			since, slow, ok := q.pending()
-			if ok != (seconds >= 0) || ok && (since.Sub(began) != time.Duration(seconds)*time.Second || slow != slowest) {
+			if ok != (seconds >= 0) || (ok && (since.Sub(began) != time.Duration(seconds)*time.Second || slow != slowest)) {
 				t.Fatalf("work is pending since %v (ok: %v) and the longest stall is %v, want pending since second %d and a longest stall of %v", since.Sub(began), ok, slow, seconds, slowest)
 			}
 		}

@@ -193,7 +193,7 @@ func TestTheIndexAgreesWithAMap(t *testing.T) {
 			i := random.Uint64N(span)
 			p := place{segment: 1 + random.Uint32N(9), offset: random.Uint32(), size: random.Uint32()}
 			old, had := model[i]
-			if found := x.find(i); (found != nil) != had || had && *found != old {
+			if found := x.find(i); (found != nil) != had || (had && *found != old) {
 				t.Fatalf("find(%d) = %v, want %v", i, found, old)
 			}
 			switch {
@@ -210,7 +210,7 @@ func TestTheIndexAgreesWithAMap(t *testing.T) {
 		}
 		for i := range span {
 			old, had := model[i]
-			if found := x.find(i); (found != nil) != had || had && *found != old {
+			if found := x.find(i); (found != nil) != had || (had && *found != old) {
 				t.Fatalf("at the end: find(%d) = %v, want %v", i, found, old)
 			}
 		}

@@ -47,7 +47,7 @@ func newLife(ordinal int, top uint64) *life {
 
 // known reports whether the log should know the group.
 func (g *modelGroup) known() bool {
-	return g.last > 0 || g.life.ordinal == 0 && g.hard != (HardState{})
+	return g.last > 0 || (g.life.ordinal == 0 && g.hard != (HardState{}))
 }
 
 // committed returns the index up to which the group's appended (not refilled) entries are final.
@@ -128,7 +128,7 @@ func (g *modelGroup) refill(i uint64, e modelEntry) {
 	_, again := g.refilled[i]
 	_, own := g.entries[i]
 	switch {
-	case again || own && i <= g.committed() && !g.released[i]:
+	case again || (own && i <= g.committed() && !g.released[i]):
 	case i <= g.floor.Index:
 		g.entries[i] = e
 		delete(g.released, i)

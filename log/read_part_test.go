@@ -19,7 +19,7 @@ func TestReadPartReadsLittleAndFindsDamage(t *testing.T) {
 	for i := range 200 {
 		ref := entry.Ref{Index: 1, Offset: min(random.Uint32N(size+partBlock), size-100), Size: 100}
 		part, buffer, err := l.ReadPart(1, ref, nil)
-		if err != nil || !bytes.Equal(part, want[ref.Offset:][:100]) || i > 0 && len(buffer) > 2*partBlock {
+		if err != nil || !bytes.Equal(part, want[ref.Offset:][:100]) || (i > 0 && len(buffer) > 2*partBlock) {
 			t.Fatalf("%+v: read %d bytes and got %x (error: %v), want the part from at most two blocks", ref, len(buffer), part, err)
 		}
 	}

@@ -58,7 +58,7 @@ func (p *player) extend(id entry.GroupID) {
 	for i := uint64(1); i <= t.at.Index; i++ {
 		if _, ours := g.entries[i]; ours && i <= g.committed() && g.released[i] {
 			continue
-		} else if _, theirs := t.entries[i]; (theirs || ours && i <= g.committed()) && p.random.IntN(3) == 0 {
+		} else if _, theirs := t.entries[i]; (theirs || (ours && i <= g.committed())) && p.random.IntN(3) == 0 {
 			t.live = append(t.live, i)
 		}
 	}

@@ -404,8 +404,8 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 		m.seal(q, fx) // The entry's earlier messages count too.
 	}
 	result := OpResult{Op: ordinal, Kind: op.Kind, N: q.length()}
-	if op.Kind == Delete && op.IfEmpty && result.N > 0 || op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges) ||
-		op.Kind == DeleteOwn && q.everEnqueued() > op.Number {
+	if (op.Kind == Delete && op.IfEmpty && result.N > 0) || (op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges)) ||
+		(op.Kind == DeleteOwn && q.everEnqueued() > op.Number) {
 		result.Code = NotEmpty
 		fx.ops = append(fx.ops, result)
 		return
@@ -435,7 +435,7 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 func (q *queueState) hasOtherThan(ranges []entry.Range) (has bool) {
 	eachGap(ranges, math.MaxUint64, func(r entry.Range) {
 		id, _, ok := q.messages.next(uint64(r.First))
-		has = has || ok && id <= uint64(r.Last)
+		has = has || (ok && id <= uint64(r.Last))
 	})
 	return has || q.delayedTotals().messages+q.retained() > 0
 }

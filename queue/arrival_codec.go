@@ -51,7 +51,7 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 		if a.hasEpoch {
 			p.idle = int64(in.atMost(uint64(producerMemory)))
 		}
-		if in.failed() || !validProducer(p.key) || len(a.producers) > 0 && p.key < a.producers[len(a.producers)-1].key {
+		if in.failed() || !validProducer(p.key) || (len(a.producers) > 0 && p.key < a.producers[len(a.producers)-1].key) {
 			in.fail("producer of a former group")
 			return a
 		}

@@ -191,7 +191,7 @@ func TestNewMessagesWaitForRelocatedMessages(t *testing.T) {
 		}
 		now.apply(0, append(AppendEnqueue(AppendRelocated(nil, 1, 2, true), []entry.QueueID{relocatedQueue}, 3), "old"...))
 		given := now.dispatch()
-		if want := 1; single != (len(given) == 0) || !single && (len(given) != want || given[0].Deliveries != 2 || !given[0].Redelivered) {
+		if want := 1; single != (len(given) == 0) || (!single && (len(given) != want || given[0].Deliveries != 2 || !given[0].Redelivered)) {
 			t.Errorf("SingleActive = %v: delivered %+v before Arrived; want nothing with SingleActive, and one redelivery with count 2 without it", single, given)
 		}
 		now.apply(0, AppendArrived(nil, relocatedQueue))

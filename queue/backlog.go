@@ -152,7 +152,7 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	}
 	m.Annotations = c.queue.annotationsOf(c.id)
 	m.Retry = c.queue.retryState(c.id, b.now)
-	m.Redelivered = m.Deliveries > 0 || m.Retry.Acquired > 0 || c.id <= uint64(c.level.RedeliverTo) || b.recipients && c.id <= uint64(c.level.HighWater)
+	m.Redelivered = m.Deliveries > 0 || m.Retry.Acquired > 0 || c.id <= uint64(c.level.RedeliverTo) || (b.recipients && c.id <= uint64(c.level.HighWater))
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
 		m.Redelivered = true // A client saw the message, even if that client's session no longer gets deliveries.
 	}

@@ -27,7 +27,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 	}
 	dq.state.messages.each(uint64(from), func(id uint64, r record) bool {
 		owner, owned := dq.owners.get(id)
-		if owned && (isSettling(owner) || owner == pausing) || r.deliveries() == droppedCount {
+		if (owned && (isSettling(owner) || owner == pausing)) || r.deliveries() == droppedCount {
 			return true
 		}
 		m, l := r.message(id), dq.levelOf(id)

@@ -30,7 +30,7 @@ func appendSweep(dst []byte, q entry.QueueID, limit int, ttl time.Duration) []by
 // AppendShortenKeys follows a Configure op. If the next settings add or lower the TTL of deduplication
 // keys, it appends an op that applies this TTL to the known keys. The op requires format level 4.
 func AppendShortenKeys(dst []byte, q entry.QueueID, before, next Deduplication) []byte {
-	if next.TTL == 0 || before.TTL != 0 && before.TTL <= next.TTL {
+	if next.TTL == 0 || (before.TTL != 0 && before.TTL <= next.TTL) {
 		return dst
 	}
 	return appendSweep(dst, q, 0, next.TTL)

@@ -221,7 +221,7 @@ func (k *keyModel) publish() {
 	if k.random.IntN(3) == 0 {
 		ops = through("x", modelExchangeSize)
 	}
-	duplicate := k.knows("", key) || ops != nil && k.knows("x", key)
+	duplicate := k.knows("", key) || (ops != nil && k.knows("x", key))
 	before, _ := k.m.Queue(1)
 	fx := k.apply(k.now, withHeaders(ops, headers, 1))
 	after, _ := k.m.Queue(1)

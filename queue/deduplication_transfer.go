@@ -80,7 +80,7 @@ func (m *Machine) restoreKeys(in *blockReader, q *queueState) {
 
 // hasOrDelays reports whether a message is in the queue, even if the message is not due yet.
 func (q *queueState) hasOrDelays(id uint64) bool {
-	return q.has(id) || q.delayed != nil && !q.delayed.messages.lacks(id)
+	return q.has(id) || (q.delayed != nil && !q.delayed.messages.lacks(id))
 }
 
 func readKeyHash(r *varint.Reader) (key KeyHash) {
@@ -154,7 +154,7 @@ func (m *Machine) applyRemember(q *queueState, op *Op) {
 	if op.seen.Exchange == "" {
 		size = q.settings.Deduplication.Size
 	}
-	if size == 0 || op.Number != 0 && op.Number != q.number() {
+	if size == 0 || (op.Number != 0 && op.Number != q.number()) {
 		return
 	}
 	for _, key := range op.seen.Keys {

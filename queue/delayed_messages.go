@@ -191,7 +191,7 @@ func (h dueHeap) Len() int      { return len(h) }
 func (h dueHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 
 func (h dueHeap) Less(i, j int) bool {
-	return h[i].due < h[j].due || h[i].due == h[j].due && h[i].id < h[j].id
+	return h[i].due < h[j].due || (h[i].due == h[j].due && h[i].id < h[j].id)
 }
 
 // Push implements heap.Interface.

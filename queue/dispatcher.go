@@ -97,7 +97,7 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 	if dq == nil {
 		return ErrNoQueue
 	}
-	if dq.exclusive || spec.Exclusive && (dq.attached > dq.bridges || dq.singleActive()) {
+	if dq.exclusive || (spec.Exclusive && (dq.attached > dq.bridges || dq.singleActive())) {
 		return ErrExclusiveUse
 	}
 	c := &consumer{Consumer: spec, queue: dq, channel: d.channel(spec.Channel)}

@@ -187,7 +187,7 @@ func (w *dispatchModel) get(t *rapid.T, q entry.QueueID, ch ChannelID) {
 		return
 	}
 	d, remaining, ok := w.d.Get(q, ch, noAck)
-	if ok != (before > 0) || ok && remaining != uint64(before-1) {
+	if ok != (before > 0) || (ok && remaining != uint64(before-1)) {
 		t.Fatalf("Get returned ok = %v and left %d of %d ready messages, want it to take one message if any is ready", ok, remaining, before)
 	}
 	if !ok {

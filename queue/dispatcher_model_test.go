@@ -156,7 +156,7 @@ func (w *dispatchModel) canReceive(c Consumer) bool {
 	if info, _ := w.m.Queue(c.Queue); info.Settings.SingleActive && w.active(c.Queue) != c.ID {
 		return false
 	}
-	if w.suspended[c.Channel] || w.pauses[c.ID] > 0 || c.MaxUnwritten > 0 && w.unwrittenCount[c.ID] >= c.MaxUnwritten {
+	if w.suspended[c.Channel] || w.pauses[c.ID] > 0 || (c.MaxUnwritten > 0 && w.unwrittenCount[c.ID] >= c.MaxUnwritten) {
 		return false
 	}
 	if !c.NoAck && c.Prefetch > 0 && w.countUnacked(func(d *modelDelivery) bool { return d.consumer == c.ID }) >= c.Prefetch {
@@ -225,7 +225,7 @@ func (w *dispatchModel) dispatch(t *rapid.T) {
 		}
 		if dq := w.d.queues[c.Queue]; dq.awaitsReserve {
 			id, _, ok := dq.peek() // An ack that was submitted to an earlier leader may have removed the ready messages.
-			if ok && !w.awaitsReserve(c.Queue, entry.MessageID(id)) || !ok && len(w.ready(c.Queue)) > 0 {
+			if (ok && !w.awaitsReserve(c.Queue, entry.MessageID(id))) || (!ok && len(w.ready(c.Queue)) > 0) {
 				t.Fatalf("consumer %+v got nothing, want a delivery or a pending Reserve", c)
 			}
 			continue

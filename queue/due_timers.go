@@ -25,7 +25,7 @@ func (t *dueTimers) Len() int { return len(t.list) }
 
 func (t *dueTimers) Less(i, j int) bool {
 	a, b := t.list[i], t.list[j]
-	return a.at < b.at || a.at == b.at && a.queue < b.queue
+	return a.at < b.at || (a.at == b.at && a.queue < b.queue)
 }
 
 func (t *dueTimers) Swap(i, j int) {

@@ -39,7 +39,7 @@ func deadline(now int64, lifetime time.Duration) int64 {
 
 // expires reports whether some message of the queue may expire.
 func (q *queueState) expires() bool {
-	return q.settings.Expires || q.expirations != nil && q.expirations.live > 0
+	return q.settings.Expires || (q.expirations != nil && q.expirations.live > 0)
 }
 
 // setExpiry records the expiry time of a newly enqueued message.

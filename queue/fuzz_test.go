@@ -139,7 +139,7 @@ func FuzzOps(f *testing.F) {
 		m := sampleMachine()
 		var fx Effects
 		err := m.Apply(4, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx)
-		if (checked == nil) != (err == nil) || err != nil && !errors.Is(err, ErrMalformed) {
+		if (checked == nil) != (err == nil) || (err != nil && !errors.Is(err, ErrMalformed)) {
 			t.Fatalf("checkOps returned %v and Apply returned %v, want both nil or both ErrMalformed", checked, err)
 		}
 		if err != nil {

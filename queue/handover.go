@@ -85,7 +85,7 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 // messages of the queue hold deduplication keys, because the new group would not learn when an ack frees one.
 func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
 	q := m.find(id)
-	if q == nil || q.fence != (fence{epoch, true}) || q.keys != nil && q.keys.held.live > 0 {
+	if q == nil || q.fence != (fence{epoch, true}) || (q.keys != nil && q.keys.held.live > 0) {
 		return dst, false
 	}
 	return q.appendAdoption(dst, TakeOver, &arrival{number: epoch, hasEpoch: true, producers: m.producersOf(q)}), true

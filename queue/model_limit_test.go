@@ -70,7 +70,7 @@ func (q *modelQueue) refuses(size int) bool {
 		ready -= q.capacity
 	}
 	s := q.settings
-	return s.LimitsLength && ready+1 > s.MaxLength || s.LimitsBytes && bytes+uint64(size) > s.MaxBytes
+	return (s.LimitsLength && ready+1 > s.MaxLength) || (s.LimitsBytes && bytes+uint64(size) > s.MaxBytes)
 }
 
 // full reports whether any target queue refuses an enqueue.

@@ -412,7 +412,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 				fail("queue %d: message %d was enqueued at %d, want %d", id, msg.ID, at, came)
 			}
 			at, expires := m.Expiry(id, msg.ID)
-			if want, ok := q.expiry[msg.ID]; ok != expires || ok && at != want {
+			if want, ok := q.expiry[msg.ID]; ok != expires || (ok && at != want) {
 				fail("queue %d: message %d expires at %d, want %d", id, msg.ID, at, want)
 			}
 		}
@@ -458,7 +458,7 @@ func (q *queueState) check(fail func(string, ...any)) {
 		sum += uint64(q.bodySizeOf(id))
 		return true
 	})
-	if q.bodyBytes != sum || q.bodySizes != nil && q.bodySizes.live != q.messages.live {
+	if q.bodyBytes != sum || (q.bodySizes != nil && q.bodySizes.live != q.messages.live) {
 		fail("queue %d has %d body bytes, want %d", q.id, q.bodyBytes, sum)
 	}
 	if q.expirations == nil {

@@ -35,7 +35,7 @@ func (s *Settings) dropsMessages() bool { return s.limited() && s.Overflow != Re
 
 // exceededBy reports whether this many ready messages or bytes exceed the queue's limits.
 func (s *Settings) exceededBy(messages, bytes uint64) bool {
-	return s.LimitsLength && messages > s.MaxLength || s.LimitsBytes && bytes > s.MaxBytes
+	return (s.LimitsLength && messages > s.MaxLength) || (s.LimitsBytes && bytes > s.MaxBytes)
 }
 
 // totals are a number of messages and the bytes of their bodies.

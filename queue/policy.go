@@ -24,7 +24,7 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 
 // Configured returns what s becomes when a Configure op that carries the given settings is applied.
 func (s Settings) Configured(next Settings) Settings {
-	next.QuorumPriorities = s.QuorumPriorities || next.QuorumPriorities && s.MaxPriority == 0
+	next.QuorumPriorities = s.QuorumPriorities || (next.QuorumPriorities && s.MaxPriority == 0)
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
 	next.AutoDelete, next.HadConsumer = s.AutoDelete, s.HadConsumer
 	if next.Stream.Enabled() != s.Stream.Enabled() {

@@ -95,7 +95,7 @@ func (ps *producers) remember(op *Op, now int64) {
 	if isFirst && op.checksum != 0 {
 		ps.limitLink()
 	}
-	for len(ps.byKey) > ps.maxCount || ps.bytes > ps.maxBytes && ps.oldest != ps.newest {
+	for len(ps.byKey) > ps.maxCount || (ps.bytes > ps.maxBytes && ps.oldest != ps.newest) {
 		ps.forget(ps.oldest)
 	}
 }
@@ -239,7 +239,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
 			}
 		}
-		if refused || !known && !m.op.Restored.present { // No limit applies to a restored message.
+		if refused || (!known && !m.op.Restored.present) { // No limit applies to a restored message.
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: m.repeatedRefusal(&m.op)})
 		} else if m.lacksQueues(&m.op) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: NoQueue})

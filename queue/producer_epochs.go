@@ -68,7 +68,7 @@ func (p *producer) below(sequence uint64) bool { return sequence+ProducerWindow 
 
 // wasEnqueued reports whether the queues of the given epoch have a publish, or whether it is too old to check.
 func (p *producer) wasEnqueued(op *Op, epoch uint64) bool {
-	if p.below(op.Sequence) || epoch == 0 && p.window.hasPublish(op) {
+	if p.below(op.Sequence) || (epoch == 0 && p.window.hasPublish(op)) {
 		return true
 	}
 	for i := range p.later {

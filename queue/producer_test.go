@@ -15,7 +15,7 @@ func (ps *producers) check(fail func(string, ...any)) {
 	size, n := 0, 0
 	var prev *producer
 	for p := ps.oldest; p != nil; p = p.next {
-		if p.prev != prev || ps.byKey[p.key] != p || prev != nil && prev.seen > p.seen || !p.window.valid() {
+		if p.prev != prev || ps.byKey[p.key] != p || (prev != nil && prev.seen > p.seen) || !p.window.valid() {
 			fail("producer %q breaks an invariant: %+v", p.key, p)
 		}
 		if n++; n > len(ps.byKey) {

@@ -71,7 +71,7 @@ func (p *priorityModel) get(requeue bool) {
 		p.apply(p.d.AppendReserves(nil))
 		d, _, ok = p.d.Get(quorumID, 1, false)
 	}
-	if ok != (len(p.ready) > 0) || ok && int(d.Ref.Size) != p.ready[0].number {
+	if ok != (len(p.ready) > 0) || (ok && int(d.Ref.Size) != p.ready[0].number) {
 		p.t.Fatalf("BROKEN PROMISE: got message %d (found: %v), want the first of %v", d.Ref.Size, ok, p.ready)
 	}
 	one := []entry.Range{{First: d.Message, Last: d.Message}}

@@ -49,7 +49,7 @@ func (m *Machine) restore(in *blockReader) {
 	m.restoreRecipients(in)
 	for i := range in.uvarint() {
 		id := in.uint64()
-		if in.failed() || i > 0 && id <= previous {
+		if in.failed() || (i > 0 && id <= previous) {
 			in.fail("queue")
 			return
 		}
@@ -97,7 +97,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 		r := in.next()
 		next, at := message+r.Uvarint(), indexAfter(index, r.Uvarint(), inLogOrder)
 		offset, size, deliveries := r.AtMost(math.MaxUint32), r.AtMost(math.MaxUint32), r.AtMost(maxDeliveries)
-		if r.Failed() || next <= message || !q.assigned(next) || at == 0 || at > m.applied || at < index && inLogOrder {
+		if r.Failed() || next <= message || !q.assigned(next) || at == 0 || at > m.applied || (at < index && inLogOrder) {
 			in.fail("message")
 			return q
 		}
@@ -130,7 +130,7 @@ func (m *Machine) restoreRecipients(in *blockReader) {
 	previous := entry.SessionID(0)
 	for i := range in.uvarint() {
 		id := entry.SessionID(in.uint64())
-		if in.failed() || i > 0 && id <= previous {
+		if in.failed() || (i > 0 && id <= previous) {
 			in.fail("recipient")
 			return
 		}
@@ -172,7 +172,7 @@ func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
 func (r *refusals) restore(in *blockReader, seq uint64) {
 	r.floor = in.uvarint()
 	n := in.uvarint()
-	if n > maxRefusals || r.floor > seq && r.floor-seq > 1 {
+	if n > maxRefusals || (r.floor > seq && r.floor-seq > 1) {
 		in.fail("refusals")
 		return
 	}
@@ -181,7 +181,7 @@ func (r *refusals) restore(in *blockReader, seq uint64) {
 		run := refusal{seq: in.uvarint()}
 		first, more := in.uvarint(), in.uvarint()
 		run.first, run.last = uint32(first), uint32(first+more)
-		if in.failed() || run.seq > seq || run.seq < previous.seq || i > 0 && run.seq == previous.seq && first <= uint64(previous.last) ||
+		if in.failed() || run.seq > seq || run.seq < previous.seq || (i > 0 && run.seq == previous.seq && first <= uint64(previous.last)) ||
 			first > math.MaxUint32 || more > math.MaxUint32-first {
 			in.fail("refusal")
 			return
@@ -201,7 +201,7 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 		} else {
 			p.window.restore(in)
 		}
-		if in.failed() || ps.byKey[p.key] != nil || p.seen > m.now || ps.newest != nil && p.seen < ps.newest.seen {
+		if in.failed() || ps.byKey[p.key] != nil || p.seen > m.now || (ps.newest != nil && p.seen < ps.newest.seen) {
 			in.fail("producer")
 			return
 		}

@@ -128,10 +128,10 @@ func (m *Machine) returnOne(q *queueState, id uint64, r *record, why Reason) (pa
 		acquired = min(max(acquired, r.deliveries())+1, math.MaxUint16)
 		m.retriesOf(q).acquired.put(id, acquired)
 	}
-	if why == Failed || !why.isBlameless() && !retry.Enabled() {
+	if why == Failed || (!why.isBlameless() && !retry.Enabled()) {
 		countDelivery(id, r)
 	}
-	pauses = why == Failed && retry.AfterFailure || (why == Nacked || why == TimedOut) && retry.AfterReturn
+	pauses = (why == Failed && retry.AfterFailure) || ((why == Nacked || why == TimedOut) && retry.AfterReturn)
 	if pauses && !(q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit) {
 		m.beginPause(q, id, retry.pause(r.deliveries(), acquired))
 		return true // The length limit treats the message as unacked until the pause ends.

@@ -147,11 +147,11 @@ func (m *retryModel) publish(ready int) {
 
 func (m *retryModel) get(ready []entry.MessageID) {
 	d, _, ok := m.dispatcher.Get(retryQueue, retryChannel, false)
-	if ok != (len(ready) > 0) || ok && d.Message != ready[0] {
+	if ok != (len(ready) > 0) || (ok && d.Message != ready[0]) {
 		m.Errorf("BROKEN PROMISE: got message %d, want the first of %v", d.Message, ready)
 	} else if ok {
 		want := m.messages[d.Message]
-		if d.Deliveries != want.failures || d.Redelivered != (want.acquired > 0) || want.counted && uint32(d.Acquired) != want.acquired || !want.counted && d.Acquired > 0 {
+		if d.Deliveries != want.failures || d.Redelivered != (want.acquired > 0) || (want.counted && uint32(d.Acquired) != want.acquired) || (!want.counted && d.Acquired > 0) {
 			m.Errorf("got %+v, want the counts of %+v", d, *want)
 		}
 		want.held = true
@@ -258,7 +258,7 @@ func TestPausedMessageIsRemovedOnlyAfterItsPause(t *testing.T) {
 		for half := range 2 {
 			m.wait(500 * time.Millisecond)
 			m.dispatcher.Removable(func(_ entry.QueueID, why Cause, _ []entry.Range) { causes = append(causes, why) })
-			if len(causes) != half || half == 1 && causes[0] != want {
+			if len(causes) != half || (half == 1 && causes[0] != want) {
 				t.Errorf("after %d halves of the pause the removals are %v, want %v at its end", half+1, causes, want)
 			}
 		}

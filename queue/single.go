@@ -81,7 +81,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 	}
 	d.lastPrecedence = max(d.lastPrecedence, c.Consumer.Precedence&^activeFlag, d.machine.applied<<16)
 	decided := d.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
-	if c.Consumer.Precedence == 0 || decided && c.Consumer.Precedence >= activeFlag {
+	if c.Consumer.Precedence == 0 || (decided && c.Consumer.Precedence >= activeFlag) {
 		d.lastPrecedence++
 		c.Consumer.Precedence = d.lastPrecedence
 	}

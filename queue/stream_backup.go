@@ -18,7 +18,7 @@ func AppendRestoreStream(dst []byte, to entry.QueueID, expected uint64, p *chunk
 func (m *Machine) applyStreamPart(ordinal int, q *queueState, op *Op, fx *Effects) {
 	m.seal(q, fx)
 	s, p := q.stream, op.part
-	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest() {
+	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || (len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest()) {
 		m.refuse(ordinal, op, Full, fx)
 		return
 	}

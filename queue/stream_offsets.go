@@ -78,7 +78,7 @@ func (q *queueState) restoreCut(in *blockReader) {
 		return
 	}
 	s.Cut = in.atMost(s.Next)
-	if s.Cut == 0 || len(s.Segments) > 0 && s.Segments[0].Next <= s.Cut {
+	if s.Cut == 0 || (len(s.Segments) > 0 && s.Segments[0].Next <= s.Cut) {
 		in.fail("cut of a stream")
 	}
 }

@@ -95,7 +95,7 @@ func TestSegmentsRollAndGoByAge(t *testing.T) {
 	expectDue := func(want time.Duration) {
 		t.Helper()
 		for _, m := range []*Machine{s.m, restored(t, s.m)} {
-			if at, due := m.NextTrim(); due != (want > 0) || due && at != int64(want) {
+			if at, due := m.NextTrim(); due != (want > 0) || (due && at != int64(want)) {
 				t.Fatalf("the next trim is at %v (due: %v), want %v", time.Duration(at), due, want)
 			}
 		}

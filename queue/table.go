@@ -238,7 +238,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	switch {
 	case slot < len(c.keys) && c.key(slot) == key && c.vals[slot] != zero:
 		c.vals[slot] = v
-	case !c.full() || slot < len(c.keys) && c.vals[slot] == zero || slot > 0 && c.vals[slot-1] == zero:
+	case !c.full() || (slot < len(c.keys) && c.vals[slot] == zero) || (slot > 0 && c.vals[slot-1] == zero):
 		c.insert(slot, key, v)
 		t.live++
 	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.holds(t.chunks[i+1].base)):

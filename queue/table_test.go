@@ -180,20 +180,20 @@ func TestTableIsASortedMap(t *testing.T) {
 						want, found = have, true
 					}
 				}
-				if got, v, ok := tab.next(k); ok != found || ok && (got != want || v != model[want]) {
+				if got, v, ok := tab.next(k); ok != found || (ok && (got != want || v != model[want])) {
 					t.Fatalf("next(%d) = %d, %v, want %d, %v", k, got, ok, want, found)
 				}
 				n := 0
 				last := uint64(0)
 				tab.each(0, func(k uint64, v uint32) bool {
-					if model[k] != v || n > 0 && k <= last {
+					if model[k] != v || (n > 0 && k <= last) {
 						t.Fatalf("table.each passed key %d with value %d after key %d, want ascending keys and value %d", k, v, last, model[k])
 					}
 					last = k
 					n++
 					return true
 				})
-				if n != len(model) || n != tab.live || n > 0 && tab.maxKey() < last {
+				if n != len(model) || n != tab.live || (n > 0 && tab.maxKey() < last) {
 					t.Fatalf("table.each visited %d keys and maxKey is %d, want %d keys, none above maxKey", n, tab.maxKey(), len(model))
 				}
 			},

@@ -183,7 +183,7 @@ func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 			sent := m.sent
 			m.sent = nil
 			for _, message := range sent {
-				if to := message.GetTo(); to <= 2 || message.GetType() != raftpb.MsgApp && to < 5 {
+				if to := message.GetTo(); to <= 2 || (message.GetType() != raftpb.MsgApp && to < 5) {
 					_ = c[to-1].node.Step(transmit(message))
 				}
 			}

@@ -105,7 +105,7 @@ func FuzzCodec(f *testing.F) {
 			same(t, got, m)
 		}
 		parsed, err := ParseMessage(b, one)
-		if err != nil && !errors.Is(err, ErrMessage) || err == nil && parsed != nil && sendable(parsed) != nil {
+		if (err != nil && !errors.Is(err, ErrMessage)) || (err == nil && parsed != nil && sendable(parsed) != nil) {
 			t.Fatalf("ParseMessage returned %v, %v, want a sendable message, nil or ErrMessage", parsed, err)
 		}
 		if parsed == nil {

@@ -44,7 +44,7 @@ func (n *Node) delayAppends() {
 func (n *Node) isReplicating(id uint64) bool {
 	yes := false
 	n.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
-		yes = yes || other == id && p.State == tracker.StateReplicate
+		yes = yes || (other == id && p.State == tracker.StateReplicate)
 	})
 	return yes
 }

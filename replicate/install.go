@@ -75,7 +75,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 		return false, nil
 	}
 	floor, last := n.storage.terms.floor().Index, n.storage.terms.last
-	has := at.Index <= n.hardState.Commit || at.Index >= floor && at.Index <= last && n.storage.terms.at(at.Index) == at.Term
+	has := at.Index <= n.hardState.Commit || (at.Index >= floor && at.Index <= last && n.storage.terms.at(at.Index) == at.Term)
 	if !has {
 		return true, nil
 	}

@@ -119,7 +119,7 @@ func (n *Node) SendDelayed() {
 // ExpectQuorum announces that a proposal with this quorum follows. If the quorum needs more
 // copies than a majority, delayed entries are sent and no mirror is lazy for a second.
 func (n *Node) ExpectQuorum(q Quorum) {
-	if n.err != nil || q != QuorumAll && int(q) <= len(n.storage.members.Voters)/2+1 {
+	if n.err != nil || (q != QuorumAll && int(q) <= len(n.storage.members.Voters)/2+1) {
 		return
 	}
 	n.suspendLazyAppends(suspendTicks)

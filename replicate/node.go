@@ -193,7 +193,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.role != Leader {
 		return 0, ErrNotLeader
 	}
-	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted || n.mayLoseSecondVoter() {
+	if (n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted) || n.mayLoseSecondVoter() {
 		return 0, ErrBusy
 	}
 	defer n.recoverRaft(&err)

@@ -77,7 +77,7 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 		return 0
 	case count == majority:
 		return n.hardState.Commit
-	case count < majority && (n.transferred || n.hardState.Term < n.fence || n.membersUncertain() || q == QuorumLeader && !n.HeardFromMajority()):
+	case count < majority && (n.transferred || n.hardState.Term < n.fence || n.membersUncertain() || (q == QuorumLeader && !n.HeardFromMajority())):
 		return n.hardState.Commit
 	case count < majority:
 		match := n.durable()
@@ -170,13 +170,13 @@ func (n *Node) PeerDown(id uint64) {
 // timeout.
 func (n *Node) isReachable(id uint64) bool {
 	c := n.contacts[id]
-	return id == n.config.ID || c.term == n.hardState.Term && n.ticks-c.tick < electionTick
+	return id == n.config.ID || (c.term == n.hardState.Term && n.ticks-c.tick < electionTick)
 }
 
 // isInLease reports whether a member answered so recently that it cannot have voted for
 // another leader yet.
 func (n *Node) isInLease(id uint64) bool {
-	return n.isReachable(id) && (id == n.config.ID || !n.contacts[id].down && n.ticks-n.contacts[id].tick < leaseTicks)
+	return n.isReachable(id) && (id == n.config.ID || (!n.contacts[id].down && n.ticks-n.contacts[id].tick < leaseTicks))
 }
 
 // HeardFromMajority reports whether a majority of the voters, including this member, has responded in

@@ -77,7 +77,7 @@ func TestRingMatchesSliceModel(t *testing.T) {
 		for index := next - min(next, 140); index < next+3; index++ {
 			payload, ok := ring.Get(index)
 			held := len(twin) > 0 && index >= twin[0].Index && index <= twin[len(twin)-1].Index
-			if ok != held || held && len(payload) != len(twin[index-twin[0].Index].Payload) {
+			if ok != held || (held && len(payload) != len(twin[index-twin[0].Index].Payload)) {
 				t.Fatalf("seed %d: Get(%d) returned ok = %v, want %v and the model's payload size", seed, index, ok, held)
 			}
 		}

@@ -111,7 +111,7 @@ func (s *simulation) checkApplied(m *member, e Entry) {
 	}
 	copies := 0
 	for _, other := range s.members {
-		if term, err := other.log.Term(0, e.Index); e.Index < other.log.floor.Index || err == nil && term == e.Term {
+		if term, err := other.log.Term(0, e.Index); e.Index < other.log.floor.Index || (err == nil && term == e.Term) {
 			copies++
 		}
 	}
@@ -126,7 +126,7 @@ func (s *simulation) checkSent(m *member, message *raftpb.Message) {
 	disk, _ := m.log.HardState(0)
 	switch message.GetType() {
 	case raftpb.MsgVoteResp:
-		if !message.GetReject() && (disk.Term < message.GetTerm() || disk.Term == message.GetTerm() && disk.Vote != message.GetTo()) {
+		if !message.GetReject() && (disk.Term < message.GetTerm() || (disk.Term == message.GetTerm() && disk.Vote != message.GetTo())) {
 			s.fatalf("member %d votes for member %d in term %d before the vote is durable; its disk has the hard state %+v", m.config.ID, message.GetTo(), message.GetTerm(), disk)
 		}
 	case raftpb.MsgAppResp:
@@ -248,7 +248,7 @@ func (s *simulation) deliver(i int) {
 		s.network = slices.Delete(s.network, i, i+1)
 	}
 	to := s.members[message.GetTo()-1]
-	lost := !s.faultsOff && s.random.IntN(20) == 0 || s.cut[[2]uint64{message.GetFrom(), message.GetTo()}]
+	lost := (!s.faultsOff && s.random.IntN(20) == 0) || s.cut[[2]uint64{message.GetFrom(), message.GetTo()}]
 	if !to.up || lost {
 		return
 	}

@@ -50,7 +50,7 @@ func (s *simulation) confirm(m *simMember) {
 		s.record("confirm %d %d/%d %d", m.config.ID, c.Term, c.Index, c.quorum)
 		copies := 0
 		for _, other := range s.members {
-			if term, err := other.log.Term(0, c.Index); c.Index <= other.log.floor.Index || err == nil && term == c.Term {
+			if term, err := other.log.Term(0, c.Index); c.Index <= other.log.floor.Index || (err == nil && term == c.Term) {
 				copies++
 			}
 		}
@@ -90,7 +90,7 @@ func (s *simulation) lost() (lost []confirmed) {
 // log positions that the plan requires.
 func (s *simulation) checkConfirmed() {
 	for _, c := range s.lost() {
-		if s.copies(c.quorum) > len(s.members)/2 || s.strict() && c.quorum != QuorumLeader {
+		if s.copies(c.quorum) > len(s.members)/2 || (s.strict() && c.quorum != QuorumLeader) {
 			s.fatalf("entry %d/%d, confirmed under quorum %d, is lost", c.Term, c.Index, c.quorum)
 		}
 	}
@@ -108,7 +108,7 @@ func (s *simulation) checkpoint(m *simMember) {
 	if s.random.IntN(4) > 0 {
 		to = min(to, m.node.RetainFrom())
 	}
-	if n := len(m.log.waiting); to <= m.log.floor.Index || to > m.log.last().Index || n > 0 && m.log.waiting[n-1].replace != nil {
+	if n := len(m.log.waiting); to <= m.log.floor.Index || to > m.log.last().Index || (n > 0 && m.log.waiting[n-1].replace != nil) {
 		return
 	}
 	m.checkpoint(to)
@@ -147,7 +147,7 @@ func (s *simulation) stream() {
 			c.from.node.SnapshotEnded(c.to.config.ID)
 		}
 	}()
-	if !c.to.up || c.to.node.Err() != nil || s.cut[[2]uint64{c.from.config.ID, c.to.config.ID}] || !s.faultsOff && s.random.IntN(5) == 0 {
+	if !c.to.up || c.to.node.Err() != nil || s.cut[[2]uint64{c.from.config.ID, c.to.config.ID}] || (!s.faultsOff && s.random.IntN(5) == 0) {
 		return
 	}
 	adopted, err := c.to.install(c.checkpoint)
@@ -162,7 +162,7 @@ func (s *simulation) stream() {
 
 // reaches reports whether messages pass both ways.
 func (s *simulation) reaches(a, b *simMember) bool {
-	return a == b || !s.cut[[2]uint64{a.config.ID, b.config.ID}] && !s.cut[[2]uint64{b.config.ID, a.config.ID}]
+	return a == b || (!s.cut[[2]uint64{a.config.ID, b.config.ID}] && !s.cut[[2]uint64{b.config.ID, a.config.ID}])
 }
 
 // round simulates an election round of package elect in one step. The round starts only if m suspects
@@ -189,7 +189,7 @@ func (s *simulation) round(m *simMember) {
 		number = max(number, other.node.Status().Term+1, other.node.Fenced())
 	}
 	majority := len(s.members)/2 + 1
-	if len(part) < majority || len(part) < s.plan.needed && !s.plan.impatient {
+	if len(part) < majority || (len(part) < s.plan.needed && !s.plan.impatient) {
 		return
 	}
 	s.rounds++

@@ -113,7 +113,7 @@ func (q *writeQueue) done(number uint64) {
 
 // pop removes the oldest write if its number is at most the given number, or if it is marked as done.
 func (q *writeQueue) pop(upto uint64) (responses []*raftpb.Message, ok bool) {
-	if q.len() == 0 || q.queue[q.head].number > upto && !q.queue[q.head].done {
+	if q.len() == 0 || (q.queue[q.head].number > upto && !q.queue[q.head].done) {
 		return nil, false
 	}
 	w := &q.queue[q.head]

@@ -44,7 +44,7 @@ func TestResponsesLeaveTheWriteQueueInOrder(t *testing.T) {
 				}
 			}
 		}
-		if q.len() != len(numbers) || q.len() == 0 && (got != put || q.entries != 0) {
+		if q.len() != len(numbers) || (q.len() == 0 && (got != put || q.entries != 0)) {
 			t.Fatalf("seed %d: %d writes are queued, want %d; %d of %d responses were released and %d entries are counted; an empty queue must have released all responses and count 0 entries", seed, q.len(), len(numbers), got, put, q.entries)
 		}
 	}

@@ -98,7 +98,7 @@ func (c *conn10) next() error {
 		}
 		size, err := c.frame.Cut(c.unread, maxFrame10)
 		c.unread = c.unread[size:]
-		if err != nil || size > 0 && c.frame.Descriptor != 0 {
+		if err != nil || (size > 0 && c.frame.Descriptor != 0) {
 			return err
 		}
 		if size > 0 {
@@ -191,7 +191,7 @@ func (p *publisher10) Publish(persistent bool, body []byte) error {
 	var tag [4]byte
 	binary.BigEndian.PutUint32(tag[:], p.messages)
 	for head := p.head; len(head)+len(body) > 0; head = nil {
-		for int32(p.sessionLimit-p.transfers) <= 0 || head != nil && int32(p.messageLimit-p.messages) <= 0 {
+		for int32(p.sessionLimit-p.transfers) <= 0 || (head != nil && int32(p.messageLimit-p.messages) <= 0) {
 			if err := errors.Join(p.ended, p.flush()); err != nil {
 				return err
 			}

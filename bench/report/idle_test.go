@@ -96,7 +96,7 @@ func TestNoWorseChecksIdleBounds(t *testing.T) {
 		"more data after load":        {restedWith(12, 88), restedWith(10, 90), "data MiB, after load is 1.200"},
 	} {
 		err := Comparison{Reports: [][]Report{{c.now}, {c.before}}}.NoWorse(&strings.Builder{}, 1)
-		if (err == nil) != (c.missed == "") || err != nil && !strings.Contains(err.Error(), c.missed) {
+		if (err == nil) != (c.missed == "") || (err != nil && !strings.Contains(err.Error(), c.missed)) {
 			t.Errorf("%s: NoWorse returned %v, want %q", name, err, c.missed)
 		}
 	}

@@ -42,7 +42,7 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
 			err := Comparison{Scenario: "cluster", Reports: [][]Report{c.now, before}}.NoWorse(&out, 1)
-			if len(c.missed) == 0 && err != nil || len(c.missed) > 0 && !errors.Is(err, ErrWorse) {
+			if (len(c.missed) == 0 && err != nil) || (len(c.missed) > 0 && !errors.Is(err, ErrWorse)) {
 				t.Fatalf("NoWorse returned %v, want these bounds missed: %q\n%s", err, c.missed, out.String())
 			}
 			for _, want := range c.missed {
@@ -87,7 +87,7 @@ func TestNoWorseChecksCPUAndLatencyUnderLightLoad(t *testing.T) {
 		"end to end p50 ms is 1.210": light(1000, 1000, 1210),
 	} {
 		err := Comparison{Scenario: Light, Reports: [][]Report{now, light(1000, 1000, 1000)}}.NoWorse(io.Discard, 1)
-		if (err == nil) != (missed == "") || err != nil && !strings.Contains(err.Error(), missed) {
+		if (err == nil) != (missed == "") || (err != nil && !strings.Contains(err.Error(), missed)) {
 			t.Errorf("NoWorse returned %v, want %q", err, missed)
 		}
 	}

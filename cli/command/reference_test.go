@@ -112,7 +112,7 @@ func (p flagPage) addFlags(heading string, groups []help.FlagGroup) {
 		}
 	}
 	maps.DeleteFunc(elsewhere, func(home string, names []string) bool {
-		return home == heading || home != sharedHeading && len(names) < linkedFrom
+		return home == heading || (home != sharedHeading && len(names) < linkedFrom)
 	})
 	var rows [][]string
 	for i, group := range groups {

@@ -56,7 +56,7 @@ func checkReleasedFlag(t *testing.T, path string, command *cli.Command, words []
 		t.Errorf("%s %s: takes a value: got %v, want %v as released", path, words[0], !want, want)
 	}
 	for _, word := range words[1:] {
-		if word[0] == '-' && !slices.Contains(f.Names(), strings.TrimLeft(word, "-")) || word[0] == '$' && !slices.Contains(f.GetEnvVars(), word[1:]) {
+		if (word[0] == '-' && !slices.Contains(f.Names(), strings.TrimLeft(word, "-"))) || (word[0] == '$' && !slices.Contains(f.GetEnvVars(), word[1:])) {
 			t.Errorf("%s: %s no longer sets %s", path, word, words[0])
 		}
 	}

@@ -93,7 +93,7 @@ func (s *suggester) flags() []suggestion {
 	for _, f := range s.at.Flags {
 		_, given := s.given[f.Names()[0]]
 		_, repeated := f.(*cli.StringSliceFlag)
-		if hidden, can := f.(cli.VisibleFlag); can && !hidden.IsVisible() || given && !repeated {
+		if hidden, can := f.(cli.VisibleFlag); (can && !hidden.IsVisible()) || (given && !repeated) {
 			continue
 		}
 		list = append(list, suggestion{"--" + f.Names()[0], strings.ReplaceAll(usageOf(f), "`", "")})
@@ -150,7 +150,7 @@ func wordsOf(words string) (list []suggestion) {
 // arguments completes the next positional argument, based on its placeholder in ArgsUsage.
 func (s *suggester) arguments(prefix string) ([]suggestion, bool) {
 	places := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(s.at.ArgsUsage))
-	if s.path[0] == "publish" && (s.given["exchange"] != "" || s.given["routing-key"] != "") || len(places) == 0 {
+	if (s.path[0] == "publish" && (s.given["exchange"] != "" || s.given["routing-key"] != "")) || len(places) == 0 {
 		return nil, false
 	}
 	place := places[min(len(s.args), len(places)-1)]

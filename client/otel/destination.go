@@ -119,7 +119,7 @@ func (r *replies) has(name string) bool {
 
 // template returns the placeholder for a per-client queue's name. It returns other names unchanged.
 func (r *replies) template(name string) string {
-	if strings.HasPrefix(name, "amq.gen-") || strings.HasPrefix(name, "amq.rabbitmq.reply-to") || name != "" && r.has(name) {
+	if strings.HasPrefix(name, "amq.gen-") || strings.HasPrefix(name, "amq.rabbitmq.reply-to") || (name != "" && r.has(name)) {
 		return generated
 	}
 	return name

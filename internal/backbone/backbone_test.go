@@ -181,7 +181,7 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	// In the other direction, b1 had links from b3's earlier process, so b1 must see resets.
 	testsupport.Must(t, b3.b.SendLink(Replication, []string{"b1"}, []byte("hello")))
 	b1.awaitCount(t, "message", "b3", 1)
-	if n := b1.count("reset", "b3"); n < classes || n > classes && !lostAgain {
+	if n := b1.count("reset", "b3"); n < classes || (n > classes && !lostAgain) {
 		t.Errorf("b1 got %d resets, want one per class", n)
 	}
 }

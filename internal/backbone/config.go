@@ -237,7 +237,7 @@ func (c Config) natsHosts() (string, error) {
 			text = "nats://" + text // The same default as in nats.go.
 		}
 		u, err := url.Parse(text)
-		if err != nil || text != "" && u.Hostname() == "" {
+		if err != nil || (text != "" && u.Hostname() == "") {
 			return "", fmt.Errorf("%w: NATS URL %d can't be read: it must look like nats://user:password@host:4222, with %%2F for a / in the password, %%40 for an @, %%23 for a #",
 				ErrConfig, i+1)
 		}
@@ -249,11 +249,11 @@ func (c Config) natsHosts() (string, error) {
 // IsLoopback reports whether only this machine can reach a host. It does no DNS lookup.
 func IsLoopback(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
 
 func isToken(s string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_')
+		return !(('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || r == '-' || r == '_')
 	})
 }

@@ -204,8 +204,8 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 // helloOnDetours sends a hello to a peer through other brokers if the direct route is cut.
 func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	w, now := m.path(n), time.Now()
-	if !m.b.config.Detours() || !w.isCut(now) && !m.b.detours.has(n) ||
-		m.b.epochs[n].Load() == 0 && now.Sub(w.alive) > searchAfter && m.hellos%searchEvery != 0 {
+	if !m.b.config.Detours() || (!w.isCut(now) && !m.b.detours.has(n)) ||
+		(m.b.epochs[n].Load() == 0 && now.Sub(w.alive) > searchAfter && m.hellos%searchEvery != 0) {
 		return
 	}
 	var candidates []uint8

@@ -64,7 +64,7 @@ func TestBothEndsSettleOnTheOnlyRelayAmongMany(t *testing.T) {
 				ends[1-i].hello(now, working, false)
 			}
 			via := w.choose(now)
-			if len(relays) > maxRelays || round >= 5 && (!arrives || via != working) {
+			if len(relays) > maxRelays || (round >= 5 && (!arrives || via != working)) {
 				t.Fatalf("round %d: end %d greets through %v and uses %d; want few relays, and soon %d", round, i, relays, via, working)
 			}
 		}

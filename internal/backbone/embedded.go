@@ -72,7 +72,7 @@ func (e *embedded) updateRoutes(self string, r *roster) error {
 	for name, before := range e.dialed {
 		n, stays := r.numbers[name]
 		now := r.addresses[n]
-		if name == self || stays && now == before {
+		if name == self || (stays && now == before) {
 			continue
 		}
 		if !slices.ContainsFunc(r.others, func(n uint8) bool { return r.addresses[n] == before }) {

@@ -206,7 +206,7 @@ func parseControl(k kind, b []byte) (control, error) {
 // parseLongHello decodes a hello that has optional fields.
 func parseLongHello(b []byte) (control, error) {
 	const size, long = 16 + 1, 16 + 1 + 8
-	if len(b) != size && len(b) != long || b[size-1] > flagDirect|flagQuiet {
+	if (len(b) != size && len(b) != long) || b[size-1] > flagDirect|flagQuiet {
 		return control{}, errFrame
 	}
 	le := binary.LittleEndian
@@ -251,7 +251,7 @@ func parseData(b []byte) (d data, payload []byte, err error) {
 		return data{}, nil, errFrame
 	}
 	d.targets, payload = b[fixed:fixed+n], b[fixed+n:]
-	if uint64(d.offset)+uint64(len(payload)) > uint64(d.total) || len(payload) == 0 && d.total != 0 {
+	if uint64(d.offset)+uint64(len(payload)) > uint64(d.total) || (len(payload) == 0 && d.total != 0) {
 		return data{}, nil, errFrame
 	}
 	return d, payload, nil

@@ -116,7 +116,7 @@ func (in *incoming) accept(from uint8, epoch uint64, t target, d data, payload [
 		in.breakLink(from, l)
 		return nil, false
 	}
-	if int(d.offset) != len(l.partial) || len(l.partial) > 0 && cap(l.partial) != int(d.total) ||
+	if int(d.offset) != len(l.partial) || (len(l.partial) > 0 && cap(l.partial) != int(d.total)) ||
 		uint64(d.total) > uint64(in.b.config.MaxMessage) {
 		in.b.malformed(in.class, from)
 		in.breakLink(from, l)

@@ -146,7 +146,7 @@ func (m *membership) handle(e event, now time.Time) {
 		return
 	}
 	r := m.b.roster()
-	if !r.has(e.peer) || (e.kind == eventHello || e.kind == eventKnock) && e.pair != r.pairs[e.peer] {
+	if !r.has(e.peer) || ((e.kind == eventHello || e.kind == eventKnock) && e.pair != r.pairs[e.peer]) {
 		return // The peer has left, or its slot now belongs to another broker.
 	}
 	p := &m.peers[e.peer]

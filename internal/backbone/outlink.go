@@ -65,7 +65,7 @@ func (o *outgoing) admit(n uint8, cost int64) error {
 		return ErrDown
 	case l.awaitsReopen:
 		return ErrHeld
-	case l.state == linkOpening || waiting > 0 && waiting+min(cost, window*3/4) > window:
+	case l.state == linkOpening || (waiting > 0 && waiting+min(cost, window*3/4) > window):
 		l.writableDue = true
 		return ErrFull
 	}
@@ -237,7 +237,7 @@ func (o *outgoing) newGeneration(n uint8, state linkState, epoch uint64) (tell b
 	*l = outLink{
 		closed: closed,
 		state:  state, epoch: epoch, generation: o.mu.generation,
-		awaitsReopen: l.awaitsReopen || tell && o.holdBroken, writableDue: l.writableDue,
+		awaitsReopen: l.awaitsReopen || (tell && o.holdBroken), writableDue: l.writableDue,
 	}
 	if state == linkOpening {
 		o.sendOpen(n, l)
@@ -283,7 +283,7 @@ func (o *outgoing) restart(n uint8, state linkState, epoch uint64) {
 func (o *outgoing) lost(n uint8, generation uint32, why string) {
 	o.mu.Lock()
 	l := &o.mu.links[n]
-	if l.state != linkOpen || generation != 0 && l.generation != generation {
+	if l.state != linkOpen || (generation != 0 && l.generation != generation) {
 		o.mu.Unlock()
 		return
 	}

@@ -77,7 +77,7 @@ func (c Config) remoteTLS() []nats.Option {
 func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
 	last, warned := "", time.Time{}
 	return func(_ *nats.Conn, err error) {
-		if class != Beats || err == nil || errors.Is(err, nats.ErrNoServers) || err.Error() == last && time.Since(warned) < time.Minute {
+		if class != Beats || err == nil || errors.Is(err, nats.ErrNoServers) || (err.Error() == last && time.Since(warned) < time.Minute) {
 			return
 		}
 		last, warned = err.Error(), time.Now()

@@ -376,7 +376,7 @@ func TestInvalidSlotsAreRejected(t *testing.T) {
 		{"a", 0, "127.0.0.1:1", true},
 	} {
 		err := b.AddPeer(row.name, row.slot, row.address)
-		if fits := err == nil; fits != row.fits || err != nil && !errors.Is(err, ErrConfig) {
+		if fits := err == nil; fits != row.fits || (err != nil && !errors.Is(err, ErrConfig)) {
 			t.Errorf("%+v: AddPeer returned %v, want nil if the slot fits and ErrConfig otherwise", row, err)
 		}
 	}

@@ -12,7 +12,7 @@ func matches(subscription, subject string) bool {
 		if token == ">" {
 			return k < len(got)
 		}
-		if k >= len(got) || token != "*" && token != got[k] {
+		if k >= len(got) || (token != "*" && token != got[k]) {
 			return false
 		}
 	}

@@ -89,7 +89,7 @@ func (b banned) matches(imports map[string]string, node *ast.SelectorExpr) bool 
 	if !ok || imports[identifier.Name] != standard[b.pkg] {
 		return false
 	}
-	return b.name == node.Sel.Name || b.name == "*" && strings.HasPrefix(node.Sel.Name, b.prefix)
+	return b.name == node.Sel.Name || (b.name == "*" && strings.HasPrefix(node.Sel.Name, b.prefix))
 }
 
 func checkSelector(t *testing.T, s source, imports map[string]string, node *ast.SelectorExpr) {

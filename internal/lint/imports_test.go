@@ -86,7 +86,7 @@ func TestImportsFollowTheLayers(t *testing.T) {
 				continue
 			}
 			for _, arrow := range arrows {
-				if arrow.noTests && s.test || within(s.room, harness...) {
+				if (arrow.noTests && s.test) || within(s.room, harness...) {
 					continue
 				}
 				if within(s.room, embedders...) && target == "broker" {

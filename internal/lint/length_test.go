@@ -126,7 +126,7 @@ func TestLengthExceptionsMayOnlyShrink(t *testing.T) {
 	}
 	for _, c := range cases {
 		faults := strings.Join(ratchet(c.allowed, c.found), "\n")
-		if c.fault == "" && faults != "" || !strings.Contains(faults, c.fault) {
+		if (c.fault == "" && faults != "") || !strings.Contains(faults, c.fault) {
 			t.Errorf("%s: the faults are %q, want %q", c.name, faults, c.fault)
 		}
 	}

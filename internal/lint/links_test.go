@@ -80,7 +80,7 @@ func brokenLinks(files fs.FS, p markdownPage) (broken []string) {
 		}
 		_, err := fs.Stat(files, target)
 		text, _ := fs.ReadFile(files, target) // A directory has no text, and so no anchors.
-		if err != nil || anchor != "" && !hasAnchor(string(text), anchor) {
+		if err != nil || (anchor != "" && !hasAnchor(string(text), anchor)) {
 			broken = append(broken, match[1])
 		}
 	}
@@ -143,7 +143,7 @@ func TestPagesNamedInCodeExist(t *testing.T) {
 			}
 			for _, match := range named.FindAllStringSubmatch(line, -1) {
 				page, err := fs.ReadFile(files, match[2])
-				if anchor := cmp.Or(match[3], anchorOf(match[1])); err != nil || anchor != "" && !hasAnchor(string(page), anchor) {
+				if anchor := cmp.Or(match[3], anchorOf(match[1])); err != nil || (anchor != "" && !hasAnchor(string(page), anchor)) {
 					t.Errorf("%s names %s, which does not exist", name, match[0])
 				}
 			}

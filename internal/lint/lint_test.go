@@ -45,7 +45,7 @@ func sources(t *testing.T) []source {
 			return err
 		}
 		if entry.IsDir() {
-			if skip := entry.Name(); skip == "testdata" || len(skip) > 2 && skip[0] == '.' {
+			if skip := entry.Name(); skip == "testdata" || (len(skip) > 2 && skip[0] == '.') {
 				return filepath.SkipDir
 			}
 			return nil

@@ -85,7 +85,7 @@ func textReadings(declaration ast.Node) []ast.Node {
 
 func isSearch(call *ast.CallExpr) bool {
 	from, name := selection(call.Fun)
-	return (from == "strings" || from == "bytes") && searches.MatchString(name) || matches.MatchString(name)
+	return ((from == "strings" || from == "bytes") && searches.MatchString(name)) || matches.MatchString(name)
 }
 
 // selection returns the parts of "from.name". It returns "" for a part that is no identifier.
@@ -121,14 +121,14 @@ func (texts errorTexts) has(e ast.Expr) bool {
 		return texts[e.Name]
 	case *ast.SelectorExpr:
 		from, name := selection(e)
-		return name == "Reason" || name == "ReplyText" || name == "Text" && slices.Contains(refusals, from)
+		return name == "Reason" || name == "ReplyText" || (name == "Text" && slices.Contains(refusals, from))
 	case *ast.CallExpr:
 		from, name := selection(e.Fun)
 		if (name == "Reason" || name == "Error") && len(e.Args) == 0 {
 			return true
 		}
 		_, isConversion := e.Fun.(*ast.ArrayType)
-		isCopy := isConversion || from == "strings" && slices.Contains([]string{"ToLower", "ToUpper", "TrimSpace"}, name)
+		isCopy := isConversion || (from == "strings" && slices.Contains([]string{"ToLower", "ToUpper", "TrimSpace"}, name))
 		return isCopy && texts.has(e.Args[0])
 	}
 	return false

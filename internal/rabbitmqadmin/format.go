@@ -110,7 +110,7 @@ func (r row) add(prefix string, object gjson.Result, depth int, whole string, ro
 	object.ForEach(func(key, value gjson.Result) bool {
 		room -= len(prefix)
 		switch {
-		case !value.IsObject() || whole != "" && key.Str == whole:
+		case !value.IsObject() || (whole != "" && key.Str == whole):
 			r[prefix+key.Str] = cell(value)
 		case depth > 1:
 			room = r.add(prefix+key.Str+".", value, depth-1, whole, room)

@@ -222,7 +222,7 @@ func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunk
 	data, err := c.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, into)
 	if err == nil {
 		first := chunks.Chunk(data)
-		if first.Next() <= q.Offset || q.Time == 0 && first.First() > max(q.Offset, g.First) {
+		if first.Next() <= q.Offset || (q.Time == 0 && first.First() > max(q.Offset, g.First)) {
 			err = errOffset
 		}
 	}

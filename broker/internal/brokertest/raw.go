@@ -354,7 +354,7 @@ func (c *Raw) ExpectAcks(first, last uint64) {
 			c.T.Fatalf("got %+v, want acks of %v", m, slices.Sorted(maps.Keys(waiting)))
 		}
 		maps.DeleteFunc(waiting, func(tag uint64, _ bool) bool {
-			return tag == m.DeliveryTag || m.Multiple && tag < m.DeliveryTag
+			return tag == m.DeliveryTag || (m.Multiple && tag < m.DeliveryTag)
 		})
 	}
 }

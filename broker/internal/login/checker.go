@@ -136,7 +136,7 @@ func (c *Checker) verify(ctx context.Context, given *Credentials, answered func(
 		given.Password, given.vouched = "", true
 	}
 	for i, step := range config.Chain {
-		if given.IsToken && step.Authn != loginconf.OAuth || answered == nil && c.canSkip(ctx, config.Chain[i:], *given) {
+		if (given.IsToken && step.Authn != loginconf.OAuth) || (answered == nil && c.canSkip(ctx, config.Chain[i:], *given)) {
 			continue
 		}
 		id, refusal := c.try(ctx, step, *given)
@@ -146,7 +146,7 @@ func (c *Checker) verify(ctx context.Context, given *Credentials, answered func(
 		if refusal == nil {
 			return id, false, nil
 		}
-		wrong = wrong || !errors.Is(refusal, ErrUnavailable) && !errors.As(refusal, new(foreign))
+		wrong = wrong || (!errors.Is(refusal, ErrUnavailable) && !errors.As(refusal, new(foreign)))
 		if step != internalStep || len(config.Chain) > 1 {
 			refusal = fmt.Errorf("%s: %w", step.Authn, refusal)
 		}
@@ -291,7 +291,7 @@ func (c *Checker) admit(id *Identity, remote net.Addr) error {
 // admitPage keeps the pages of other sites from using a browser on this machine to log in as guest.
 func (c *Checker) admitPage(id *Identity, origin string) error {
 	page, err := url.Parse(origin)
-	if origin == "" || err == nil && (page.Scheme == "file" || page.Hostname() == "localhost" || net.ParseIP(page.Hostname()).IsLoopback()) {
+	if origin == "" || (err == nil && (page.Scheme == "file" || page.Hostname() == "localhost" || net.ParseIP(page.Hostname()).IsLoopback())) {
 		return nil
 	}
 	if c.admit(id, nil) != nil {

@@ -54,7 +54,7 @@ func (s *session) holds(q *loginconf.Query, v variables) (bool, error) {
 		var unknown error
 		for _, part := range q.Parts {
 			holds, err := s.holds(part, v)
-			if errors.Is(err, ErrUnavailable) || err == nil && holds == (q.Kind == "or") {
+			if errors.Is(err, ErrUnavailable) || (err == nil && holds == (q.Kind == "or")) {
 				return holds, err
 			}
 			unknown = cmp.Or(unknown, err)

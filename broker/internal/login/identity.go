@@ -173,7 +173,7 @@ func (c *Checker) Owner(owner string) (*Identity, error) {
 // member, so the user's rights don't show that. CheckExists returns nil if LDAP is down or can't tell.
 // The HTTP service is not asked, because many services deny every login without a password.
 func (id *Identity) CheckExists(ctx context.Context) error {
-	if id.Step.Authn != loginconf.LDAP && id.Step.Authz != loginconf.LDAP || !canFindUsers(id.checker.config().Directory) {
+	if (id.Step.Authn != loginconf.LDAP && id.Step.Authz != loginconf.LDAP) || !canFindUsers(id.checker.config().Directory) {
 		return nil
 	}
 	if _, err := id.checker.backend(loginconf.LDAP).login(ctx, Credentials{User: id.Name, vouched: true}); errors.Is(err, errNoEntry) {

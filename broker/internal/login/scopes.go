@@ -88,7 +88,7 @@ func (s scope) allows(q Question) bool {
 		}
 		return matchesWildcards(strings.ReplaceAll(pattern, "{vhost}", url.QueryEscape(q.Vhost)), text)
 	}
-	return matches(s[1], q.Vhost) && (q.Kind == "" || s[0] == q.Action.String() && matches(s[2], q.Name) && (!q.Topic || len(s) > 3 && matches(s[3], q.Key)))
+	return matches(s[1], q.Vhost) && (q.Kind == "" || (s[0] == q.Action.String() && matches(s[2], q.Name) && (!q.Topic || (len(s) > 3 && matches(s[3], q.Key)))))
 }
 
 func matchesWildcards(pattern, text string) bool {

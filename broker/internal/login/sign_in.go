@@ -71,7 +71,7 @@ func (t *tokens) redeem(ctx context.Context, client *oauth2.Config, s SignIn, co
 // blamesOrigin reports whether the header Origin has caused the first try's refusal. OAuth 2 has no error code for
 // that. But the second try then succeeds, or gets far enough to find the code used up.
 func blamesOrigin(first, second error) bool {
-	return second == nil || refusesCode(second) && !refusesCode(first)
+	return second == nil || (refusesCode(second) && !refusesCode(first))
 }
 
 // tokenRefusal is an identity provider's error response (RFC 6749, 5.2).

@@ -120,7 +120,7 @@ type groupWindow struct {
 
 func (g *groupWindow) fits(size int) bool {
 	mayExceed := size <= uncounted || g.shared.bytes.Load() < 2*maxSharedBytes
-	return g.shared.hasRoom() || g.count == 0 && mayExceed
+	return g.shared.hasRoom() || (g.count == 0 && mayExceed)
 }
 
 func (g *groupWindow) add(size int) {

@@ -109,7 +109,7 @@ func (g *grants) age() (aged bool) {
 		// A full cache keeps the vhost, because an outage would otherwise stop every operation.
 		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return revoked || q.Kind != "" })
 	}
-	aged = revoked || !g.until.IsZero() && time.Now().After(g.until)
+	aged = revoked || (!g.until.IsZero() && time.Now().After(g.until))
 	if aged {
 		g.until = time.Time{}
 		for q := range g.given {

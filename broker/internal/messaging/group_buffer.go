@@ -54,7 +54,7 @@ func (b *groupBuffer) markDirty() {
 // prepare must precede each publish. It submits the buffered publishes if the next one can't share their
 // submission: because it is confirmed at another ack quorum, or because raftgroup.Mix forbids it.
 func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed bool, size int) {
-	if mix := b.mix; !mix.Add(delayed, size) || confirmed && quorum != b.quorum && len(b.confirms) > 0 {
+	if mix := b.mix; !mix.Add(delayed, size) || (confirmed && quorum != b.quorum && len(b.confirms) > 0) {
 		b.flush()
 	}
 	b.mix.Add(delayed, size)

@@ -49,7 +49,7 @@ func (ids *identities) follow(to *consumer) {
 	ids.version, ids.known, ids.lostBrokers = version, true, 0
 	service.metadata.View(func(s *topology.State) {
 		q := s.QueueByID(to.queue.ID)
-		ids.available = service.identifies(s) && q != nil && (q.Epoch != 0 || q.Group == to.channelQueue.buffer.id && q.Next == 0)
+		ids.available = service.identifies(s) && q != nil && (q.Epoch != 0 || (q.Group == to.channelQueue.buffer.id && q.Next == 0))
 		if members := s.Members(); members != nil {
 			for i := range members.Brokers {
 				if members.Brokers[i].Lost {

@@ -68,7 +68,7 @@ func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	l := ch.link
 	ch.conn.SendInTurn(0, func(dst []byte) []byte {
 		l.credit.Set(count, credit)
-		l.drain, l.answerDue = drain, drain || echo || l.answerDue && !l.drain
+		l.drain, l.answerDue = drain, drain || echo || (l.answerDue && !l.drain)
 		if l.consumer != nil {
 			l.consumer.exhausted = false
 		}
@@ -97,7 +97,7 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 
 func (s *consumer) mayAnswer() bool {
 	l := s.channel.link
-	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || !l.drain && s.granted <= l.left())
+	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || (!l.drain && s.granted <= l.left()))
 }
 
 // isCurrent reports whether the consumer may get its channel's credit.
@@ -159,7 +159,7 @@ func (s *consumer) reclaim(drain bool) {
 // afterPull takes the place of the credit for written deliveries.
 func (s *consumer) afterPull() {
 	s.regulate()
-	if s.mayAnswer() || s == s.channel.link.former && s.stale == 0 {
+	if s.mayAnswer() || (s == s.channel.link.former && s.stale == 0) {
 		s.channel.conn.SendInTurn(0, s.channel.ResumeCredit)
 	}
 }

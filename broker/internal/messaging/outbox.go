@@ -317,7 +317,7 @@ func (o *outbox) awaitQueued() bool {
 	if len(o.mu.next.segments) > 0 {
 		last++
 	}
-	for !o.mu.dead && (o.mu.takes < last || o.mu.takes == last && o.mu.writing) {
+	for !o.mu.dead && (o.mu.takes < last || (o.mu.takes == last && o.mu.writing)) {
 		o.room.Wait()
 	}
 	return !o.mu.dead
@@ -334,7 +334,7 @@ func (o *outbox) awaitDrained() bool {
 	if len(o.mu.next.segments) > 0 || o.mu.recheckStale {
 		last++
 	}
-	for o.mu.takes < last || o.mu.takes == last && o.mu.writing {
+	for o.mu.takes < last || (o.mu.takes == last && o.mu.writing) {
 		if o.mu.dead || !time.Now().Before(until) {
 			return false
 		}

@@ -31,7 +31,7 @@ const maxExpiration = 315_360_000_000
 func checkExpiration(s string) error {
 	digits := len(s)
 	for i, r := range s {
-		if (r < '0' || r > '9') && (i > 0 || r != '+' && r != '-') {
+		if (r < '0' || r > '9') && (i > 0 || (r != '+' && r != '-')) {
 			digits = i
 			break
 		}

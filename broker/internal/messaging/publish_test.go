@@ -23,7 +23,7 @@ func TestADelayedPublishSharesItsSubmissionWithFewOtherBytes(t *testing.T) {
 	}
 	c.submitter.flush()
 	for i, s := range g.taken {
-		if delayed := i%2 == 1; s.Delays != delayed || delayed && len(s.Ops) > 4<<10 || len(g.taken) != 6 {
+		if delayed := i%2 == 1; s.Delays != delayed || (delayed && len(s.Ops) > 4<<10) || len(g.taken) != 6 {
 			t.Errorf("submission %d of %d has %d bytes (delays: %v), want 6, and every second one small and delayed", i, len(g.taken), len(s.Ops), s.Delays)
 		}
 	}

@@ -226,7 +226,7 @@ func (ch *Channel) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 func (ch *Channel) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
 	ch.lastQueue = q.Name
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
-	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil || !m.Passive && ch.conn.service.isElsewhere(q)) {
+	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil || (!m.Passive && ch.conn.service.isElsewhere(q))) {
 		reading := ch.readingFor(q, m)
 		if reading == gateway.Forecast {
 			ch.conn.submitter.noteRedeclaration(q.Group)

@@ -159,7 +159,7 @@ func (s *consumer) retarget(err error) bool {
 		return false
 	}
 	b := c.submitter.buffer(q.Group)
-	if b == nil || !errors.Is(err, queue.ErrNoQueue) && !errors.Is(err, queue.ErrExclusiveUse) {
+	if b == nil || (!errors.Is(err, queue.ErrNoQueue) && !errors.Is(err, queue.ErrExclusiveUse)) {
 		return false
 	}
 	to := s.channel.newChannelQueue(q, b, s.id, s.arguments)

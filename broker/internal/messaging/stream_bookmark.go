@@ -65,7 +65,7 @@ func (b *bookmark) begin(ctx context.Context, s *consumer, start *queueargs.Stre
 	marks.turn = new(int64(info.Turn))
 	// An operator can't see a reader that is about to reconnect, so the operator's offset goes before its place.
 	wasSet := info.HasOffset && int64(info.Turn) > b.formerTurn
-	if err != nil || b.reconnects && !wasSet {
+	if err != nil || (b.reconnects && !wasSet) {
 		return err
 	}
 	offset := start.Offset

@@ -90,7 +90,7 @@ func TestBatchesShrinkOnceTheBrokersBatchesHaveUsedTheirBudget(t *testing.T) {
 		to := &consumer{channel: &Channel{conn: newClient(s, nil)}, queue: &topology.Queue{}, stream: r}
 		queued, err := (&pump{consumer: to, reader: &oneChunk{chunk: chunk}}).deliverBatch(t.Context())
 		testsupport.Must(t, err)
-		if got := len(queued.batch); got != want || want < messages && queued.size() > want*size {
+		if got := len(queued.batch); got != want || (want < messages && queued.size() > want*size) {
 			t.Errorf("beside %d bytes, a batch keeps %d messages in %d bytes, want %d messages", held, got, queued.size(), want)
 		}
 	}

@@ -61,7 +61,7 @@ func (m *marks) reach(offset, first uint64) {
 }
 
 func (m *marks) isDue(offset uint64) bool {
-	return m != nil && (m.due || m.located && !m.ended && offset >= m.end)
+	return m != nil && (m.due || (m.located && !m.ended && offset >= m.end))
 }
 
 // take returns the encoded properties of the mark for a consumer that is about to read the given offset.

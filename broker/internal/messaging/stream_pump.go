@@ -61,7 +61,7 @@ func (s *consumer) newPump(start queueargs.StreamStart) *pump {
 // run delivers until ctx ends. If "until" is not 0, it also ends at that offset, and when the credit is used up.
 func (p *pump) run(ctx context.Context, until uint64) {
 	c := p.channel.conn
-	for ctx.Err() == nil && (until == 0 || p.offset < until && p.stream.credit.Load() > 0) {
+	for ctx.Err() == nil && (until == 0 || (p.offset < until && p.stream.credit.Load() > 0)) {
 		if p.stream.credit.Load() <= 0 {
 			select {
 			case <-p.stream.credited:

@@ -87,7 +87,7 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 		quorum = quorums.OfNamedProducer(q)
 	}
 	b.prepare(true, quorum, false, size+publishOverhead)
-	keepsValues := p.claim != 0 || p.Name == "" && hasValue(entries) && c.service.FormatLevel() >= chunks.ValuesLevel
+	keepsValues := p.claim != 0 || (p.Name == "" && hasValue(entries) && c.service.FormatLevel() >= chunks.ValuesLevel)
 	if !keepsValues {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })
 	} else {

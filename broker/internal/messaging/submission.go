@@ -96,7 +96,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	checksNames := lacksQueue && s.named.last != nil
-	if o.Err != nil || !checksNames && len(s.relocated) == 0 {
+	if o.Err != nil || (!checksNames && len(s.relocated) == 0) {
 		s.answer(o)
 		return
 	}

@@ -111,7 +111,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 		}
 		before := len(p.ops)
 		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
-		p.needsQueue = p.needsQueue || mandatory && len(r.targets) == 1
+		p.needsQueue = p.needsQueue || (mandatory && len(r.targets) == 1)
 		p.delays = p.delays || o.Delay.For > 0
 		p.ops = ch.appendOrigin(p.ops, r, t)
 		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)

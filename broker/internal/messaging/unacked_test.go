@@ -33,7 +33,7 @@ func TestUnackedAgainstAModel(t *testing.T) {
 				tag := last - min(last, uint64(random.IntN(200)))
 				e, ok := u.take(tag)
 				message, want := model[tag]
-				if ok != want || ok && e.message != message {
+				if ok != want || (ok && e.message != message) {
 					t.Fatalf("seed %d: take(%d) = %v, %v; want message %d, %v", seed, tag, e, ok, message, want)
 				}
 				if ok {
@@ -67,7 +67,7 @@ func takeUpTo(t *testing.T, seed uint64, u *unacked, model map[uint64]entry.Mess
 	var want, got []uint64
 	_, there := model[tag]
 	for each := range model {
-		if tag == 0 || there && each <= tag {
+		if tag == 0 || (there && each <= tag) {
 			want = append(want, each)
 		}
 	}

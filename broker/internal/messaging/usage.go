@@ -45,7 +45,7 @@ func (s *Service) SetMemoryAlarm(on bool) { s.memoryAlarm.Store(on) }
 
 // IsLowOnMemory reports whether any broker has a memory alarm, or this one is near it. Stalled subscribers then end.
 func (s *Service) IsLowOnMemory() bool {
-	return s.memoryAlarm.Load() || s.config.IsNearWatermark != nil && s.config.IsNearWatermark()
+	return s.memoryAlarm.Load() || (s.config.IsNearWatermark != nil && s.config.IsNearWatermark())
 }
 
 // LimitedUses returns this broker's counts for the vhosts and users that have connection or channel

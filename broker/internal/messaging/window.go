@@ -33,7 +33,7 @@ func (w *window) hasRoom() bool { return w.unacked.Load() < w.limit || w.lifted.
 
 // admits reports whether the writer may append a delivery. If not, the channel's next settlement wakes the writer.
 func (w *window) admits(ch *Channel) bool {
-	if w == nil || !w.holds && w.hasRoom() {
+	if w == nil || (!w.holds && w.hasRoom()) {
 		return true
 	}
 	ch.awaitsRoom.Store(true)

@@ -172,7 +172,7 @@ func (w *writer) encode(d *delivery) error {
 	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
 		return nil
 	}
-	if channel.link != nil && !channel.link.HasRoom() || !to.channelQueue.window.admits(channel) {
+	if (channel.link != nil && !channel.link.HasRoom()) || !to.channelQueue.window.admits(channel) {
 		w.holdBack(d)
 		return nil
 	}
@@ -198,7 +198,7 @@ func (w *writer) encode(d *delivery) error {
 	if isLarge || len(content.Body) >= w.width.write {
 		// A large body is written immediately and can't be held back later, so check one last time
 		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
-		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
+		if err := w.flush(); err != nil || (d.epoch != w.epoch && !w.stillOwned(d)) {
 			return err
 		}
 	}

@@ -227,7 +227,7 @@ func (c lateBind) publishByName(r *run, change string) error {
 	if err = errors.Join(err, publishError); err != nil {
 		return err
 	}
-	isConfirmed := c.asks == "commits" && channel.TxCommit() == nil || c.asks == "confirms" && confirm.Wait()
+	isConfirmed := (c.asks == "commits" && channel.TxCommit() == nil) || (c.asks == "confirms" && confirm.Wait())
 	if want := change != "replaced"; isConfirmed != want {
 		return fmt.Errorf("the message is confirmed: %v, want %v", isConfirmed, want)
 	}

@@ -138,7 +138,7 @@ func (r *run) checkCounts() error {
 				removed += n
 			}
 		}
-		if counts.Messages != 0 || r.Faults() == 0 && removed != counts.Totals.Publish {
+		if counts.Messages != 0 || (r.Faults() == 0 && removed != counts.Totals.Publish) {
 			return fmt.Errorf("%s has %+v", q.Name, counts)
 		}
 	}

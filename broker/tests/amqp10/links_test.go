@@ -196,7 +196,7 @@ func TestADetachCountsNoFailure(t *testing.T) {
 	r := c.receiver("/queues/w", azure.ReceiverOptions{Credit: 2})
 	for range 4 {
 		for _, want := range []string{"1", "2"} {
-			if m := c.next(r); string(m.GetData()) != want || m.Header != nil && m.Header.DeliveryCount != 0 {
+			if m := c.next(r); string(m.GetData()) != want || (m.Header != nil && m.Header.DeliveryCount != 0) {
 				t.Fatalf("got %q with %+v, want %s with a count of 0", m.GetData(), m.Header, want)
 			}
 		}

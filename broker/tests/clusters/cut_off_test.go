@@ -36,7 +36,7 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 	}
 	expect := func(user, path string, want int, text string) {
 		t.Helper()
-		if code, got := get(user, path); code != want || text != "" && got != text {
+		if code, got := get(user, path); code != want || (text != "" && got != text) {
 			t.Errorf("GET %s as user %s answered %d %s, want %d %s", path, user, code, got, want, text)
 		}
 	}

@@ -43,7 +43,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	for _, id := range slices.Collect(maps.Values(group)) {
 		has[id] = c.HasCopy("b1", id)
 	}
-	if len(has) != 3 || !has[1] && !has[2] && !has[3] || has[1] && has[2] && has[3] {
+	if len(has) != 3 || (!has[1] && !has[2] && !has[3]) || (has[1] && has[2] && has[3]) {
 		t.Fatalf("b1's copies by group are %v; want copies of some but not all of the 3 groups", has)
 	}
 	c.Stop("b1", "b2", "b3")

@@ -21,7 +21,7 @@ func TestTransientExchangesAreDeletedWhenAllBrokersRestart(t *testing.T) {
 		t.Helper()
 		for _, name := range c.Names {
 			err := bt.OpenChannel(t, bt.Dial(t, c.Address(name))).ExchangeDeclarePassive(exchange, "fanout", true, false, false, false, nil)
-			if refusal, _ := err.(*amqp091.Error); err != nil && (refusal == nil || refusal.Code != amqp091.NotFound) || there != (err == nil) {
+			if refusal, _ := err.(*amqp091.Error); (err != nil && (refusal == nil || refusal.Code != amqp091.NotFound)) || there != (err == nil) {
 				t.Errorf("the passive declare of exchange %s on broker %s returned %v; the exchange should exist: %v", exchange, name, err, there)
 			}
 		}

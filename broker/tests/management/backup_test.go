@@ -287,7 +287,7 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 		published <- atLeast
 		queues := numbersIn(t, bt.BackupOf(t, c.Brokers[c.Names[round%3]], ""))
 		taken, kept := queues["taken"], queues["kept"]
-		if len(kept) < atLeast || len(kept) < last || len(kept) > 0 && kept[0] != 0 {
+		if len(kept) < atLeast || len(kept) < last || (len(kept) > 0 && kept[0] != 0) {
 			t.Errorf(bt.BrokenPromise+"queue 'kept' has %d messages, want at least the %d confirmed before the backup", len(kept), atLeast)
 		}
 		if len(taken) > 0 && taken[len(taken)-1] != len(kept)-1 {

@@ -196,7 +196,7 @@ func testBridgeAtLimit(t *testing.T, s *sides, arguments amqp091.Table) {
 	for !stopped(bridged(s.status(), "jobs")) {
 		consumeWithAcks(old, "jobs", "worker", false)
 		// The message can be ready a moment before the status shows the stop.
-		s.awaitBridge("jobs", "a problem", func(q apitypes.MigrationQueue) bool { return q.InFlight == 1 && q.Problem != "" || stopped(q) })
+		s.awaitBridge("jobs", "a problem", func(q apitypes.MigrationQueue) bool { return (q.InFlight == 1 && q.Problem != "") || stopped(q) })
 		bt.Must(t, old.Cancel("worker", false))
 		s.awaitBridge("jobs", "the message to be ready", func(q apitypes.MigrationQueue) bool { return q.InFlight == 0 && q.Here == 1 })
 	}

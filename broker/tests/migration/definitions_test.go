@@ -46,7 +46,7 @@ func expectDefinitions(t *testing.T, b *broker.Broker, parts map[string]string) 
 	t.Helper()
 	for path, want := range parts {
 		code, got := bt.Try(t, b, bt.Guest, "GET", path, "")
-		if want == "" && code != 404 || want != "" && (code != 200 || !strings.Contains(got, want)) {
+		if (want == "" && code != 404) || (want != "" && (code != 200 || !strings.Contains(got, want))) {
 			t.Errorf("GET %s answered %d %s, want %q (\"\" means 404)", path, code, got, want)
 		}
 	}

@@ -38,7 +38,7 @@ func expectOrders(t *testing.T, b *broker.Broker, messages int) {
 	for i := range messages + 1 {
 		d, ok, err := ch.Get("orders", true)
 		bt.Must(t, err)
-		if ok != (i < messages) || ok && string(d.Body) != strconv.Itoa(i) {
+		if ok != (i < messages) || (ok && string(d.Body) != strconv.Itoa(i)) {
 			t.Fatalf("BROKEN PROMISE: message %d of %d is %q (found: %v)", i, messages, d.Body, ok)
 		}
 	}

@@ -155,7 +155,7 @@ func TestDirectReplyToNeedsNoPermissionOfItsOwn(t *testing.T) {
 	server.Publish("", name, "answer")
 	bt.ExpectReply(client, "answer", name)
 	for _, path := range []string{"queues", "bindings", "overview"} {
-		if got := bt.Request(t, b, bt.Guest, "GET", path, "", 200); strings.Contains(got, bt.ReplyTo) || path == "overview" && !strings.Contains(got, `"queues":1}`) {
+		if got := bt.Request(t, b, bt.Guest, "GET", path, "", 200); strings.Contains(got, bt.ReplyTo) || (path == "overview" && !strings.Contains(got, `"queues":1}`)) {
 			t.Errorf("%s shows the reply queue: %s", path, got)
 		}
 	}

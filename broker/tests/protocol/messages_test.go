@@ -54,7 +54,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 			c.Send(1, test.do)
 		}
 		_, m := c.Method()
-		if e, ok := m.(*amqp.ChannelClose); ok != (test.text != "") || ok && (e.ReplyCode != 403 || e.ReplyText != test.text) {
+		if e, ok := m.(*amqp.ChannelClose); ok != (test.text != "") || (ok && (e.ReplyCode != 403 || e.ReplyText != test.text)) {
 			t.Errorf("%T %+v is answered with %+v, want the refusal %q (empty for none)", test.do, test.do, m, test.text)
 		}
 	}
@@ -261,7 +261,7 @@ func TestBehaviour24DeliveryCount(t *testing.T) {
 		for i := range 3 {
 			ok, p, body := c.Get(kind)
 			count, counted := p.Headers["x-delivery-count"]
-			if ok.Redelivered != (i > 0) || counted != (i > 0 && kind == "quorum") || counted && count != int64(i) {
+			if ok.Redelivered != (i > 0) || counted != (i > 0 && kind == "quorum") || (counted && count != int64(i)) {
 				t.Errorf("%s, delivery %d: redelivered %v, headers %v; want redeliveries marked, and counted only by quorum queues", kind, i, ok.Redelivered, p.Headers)
 			}
 			if body != "body" || p.Headers["a"] != "b" || p.ContentType != "text/plain" {

@@ -299,7 +299,7 @@ func TestBehaviour27Heartbeats(t *testing.T) {
 func nextIsHeartbeat(t *testing.T, c *bt.Raw) bool {
 	t.Helper()
 	f, err := c.Reader.Next()
-	if os.IsTimeout(err) || err == nil && (f.Type != amqp.FrameHeartbeat || f.Channel != 0 || len(f.Payload) != 0) {
+	if os.IsTimeout(err) || (err == nil && (f.Type != amqp.FrameHeartbeat || f.Channel != 0 || len(f.Payload) != 0)) {
 		t.Fatalf("got frame %+v and error %v, want a heartbeat or a closed socket", f, err)
 	}
 	return err == nil

@@ -334,7 +334,7 @@ func TestBehaviour23DeadLetteringNeedsPermissions(t *testing.T) {
 		_, err := c.QueueDeclare(test.queue, true, false, false, false, amqp091.Table{"x-dead-letter-exchange": test.exchange})
 		var refused *amqp091.Error
 		errors.As(err, &refused)
-		if (refused == nil) != (test.want == "") || refused != nil && refused.Reason != test.want {
+		if (refused == nil) != (test.want == "") || (refused != nil && refused.Reason != test.want) {
 			t.Errorf("declaring queue %s with the dead-letter exchange %s returned %v, want %q", test.queue, test.exchange, err, test.want)
 		}
 	}

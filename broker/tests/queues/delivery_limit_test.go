@@ -31,7 +31,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		d, ok, err := channel.Get("q", false)
 		bt.Must(t, err)
 		count, counted := d.Headers["x-delivery-count"]
-		if !ok || string(d.Body) != "poison" || d.Redelivered != (i > 0) || counted != (i > 0) || counted && count != int64(i) {
+		if !ok || string(d.Body) != "poison" || d.Redelivered != (i > 0) || counted != (i > 0) || (counted && count != int64(i)) {
 			t.Fatalf("delivery %d: %q, redelivered %v, headers %v; want \"poison\", with redeliveries marked and counted", i, d.Body, d.Redelivered, d.Headers)
 		}
 		back(connection, d)

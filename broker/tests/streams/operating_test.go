@@ -47,7 +47,7 @@ func TestAnOperatorBrowsesByOffsetAndByTime(t *testing.T) {
 		"": 250, "&offset=0": 250, "&offset=123": 127, "&offset=250": 0, "&match=24&offset=100": 12,
 		fmt.Sprint("&since=", last+1): 50, fmt.Sprint("&since=", last+3600_000): 0,
 	} {
-		if got := browse(t, b, query); len(got) != want || want > 0 && *got[want-1].Offset != 249 {
+		if got := browse(t, b, query); len(got) != want || (want > 0 && *got[want-1].Offset != 249) {
 			t.Errorf("%q: got %d messages, want %d up to the offset 249", query, len(got), want)
 		}
 	}

@@ -33,7 +33,7 @@ func Guard(app *cli.App, args []string, run func() error) error {
 	if err == nil {
 		return nil
 	}
-	if code := exit.Classify(err).Code; code == exit.Usage || code == exit.NotFound && l.keyFirst {
+	if code := exit.Classify(err).Code; code == exit.Usage || (code == exit.NotFound && l.keyFirst) {
 		return wrongSyntax()
 	}
 	return err
@@ -82,7 +82,7 @@ func parse(typed *cli.Command, args []string) *line {
 func (l *line) readFlag(typed *cli.Command, args []string) (rest []string) {
 	name, _, joined := strings.Cut(args[0], "=")
 	option := slices.IndexFunc(rabbitmqadmin.Options, func(o rabbitmqadmin.Option) bool {
-		return o.Short != "" && strings.HasPrefix(name, o.Short) || len(name) > 3 && strings.HasPrefix(o.Long, name)
+		return (o.Short != "" && strings.HasPrefix(name, o.Short)) || (len(name) > 3 && strings.HasPrefix(o.Long, name))
 	})
 	var takesValue bool
 	switch {
@@ -91,7 +91,7 @@ func (l *line) readFlag(typed *cli.Command, args []string) (rest []string) {
 		l.flags = append(l.flags, strings.TrimLeft(name, "-"))
 	case option >= 0:
 		takesValue = rabbitmqadmin.Options[option].Sets == ""
-		joined = joined || args[0][1] != '-' && len(args[0]) > 2 // The value follows the letter, as in -Vtest.
+		joined = joined || (args[0][1] != '-' && len(args[0]) > 2) // The value follows the letter, as in -Vtest.
 	default:
 		takesValue = slices.Contains([]string{"--url", "--api", "--timeout", "--connect-timeout"}, name)
 		l.flags = append(l.flags, strings.TrimLeft(name, "-"))
@@ -144,7 +144,7 @@ func (l *line) usualKey(key string) string {
 	switch {
 	case key == "name" && l.op.name() == "publish" && l.has("declare"):
 		return "routing_key"
-	case !l.op.creates && (key == "name" && l.op.places == "queue" || key == "queue" && l.op.places == "name"):
+	case !l.op.creates && ((key == "name" && l.op.places == "queue") || (key == "queue" && l.op.places == "name")):
 		return l.op.places
 	}
 	return key

@@ -133,7 +133,7 @@ func complete(given options) (options, error) {
 		return o, nil
 	}
 	u, err := url.Parse(o["base_uri"])
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, rabbitmqadmin.Usagef("--base-uri must look like http://HOST:15672")
 	}
 	o["hostname"], o["port"], o["username"] = u.Hostname(), cmp.Or(u.Port(), o["port"]), cmp.Or(u.User.Username(), o["username"])

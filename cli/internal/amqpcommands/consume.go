@@ -32,7 +32,7 @@ func settleFlags() []cli.Flag {
 
 func settleMode(c *cli.Context) (requeue, noAck bool, err error) {
 	requeue, noAck = c.Bool("requeue"), c.Bool("no-ack")
-	if requeue && noAck || c.Bool("ack") && (requeue || noAck) {
+	if (requeue && noAck) || (c.Bool("ack") && (requeue || noAck)) {
 		return false, false, exit.Usagef("choose one of --ack, --requeue and --no-ack")
 	}
 	return requeue, noAck, nil

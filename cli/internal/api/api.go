@@ -105,7 +105,7 @@ func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Clie
 		err = fn(ctx, a)
 		a.Close()
 		var f *exit.Error
-		if !errors.As(err, &f) || f.Code != exit.Connect && !errors.Is(err, ErrCutOff) || errors.Is(err, ErrBrokeOff) {
+		if !errors.As(err, &f) || (f.Code != exit.Connect && !errors.Is(err, ErrCutOff)) || errors.Is(err, ErrBrokeOff) {
 			return err
 		}
 		if errors.Is(err, ErrCutOff) {
@@ -176,7 +176,7 @@ func (a *Client) Host() string { return a.base.Host }
 func New(at string) (*Client, error) {
 	at = strings.TrimSpace(at)
 	u, err := url.Parse(at)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		shown := ""
 		if !strings.Contains(at, "@") { // Show the address only if it cannot contain a password.
 			shown = " " + strconv.Quote(at)
@@ -206,7 +206,7 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	if len(before) >= 10 {
 		return errors.New("stopped after 10 redirects")
 	}
-	if first := before[0].URL; next.URL.Hostname() != first.Hostname() || first.Scheme == "https" && next.URL.Scheme != "https" {
+	if first := before[0].URL; next.URL.Hostname() != first.Hostname() || (first.Scheme == "https" && next.URL.Scheme != "https") {
 		if next.Body != nil && next.Body != http.NoBody { // A body may hold a password too.
 			return fmt.Errorf("it redirects to %s://%s; name that address if you trust it", next.URL.Scheme, next.URL.Host)
 		}

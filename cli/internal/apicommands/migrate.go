@@ -154,7 +154,7 @@ func changeMigration(c *cli.Context, m *apitypes.Migration) error {
 		return exit.Errorf(exit.Interrupted, "", "nothing was changed")
 	}
 	for _, flag := range migrationChanges {
-		if !c.Bool(flag) || flag == "back" && m.Back {
+		if !c.Bool(flag) || (flag == "back" && m.Back) {
 			continue
 		}
 		method, path := http.MethodPost, "migration/"+flag

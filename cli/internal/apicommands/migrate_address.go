@@ -28,7 +28,7 @@ func parseURLs(flag, list string, schemes ...string) ([]*url.URL, error) {
 		}
 		u, err := url.Parse(strings.TrimSpace(text))
 		// An @ after the host means that a character of the password has ended the host early.
-		if err != nil || u.Hostname() == "" || !slices.Contains(schemes, u.Scheme) || u.Fragment != "" || u.User == nil && strings.Contains(text, "@") {
+		if err != nil || u.Hostname() == "" || !slices.Contains(schemes, u.Scheme) || u.Fragment != "" || (u.User == nil && strings.Contains(text, "@")) {
 			return nil, exit.Errorf(exit.Usage, "in a password, write , / ? # % as %2C %2F %3F %23 %25, or use a password file",
 				"%s: want a URL such as %s://user:password@HOST", where, schemes[0])
 		}
@@ -86,7 +86,7 @@ func useDestination(c *cli.Context) error {
 	flag := "to"
 	if !c.IsSet("to") {
 		l, err := brokerurl.Of(c)
-		if err != nil || l.Source != "--api" && l.Source != brokerurl.APIVariable {
+		if err != nil || (l.Source != "--api" && l.Source != brokerurl.APIVariable) {
 			return cmp.Or(err, addPasswords(c, "to", nil))
 		}
 		flag = "api"

@@ -72,7 +72,7 @@ func awaitMigration(c *cli.Context, show func(*apitypes.Migration, error) error)
 // needsUser reports whether the cluster has nothing more to do by itself. A stored step "ready" does
 // not count, because messages may have arrived at the old broker since.
 func needsUser(m *apitypes.Migration) bool {
-	return m.Step == apitypes.StepDone || m.Step == apitypes.StepReady && m.Live && m.Problem == ""
+	return m.Step == apitypes.StepDone || (m.Step == apitypes.StepReady && m.Live && m.Problem == "")
 }
 
 // printMigration prints the whole status, with all queues and the objects that were left out.

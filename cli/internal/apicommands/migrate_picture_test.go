@@ -81,7 +81,7 @@ func TestTheLogOfAMigrationHasALineForEachChange(t *testing.T) {
 		text.Reset()
 		step.change()
 		err := l.show(m, step.trouble)
-		if got := text.String(); err != nil || !strings.Contains(got, step.want) || step.want == "" && got != "" || strings.Contains(got, "\x1b") {
+		if got := text.String(); err != nil || !strings.Contains(got, step.want) || (step.want == "" && got != "") || strings.Contains(got, "\x1b") {
 			t.Errorf("%s: got %q, %v; want %q", step.what, got, err, step.want)
 		}
 	}

@@ -173,8 +173,8 @@ func isFinishedAlready(c *cli.Context, m *apitypes.Migration) bool {
 		return !slices.ContainsFunc(m.Queues, func(q apitypes.MigrationQueue) bool { return q.Name == name })
 	}
 	asksForMore := slices.ContainsFunc(c.StringSlice("vhost"), isNewVhost) || slices.ContainsFunc(c.StringSlice("queue"), isNewQueue) ||
-		m.SomeVhosts && !c.IsSet("vhost") || m.OldBroker.URI == "" && c.IsSet("from")
-	ended := m.Step == apitypes.StepFinish || m.Step == apitypes.StepDone && !m.Back
+		(m.SomeVhosts && !c.IsSet("vhost")) || (m.OldBroker.URI == "" && c.IsSet("from"))
+	ended := m.Step == apitypes.StepFinish || (m.Step == apitypes.StepDone && !m.Back)
 	return ended && isSameOldBroker(c, m) && !asksForMore
 }
 
@@ -191,7 +191,7 @@ func approveStart(c *cli.Context, source *apitypes.MigrationSource) error {
 	switch {
 	case report.Has(apitypes.FindingBlocker):
 		return errBlocked()
-	case c.Bool("yes") || !report.Has(apitypes.FindingLeftOut) && !report.Has(apitypes.FindingUnread):
+	case c.Bool("yes") || (!report.Has(apitypes.FindingLeftOut) && !report.Has(apitypes.FindingUnread)):
 		return nil
 	case !canAsk(c):
 		return exit.Errorf(exit.Usage, "read the report, and give --yes to start anyway", "the migration would leave something out, so it has not started")

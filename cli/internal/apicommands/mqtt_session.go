@@ -178,7 +178,7 @@ func mqttSessionShow(ctx context.Context, c *cli.Context, a *api.Client, client 
 		p.Line("\nThe will has a delay of %v:", time.Duration(s.WillDelaySeconds)*time.Second)
 		printMQTTMessage(p, s.Will)
 	}
-	if len(s.Filters) < s.Subscriptions || s.HasWill && s.Will == nil {
+	if len(s.Filters) < s.Subscriptions || (s.HasWill && s.Will == nil) {
 		p.Line("\nTopics that you may not read are hidden.")
 	}
 	return p.Err

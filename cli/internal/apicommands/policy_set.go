@@ -93,7 +93,7 @@ func objectsOf(definition amqp091.Table) string {
 	objects := map[string]bool{}
 	for key := range definition {
 		a := catalogue.OfPolicyKey(key)
-		if a == nil || a.Name == "" && len(a.Of) > 1 { // Federation is for both; deduplication only for queues.
+		if a == nil || (a.Name == "" && len(a.Of) > 1) { // Federation is for both; deduplication only for queues.
 			return "all"
 		}
 		objects[a.Of[0]] = true
@@ -177,7 +177,7 @@ func (r *policyResult) findObjects(ctx context.Context, a *api.Client) error {
 		noun  string
 		names *[]string
 	}{{"queue", &r.Queues}, {"exchange", &r.Exchanges}} {
-		if r.ApplyTo != "all" && (r.ApplyTo == "exchanges") != (of.noun == "exchange") || r.Operator && of.noun == "exchange" {
+		if (r.ApplyTo != "all" && (r.ApplyTo == "exchanges") != (of.noun == "exchange")) || (r.Operator && of.noun == "exchange") {
 			continue
 		}
 		var list []governed
@@ -207,7 +207,7 @@ func (r *policyResult) findObjects(ctx context.Context, a *api.Client) error {
 // whyNot says why an object with a matching name lacks the policy. It returns "" if the user has asked
 // for that with --apply-to.
 func (r *policyResult) whyNot(noun string, o governed) string {
-	if only, is := strings.CutSuffix(r.ApplyTo, "_queues"); is && only != o.Type || r.ApplyTo == "streams" && o.Type != "stream" {
+	if only, is := strings.CutSuffix(r.ApplyTo, "_queues"); (is && only != o.Type) || (r.ApplyTo == "streams" && o.Type != "stream") {
 		return ""
 	}
 	definition, _ := argflags.ParseObject(string(r.Definition))

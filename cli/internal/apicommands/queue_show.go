@@ -115,8 +115,8 @@ func (q *shownQueue) overruled(name string) string {
 	}
 	m, ownErr := strconv.ParseInt(own, 10, 64)
 	n, setErr := strconv.ParseInt(set, 10, 64)
-	policyWins := ownErr == nil && setErr == nil && n >= 0 && (n < m || m < 0) ||
-		q.Type == "stream" || key == "overflow" && q.OverflowByPolicy || key == "delayed-retry-type"
+	policyWins := (ownErr == nil && setErr == nil && n >= 0 && (n < m || m < 0)) ||
+		q.Type == "stream" || (key == "overflow" && q.OverflowByPolicy) || key == "delayed-retry-type"
 	switch {
 	case policyWins && isArgument:
 		return " (overruled by a policy)"

@@ -166,7 +166,7 @@ func stopMoves(c *cli.Context, queue string) error {
 		if err != nil {
 			return err
 		}
-		moves = slices.DeleteFunc(moves, func(m apitypes.Move) bool { return name != "" && m.Name != name || name == "" && m.HasEnded() })
+		moves = slices.DeleteFunc(moves, func(m apitypes.Move) bool { return (name != "" && m.Name != name) || (name == "" && m.HasEnded()) })
 		if name != "" && len(moves) == 0 {
 			return exit.Errorf(exit.NotFound, "--list shows the names", "queue %q has no move named %q", queue, name)
 		}

@@ -191,7 +191,7 @@ func awaitShovel(c *cli.Context, a *api.Client, before apitypes.Link) (apitypes.
 			l.State = apitypes.LinkStarting
 		}
 		isNew := l.State != before.State || !l.Since.Equal(before.Since) || !l.LastErrorAt.Equal(before.LastErrorAt)
-		if isNew && l.State != apitypes.LinkStarting || !time.Now().Before(deadline) {
+		if (isNew && l.State != apitypes.LinkStarting) || !time.Now().Before(deadline) {
 			return l, nil
 		}
 		if err := base.Sleep(ctx, shovelPoll); err != nil {

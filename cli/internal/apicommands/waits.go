@@ -100,7 +100,7 @@ func drainedToo(v *apitypes.Cluster, b *apitypes.Broker) string {
 // isChanging reports whether groups are moving, or a broker is joining, leaving or being drained.
 func isChanging(v *apitypes.Cluster) bool {
 	return v.RebalancesLeft > 0 || slices.ContainsFunc(v.Brokers, func(b apitypes.Broker) bool {
-		return b.State == "joining" || b.State == "draining" && !isDrained(v, &b)
+		return b.State == "joining" || (b.State == "draining" && !isDrained(v, &b))
 	})
 }
 

@@ -78,7 +78,7 @@ func Parse(text string) (Address, error) {
 	}
 	u, err := url.Parse(text)
 	// An @ after the host means that a character of the password has ended the host early.
-	if err != nil || u.User == nil && strings.Contains(text, "@") && u.Scheme != "amqp" && u.Scheme != "amqps" {
+	if err != nil || (u.User == nil && strings.Contains(text, "@") && u.Scheme != "amqp" && u.Scheme != "amqps") {
 		return Address{}, errUnreadable
 	}
 	if u.Scheme != "" && schemePorts[u.Scheme] == 0 {

@@ -158,7 +158,7 @@ func VhostOf(c *cli.Context) string {
 // one vhost. Backups and definitions still cover all vhosts, so that they lack nothing by surprise.
 func carryVhost(c *cli.Context, _ string) error {
 	flag, is := cmdline.FlagOf(c.Command, "vhost").(*cli.StringFlag)
-	if !is || c.IsSet("vhost") || flag.Value == "" && c.Command.Name != "list" && c.Command.Name != "queues" {
+	if !is || c.IsSet("vhost") || (flag.Value == "" && c.Command.Name != "list" && c.Command.Name != "queues") {
 		return nil
 	}
 	l, err := Of(c)

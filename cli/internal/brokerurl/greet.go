@@ -53,7 +53,7 @@ func Identify(ctx context.Context, a Address) (Address, error) {
 	g, err = secure.sniff(ctx)
 	var untrusted *tls.CertificateVerificationError
 	var alert *net.OpError
-	if err == nil || errors.As(err, &untrusted) || errors.As(err, &alert) && alert.Op == "remote error" {
+	if err == nil || errors.As(err, &untrusted) || (errors.As(err, &alert) && alert.Op == "remote error") {
 		return secure.at(g.protocol, true, a.port), err
 	}
 	return a.at("", false, a.port), errForeign

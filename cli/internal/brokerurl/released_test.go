@@ -54,7 +54,7 @@ func TestTheDefaultAddressServesOnlyTheNamedCluster(t *testing.T) {
 		}
 		l.Addresses = []Address{local} // The test must not use the default ports.
 		got := l.Settle(t.Context())
-		if (got == l) != c.staysLocal || got.mayBeLocal != c.mayBeLocal || got != l && got.Source != c.variable {
+		if (got == l) != c.staysLocal || got.mayBeLocal != c.mayBeLocal || (got != l && got.Source != c.variable) {
 			t.Errorf("%s: got %v from %s, mayBeLocal %t; want %+v", c.what, got.Addresses, got.Source, got.mayBeLocal, c)
 		}
 	}

@@ -27,7 +27,7 @@ func checkValues(app *cli.App, args []string) error {
 			return exit.Usagef("%s needs a value", args[i])
 		}
 		next := args[i+1]
-		if strings.HasPrefix(next, "--") || len(next) > 1 && next[0] == '-' && FlagOf(command, next) != nil {
+		if strings.HasPrefix(next, "--") || (len(next) > 1 && next[0] == '-' && FlagOf(command, next) != nil) {
 			return exit.Usagef("%s needs a value, and is followed by %s; if that is the value, write %s=%s", args[i], next, args[i], next)
 		}
 		i++

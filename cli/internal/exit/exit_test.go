@@ -60,7 +60,7 @@ func TestTheHintFollowsTheKindAndNotTheNames(t *testing.T) {
 		{540, "queue.purge not supported by stream queues " + q, "--max-age"},
 	} {
 		hint := Classify(&amqp091.Error{Code: c.code, Reason: "NAME - " + c.text, Server: true}).Hint
-		if !strings.Contains(hint, c.want) || c.want == "" && hint != "" {
+		if !strings.Contains(hint, c.want) || (c.want == "" && hint != "") {
 			t.Errorf("%s: the hint is %q, want %q", c.text, hint, c.want)
 		}
 	}

@@ -60,7 +60,7 @@ func Asked(app *cli.App, args []string) (topic Topic, asked bool) {
 		arg, sub := args[i], topic.command.Command(args[i])
 		switch {
 		case arg == "--":
-			return topic, asked || bare && i+1 == len(args) && topic.command.Action == nil
+			return topic, asked || (bare && i+1 == len(args) && topic.command.Action == nil)
 		case sub != nil:
 			topic.command, topic.Path = sub, strings.TrimSpace(topic.Path+" "+sub.Name)
 		case !strings.HasPrefix(arg, "-"):
@@ -77,7 +77,7 @@ func Asked(app *cli.App, args []string) (topic Topic, asked bool) {
 			topic.all = topic.all || strings.TrimLeft(arg, "-") == "all"
 		}
 	}
-	return topic, asked || bare && topic.command.Action == nil
+	return topic, asked || (bare && topic.command.Action == nil)
 }
 
 // Print writes the help.

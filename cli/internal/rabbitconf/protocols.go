@@ -194,7 +194,7 @@ func (t *translator) addProtocols() {
 				t.Flags = append(t.Flags, f)
 			}
 		}
-		t.certificateLogins = t.certificateLogins || t.given[p.secure] != "" && values[p.name+".ssl_cert_login"] == "true"
+		t.certificateLogins = t.certificateLogins || (t.given[p.secure] != "" && values[p.name+".ssl_cert_login"] == "true")
 	}
 	for _, f := range secure {
 		p := protocolPlugins[slices.IndexFunc(protocolPlugins, func(p protocolPlugin) bool { return p.secure == f.Name })]

@@ -165,7 +165,7 @@ func (t *translator) omitNoted(config tlsconf.Config, prefix string, passed map[
 	losses := map[tlsconf.Kind]Loss{tlsconf.Needless: Harmless, tlsconf.Unknown: Notable, tlsconf.Refused: Risky}
 	for _, note := range config.For(prefix, "").Notes {
 		loss, isLost := losses[note.Kind]
-		if !isLost || note.Kind == tlsconf.Needless && !strings.HasPrefix(note.Key, prefix) { // Its own section may need it.
+		if !isLost || (note.Kind == tlsconf.Needless && !strings.HasPrefix(note.Key, prefix)) { // Its own section may need it.
 			continue
 		}
 		t.Left = append(t.Left, Left{passed[note.Key], note.Why, loss})

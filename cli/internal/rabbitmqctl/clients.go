@@ -114,7 +114,7 @@ func (x *ctl) closeConnections(ctx context.Context, reason string, selected func
 		return 0, nil, err
 	}
 	for _, c := range items {
-		if !selected(c) || limit > 0 && closed == limit {
+		if !selected(c) || (limit > 0 && closed == limit) {
 			continue
 		}
 		if closed > 0 && base.Sleep(ctx, time.Duration(delay)*time.Millisecond) != nil {

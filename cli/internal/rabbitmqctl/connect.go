@@ -79,7 +79,7 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 func (x *ctl) checkNode() error {
 	node := x.options["node"]
 	name, host, _ := strings.Cut(node, "@")
-	if node == "" || x.isNamed() || name == "rabbit" && (host == "" || host == "localhost" || host == hostName()) {
+	if node == "" || x.isNamed() || (name == "rabbit" && (host == "" || host == "localhost" || host == hostName())) {
 		return nil
 	}
 	return fail(exitUnavailable, "unable to perform an operation on node '%s': the broker on this machine is %s, and it manages the whole cluster", node, x.broker)

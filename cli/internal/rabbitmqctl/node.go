@@ -87,7 +87,7 @@ func (x *ctl) answers(ctx context.Context) bool {
 func stop(ctx context.Context, x *ctl, _ []string) error {
 	err := x.connect(ctx, false)
 	x.say("Stopping and halting node %s ...", x.broker)
-	if x.has("idempotent") && (errors.Is(err, errNoBroker) || err == nil && !x.answers(ctx) && ctx.Err() == nil) {
+	if x.has("idempotent") && (errors.Is(err, errNoBroker) || (err == nil && !x.answers(ctx) && ctx.Err() == nil)) {
 		return x.value("Node " + x.broker + " is no longer running")
 	}
 	if err != nil {

@@ -50,7 +50,7 @@ var listUnresponsiveQueues = listOf(queueColumns, "name", func(ctx context.Conte
 func (x *ctl) queues(ctx context.Context, onlyDown bool) ([]gjson.Result, error) {
 	items, err := x.fetchOfVhost(ctx, "queues")
 	return slices.DeleteFunc(items, func(q gjson.Result) bool {
-		return x.has("local") && q.Get("node").Str != x.broker || onlyDown && q.Get("state").Str == "running"
+		return (x.has("local") && q.Get("node").Str != x.broker) || (onlyDown && q.Get("state").Str == "running")
 	}), err
 }
 

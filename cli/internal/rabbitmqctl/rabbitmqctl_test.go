@@ -159,7 +159,7 @@ func TestNamesAreEscapedOnTerminalsOnly(t *testing.T) {
 
 func begins(text, want string) bool {
 	start, partly := strings.CutSuffix(want, "…")
-	return text == want || partly && strings.HasPrefix(text, start)
+	return text == want || (partly && strings.HasPrefix(text, start))
 }
 
 // Managing the broker without a password requires read access to its data directory.

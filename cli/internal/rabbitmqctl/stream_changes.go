@@ -43,7 +43,7 @@ func (x *ctl) storedOffsets(ctx context.Context, stream string) (all apitypes.St
 }
 
 func listStreamTracking(ctx context.Context, x *ctl, args []string) error {
-	if x.has("offset") && x.has("writer") || x.has("all") && (x.has("offset") || x.has("writer")) {
+	if (x.has("offset") && x.has("writer")) || (x.has("all") && (x.has("offset") || x.has("writer"))) {
 		return fail(exitUsage, "Specify only one of --all, --offset, --writer.")
 	}
 	x.say("Listing tracking information for stream %s ...", args[0])

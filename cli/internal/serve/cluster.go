@@ -202,7 +202,7 @@ func (l *localCluster) run(ctx context.Context) {
 		case e.kind == brokerDied && ctx.Err() == nil:
 			l.tellDeath(e, countUp(up))
 		}
-		if running == 0 || !l.restart && len(up) == len(l.brokers) && countUp(up) == 0 {
+		if running == 0 || (!l.restart && len(up) == len(l.brokers) && countUp(up) == 0) {
 			l.fail(exit.Errorf(exit.Failure, "", "no broker is left")) // This call does nothing if ctx has ended.
 		}
 	}

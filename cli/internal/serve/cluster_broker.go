@@ -176,7 +176,7 @@ func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.rem
 func unlessAsked(err error) error {
 	if ended, is := errors.AsType[*exec.ExitError](err); is {
 		status, ok := ended.Sys().(syscall.WaitStatus)
-		if ended.ExitCode() == exit.Interrupted || ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
+		if ended.ExitCode() == exit.Interrupted || (ok && status.Signaled() && status.Signal() == syscall.SIGTERM) {
 			return nil
 		}
 	}

@@ -17,7 +17,7 @@ import (
 func (l *localCluster) awaitReady(ctx context.Context) bool {
 	for _, b := range l.brokers {
 		for b.isMember() && !b.ready(ctx) {
-			if base.Sleep(ctx, readyPoll) != nil || base.IsClosed(b.ended) && b.isMember() {
+			if base.Sleep(ctx, readyPoll) != nil || (base.IsClosed(b.ended) && b.isMember()) {
 				return false
 			}
 		}

@@ -28,13 +28,13 @@ func IsControl(r rune) bool {
 	case r < ' ', r >= 0x7f && r < 0xa0:
 		return true
 	}
-	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069
+	return (r >= 0x202a && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069)
 }
 
 // Visible escapes control characters in the form \u001b, which is also valid in JSON. It escapes
 // invalid UTF-8 bytes in the form \x9b. It keeps line endings.
 func Visible(text string) string {
-	if strings.IndexFunc(text, func(r rune) bool { return IsControl(r) && r != '\n' || r == utf8.RuneError }) < 0 {
+	if strings.IndexFunc(text, func(r rune) bool { return (IsControl(r) && r != '\n') || r == utf8.RuneError }) < 0 {
 		return text
 	}
 	var b strings.Builder

@@ -169,7 +169,7 @@ func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 			return !begun
 		}
 		n, _, e := syscall.RawSyscall6(syscall.SYS_IO_GETEVENTS, a.context, 0, 1, uintptr(unsafe.Pointer(&a.event)), 0, 0)
-		if e == syscall.EINTR || e == 0 && n == 0 {
+		if e == syscall.EINTR || (e == 0 && n == 0) {
 			return false
 		}
 		ended = true

@@ -24,7 +24,7 @@ func TestShareFilesDividesDescriptors(t *testing.T) {
 		{files: 20_000, memory: gib, wanted: 20_000, tooManyWanted: true},
 	} {
 		got, err := shareFiles(test.files, test.peers, test.memory, test.wanted)
-		if (err != nil) != test.tooManyWanted || err == nil && got != test.want {
+		if (err != nil) != test.tooManyWanted || (err == nil && got != test.want) {
 			t.Errorf("case %+v: shareFiles returned %+v, %v; want the result that the case lists", test, got, err)
 		}
 		if own := uint64(got.AMQP + got.HTTP); own >= test.files {

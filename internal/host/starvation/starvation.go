@@ -64,7 +64,7 @@ func New() *Detector { return &Detector{threads: ownThreads} }
 
 // Look reports whether the process counts as starved. The parameter late says how overdue this call is.
 func (s *Detector) Look(now time.Time, late time.Duration) bool {
-	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
+	if (late >= lateLook && !now.Before(s.until)) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)
 	}
 	return now.Before(s.until)

@@ -112,7 +112,7 @@ func TestCorruptionIsDetectedAtEveryOffset(t *testing.T) {
 		for _, kind := range kinds {
 			is = is || errors.Is(err, kind)
 		}
-		if !is || !IsFault(err) || len(all) > len(samples) || len(all) > 0 && !reflect.DeepEqual(all, samples[:len(all)]) {
+		if !is || !IsFault(err) || len(all) > len(samples) || (len(all) > 0 && !reflect.DeepEqual(all, samples[:len(all)])) {
 			t.Fatalf("%s: read returned %v after %d messages, want the matching fault and only intact messages", what, err, len(all))
 		}
 	}
@@ -168,7 +168,7 @@ func FuzzMessages(f *testing.F) {
 			if err != nil {
 				return
 			}
-			if left, err := cutMessage(AppendMessage(nil, &m), &again); err != nil || len(left) > 0 || !reflect.DeepEqual(m, again) && len(m.Content) > 0 {
+			if left, err := cutMessage(AppendMessage(nil, &m), &again); err != nil || len(left) > 0 || (!reflect.DeepEqual(m, again) && len(m.Content) > 0) {
 				t.Fatalf("a round trip changed the message:\nwant %+v\ngot %+v, %v", m, again, err)
 			}
 			b = rest

@@ -19,7 +19,7 @@ var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 // content's origin, which a restored message doesn't need.
 func (m *Message) cutHidden() (parts hidden, found bool) {
 	c, err := entry.ParseContent(m.Content)
-	if err != nil || len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{}) {
+	if err != nil || (len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{})) {
 		return parts, false
 	}
 	parts, c.BCC, c.Sections = hidden{c.BCC, c.Sections}, nil, nil

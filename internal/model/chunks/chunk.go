@@ -136,7 +136,7 @@ func (b *Builder) KeepsValues() bool { return len(b.values.encoded) > 0 }
 // Fits reports whether the chunk stays within the limit if it gets about this many more bytes. An
 // empty chunk takes any entry.
 func (b *Builder) Fits(bytes, limit int) bool {
-	return b.Empty() || b.entries < math.MaxUint16 && len(b.data)+len(b.values.encoded)+bytes <= limit
+	return b.Empty() || (b.entries < math.MaxUint16 && len(b.data)+len(b.values.encoded)+bytes <= limit)
 }
 
 func (b *Builder) begin(records uint32, kept Value) {

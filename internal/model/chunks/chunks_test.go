@@ -276,7 +276,7 @@ func FuzzEntry(f *testing.F) {
 		if !ok {
 			return
 		}
-		if n := len(e.Messages(nil)); len(e)+len(rest) != len(b) || e.Records() == 0 || n != 1 && n != int(e.Records()) {
+		if n := len(e.Messages(nil)); len(e)+len(rest) != len(b) || e.Records() == 0 || (n != 1 && n != int(e.Records())) {
 			t.Fatalf("%x has %d bytes, %d records and %d messages; want a message for each record, or one", b, len(e), e.Records(), n)
 		}
 	})

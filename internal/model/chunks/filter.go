@@ -42,12 +42,12 @@ func (f *Filter) MayMatch(c Chunk) bool {
 		return true
 	}
 	filter := c.filter()
-	if len(filter) == 0 || f.Unfiltered && filter[0]&1 != 0 {
+	if len(filter) == 0 || (f.Unfiltered && filter[0]&1 != 0) {
 		return f.Unfiltered
 	}
 	has := func(value string) bool {
 		b := bits(value, len(filter))
 		return filter[b[0]/8]&(1<<(b[0]%8)) != 0 && filter[b[1]/8]&(1<<(b[1]%8)) != 0
 	}
-	return f.Unfiltered && has("") || slices.ContainsFunc(f.Values, has)
+	return (f.Unfiltered && has("")) || slices.ContainsFunc(f.Values, has)
 }

@@ -25,7 +25,7 @@ func drawPattern(t *rapid.T) string {
 
 func matches(pattern, key []string) bool {
 	if len(pattern) == 0 || pattern[0] == "#" || len(key) == 0 {
-		return len(pattern)+len(key) == 0 || len(pattern) > 0 && pattern[0] == "#"
+		return len(pattern)+len(key) == 0 || (len(pattern) > 0 && pattern[0] == "#")
 	}
 	return (pattern[0] == "*" || pattern[0] == key[0]) && matches(pattern[1:], key[1:])
 }

@@ -121,7 +121,7 @@ func (l retainedList) visit(pattern []string, yield func(*Retained) bool) {
 	for p := (place{}); p.page < len(l); {
 		m := l.at(p)
 		matches, skipTo, more := matchKey(pattern, m.Key)
-		if !more || matches && !yield(m) {
+		if !more || (matches && !yield(m)) {
 			return
 		}
 		p = l.next(p)

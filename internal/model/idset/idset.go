@@ -72,7 +72,7 @@ func (s *Set) Intersect(ranges []entry.Range) (in []entry.Range) {
 // Add adds an id.
 func (s *Set) Add(id entry.MessageID) {
 	switch b := &s.last; {
-	case s.Empty() || !b.empty() && b.end()+1 < id:
+	case s.Empty() || (!b.empty() && b.end()+1 < id):
 		s.AddWhole(entry.Range{First: id, Last: id})
 	case !b.empty() && b.end()+1 == id:
 		b.ranges[len(b.ranges)-1].Last = id

@@ -44,7 +44,7 @@ func TestASetMatchesAMap(t *testing.T) {
 					common = append(common, id)
 				}
 			}
-			if n := uint64(len(list(s.Ranges()))); s.Exceeds(n) || n > 0 && !s.Exceeds(n-1) {
+			if n := uint64(len(list(s.Ranges()))); s.Exceeds(n) || (n > 0 && !s.Exceeds(n-1)) {
 				t.Fatalf("Exceeds disagrees with the set's %d ids", n)
 			}
 			if got := list(s.Intersect([]entry.Range{some})); !slices.Equal(got, common) || s.Has(first) != want[first] {

@@ -261,7 +261,7 @@ func (r *reader) page(t *Tokens, provider string) *Page {
 	if key := p + "initiated_logon_type"; r.oneOf(key, "sp_initiated", "idp_initiated") == "idp_initiated" {
 		r.refuse(key, "a sign-in begins at the broker: remove the setting, set management.oauth_client_id, and let the portal link to /login/start")
 	}
-	if page.Discovery = cmp.Or(page.Discovery, t.Discovery); page.ClientID == "" || page.Discovery == "" && (authorize == "" || token == "") {
+	if page.Discovery = cmp.Or(page.Discovery, t.Discovery); page.ClientID == "" || (page.Discovery == "" && (authorize == "" || token == "")) {
 		r.refuse(p+"enabled", "it needs management.oauth_client_id, and auth_oauth2.issuer or management.oauth_provider_url")
 	}
 	return page

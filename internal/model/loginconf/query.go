@@ -160,7 +160,7 @@ func parseText(t erlang.Term) (*Query, error) {
 	}
 	if len(t.Items) > 0 {
 		q := &Query{Kind: t.Items[0].Text}
-		if q.Kind == "string" && q.takeTexts(t.Items[1:], 1) || q.Kind == "attribute" && q.takeTexts(t.Items[1:], 2) {
+		if (q.Kind == "string" && q.takeTexts(t.Items[1:], 1)) || (q.Kind == "attribute" && q.takeTexts(t.Items[1:], 2)) {
 			return q, nil
 		}
 	}

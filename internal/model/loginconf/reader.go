@@ -157,7 +157,7 @@ func (r *reader) url(check func(string) error, keys ...string) string {
 }
 
 func checkURL(text string) error {
-	if u, err := url.Parse(text); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if u, err := url.Parse(text); err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return errors.New("want a URL that begins with http:// or https://")
 	}
 	return nil

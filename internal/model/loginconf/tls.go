@@ -53,7 +53,7 @@ func (r *reader) only13(key string) bool {
 	versions := r.list(key)
 	has13 := slices.Contains(versions, "tlsv1.3")
 	hasOld := slices.ContainsFunc(versions, func(v string) bool { return v != "tlsv1.2" && v != "tlsv1.3" })
-	if hasOld || len(versions) > 0 && !has13 {
+	if hasOld || (len(versions) > 0 && !has13) {
 		r.note(key, "the broker always offers TLS 1.3, and nothing older than 1.2")
 	}
 	return has13 && !hasOld && !slices.Contains(versions, "tlsv1.2")

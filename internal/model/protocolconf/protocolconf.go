@@ -33,7 +33,7 @@ const AMQPProxyKey = "amqp.proxy_protocol"
 
 // IsProxied reports whether the connections from the broker's proxies to a listener begin with a PROXY header.
 func (c Config) IsProxied(l Listener) bool {
-	return l.Proxy == ProxyByDefault && !c.directAMQP || l.Proxy == ProxyByKey && c.proxied[l.Plugin]
+	return (l.Proxy == ProxyByDefault && !c.directAMQP) || (l.Proxy == ProxyByKey && c.proxied[l.Plugin])
 }
 
 // Login is a user with its password.

@@ -139,7 +139,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	fx.noteQueue(q)
 	// The broker that declared the queue may not have seen all policies, or the current format level.
 	// So configure the queue again.
-	if s.hadPolicies || q.Type == "quorum" && s.formatLevel >= FeatureLevel {
+	if s.hadPolicies || (q.Type == "quorum" && s.formatLevel >= FeatureLevel) {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
 	return OpResult{Queue: q}
@@ -156,7 +156,7 @@ func (o deleteQueue) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.vhost}
 	}
 	q := h.queues[o.name]
-	if q == nil || o.id != 0 && o.id != q.ID {
+	if q == nil || (o.id != 0 && o.id != q.ID) {
 		return OpResult{Code: Missing, Name: o.name}
 	}
 	h.removeQueue(q, fx)

@@ -170,7 +170,7 @@ func isChoice(a *catalogue.Argument, v any) bool {
 		_, valid := ParseAge(text)
 		return valid
 	}
-	return a.Kind != catalogue.Choice || slices.Contains(a.Choices, text) || a.Also != "" && text == a.Also
+	return a.Kind != catalogue.Choice || slices.Contains(a.Choices, text) || (a.Also != "" && text == a.Also)
 }
 
 func isDigits(v any) bool {

@@ -15,8 +15,8 @@ func takes(a *catalogue.Argument, queueType string) bool {
 // A row is written by hand, and the zero value of a forgotten field would let every value pass.
 func TestEveryRowOfTheCatalogueIsComplete(t *testing.T) {
 	for _, a := range catalogue.All() {
-		if len(a.Of) == 0 || a.PolicyKey != "" && a.PolicyRefusal == "" && a.PolicyKey != "ha-params" ||
-			a.Needs != "" && catalogue.Named(a.Needs) == nil || a.NoEffect != "" && !a.Ignored || (a.Flag == "") != (a.Usage == "") {
+		if len(a.Of) == 0 || (a.PolicyKey != "" && a.PolicyRefusal == "" && a.PolicyKey != "ha-params") ||
+			(a.Needs != "" && catalogue.Named(a.Needs) == nil) || (a.NoEffect != "" && !a.Ignored) || (a.Flag == "") != (a.Usage == "") {
 			t.Errorf("want a column, a PolicyRefusal for a key, a known Needs, Ignored with NoEffect and a Usage for a flag: %+v", a)
 		}
 	}

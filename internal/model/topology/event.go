@@ -181,7 +181,7 @@ func (s *State) limitEvent(o putLimit) []Event {
 		delete(limits, o.name)
 	}
 	verb := "set"
-	if len(limits) == 0 || o.remove && o.of.User {
+	if len(limits) == 0 || (o.remove && o.of.User) {
 		verb = "cleared"
 	}
 	if o.of.User {

@@ -124,7 +124,7 @@ func newHeadersMatch(b *binding) *headersMatch {
 	m := &headersMatch{binding: b, any: strings.HasPrefix(mode, "any")}
 	withX := strings.HasSuffix(mode, "-with-x")
 	for name, v := range b.table {
-		if name == "x-match" || strings.HasPrefix(name, "x-") && !withX {
+		if name == "x-match" || (strings.HasPrefix(name, "x-") && !withX) {
 			continue
 		}
 		p := headersPair{name: name, exists: v == nil}

@@ -30,7 +30,7 @@ func (h Home) IsSettled() bool { return h == settledIn(h.Group) }
 func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 
 // Has reports whether group g may hold messages of the queue.
-func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || g == q.Former && q.Former != 0 }
+func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || (g == q.Former && q.Former != 0) }
 
 // Place is a value of Queue.Group with its Queue.Arrival.
 type Place struct {
@@ -59,7 +59,7 @@ type relocateQueue struct {
 // From HoldEpochLevel on, the op can only end a relocation that began below that level.
 func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 	old := s.queues[o.id]
-	if old == nil || old.Home() != o.from || old.Epoch != 0 || s.formatLevel >= HoldEpochLevel && !o.ends() {
+	if old == nil || old.Home() != o.from || old.Epoch != 0 || (s.formatLevel >= HoldEpochLevel && !o.ends()) {
 		return OpResult{Code: Missing}
 	}
 	q := *old

@@ -40,7 +40,7 @@ type LimitOf struct {
 
 // KnowsLimit reports whether this vhost or user can have a limit with the given name.
 func (of LimitOf) KnowsLimit(name string) bool {
-	return name == MaxConnections || name == MaxChannels && of.User || name == MaxQueues && !of.User
+	return name == MaxConnections || (name == MaxChannels && of.User) || (name == MaxQueues && !of.User)
 }
 
 type putLimit struct {

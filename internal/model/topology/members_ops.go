@@ -37,7 +37,7 @@ func (m *Members) follow(before *Members) bool {
 		old := &before.Brokers[i]
 		now := m.Member(old.Number)
 		if now == nil || len(now.RaftIDs) < len(old.RaftIDs) || !slices.Equal(now.RaftIDs[:len(old.RaftIDs)], old.RaftIDs) ||
-			old.State == Removed && now.State != Removed {
+			(old.State == Removed && now.State != Removed) {
 			return false
 		}
 	}

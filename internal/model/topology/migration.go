@@ -55,7 +55,7 @@ type swapMigration struct {
 func (o swapMigration) apply(s *State, _ *Effects) OpResult {
 	stored := s.migration[migrationKey(MigrationRecord)]
 	switch {
-	case stored.value != o.old || o.old != "" && s.MigrationFence() != o.fence:
+	case stored.value != o.old || (o.old != "" && s.MigrationFence() != o.fence):
 		return OpResult{Code: Missing, Name: MigrationRecord}
 	case o.value == "":
 		clear(s.migration)

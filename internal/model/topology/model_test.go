@@ -118,7 +118,7 @@ func (m *model) bound(x Exchange) bool {
 func (m *model) removeExchange(x Exchange) {
 	m.exchanges = slices.DeleteFunc(m.exchanges, func(o Exchange) bool { return o.Vhost == x.Vhost && o.Name == x.Name })
 	m.removeBindings(func(b Binding) bool {
-		return b.Vhost == x.Vhost && (b.Source == x.Name || b.ToExchange && b.Destination == x.Name)
+		return b.Vhost == x.Vhost && (b.Source == x.Name || (b.ToExchange && b.Destination == x.Name))
 	})
 }
 
@@ -165,9 +165,9 @@ func (m *model) bind(b Binding) Code {
 	switch {
 	case !slices.Contains(m.vhosts, b.Vhost):
 		return NoVhost
-	case b.Source == "" || b.ToExchange && b.Destination == "":
+	case b.Source == "" || (b.ToExchange && b.Destination == ""):
 		return Refused
-	case m.exchange(b.Vhost, b.Source) < 0 || b.ToExchange && m.exchange(b.Vhost, b.Destination) < 0:
+	case m.exchange(b.Vhost, b.Source) < 0 || (b.ToExchange && m.exchange(b.Vhost, b.Destination) < 0):
 		return NoExchange
 	case !b.ToExchange && m.queue(b.Vhost, b.Destination) < 0:
 		return NoQueue
@@ -182,7 +182,7 @@ func (m *model) unbind(b Binding) Code {
 	switch {
 	case !slices.Contains(m.vhosts, b.Vhost):
 		return NoVhost
-	case b.Source == "" || b.ToExchange && b.Destination == "":
+	case b.Source == "" || (b.ToExchange && b.Destination == ""):
 		return Refused
 	case m.findBinding(b) < 0:
 		return Missing
@@ -602,7 +602,7 @@ func (w *twins) compare(t *rapid.T) {
 			t.Fatalf("size %d, want %d", got, want)
 		}
 		for _, q := range w.model.queues {
-			if s.QueueByID(q.ID) == nil || w.added[q.ID]-w.deleted[q.ID] != 1 || q.Owner != "" && !slices.Contains(s.QueuesOwnedBy(q.Owner), s.QueueByID(q.ID)) {
+			if s.QueueByID(q.ID) == nil || w.added[q.ID]-w.deleted[q.ID] != 1 || (q.Owner != "" && !slices.Contains(s.QueuesOwnedBy(q.Owner), s.QueueByID(q.ID))) {
 				t.Fatalf("queue %+v: added %d times, deleted %d times; want it registered, and added once more often than deleted", q, w.added[q.ID], w.deleted[q.ID])
 			}
 		}

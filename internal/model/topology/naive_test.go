@@ -40,7 +40,7 @@ func naiveTopic(pattern, key []string) bool {
 		for i := range next {
 			switch {
 			case p == "#":
-				next[i] = row[i] || i > 0 && next[i-1]
+				next[i] = row[i] || (i > 0 && next[i-1])
 			case i > 0 && (p == "*" || p == key[i-1]):
 				next[i] = row[i-1]
 			}
@@ -54,7 +54,7 @@ func naiveHeaders(arguments, headers amqp.Table) bool {
 	mode, _ := arguments["x-match"].(string)
 	matching, asked := 0, 0
 	for name, want := range arguments {
-		if name == "x-match" || strings.HasPrefix(name, "x-") && !strings.HasSuffix(mode, "-with-x") {
+		if name == "x-match" || (strings.HasPrefix(name, "x-") && !strings.HasSuffix(mode, "-with-x")) {
 			continue
 		}
 		asked++

@@ -43,7 +43,7 @@ func (h Hashing) new() hash.Hash {
 // IsHash reports whether b is empty or has a valid length for a salted hash.
 func (h Hashing) IsHash(b []byte) bool {
 	function := h.new()
-	return function != nil && (len(b) == 0 || len(b) >= function.Size() && len(b) <= 2*maxName)
+	return function != nil && (len(b) == 0 || (len(b) >= function.Size() && len(b) <= 2*maxName))
 }
 
 // HashPassword hashes a password for User.PasswordHash. The salt should be random. RabbitMQ uses a

@@ -51,7 +51,7 @@ func (p *Policy) HasFormerRules() bool {
 // Revise prepares a policy that a user has written for a cluster of the given format level. It marks
 // the policy only if the rules differ, so that release 0.3.0 can read the backups of all others.
 func (p *Policy) Revise(level uint64) {
-	p.Revised = p.Revised || level >= RevisionLevel && p.HasFormerRules()
+	p.Revised = p.Revised || (level >= RevisionLevel && p.HasFormerRules())
 }
 
 // SameAs reports whether two policies are equal in all that a user writes.

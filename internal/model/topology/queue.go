@@ -74,8 +74,8 @@ func (v Vhost) QueueType(broker string) string { return cmp.Or(v.DefaultQueueTyp
 func (q *Queue) TakeDefaultType(standard string, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
 	if given || standard == "classic" || !q.Durable || q.Exclusive || q.AutoDelete ||
-		standard == "stream" && neverStream(q.Name) ||
-		existing != nil && QueueType(existing.Arguments) == "classic" {
+		(standard == "stream" && neverStream(q.Name)) ||
+		(existing != nil && QueueType(existing.Arguments) == "classic") {
 		return
 	}
 	arguments := amqp.Table{"x-queue-type": standard}

@@ -53,11 +53,11 @@ func (a *Applied) mirrors() bool {
 	}
 	mode := a.Definition["ha-mode"]
 	copies, _ := amqp.Integer(a.Definition["ha-params"])
-	return mode == "all" || mode == "nodes" || mode == "exactly" && copies > 1
+	return mode == "all" || mode == "nodes" || (mode == "exactly" && copies > 1)
 }
 
 // IsTemporary reports whether a queue belongs to its present clients, so that a copy in another cluster
 // would be of no use.
 func (q *Queue) IsTemporary() bool {
-	return q.Exclusive || q.AutoDelete && (!q.Durable || strings.HasPrefix(q.Name, reservedPrefix))
+	return q.Exclusive || (q.AutoDelete && (!q.Durable || strings.HasPrefix(q.Name, reservedPrefix)))
 }

@@ -59,7 +59,7 @@ func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
 	key := topicKey{p.Vhost, p.Exchange}
 	if o.remove {
 		before := len(u.topics)
-		maps.DeleteFunc(u.topics, func(k topicKey, _ *topicPermission) bool { return k == key || o.all && k.vhost == p.Vhost })
+		maps.DeleteFunc(u.topics, func(k topicKey, _ *topicPermission) bool { return k == key || (o.all && k.vhost == p.Vhost) })
 		if len(u.topics) == before {
 			return OpResult{Code: Missing, Name: p.User}
 		}

@@ -125,7 +125,7 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 // resolve looks up a binding's source and destination. If one of them does not exist, the OpResult
 // holds its name. The source is checked first, as in RabbitMQ.
 func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
-	if b.Source == "" || b.ToExchange && b.Destination == "" {
+	if b.Source == "" || (b.ToExchange && b.Destination == "") {
 		return nil, OpResult{Code: Refused}
 	}
 	r := &binding{source: h.exchanges[b.Source], key: b.RoutingKey, table: b.Arguments}

@@ -29,7 +29,7 @@ func (f *Filter) matches(m *Message) bool {
 	}
 	if f.Header != "" {
 		field, found := m.headers().Lookup(f.Header)
-		if !found || f.Value != "" && !readsAs(field, f.Value) {
+		if !found || (f.Value != "" && !readsAs(field, f.Value)) {
 			return false
 		}
 	}

@@ -41,7 +41,7 @@ func TestAFilterAllocatesNothingUnlessItMatches(t *testing.T) {
 	} {
 		scope, got := scopeOf(Watch{Filter: f}), false
 		allocations := testing.AllocsPerRun(5, func() { got = scope.Match(m) != nil })
-		if got != want || !want && allocations > 0 {
+		if got != want || (!want && allocations > 0) {
 			t.Errorf("%+v gives %v with %v allocations, want %v", f, got, allocations, want)
 		}
 	}
@@ -52,7 +52,7 @@ func matchesWords(pattern, key []string) bool {
 	case len(pattern) == 0:
 		return len(key) == 0
 	case pattern[0] == "#":
-		return matchesWords(pattern[1:], key) || len(key) > 0 && matchesWords(pattern, key[1:])
+		return matchesWords(pattern[1:], key) || (len(key) > 0 && matchesWords(pattern, key[1:]))
 	}
 	return len(key) > 0 && (pattern[0] == "*" || pattern[0] == key[0]) && matchesWords(pattern[1:], key[1:])
 }

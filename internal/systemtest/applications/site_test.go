@@ -160,7 +160,7 @@ func (s *site) awaitFlow(when string) {
 		for number := first; number <= s.newest && row < 5; number++ {
 			job := strconv.Itoa(number)
 			row++
-			if !s.sender.has("confirmed", job) || !s.worker.has("done", job) || s.framework.broadcasts && !s.worker.has("heard", job) {
+			if !s.sender.has("confirmed", job) || !s.worker.has("done", job) || (s.framework.broadcasts && !s.worker.has("heard", job)) {
 				row = 0
 			}
 		}

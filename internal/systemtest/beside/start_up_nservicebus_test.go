@@ -59,7 +59,7 @@ func TestStartUpOfNServiceBus(t *testing.T) {
 	}
 
 	// Version 9 asks over AMQP instead.
-	if major, minor := s.version(); major == 3 && minor < 10 || major < 3 {
+	if major, minor := s.version(); (major == 3 && minor < 10) || major < 3 {
 		t.Errorf("the server's version is %d.%d, want at least 3.10", major, minor)
 	}
 	s.queue("nsb.v2.verify-stream-flag-enabled", lasting, amqp091.Table{"x-queue-type": "stream"})
@@ -85,7 +85,7 @@ func (a asked) expectBasicChallenge() {
 func (a asked) checkNServiceBusRequirements(api systemtest.API) int {
 	overview := a.read(api, "overview")
 	major, minor := a.parseVersion(overview.Get("rabbitmq_version").Str)
-	if major == 3 && minor < 10 || major < 3 {
+	if (major == 3 && minor < 10) || major < 3 {
 		a.Errorf("%s: the version is %d.%d, want at least 3.10", api.User, major, minor)
 	}
 	if got := overview.Get("disable_stats"); got.Type != gjson.False {

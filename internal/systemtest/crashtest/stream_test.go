@@ -189,7 +189,7 @@ func (r *streamRun) compareReaders() error {
 	for i, read := range r.mu.read {
 		got := make(map[int]bool)
 		for offset, n := range read {
-			if first := r.mu.read[0]; got[n] || offset < len(first) && first[offset] != n {
+			if first := r.mu.read[0]; got[n] || (offset < len(first) && first[offset] != n) {
 				return fmt.Errorf("reader %d got message %d at offset %d; want each message once, and at one offset", i, n, offset)
 			}
 			got[n] = true

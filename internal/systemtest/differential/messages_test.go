@@ -66,7 +66,7 @@ func (s *script) mayDeliver(q *queue) bool {
 func (s *script) consume() {
 	channel, w := s.anyWorker()
 	q := s.anyQueue()
-	if w.consumes != nil || len(w.unacked) > 0 || !s.mayDeliver(q) || s.isConsumed(q) && !q.hasSingleActiveConsumer() {
+	if w.consumes != nil || len(w.unacked) > 0 || !s.mayDeliver(q) || (s.isConsumed(q) && !q.hasSingleActiveConsumer()) {
 		return
 	}
 	prefetch := pick[uint16](s, 0, 1, 3)
@@ -84,7 +84,7 @@ func (s *script) consume() {
 func (s *script) get() {
 	channel, w := s.anyWorker()
 	q := s.anyQueue()
-	if w.consumes != nil || !s.mayDeliver(q) || len(w.unacked) > 0 && w.unacked[0].from != q {
+	if w.consumes != nil || !s.mayDeliver(q) || (len(w.unacked) > 0 && w.unacked[0].from != q) {
 		return
 	}
 	if q.isQuorum() && q.hasSingleActiveConsumer() {

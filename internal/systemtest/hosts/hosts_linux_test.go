@@ -211,7 +211,7 @@ func (b *bed) judge() {
 	all.Wait()
 	counts, problems := b.cluster.Ledger.Judge()
 	b.t.Log(counts)
-	if counts.Returned > 0 && !b.restarted || counts.Unflagged+counts.Late > 0 {
+	if (counts.Returned > 0 && !b.restarted) || counts.Unflagged+counts.Late > 0 {
 		problems = append(problems, systemtest.BrokenPromise+"a message arrived twice, or late without the redelivered flag")
 	}
 	if problems = append(problems, b.cluster.Problems()...); len(problems) > 0 {

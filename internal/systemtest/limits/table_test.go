@@ -174,7 +174,7 @@ func (c cell) prepare(n neighbourhood) {
 		testsupport.Must(n.t, n.QueueBind(one.queue(), one.key()+".#", "amq.topic", false, nil))
 	}
 	for i := range c.neighbours {
-		if i == 0 || c.target == queues && c.flag == "--mqtt" {
+		if i == 0 || (c.target == queues && c.flag == "--mqtt") {
 			c.neighbour(n, i).expectEcho(n)
 		}
 	}

@@ -183,7 +183,7 @@ func readResult(lines []byte, test string) (r result, err error) {
 	var output, complaints strings.Builder
 	ran := false
 	for _, e := range events {
-		ran = ran || e.Action == "run" && (test == "" || e.Test == test)
+		ran = ran || (e.Action == "run" && (test == "" || e.Test == test))
 		output.WriteString(e.Output)
 		if !seen[event{Action: "pass", Test: e.Test}] && !strings.HasPrefix(e.Output, "=== ") {
 			complaints.WriteString(e.Output)

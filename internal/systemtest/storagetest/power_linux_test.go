@@ -41,7 +41,7 @@ func TestAPowerFailureBetweenAWriteAndItsFsyncBreaksNoPromise(t *testing.T) {
 		b.Check(channel.Publish("", name, false, false, amqp091.Publishing{Body: []byte("end")}))
 		received, survived := <-seen, 0
 		for m := next(t, deliveries); string(m.Body) != "end"; m = next(t, deliveries) {
-			if string(m.Body) != fmt.Sprint(survived) || survived < received && !m.Redelivered {
+			if string(m.Body) != fmt.Sprint(survived) || (survived < received && !m.Redelivered) {
 				t.Fatalf(systemtest.BrokenPromise+"got message %s with redelivered %v, want %d with the flag", m.Body, m.Redelivered, survived)
 			}
 			survived++

@@ -122,7 +122,7 @@ func (p *publisher) session(ctx context.Context, connection *amqp091.Connection,
 	quiet, stopped := p.quiet, false
 	for sent, answered := 0, 0; p.limit == 0 || answered < p.limit; {
 		tick := timer.C
-		if len(window) >= config.Window || stopped || p.limit > 0 && sent == p.limit {
+		if len(window) >= config.Window || stopped || (p.limit > 0 && sent == p.limit) {
 			tick = nil
 		}
 		select {

@@ -201,7 +201,7 @@ func (l *Ledger) goesOn(broker int) {
 func (l *Ledger) well(broker int, since time.Duration) bool {
 	faults := l.mu.faults[broker]
 	n := len(faults)
-	return n == 0 || faults[n-1].until != 0 && faults[n-1].until < since
+	return n == 0 || (faults[n-1].until != 0 && faults[n-1].until < since)
 }
 
 // allWell reports whether no broker and no link had a fault since the given time. REQUIRES: mu

@@ -38,7 +38,7 @@ func (l *Ledger) again(m message, r *record, connection int32, redelivered bool,
 		return
 	}
 	// Only the first delivery lacks the flag, so no other can be older than that one.
-	mayBeOlder := !r.unflagged || redelivered && r.count > 1
+	mayBeOlder := !r.unflagged || (redelivered && r.count > 1)
 	if mayBeOlder && l.excuseLate(to, since+time.Millisecond, size) {
 		l.mu.counts.Returned++
 		if l.well(to.broker, l.timeline.now()) {

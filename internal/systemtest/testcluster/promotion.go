@@ -43,7 +43,7 @@ func (p *Promotion) check(living []*Broker) error {
 		if !known {
 			return fmt.Errorf("the position of the healthy broker %s was not compared: %v", b.Name, p)
 		}
-		if best := at[p.To]; s.Term > best.Term || s.Term == best.Term && s.Index > best.Index {
+		if best := at[p.To]; s.Term > best.Term || (s.Term == best.Term && s.Index > best.Index) {
 			return fmt.Errorf("%s was ahead of the promoted broker: %v", b.Name, p)
 		}
 	}

@@ -92,7 +92,7 @@ func matches(patterns []string, name string) bool {
 	name = strings.ToUpper(name) // Windows writes Path and SystemRoot.
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		prefix, isPrefix := strings.CutSuffix(pattern, "*")
-		return name == pattern || isPrefix && strings.HasPrefix(name, prefix)
+		return name == pattern || (isPrefix && strings.HasPrefix(name, prefix))
 	})
 }
 

@@ -139,7 +139,7 @@ func (t *names) sync(directory *node, step uint64) {
 	var left []naming
 	for _, n := range slices.Backward(t.unsynced) {
 		inDirectory := slices.ContainsFunc(n.before, func(l link) bool { return l.directory == directory })
-		if inDirectory && n.step <= step || n.touches(durable) {
+		if (inDirectory && n.step <= step) || n.touches(durable) {
 			n.mark(durable)
 		} else {
 			left = append(left, n)

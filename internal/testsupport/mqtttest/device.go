@@ -146,7 +146,7 @@ func (d *Device) receive(p Packet) error {
 	if first != nil && first.Get("payload") != p.Get("payload") {
 		return fmt.Errorf("%w: got %v, while %v awaits its PUBREL", ErrBroken, p, first)
 	}
-	if qos < 2 || first == nil && !d.AtRelease {
+	if qos < 2 || (first == nil && !d.AtRelease) {
 		d.Deliver(p)
 	}
 	switch qos {

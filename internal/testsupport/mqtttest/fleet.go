@@ -149,7 +149,7 @@ func (f *Fleet) Judge() (summary string, problems []string) {
 			for _, i := range []int{(sender + 1) % len(f.devices), (sender + 2) % len(f.devices)} {
 				times := f.mu.received[i][payload]
 				repeated += max(times-1, 0)
-				if times == 0 || times > 1 && qos == 2 {
+				if times == 0 || (times > 1 && qos == 2) {
 					problems = append(problems, fmt.Sprintf("device %d got the message %s of QoS %d %d times", i, payload, qos, times))
 				}
 			}

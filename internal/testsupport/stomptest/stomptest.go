@@ -203,7 +203,7 @@ func (c *Client) Expect(head string, body ...string) Frame {
 	c.T.Helper()
 	f, want := c.Next(), strings.Fields(head)
 	isMissing := func(header string) bool { return !slices.Contains(f.Headers, header) }
-	if f.Command != want[0] || slices.ContainsFunc(want[1:], isMissing) || len(body) > 0 && f.Body != body[0] {
+	if f.Command != want[0] || slices.ContainsFunc(want[1:], isMissing) || (len(body) > 0 && f.Body != body[0]) {
 		c.T.Fatalf("got %v, want %s %.300q", f, head, body)
 	}
 	return f

@@ -42,7 +42,7 @@ func TestReplyCodesCloseChannelOrConnectionAsInRabbitMQ(t *testing.T) {
 	}
 	for _, make := range constructors {
 		e := make("x")
-		soft := e.Code >= 311 && e.Code <= 313 || e.Code >= 403 && e.Code <= 406
+		soft := (e.Code >= 311 && e.Code <= 313) || (e.Code >= 403 && e.Code <= 406)
 		if e.Connection == soft || ReplyName(e.Code) == "" {
 			t.Errorf("code %d: Connection is %t and the name is %q, want %t and a non-empty name", e.Code, e.Connection, ReplyName(e.Code), !soft)
 		}

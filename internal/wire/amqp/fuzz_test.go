@@ -69,7 +69,7 @@ func canonical(b []byte) bool {
 	var last []byte
 	for first := true; len(b) > 0; first = false {
 		key, kind, value, rest, _ := cutEntry(b)
-		if !first && bytes.Compare(last, key) >= 0 || !canonicalField(kind, value) {
+		if (!first && bytes.Compare(last, key) >= 0) || !canonicalField(kind, value) {
 			return false
 		}
 		last, b = key, rest
@@ -159,7 +159,7 @@ func compareViews(t *testing.T, b []byte) {
 	default:
 		return
 	}
-	if want := full.Parse(arguments); (want == nil) != (err == nil) || err == nil && !reflect.DeepEqual(got, full) {
+	if want := full.Parse(arguments); (want == nil) != (err == nil) || (err == nil && !reflect.DeepEqual(got, full)) {
 		t.Fatalf("the view parsed %+v, %v; want the method's %+v, %v", got, err, full, want)
 	}
 }
@@ -222,7 +222,7 @@ func FuzzReader(f *testing.F) {
 				if len(rest) == 0 {
 					end = io.EOF
 				}
-				if wantErr == nil && (size > 0 || err != end) || wantErr != nil && err.Error() != wantErr.Error() {
+				if (wantErr == nil && (size > 0 || err != end)) || (wantErr != nil && err.Error() != wantErr.Error()) {
 					t.Fatalf("Next returned the error %v, want %v", err, wantErr)
 				}
 				return

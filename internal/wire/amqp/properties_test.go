@@ -207,7 +207,7 @@ func TestABodyIsSplitByFrameMax(t *testing.T) {
 		var back []byte
 		for range c.frames {
 			frame, err := reader.Next()
-			if err != nil || frame.Type != FrameBody || c.frameMax > 0 && len(frame.Payload)+8 > int(c.frameMax) {
+			if err != nil || frame.Type != FrameBody || (c.frameMax > 0 && len(frame.Payload)+8 > int(c.frameMax)) {
 				t.Fatalf("frame max %d: got %+v, %v; want a body frame within the limit", c.frameMax, frame, err)
 			}
 			back = append(back, frame.Payload...)

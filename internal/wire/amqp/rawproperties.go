@@ -210,7 +210,7 @@ func (p RawProperties) Valid() bool {
 		next := uint16(1) << (15 - bits.LeadingZeros16(flags))
 		flags &^= next
 		n, ok := propertySize(next, b)
-		if !ok || next == FlagHeaders && !validTable(b[4:n], 0) {
+		if !ok || (next == FlagHeaders && !validTable(b[4:n], 0)) {
 			return false
 		}
 		b = b[n:]

@@ -81,7 +81,7 @@ func cutComposite(b []byte, into *Fields) (descriptor uint64, rest []byte) {
 	b = list.Bytes
 	for i := range list.count {
 		field, after, ok := cut(b)
-		if !ok || field.Kind >= List && !field.valid(2) {
+		if !ok || (field.Kind >= List && !field.valid(2)) {
 			return 0, nil
 		}
 		b = after

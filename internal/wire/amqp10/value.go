@@ -73,7 +73,7 @@ func (v Value) valid(depth int) bool {
 	if v.Kind < List {
 		return true
 	}
-	if depth >= maxDepth || v.Kind == Map && v.count%2 != 0 {
+	if depth >= maxDepth || (v.Kind == Map && v.count%2 != 0) {
 		return false
 	}
 	r := v.Elements()

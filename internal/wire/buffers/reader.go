@@ -112,7 +112,7 @@ func (r *Reader) readSpace(brief bool) []byte {
 		r.setBuffer(takeBuffer(tier), 0, 0)
 	case unread == len(r.buffer.bytes):
 		r.move(r.buffer.larger())
-	case r.buffer.tier < tier || brief && r.buffer.tier > 0:
+	case r.buffer.tier < tier || (brief && r.buffer.tier > 0):
 		r.move(takeBuffer(tier))
 	case unread == 0:
 		r.start, r.end = 0, 0

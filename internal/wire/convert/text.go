@@ -48,7 +48,7 @@ func parseHex(text []byte) (b byte, ok bool) {
 func appendEscaped(dst, text []byte) []byte {
 	const digits = "0123456789ABCDEF"
 	for _, c := range text {
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~' {
+		if ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || c == '-' || c == '.' || c == '_' || c == '~' {
 			dst = append(dst, c)
 		} else {
 			dst = append(dst, '%', digits[c>>4], digits[c&15])
@@ -78,7 +78,7 @@ func AppendUnescaped(dst, text []byte) []byte {
 
 // parseTTL accepts the numbers of 32 bits, without a sign or leading zeros.
 func parseTTL(text []byte) (milliseconds uint32, ok bool) {
-	if len(text) == 0 || len(text) > 10 || len(text) > 1 && text[0] == '0' {
+	if len(text) == 0 || len(text) > 10 || (len(text) > 1 && text[0] == '0') {
 		return 0, false
 	}
 	var n uint64

@@ -21,7 +21,7 @@ func (p Packet) Connect() (c Connect, err error) {
 	c.IsBridge = level&bridgeBit != 0
 	level &^= bridgeBit
 	switch {
-	case p.Kind != KindConnect || name != "MQTT" && name != "MQIsdp":
+	case p.Kind != KindConnect || (name != "MQTT" && name != "MQIsdp"):
 		return c, Errorf(ProtocolError, "the first packet is no CONNECT of MQTT")
 	case level < V31 || level > V5 || (level == V31) != (name == "MQIsdp"):
 		c.Version = V311
@@ -31,7 +31,7 @@ func (p Packet) Connect() (c Connect, err error) {
 	c.Version, c.KeepAlive, c.Properties = level, uint16(d.number(2)), d.properties(level, ofConnect)
 	c.CleanStart, c.HasPassword, c.HasUser = flags&2 != 0, flags&0x40 != 0, flags&0x80 != 0
 	c.ClientID = string(d.text())
-	if flags&1 != 0 || flags&0x18 == 0x18 || flags&4 == 0 && flags&0x38 != 0 && level > V31 {
+	if flags&1 != 0 || flags&0x18 == 0x18 || (flags&4 == 0 && flags&0x38 != 0 && level > V31) {
 		d.fail(Malformed, "its flags %08b are reserved, or contradict each other", flags)
 	}
 	if flags&4 != 0 {
@@ -124,7 +124,7 @@ func (o Options) NoLocal() bool { return o&4 != 0 }
 func (o Options) KeepsRetain() bool { return o&8 != 0 }
 
 // WantsRetained reports whether the subscription begins with the retained messages.
-func (o Options) WantsRetained(isNew bool) bool { return o>>4 == 0 || o>>4 == 1 && isNew }
+func (o Options) WantsRetained(isNew bool) bool { return o>>4 == 0 || (o>>4 == 1 && isNew) }
 
 // Subscription is one filter of a SUBSCRIBE or an UNSUBSCRIBE.
 type Subscription struct {
@@ -143,7 +143,7 @@ func (p Packet) Subscriptions(v Version) (id uint16, list []Subscription, err er
 		if p.Kind == KindSubscribe {
 			s.Options = Options(d.number(1))
 		}
-		if s.Options.QoS() == 3 || s.Options>>4 > 2 || v < V5 && s.Options > 2 {
+		if s.Options.QoS() == 3 || s.Options>>4 > 2 || (v < V5 && s.Options > 2) {
 			d.fail(Malformed, "the filter %.100q has the reserved options %08b", s.Filter, s.Options)
 		}
 		if list = append(list, s); len(list) > MaxFilters {

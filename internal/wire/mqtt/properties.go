@@ -110,7 +110,7 @@ func checkProperties(list []byte, allowed uint64) *Error {
 			return Errorf(ProtocolError, "the property 0x%02X is repeated, or has no place here", d.rest[0])
 		}
 		id, v := d.property()
-		if id.isIn(neverZero) && v.Number == 0 || id.numberSize() == 1 && v.Number > 1 || id == ResponseTopic && !IsTopic(v.Data) {
+		if (id.isIn(neverZero) && v.Number == 0) || (id.numberSize() == 1 && v.Number > 1) || (id == ResponseTopic && !IsTopic(v.Data)) {
 			d.fail(ProtocolError, "the property 0x%02X has a value that MQTT forbids", byte(id))
 		}
 		allowed &^= 1 << id &^ ofAll

@@ -26,8 +26,8 @@ func Parse(filter amqp10.Value) (s Selector, known bool, err error) {
 	var name string
 	is := func(code uint64, symbol string) bool {
 		name = symbol
-		return descriptor.Kind == amqp10.Ulong && descriptor.Uint() == code ||
-			descriptor.Kind == amqp10.Symbol && string(descriptor.Bytes) == symbol
+		return (descriptor.Kind == amqp10.Ulong && descriptor.Uint() == code) ||
+			(descriptor.Kind == amqp10.Symbol && string(descriptor.Bytes) == symbol)
 	}
 	in := &slots{keys: map[string]int{}}
 	var condition expression

@@ -137,7 +137,7 @@ func calculate(operator string, a, b value) value {
 		b.negative, b.number = !b.negative, -b.number
 	}
 	switch sum, overflow := bits.Add64(a.magnitude, b.magnitude, 0); {
-	case !exact || a.negative == b.negative && overflow != 0:
+	case !exact || (a.negative == b.negative && overflow != 0):
 		return floatOf(a.number + b.number)
 	case a.negative == b.negative:
 		return integerOf(a.negative, sum)
@@ -174,7 +174,7 @@ func connect(left, right expression, decisive bool) expression {
 		if a.is(decisive) {
 			return a
 		}
-		if b := right(); b.is(decisive) || a.kind == boolean && b.kind == boolean {
+		if b := right(); b.is(decisive) || (a.kind == boolean && b.kind == boolean) {
 			return b
 		}
 		return value{}

@@ -44,7 +44,7 @@ func TestASeriesReturnsTheAddedRows(t *testing.T) {
 			want := 0
 			for tick := range rows {
 				recent := tick > now-span.Recent
-				if recent && tick >= max(from, since) || !recent && from <= now-span.Recent && tick%span.Every == 0 && tick > from-span.Every {
+				if (recent && tick >= max(from, since)) || (!recent && from <= now-span.Recent && tick%span.Every == 0 && tick > from-span.Every) {
 					want++
 				}
 			}

@@ -111,7 +111,7 @@ func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 		if n.given != nil {
 			*n.to = *n.given
 		}
-		if n.given != nil && *n.given < 1 || request.Copies == nil && request.Groups == nil {
+		if (n.given != nil && *n.given < 1) || (request.Copies == nil && request.Groups == nil) {
 			badRequest(w, `want {"copies": NUMBER, "groups": NUMBER}, or one of them; each number must be at least 1`)
 			return
 		}

@@ -93,7 +93,7 @@ func (q *eventQuery) matches(e *apitypes.Event) bool {
 	if e.ID >= q.before || time.Since(e.Time).Seconds() > float64(q.seconds) {
 		return false
 	}
-	if q.vhost != "" && e.Vhost != q.vhost || q.user != "" && e.User != q.user {
+	if (q.vhost != "" && e.Vhost != q.vhost) || (q.user != "" && e.User != q.user) {
 		return false
 	}
 	text := strings.ToLower(strings.Join([]string{e.Kind, e.Vhost, e.Name, e.Details, e.User, e.Address, e.Via, e.Node}, " "))

@@ -119,7 +119,7 @@ func parseLimits(of topology.LimitOf, values map[string]json.RawMessage) (change
 
 // putLimits atomically changes limits. It returns ErrNotFound if there is no such vhost or user.
 func (s *Server) putLimits(ctx context.Context, l definitions.Limits) error {
-	if l.Of.User && s.findUser(l.Of.Name) == nil || !l.Of.User && !s.hasVhost(l.Of.Name) {
+	if (l.Of.User && s.findUser(l.Of.Name) == nil) || (!l.Of.User && !s.hasVhost(l.Of.Name)) {
 		return apitypes.ErrNotFound
 	}
 	old := read(s.topology, func(state *topology.State) topology.Limits { return state.LimitsOf(l.Of) })

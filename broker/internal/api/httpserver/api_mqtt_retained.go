@@ -125,7 +125,7 @@ func (s *Server) retainedList(w http.ResponseWriter, r *http.Request, args []str
 // retainedTree lists one level of the tree of topics. O(messages below it).
 func (s *Server) retainedTree(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	under := r.URL.Query().Get("under")
-	if strings.ContainsAny(under, "+#") || under != "" && !strings.HasSuffix(under, "/") {
+	if strings.ContainsAny(under, "+#") || (under != "" && !strings.HasSuffix(under, "/")) {
 		badRequest(w, "under: want a topic with a final slash, and without wildcards")
 		return
 	}

@@ -221,7 +221,7 @@ func upstreamProblem(p *topology.Parameter) string {
 	}
 	for i, one := range list {
 		text, isText := one.(string)
-		if u, err := url.Parse(text); !isText || err != nil || u.Scheme != "amqp" && u.Scheme != "amqps" {
+		if u, err := url.Parse(text); !isText || err != nil || (u.Scheme != "amqp" && u.Scheme != "amqps") {
 			// Don't include the URI in the error: any part of a malformed URI may be the password.
 			return invalid(fmt.Sprintf("uri should be an AMQP URI (amqp://… or amqps://…), or a list of them: number %d is not", i+1))
 		}

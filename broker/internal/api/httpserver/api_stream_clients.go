@@ -111,7 +111,7 @@ func orZero(n *uint64) uint64 {
 }
 
 func (s *Server) streamPublishers(w http.ResponseWriter, r *http.Request, args []string) {
-	if len(args) == 1 && !checkFound(w, s.hasVhost(args[0])) || len(args) == 2 && !s.queueExists(w, r, args) {
+	if (len(args) == 1 && !checkFound(w, s.hasVhost(args[0]))) || (len(args) == 2 && !s.queueExists(w, r, args)) {
 		return
 	}
 	list := filter(s.ownPublishers(), func(p *apitypes.StreamPublisher) bool {

@@ -154,7 +154,7 @@ func (s *Server) isOperator(r *http.Request, token string) bool {
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	from := peer.Addr().Unmap()
-	return !remote.ForwardedFromElsewhere(r) && (from.IsLoopback() || local != nil && local.AddrPort().Addr().Unmap() == from)
+	return !remote.ForwardedFromElsewhere(r) && (from.IsLoopback() || (local != nil && local.AddrPort().Addr().Unmap() == from))
 }
 
 // ownOrigin refuses cross-origin browser requests that could change state, because the browser

@@ -22,7 +22,7 @@ func TestCrossOriginChangesAreRefused(t *testing.T) {
 		r := withBody(request(c.method, "/api/users/fay"), `{"password":"x","tags":"administrator"}`)
 		r.Header.Set(c.header, c.value)
 		w := serve(newServer(f), r)
-		if got := body(w); w.Code != c.code || c.code == 403 && !strings.Contains(got, `"error":"cross_origin"`) {
+		if got := body(w); w.Code != c.code || (c.code == 403 && !strings.Contains(got, `"error":"cross_origin"`)) {
 			t.Errorf("%s, %s: %d %s, want %d", c.name, c.method, w.Code, got, c.code)
 		}
 		if made := f.state.User("fay") != nil; made != (c.code == 201) {

@@ -129,7 +129,7 @@ func (c columns) add(path []string) {
 func (c columns) appendOf(dst []byte, v gjson.Result) []byte {
 	ends := "{}"
 	switch {
-	case c == nil || !v.IsObject() && !v.IsArray():
+	case c == nil || (!v.IsObject() && !v.IsArray()):
 		return append(dst, v.Raw...)
 	case v.IsArray():
 		ends = "[]"

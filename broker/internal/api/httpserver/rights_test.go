@@ -39,7 +39,7 @@ func TestEveryRouteRefusesTheTagsBelowItsRight(t *testing.T) {
 					break
 				}
 			}
-			if route.need != managing && (need == managing || len(route.methods) == 1 && route.need != need) {
+			if route.need != managing && (need == managing || (len(route.methods) == 1 && route.need != need)) {
 				t.Errorf("%s %s needs one of the tags %q, but neededRights lists %q", method, route.path, tagsOf[route.need], tagsOf[need])
 				continue
 			}

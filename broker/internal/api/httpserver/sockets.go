@@ -58,7 +58,7 @@ func (s *sockets) evictionVictim() (victim net.Conn) {
 	most := 0
 	for c, is := range s.open {
 		n, idle, better := from[hostOf(c)], is.state == http.StateIdle, found.state == http.StateIdle
-		if n > most || n == most && (idle && !better || idle == better && is.since.Before(found.since)) {
+		if n > most || (n == most && ((idle && !better) || (idle == better && is.since.Before(found.since)))) {
 			victim, found, most = c, is, n
 		}
 	}

@@ -125,7 +125,7 @@ func (v survey) groups() map[uint32]apitypes.ClusterGroup {
 				g.Leader = ""
 			}
 			known, isKnown := groups[g.ID]
-			if !isKnown || g.Term > known.Term || g.Term == known.Term && g.Leader != "" {
+			if !isKnown || g.Term > known.Term || (g.Term == known.Term && g.Leader != "") {
 				groups[g.ID] = g
 			}
 		}
@@ -149,7 +149,7 @@ func (v survey) keepsMajority(g apitypes.ClusterGroup) bool {
 	for _, leader := range fit {
 		votes := 0
 		for _, voter := range fit {
-			if voter == leader || v.reaches(leader, voter) && v.reaches(voter, leader) {
+			if voter == leader || (v.reaches(leader, voter) && v.reaches(voter, leader)) {
 				votes++
 			}
 		}

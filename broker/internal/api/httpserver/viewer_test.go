@@ -87,7 +87,7 @@ func TestUserTagsControlAccessToRoutes(t *testing.T) {
 			if a.refusal == notVhost { // The other refusals are about a missing tag, and have no kind.
 				want = `{"error":"not_authorised","reason":"` + notVhost + `","kind":"no_permission"}`
 			}
-			if refused := w.Code == 401; refused != (a.refusal != "") || refused && got != want || !refused && w.Code != 200 {
+			if refused := w.Code == 401; refused != (a.refusal != "") || (refused && got != want) || (!refused && w.Code != 200) {
 				t.Errorf("user %s: %s %s = %d %s, want 401 with the reason %q, or 200 if that reason is empty", user, a.method, a.path, w.Code, got, a.refusal)
 			}
 		}

@@ -47,7 +47,7 @@ func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[sco
 	for _, f := range families() {
 		prefix := prefixes[f.scope]
 		isSelected := f.names == "" || slices.ContainsFunc(strings.Fields(f.names), func(name string) bool { return slices.Contains(selected, name) })
-		if prefix == "" || s.endpoint == "detailed" && !isSelected {
+		if prefix == "" || (s.endpoint == "detailed" && !isSelected) {
 			continue
 		}
 		if f.scope != perProtocol {

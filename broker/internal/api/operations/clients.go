@@ -78,7 +78,7 @@ func (s *Source) ClientCases(now time.Time) apitypes.ClientCases {
 func (s *Source) isCured(c apitypes.Case) bool {
 	return read(s, func(state *topology.State) bool {
 		queues, varies, err := state.RouteMessage(c.Vhost, []byte(*c.Exchange), topology.Message{Key: []byte(*c.RoutingKey)}, nil)
-		return err != nil || len(queues) > 0 && !varies
+		return err != nil || (len(queues) > 0 && !varies)
 	})
 }
 

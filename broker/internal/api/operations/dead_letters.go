@@ -19,7 +19,7 @@ func (s *Source) brokenExchange(q *topology.Queue) *apitypes.Case {
 		cause := figures.NoRoute
 		if err != nil {
 			cause = figures.NoSuchExchange
-		} else if len(queues) > 0 || (varies || !keyed) && !state.IsDeadEnd(q.Vhost, exchange) {
+		} else if len(queues) > 0 || ((varies || !keyed) && !state.IsDeadEnd(q.Vhost, exchange)) {
 			return nil
 		}
 		c := &apitypes.Case{Vhost: q.Vhost, Queue: q.Name, Exchange: new(exchange), Cause: cause.String()}

@@ -11,7 +11,7 @@ import (
 // PolicyLosses implements httpserver.Source.
 func (s *Source) PolicyLosses(p topology.Policy) (losses []apitypes.PolicyLoss, _ error) {
 	list := slices.DeleteFunc(read(s, (*topology.State).Policies), func(old topology.Policy) bool {
-		return old.Vhost != p.Vhost || len(p.Definition) == 0 && old.Key() == p.Key()
+		return old.Vhost != p.Vhost || (len(p.Definition) == 0 && old.Key() == p.Key())
 	})
 	if len(p.Definition) > 0 {
 		list = append(list, p)

@@ -36,7 +36,7 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 			if leaders[g] == b.Name {
 				share.Leads++
 			}
-			if slices.Contains(needed[g], b.Name) || needed[g] == nil && slices.Contains(p.Copies(), b.Number) {
+			if slices.Contains(needed[g], b.Name) || (needed[g] == nil && slices.Contains(p.Copies(), b.Number)) {
 				share.MayStop = false
 			}
 		}

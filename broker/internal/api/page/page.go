@@ -69,7 +69,7 @@ func Has(path string) bool { return files()[path] != nil }
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		loaded := files()[r.URL.Path]
-		if loaded == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		if loaded == nil || (r.Method != http.MethodGet && r.Method != http.MethodHead) {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -23,7 +23,7 @@ import (
 // and a browser then treats the attacker's page and the broker's page as the same origin.
 func Addr(r *http.Request) net.Addr {
 	ap, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || ForwardedFromElsewhere(r)) {
+	if err != nil || (ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || ForwardedFromElsewhere(r))) {
 		return &net.TCPAddr{IP: net.IPv4zero}
 	}
 	return net.TCPAddrFromAddrPort(ap)
@@ -37,7 +37,7 @@ func namesLoopback(host string) bool {
 		host = (&url.URL{Host: host}).Hostname()
 		ip, err = netip.ParseAddr(host)
 	}
-	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
+	return strings.EqualFold(host, "localhost") || (err == nil && ip.Unmap().IsLoopback())
 }
 
 // ForwardedFromElsewhere reports whether a proxy names any client or host other than loopback.

@@ -143,7 +143,7 @@ func (d *discards) add(now time.Time, q *apitypes.Queue) bool {
 	var most uint64
 	for i, n := range q.Discarded {
 		cause := figures.Discard(i)
-		if n <= d.total[i] || cause == figures.NoDeadLetterExchange && limitOf(q, "max-length") == 0 {
+		if n <= d.total[i] || (cause == figures.NoDeadLetterExchange && limitOf(q, "max-length") == 0) {
 			continue // A queue without room exists to discard messages.
 		}
 		n -= d.total[i]

@@ -133,7 +133,7 @@ func (a *activity) each(w Window, now int64, interval time.Duration, fn func(tic
 	last := int64(-1)
 	a.series.Each(historySpan, from, now, func(tick int64, row []uint64) {
 		tick = max(tick, a.since) // The first long-term row is dated back to a full minute.
-		if last >= 0 && (tick <= last || tick/step == last/step && tick != now) {
+		if last >= 0 && (tick <= last || (tick/step == last/step && tick != now)) {
 			return
 		}
 		after := activityRow(row)

@@ -122,7 +122,7 @@ func (r *Recent) Capacity(now *apitypes.Queue) float64 {
 func (r *Recent) Stats(now *figures.Counters) *apitypes.MessageStats {
 	stats := newMessageStats(now, rate[figures.Counters]{r.before.Counters, r.after.Counters, r.seconds}, r.counted)
 	for _, c := range messageCounters {
-		if r.after.known == noRates || r.after.known == replicatedRates && c.name != "publish" && c.name != "confirm" {
+		if r.after.known == noRates || (r.after.known == replicatedRates && c.name != "publish" && c.name != "confirm") {
 			c.in(stats).Rate = apitypes.UnknownRate()
 		}
 	}

@@ -58,7 +58,7 @@ func (m *matcher) inValue(value any) bool {
 		return slices.ContainsFunc(v, m.inValue)
 	case amqp.Table:
 		for name, field := range v {
-			if m.inValue(field) || !m.delayed && m.inValue(name) {
+			if m.inValue(field) || (!m.delayed && m.inValue(name)) {
 				return true
 			}
 		}

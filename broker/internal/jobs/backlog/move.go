@@ -113,7 +113,7 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 		return nil, NoQueue(move.Vhost, move.From)
 	case move.To != "" && j.to == nil:
 		return nil, NoQueue(move.Vhost, move.To)
-	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
+	case j.from.Exclusive || (j.to != nil && j.to.Exclusive):
 		return nil, errExclusive
 	case j.from.IsStream():
 		err := apitypes.Refused("queue '%s' is a stream, which keeps its messages: copy them with a shovel", move.From)

@@ -48,7 +48,7 @@ func (s *Store) eachInStream(ctx context.Context, q *topology.Queue, wanted Sele
 				part.Next, part.Looked = entry.MessageID(offset+1), part.Looked+1
 				var one queue.Browsed
 				one.ID, one.EnqueuedAt = part.Next, c.Time()*int64(time.Millisecond)
-				if stop := matcher.matches(&content) && !fn(&one, &content) || time.Now().After(until); stop && offset+1 != info.Next {
+				if stop := (matcher.matches(&content) && !fn(&one, &content)) || time.Now().After(until); stop && offset+1 != info.Next {
 					return part, nil
 				}
 			}

@@ -39,7 +39,7 @@ func (t *target) count(m *backupfile.Message) {
 // the queue changed its group.
 func (t *target) isStored(now *topology.Queue, passed time.Duration) bool {
 	stayed := now.Group == t.Group && now.Arrival == t.Arrival
-	return t.messages == t.checked || stayed || now.Former == t.Group && passed < lateTime
+	return t.messages == t.checked || stayed || (now.Former == t.Group && passed < lateTime)
 }
 
 // follow updates the targets if queues may have changed groups.

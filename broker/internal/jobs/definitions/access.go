@@ -26,10 +26,10 @@ func (p *plan) planUsers(d *File) error {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The guest user's password may be replaced while it is still the default, or while guest is locked.
-		first := u.Name == p.options.New || u.Name == topology.Guest && (p.now.GuestHasDefaultPassword() || p.now.GuestIsLocked())
+		first := u.Name == p.options.New || (u.Name == topology.Guest && (p.now.GuestHasDefaultPassword() || p.now.GuestIsLocked()))
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
-			if u.Password == nil && !existing.SameHash(wanted) || u.Password != nil && !p.now.VerifyPassword(u.Name, *u.Password) {
+			if (u.Password == nil && !existing.SameHash(wanted)) || (u.Password != nil && !p.now.VerifyPassword(u.Name, *u.Password)) {
 				p.warnings = append(p.warnings, at.String()+": the user exists and keeps its password; to change it, run rabbitmqctl change_password")
 			}
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing

@@ -14,7 +14,7 @@ func (d *File) FitLavinMQ() {
 	const limit = "delivery-limit"
 	for _, one := range d.Policies {
 		p := &one.Is
-		if p.Definition[limit] == nil || p.ApplyTo != "all" && p.ApplyTo != "queues" {
+		if p.Definition[limit] == nil || (p.ApplyTo != "all" && p.ApplyTo != "queues") {
 			continue
 		}
 		p.Name, p.ApplyTo, p.Definition = p.Name+"-without-"+limit, "classic_queues", maps.Clone(p.Definition)

@@ -86,7 +86,7 @@ func (p *plan) planLimits(l Limits, at Position) error {
 	there, same := p.now.LimitsOf(l.Of), true
 	for name, most := range l.Most {
 		now, is := there[name]
-		same = same && (most == nil && !is || most != nil && is && now == *most)
+		same = same && ((most == nil && !is) || (most != nil && is && now == *most))
 	}
 	p.keep(same)
 	p.rules.limits = append(p.rules.limits, l) // Include unchanged limits: see plan.checkRoom.

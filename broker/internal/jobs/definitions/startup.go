@@ -72,7 +72,7 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 func (d *File) needsStorageLevel() bool {
 	mirrors := slices.ContainsFunc(d.Policies, func(p Defined[topology.Policy]) bool { return p.Is.Definition["ha-mode"] != nil })
 	return slices.ContainsFunc(d.Queues, func(q Defined[topology.Queue]) bool {
-		return q.Is.Durable && q.Is.AutoDelete || !q.Is.Durable && mirrors
+		return (q.Is.Durable && q.Is.AutoDelete) || (!q.Is.Durable && mirrors)
 	})
 }
 

@@ -19,7 +19,7 @@ func (x *Exchange) OnLink(l apitypes.Link, hasEnded bool) {
 	default:
 		return
 	}
-	maps.DeleteFunc(headers, func(name string, value any) bool { return value == "" || hasEnded && name == "status" })
+	maps.DeleteFunc(headers, func(name string, value any) bool { return value == "" || (hasEnded && name == "status") })
 	x.publish(subject+either(hasEnded, ".removed", ".status"), headers)
 }
 

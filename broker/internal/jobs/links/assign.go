@@ -51,7 +51,7 @@ func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, br
 		needed[l.id] = true
 		switch a, has := assigned[l.id]; {
 		case len(load) == 0: // No other broker could run the link.
-		case !has || a.Revoked && brokers[a.Broker] == expired:
+		case !has || (a.Revoked && brokers[a.Broker] == expired):
 			changes = append(changes, change{id: l.id, replaces: a.Number, broker: load.take()})
 		case a.Revoked:
 			rebalance = false // Don't rebalance yet: the loads will change when this link gets its new broker.

@@ -189,7 +189,7 @@ func wrapHeaders(table amqp.RawTable) []byte {
 			return unreadableHeaders(nil)
 		}
 		encoded := table[:len(table)-len(rest)]
-		interpreted := string(name) == "CC" || len(name) > 2 && string(name[:2]) == "x-"
+		interpreted := string(name) == "CC" || (len(name) > 2 && string(name[:2]) == "x-")
 		table = rest
 		if libraryDecodes(field, 1) && (count < maxLibraryFields/2 || interpreted) {
 			kept = append(kept, encoded...)

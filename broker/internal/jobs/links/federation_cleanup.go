@@ -15,7 +15,7 @@ import (
 func (l *federationLink) cleanUp(ctx context.Context, a *Attempt) error {
 	successors := l.successors(a)
 	isRenamed := slices.ContainsFunc(successors, func(next *federationLink) bool { return next.here.Cluster != l.here.Cluster })
-	if slices.ContainsFunc(successors, l.sharesQueueWith) || l.keepsResources && !isRenamed {
+	if slices.ContainsFunc(successors, l.sharesQueueWith) || (l.keepsResources && !isRenamed) {
 		return nil
 	}
 	if err := l.deleteUpstreamQueue(ctx, a); err != nil {
@@ -29,7 +29,7 @@ func (l *federationLink) cleanUp(ctx context.Context, a *Attempt) error {
 func (l *federationLink) successors(a *Attempt) (list []*federationLink) {
 	a.Config.Metadata.View(func(s *topology.State) { list = federationLinks(s) })
 	return slices.DeleteFunc(list, func(next *federationLink) bool {
-		return next.id.Vhost != l.id.Vhost || next.id.Kind != l.id.Kind || next.id.Name != l.id.Name || next.source != l.source && next.problem == ""
+		return next.id.Vhost != l.id.Vhost || next.id.Kind != l.id.Kind || next.id.Name != l.id.Name || (next.source != l.source && next.problem == "")
 	})
 }
 

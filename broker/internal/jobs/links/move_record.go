@@ -170,7 +170,7 @@ func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) 
 			return apitypes.Move{}, apitypes.ErrNotFound
 		}
 		isOwnerless := m.stored.Owner == ""
-		if m.HasEnded() || m.StoppedBy != "" && !isOwnerless {
+		if m.HasEnded() || (m.StoppedBy != "" && !isOwnerless) {
 			return m.view(), nil
 		}
 		m.StoppedBy = user

@@ -52,7 +52,7 @@ func (p *publisher) unfit(m *message) string {
 
 func (p *publisher) mayRefuse(m *message) bool {
 	return !m.dropped && (m.denied || !p.exchanges[m.out.Exchange] ||
-		p.confirms && (len(m.out.Body) > p.largestBody || !p.sentForeignUserID && p.hasForeignUserID(&m.out)))
+		(p.confirms && (len(m.out.Body) > p.largestBody || (!p.sentForeignUserID && p.hasForeignUserID(&m.out)))))
 }
 
 func (p *publisher) hasForeignUserID(o *Outgoing) bool {
@@ -67,7 +67,7 @@ func (p *publisher) refusal() *amqp091.Error {
 		return nil
 	}
 	code := p.reason.Code
-	if code == amqp091.NotFound || code == amqp091.AccessRefused || code == amqp091.PreconditionFailed && p.confirms {
+	if code == amqp091.NotFound || code == amqp091.AccessRefused || (code == amqp091.PreconditionFailed && p.confirms) {
 		return p.reason
 	}
 	return nil

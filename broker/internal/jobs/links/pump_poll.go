@@ -69,7 +69,7 @@ func (p *poller) acked(acks []ack) {
 	defer p.mu.Unlock()
 	before := len(p.mu.tags)
 	for _, a := range acks {
-		p.mu.tags = slices.DeleteFunc(p.mu.tags, func(tag uint64) bool { return tag == a.tag || a.multiple && tag < a.tag })
+		p.mu.tags = slices.DeleteFunc(p.mu.tags, func(tag uint64) bool { return tag == a.tag || (a.multiple && tag < a.tag) })
 	}
 	for range before - len(p.mu.tags) {
 		<-p.held

@@ -142,7 +142,7 @@ func (c *streamCursor) acked(acks []ack) {
 	}
 	for _, a := range acks {
 		c.mu.unacked = slices.DeleteFunc(c.mu.unacked, func(d streamDelivery) bool {
-			return d.tag == a.tag || a.multiple && d.tag < a.tag
+			return d.tag == a.tag || (a.multiple && d.tag < a.tag)
 		})
 	}
 	c.signal()

@@ -140,5 +140,5 @@ func (e *shovelEnd) ownDeclaration() (own *declaration) {
 // isTemporary reports whether a source's queue only collects messages while the shovel runs.
 func (e *shovelEnd) isTemporary() bool {
 	d := e.ownDeclaration()
-	return e.exchange != nil || d != nil && (d.queue == "" || d.exclusive || d.autoDelete)
+	return e.exchange != nil || (d != nil && (d.queue == "" || d.exclusive || d.autoDelete))
 }

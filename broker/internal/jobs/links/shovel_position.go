@@ -255,7 +255,7 @@ func (b *bookmark) load() position {
 	// A shovel that was stored again may be a new one of the same name, which wants all messages. A shovel
 	// that deletes itself counts its messages from its start again.
 	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
-	if p.Stream != b.stream || beginsAgain && b.run.hasFixedStart() {
+	if p.Stream != b.stream || (beginsAgain && b.run.hasFixedStart()) {
 		return position{}
 	}
 	return p
@@ -282,7 +282,7 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 		}
 		offset, _ := d.Headers[streamOffset].(int64)
 		isSame := b.beforeFirst.Before == 0 || b.beforeFirst.Before == streamChecksum(&d)
-		if offset > last || offset == last && isSame {
+		if offset > last || (offset == last && isSame) {
 			return nil
 		}
 	case <-time.After(reachTimeout):

@@ -73,7 +73,7 @@ func parseAddress(uri string) (*endpoint, error) {
 	// password would then pass for the host or the vhost.
 	end := strings.IndexAny(rest, "/?")
 	u, err := url.Parse(scheme + "://" + escapeLogin(rest))
-	if err != nil || strings.Contains(rest, "#") || end >= 0 && strings.Contains(rest[end:], "@") {
+	if err != nil || strings.Contains(rest, "#") || (end >= 0 && strings.Contains(rest[end:], "@")) {
 		return nil, errors.New("expected amqp://USER:PASSWORD@HOST:PORT/VHOST, with special characters percent-encoded")
 	}
 	e := &endpoint{

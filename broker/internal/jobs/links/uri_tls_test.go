@@ -19,7 +19,7 @@ func TestALinkDecryptsItsKeyAndCompletesItsChain(t *testing.T) {
 	for password, want := range map[string]bool{"sesame": true, "sesame2": false, "": false} {
 		query := url.Values{"cacertfile": {middle.CAFile}, "certfile": {own.CertFile}, "keyfile": {encrypted}, "password": {password}}
 		err := CheckTLSDefaults(query.Encode())
-		if (err == nil) != want || err != nil && strings.Contains(err.Error(), "sesame") {
+		if (err == nil) != want || (err != nil && strings.Contains(err.Error(), "sesame")) {
 			t.Fatalf("the password %q: got %v; want no secret, and success: %t", password, err, want)
 		}
 		if !want {

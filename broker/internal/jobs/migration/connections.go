@@ -53,7 +53,7 @@ func (o *ownConnections) others(listed []oldbroker.Connection) []oldbroker.Conne
 	o.forgetClosed()
 	remove := func(own *ownConnection, byAddress bool) bool {
 		i := slices.IndexFunc(listed, func(c oldbroker.Connection) bool {
-			return c.Bare && !c.Internal && c.Vhost == own.vhost && (byAddress && c.Address == own.address || !byAddress && c.User == own.user)
+			return c.Bare && !c.Internal && c.Vhost == own.vhost && ((byAddress && c.Address == own.address) || (!byAddress && c.User == own.user))
 		})
 		if i >= 0 {
 			listed = slices.Delete(listed, i, i+1)

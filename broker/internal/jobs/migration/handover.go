@@ -130,7 +130,7 @@ var errOwnLinks = errors.New("the old broker still runs shovels or federation li
 
 // handOver makes one try to end the phase in which position.Links is set. The bridges run meanwhile.
 func (d *driver) handOver(ctx context.Context, r *record, v *survey) error {
-	if d.upSince.IsZero() || v.down != "" && !r.Forced {
+	if d.upSince.IsZero() || (v.down != "" && !r.Forced) {
 		d.upSince = time.Now()
 	}
 	// A link needs a moment to start, and to return after the loss of a node.
@@ -288,10 +288,10 @@ func (s *session) checkFeeds(ctx context.Context, h *handover, l copier.Link, le
 			case isLeaving && q.ready > 0:
 				return fmt.Errorf("%s still has %s", q.text, counted(uint64(q.ready), "message"))
 			default:
-				leaves, stays = leaves || isLeaving, stays || !isLeaving && q.consumers > 0
+				leaves, stays = leaves || isLeaving, stays || (!isLeaving && q.consumers > 0)
 			}
 		}
-		if !stays || !leaves && f.Running {
+		if !stays || (!leaves && f.Running) {
 			return fmt.Errorf("the %s does not have a queue of each cluster for the exchange '%s'", l, f.Exchange)
 		}
 	}

@@ -125,7 +125,7 @@ func changeRecord(ctx context.Context, metadata links.Metadata, fence topology.M
 		if err := commit(ctx, metadata, topology.AppendSwapMigration(nil, fence, r.stored.Value, value, newOwner)); err != nil {
 			return err
 		}
-		if now := readRecord(metadata); now != nil && now.stored.Value == value || r.Step == apitypes.StepCancel && now == nil {
+		if now := readRecord(metadata); (now != nil && now.stored.Value == value) || (r.Step == apitypes.StepCancel && now == nil) {
 			return nil
 		}
 	}

@@ -109,7 +109,7 @@ func (m *Service) Start(ctx context.Context, user string, source apitypes.Migrat
 	if err := commit(limited, m.config.Links.Metadata, ops); err != nil {
 		return err
 	}
-	if now := readRecord(m.config.Links.Metadata); now == nil || now.fence != fence && !isSameBroker(now.Source, source) {
+	if now := readRecord(m.config.Links.Metadata); now == nil || (now.fence != fence && !isSameBroker(now.Source, source)) {
 		return refused("another request has changed the migration at the same time")
 	}
 	return nil

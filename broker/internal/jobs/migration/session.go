@@ -132,7 +132,7 @@ func (s *session) setWarning(key, text string) (isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, there := s.mu.warnings[key]
-	if text == "" || !there && len(s.mu.warnings) >= maxWarnings {
+	if text == "" || (!there && len(s.mu.warnings) >= maxWarnings) {
 		delete(s.mu.warnings, key)
 		return false
 	}

@@ -34,7 +34,7 @@ type position struct {
 
 func (p position) mode() mode {
 	// A drain would starve the old broker's shovels for as long as the migration waits for the finish.
-	bridges := p.Step == apitypes.StepMake || p.Step == apitypes.StepBridge || p.Step == apitypes.StepReady && p.Links && !p.DrainRequested
+	bridges := p.Step == apitypes.StepMake || p.Step == apitypes.StepBridge || (p.Step == apitypes.StepReady && p.Links && !p.DrainRequested)
 	return mode{back: p.Back, drain: !bridges, last: p.Step == apitypes.StepFinish && !p.Links}
 }
 

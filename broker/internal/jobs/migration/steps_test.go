@@ -122,7 +122,7 @@ func TestASideIsEmptyOnlyIfNoMessageIsHiddenThere(t *testing.T) {
 	} {
 		c.survey.began, c.queue.Vhost, c.queue.Name, c.queue.Checked = now, "/", "q", now
 		f := factsOf(&c.survey, []apitypes.MigrationQueue{c.queue}, true)
-		if got := f.remaining + f.uncounted; !strings.Contains(got, want) || want == "" && got != "" {
+		if got := f.remaining + f.uncounted; !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("got the reason %q, want %q", got, want)
 		}
 	}

@@ -103,7 +103,7 @@ func (s *steward) work(ctx context.Context, now time.Time) <-chan time.Time {
 	}
 	serving := s.servingIfLeader()
 	news := s.Sessions.TakeNews()
-	hasNews := news.HolderFailed || news.HolderReplaced && serving != nil
+	hasNews := news.HolderFailed || (news.HolderReplaced && serving != nil)
 	if hasNews || now.UnixMilli() >= s.due || !slices.Equal(serving, s.serving) {
 		s.serving = serving
 		s.lookAtSessions(ctx, now)

@@ -149,7 +149,7 @@ func TestTheNextRunFinishesAfterACrashBetweenAnyTwoSteps(t *testing.T) {
 				s, queues := c.session(), len(c.queues())
 				isGone := s == nil && queues == 0
 				waits := s != nil && s.Holder.Broker == "" && s.Expiry == expiry && len(s.Will) == 0 && queues == 1
-				if expiry == 30 && !isGone || expiry == 3600 && !waits {
+				if (expiry == 30 && !isGone) || (expiry == 3600 && !waits) {
 					t.Errorf("expiry %d, crash after %d steps: got %+v and %d queues, want only an expired session gone", expiry, done, s, queues)
 				}
 			})

@@ -67,7 +67,7 @@ func (q *Query) matches(r *record) bool {
 
 func (q *Query) matchesKey(r *record) bool {
 	return q.RoutingKey == "" || traces.MatchesKey(q.RoutingKey, []byte(r.RoutingKey)) ||
-		r.FirstKey != "" && traces.MatchesKey(q.RoutingKey, []byte(r.FirstKey))
+		(r.FirstKey != "" && traces.MatchesKey(q.RoutingKey, []byte(r.FirstKey)))
 }
 
 func (q *Query) matchesHeader(r *record) bool {

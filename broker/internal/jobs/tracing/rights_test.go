@@ -9,7 +9,7 @@ import (
 
 func TestAnUnroutedMessageShowsOnlyToAViewerThatMayBindItsKey(t *testing.T) {
 	v := rights{vhost: "/", Viewer: Viewer{Check: func(q login.Question) error {
-		if q.Name != "amq.topic" || q.Topic && q.Key != "mine" {
+		if q.Name != "amq.topic" || (q.Topic && q.Key != "mine") {
 			return apitypes.ErrForbidden
 		}
 		return nil

@@ -120,7 +120,7 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	if position >= s.From && (dropped > 0 || r.isInterruption()) {
 		s.noteGap(r, dropped)
 	}
-	if g == nil || r.isMark() || !s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses) {
+	if g == nil || r.isMark() || (!s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses)) {
 		return s.rights.err
 	}
 	if g.body == "" && s.rights.maySeeBody(r) {

@@ -113,7 +113,7 @@ func (v *weaver) firstQueue() string {
 // take removes the earliest stay in a queue, or returns nil.
 func (v *weaver) take(queue string) (first *stay) {
 	for _, s := range v.stays {
-		if s.queue == queue && (first == nil || s.steps[0].wasStored() && (s.number < first.number || !first.steps[0].wasStored())) {
+		if s.queue == queue && (first == nil || (s.steps[0].wasStored() && (s.number < first.number || !first.steps[0].wasStored()))) {
 			first = s
 		}
 	}

@@ -116,7 +116,7 @@ func (c *Tags) advance() {
 			break
 		}
 	}
-	if len(c.words) == 1 && c.words[0]>>((c.low+1)%64) == 0 && (c.low+1)/64 == c.base || len(c.words) == 0 {
+	if (len(c.words) == 1 && c.words[0]>>((c.low+1)%64) == 0 && (c.low+1)/64 == c.base) || len(c.words) == 0 {
 		c.words = nil
 	}
 }

@@ -58,7 +58,7 @@ func (w *confirmsClient) settle(tag uint64, multiple bool, into map[uint64]bool)
 		w.t.Fatalf("tag %d is confirmed twice, or was never published", tag)
 	}
 	for each := range w.outstanding {
-		if each == tag || multiple && each < tag {
+		if each == tag || (multiple && each < tag) {
 			delete(w.outstanding, each)
 			into[each] = true
 		}

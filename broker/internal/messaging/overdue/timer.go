@@ -90,7 +90,7 @@ func (t *Timer[S]) checkIn(d time.Duration) {
 	at := c.Now().Add(d)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !c.Running() || t.mu.stop != nil && (!at.Before(t.mu.next) || !t.mu.stop()) {
+	if !c.Running() || (t.mu.stop != nil && (!at.Before(t.mu.next) || !t.mu.stop())) {
 		return
 	}
 	t.mu.stop, t.mu.next = c.AfterFunc(d, t.check), at

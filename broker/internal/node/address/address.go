@@ -26,7 +26,7 @@ func IsWildcard(address string) bool { return isWildcardHost(Host(address)) }
 
 func isWildcardHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "" || err == nil && ip.IsUnspecified()
+	return host == "" || (err == nil && ip.IsUnspecified())
 }
 
 // CheckListening checks the syntax of a listen address.
@@ -89,7 +89,7 @@ func Current(listens, former string, others []string) string {
 		return listens
 	}
 	remote := slices.IndexFunc(others, func(address string) bool { return address != former && isRemote(address) })
-	if isRemote(former) || isLoopback(former) && remote >= 0 {
+	if isRemote(former) || (isLoopback(former) && remote >= 0) {
 		if address, err := Towards(listens, others[max(remote, 0)]); err == nil {
 			return address
 		}

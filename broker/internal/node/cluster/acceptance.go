@@ -102,8 +102,8 @@ func (c *Cluster) Acceptance() (a Acceptance) {
 			continue
 		}
 		p := c.peers.get(name)
-		a.IsExpected = a.IsExpected || p.accepts && p.hasData
-		a.IsDoubted = a.IsDoubted || !p.accepts && p.state != peerAway || IsReplacement(p.incarnation)
+		a.IsExpected = a.IsExpected || (p.accepts && p.hasData)
+		a.IsDoubted = a.IsDoubted || (!p.accepts && p.state != peerAway) || IsReplacement(p.incarnation)
 		if p.accepts && p.state == peerTrusted {
 			a.Agreed = append(a.Agreed, name)
 			continue

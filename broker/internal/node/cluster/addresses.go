@@ -23,7 +23,7 @@ func isLoopbackURL(text string) bool {
 		return true
 	}
 	ip, err := netip.ParseAddr(u.Hostname())
-	return u.Hostname() == "localhost" || err == nil && ip.IsLoopback()
+	return u.Hostname() == "localhost" || (err == nil && ip.IsLoopback())
 }
 
 // IsLoopback reports whether an address is on this machine.

@@ -54,7 +54,7 @@ func (c *Cluster) addressOf(b *topology.Member) string {
 		return cmp.Or(atStart, b.Backbone)
 	}
 	given, founders := c.Given[b.Name], c.Layout.Members().Founders
-	if hasLeft(b, given) && !c.atFormerAddress || slices.Contains(founders, b.Name) && int(b.Number) > len(founders) {
+	if (hasLeft(b, given) && !c.atFormerAddress) || (slices.Contains(founders, b.Name) && int(b.Number) > len(founders)) {
 		return b.Backbone
 	}
 	if len(b.Announced) == 0 { // A 0.2.0 leader sets b.Backbone from its own flags; that address may not work from this broker.

@@ -79,7 +79,7 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 // After the last change it proposes an empty entry: see replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
 	at := e.membershipVersion()
-	if e.node.Status().Role != replicate.Leader || at == e.stableAt && len(e.cluster.peers.replacements(now)) == 0 {
+	if e.node.Status().Role != replicate.Leader || (at == e.stableAt && len(e.cluster.peers.replacements(now)) == 0) {
 		return
 	}
 	m := e.node.Members()
@@ -126,7 +126,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
 	for name, replacement := range base.InKeyOrder(replacements) {
-		if wanted[name] != 0 || layout.Members().Version == 0 && layout.HasCopy(name, e.group) {
+		if wanted[name] != 0 || (layout.Members().Version == 0 && layout.HasCopy(name, e.group)) {
 			wanted[name] = replacement
 		}
 	}

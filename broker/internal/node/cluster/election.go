@@ -263,7 +263,7 @@ func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 // it has caught up. Any goroutine may call IsVoter.
 func (c *Cluster) IsVoter(g entry.GroupID) bool {
 	e := c.elections.Get(g)
-	return g >= entry.Volatile || e != nil && e.votes.Load()
+	return g >= entry.Volatile || (e != nil && e.votes.Load())
 }
 
 // Votes reports whether the named broker is a voter in a group that this broker leads. Called on the

@@ -27,12 +27,12 @@ func TestEachBrokerOfAGrowingClusterLeadsOneGroup(t *testing.T) {
 						continue
 					}
 					m, _ = settle(t, m)
-					if m.Spreading || ZoneRisks(m) != nil && n > 4 {
+					if m.Spreading || (ZoneRisks(m) != nil && n > 4) {
 						t.Fatalf("the members are %+v, want no queues to move, and no zone at risk", m)
 					}
 					canBeEven := !hasZones(m) || n%3 == 0
 					for _, s := range sharesOf(m) {
-						if s.leads != 1 || canBeEven && s.copies != 3 {
+						if s.leads != 1 || (canBeEven && s.copies != 3) {
 							t.Fatalf("%d founders, grown to %s: a share is %+v, want 3 copies and 1 group to lead", founders, zones[:n], *s)
 						}
 					}
@@ -100,11 +100,11 @@ func TestOneClientsQueuesFillALargeClusterEvenly(t *testing.T) {
 	for n := range 200 {
 		g := m.ChooseGroup(nil, ledBelow(10), func(id entry.GroupID) int { return counts[id-1] })
 		counts[g-1]++
-		if n == 0 && m.BrokersOf(g)[0] != "b7" || n < 3 && !m.HasCopy("b7", g) {
+		if (n == 0 && m.BrokersOf(g)[0] != "b7") || (n < 3 && !m.HasCopy("b7", g)) {
 			t.Errorf("queue %d is on %v, want the groups of b7 first", n, m.BrokersOf(g))
 		}
 		least, most := slices.Min(counts), slices.Max(counts)
-		if n < 36 && most > least+1 || m.IsUneven(least, most) {
+		if (n < 36 && most > least+1) || m.IsUneven(least, most) {
 			t.Fatalf("the groups have %v queues, want even numbers", counts)
 		}
 	}

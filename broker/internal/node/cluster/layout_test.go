@@ -131,7 +131,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		case m.Groups() != c.groups || m.Copies() != c.copies:
 			t.Errorf("%s: %d groups, %d copies, want %d and %d", c.what, m.Groups(), m.Copies(), c.groups, c.copies)
 		}
-		if c.ignored == "" && logs.Len() > 0 || !strings.Contains(logs.String(), c.ignored) {
+		if (c.ignored == "" && logs.Len() > 0) || !strings.Contains(logs.String(), c.ignored) {
 			t.Errorf("%s: the log has %q, want %q", c.what, logs.String(), c.ignored)
 		}
 		// The next start finds the same numbers.

@@ -137,7 +137,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 			t.Errorf("%s: Peers = %q, %v and logged %q; want %q with warning = %v", c.what, names, err, logs.String(), c.want, c.warned)
 		}
 		for name, address := range got {
-			if _, given := asked[name]; given != (address == "asked "+name) || !given && address != "at "+name {
+			if _, given := asked[name]; given != (address == "asked "+name) || (!given && address != "at "+name) {
 				t.Errorf("%s: %s has the address %q, want the address passed to Peers, or the stored address if none was passed", c.what, name, address)
 			}
 		}

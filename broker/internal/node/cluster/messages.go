@@ -57,7 +57,7 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 // dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)
-	if w == nil || c.IsVoter(g) && c.Layout.HasCopy(c.Layout.self, g) || !c.Trusted(from) || !w.IsNewTerm(term) {
+	if w == nil || (c.IsVoter(g) && c.Layout.HasCopy(c.Layout.self, g)) || !c.Trusted(from) || !w.IsNewTerm(term) {
 		return false
 	}
 	w.SetLeader(from, term)

@@ -16,7 +16,7 @@ const mismatchDelay = time.Second
 // messages. In that case this broker stops with an error, unless it already serves clients.
 func (c *Cluster) checkLayout(name string, copies, groups int) {
 	own := c.Layout
-	if copies == 0 || copies == own.Copies() && groups == own.Groups() || own.Members().Version > 0 {
+	if copies == 0 || (copies == own.Copies() && groups == own.Groups()) || own.Members().Version > 0 {
 		return // From format level 1 on (Version > 0), the topology decides both numbers.
 	}
 	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, but this broker has %d copies in %d groups: give all brokers the same --copies and --groups",

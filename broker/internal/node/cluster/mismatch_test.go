@@ -31,7 +31,7 @@ func TestCheckReleaseReportsAnUnsupportedPeer(t *testing.T) {
 			for range 2 {
 				b.checkRelease("b2", c.peerLevel, PhaseUnknown)
 			}
-			if c.logged == "" && log.Len() > 0 || c.logged != "" && strings.Count(log.String(), c.logged) != 1 {
+			if (c.logged == "" && log.Len() > 0) || (c.logged != "" && strings.Count(log.String(), c.logged) != 1) {
 				t.Errorf("the broker logged %q, want %q once and nothing else", &log, c.logged)
 			}
 			if (b.failure == nil) != (c.failure == "") || !strings.Contains(fmt.Sprint(b.failure), c.failure) {

@@ -190,7 +190,7 @@ func (c *Cluster) countMissed(now time.Time) {
 	m := &c.missed
 	counts := make(map[string]int)
 	for link, heard := range m.mu.links {
-		if now.Sub(heard.at) > missedLifetime || !heard.directly && c.missedByAll(link.by) {
+		if now.Sub(heard.at) > missedLifetime || (!heard.directly && c.missedByAll(link.by)) {
 			delete(m.mu.links, link)
 			continue
 		}
@@ -243,7 +243,7 @@ func (c *Cluster) ReachedOnlyByOthers() (names []string) {
 	defer c.missed.mu.Unlock()
 	for _, p := range peers {
 		isAway := !p.Up && !p.Wiped && !p.IsForeign
-		if p.Up && p.Detour != "" || isAway && !c.missedByAll(p.Name) {
+		if (p.Up && p.Detour != "") || (isAway && !c.missedByAll(p.Name)) {
 			names = append(names, p.Name)
 		}
 	}

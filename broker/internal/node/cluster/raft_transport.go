@@ -70,7 +70,7 @@ func (c *Cluster) receiveRaft(from string, payload []byte, received arrival) err
 	if err != nil {
 		return err
 	}
-	if m == nil || !c.AcceptsRaft(from) && !c.peers.hearsJoined(from, m.GetFrom()) {
+	if m == nil || (!c.AcceptsRaft(from) && !c.peers.hearsJoined(from, m.GetFrom())) {
 		received.consume()
 		return nil
 	}

@@ -255,10 +255,10 @@ func TestResize(t *testing.T) {
 		{3, 257, false, "257 queue groups"},
 	} {
 		next, err := Resize(m, c.copies, c.groups, everybody)
-		if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) || (next != nil) != c.changes {
+		if (err != nil) != (c.refusal != "") || (err != nil && !strings.Contains(err.Error(), c.refusal)) || (next != nil) != c.changes {
 			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want changed = %v and error %q", c.copies, c.groups, next, err, c.changes, c.refusal)
 		}
-		if next != nil && (next.Version != m.Version+1 || c.copies > 0 && int(next.Copies) != c.copies || c.groups > 0 && len(next.Groups) != c.groups+1 || m.Copies != 2) {
+		if next != nil && (next.Version != m.Version+1 || (c.copies > 0 && int(next.Copies) != c.copies) || (c.groups > 0 && len(next.Groups) != c.groups+1) || m.Copies != 2) {
 			t.Errorf("%d copies, %d groups: Resize = %+v, want a next version with these numbers", c.copies, c.groups, next)
 		}
 	}

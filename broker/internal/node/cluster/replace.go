@@ -34,7 +34,7 @@ var ErrDataLost = errors.New("broker: this broker has lost its data, and restart
 // learned that the sender is a member.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
-	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)
+	return p.state == peerTrusted || (p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined))
 }
 
 // mayReceiveRaft reports whether raft messages may be sent to a broker. A wiped broker that still

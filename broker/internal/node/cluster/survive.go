@@ -47,7 +47,7 @@ func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*La
 		layout := NewLayout(LayoutConfig{}, members, identity)
 		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
 			joined := layout.joinedIncarnation(n) // Brokers that joined later are not in peersFile.
-			return others[n] != 0 || joined != 0 && joined != identity&identityMask
+			return others[n] != 0 || (joined != 0 && joined != identity&identityMask)
 		})
 		if len(own) != 1 {
 			return nil, fmt.Errorf("the data don't identify their broker: name one of %s", strings.Join(names, ", "))

@@ -54,7 +54,7 @@ func (s *sightings) get() sighting {
 func (s *sightings) add(next sighting) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.best.witness == "" || s.best.founders == nil && next.founders != nil {
+	if s.best.witness == "" || (s.best.founders == nil && next.founders != nil) {
 		s.best = next
 	}
 }

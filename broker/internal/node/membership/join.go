@@ -147,7 +147,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
 func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
-	if !m.Life.Ready() || m.Cluster.Alone() || m.Link.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) }) {
+	if !m.Life.Ready() || m.Cluster.Alone() || (m.Link.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) })) {
 		return nil, errNotForThisBroker
 	}
 	if level := m.Metadata.FormatLevel(); r.Level < level {

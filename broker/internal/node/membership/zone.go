@@ -11,7 +11,7 @@ import (
 const MaxZone = 63
 
 // ValidZone reports whether a broker may have the given zone. The empty string means no zone.
-func ValidZone(zone string) bool { return zone == "" || len(zone) <= MaxZone && ValidName(zone) }
+func ValidZone(zone string) bool { return zone == "" || (len(zone) <= MaxZone && ValidName(zone)) }
 
 // AnnounceZone writes this broker's zone into the topology. The empty string deletes a stored zone. If
 // the write fails, or the format level is too low, AnnounceZone retries in the background.

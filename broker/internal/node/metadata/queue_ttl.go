@@ -63,7 +63,7 @@ func (m *Store) finishExpiries(g *queuegroup.Group) {
 	var left []entry.QueueID
 	m.View(func(s *topology.State) {
 		for _, q := range s.AllQueues() {
-			endsByItself := q.Argument("x-expires") != nil || q.AutoDelete && !q.InMemory()
+			endsByItself := q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory())
 			if !endsByItself || q.Group != g.ID() {
 				continue
 			}

@@ -172,7 +172,7 @@ func (r *replica) releaseHeld() {
 		key := heldQueue{q.ID, q.Epoch}
 		held[key] = cmp.Or(r.relocations.held[key], now)
 		// The stored time survives a change of leader. The local time serves if the former leader's clock was ahead.
-		if now.Sub(held[key]) >= releaseAfter || q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= releaseAfter {
+		if now.Sub(held[key]) >= releaseAfter || (q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= releaseAfter) {
 			overdue = append(overdue, q)
 		}
 	}
@@ -229,7 +229,7 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	m.View(func(s *topology.State) {
 		for _, id := range ids {
 			q := s.QueueByID(id)
-			if q == nil || q.Group == to || q.Group >= entry.Volatile || q.IsStream() || !q.Home().IsSettled() || from != 0 && q.Group != from {
+			if q == nil || q.Group == to || q.Group >= entry.Volatile || q.IsStream() || !q.Home().IsSettled() || (from != 0 && q.Group != from) {
 				continue
 			}
 			from, some = q.Group, append(some, id)

@@ -75,7 +75,7 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	}
 	all := raftgroup.TakeOps()
 	for i := range left {
-		if q := m.queueByID(adopted[i]); left[i].Messages() > 0 || q != nil && q.Next != to {
+		if q := m.queueByID(adopted[i]); left[i].Messages() > 0 || (q != nil && q.Next != to) {
 			return nil, errTakenOver
 		}
 		all = queue.AppendAbandon(all, adopted[i], left[i].Number)

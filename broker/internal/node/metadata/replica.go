@@ -298,7 +298,7 @@ func (r *replica) Follow() { r.server.Follow() }
 // NextDue sets no deadline. The leader's work on the member list and the format level is not urgent,
 // so that work can wait for the occasional tick that even a quiescent loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
-	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Relocating()) == 0)
+	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.proposing.Load() && len(r.mu.state.Relocating()) == 0))
 }
 
 func (r *replica) LoopEnded(error) { r.wakeWaiters() }

@@ -65,7 +65,7 @@ func (c *connection) leaveSocket(err error) {
 	if err == nil && c.closeAsked {
 		err = c.writeMethod(&amqp.ConnectionCloseOk{})
 	}
-	if c.socket.Web != nil || err == nil && !c.closeAsked {
+	if c.socket.Web != nil || (err == nil && !c.closeAsked) {
 		// A client that has answered connection.close may now be waiting for the end of the
 		// stream, and may have sent more data after its answer.
 		err = c.socket.CloseWrite()

@@ -45,7 +45,7 @@ func TestHealthChecksAreQuietAndAProxyGetsAHint(t *testing.T) {
 			s := newTestServer(topology.New(), nil)
 			s.Log = slog.New(slog.NewTextHandler(&lines, nil))
 			s.ServeConn(t.Context(), socket)
-			if got := lines.String(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			if got := lines.String(); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 				t.Errorf("%s, TLS %t: got the log %q, want %q", c.name, secure, got, c.want)
 			}
 		}

@@ -25,7 +25,7 @@ func TestNegotiation(t *testing.T) {
 		{1, 131073, 0, 0, true},
 	} {
 		channels, frame, refusal := negotiate(offer, &amqp.ConnectionTuneOk{ChannelMax: test.channels, FrameMax: test.frame})
-		if (refusal != nil) != test.refused || !test.refused && (channels != test.wantChannels || frame != test.wantFrame) {
+		if (refusal != nil) != test.refused || (!test.refused && (channels != test.wantChannels || frame != test.wantFrame)) {
 			t.Errorf("got channel_max %d, frame_max %d, refusal %v; want %+v", channels, frame, refusal, test)
 		}
 		if refusal != nil && !refusal.Connection {

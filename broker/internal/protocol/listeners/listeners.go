@@ -216,7 +216,7 @@ func (s *Set) Attr() slog.Attr {
 // Describe lists the listeners that are open, for the HTTP API, with RabbitMQ's protocol names.
 func (s *Set) Describe(broker string) (all []apitypes.Listener) {
 	for _, l := range s.bound.All() {
-		if l.socket == nil || !s.refusing.Load() && !l.socket.isSuspended() {
+		if l.socket == nil || (!s.refusing.Load() && !l.socket.isSuspended()) {
 			all = append(all, apitypes.NewListener(broker, l.kind.row().Name, l.Addr()))
 		}
 	}

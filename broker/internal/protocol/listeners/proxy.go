@@ -57,7 +57,7 @@ type proxied struct{ *proxyproto.Conn }
 // machine's, so such a client gets the proxy's address.
 func (c proxied) RemoteAddr() net.Addr {
 	client, proxy := c.Conn.RemoteAddr(), c.Raw().RemoteAddr()
-	if ip := ipOf(client); !ip.IsValid() || ip.IsLoopback() && !ipOf(proxy).IsLoopback() {
+	if ip := ipOf(client); !ip.IsValid() || (ip.IsLoopback() && !ipOf(proxy).IsLoopback()) {
 		return proxy
 	}
 	return client

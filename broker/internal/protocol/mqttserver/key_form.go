@@ -61,7 +61,7 @@ func (s *Server) setForm(ctx context.Context) error {
 	defer s.settingForm.Unlock()
 	old := s.topicKeys()
 	form := s.wantedForm(old.Form)
-	differs := form != old.Form || form != 0 && old.Exchange != s.Exchange
+	differs := form != old.Form || (form != 0 && old.Exchange != s.Exchange)
 	if differs && !s.isFormSet.Load() {
 		if err := s.changeForm(ctx, form); err != nil {
 			return err

@@ -36,7 +36,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if err == nil {
 		err = c.resolveAlias(&p)
 	}
-	if err != nil || p.QoS > 0 && c.State() != messaging.Running { // The client misses the answer, and so knows.
+	if err != nil || (p.QoS > 0 && c.State() != messaging.Running) { // The client misses the answer, and so knows.
 		return err
 	}
 	if c.dropsAsReplaced(&p) {

@@ -69,12 +69,14 @@ func sharedQueues(list []*subscription) (names []string) {
 // refuses reports whether MQTT keeps a message from a subscription whose pattern matches its key.
 func (s *subscription) refuses(m *message) bool {
 	isSystem := len(m.topic) > 0 && m.topic[0] == '$'
-	return isSystem && (s.topics[0] == '#' || s.topics[0] == '+') || m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal()
+	return (isSystem && (s.topics[0] == '#' || s.topics[0] == '+')) || (m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal())
 }
 
 // isNoLocal and keepsRetain hold for all of a bridge's own subscriptions. The session doesn't store that: release 0.4.0
 // would take every message for the bridge's own.
-func (s *subscription) isNoLocal() bool { return s.Options.NoLocal() || s.conn.isBridge && !s.isShared }
+func (s *subscription) isNoLocal() bool {
+	return s.Options.NoLocal() || (s.conn.isBridge && !s.isShared)
+}
 
 func (s *subscription) keepsRetain() bool { return s.Options.KeepsRetain() || s.conn.isBridge }
 

@@ -64,7 +64,7 @@ func (c *connection) destinationOf(f *stomp.Frame) (d destination, err error) {
 	}
 	unescape := func(i int) string { return strings.ReplaceAll(path[i], "%2F", "/") }
 	switch {
-	case len(path) == 0 || path[0] == "" || len(path) > 2 || len(path) == 2 && d.kind != exchangeKey:
+	case len(path) == 0 || path[0] == "" || len(path) > 2 || (len(path) == 2 && d.kind != exchangeKey):
 		return d, refuse("Invalid destination", "'%.255s' is not a valid %s destination\n", strings.Join(append([]string{""}, path...), "/"), d.kind)
 	case d.kind == topicKey:
 		d.exchange, d.key = c.server.TopicExchange, unescape(0)
@@ -122,7 +122,7 @@ var (
 // If it counted as false, requeue:yes would drop a message.
 func flag(f *stomp.Frame, name string, missing bool) bool {
 	value := f.Text(name, "")
-	return isTrue(value) || missing && !strings.EqualFold(value, "false")
+	return isTrue(value) || (missing && !strings.EqualFold(value, "false"))
 }
 
 // wantsDurable reports whether a frame asks for a durable queue. In a SEND, persistent is only about the message.
@@ -137,7 +137,7 @@ func wantsDurable(f *stomp.Frame, missing bool) bool {
 func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (string, error) {
 	q := messaging.QueueSpec{Name: d.key, Durable: wantsDurable(f, d.kind == declaredQueue), Arguments: amqp.Table{}}
 	q.AutoDelete = flag(f, "auto-delete", d.kind != declaredQueue || !q.Durable)
-	q.Exclusive = flag(f, "exclusive", d.kind == exchangeKey || d.kind == declaredQueue && !q.Durable)
+	q.Exclusive = flag(f, "exclusive", d.kind == exchangeKey || (d.kind == declaredQueue && !q.Durable))
 	if d.kind != declaredQueue {
 		if q.Name = f.Text("x-queue-name", ""); q.Name == "" && q.Durable {
 			q.Name = subscriptionQueue(d.key, f.Text("id", ""))

@@ -137,7 +137,7 @@ func (c *Conn) Leave() {
 		c.Farewell = websocket.AppendClose(c.Farewell)
 	}
 	c.Socket.Conn.SetWriteDeadline(time.Now().Add(CloseTimeout))
-	if len(c.Farewell) > 0 && c.Socket.WriteNow(c.Farewell) != nil || c.Socket.CloseWrite() != nil {
+	if (len(c.Farewell) > 0 && c.Socket.WriteNow(c.Farewell) != nil) || c.Socket.CloseWrite() != nil {
 		c.Socket.Close()
 		return
 	}

@@ -148,7 +148,7 @@ const mayBeFull = 8 << 10
 func (h *Heartbeat) isAlive(c *messaging.Connection, socket *Socket, stalled bool) bool {
 	before := h.received
 	h.received = socket.Input.Received()
-	paused := h.PausesWhileBlocked && c.BlockState() == messaging.Blocked || h.PausesWhileStalled && stalled
+	paused := (h.PausesWhileBlocked && c.BlockState() == messaging.Blocked) || (h.PausesWhileStalled && stalled)
 	if !stalled && !paused {
 		return h.received != before
 	}
@@ -157,7 +157,7 @@ func (h *Heartbeat) isAlive(c *messaging.Connection, socket *Socket, stalled boo
 	if socket.Web != nil {
 		h.received += socket.Web.readAhead.Load()
 	}
-	return h.received != before || !s.known || (paused || s.unread >= mayBeFull) && !s.unanswered
+	return h.received != before || !s.known || ((paused || s.unread >= mayBeFull) && !s.unanswered)
 }
 
 // Stop ends the heartbeats.

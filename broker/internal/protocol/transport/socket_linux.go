@@ -47,7 +47,7 @@ func inspect(socket net.Conn) (s socketState) {
 		// If the client doesn't read, its host gets TCP window probes instead of data. Probes can be
 		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are not
 		// timestamps: they are the times since the last ack was received and the last data was sent.
-		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
+		unanswered := info.Probes > 1 || (info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent)
 		s = socketState{known: true, unread: uint64(unread), arrived: info.Bytes_received, unanswered: unanswered}
 	})
 	return s

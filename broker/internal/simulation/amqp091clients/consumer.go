@@ -84,7 +84,7 @@ func (k *consumer) isBusy(q *ledger.Queue) bool {
 // work settles deliveries for a while. In the phase Calm it keeps a busy queue's subscription until that delivers.
 func (k *consumer) work(ch *channel, quiet bool) {
 	until := time.Now().Add(k.Between(100*time.Millisecond, 4*time.Second))
-	for ch.conn.err == nil && k.Working() && (time.Now().Before(until) || k.Phase() == stage.Calm && !quiet && !k.served) {
+	for ch.conn.err == nil && k.Working() && (time.Now().Before(until) || (k.Phase() == stage.Calm && !quiet && !k.served)) {
 		calm := k.Phase() == stage.Calm
 		before := ch.delivered
 		ch.conn.rest(time.Millisecond, 150*time.Millisecond)

@@ -100,7 +100,7 @@ func (ch *channel) get(queue string, noAck bool) *delivery {
 
 func (ch *channel) take(d *delivery, noAck bool) {
 	d.faults = ch.conn.actor.Faults()
-	if d.tag <= ch.delivered || d.tag > ch.delivered+1 && d.faults == 0 {
+	if d.tag <= ch.delivered || (d.tag > ch.delivered+1 && d.faults == 0) {
 		ch.conn.failf("the tag %d follows %d on channel %d", d.tag, ch.delivered, ch.number)
 	}
 	ch.delivered = d.tag

@@ -186,5 +186,5 @@ func (p *program) checkNack(ch *channel) {
 // waitedForFault reports whether a fault began during a request, or whether the request waited as long as an election takes.
 func (p *program) waitedForFault(sent time.Time, faults int) bool {
 	const election = 200 * time.Millisecond
-	return p.Faults() > faults || faults > 0 && time.Since(sent) > election
+	return p.Faults() > faults || (faults > 0 && time.Since(sent) > election)
 }

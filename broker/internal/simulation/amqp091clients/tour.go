@@ -86,7 +86,7 @@ func (t *trip) end() (result error) {
 // the changes of another. A broker that was cut off learns of them only after it has reconnected.
 func (t *trip) metFault() bool {
 	spans := slices.ContainsFunc(t.connections, func(c *connection) bool { return c.broker != t.connections[0].broker })
-	return t.Faults() > t.faults || spans && !t.healthy
+	return t.Faults() > t.faults || (spans && !t.healthy)
 }
 
 // name returns a new name for an object.

@@ -47,7 +47,7 @@ func (b *Bus) Break(host, other string, classes ...backbone.Class) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, c := range b.members {
-		if c.process.Host() != host || len(classes) > 0 && !slices.Contains(classes, c.Class) {
+		if c.process.Host() != host || (len(classes) > 0 && !slices.Contains(classes, c.Class)) {
 			continue
 		}
 		for _, r := range slices.Clone(c.routes) {

@@ -56,7 +56,7 @@ func conflict(earlier, later *arrival) bool { return compare(earlier, later).com
 func conflictDespitePauses(earlier, later *arrival) bool {
 	// The ack of a stale delivery counts like any other.
 	ignoresAck := earlier.stored > 0 && earlier.stored < later.notBefore()
-	isStale := later.mayBeStale(earlier) || earlier.mayBeStale(later) && !ignoresAck
+	isStale := later.mayBeStale(earlier) || (earlier.mayBeStale(later) && !ignoresAck)
 	return conflict(earlier, later) && !isStale
 }
 

@@ -148,7 +148,7 @@ func (in *inbox) receive(l *link, p packet) {
 	qos := int(p.Number("qos"))
 	isRepeated := p.Number("dup") == 1
 	i := slices.IndexFunc(in.subscriptions, func(s *subscription) bool { return topicOf(s.route) == p.Get("topic") })
-	if i < 0 || qos > in.subscriptions[i].qos && in.attempts == 1 || p.Number("retain") == 1 {
+	if i < 0 || (qos > in.subscriptions[i].qos && in.attempts == 1) || p.Number("retain") == 1 {
 		in.Failf("got %v, which fits none of its subscriptions", p)
 		return
 	}

@@ -153,7 +153,7 @@ func (k *keeper) look() bool {
 	}
 	for _, link := range links {
 		k.Tell("sees the %s %s at %q after %d messages: %s", link.Kind, link.State, link.Node, link.Passed, link.Reason)
-		if link.State == apitypes.LinkStopped || link.State == apitypes.LinkRunning && link.ExactlyOnce == (k.repeats == losses.InexactLink) {
+		if link.State == apitypes.LinkStopped || (link.State == apitypes.LinkRunning && link.ExactlyOnce == (k.repeats == losses.InexactLink)) {
 			k.Failf("the status of a link is %+v", link)
 		}
 		ranElsewhere := func(old apitypes.Link) bool { return old.Kind == link.Kind && old.Node != "" && old.Node != link.Node }
@@ -179,7 +179,7 @@ func (k *keeper) noteTrouble(links []apitypes.Link) {
 	}
 	k.steadySince = k.World.Now()
 	isFirstLook := k.lookedAt == 0
-	if k.Faults() > 0 || len(k.obstacles) > 0 && !isFirstLook {
+	if k.Faults() > 0 || (len(k.obstacles) > 0 && !isFirstLook) {
 		k.record.Troubled(k.lookedAt)
 	}
 }
@@ -187,7 +187,7 @@ func (k *keeper) noteTrouble(links []apitypes.Link) {
 // othersHaveReturned reports whether no more messages can reach the source.
 func (k *keeper) othersHaveReturned() bool {
 	isOther := func(name string) bool { return !strings.HasPrefix(name, role) }
-	return k.Context().Err() != nil || k.Phase() == stage.Ending && !slices.ContainsFunc(k.Stuck(), isOther)
+	return k.Context().Err() != nil || (k.Phase() == stage.Ending && !slices.ContainsFunc(k.Stuck(), isOther))
 }
 
 // hasPassedAll reports whether the destination has all messages.

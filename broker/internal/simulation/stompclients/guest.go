@@ -82,7 +82,7 @@ func (g *guest) next(wantsMessage bool) frame {
 func (g *guest) expect(head string, body ...string) frame {
 	want := strings.Fields(g.fill(head))
 	f := g.next(want[0] == "MESSAGE")
-	if f.Command != want[0] || !hasAll(f, want[1:]) || len(body) > 0 && f.Body != body[0] {
+	if f.Command != want[0] || !hasAll(f, want[1:]) || (len(body) > 0 && f.Body != body[0]) {
 		g.wrong(f, head+" "+strings.Join(body, ""))
 	}
 	return f
@@ -104,7 +104,7 @@ func (g *guest) wrong(f frame, want string) {
 		return
 	}
 	isRepeatedOrLost := f.Get("redelivered") == "true" || f.Get("message") == cancelled
-	if g.link.isCausedByAFault(f) || isRepeatedOrLost && g.mayMeetFaults && g.Faults() > 0 {
+	if g.link.isCausedByAFault(f) || (isRepeatedOrLost && g.mayMeetFaults && g.Faults() > 0) {
 		g.interrupt("got %v", f)
 	}
 	g.demand(false, "got %v, want %.300s", f, want)

@@ -53,7 +53,7 @@ func (b *bookmark) query(c *conn) (next uint64, err error) {
 		return 0, err
 	}
 	var offset uint64
-	if proto.Scan(answer, &offset) != nil || code != proto.OK && code != proto.NoOffset {
+	if proto.Scan(answer, &offset) != nil || (code != proto.OK && code != proto.NoOffset) {
 		return 0, c.violation("the query for the offset of %s got %v", b.name, code)
 	}
 	if code == proto.OK {

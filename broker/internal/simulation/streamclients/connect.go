@@ -115,7 +115,7 @@ func (c *conn) locate(want proto.Code, stream string) ([]stage.Broker, error) {
 	var leader uint16
 	var replicas uint32
 	err = cmp.Or(err, c.scan(rest, new(uint32), &name, &code, &leader, &replicas, &rest))
-	lacksMajority := code == proto.StreamUnavailable || code == proto.OK && leader == noLeader
+	lacksMajority := code == proto.StreamUnavailable || (code == proto.OK && leader == noLeader)
 	switch {
 	case err != nil:
 		return nil, err

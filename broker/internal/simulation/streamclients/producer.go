@@ -172,7 +172,7 @@ func (p *producer) sendBurst(c *conn) error {
 	for len(due) > 0 {
 		var entries proto.Raw
 		count := 0
-		for count == 0 || count < len(due) && len(entries)+len(due[count].encoded) < frameMax/2 && !p.a.Chance(3) {
+		for count == 0 || (count < len(due) && len(entries)+len(due[count].encoded) < frameMax/2 && !p.a.Chance(3)) {
 			entries = p.appendEntry(entries, due[count])
 			count++
 		}

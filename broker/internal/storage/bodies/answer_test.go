@@ -53,7 +53,7 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 		s := scriptedSource(func(*gateway.Message) []*gateway.Message { return c.pieces })
 		s.lastCall.Store(request.Call - 1)
 		got, err := s.fetchFrom(t.Context(), "b2", 1, refs)
-		if !errors.Is(err, c.want) || err == nil && fmt.Sprintf("%s", got) != "[a bcd]" {
+		if !errors.Is(err, c.want) || (err == nil && fmt.Sprintf("%s", got) != "[a bcd]") {
 			t.Errorf("%s: fetchFrom = %q, %v; want error %v, and the bodies a and bcd if the error is nil", name, got, err, c.want)
 		}
 	}

@@ -19,7 +19,7 @@ type readOrder struct {
 // until the next run of orderedRun messages.
 func (o *readOrder) isScattered(g entry.GroupID, index uint64) bool {
 	if g != o.group || index != o.index {
-		o.scattered = o.scattered || g == o.group && index < o.index
+		o.scattered = o.scattered || (g == o.group && index < o.index)
 		o.group, o.index, o.run = g, index, 0
 	}
 	o.run++

@@ -115,7 +115,7 @@ func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	scattered := r.order.isScattered(g, ref.Index)
 	if r.index != ref.Index || r.group != g {
 		group := r.source.Groups.Get(g)
-		wantsPart := group != nil && (r.readsParts || scattered && group.UsesDelays())
+		wantsPart := group != nil && (r.readsParts || (scattered && group.UsesDelays()))
 		if wantsPart && group.Applied() >= ref.Index {
 			if _, recent := group.Bodies.Recent(ref.Index); !recent {
 				return r.readPart(group, ref)

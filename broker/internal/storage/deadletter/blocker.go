@@ -23,7 +23,7 @@ const relocationRetry = 20 * time.Millisecond
 func (w *Worker) block(j *Job, by *blocker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.stopped || by == &w.mu.staleTopology && j.number <= w.mu.refreshed {
+	if w.mu.stopped || (by == &w.mu.staleTopology && j.number <= w.mu.refreshed) {
 		w.mu.runnable = append(w.mu.runnable, j.backlog)
 		return
 	}

@@ -229,7 +229,7 @@ func (c *Client) awaitLeader(ctx context.Context, broker string) error {
 	})()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.mu.state != accepted || broker != "" && c.mu.leader != broker {
+	for c.mu.state != accepted || (broker != "" && c.mu.leader != broker) {
 		if err := cmp.Or(c.mu.err, ctx.Err()); err != nil {
 			return err
 		}

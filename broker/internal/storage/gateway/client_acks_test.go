@@ -52,7 +52,7 @@ func (u *ackingClient) ack(n int) {
 // expectSent checks that the first n submissions were sent, once each and in order.
 func (u *ackingClient) expectSent(n int) {
 	u.t.Helper()
-	if len(u.sent) != n || !slices.IsSorted(u.sent) || n > 0 && u.sent[n-1] != uint64(n) {
+	if len(u.sent) != n || !slices.IsSorted(u.sent) || (n > 0 && u.sent[n-1] != uint64(n)) {
 		u.t.Errorf("the submissions %v were sent, want 1 to %d", u.sent, n)
 	}
 }

@@ -24,7 +24,7 @@ func (c *Client) SetLeader(leader string, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	same := term == c.mu.term && leader == c.mu.leader
-	if c.mu.err != nil || term < c.mu.term || same && c.mu.state != disconnected {
+	if c.mu.err != nil || term < c.mu.term || (same && c.mu.state != disconnected) {
 		return
 	}
 	if !same {
@@ -76,7 +76,7 @@ func (c *Client) Tick() (idle bool) {
 		c.resume()
 	}
 	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeDetachAndCloseCalls()
-	idle = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !paused
+	idle = c.mu.err != nil || (c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !paused)
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(NewReply(nil))

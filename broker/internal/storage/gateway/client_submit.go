@@ -89,7 +89,7 @@ func (c *Client) Submit(s *Submission) {
 func (c *Client) submitLocked(s *Submission) {
 	c.mu.lastSeq++
 	s.seq, s.since = c.mu.lastSeq, c.Now()
-	s.weak = s.Quorum == replicate.QuorumLeader && c.Voters > 1 || s.Quorum > 1 && int(s.Quorum) <= c.Voters/2
+	s.weak = (s.Quorum == replicate.QuorumLeader && c.Voters > 1) || (s.Quorum > 1 && int(s.Quorum) <= c.Voters/2)
 	c.mu.unconfirmed = append(c.mu.unconfirmed, s)
 	held := c.hold(s)
 	for _, n := range s.Settlements {
@@ -133,7 +133,7 @@ func (c *Client) enqueue(m *Message) {
 func (c *Client) sendWaiting() {
 	sent := 0
 	for _, m := range c.mu.waiting {
-		if c.mu.state == disconnected || m.Kind == MsgSubmit && c.mu.leader != c.Self && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps())) {
+		if c.mu.state == disconnected || (m.Kind == MsgSubmit && c.mu.leader != c.Self && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps()))) {
 			break
 		}
 		sent++
@@ -256,7 +256,7 @@ func (c *Client) takeTimedOut(now time.Time) (timedOut []*Submission) {
 		if now.Sub(s.since) < c.Timeout || now.Sub(c.mu.progress) < c.Timeout {
 			break
 		}
-		if s.finished || s.NoTimeout && !s.WantsConfirm {
+		if s.finished || (s.NoTimeout && !s.WantsConfirm) {
 			continue
 		}
 		timedOut = append(timedOut, s)

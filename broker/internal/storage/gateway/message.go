@@ -256,7 +256,7 @@ func ParseMessage(b []byte) (*Message, error) {
 	for range bodies {
 		m.Bodies = append(m.Bodies, r.Bytes())
 	}
-	if r.Failed() || r.Len() > 0 || len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries) {
+	if r.Failed() || r.Len() > 0 || (len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries)) {
 		return nil, fmt.Errorf("%w: kind %d, size %d bytes", ErrMalformed, m.Kind, len(b))
 	}
 	return m, nil

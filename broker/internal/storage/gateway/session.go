@@ -166,8 +166,8 @@ func (s *Session) finishResume() {
 // other consumers. The acks of those consumers may still be in flight. The session's old consumers
 // wait too, because another consumer may have had exclusive use of their queue since.
 func (s *Session) isClaim(m *Message) bool {
-	claims := len(m.Ranges) > 0 || m.Kind == MsgAttach && m.Call == 0
-	return s.state != ready && (len(s.claims) > 0 || claims && s.server.handler.MayBeReassigned(s.id))
+	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)
+	return s.state != ready && (len(s.claims) > 0 || (claims && s.server.handler.MayBeReassigned(s.id)))
 }
 
 // RefuseClaim notes that the session claimed messages for a channel, but the channel no longer owns

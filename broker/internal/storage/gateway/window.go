@@ -14,7 +14,7 @@ type Window struct{ Bytes, Count int }
 // Fits reports whether a submission of the given size in bytes may be sent now. If not, ask again
 // after a call of Remove.
 func (w *Window) Fits(size int) bool {
-	return w.Count == 0 || w.Count < MaxInFlightCount && w.Bytes+size <= MaxInFlightBytes
+	return w.Count == 0 || (w.Count < MaxInFlightCount && w.Bytes+size <= MaxInFlightBytes)
 }
 
 // Add counts a submission.

@@ -41,7 +41,7 @@ func (o *PublishOptions) AppendPublish(ops []byte, queues []entry.QueueID, excha
 func (r *Restored) appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
 	// The op's own redelivered flag stays unset, because it would mark all waiting messages too.
 	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: r.Deliveries})
-	if own, expires := expiration(properties); !r.Expires || expires && own < r.MessageTTL {
+	if own, expires := expiration(properties); !r.Expires || (expires && own < r.MessageTTL) {
 		return appendEnqueue(ops, queues, properties, size)
 	}
 	ops = AppendPriority(ops, properties)

@@ -88,7 +88,7 @@ const maxInlineToCopy = 16 << 10
 // are in memory, up to gateway.MaxInlineBytes, and only if the link has room. The receiver fetches
 // the rest, or reads them from its copy.
 func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
-	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !areSmall(deliveries)) {
+	if g.config.Cluster == nil || (g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
 		return nil
 	}
 	bodies := make([][]byte, len(deliveries))

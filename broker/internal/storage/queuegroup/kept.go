@@ -133,7 +133,7 @@ func (g *Group) mayKeepDead(q entry.QueueID) bool {
 		return false
 	}
 	record := g.record(q)
-	return len(l.kept.messages) > 0 || len(l.jobs) > 0 && record != nil && queueargs.DeadLettersAtLeastOnce(record)
+	return len(l.kept.messages) > 0 || (len(l.jobs) > 0 && record != nil && queueargs.DeadLettersAtLeastOnce(record))
 }
 
 // CountKept implements deadletter.Source. It warns once for each cause, until the queue keeps no message

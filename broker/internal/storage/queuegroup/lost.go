@@ -23,7 +23,7 @@ func (g *Group) ReportLost(unregistered []*topology.Queue) {
 	g.loop.Call(func() {
 		lost := slices.DeleteFunc(own, func(q *topology.Queue) bool {
 			_, isHeld := g.state.Queue(q.ID)
-			return !isHeld || !q.Exclusive && g.dispatcher.Consumers(q.ID) == 0
+			return !isHeld || (!q.Exclusive && g.dispatcher.Consumers(q.ID) == 0)
 		})
 		if len(lost) > 0 {
 			g.config.OnLost(lost)

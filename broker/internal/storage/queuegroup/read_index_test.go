@@ -21,7 +21,7 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 	}
 	expect := func(t *testing.T, got []error, want ...error) {
 		t.Helper()
-		if len(got) != len(want) || len(got) > 0 && !errors.Is(got[0], want[0]) {
+		if len(got) != len(want) || (len(got) > 0 && !errors.Is(got[0], want[0])) {
 			t.Errorf("the replies are %v, want %v", got, want)
 		}
 	}

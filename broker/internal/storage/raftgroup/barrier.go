@@ -62,5 +62,5 @@ func (l *Loop) submitBarrier() {
 // BarrierPending reports whether another broker may have become the leader unnoticed. Nothing may be
 // delivered while it returns true.
 func (l *Loop) BarrierPending() bool {
-	return l.barrier != nil || l.quiescence.unproved != 0 || l.quiescence.quiescent && l.config.Clustered
+	return l.barrier != nil || l.quiescence.unproved != 0 || (l.quiescence.quiescent && l.config.Clustered)
 }

@@ -196,7 +196,7 @@ func (k *Checkpointer) Installed(at entry.Position, size int64, err error) {
 }
 
 func (k *Checkpointer) due() bool {
-	return k.requested && k.grown > 0 || k.grown >= max(k.config.MinBytes, checkpointRatio*k.lastSize)
+	return (k.requested && k.grown > 0) || k.grown >= max(k.config.MinBytes, checkpointRatio*k.lastSize)
 }
 
 func (k *Checkpointer) writing() bool {

@@ -96,7 +96,7 @@ func (l *Loop) considerQuiescence(now time.Time) {
 // also returns the time of the state machine's next timer, or zero if there is none.
 func (l *Loop) isIdle(now time.Time) (due time.Time, idle bool) {
 	if l.err != nil || len(l.pending)+l.proposals.len()+l.quorumWaits.len()+len(l.reads.waiting) > 0 ||
-		l.barrier != nil || l.quiescence.unproved != 0 || !l.consensus.Idle() || l.elections != nil && !l.elections.MayQuiesce(now) {
+		l.barrier != nil || l.quiescence.unproved != 0 || !l.consensus.Idle() || (l.elections != nil && !l.elections.MayQuiesce(now)) {
 		return time.Time{}, false
 	}
 	due, idle = l.machine.NextDue()

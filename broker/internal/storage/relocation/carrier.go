@@ -117,7 +117,7 @@ func (c *carrier) shouldExit(ctx context.Context, idle bool) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return idle && c.mu.detached || time.Since(c.stoppingSince) > stopTime
+	return (idle && c.mu.detached) || time.Since(c.stoppingSince) > stopTime
 }
 
 // change runs f with mu held, and wakes c.run.

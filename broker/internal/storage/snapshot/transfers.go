@@ -162,7 +162,7 @@ func (u *Transfers) send(r *Replica, term, id uint64, name string) *sender {
 			return nil
 		}
 	}
-	if u.mu.stopped || !topology && others >= maxSenders {
+	if u.mu.stopped || (!topology && others >= maxSenders) {
 		return nil
 	}
 	s := newSender(u, r, term, id, name)

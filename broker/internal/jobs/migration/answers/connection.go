@@ -44,7 +44,7 @@ func newConnection(end *links.End) *connection {
 }
 
 func (c *connection) isBroken() bool {
-	return c.end.Connection.IsClosed() || c.consuming != nil && c.consuming.IsClosed()
+	return c.end.Connection.IsClosed() || (c.consuming != nil && c.consuming.IsClosed())
 }
 
 // reopen makes *ch an open channel.

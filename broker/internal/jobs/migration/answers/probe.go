@@ -77,7 +77,7 @@ func (s *side) mayHaveQueue(ctx context.Context, source, queue string) (bool, er
 		return false, nil
 	}
 	if isGenerated(queue) {
-		if t.generated++; t.generated%probeEvery != 0 || t.misses == 0 && age < s.config.Interval {
+		if t.generated++; t.generated%probeEvery != 0 || (t.misses == 0 && age < s.config.Interval) {
 			return true, nil
 		}
 	}

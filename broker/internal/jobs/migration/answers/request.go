@@ -72,7 +72,7 @@ func (r *Relay) needsInbox(from *side, source, queue string) bool {
 	case isHere && !temporary:
 		return false
 	}
-	return isGenerated(queue) && r.here.hasReply(queue) || r.existsAtOld(source, queue)
+	return (isGenerated(queue) && r.here.hasReply(queue)) || r.existsAtOld(source, queue)
 }
 
 // existsAtOld asks the old broker only about a queue that the latest listing lacks.

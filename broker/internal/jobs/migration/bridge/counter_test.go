@@ -21,7 +21,7 @@ func TestOnlyAQueueThatHasAnsweredMayHoldUpTheSweep(t *testing.T) {
 		want  time.Duration
 		err   error
 	}{{"new", countPatience, nil}, {"silent", 0, errLate}, {"slow", countTimeout, nil}, {"down", 0, errDown}, {"down", countPatience, nil}} {
-		if got, err := c.patienceFor(step.queue); err != step.err || err == nil && got != step.want {
+		if got, err := c.patienceFor(step.queue); err != step.err || (err == nil && got != step.want) {
 			t.Errorf("the sweep waits %v for the queue %s (error: %v), want %v (error: %v)", got, step.queue, err, step.want, step.err)
 		}
 	}

@@ -50,9 +50,9 @@ type situation struct {
 // wanted returns the direction in which the queue's messages should pass now.
 func (s *situation) wanted() direction {
 	switch {
-	case s.mode == DrainForward && (s.old.Ready > 0 || s.busy && s.current == toHere):
+	case s.mode == DrainForward && (s.old.Ready > 0 || (s.busy && s.current == toHere)):
 		return toHere
-	case s.mode == DrainBack && (s.here.Ready > 0 || s.busy && s.current == toOld):
+	case s.mode == DrainBack && (s.here.Ready > 0 || (s.busy && s.current == toOld)):
 		return toOld
 	case s.mode.drains():
 		return nowhere
@@ -66,7 +66,7 @@ func (s *situation) wanted() direction {
 
 // wantsToHere reports whether a worker should wait for demand in this cluster.
 func (s *situation) wantsToHere() bool {
-	if s.here.Consumers == 0 || s.ordered && s.mode == Back {
+	if s.here.Consumers == 0 || (s.ordered && s.mode == Back) {
 		return false
 	}
 	if s.old.Consumers > 0 {
@@ -74,12 +74,12 @@ func (s *situation) wantsToHere() bool {
 		return !s.single && !s.ordered && (s.old.Ready > 0 || s.current == toHere)
 	}
 	// A consumer on an empty queue spares the next message the wait for a sweep, but takes a channel.
-	return s.old.Ready > 0 || s.current == toHere || s.workers < maxPumps/2 || s.expiring && s.workers < maxPumps
+	return s.old.Ready > 0 || s.current == toHere || s.workers < maxPumps/2 || (s.expiring && s.workers < maxPumps)
 }
 
 func (s *situation) wantsToOld() bool {
-	if s.here.Consumers > 0 || s.old.Consumers == 0 || s.old.Ready > 0 || s.ordered && s.mode == Forward {
+	if s.here.Consumers > 0 || s.old.Consumers == 0 || s.old.Ready > 0 || (s.ordered && s.mode == Forward) {
 		return false
 	}
-	return s.here.Ready > 0 || s.current == toOld || s.expiring && s.workers < maxPumps
+	return s.here.Ready > 0 || s.current == toOld || (s.expiring && s.workers < maxPumps)
 }

@@ -43,7 +43,7 @@ func (s *session) visit(connected context.Context, q *queue) {
 	}
 	switch {
 	case w != nil:
-		if wanted != w.direction || wanted == toHere && w.onDemand == q.mode.drains() {
+		if wanted != w.direction || (wanted == toHere && w.onDemand == q.mode.drains()) {
 			w.halt()
 		}
 	case q.haltedAt > 0 && q.haltedAt == s.deliveryLimit(q):
@@ -156,7 +156,7 @@ func problemOf(err error) string {
 
 // fail records why a queue passes no messages, and delays its next worker.
 func (s *session) fail(q *queue, problem string) {
-	if q.pumping.pause == 0 && !s.old.end.Connection.IsClosed() || q.haltedAt > 0 {
+	if (q.pumping.pause == 0 && !s.old.end.Connection.IsClosed()) || q.haltedAt > 0 {
 		s.config.Attempt.Config.Logger.Warn("a bridge has failed", "vhost", s.config.Vhost, "queue", q.name, "err", problem)
 	}
 	q.pumping.failed(s.config.Poll, s.config.MaxPause)

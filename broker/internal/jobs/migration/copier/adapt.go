@@ -91,7 +91,7 @@ func dropUncopied(d *definitions.File) {
 	})
 	drop(&d.Bindings, func(b *topology.Binding, _ definitions.Position) bool {
 		return b.Source == "" || links.IsHelper(b.Source) || links.IsHelper(b.Destination) ||
-			!b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)]
+			(!b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)])
 	})
 	drop(&d.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {
 		return p.Vhost == "" && slices.Contains(identities, p.Name)

@@ -52,8 +52,8 @@ func compare(old, here inventory, live bool, known memory, missing map[fingerpri
 				}
 			case isAutoDeleteQueue(definition) && live:
 				side.theirs.add[o] = definition
-			case !remembered || was == local && !side.isHere:
-				if !side.isHere || isRouting(o) && old[object{kind: vhostKind, name: o.vhost}] != nil {
+			case !remembered || (was == local && !side.isHere):
+				if !side.isHere || (isRouting(o) && old[object{kind: vhostKind, name: o.vhost}] != nil) {
 					side.theirs.add[o] = definition
 				}
 			case was == local || !isBinding || !live:

@@ -145,7 +145,7 @@ func endsOf(p topology.Parameter) (text string, leaves bool) {
 		var places []string
 		for _, uri := range value.Get(prefix + "uri").Array() {
 			place := links.RedactURI(uri.Str)
-			if u, err := url.Parse(place); err == nil && (u.Hostname() == "" && u.Scheme != "" || value.Get(prefix+"protocol").Str == "local") {
+			if u, err := url.Parse(place); err == nil && ((u.Hostname() == "" && u.Scheme != "") || value.Get(prefix+"protocol").Str == "local") {
 				vhost := cmp.Or(strings.TrimPrefix(u.Path, "/"), defaultVhost)
 				place, leaves = fmt.Sprintf("vhost '%s'", vhost), leaves || vhost != p.Vhost
 			}

@@ -33,7 +33,7 @@ func (in inventory) without(ended []topology.EndedQueue) inventory {
 	}
 	maps.DeleteFunc(rest, func(o object, definition any) bool {
 		b, isBinding := definition.(*topology.Binding)
-		return queues[o] || isBinding && !b.ToExchange && queues[queueNamed(o.vhost, o.name)]
+		return queues[o] || (isBinding && !b.ToExchange && queues[queueNamed(o.vhost, o.name)])
 	})
 	return rest
 }

@@ -60,7 +60,7 @@ func parseAPI(text string) (apiAddress, error) {
 	// An @ after the host means that a special character has cut the password short.
 	end := strings.IndexAny(rest, "/?#")
 	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" || u.RawQuery != "" && scheme != "https" || end >= 0 && strings.Contains(rest[end:], "@") {
+	if err != nil || u.Hostname() == "" || (u.RawQuery != "" && scheme != "https") || (end >= 0 && strings.Contains(rest[end:], "@")) {
 		return apiAddress{}, errors.New("expected http://USER:PASSWORD@HOST:PORT/PREFIX, with special characters percent-encoded")
 	}
 	if n, err := strconv.ParseUint(u.Port(), 10, 16); u.Port() != "" && (err != nil || n == 0) {
@@ -98,7 +98,7 @@ func (c *Client) givenAPIs() (addresses []apiAddress, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("the URL of the old broker's management API is invalid: %w", err)
 		}
-		if c.HasAMQP() && (address.user == "" || address.user == c.amqpUser() && address.password == "") {
+		if c.HasAMQP() && (address.user == "" || (address.user == c.amqpUser() && address.password == "")) {
 			address.user, address.password = c.remotes[0].Login()
 		}
 		if address.user == "" {

@@ -95,7 +95,7 @@ func (s *survey) checkLimits(f *findings) {
 	}
 	f.about(tight, warning, "connection-limits", fmt.Sprintf("The migration needs up to %d connections for each vhost. These limits leave less room.", connectionsPerVhost),
 		"Raise max-connections at the old broker, or move some clients first.")
-	if s.me != nil && (!s.me.isAdministrator() || !s.knowsUserLimit && len(s.config.Vhosts) == 0) {
+	if s.me != nil && (!s.me.isAdministrator() || (!s.knowsUserLimit && len(s.config.Vhosts) == 0)) {
 		f.add(warning, "lock-out", "The finish can't lock clients out of the old broker. That needs the tag administrator, and user limits (RabbitMQ 3.8.10 or later).",
 			"Change the old passwords, or close the port, after the finish.")
 	}

@@ -168,7 +168,7 @@ func reasonOf(status int, answer []byte, password string) string {
 	switch {
 	case status < http.StatusBadRequest:
 		return "a migration follows no redirect: give the final URL of the management API"
-	case reason == "" || password != "" && strings.Contains(reason, password):
+	case reason == "" || (password != "" && strings.Contains(reason, password)):
 		return strings.ToLower(http.StatusText(status))
 	}
 	return fmt.Sprintf("%.*q", maxReason, reason)
