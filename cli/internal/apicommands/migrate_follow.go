@@ -52,7 +52,8 @@ func followMigration(c *cli.Context) error {
 // awaitMigration polls the status until the command should end. It returns nil if the migration is
 // gone. It keeps trying while the cluster does not answer, and passes each status or error to show.
 func awaitMigration(c *cli.Context, show func(*apitypes.Migration, error) error) (*apitypes.Migration, error) {
-	for pause := firstMigrationPoll; ; pause = min(2*pause, watchInterval) {
+	backoff := base.Backoff{Min: firstMigrationPoll, Max: watchInterval}
+	for pause := backoff.Min; ; pause = backoff.After(pause) {
 		m, err := fetchMigration(c)
 		switch {
 		case c.Bool("detach"), err == nil && (m == nil || needsUser(m)):

@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	// A broker that dies is restarted after restartMin. The delay doubles with each restart, up to
-	// restartMax. It is reset once the broker has run for longer than restartMax.
-	restartMin = time.Second
-	restartMax = 30 * time.Second
 	// outputDelay is how long to wait for the remaining output of a broker that has exited.
 	outputDelay = time.Second
 )
+
+// restartBackoff bounds the delay before a broker that has died is restarted. The delay is reset once
+// the broker has run for longer than Max.
+var restartBackoff = base.Backoff{Min: time.Second, Max: 30 * time.Second}
 
 // localBroker is one broker of a local cluster. It runs in its own process.
 type localBroker struct {
@@ -68,7 +68,7 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 		close(b.ended)
 		events <- event{broker: b, kind: brokerGaveUp}
 	}()
-	wait, run := restartMin, b.run
+	wait, run := restartBackoff.Min, b.run
 	for {
 		began := time.Now()
 		err := run(ctx, l.kill, func() { events <- event{broker: b, kind: brokerStarted} })
@@ -82,8 +82,8 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 		if err == nil {
 			err = errors.New("it ended by itself")
 		}
-		if time.Since(began) > restartMax {
-			wait = restartMin
+		if time.Since(began) > restartBackoff.Max {
+			wait = restartBackoff.Min
 		}
 		// If a broker exits before the cluster has ever been ready, the setup is probably wrong. With
 		// --restart the broker is still restarted, unless it refused its flags.
@@ -99,7 +99,7 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 		if base.Sleep(ctx, wait) != nil {
 			return
 		}
-		wait = min(2*wait, restartMax)
+		wait = restartBackoff.After(wait)
 	}
 }
 

@@ -32,7 +32,8 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 	a.Update(func(l *apitypes.Link) { *l = r.Describe })
 	end := time.Now().Add(cleanUpPatience)
 	hasWarned := false
-	for pause := minReconnectDelay; ; pause = min(2*pause, cleanUpTimeout) {
+	backoff := base.Backoff{Min: minReconnectDelay, Max: cleanUpTimeout}
+	for pause := backoff.Min; ; pause = backoff.After(pause) {
 		try, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 		err := e.host.Replica.CatchUp(try) // An outdated topology may lack a link that was defined again.
 		if err == nil {

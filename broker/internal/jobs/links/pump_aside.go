@@ -118,7 +118,7 @@ func (t *transfer) retryRoutes(now time.Time) {
 	switch {
 	case len(a.due) == 0:
 	case a.retryAt.IsZero():
-		a.retryAt = now.Add(maxPause + time.Duration(len(a.unrouted))*retryPerRoute)
+		a.retryAt = now.Add(refusalBackoff.Max + time.Duration(len(a.unrouted))*retryPerRoute)
 	case !now.Before(a.retryAt):
 		t.refused = append(t.refused, a.due...)
 		a.due = nil

@@ -1,15 +1,17 @@
 package links
 
-import "time"
+import (
+	"time"
 
-const (
-	// After a refusal the pump pauses. The pause doubles from minPause to maxPause while refusals repeat.
-	minPause = 10 * time.Millisecond
-	maxPause = 2 * time.Second
-	// For singleFileTime after a refusal, the pump has only one message in flight. Otherwise a later
-	// message could overtake a refused one whenever a full queue gains a little room.
-	singleFileTime = 5 * time.Second
+	"github.com/mirrormq/mirrormq/internal/base"
 )
+
+// refusalBackoff bounds the pump's pause while refusals repeat.
+var refusalBackoff = base.Backoff{Min: 10 * time.Millisecond, Max: 2 * time.Second}
+
+// For singleFileTime after a refusal, the pump has only one message in flight. Otherwise a later
+// message could overtake a refused one whenever a full queue gains a little room.
+const singleFileTime = 5 * time.Second
 
 // window limits the messages in flight. Its size starts at 1, and grows with each confirm. The slow start
 // helps if one message makes the destination close the channel: the next attempts then don't pass the
@@ -33,7 +35,7 @@ func (w *window) grow(n, most int, now time.Time) {
 // backOff counts a refusal, and returns the pause before the next publish.
 func (w *window) backOff(now time.Time) time.Duration {
 	w.beginSingleFile(now)
-	w.pause = min(max(2*w.pause, minPause), maxPause)
+	w.pause = refusalBackoff.After(w.pause)
 	return w.pause
 }
 

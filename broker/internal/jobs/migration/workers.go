@@ -51,7 +51,8 @@ func startWorkers(ctx context.Context, s *session) *workers {
 func (w *workers) keep(ctx context.Context, what string, run func() error) {
 	s := w.session
 	w.running.Go(func() {
-		for pause := s.timing.Retry; ; pause = min(2*pause, s.timing.MaxRetry) {
+		backoff := base.Backoff{Min: s.timing.Retry, Max: s.timing.MaxRetry}
+		for pause := backoff.Min; ; pause = backoff.After(pause) {
 			began := time.Now()
 			recovered := time.AfterFunc(s.timing.Quiet, func() { s.warn(what, "") })
 			err := links.Guard(s.logger, run)
@@ -59,8 +60,8 @@ func (w *workers) keep(ctx context.Context, what string, run func() error) {
 			if err == nil || ctx.Err() != nil {
 				return
 			}
-			if time.Since(began) > s.timing.MaxRetry {
-				pause = s.timing.Retry
+			if time.Since(began) > backoff.Max {
+				pause = backoff.Min
 			}
 			s.warn(what, what+": "+err.Error())
 			if base.Sleep(ctx, pause) != nil {

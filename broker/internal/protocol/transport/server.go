@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 )
@@ -79,6 +80,7 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 	defer l.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	backoff := base.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	pause := time.Duration(0)
 	turn := slots.Slot{Of: s.Service.Slots()}
 	for n := 1; ; n++ {
@@ -100,7 +102,7 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 			return fmt.Errorf("accept: %w", err)
 		}
 		// Most likely no file descriptors are left. Wait until some are freed.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+		pause = backoff.After(pause)
 		s.Log.Warn("accept failed", "err", err, "retry in", pause)
 		timer := time.NewTimer(pause)
 		<-timer.C

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -15,13 +16,12 @@ import (
 // the strategy at-least-once and not all targets have taken them. The leader retries such "kept" messages.
 // No client waits for them. Their deaths are in the log, so the next leader finds them too.
 
-const (
-	// retryBatch is how many kept messages are retried at a time. A retry for a full target writes them to
-	// that target's log, so its cost must not grow with their number.
-	retryBatch = 32
-	// The pause before a retry doubles between these bounds, until a message leaves.
-	shortestRetryPause, longestRetryPause = 500 * time.Millisecond, 30 * time.Second
-)
+// retryBatch is how many kept messages are retried at a time. A retry for a full target writes them to
+// that target's log, so its cost must not grow with their number.
+const retryBatch = 32
+
+// keptBackoff bounds the pause before a retry, which grows until a message leaves.
+var keptBackoff = base.Backoff{Min: 500 * time.Millisecond, Max: 30 * time.Second}
 
 // keptMessages are the kept messages of one queue. While there are any, one retry is planned or under way.
 type keptMessages struct {
@@ -44,7 +44,7 @@ func (g *Group) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
 	}
 	left := g.remaining(j)
 	if len(left) > 0 && len(l.kept.messages) == 0 {
-		g.planRetry(j.Queue, l, shortestRetryPause)
+		g.planRetry(j.Queue, l, keptBackoff.Min)
 	}
 	l.kept.messages = append(l.kept.messages, left...)
 }
@@ -108,7 +108,7 @@ func (g *Group) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
 		g.retryKept(q, l, kept.turn)
 	default:
 		kept.turn = to
-		g.planRetry(q, l, min(max(2*kept.pause, shortestRetryPause), longestRetryPause))
+		g.planRetry(q, l, keptBackoff.After(kept.pause))
 	}
 }
 

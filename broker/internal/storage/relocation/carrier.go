@@ -22,8 +22,6 @@ const (
 	// one queue.
 	submitBytes = 256 << 10
 	maxInFlight = 8 << 20
-	// shortPause and longPause are the bounds of a carrier's polling backoff.
-	shortPause, longPause = 5 * time.Millisecond, 5 * time.Second
 	// expelTime applies to a queue with a single active consumer. It is how long the queue's consumers
 	// may take to attach to the new group. After that, the carrier detaches them from the former group.
 	expelTime = 5 * time.Second
@@ -34,6 +32,9 @@ const (
 	// stopTime is how long a stopping carrier may take to carry the messages that it holds.
 	stopTime = time.Second
 )
+
+// backoff bounds the pause between a carrier's questions to the former group.
+var backoff = base.Backoff{Min: 5 * time.Millisecond, Max: 5 * time.Second}
 
 var errStopped = errors.New("the carrier is stopping")
 
@@ -148,19 +149,19 @@ func (c *carrier) run(ctx context.Context) {
 		return
 	}
 	c.bodies = c.config.Bodies(ctx)
-	for pause := shortPause; ; {
+	for pause := backoff.Min; ; {
 		deliveries, idle, failed := c.take()
 		switch {
 		case failed || c.shouldExit(ctx, idle && len(deliveries) == 0):
 			return
 		case len(deliveries) > 0:
-			pause = shortPause
+			pause = backoff.Min
 			if c.carry(ctx, deliveries) != nil {
 				return
 			}
 			continue
 		case c.delayed.isUnderWay() && c.stoppingSince.IsZero():
-			pause = shortPause
+			pause = backoff.Min
 			if c.carryDelayed(ctx) != nil {
 				return
 			}
@@ -177,7 +178,7 @@ func (c *carrier) run(ctx context.Context) {
 			}
 		}
 		if c.wait(ctx, pause) && c.stoppingSince.IsZero() {
-			pause = min(2*pause, longPause)
+			pause = backoff.After(pause)
 		}
 	}
 }
@@ -221,7 +222,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		ID: c.consumer, Channel: c.channel, Queue: c.queue.ID, NoAck: true, Exclusive: !c.single,
 		MaxUnwritten: prefetch, Priority: gateway.RelocationPriority,
 	}
-	for pause := shortPause; ctx.Err() == nil && !base.IsClosed(c.stopping); pause = min(2*pause, longPause) {
+	for pause := backoff.Min; ctx.Err() == nil && !base.IsClosed(c.stopping); pause = backoff.After(pause) {
 		if !c.single && c.from.DetachClients(ctx, c.queue.ID) != nil {
 			return false
 		}

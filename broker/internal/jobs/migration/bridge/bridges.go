@@ -140,8 +140,8 @@ func (b *Bridges) setProblem(problem string) {
 // Run passes messages until ctx ends. It reconnects by itself, and returns after its last worker has
 // ended.
 func (b *Bridges) Run(ctx context.Context) {
-	pause := b.config.Poll
-	for {
+	backoff := base.Backoff{Min: b.config.Poll, Max: max(b.config.Turn, b.config.Poll)}
+	for pause := backoff.Min; ; pause = backoff.After(pause) {
 		start := time.Now()
 		err := b.runSession(ctx)
 		if ctx.Err() != nil {
@@ -149,12 +149,11 @@ func (b *Bridges) Run(ctx context.Context) {
 		}
 		b.setProblem(err.Error())
 		if time.Since(start) > b.config.MaxPause {
-			pause = b.config.Poll
+			pause = backoff.Min
 		}
 		if base.Sleep(ctx, pause) != nil {
 			return
 		}
-		pause = min(2*pause, max(b.config.Turn, b.config.Poll))
 	}
 }
 

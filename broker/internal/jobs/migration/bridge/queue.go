@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -71,7 +72,7 @@ type retry struct {
 
 // failed doubles the pause within the given bounds, and begins it.
 func (r *retry) failed(shortest, longest time.Duration) {
-	r.pause = min(max(2*r.pause, shortest), longest)
+	r.pause = base.Backoff{Min: shortest, Max: longest}.After(r.pause)
 	r.at = time.Now().Add(r.pause)
 }
 
