@@ -217,7 +217,8 @@ func path(field *string) func(string) error {
 func number(field *uint32, least, most uint32) func(string) error {
 	return func(v string) error {
 		n, err := strconv.ParseUint(v, 10, 32)
-		if *field = uint32(n); v == "infinity" {
+		*field = uint32(n)
+		if v == "infinity" {
 			*field = most
 		} else if err != nil || *field < least || *field > most {
 			return fmt.Errorf("want a number from %d to %d", least, most)
