@@ -20,7 +20,7 @@ type MQTTLoad int
 
 // The workloads of MQTT.
 const (
-	// MQTTSessions is the usual workload at QoS 1. Each queue is one consumer's lasting session.
+	// MQTTSessions is the usual workload at QoS 1. Each queue is one consumer's persistent session.
 	MQTTSessions MQTTLoad = 1 + iota
 	// MQTTFanOut has one publisher, which sends bursts of Window messages to all Consumers at QoS 0.
 	MQTTFanOut

@@ -71,7 +71,7 @@ func Scenarios() []Named {
 		change("amqp10", "the load of the scenario \"one-broker\" from lean clients, over AMQP 0-9-1 and then over AMQP 1.0", 1, func(s *Scenario) {
 			s.AMQP10, s.WarmUp, s.Duration = true, time.Second, 4*time.Second
 		}),
-		change("mqtt-sessions", "MQTT at QoS 1: three brokers, 256 bytes, 2 publishers with 500 unconfirmed, 2 lasting sessions with 500 unacked", 3, func(s *Scenario) {
+		change("mqtt-sessions", "MQTT at QoS 1: three brokers, 256 bytes, 2 publishers with 500 unconfirmed, 2 persistent sessions with 500 unacked", 3, func(s *Scenario) {
 			s.MQTT, s.Queues, s.Sizes = MQTTSessions, 2, Fixed(256)
 			s.WarmUp, s.Duration = 2*time.Second, 5*time.Second
 		}),

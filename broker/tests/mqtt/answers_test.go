@@ -12,7 +12,7 @@ import (
 func TestAMessageInDoubtGetsNoPubAck(t *testing.T) {
 	t.Parallel()
 	c := &cluster{Cluster: bt.StartFormedCluster(t, 3, listen, func(c *broker.Config) { c.PublishTimeout = time.Second }), t: t}
-	c.at(1).connect(lasting + "s").Subscribe("t:1").Disconnect()
+	c.at(1).connect(persistent + "s").Subscribe("t:1").Disconnect()
 	p := c.at(1).clean()
 	c.Isolated = map[string]bool{"b1": true, "b2": true, "b3": true}
 	c.Stop("b2", "b3")

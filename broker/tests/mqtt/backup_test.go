@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-func TestABackupHasLastingSessionsAndRetainedMessages(t *testing.T) {
+func TestABackupHasPersistentSessionsAndRetainedMessages(t *testing.T) {
 	from := start(t)
-	from.connect(lasting+"c"+willOn("will")).Subscribe("t:2", "$share/g/jobs:1")
+	from.connect(persistent+"c"+willOn("will")).Subscribe("t:2", "$share/g/jobs:1")
 	p := from.clean()
 	p.Publish("qos=1 retain=1 topic=state/a payload=saved content-type=text")
 	p.Publish("qos=1 retain=1 topic=state/b payload=saved")
@@ -30,7 +30,7 @@ func TestABackupHasLastingSessionsAndRetainedMessages(t *testing.T) {
 	watcher := to.clean().Subscribe("will:1", "state/#:1")
 	watcher.Receive("topic=state/a payload=saved retain=1 content-type=text")
 	watcher.Receive("topic=state/b payload=newer retain=1")
-	s := to.connect(lasting+"c", "present=1")
+	s := to.connect(persistent+"c", "present=1")
 	p.Publish("qos=2 topic=t")
 	s.Receive("topic=t qos=2")
 	p.Publish("qos=1 topic=jobs")

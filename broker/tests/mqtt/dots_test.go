@@ -15,7 +15,7 @@ func TestADotCanBeAnOrdinaryCharacter(t *testing.T) {
 	a, p := b.amqp(), b.clean()
 	a.Declare("q", nil)
 	a.Bind("q", "hosts.10/0/0/1.*", "amq.topic")
-	for _, c := range [][2]string{{"clean=1", ""}, {lasting + "c", ""}, {"clean=1", "$share/g.1/"}} {
+	for _, c := range [][2]string{{"clean=1", ""}, {persistent + "c", ""}, {"clean=1", "$share/g.1/"}} {
 		s := b.connect(c[0]).Subscribe(c[1]+"hosts/+/load:1", c[1]+"u/ann/#:1")
 		p.Publish("qos=1 topic=u/ann.lee/inbox payload=private")
 		p.Publish("qos=1 topic=hosts/10.0.0.1/load payload=device")
@@ -58,8 +58,8 @@ func TestOneBrokersSettingConvertsTheWholeCluster(t *testing.T) {
 		c.at(2).clean().Disconnect()
 	}
 	const topic = "spBv1.0/10.0.0.1"
-	c.at(1).connect(lasting + "own").Subscribe(topic + ":1").Disconnect()
-	c.at(1).connect(lasting + "shares").Subscribe("$share/g/" + topic + ":1").Disconnect()
+	c.at(1).connect(persistent + "own").Subscribe(topic + ":1").Disconnect()
+	c.at(1).connect(persistent + "shares").Subscribe("$share/g/" + topic + ":1").Disconnect()
 	for _, words := range []string{literalDots, separatingDots + " sparkplug=true"} {
 		p := c.at(1).clean()
 		p.Publish("qos=1 retain=1 payload=before topic=" + topic)
@@ -67,7 +67,7 @@ func TestOneBrokersSettingConvertsTheWholeCluster(t *testing.T) {
 		p.ExpectClosed("0x83")
 		c.at(3).clean().Publish("qos=1 payload=after topic=" + topic)
 		for _, client := range []string{"own", "shares"} {
-			s := c.at(1).connect(lasting+client, "present=1")
+			s := c.at(1).connect(persistent+client, "present=1")
 			s.Receive("payload=before topic=" + topic)
 			s.Receive("payload=after topic=" + topic)
 			s.Disconnect()
@@ -79,7 +79,7 @@ func TestOneBrokersSettingConvertsTheWholeCluster(t *testing.T) {
 
 func TestAChangeOfTheSettingLosesNoRetainedMessage(t *testing.T) {
 	from, data := start(t), t.TempDir()
-	from.connect(lasting+"c").Subscribe("a.b:1", "a/b:1", "c.d:1").Disconnect()
+	from.connect(persistent+"c").Subscribe("a.b:1", "a/b:1", "c.d:1").Disconnect()
 	from.clean().Publish("qos=1 retain=1 topic=a.b payload=dot")
 	b := startAnother(t, in(data), settings(literalDots))
 	p := b.clean()
@@ -87,7 +87,7 @@ func TestAChangeOfTheSettingLosesNoRetainedMessage(t *testing.T) {
 	p.Publish("qos=1 retain=1 topic=a/b payload=slash")
 	p.Publish("qos=1 topic=c/d payload=unwanted")
 	p.Disconnect()
-	s := b.connect(lasting+"c", "present=1")
+	s := b.connect(persistent+"c", "present=1")
 	s.Receive("topic=a.b payload=dot")
 	b.expectOnly(s, "c.d", "slash")
 	s.Disconnect()

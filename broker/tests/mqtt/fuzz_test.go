@@ -15,7 +15,7 @@ import (
 // FuzzSessions sends well-formed packets in any order, within one session that outlasts the inputs. The broker
 // must survive, send only well-formed packets, and end the connection when the client does.
 func FuzzSessions(f *testing.F) {
-	connects := []string{"client=c clean=1", lasting + "c", lasting + "c receive-maximum=1 maximum-size=50" + willOn("t"), "client=c"}
+	connects := []string{"client=c clean=1", persistent + "c", persistent + "c receive-maximum=1 maximum-size=50" + willOn("t"), "client=c"}
 	packets := []string{
 		"PUBLISH topic=t", "PUBLISH topic=t qos=1 id=1", "PUBLISH topic=t qos=2 id=1 expiry=0", "PUBLISH topic=t qos=2 id=2 retain=1 payload=kept",
 		"SUBSCRIBE id=1 filter=t:2", "SUBSCRIBE id=1 filter=t:0 filter=#:1", "SUBSCRIBE id=1 filter=$share/g/t:1",

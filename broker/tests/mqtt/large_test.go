@@ -26,9 +26,9 @@ func TestLargeAndSmallMessagesArriveWholeAndInOrder(t *testing.T) {
 	payloads := []string{"first", numbered(), numbered()[1:], "between", numbered()[:70_000], "last"}
 	for qos := range 3 {
 		for kind, s := range map[string]*mqtttest.Client{
-			"clean":   b.clean(),
-			"lasting": b.connect(fmt.Sprint(lasting, "tcp", qos)),
-			"web":     mqtttest.Dial(t, b.Addr("web-mqtt").String(), 4).Upgrade("/ws").Connect(fmt.Sprint(lasting, "web", qos)),
+			"clean":      b.clean(),
+			"persistent": b.connect(fmt.Sprint(persistent, "tcp", qos)),
+			"web":        mqtttest.Dial(t, b.Addr("web-mqtt").String(), 4).Upgrade("/ws").Connect(fmt.Sprint(persistent, "web", qos)),
 		} {
 			topic, p := fmt.Sprint(kind, qos), b.clean()
 			s.Subscribe(fmt.Sprint(topic, ":", qos))

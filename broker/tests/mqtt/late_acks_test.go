@@ -21,43 +21,43 @@ func TestALateAcknowledgementSettlesOnlyItsOwnMessage(t *testing.T) {
 }
 
 func testLatePubAck(c *cluster, version uint64, id, filter string) {
-	s, p := c.at(1).dial(version).Connect(lasting+id).Subscribe(filter+":1"), c.at(1).clean()
+	s, p := c.at(1).dial(version).Connect(persistent+id).Subscribe(filter+":1"), c.at(1).clean()
 	p.Publish("qos=1 payload=done topic=" + id)
 	done := s.Receive("payload=done").Get("id")
 	s.Disconnect()
 	p.Publish("qos=1 payload=unprocessed topic=" + id)
 
-	s = c.at(2).dial(version).Connect(lasting+id, "present=1")
+	s = c.at(2).dial(version).Connect(persistent+id, "present=1")
 	s.Expect("PUBLISH payload=unprocessed")
 	s.Send("PUBACK id=" + done) // The client had got that message twice.
 	s.Disconnect()
-	c.at(1).expectOnly(c.at(3).dial(version).Connect(lasting+id, "present=1"), id, "unprocessed")
+	c.at(1).expectOnly(c.at(3).dial(version).Connect(persistent+id, "present=1"), id, "unprocessed")
 }
 
 func testLatePubAckOfARetainedMessage(c *cluster, version uint64, id string) {
 	p := c.at(1).clean()
 	p.Publish("qos=1 retain=1 payload=kept topic=" + id)
-	s := c.at(1).dial(version).Connect(lasting + id).Subscribe(id + ":1")
+	s := c.at(1).dial(version).Connect(persistent + id).Subscribe(id + ":1")
 	slow := s.Expect("PUBLISH payload=kept").Get("id")
 	s.Disconnect()
 	p.Publish("qos=1 payload=unprocessed topic=" + id)
 
-	s = c.at(2).dial(version).Connect(lasting+id, "present=1")
+	s = c.at(2).dial(version).Connect(persistent+id, "present=1")
 	s.Expect("PUBLISH payload=unprocessed")
 	s.Send("PUBACK id=" + slow)
 	s.Disconnect()
-	c.at(1).expectOnly(c.at(3).dial(version).Connect(lasting+id, "present=1"), id, "unprocessed")
+	c.at(1).expectOnly(c.at(3).dial(version).Connect(persistent+id, "present=1"), id, "unprocessed")
 }
 
 // A client that has got PUBREL twice sends PUBCOMP twice, and each time forgets the message with that id.
 func testLatePubComp(c *cluster, version uint64, id string) {
-	s, p := c.at(1).dial(version).Connect(lasting+id).Subscribe(id+":2"), c.at(1).clean()
+	s, p := c.at(1).dial(version).Connect(persistent+id).Subscribe(id+":2"), c.at(1).clean()
 	p.Publish("qos=2 payload=done topic=" + id)
 	done := s.Receive("payload=done").Get("id")
 	s.Disconnect()
 	p.Publish("qos=2 payload=next topic=" + id)
 
-	s = c.at(2).dial(version).Connect(lasting+id, "present=1")
+	s = c.at(2).dial(version).Connect(persistent+id, "present=1")
 	next := s.Expect("PUBLISH payload=next").Get("id")
 	if next == done {
 		c.t.Fatalf("the next message has the packet id %s again, want another", done)
@@ -65,7 +65,7 @@ func testLatePubComp(c *cluster, version uint64, id string) {
 	s.Send("PUBREC id="+next, "PUBCOMP id="+done)
 	s.Expect("PUBREL id=" + next)
 	s.Disconnect()
-	c.at(3).dial(version).Connect(lasting+id, "present=1").Expect("PUBREL id=" + next)
+	c.at(3).dial(version).Connect(persistent+id, "present=1").Expect("PUBREL id=" + next)
 }
 
 // The test moves the second queue on to the place at which both queues would have the same packet id, if they
@@ -73,7 +73,7 @@ func testLatePubComp(c *cluster, version uint64, id string) {
 func TestALateAcknowledgementSettlesNoMessageOfAnotherSharedSubscription(t *testing.T) {
 	const sharedIDs = 28669
 	b := start(t)
-	s, p := b.connect(lasting+"c").Subscribe("$share/g/first:1", "$share/g/second:1"), b.clean()
+	s, p := b.connect(persistent+"c").Subscribe("$share/g/first:1", "$share/g/second:1"), b.clean()
 	p.Publish("qos=1 topic=first payload=done")
 	first := s.Receive("payload=done").Number("id")
 	p.Publish("qos=1 topic=second payload=done")
@@ -88,20 +88,20 @@ func TestALateAcknowledgementSettlesNoMessageOfAnotherSharedSubscription(t *test
 	b.request("DELETE", "queues/%2f/"+devices.SharedQueue("$share/g/second")+"/contents", "")
 	p.Publish("qos=1 topic=second payload=unprocessed")
 
-	s = b.connect(lasting+"c", "present=1")
+	s = b.connect(persistent+"c", "present=1")
 	unprocessed := s.Expect("PUBLISH payload=unprocessed").Get("id")
 	s.Send(fmt.Sprint("PUBACK id=", first)) // The client had got that message twice.
 	s.Disconnect()
 
 	p.Publish("qos=1 topic=second payload=later")
-	b.connect(lasting+"c", "present=1").Expect("PUBLISH payload=unprocessed id=" + unprocessed)
+	b.connect(persistent+"c", "present=1").Expect("PUBLISH payload=unprocessed id=" + unprocessed)
 }
 
 // leaveUnacknowledged gives the session "c" one message that it acknowledges, and three that it doesn't. It
 // returns a function that expects those three again, with the same packet ids (MQTT-4.4.0-1).
 func (b served) leaveUnacknowledged() (expectAgain func(served)) {
 	b.t.Helper()
-	s, p := b.connect(lasting+"c").Subscribe("t:1"), b.clean()
+	s, p := b.connect(persistent+"c").Subscribe("t:1"), b.clean()
 	p.Publish("topic=t qos=1 payload=done")
 	s.Receive("payload=done")
 	var sent []mqtttest.Packet
@@ -113,7 +113,7 @@ func (b served) leaveUnacknowledged() (expectAgain func(served)) {
 	b.awaitMessages("c", 3, 0)
 	return func(b served) {
 		b.t.Helper()
-		s := b.connect(lasting+"c", "present=1")
+		s := b.connect(persistent+"c", "present=1")
 		for _, first := range sent {
 			s.Expect("PUBLISH dup=1 payload=" + first.Get("payload") + " id=" + first.Get("id"))
 		}

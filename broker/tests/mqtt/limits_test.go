@@ -35,7 +35,7 @@ func TestConnectIsRefused(t *testing.T) {
 	b.expectRefusal(4, asUser, "0x2")
 	b.expectRefusal(5, asUser+"method=SCRAM-SHA-1", "0x8c")
 	b.expectRefusal(5, asUser+"will-topic=a/#", "0x90")
-	b.connect(asUser + lasting + strings.Repeat("x", 233)).Subscribe("t:1")
+	b.connect(asUser + persistent + strings.Repeat("x", 233)).Subscribe("t:1")
 	b.put("vhost-limits/%2f/max-connections", `{"value":1}`)
 	b.expectRefusal(5, asUser, "0x97")
 }
@@ -61,7 +61,7 @@ func TestRightsApply(t *testing.T) {
 	bt.AddUser(t, b.Broker, own, own+"|amq.topic", own+"|amq.topic")
 	b.put("topic-permissions/%2f/u", `{"exchange":"amq.topic","write":"^up\\.{client_id}$","read":"^down\\.{client_id}$"}`)
 	b.clean().Publish("topic=down/other qos=1 retain=1 payload=secret")
-	for _, session := range []string{"client=", lasting} {
+	for _, session := range []string{"client=", persistent} {
 		c := b.connect(asUser + session + "mine").Subscribe("down/mine:1")
 		c.Publish("topic=up/mine qos=1")
 		c.Send("PUBLISH topic=up/other retain=1 payload=forged")
@@ -76,7 +76,7 @@ func TestRightsApply(t *testing.T) {
 	b.expectOnly(b.clean().Subscribe("up/#:1"), "up", "")
 	b.expectRefusal(5, asUser+"client=mine will-topic=up/other", "0x87")
 
-	victim := b.connect(lasting + "victim").Subscribe("t:1")
+	victim := b.connect(persistent + "victim").Subscribe("t:1")
 	b.expectRefusal(5, asUser+"clean=1 client=victim", "0x87")
 	b.expectOnly(victim, "t", "")
 
@@ -93,7 +93,7 @@ func TestVhostsShareNothing(t *testing.T) {
 		b.put("permissions/v/guest", bt.AllPermissions)
 	}
 	create()
-	outside, inside := b.connect(lasting+"c").Subscribe("t:1"), b.connect(inVhost+lasting+"c", "present=0").Subscribe("t:1")
+	outside, inside := b.connect(persistent+"c").Subscribe("t:1"), b.connect(inVhost+persistent+"c", "present=0").Subscribe("t:1")
 	b.connect(inVhost).Publish("topic=t qos=1 retain=1 payload=inside")
 	inside.Receive("payload=inside")
 	b.expectOnly(outside.Subscribe("t:1"), "t", "")
@@ -107,7 +107,7 @@ func TestVhostsShareNothing(t *testing.T) {
 		c.ExpectEnd()
 	}
 	create()
-	b.expectOnly(b.connect(lasting+"c", "present=0").Subscribe("t:1"), "t", "")
+	b.expectOnly(b.connect(persistent+"c", "present=0").Subscribe("t:1"), "t", "")
 }
 
 func TestTLSAndCertificateLogins(t *testing.T) {
@@ -125,7 +125,7 @@ func TestTLSAndCertificateLogins(t *testing.T) {
 		bt.Must(t, err)
 		return mqtttest.New(t, socket, 5)
 	}
-	s := dial("mqtts", a.Issue("client").TLS).Connect(lasting + "c").Subscribe("t:2")
+	s := dial("mqtts", a.Issue("client").TLS).Connect(persistent + "c").Subscribe("t:2")
 	if d := b.connections()[0]; d.User+" "+d.Vhost+" "+d.Protocol+" "+d.AuthMechanism != "CN=client v MQTT 5.0 EXTERNAL" {
 		t.Errorf("the connection is listed as %+v, want the certificate's user and vhost", d)
 	}
@@ -143,7 +143,7 @@ func TestAnAlarmBlocksOnlyPublishers(t *testing.T) {
 	for limit, bytes := range map[string][2]int64{"memory_limit": {1, 1 << 50}, "disk_free_limit": {1 << 60, 1}} {
 		t.Run(limit, func(t *testing.T) {
 			b := start(t)
-			s, p := b.connect(lasting+"s").Subscribe("t:2"), b.connect(lasting+"p")
+			s, p := b.connect(persistent+"s").Subscribe("t:2"), b.connect(persistent+"p")
 			s.Disconnect()
 			p.Publish("topic=t qos=2 payload=before")
 			b.put("broker/settings", fmt.Sprintf(`{%q:{"bytes":%d}}`, limit, bytes[0]))
@@ -151,14 +151,14 @@ func TestAnAlarmBlocksOnlyPublishers(t *testing.T) {
 			wait.For(t, "the publisher to be blocked", func() bool {
 				return slices.ContainsFunc(b.connections(), func(d apitypes.Connection) bool { return d.State == "blocked" })
 			})
-			s = b.connect(lasting+"s", "present=1")
+			s = b.connect(persistent+"s", "present=1")
 			s.Receive("payload=before")
 			b.awaitMessages("s", 0, 0)
 			p.ExpectSilence()
 
 			// The device gives up, and repeats its message on a new connection.
 			p.Socket.Close()
-			p = b.connect(lasting+"p", "present=1")
+			p = b.connect(persistent+"p", "present=1")
 			p.Send("PUBLISH topic=t qos=2 id=1 payload=waits dup=1")
 			b.put("broker/settings", fmt.Sprintf(`{%q:{"bytes":%d}}`, limit, bytes[1]))
 			p.Expect("PUBREC id=1")
@@ -186,7 +186,7 @@ func TestAFullQueueGetsNoFalseAcknowledgement(t *testing.T) {
 	a := b.amqp()
 	a.Declare("q", map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"})
 	a.Bind("q", "t", "amq.topic")
-	p := b.connect(lasting + "p")
+	p := b.connect(persistent + "p")
 	p.Publish("topic=t qos=1 payload=fits")
 	p.Send("PUBLISH topic=t qos=1 id=1")
 	p.Expect("PUBACK reason=0x97")
@@ -197,7 +197,7 @@ func TestAFullQueueGetsNoFalseAcknowledgement(t *testing.T) {
 	old.ExpectEnd()
 
 	a.ExpectQueue("q", "fits")
-	p = b.connect(lasting+"p", "present=1")
+	p = b.connect(persistent+"p", "present=1")
 	p.Send("PUBLISH topic=t qos=2 id=1 payload=repeated dup=1")
 	p.Expect("PUBREC reason=0x0")
 	a.ExpectQueue("q", "repeated")
@@ -216,13 +216,13 @@ func TestStoppedClientsAreDisconnectedAndKeepTheirSessions(t *testing.T) {
 	}
 	b.put("broker/settings", `{"clients":"served"}`)
 	b.expectOnly(b.clean().Subscribe("t:1"), "t", "")
-	b.connect(lasting+"c", "present=1").Receive("topic=t")
+	b.connect(persistent+"c", "present=1").Receive("topic=t")
 }
 
 func TestAcknowledgementsNeedAMajority(t *testing.T) {
 	c := startCluster(t)
 	b := c.at(1)
-	s, clients := b.connect(lasting+"s").Subscribe("t:2"), []*mqtttest.Client{b.clean(), b.connect(lasting + "p"), b.connect(lasting + "r")}
+	s, clients := b.connect(persistent+"s").Subscribe("t:2"), []*mqtttest.Client{b.clean(), b.connect(persistent + "p"), b.connect(persistent + "r")}
 	clients[2].Send("PUBLISH topic=t qos=2 id=1")
 	clients[2].Expect("PUBREC")
 	id := s.Expect("PUBLISH").Get("id")

@@ -22,7 +22,7 @@ func TestALongListOfRetainedMessagesIsThatOfItsSubscription(t *testing.T) {
 	b.retainNumbers("a", 1, "first")
 	b.retainNumbers("b", 1, "second")
 	b.retainNumbers("long", n, "old")
-	for _, session := range []string{"clean=1", lasting + "c"} {
+	for _, session := range []string{"clean=1", persistent + "c"} {
 		s := b.connect("receive-maximum=1 "+session).Subscribe("a/#:1", "b/#:1", "long/#:1")
 		first := s.Expect("PUBLISH payload=first")
 		b.clean().Publish("retain=1 qos=1 topic=long/0500 payload=new")

@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
 
-// lasting holds the fields of a CONNECT for a lasting session, in each version. The client id follows.
-const lasting = "session-expiry=3600 client="
+// persistent holds the fields of a CONNECT for a persistent session, in each version. The client id follows.
+const persistent = "session-expiry=3600 client="
 
 // served is a broker with both listeners.
 type served struct {

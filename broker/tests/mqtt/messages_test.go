@@ -15,10 +15,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// both returns a client with a clean session, and one with a lasting session.
+// both returns a client with a clean session, and one with a persistent session.
 func (b served) both(fields string) []*mqtttest.Client {
 	b.t.Helper()
-	return []*mqtttest.Client{b.connect("clean=1 " + fields), b.connect(lasting + "c " + fields)}
+	return []*mqtttest.Client{b.connect("clean=1 " + fields), b.connect(persistent + "c " + fields)}
 }
 
 func TestFiltersMatchLiveAndRetainedMessagesAlike(t *testing.T) {
@@ -84,7 +84,7 @@ func TestPropertiesAndAliases(t *testing.T) {
 
 func TestARouteThatReadsHeadersCountsAsASubscriber(t *testing.T) {
 	b := start(t)
-	a, p := b.amqp(), b.connect(lasting+"p")
+	a, p := b.amqp(), b.connect(persistent+"p")
 	a.Declare("q", nil)
 	testsupport.Must(t, a.QueueBind("q", "", "amq.headers", false, amqp091.Table{"k": "v"}))
 	testsupport.Must(t, a.ExchangeBind("amq.headers", "up.*", "amq.topic", false, nil))
@@ -95,7 +95,7 @@ func TestARouteThatReadsHeadersCountsAsASubscriber(t *testing.T) {
 
 func TestAMQPAndMQTTExchangeMessages(t *testing.T) {
 	b := start(t)
-	a, p := b.amqp(), b.connect(lasting+"p")
+	a, p := b.amqp(), b.connect(persistent+"p")
 	p.Send("PUBLISH topic=up/1 qos=1 id=1")
 	p.Expect("PUBACK reason=0x10")
 	a.Declare("q", nil)
@@ -143,14 +143,14 @@ func TestFurtherKeysOfAMQPReachAllSessions(t *testing.T) {
 // The later subscriber stands for a queue that has forgotten the message.
 func TestAnAnsweredMessageOfQoS2IsNotPublishedAgain(t *testing.T) {
 	b := start(t)
-	p := b.connect(lasting + "p")
+	p := b.connect(persistent + "p")
 	p.Publish("topic=t qos=2")
 	p.Send("PUBLISH topic=t qos=2 id=7 payload=once")
 	p.Expect("PUBREC id=7")
 	p.Publish("topic=t qos=2") // Any later exchange saves the session, and so does the connection's end.
 	p.Socket.Close()
-	s := b.connect(lasting + "s").Subscribe("t:2")
-	p = b.connect(lasting+"p", "present=1")
+	s := b.connect(persistent + "s").Subscribe("t:2")
+	p = b.connect(persistent+"p", "present=1")
 	p.Send("PUBLISH topic=t qos=2 id=7 payload=once dup=1")
 	p.Expect("PUBREC id=7")
 	b.expectOnly(s, "t", "")
@@ -198,7 +198,7 @@ func TestLargeMessagesPassTCPAndWebSocket(t *testing.T) {
 
 func TestAnswersKeepTheOrderOfTheirMessages(t *testing.T) {
 	b := start(t)
-	s, p := b.connect(lasting+"s").Subscribe("t:2"), b.connect(lasting+"p")
+	s, p := b.connect(persistent+"s").Subscribe("t:2"), b.connect(persistent+"p")
 	var packets, want []string
 	for i := range 200 {
 		packets = append(packets, fmt.Sprintf("PUBLISH id=%d payload=%[1]d qos=%d topic=%c", i+1, i%3, "tu"[i%2]))
@@ -261,7 +261,7 @@ func TestRetainedMessagesHaveALimit(t *testing.T) {
 func TestSharedSubscriptions(t *testing.T) {
 	c := startCluster(t)
 	const filter = "$share/g/jobs/+"
-	clean, lasts := c.at(1).connect("clean=1 receive-maximum=1"), c.at(2).connect("receive-maximum=1 "+lasting+"c")
+	clean, lasts := c.at(1).connect("clean=1 receive-maximum=1"), c.at(2).connect("receive-maximum=1 "+persistent+"c")
 	other, p := c.at(3).clean().Subscribe("$share/other/jobs/+:1"), c.at(3).clean()
 	for _, member := range []*mqtttest.Client{clean, lasts} {
 		member.Send("SUBSCRIBE id=1 filter=" + filter + ":2")
@@ -280,7 +280,7 @@ func TestSharedSubscriptions(t *testing.T) {
 	other.Disconnect()
 	c.at(1).awaitQueues("-shared", 1) // The absent member keeps its queue.
 
-	lasts = c.at(3).connect(lasting+"c", "present=1")
+	lasts = c.at(3).connect(persistent+"c", "present=1")
 	lasts.Receive("topic=jobs/3")
 	lasts.Send("UNSUBSCRIBE id=1 filter=" + filter)
 	lasts.Expect("UNSUBACK results=00")

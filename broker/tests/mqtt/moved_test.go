@@ -17,7 +17,7 @@ func TestQoS2ComesOnceAfterAMoveAndACut(t *testing.T) {
 	c := startCluster(t, func(c *broker.Config) { c.Groups = 2 })
 	operator := c.at(1).amqp()
 	operator.Declare(queueOf("c"), amqp091.Table{"x-max-priority": int32(1)})
-	s := c.at(3).connect("receive-maximum=1 " + lasting + "c").Subscribe("t:2")
+	s := c.at(3).connect("receive-maximum=1 " + persistent + "c").Subscribe("t:2")
 	c.at(1).clean().Publish("topic=t qos=2 payload=once")
 	id := " id=" + s.Expect("PUBLISH payload=once").Get("id")
 	c.at(1).relocate(queueOf("c"))

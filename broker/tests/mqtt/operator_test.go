@@ -29,7 +29,7 @@ func TestAnOperatorDeletesASessionAtAnyBroker(t *testing.T) {
 	b, path := c.at(2), sessionsPath+"/"+url.PathEscape(id)
 	c.run("clean session", expectCleanBacklog)
 	watcher := c.at(1).connect("clean=1 client=watcher").Subscribe("will:1")
-	device := c.at(1).connect(lasting+id+largeWill(3)).Subscribe("t:1", "$share/g/jobs:1")
+	device := c.at(1).connect(persistent+id+largeWill(3)).Subscribe("t:1", "$share/g/jobs:1")
 	bt.Request(t, b.Broker, bt.Guest, "DELETE", path, "", 409)
 	if s := bt.Get[apitypes.MQTTSession](t, b.Broker, path); s.Node == nil || *s.Node != "b1" || s.AwaySeconds != nil {
 		t.Errorf("got %+v, want a session with a connection at b1", s)
@@ -53,20 +53,20 @@ func TestAnOperatorDeletesASessionAtAnyBroker(t *testing.T) {
 	watcher.Receive("topic=will payload=xxx")
 	b.awaitQueues("mqtt-subscription-", 0)
 	bt.Request(t, b.Broker, bt.Guest, "DELETE", path, "", 404)
-	c.at(3).connect(lasting+id, "present=0")
+	c.at(3).connect(persistent+id, "present=0")
 }
 
 func TestDeletingUnusedSessionsMakesRoomAndSparesTheOthers(t *testing.T) {
 	bt.Long(t)
 	t.Parallel()
 	b := startSmall(t)
-	connected := b.connect(lasting + "connected").Subscribe("t:1")
+	connected := b.connect(persistent + "connected").Subscribe("t:1")
 	for i := range 200 {
-		b.connect(fmt.Sprint(lasting, i)).Disconnect()
+		b.connect(fmt.Sprint(persistent, i)).Disconnect()
 	}
-	unused := 200 + b.fillLastingSessions()
+	unused := 200 + b.fillPersistentSessions()
 	b.awaitUnused(unused)
-	b.expectRefusal(5, lasting+"a-new-one", "0x97")
+	b.expectRefusal(5, persistent+"a-new-one", "0x97")
 
 	nearLimit := func() bool {
 		return slices.ContainsFunc(bt.Get[[]apitypes.Attention](t, b.Broker, "attention"), func(a apitypes.Attention) bool {
@@ -74,7 +74,7 @@ func TestDeletingUnusedSessionsMakesRoomAndSparesTheOthers(t *testing.T) {
 		})
 	}
 	if !nearLimit() {
-		t.Error("want the lasting sessions to need attention")
+		t.Error("want the persistent sessions to need attention")
 	}
 	for _, query := range []string{"?away_seconds=", "?away_seconds=-1", "?usr=x", "?user=%zz"} {
 		bt.Request(t, b.Broker, bt.Guest, "GET", sessionsDeletion+query, "", 400)
@@ -84,6 +84,6 @@ func TestDeletingUnusedSessionsMakesRoomAndSparesTheOthers(t *testing.T) {
 	if nearLimit() {
 		t.Error("want no attention after the deletion")
 	}
-	b.connect(lasting + "a-new-one").Publish("topic=t qos=1 payload=1")
+	b.connect(persistent + "a-new-one").Publish("topic=t qos=1 payload=1")
 	connected.Receive("payload=1")
 }

@@ -105,12 +105,12 @@ func expectCleanBacklog(t *testing.T, c *cluster) {
 
 func TestADeletionSparesSessionsThatWereUsedAfterItsPreview(t *testing.T) {
 	b := start(t)
-	b.connect(lasting+"cam-1").Subscribe("t:1", "$share/alone/t:1", "$share/both/t:1").Disconnect()
-	b.connect(lasting + "cam-2").Subscribe("u:1").Disconnect()
-	b.connect(lasting + "cam-3").Disconnect()
-	b.connect(lasting + "boiler").Subscribe("$share/both/t:1").Disconnect()
+	b.connect(persistent+"cam-1").Subscribe("t:1", "$share/alone/t:1", "$share/both/t:1").Disconnect()
+	b.connect(persistent + "cam-2").Subscribe("u:1").Disconnect()
+	b.connect(persistent + "cam-3").Disconnect()
+	b.connect(persistent + "boiler").Subscribe("$share/both/t:1").Disconnect()
 	b.awaitUnused(4)
-	connected := b.connect(lasting + "cam-4")
+	connected := b.connect(persistent + "cam-4")
 	connected.Publish("topic=t qos=1")
 	top := bt.Get[apitypes.MQTTOrigins](t, b.Broker, "mqtt/origins")
 	if want := "{[{guest 5 4}] [{127.0.0.1 5 4}] [{cam- 4 3} {boiler 1 1}]}"; fmt.Sprint(top) != want {
@@ -127,14 +127,14 @@ func TestADeletionSparesSessionsThatWereUsedAfterItsPreview(t *testing.T) {
 		t.Errorf("got %+v, want 3 targets, 1 spared, and the messages of an own and of one shared queue", p)
 	}
 
-	b.connect(lasting+"cam-2", "present=1").Disconnect()
-	b.connect(lasting+"cam-3", "present=1")
+	b.connect(persistent+"cam-2", "present=1").Disconnect()
+	b.connect(persistent+"cam-3", "present=1")
 	b.awaitUnused(3)
 	connected.Publish("topic=u qos=1 payload=kept")
 	b.expectDeleted(sessionsDeletion, p, apitypes.MQTTDeleted{Deleted: 1, Changed: 2, Messages: 2})
-	b.connect(lasting+"cam-1", "present=0")
-	b.connect(lasting+"cam-2", "present=1").Receive("payload=kept")
-	b.connect(lasting+"boiler", "present=1").Receive("topic=t")
+	b.connect(persistent+"cam-1", "present=0")
+	b.connect(persistent+"cam-2", "present=1").Receive("payload=kept")
+	b.connect(persistent+"boiler", "present=1").Receive("topic=t")
 }
 
 func TestRetainedMessagesAreFoundAndDeletedUnlessTheyChange(t *testing.T) {
@@ -170,7 +170,7 @@ func TestAViewerSeesOnlyTheTopicsThatItMayRead(t *testing.T) {
 	service := testlogin.NewService(t, testlogin.Shop)
 	b := start(t, func(c *broker.Config) { c.Logins = service.Settings() })
 	b.retain("m/a=1 m/b=2 secret/a=3 shop/a=4")
-	b.connect(lasting+"c"+willOn("secret/will")).Subscribe("m/x:1", "$share/g/m/y:1", "secret/x:1")
+	b.connect(persistent+"c"+willOn("secret/will")).Subscribe("m/x:1", "$share/g/m/y:1", "secret/x:1")
 	b.put("users/m", `{"password":"m","tags":"monitoring"}`)
 	ask := func(method, path, body string, status int) string {
 		t.Helper()

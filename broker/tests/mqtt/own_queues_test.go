@@ -10,12 +10,12 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-func TestPoliciesSpareTheHubAndGovernLastingSessions(t *testing.T) {
+func TestPoliciesSpareTheHubAndGovernPersistentSessions(t *testing.T) {
 	b := start(t)
 	b.put("policies/%2f/all", `{"pattern":".*","definition":{"max-length":2}}`)
 	b.put("operator-policies/%2f/all", `{"pattern":".*","definition":{"max-length-bytes":1000}}`)
 	s := b.clean().Subscribe("t:1")
-	b.connect(lasting + "c").Subscribe("t:1").Disconnect()
+	b.connect(persistent + "c").Subscribe("t:1").Disconnect()
 	a := b.amqp()
 	bt.Must(t, a.Tx()) // The messages of a transaction reach a queue at once.
 	var payloads []string

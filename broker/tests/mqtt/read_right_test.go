@@ -18,7 +18,7 @@ func TestACleanSessionNeedsTheRightToReadTheExchange(t *testing.T) {
 func TestTakingASessionOverNeedsTheRightToReadItsQueue(t *testing.T) {
 	b := start(t)
 	bt.AddUser(t, b.Broker, ".*", ".*", "^amq")
-	victim := b.connect(lasting + "victim").Subscribe("t:1")
+	victim := b.connect(persistent + "victim").Subscribe("t:1")
 	b.expectRefusal(5, asUser+"clean=1 client=victim", "0x87")
 	b.expectOnly(victim, "t", "")
 }

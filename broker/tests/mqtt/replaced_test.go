@@ -23,7 +23,7 @@ func TestAReplacedConnectionChangesNothing(t *testing.T) {
 		"leaves": "UNSUBSCRIBE id=1 filter=news",
 		"joins":  "SUBSCRIBE id=1 filter=news:1",
 	}
-	sessions := map[string]string{"clean": "clean=1 client=", "lasts": lasting, "dead": "clean=1 will-retain=1 client=", "leaves": lasting, "joins": lasting}
+	sessions := map[string]string{"clean": "clean=1 client=", "lasts": persistent, "dead": "clean=1 will-retain=1 client=", "leaves": persistent, "joins": persistent}
 	former, next := map[string]*mqtttest.Client{}, map[string]*mqtttest.Client{}
 	for id, fields := range sessions {
 		former[id] = c.at(3).connect(fields + id + willOn("will/"+id))

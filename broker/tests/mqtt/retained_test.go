@@ -9,7 +9,7 @@ import (
 func TestTheRetainedMessageIsTheLastLiveOne(t *testing.T) {
 	c := startCluster(t)
 	first, second, reader := c.at(1).clean(), c.at(2).clean(), c.at(3).clean()
-	clean, queued := c.at(3).clean().Subscribe("t/#:0"), c.at(1).connect(lasting+"s").Subscribe("t/#:0")
+	clean, queued := c.at(3).clean().Subscribe("t/#:0"), c.at(1).connect(persistent+"s").Subscribe("t/#:0")
 	for round := range 40 {
 		publish := fmt.Sprintf("PUBLISH retain=1 id=%d qos=%d topic=t/%[1]d payload=", round+1, round%2)
 		first.Send(publish + "first")

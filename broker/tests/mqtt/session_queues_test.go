@@ -31,14 +31,14 @@ func TestAQueueLastsAsLongAsItsSession(t *testing.T) {
 	for name, test := range map[string]struct{ filter, queue string }{"own": {"jobs", queueOf("c")}, "shared": {sharedJobs, sharedQueue(sharedJobs)}} {
 		t.Run(name, func(t *testing.T) {
 			b := start(t)
-			b.connect(lasting + "c").Subscribe(test.filter + ":1").Disconnect()
+			b.connect(persistent + "c").Subscribe(test.filter + ":1").Disconnect()
 			b.request("DELETE", "queues/%2f/"+test.queue, "")
 			a := b.amqp()
 			a.Declare(test.queue, bt.ExpiresAfter(expires))
 			a.Bind(test.queue, "jobs", "amq.topic")
 			b.clean().Publish("qos=1 topic=jobs payload=kept")
 			b.outlast(expires)
-			s := b.connect(lasting+"c", "present=1")
+			s := b.connect(persistent+"c", "present=1")
 			b.expectOnly(s, "jobs", "kept")
 			s.Send("DISCONNECT reason=0 session-expiry=0")
 			b.awaitQueues("mqtt-subscription", 0)
@@ -49,22 +49,22 @@ func TestAQueueLastsAsLongAsItsSession(t *testing.T) {
 func TestAQueueExpiresWithoutASessionOrByAPolicy(t *testing.T) {
 	b := start(t)
 	b.amqp().Declare(queueOf("nobody"), bt.ExpiresAfter(100))
-	b.connect(lasting + "c").Subscribe("t:1").Disconnect()
+	b.connect(persistent + "c").Subscribe("t:1").Disconnect()
 	b.put("policies/%2f/short", `{"pattern":"^mqtt-subscription-c","definition":{"expires":100}}`)
 	b.awaitQueues("mqtt-subscription", 0)
-	b.connect(lasting+"c", "present=0")
+	b.connect(persistent+"c", "present=0")
 }
 
 func TestEndingASessionNeedsTheRightsOnItsSharedQueues(t *testing.T) {
 	b := start(t)
 	const ownQueues = "qos[01]$"
 	bt.AddUser(t, b.Broker, ownQueues, ownQueues, ownQueues)
-	b.connect(lasting + "c").Subscribe(sharedJobs + ":1").Disconnect()
+	b.connect(persistent + "c").Subscribe(sharedJobs + ":1").Disconnect()
 	b.clean().Publish("qos=1 topic=jobs payload=1")
 	for _, fields := range []string{"clean=1", "clean=0", "session-expiry=1"} {
 		b.expectRefusal(5, asUser+"client=c "+fields, "0x87")
 	}
-	s := b.connect(lasting+"c", "present=1")
+	s := b.connect(persistent+"c", "present=1")
 	b.expectOnly(s, "jobs", "1")
 	s.Disconnect()
 
@@ -75,12 +75,12 @@ func TestEndingASessionNeedsTheRightsOnItsSharedQueues(t *testing.T) {
 
 func TestACleanStartGivesTheNewSessionItsExpiry(t *testing.T) {
 	b := start(t)
-	b.connect(lasting + "c").Subscribe("old:1").Disconnect()
-	b.connect("clean=1 "+lasting+"c", "present=0").Subscribe("new:1")
+	b.connect(persistent + "c").Subscribe("old:1").Disconnect()
+	b.connect("clean=1 "+persistent+"c", "present=0").Subscribe("new:1")
 	p := b.clean()
 	p.Publish("qos=1 topic=old payload=old")
 	p.Publish("qos=1 topic=new payload=new")
-	b.expectOnly(b.connect(lasting+"c", "present=1"), "new", "new") // This takes the session from its connection.
+	b.expectOnly(b.connect(persistent+"c", "present=1"), "new", "new") // This takes the session from its connection.
 }
 
 // sendFields sends a packet whose fields may have line breaks.
@@ -113,7 +113,7 @@ func TestIdsThatDifferByLineBreaksShareNoQueue(t *testing.T) {
 
 func TestAGroupWithALineBreakHasItsOwnQueueUntilItsEnd(t *testing.T) {
 	b := start(t)
-	b.connect(lasting + "plain").Subscribe(sharedJobs + ":1").Disconnect()
+	b.connect(persistent + "plain").Subscribe(sharedJobs + ":1").Disconnect()
 	s := b.clean()
 	sendFields(t, s, "SUBSCRIBE", "id=1", "filter=$share/g\n/jobs:1")
 	s.Expect("SUBACK results=01")

@@ -23,12 +23,12 @@ func TestSessionsAcrossBrokers(t *testing.T) {
 	c.run("options", testASessionKeepsItsOptions)
 }
 
-// A message has the lower of the two levels, in clean and in lasting sessions.
+// A message has the lower of the two levels, in clean and in persistent sessions.
 func testEachQoS(c *cluster, version uint64, id string) {
 	publisher := c.at(1).dial(version).Connect("clean=1")
 	for wanted := range 3 {
 		topic := fmt.Sprint(id, "/", wanted)
-		clean, lasts := c.at(2).dial(version).Connect("clean=1"), c.at(3).dial(version).Connect(lasting+id+fmt.Sprint(wanted))
+		clean, lasts := c.at(2).dial(version).Connect("clean=1"), c.at(3).dial(version).Connect(persistent+id+fmt.Sprint(wanted))
 		for _, s := range []*mqtttest.Client{clean, lasts} {
 			s.Send(fmt.Sprintf("SUBSCRIBE id=7 filter=%s/+:%d", topic, wanted))
 			s.Expect(fmt.Sprint("SUBACK id=7 results=0", wanted))
@@ -45,7 +45,7 @@ func testEachQoS(c *cluster, version uint64, id string) {
 
 func testASessionContinuesAtAnotherBroker(c *cluster, version uint64, id string) {
 	publisher := c.at(1).clean()
-	s := c.at(2).dial(version).Connect(lasting+id, "present=0").Subscribe(id+":1", id+"/ended:1")
+	s := c.at(2).dial(version).Connect(persistent+id, "present=0").Subscribe(id+":1", id+"/ended:1")
 	s.Send("UNSUBSCRIBE id=1 filter=" + id + "/ended")
 	s.Expect("UNSUBACK id=1")
 	publisher.Publish("qos=1 payload=acked topic=" + id)
@@ -56,35 +56,35 @@ func testASessionContinuesAtAnotherBroker(c *cluster, version uint64, id string)
 	publisher.Publish("qos=1 payload=unwanted topic=" + id + "/ended")
 	publisher.Publish("qos=1 payload=missed topic=" + id)
 
-	s = c.at(3).dial(version).Connect(lasting+id, "present=1")
+	s = c.at(3).dial(version).Connect(persistent+id, "present=1")
 	s.Receive("payload=unacked dup=1 qos=1")
 	c.at(1).expectOnly(s, id, "missed")
 }
 
 func testATakeoverEndsTheFormerConnection(c *cluster, version uint64, id string) {
-	former := c.at(1).dial(version).Connect(lasting + id).Subscribe(id + ":1")
+	former := c.at(1).dial(version).Connect(persistent + id).Subscribe(id + ":1")
 	c.at(3).clean().Publish("qos=1 payload=held topic=" + id)
 	former.Expect("PUBLISH payload=held")
-	s := c.at(2).dial(version).Connect(lasting+id, "present=1")
+	s := c.at(2).dial(version).Connect(persistent+id, "present=1")
 	former.ExpectClosed("0x8e")
 	c.at(3).expectOnly(s, id, "held")
 }
 
 func testACleanStartEndsTheSession(c *cluster, version uint64, id string) {
-	c.at(1).dial(version).Connect(lasting+id).Subscribe(id+":1", id+"/0:0").Disconnect()
+	c.at(1).dial(version).Connect(persistent+id).Subscribe(id+":1", id+"/0:0").Disconnect()
 	c.at(1).clean().Publish("qos=1 payload=old topic=" + id)
 	c.at(1).awaitQueues(id, 2)
 	c.at(2).dial(version).Connect("clean=1 client="+id, "present=0").Disconnect()
 	c.at(1).awaitQueues(id, 0)
-	c.at(1).expectOnly(c.at(3).dial(version).Connect(lasting+id, "present=0").Subscribe(id+":1"), id, "")
+	c.at(1).expectOnly(c.at(3).dial(version).Connect(persistent+id, "present=0").Subscribe(id+":1"), id, "")
 }
 
 func testASessionKeepsItsOptions(_ *testing.T, c *cluster) {
-	s := c.at(1).connect(lasting + "options")
+	s := c.at(1).connect(persistent + "options")
 	s.Send("SUBSCRIBE id=1 subscription=300 filter=options:0x0e") // QoS 2, No Local, and Retain as Published
 	s.Expect("SUBACK results=02")
 	s.Disconnect()
-	s = c.at(2).connect(lasting+"options", "present=1")
+	s = c.at(2).connect(persistent+"options", "present=1")
 	s.Publish("topic=options qos=1 payload=own")
 	c.at(3).clean().Publish("topic=options qos=2 retain=1 payload=other")
 	s.Receive("payload=other qos=2 retain=1 subscription=300")
@@ -101,8 +101,8 @@ func TestQoS2IsInterruptedAtEachStep(t *testing.T) {
 // interruptPublisher loses the connection after PUBLISH, after PUBLISH with a PUBREC that gets lost, after
 // PUBREC, or after PUBREL.
 func interruptPublisher(c *cluster, version uint64, id string, step int) {
-	lasts, clean := c.at(3).connect(lasting+id+"-to").Subscribe(id+":2"), c.at(3).clean().Subscribe(id+":2")
-	message, p := "PUBLISH id=1 qos=2 topic="+id, c.at(1).dial(version).Connect(lasting+id)
+	lasts, clean := c.at(3).connect(persistent+id+"-to").Subscribe(id+":2"), c.at(3).clean().Subscribe(id+":2")
+	message, p := "PUBLISH id=1 qos=2 topic="+id, c.at(1).dial(version).Connect(persistent+id)
 	p.Send(message + " payload=first")
 	if step > 0 {
 		p.Expect("PUBREC id=1")
@@ -111,7 +111,7 @@ func interruptPublisher(c *cluster, version uint64, id string, step int) {
 		p.Send("PUBREL id=1")
 	}
 	p.Socket.Close()
-	p = c.at(2).dial(version).Connect(lasting+id, "present=1")
+	p = c.at(2).dial(version).Connect(persistent+id, "present=1")
 	if step < 2 {
 		p.Send(message + " payload=first dup=1")
 		p.Expect("PUBREC id=1 reason=0x0")
@@ -119,7 +119,7 @@ func interruptPublisher(c *cluster, version uint64, id string, step int) {
 	p.Send("PUBREL id=1")
 	p.Expect("PUBCOMP id=1")
 	p.Socket.Close()
-	p = c.at(1).dial(version).Connect(lasting+id, "present=1")
+	p = c.at(1).dial(version).Connect(persistent+id, "present=1")
 	p.Send(message + " payload=second") // The id is free again.
 	p.Expect("PUBREC id=1")
 	c.at(1).expectOnly(lasts, id, "first second")
@@ -128,7 +128,7 @@ func interruptPublisher(c *cluster, version uint64, id string, step int) {
 
 // interruptSubscriber loses the connection after PUBLISH, after PUBREC, after PUBREL, or after PUBCOMP.
 func interruptSubscriber(c *cluster, version uint64, id string, step int) {
-	s, publisher := c.at(1).dial(version).Connect(lasting+id).Subscribe(id+":2"), c.at(3).clean()
+	s, publisher := c.at(1).dial(version).Connect(persistent+id).Subscribe(id+":2"), c.at(3).clean()
 	publisher.Publish("qos=2 payload=earlier topic=" + id) // It takes the first packet id.
 	s.Receive("payload=earlier")
 	publisher.Publish("qos=2 payload=once topic=" + id)
@@ -143,7 +143,7 @@ func interruptSubscriber(c *cluster, version uint64, id string, step int) {
 		s.Send("PUBCOMP" + packet)
 	}
 	s.Socket.Close()
-	s = c.at(2).dial(version).Connect(lasting+id, "present=1")
+	s = c.at(2).dial(version).Connect(persistent+id, "present=1")
 	if step < 3 {
 		// The broker may not have read the PUBREC. Once it has sent PUBREL, it must never repeat the PUBLISH.
 		p := s.Expect(map[int]string{0: "PUBLISH qos=2 dup=1", 2: "PUBREL"}[step] + packet)
@@ -160,7 +160,7 @@ func interruptSubscriber(c *cluster, version uint64, id string, step int) {
 // The leader gives the messages of a lost broker to the next consumer, which may be the same one.
 func TestQoS2ComesOnceAfterItsBrokerWasCutOff(t *testing.T) {
 	c := startCluster(t)
-	s, publisher := c.at(3).connect("receive-maximum=2 "+lasting+"c").Subscribe("t:2"), c.at(1).clean()
+	s, publisher := c.at(3).connect("receive-maximum=2 "+persistent+"c").Subscribe("t:2"), c.at(1).clean()
 	publisher.Publish("topic=t qos=2 payload=1")
 	publisher.Publish("topic=t qos=2 payload=2")
 	held := []mqtttest.Packet{s.Expect("PUBLISH payload=1"), s.Expect("PUBLISH payload=2")}
@@ -186,7 +186,7 @@ func TestQoS2ComesOnceAfterItsBrokerWasCutOff(t *testing.T) {
 func TestQoS2ComesOnceWhileItsQueueChangesItsGroup(t *testing.T) {
 	b := start(t, func(c *broker.Config) { c.Groups = 2 })
 	for client, reconnects := range map[string]bool{"stays": false, "reconnects": true} {
-		fields := "receive-maximum=1 " + lasting + client
+		fields := "receive-maximum=1 " + persistent + client
 		s, p := b.connect(fields).Subscribe(client+":2"), b.clean()
 		p.Publish("qos=2 payload=held topic=" + client)
 		p.Publish("qos=2 payload=waits topic=" + client)
@@ -230,11 +230,11 @@ func TestQoS2InDoubtComesOnceAfterItsQueuesHaveMoved(t *testing.T) {
 	b, devices := start(t, in(data), twoGroups), bt.Numbers(120)
 	filters := map[string]string{"stays": "all:2", "moves": "all:2", "moves-too": "all:2", "alone": "one:2"}
 	for client, filter := range filters {
-		b.connect(lasting + client).Subscribe(filter).Disconnect()
+		b.connect(persistent + client).Subscribe(filter).Disconnect()
 	}
 	publish := func(b served, dup string) {
 		for _, id := range devices {
-			p := b.connect(lasting + id)
+			p := b.connect(persistent + id)
 			p.Send("PUBLISH qos=2 id=1 topic=all payload="+id+dup, "PUBLISH qos=2 id=2 topic=one payload="+id+dup)
 			p.Expect("PUBREC id=1 reason=0x0")
 			p.Expect("PUBREC id=2 reason=0x0")
@@ -248,7 +248,7 @@ func TestQoS2InDoubtComesOnceAfterItsQueuesHaveMoved(t *testing.T) {
 	}
 	publish(b, " dup=1")
 	for client, filter := range filters {
-		b.expectOnly(b.connect(lasting+client, "present=1"), strings.TrimSuffix(filter, ":2"), strings.Join(devices, " "))
+		b.expectOnly(b.connect(persistent+client, "present=1"), strings.TrimSuffix(filter, ":2"), strings.Join(devices, " "))
 	}
 }
 
@@ -258,11 +258,11 @@ func TestQoS2InDoubtIsNotSettledByLaterMessages(t *testing.T) {
 	a := b.amqp()
 	a.Declare("q", map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"})
 	a.Bind("q", "t.limited", "amq.topic")
-	s, p := b.connect(lasting+"s").Subscribe("t/#:2"), b.connect(lasting+"p")
+	s, p := b.connect(persistent+"s").Subscribe("t/#:2"), b.connect(persistent+"p")
 	p.Publish("topic=t/limited qos=2 payload=fits")
 	p.Send("PUBLISH topic=t/limited qos=2 id=9 payload=refused")
 	p.ExpectClosed("0x97")
-	p = b.connect(lasting+"p", "present=1")
+	p = b.connect(persistent+"p", "present=1")
 	p.Publish("topic=t qos=2 payload=1")
 	p.Publish("topic=t qos=2 payload=2")
 	a.ExpectQueue("q", "fits")
@@ -276,7 +276,7 @@ func TestQoS2InDoubtIsNotSettledByLaterMessages(t *testing.T) {
 func TestQoS2SurvivesACrashInBothDirections(t *testing.T) {
 	data := t.TempDir()
 	b := start(t, in(data), func(c *broker.Config) { c.Fsync = "always" })
-	s, p := b.connect(lasting+"s").Subscribe("t:2"), b.connect(lasting+"p")
+	s, p := b.connect(persistent+"s").Subscribe("t:2"), b.connect(persistent+"p")
 	p.Publish("topic=t qos=2 payload=received")
 	received := " id=" + s.Expect("PUBLISH payload=received").Get("id")
 	s.Send("PUBREC" + received)
@@ -286,10 +286,10 @@ func TestQoS2SurvivesACrashInBothDirections(t *testing.T) {
 	sent := " id=" + s.Expect("PUBLISH payload=sent").Get("id")
 
 	b = startAnother(t, in(bt.CrashCopy(t, data)))
-	p = b.connect(lasting+"p", "present=1")
+	p = b.connect(persistent+"p", "present=1")
 	p.Send("PUBLISH topic=t qos=2 id=1 payload=sent dup=1")
 	p.Expect("PUBREC id=1")
-	s = b.connect(lasting+"s", "present=1")
+	s = b.connect(persistent+"s", "present=1")
 	for range 2 { // The two packets may come in any order.
 		if got := s.Expect("!why"); got.Kind()+" id="+got.Get("id") != map[string]string{"": "PUBREL" + received, "sent": "PUBLISH" + sent}[got.Get("payload")] {
 			t.Fatalf(bt.BrokenPromise+"got %v, want PUBREL%s and PUBLISH%s", got, received, sent)
@@ -304,26 +304,26 @@ func TestQoS2SurvivesACrashInBothDirections(t *testing.T) {
 // Otherwise the session of a device that wakes for one message would grow with each connection.
 func TestAFinishedExchangeEndsWithItsConnection(t *testing.T) {
 	b := start(t)
-	s := b.connect(lasting + "c").Subscribe("t:2")
+	s := b.connect(persistent + "c").Subscribe("t:2")
 	b.clean().Publish("topic=t qos=2")
 	s.Receive("qos=2")
 	s.Disconnect()
-	b.connect(lasting+"c", "present=1").Sync()
+	b.connect(persistent+"c", "present=1").Sync()
 }
 
 // No queue holds a retained message, so its PUBLISH can't be repeated. The client may hold it until PUBREL.
 func TestARetainedMessageOfQoS2IsReleasedAfterAReconnect(t *testing.T) {
 	b := start(t)
 	b.clean().Publish("topic=t qos=2 retain=1 payload=kept")
-	s := b.connect(lasting + "c").Subscribe("t:2")
+	s := b.connect(persistent + "c").Subscribe("t:2")
 	id := s.Expect("PUBLISH retain=1 qos=2").Get("id")
 	s.Socket.Close()
-	b.connect(lasting+"c", "present=1").Expect("PUBREL id=" + id)
+	b.connect(persistent+"c", "present=1").Expect("PUBREL id=" + id)
 }
 
 func TestExpirySparesAMessageThatIsHalfDelivered(t *testing.T) {
 	b := start(t)
-	s := b.connect("receive-maximum=1 " + lasting + "c").Subscribe("t:2")
+	s := b.connect("receive-maximum=1 " + persistent + "c").Subscribe("t:2")
 	b.clean().Publish("topic=t qos=2 expiry=1 payload=begun")
 	id := " id=" + s.Expect("PUBLISH payload=begun").Get("id")
 	b.clean().Publish("topic=t qos=2 expiry=1 payload=waits")
@@ -337,14 +337,14 @@ func TestExpirySparesAMessageThatIsHalfDelivered(t *testing.T) {
 
 func TestSessionsExpire(t *testing.T) {
 	b := start(t, settings("max_session_expiry_interval_seconds=100"))
-	b.connect(lasting+"stays", "session-expiry=100").Subscribe("t:1").Disconnect()
+	b.connect(persistent+"stays", "session-expiry=100").Subscribe("t:1").Disconnect()
 	b.connect("client=expires session-expiry=1", "!session-expiry").Subscribe("t:1", "u:0").Disconnect()
-	s := b.connect(lasting + "shortened").Subscribe("t:1")
+	s := b.connect(persistent + "shortened").Subscribe("t:1")
 	s.Send("DISCONNECT reason=0 session-expiry=0")
 	s.ExpectEnd()
 	b.awaitQueues("mqtt-subscription", 1)
 	for client, present := range map[string]string{"stays": "present=1", "expires": "present=0", "shortened": "present=0"} {
-		b.connect(lasting+client, present)
+		b.connect(persistent+client, present)
 	}
 	s = b.clean()
 	s.Send("DISCONNECT reason=0 session-expiry=1")
@@ -356,13 +356,13 @@ func TestSessionsAndRetainedMessagesExpireWhileTheBrokerIsDown(t *testing.T) {
 	b := start(t, in(data))
 	b.clean().Publish("topic=t/short qos=1 retain=1 expiry=1 payload=1")
 	b.clean().Publish("topic=t/long qos=1 retain=1 expiry=100 payload=2")
-	b.connect(lasting + "stays").Subscribe("u:1")
+	b.connect(persistent + "stays").Subscribe("u:1")
 	b.connect("client=expires session-expiry=1").Subscribe("u:1")
 	bt.StopBroker(t, b.Broker)
 	bt.Must(t, base.Sleep(t.Context(), 1100*time.Millisecond)) // The downtime is the subject of the test.
 	b = startAnother(t, in(data))
-	b.connect(lasting+"expires", "present=0")
-	b.connect(lasting+"stays", "present=1")
+	b.connect(persistent+"expires", "present=0")
+	b.connect(persistent+"stays", "present=1")
 	b.awaitQueues("expires", 0)
 	s := b.clean().Subscribe("t/#:1")
 	if p := s.Receive("topic=t/long"); p.Number("expiry") > 99 {
@@ -389,15 +389,15 @@ func TestASessionAdoptsItsQueues(t *testing.T) {
 
 func TestADeletedQueueEndsItsSession(t *testing.T) {
 	b := start(t)
-	s := b.connect(lasting + "c").Subscribe("t:1")
+	s := b.connect(persistent + "c").Subscribe("t:1")
 	b.request("DELETE", "queues/%2f/"+queueOf("c"), "")
 	s.ExpectClosed("0x98")
-	b.expectOnly(b.connect(lasting+"c", "present=0").Subscribe("t:1"), "t", "")
+	b.expectOnly(b.connect(persistent+"c", "present=0").Subscribe("t:1"), "t", "")
 }
 
 func TestASubscriptionChangesItsQoS(t *testing.T) {
 	b := start(t)
-	for _, s := range []*mqtttest.Client{b.clean(), b.connect(lasting + "c")} {
+	for _, s := range []*mqtttest.Client{b.clean(), b.connect(persistent + "c")} {
 		for _, qos := range []string{"0", "2", "1", "0"} {
 			s.Subscribe("t:" + qos)
 			b.clean().Publish("topic=t qos=2")

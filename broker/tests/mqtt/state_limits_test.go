@@ -37,7 +37,7 @@ func TestRetainedMessagesThatArriveTogetherKeepTheLimit(t *testing.T) {
 	b := startSmall(t)
 	var clients []*mqtttest.Client
 	for i := range 80 {
-		clients = append(clients, b.connect(fmt.Sprint(lasting, i)))
+		clients = append(clients, b.connect(fmt.Sprint(persistent, i)))
 	}
 	var lastBytes [][]byte // The broker gets the ends of all packets at once.
 	for i, c := range clients {
@@ -73,7 +73,7 @@ func TestRetainedMessagesThatArriveTogetherKeepTheLimit(t *testing.T) {
 func TestARefusedMessageOfQoS2IsRetainedWhenItIsRepeated(t *testing.T) {
 	t.Parallel()
 	b := startSmall(t)
-	filler, s, p := b.clean(), b.clean().Subscribe("t/#:1"), b.connect(lasting+"p")
+	filler, s, p := b.clean(), b.clean().Subscribe("t/#:1"), b.connect(persistent+"p")
 	filler.Publish("qos=1 retain=1 topic=small payload=" + strings.Repeat("x", 1000))
 	for _, topic := range []string{"a", "b"} { // That leaves about 100 bytes.
 		filler.Publish("qos=1 retain=1 topic=" + topic + " payload=" + strings.Repeat("x", 4<<20-750))
@@ -89,7 +89,7 @@ func TestARefusedMessageOfQoS2IsRetainedWhenItIsRepeated(t *testing.T) {
 	s.Receive("payload=before")
 
 	filler.Publish("qos=1 retain=1 topic=a")
-	p = b.connect(lasting+"p", "present=1")
+	p = b.connect(persistent+"p", "present=1")
 	for _, packet := range []string{"PUBLISH qos=2 id=1 topic=t/before payload=before", refused, "PUBLISH qos=2 id=3 retain=1 topic=t/after payload=after"} {
 		p.Send(packet + " dup=1")
 		p.Expect("PUBREC reason=0x0")
@@ -105,13 +105,13 @@ func largeWill(size int) string {
 	return " will-topic=will will-delay=3600 will-payload=" + strings.Repeat("x", size)
 }
 
-// fillLastingSessions leaves unused sessions, until not even the smallest one fits. It returns their number.
-func (b served) fillLastingSessions() (n int) {
+// fillPersistentSessions leaves unused sessions, until not even the smallest one fits. It returns their number.
+func (b served) fillPersistentSessions() (n int) {
 	b.t.Helper()
 	fits := func(will string) bool {
 		c := b.dial(5)
 		defer c.Socket.Close()
-		c.Send(fmt.Sprint("CONNECT ", lasting, "u", n, will))
+		c.Send(fmt.Sprint("CONNECT ", persistent, "u", n, will))
 		return c.Expect("CONNACK").Matches("reason=0x0")
 	}
 	for _, will := range []string{largeWill(60_000), largeWill(4000), ""} {
@@ -122,19 +122,19 @@ func (b served) fillLastingSessions() (n int) {
 	return n
 }
 
-func TestUnusedSessionsLockOutOnlyNewLastingOnes(t *testing.T) {
+func TestUnusedSessionsLockOutOnlyNewPersistentOnes(t *testing.T) {
 	t.Parallel()
 	b := startSmall(t)
-	b.connect(lasting + "known").Subscribe("t:2").Disconnect()
-	b.fillLastingSessions()
-	b.expectRefusal(5, lasting+"a-new-one", "0x97")
+	b.connect(persistent + "known").Subscribe("t:2").Disconnect()
+	b.fillPersistentSessions()
+	b.expectRefusal(5, persistent+"a-new-one", "0x97")
 	b.expectRefusal(4, "client=a-new-one", "0x3")
 
 	clean := b.connect("clean=1"+largeWill(1000)).Subscribe("t:1", "$share/g/jobs:1")
 	b.dial(4).Connect("clean=1 client=old").Publish("topic=t qos=2 payload=1")
 	clean.Receive("payload=1")
 
-	known := b.connect(lasting+"known"+largeWill(1000), "present=1")
+	known := b.connect(persistent+"known"+largeWill(1000), "present=1")
 	known.Receive("payload=1 qos=2")
 	known.Publish("topic=other qos=2")
 	known.Send("SUBSCRIBE id=1 filter=t:2 filter=new:1")
@@ -147,12 +147,12 @@ func TestSessionsThatGrowByTakeoversKeepTheLimit(t *testing.T) {
 	b := startSmall(t)
 	const sessions = 200
 	for i := range sessions {
-		b.connect(fmt.Sprint(lasting, i)).Disconnect()
+		b.connect(fmt.Sprint(persistent, i)).Disconnect()
 	}
 	accepted := 0
 	for i := range sessions {
 		c := b.dial(5)
-		c.Send(fmt.Sprint("CONNECT ", lasting, i, largeWill(60_000)))
+		c.Send(fmt.Sprint("CONNECT ", persistent, i, largeWill(60_000)))
 		if c.Expect("CONNACK").Matches("reason=0x0") {
 			accepted++
 		}
@@ -160,7 +160,7 @@ func TestSessionsThatGrowByTakeoversKeepTheLimit(t *testing.T) {
 	if accepted != 173 {
 		t.Errorf("%d wills of 60,000 bytes were accepted, want the 173 that fit 8 MiB and the reserve", accepted)
 	}
-	b.connect(fmt.Sprint(lasting, sessions-1), "present=1")
+	b.connect(fmt.Sprint(persistent, sessions-1), "present=1")
 }
 
 // sessionBindings returns definitions with bindings of a session's queue. Each counts as 1 KiB.
@@ -177,13 +177,13 @@ func TestTheQueuesOfSessionsLockOutNoOtherQueue(t *testing.T) {
 	bt.Long(t)
 	t.Parallel()
 	b := startSmall(t)
-	b.connect(lasting + "unused").Subscribe("t:1").Disconnect()
+	b.connect(persistent + "unused").Subscribe("t:1").Disconnect()
 	b.request("POST", "definitions", sessionBindings("unused", 0, 16_397))
 	bt.Request(t, b.Broker, bt.Guest, "POST", "definitions", sessionBindings("unused", 20_000, 20_001), 400, 409)
 	bt.Request(t, b.Broker, bt.Guest, "POST", "bindings/%2f/e/amq.topic/q/"+queueOf("unused"), `{"routing_key":"more"}`, 400)
 	bt.Request(t, b.Broker, bt.Guest, "PUT", "queues/%2f/"+queueOf("more"), `{"durable":true}`, 400)
 
-	c := b.connect(lasting + "new")
+	c := b.connect(persistent + "new")
 	c.Send("SUBSCRIBE id=1 filter=t:1 filter=$share/g/t:1")
 	c.Expect("SUBACK results=9797")
 	a := b.amqp()
@@ -198,7 +198,7 @@ func TestTheQueuesOfSessionsLockOutNoOtherQueue(t *testing.T) {
 
 	to := startSmall(t) // The shared queue has taken the sessions' queues above their limit.
 	bt.RestoreTo(t, to.Broker, "", bt.BackupOf(t, b.Broker, ""), 200)
-	to.connect(lasting+"unused", "present=1").Receive("payload=1")
+	to.connect(persistent+"unused", "present=1").Receive("payload=1")
 }
 
 func TestStateAboveALoweredLimitStaysAndFitsAnEqualBroker(t *testing.T) {

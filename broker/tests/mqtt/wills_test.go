@@ -44,15 +44,15 @@ func TestWills(t *testing.T) {
 	})
 	c.run("delayed", func(t *testing.T, c *cluster) {
 		watcher := c.at(1).clean().Subscribe("delayed/#:1")
-		c.at(2).connect(lasting + "returns will-delay=1" + willOn("delayed/returns")).Socket.Close()
-		c.at(3).connect(lasting+"returns", "present=1")
+		c.at(2).connect(persistent + "returns will-delay=1" + willOn("delayed/returns")).Socket.Close()
+		c.at(3).connect(persistent+"returns", "present=1")
 		began := time.Now()
-		c.at(2).connect(lasting + "leaves will-delay=1 will-retain=1" + willOn("delayed/leaves")).Socket.Close()
+		c.at(2).connect(persistent + "leaves will-delay=1 will-retain=1" + willOn("delayed/leaves")).Socket.Close()
 		watcher.Receive("topic=delayed/leaves")
 		if time.Since(began) < 990*time.Millisecond {
 			t.Errorf("the will came after %v, want at least 1 s", time.Since(began))
 		}
-		c.at(3).connect(lasting+"leaves", "present=1")
+		c.at(3).connect(persistent+"leaves", "present=1")
 		c.at(1).expectOnly(watcher, "delayed", "")
 	})
 }
@@ -70,13 +70,13 @@ func TestSilenceEndsAConnectionAndPublishesItsWill(t *testing.T) {
 func TestAWillFollowsTheEndOfItsBroker(t *testing.T) {
 	data := t.TempDir()
 	b := start(t, in(data), func(c *broker.Config) { c.Fsync = "always" })
-	b.connect(lasting + "watcher").Subscribe("w:1").Disconnect()
+	b.connect(persistent + "watcher").Subscribe("w:1").Disconnect()
 	b.connect("clean=1 will-qos=2" + willOn("w"))
 	crashed := bt.CrashCopy(t, data)
 	bt.StopBroker(t, b.Broker)
 	for _, data := range []string{crashed, data} {
 		b := startAnother(t, in(data))
-		watcher := b.connect(lasting+"watcher", "present=1")
+		watcher := b.connect(persistent+"watcher", "present=1")
 		watcher.Receive("payload=gone")
 		b.expectOnly(watcher, "w", "")
 	}
@@ -85,8 +85,8 @@ func TestAWillFollowsTheEndOfItsBroker(t *testing.T) {
 func TestDevicesOutliveAStoppedBrokerAndReachANewOne(t *testing.T) {
 	t.Parallel()
 	c := &cluster{Cluster: bt.StartFormedCluster(t, 3, listen), t: t}
-	watcher, leaver := c.at(1).connect(lasting+"watcher").Subscribe("w:1"), c.at(3).clean().Subscribe("t:1")
-	device := c.at(3).connect(lasting + "device" + willOn("w")).Subscribe("t:1")
+	watcher, leaver := c.at(1).connect(persistent+"watcher").Subscribe("w:1"), c.at(3).clean().Subscribe("t:1")
+	device := c.at(3).connect(persistent + "device" + willOn("w")).Subscribe("t:1")
 	device.Publish("topic=kept qos=1 retain=1 payload=1")
 	stopped := make(chan struct{})
 	go func(b *broker.Broker) {
@@ -103,7 +103,7 @@ func TestDevicesOutliveAStoppedBrokerAndReachANewOne(t *testing.T) {
 
 	c.Start("b3")
 	c.Join("b4")
-	device = c.at(4).connect(lasting+"device", "present=1")
+	device = c.at(4).connect(persistent+"device", "present=1")
 	c.at(3).expectOnly(device, "t", "missed")
 	device.Subscribe("kept:1").Receive("payload=1 retain=1")
 }

@@ -12,7 +12,7 @@ type Restored struct {
 	Permissions int    `json:"permissions"`
 	Messages    uint64 `json:"messages"`
 	Bytes       uint64 `json:"bytes"`
-	// Sessions and Retained count MQTT's lasting sessions and retained messages.
+	// Sessions and Retained count MQTT's persistent sessions and retained messages.
 	Sessions int `json:"mqtt_sessions,omitempty"`
 	Retained int `json:"mqtt_retained_messages,omitempty"`
 	// Kept counts the objects that already existed unchanged.

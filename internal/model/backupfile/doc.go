@@ -21,7 +21,7 @@
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
 //	   129 devices   { vhost size(v) | vhost | 0(1) and a devices.Change, or 1(1) and a devices.Retained }…;
-//	                 MQTT's lasting sessions and retained messages, between the topology and the messages
+//	                 MQTT's persistent sessions and retained messages, between the topology and the messages
 //	   130 AMQP 1.0  like 128, for entry.Content.Sections
 //
 //	message = copies(v) | copy… | size(v) | content

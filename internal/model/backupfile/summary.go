@@ -19,7 +19,7 @@ type Summary struct {
 	Bindings  int     `json:"bindings"`
 	Users     int     `json:"users"`
 	Queues    []Queue `json:"queues"` // sorted by vhost and name
-	// Sessions and Retained count MQTT's lasting sessions and retained messages.
+	// Sessions and Retained count MQTT's persistent sessions and retained messages.
 	Sessions int `json:"mqtt_sessions,omitempty"`
 	Retained int `json:"mqtt_retained_messages,omitempty"`
 	// Gaps lists the messages of streams that no running copy had. The counts leave them out.

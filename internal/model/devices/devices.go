@@ -139,7 +139,7 @@ func ParseRetained(r *varint.Reader) *Retained {
 // Usage counts sessions and retained messages, with estimates of their memory in bytes.
 type Usage struct {
 	Sessions, SessionBytes  int64
-	LastingBytes            int64 // the lasting sessions' part of SessionBytes
+	PersistentBytes         int64 // the persistent sessions' part of SessionBytes
 	Retained, RetainedBytes int64
 }
 
@@ -147,7 +147,7 @@ type Usage struct {
 func (u *Usage) Add(more Usage) {
 	u.Sessions += more.Sessions
 	u.SessionBytes += more.SessionBytes
-	u.LastingBytes += more.LastingBytes
+	u.PersistentBytes += more.PersistentBytes
 	u.Retained += more.Retained
 	u.RetainedBytes += more.RetainedBytes
 }
@@ -156,8 +156,8 @@ func (u *Usage) Add(more Usage) {
 func (u *Usage) count(s *Session, step int64) {
 	u.Sessions += step
 	u.SessionBytes += step * s.Size()
-	if s.IsLasting() {
-		u.LastingBytes += step * s.Size()
+	if s.IsPersistent() {
+		u.PersistentBytes += step * s.Size()
 	}
 }
 

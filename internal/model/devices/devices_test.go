@@ -104,7 +104,7 @@ func TestOnlyTheHolderChangesASession(t *testing.T) {
 			got = fmt.Sprintf("%v %s %d %s %s", now.Holder, now.Will, now.WillDelay, now.Subscriptions, now.Flights)
 			usage = Usage{Sessions: 1, SessionBytes: now.Size()}
 			if now.Expiry > 0 {
-				usage.LastingBytes = now.Size()
+				usage.PersistentBytes = now.Size()
 			}
 		}
 		if applied != step.applied || got != step.want || s.Usage() != usage || r.Len() > 0 {

@@ -23,7 +23,7 @@ func (d MQTTDrop) String() string {
 type MQTT struct {
 	Sessions, SessionBytes, Retained, RetainedBytes int64
 	QueueBytes                                      int64 // of the sessions' queues and their bindings
-	MaxBytes                                        int64 // bounds the lasting sessions' part of SessionBytes, and separately the rest
+	MaxBytes                                        int64 // bounds the persistent sessions' part of SessionBytes, and separately the rest
 	MaxRetainedBytes, MaxQueueBytes                 int64
 	Dropped                                         [MQTTDrops]uint64
 }

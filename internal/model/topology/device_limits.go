@@ -58,13 +58,13 @@ func (s *State) CheckRetainedLimit(growth int64, l devices.Limits) OpResult {
 	return checkFits("retained messages", s.DevicesUsage().RetainedBytes, growth, l.Retained)
 }
 
-// CheckSessionLimit returns Full unless the lasting or the clean sessions may grow by the given bytes. O(vhosts).
-func (s *State) CheckSessionLimit(lasting bool, growth int64, l devices.Limits) OpResult {
+// CheckSessionLimit returns Full unless the persistent or the clean sessions may grow by the given bytes. O(vhosts).
+func (s *State) CheckSessionLimit(persistent bool, growth int64, l devices.Limits) OpResult {
 	what := "clean MQTT sessions"
-	if lasting {
-		what = "lasting MQTT sessions"
+	if persistent {
+		what = "persistent MQTT sessions"
 	}
-	return checkFits(what, s.DevicesUsage().BytesOf(lasting), growth, l.Sessions)
+	return checkFits(what, s.DevicesUsage().BytesOf(persistent), growth, l.Sessions)
 }
 
 // CheckSessionQueuesLimit returns Full unless the sessions' queues may grow by the given bytes. O(vhosts).
@@ -87,8 +87,8 @@ func (o changeDevices) checkLimits(s *State, l devices.Limits) OpResult {
 	switch {
 	case h == nil:
 	case o.session != nil:
-		lasting, growth := h.devices.SessionGrowth(o.session)
-		return s.CheckSessionLimit(lasting, growth, l)
+		persistent, growth := h.devices.SessionGrowth(o.session)
+		return s.CheckSessionLimit(persistent, growth, l)
 	case o.retained != nil:
 		return s.CheckRetainedLimit(h.devices.RetainedGrowth(o.retained), l)
 	}

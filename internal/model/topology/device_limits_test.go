@@ -47,18 +47,18 @@ func TestEachKindOfSessionHasItsOwnLimit(t *testing.T) {
 		s.Client, s.ID = client, 1
 		return AppendChangeSession(nil, "/", &devices.Change{IfHolder: ifHolder, Parts: parts, Session: s})
 	}
-	lasting, large := devices.Session{Holder: devices.Holder{Expiry: 1}}, make([]byte, 100)
-	d.expectCodes("a lasting session", limits, change("a", 0, devices.HolderPart, lasting), OK)
-	d.expectCodes("a second one", limits, change("b", 0, devices.HolderPart, lasting), Full)
+	persistent, large := devices.Session{Holder: devices.Holder{Expiry: 1}}, make([]byte, 100)
+	d.expectCodes("a persistent session", limits, change("a", 0, devices.HolderPart, persistent), OK)
+	d.expectCodes("a second one", limits, change("b", 0, devices.HolderPart, persistent), Full)
 	d.expectCodes("a will", limits, change("a", 1, devices.WillPart, devices.Session{Will: large}), Full)
 	d.expectCodes("subscriptions", limits, change("a", 1, devices.SubscriptionsPart, devices.Session{Subscriptions: large}), Full)
 	d.expectCodes("flights", limits, change("a", 1, devices.FlightsPart, devices.Session{Flights: large}), OK)
-	d.expectCodes("a new holder above the limit", limits, change("a", 1, devices.HolderPart, lasting), OK)
+	d.expectCodes("a new holder above the limit", limits, change("a", 1, devices.HolderPart, persistent), OK)
 	d.expectCodes("a clean session", limits, change("b", 0, devices.HolderPart, devices.Session{}), OK)
 	d.expectCodes("a second one", limits, change("c", 0, devices.HolderPart, devices.Session{}), Full)
-	d.expectCodes("a clean session that becomes lasting", limits, change("b", 1, devices.HolderPart, lasting), Full)
-	d.expectCodes("a deletion", limits, change("a", 1, 0, lasting), OK)
-	d.expectCodes("the same afterwards", limits, change("b", 1, devices.HolderPart, lasting), OK)
+	d.expectCodes("a clean session that becomes persistent", limits, change("b", 1, devices.HolderPart, persistent), Full)
+	d.expectCodes("a deletion", limits, change("a", 1, 0, persistent), OK)
+	d.expectCodes("the same afterwards", limits, change("b", 1, devices.HolderPart, persistent), OK)
 }
 
 func TestTheQueuesOfSessionsHaveTheirOwnLimit(t *testing.T) {

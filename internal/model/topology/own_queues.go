@@ -11,7 +11,7 @@ import "strings"
 //	an exclusive queue of a         by its owner: MQTT's hub, the queue of a shovel that reads
 //	connection of the broker        an exchange, and the inboxes of a migration
 //
-// The queues of MQTT's lasting sessions, of STOMP's subscriptions and of federation are ordinary ones,
+// The queues of MQTT's persistent sessions, of STOMP's subscriptions and of federation are ordinary ones,
 // because RabbitMQ's users govern them by policy.
 const (
 	// ReplyQueuePrefix begins the name of every queue of direct replies.

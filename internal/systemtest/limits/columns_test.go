@@ -142,7 +142,7 @@ func publishSTOMP(at place, _ int, header, body string) []byte {
 	return []byte(stomptest.Text(fmt.Sprintf("SEND %s note:%s content-length:%d", destination(at), header, len(body)), body))
 }
 
-// loginMQTT begins a lasting session for queues, and a clean one for retained messages.
+// loginMQTT begins a persistent session for queues, and a clean one for retained messages.
 func loginMQTT(at place) []byte {
 	session := "clean=1"
 	if at.target == queues {

@@ -62,7 +62,7 @@ func TestMeasureRetainedAndSessionLists(t *testing.T) {
 	b.logMemory(t, "at the end")
 }
 
-// leaveSessions creates lasting sessions without connections. Every tenth has a queue.
+// leaveSessions creates persistent sessions without connections. Every tenth has a queue.
 func leaveSessions(t *testing.T, address string, n int) {
 	const together = 101
 	var devices sync.WaitGroup

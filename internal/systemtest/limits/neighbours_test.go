@@ -80,7 +80,7 @@ func TestNeighbours(t *testing.T) {
 		{"STOMP never reads a topic", neighbourhood.unreadTopic},
 		{"MQTT never acknowledges retained messages", neighbourhood.unacknowledgedRetained},
 		{"clean sessions never read", func(n neighbourhood) { n.unreadPayloads("clean=1") }},
-		{"lasting sessions never read", func(n neighbourhood) { n.unreadPayloads("session-expiry=3600") }},
+		{"persistent sessions never read", func(n neighbourhood) { n.unreadPayloads("session-expiry=3600") }},
 		{"MQTT sends large messages", neighbourhood.largePublishers},
 		{"the stream protocol sends large frames", neighbourhood.largeFrames},
 		{"thousands never read", neighbourhood.unreadBacklogs},

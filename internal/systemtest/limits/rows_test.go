@@ -90,7 +90,7 @@ func fillHeaders(ctx context.Context, n neighbour) {
 func subscribeToEverything(ctx context.Context, n neighbour) { _, _ = n.connect(ctx, 100) }
 
 // reconnectWithNewNames stays until the broker has had time for the subscription. It asks for the few large
-// messages: a thousand small ones for each of its lasting sessions would be an ordinary backlog, which has no bound.
+// messages: a thousand small ones for each of its persistent sessions would be an ordinary backlog, which has no bound.
 func reconnectWithNewNames(ctx context.Context, n neighbour) {
 	n.number -= n.number % len(kinds)
 	for first, i := n.client, 0; ctx.Err() == nil; i++ {

@@ -159,7 +159,7 @@ func (c cell) neighbour(n neighbourhood, i int) neighbour {
 	return neighbour{column: c.column, place: place{c.target, fmt.Sprint("n", i), i}, address: address}
 }
 
-// prepare declares the queues, and proves that the column's bytes work. That also begins MQTT's lasting sessions.
+// prepare declares the queues, and proves that the column's bytes work. That also begins MQTT's persistent sessions.
 func (c cell) prepare(n neighbourhood) {
 	for i := range c.neighbours {
 		one := c.neighbour(n, i)

@@ -11,7 +11,7 @@ for version in mqttv31 mqttv311 mqttv5; do
     broker=(-h "${MQTT_ADDRESS%:*}" -p "${MQTT_ADDRESS##*:}" -V "$version")
     root=smoke-$$-$version
 
-    # A lasting session keeps messages while its client is away.
+    # A persistent session keeps messages while its client is away.
     session=(-c -i "$root" -q 2 -t "$root/+/state")
     sub "${session[@]}" -E
     pub -t "$root/a/state" -q 1 -m one

@@ -17,7 +17,7 @@ def properties(packet, **values):
 
 
 class Device:
-    """A connected client with a lasting session."""
+    """A connected client with a persistent session."""
 
     def __init__(self, name, version, transport, will=None):
         old = version < mqtt.MQTTv5
@@ -29,8 +29,8 @@ class Device:
         if will:
             c.will_set(will, "gone", qos=1)
         host, port = os.environ["MQTT_ADDRESS" if transport == "tcp" else "WEB_MQTT_ADDRESS"].rsplit(":", 1)
-        lasting = {} if old else {"clean_start": False, "properties": properties(PacketTypes.CONNECT, SessionExpiryInterval=60)}
-        c.connect(host, int(port), **lasting)
+        persistent = {} if old else {"clean_start": False, "properties": properties(PacketTypes.CONNECT, SessionExpiryInterval=60)}
+        c.connect(host, int(port), **persistent)
         c.loop_start()
         flags, result, *_ = self.answers.get(timeout=30)
         assert result == 0, f"the login got {result}"

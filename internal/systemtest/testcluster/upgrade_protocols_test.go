@@ -167,7 +167,7 @@ func (p *protocolLoad) streamRound(writing, reading *Broker) {
 	expect(r, proto.QueryOffset, "consumer", offset)
 }
 
-// deviceRound replaces the retained message of the previous round. A lasting session gets the new message too.
+// deviceRound replaces the retained message of the previous round. A persistent session gets the new message too.
 func (p *protocolLoad) deviceRound(writing, reading *Broker) {
 	p.t.Helper()
 	expectRetained := func(b *Broker, round uint64) {

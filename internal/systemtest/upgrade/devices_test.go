@@ -24,7 +24,7 @@ const (
 
 // devices describes the state of MQTT. Packets are written as in package mqtttest.
 type devices struct {
-	// Sessions lists the lasting sessions, in the order in which they reconnect.
+	// Sessions lists the persistent sessions, in the order in which they reconnect.
 	Sessions []*session `json:"sessions"`
 	// Retained holds the retained messages, and Absent the topics that have none.
 	Retained []string `json:"retained"`
@@ -42,7 +42,7 @@ type devices struct {
 	SwappedDots bool `json:"swapped_dots,omitempty"`
 }
 
-// session is a lasting session whose client is away.
+// session is a persistent session whose client is away.
 type session struct {
 	Client  string `json:"client"`
 	Version uint64 `json:"version"`
@@ -79,7 +79,7 @@ func (w *writer) mqttAddress() string {
 	return w.brokers.Brokers[w.running[w.turn%len(w.running)]].Config.MQTTAddress()
 }
 
-// session begins a lasting session.
+// session begins a persistent session.
 func (w *writer) session(client string, version uint64, expiry uint32) (*session, *mqtttest.Client) {
 	w.t.Helper()
 	s := &session{Client: client, Version: version, Expiry: expiry}
@@ -90,7 +90,7 @@ func (w *writer) session(client string, version uint64, expiry uint32) (*session
 // mqttProperties are all properties that a message keeps, except for its expiry.
 const mqttProperties = " format=1 content-type=text/plain response=an/answer correlation=17 property=colour:red property=colour:blue"
 
-// sessions leaves lasting sessions with waiting messages. A backup has no state of QoS 2.
+// sessions leaves persistent sessions with waiting messages. A backup has no state of QoS 2.
 func (w *writer) sessions(life string) {
 	publisher := connectClean(w.t, w.mqttAddress())
 	send := func(to *session, fields, arrives string) {

@@ -34,7 +34,7 @@ var (
 var (
 	QueueDeleted = row("queue deleted", "A queue is purged or deleted")
 	SessionEnded = row("session ended", "A clean session is slow or ends")
-	QoS0         = row("QoS 0", "A lasting session or a shared subscription gets a message with QoS 0")
+	QoS0         = row("QoS 0", "A persistent session or a shared subscription gets a message with QoS 0")
 )
 
 // These rows excuse a message that arrives after a later one, without the flag.

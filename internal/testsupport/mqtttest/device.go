@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// ErrBroken is returned if the broker has broken a rule of a lasting session.
+// ErrBroken is returned if the broker has broken a rule of a persistent session.
 var ErrBroken = errors.New("the broker has broken the session")
 
-// Device is the client of a lasting session. It keeps its unfinished exchanges across its connections, as
+// Device is the client of a persistent session. It keeps its unfinished exchanges across its connections, as
 // section 4.4 of the standard demands. It is safe for concurrent use, and calls one callback at a time.
 type Device struct {
 	Version uint64

@@ -1,5 +1,5 @@
 // Package mqtttest has two MQTT clients that share no code with the broker's codec. A Client works packet
-// by packet, over TCP, TLS or WebSocket. A Device keeps a lasting session across its connections, and a
+// by packet, over TCP, TLS or WebSocket. A Device keeps a persistent session across its connections, and a
 // Fleet of devices keeps a ledger of their messages.
 //
 // Tests write a packet as its kind and its fields, with spaces between them:

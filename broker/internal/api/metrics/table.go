@@ -219,7 +219,7 @@ var table = []family{
 		{gauge, "mqtt_sessions_bytes", "", "Estimated memory of these sessions on each broker, without their queues.", total(func(t totals) int64 { return t.MQTT.SessionBytes })},
 		{gauge, "mqtt_retained_messages", "", "Retained messages of the whole cluster.", total(func(t totals) int64 { return t.MQTT.Retained })},
 		{gauge, "mqtt_retained_bytes", "", "Estimated memory of the retained messages on each broker.", total(func(t totals) int64 { return t.MQTT.RetainedBytes })},
-		{gauge, "mqtt_limit_bytes", "", "Limit on the memory of the lasting sessions, and separately on that of the clean ones.", total(func(t totals) int64 { return t.MQTT.MaxBytes })},
+		{gauge, "mqtt_limit_bytes", "", "Limit on the memory of the persistent sessions, and separately on that of the clean ones.", total(func(t totals) int64 { return t.MQTT.MaxBytes })},
 		{gauge, "mqtt_retained_limit_bytes", "", "Limit on the memory of the retained messages.", total(func(t totals) int64 { return t.MQTT.MaxRetainedBytes })},
 		{gauge, "mqtt_queues_bytes", "", "Estimated memory of the sessions' queues and bindings on each broker, without their messages.", total(func(t totals) int64 { return t.MQTT.QueueBytes })},
 		{gauge, "mqtt_queues_limit_bytes", "", "Limit on the memory of these queues and bindings.", total(func(t totals) int64 { return t.MQTT.MaxQueueBytes })},

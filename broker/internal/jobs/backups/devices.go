@@ -11,13 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// devicesOf returns the selected vhosts' lasting MQTT sessions and retained messages. It copies only pointers.
+// devicesOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies only pointers.
 func devicesOf(now *topology.State, selected topology.Selection) map[string]backupfile.Devices {
 	byVhost := make(map[string]backupfile.Devices)
 	for vhost, d := range now.AllDevices() {
 		if hasDevices(selected, vhost) {
-			lasting := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *devices.Session) bool { return s.Expiry == 0 })
-			byVhost[vhost] = backupfile.Devices{Sessions: lasting, Retained: slices.Collect(d.Retained("#"))}
+			persistent := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *devices.Session) bool { return s.Expiry == 0 })
+			byVhost[vhost] = backupfile.Devices{Sessions: persistent, Retained: slices.Collect(d.Retained("#"))}
 		}
 	}
 	return byVhost
@@ -89,8 +89,8 @@ func checkDeviceLimits(more deviceBytes, limits devices.Limits, now *topology.St
 	switch used := now.DevicesUsage(); {
 	case !devices.Fits(used.RetainedBytes, more.retained, limits.Retained):
 		return apitypes.Refused(refusal, "retained messages", limits.Retained, "mqtt.max_retained_bytes")
-	case !devices.Fits(used.LastingBytes, more.sessions, limits.Sessions):
-		return apitypes.Refused(refusal, "lasting MQTT sessions", limits.Sessions, "the memory watermark")
+	case !devices.Fits(used.PersistentBytes, more.sessions, limits.Sessions):
+		return apitypes.Refused(refusal, "persistent MQTT sessions", limits.Sessions, "the memory watermark")
 	case !devices.Fits(now.SessionQueuesSize(), more.queues, limits.Queues):
 		return apitypes.Refused(refusal, "queues of MQTT sessions", limits.Queues, "the memory watermark")
 	}

@@ -33,7 +33,7 @@ type connection struct {
 	hasOldKeys    bool // see mayQueueOtherForms
 	isBridge      bool // see subscription.isNoLocal
 	version       mqtt.Version
-	lasting       bool   // the session has queues, and saves its state
+	persistent    bool   // the session has queues, and saves its state
 	maxSize       uint32 // of a packet that the client takes
 
 	// The reader owns these fields.

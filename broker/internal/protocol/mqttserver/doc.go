@@ -20,7 +20,7 @@
 //
 // # Queues
 //
-// All messages pass a topic exchange. A lasting session has RabbitMQ's durable queues, one for its
+// All messages pass a topic exchange. A persistent session has RabbitMQ's durable queues, one for its
 // subscriptions of QoS 0 and one for the others. A shared subscription has one queue for all its members.
 // Clean sessions have none: each broker has one queue for all of them, the hub, and matches their filters itself.
 // Package devices names the queues, and knows which of them a session has. Their x-expires waits for that session.
@@ -35,7 +35,7 @@
 // Queues know no holders. So after a pause of its process, a connection commits once before it publishes again,
 // and ends if it has lost its session. Only the publishes that it has submitted before can still arrive late.
 //
-// # QoS 2 in a lasting session
+// # QoS 2 in a persistent session
 //
 // A packet of the broker follows the saved state that it depends on. "Saved" means on a majority.
 //

@@ -119,7 +119,7 @@ func (s *sender) newFlight(o *outgoing) *flight {
 	}
 	s.mu.list = append(s.mu.list, f)
 	s.mu.active++
-	f.isSaved = o.qos == 1 || !s.conn.lasting
+	f.isSaved = o.qos == 1 || !s.conn.persistent
 	if !f.isSaved {
 		s.mu.chores.mustSave = true
 		s.mu.chores.unsaved = append(s.mu.chores.unsaved, f)
@@ -202,7 +202,7 @@ func (s *sender) endOrphans(h messaging.Handout) {
 
 // noteReceived makes a flight's PUBREL due.
 func (s *sender) noteReceived(f *flight) {
-	if s.conn.lasting && f.step == awaitsRec {
+	if s.conn.persistent && f.step == awaitsRec {
 		s.mu.chores.mustSave = true
 	}
 	f.step = awaitsComp
@@ -264,7 +264,7 @@ func (s *sender) complete(f *flight) {
 	case f.uid == 0: // No queue has a copy.
 	case f.isOrphan:
 		f.step = awaitsCopy
-	case s.conn.lasting:
+	case s.conn.persistent:
 		s.dropCopies(f.uid)
 	}
 	s.mu.end(f)

@@ -12,7 +12,7 @@ import (
 )
 
 func withFlights(list ...*flight) *connection {
-	c := &connection{lasting: true, inbound: inbound{producer: 1, last: 300, sequences: map[uint16]uint64{5: 299, 4: 300}}}
+	c := &connection{persistent: true, inbound: inbound{producer: 1, last: 300, sequences: map[uint16]uint64{5: 299, 4: 300}}}
 	c.sender.init(c, 10, 0)
 	c.sender.mu.list = list
 	return c

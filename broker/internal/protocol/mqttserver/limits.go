@@ -51,7 +51,7 @@ func (c *connection) checkRoom(growth int64) error {
 
 // admitSubscription reports whether a new subscription fits. If so, it counts the subscription in the batch.
 func (c *connection) admitSubscription(s *subscription) bool {
-	if !c.lasting && !s.isShared {
+	if !c.persistent && !s.isShared {
 		return true
 	}
 	growth := c.batch.subscribed + int64(len(appendSubscription(nil, s)))

@@ -100,7 +100,7 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	case len(c.client) > devices.MaxClientID:
 		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), devices.MaxClientID)
 	case c.client == "" && !p.CleanStart && c.version < mqtt.V5:
-		return mqtt.Errorf(mqtt.BadClientID, "a lasting session needs a client id")
+		return mqtt.Errorf(mqtt.BadClientID, "a persistent session needs a client id")
 	case c.client == "":
 		c.client = rand.Text()
 	}

@@ -152,7 +152,7 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 	if len(in.sequences) >= most {
 		return 0, mqtt.Errorf(mqtt.TooManyInFlight, "more than %d messages of QoS 2 await their PUBREL", most)
 	}
-	if c.lasting {
+	if c.persistent {
 		in.last++
 		if in.producer == 0 {
 			in.producer = base.RandomID()
@@ -184,7 +184,7 @@ func (c *connection) release(id uint16) {
 	reason := mqtt.UnknownID
 	if _, found := c.inbound.sequences[id]; found {
 		reason = mqtt.Success
-		if c.lasting {
+		if c.persistent {
 			c.batch.parts |= devices.FlightsPart
 		}
 		delete(c.inbound.sequences, id)

@@ -17,7 +17,7 @@ import (
 //	ready      it is admitted and saved, and its properties fit   fewer than writeSize bytes wait for the socket
 //	written    its packet is in the output, and it leaves the list
 //
-// Only a flight of QoS 2 in a lasting session needs a save. If its PUBLISH went first, the next connection could
+// Only a flight of QoS 2 in a persistent session needs a save. If its PUBLISH went first, the next connection could
 // repeat the message under another id, and the client would take it twice.
 //
 // All methods of this file require that the sender's mutex is held.

@@ -22,7 +22,7 @@ const (
 
 var (
 	errBacklog = mqtt.Errorf(mqtt.QuotaExceeded,
-		"more than %d MiB of messages wait for the client: a lasting session can hold more", maxWaiting>>20)
+		"more than %d MiB of messages wait for the client: a persistent session can hold more", maxWaiting>>20)
 	errStuck = mqtt.Errorf(mqtt.QuotaExceeded,
 		"the broker is low on memory, and the client has taken none of its waiting messages for %v", stuckTime)
 )
@@ -51,7 +51,7 @@ type sender struct {
 		paused     bool
 		closed     bool
 		aliases    map[string]uint32
-		index      index // the subscriptions of a lasting session, except the shared ones
+		index      index // the subscriptions of a persistent session, except the shared ones
 		flights
 	}
 }
@@ -65,7 +65,7 @@ func (s *sender) init(c *connection, window, aliases uint32) {
 	s.mu.paused = true
 }
 
-// add makes a lasting session's subscription apply to the messages from its queue.
+// add makes a persistent session's subscription apply to the messages from its queue.
 func (s *sender) add(sub *subscription) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -59,7 +59,7 @@ func (c *connection) resume(ctx context.Context, session *devices.Session, prese
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.QueuesNamed(c.vhost, c.queues) })
 	list := parseSubscriptions(c, session.Subscriptions)
-	c.lasting = c.expiry > 0 || present || len(queues) > 0
+	c.persistent = c.expiry > 0 || present || len(queues) > 0
 	if !present && len(queues) > 0 {
 		list, present = c.subscriptionsOf(queues), true
 		c.batch.parts |= devices.SubscriptionsPart
@@ -118,7 +118,7 @@ func (c *connection) changeOf(parts devices.Parts) *devices.Change {
 	change := &devices.Change{IfHolder: c.holder, Parts: parts, Session: devices.Session{Client: c.client}}
 	if parts&devices.SubscriptionsPart != 0 {
 		for _, filter := range slices.Sorted(maps.Keys(c.subscriptions)) {
-			if s := c.subscriptions[filter]; c.lasting || s.isShared {
+			if s := c.subscriptions[filter]; c.persistent || s.isShared {
 				change.Subscriptions = appendSubscription(change.Subscriptions, s)
 			}
 		}
@@ -141,13 +141,13 @@ func (c *connection) leaveSession(ctx context.Context) {
 		c.leaveShares(ctx)
 		return
 	}
-	if c.lasting || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
+	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
 		change.Parts = devices.HolderPart
 		change.Holder = devices.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 	}
 	// PUBCOMP saves nothing, so the next connection would keep those flights as orphans. After a failure,
 	// the flights may be ahead of the changes that belong to them.
-	if c.lasting && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
+	if c.persistent && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
 		change.Parts |= devices.FlightsPart
 		change.Flights = c.appendFlights(nil)
 	}

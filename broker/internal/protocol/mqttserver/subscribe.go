@@ -42,7 +42,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 		}
 		c.unlist(s)
 		ended = append(ended, s)
-		if c.lasting || s.isShared {
+		if c.persistent || s.isShared {
 			c.batch.parts |= devices.SubscriptionsPart
 		}
 		if err := c.unbind(ctx, s); err != nil {
@@ -123,7 +123,7 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 		return c.bind(ctx, s)
 	}
 	var err error
-	if c.lasting {
+	if c.persistent {
 		c.batch.parts |= devices.SubscriptionsPart
 		c.sender.add(s)
 		err = c.bind(ctx, s)
@@ -180,7 +180,7 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 		ch.Forget()
 		delete(c.consumers, name)
 		return nil
-	case !c.lasting:
+	case !c.persistent:
 		c.WaitFor(func() { c.hub.remove(ctx, s) })
 		return nil
 	case c.sender.remove(s): // The filters a/b and a.b share a binding.

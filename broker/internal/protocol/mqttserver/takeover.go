@@ -65,7 +65,7 @@ func (c *connection) planTakeover(old predecessor, mine devices.Session, cleanSt
 	now := time.Now().UnixMilli()
 	hasExpired := old.ID != 0 && mqttsessions.EndOf(&old.Session, now) <= now
 	delayIsOver := mqttsessions.WillTimeOf(&old.Session, now) <= now
-	mayHaveQueues := len(old.own) > 0 || old.Expiry > 0 // A lasting session can declare one until it is replaced.
+	mayHaveQueues := len(old.own) > 0 || old.Expiry > 0 // A persistent session can declare one until it is replaced.
 
 	t := &takeover{conn: c, old: old, mine: mine}
 	t.endsOld = cleanStart || hasExpired
@@ -166,7 +166,7 @@ func (t *takeover) storeNewWill(ctx context.Context) error {
 // limits gives a device that returns the reserve, because its session has no will while it is away.
 func (t *takeover) limits() devices.Limits {
 	limits := t.conn.server.Store.DeviceLimits()
-	if t.old.IsLasting() {
+	if t.old.IsPersistent() {
 		limits.Sessions = devices.WithReserve(limits.Sessions)
 	}
 	return limits

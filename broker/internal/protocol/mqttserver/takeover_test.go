@@ -56,7 +56,7 @@ func (u *takeoverTest) apply(ops []byte) {
 	testsupport.Must(u.t, err)
 }
 
-// begin plans the CONNECT of a lasting session, and takes its first step.
+// begin plans the CONNECT of a persistent session, and takes its first step.
 func (u *takeoverTest) begin(cleanStart bool) *takeover {
 	old, err := findPredecessor(u.store.state, "/", "c")
 	testsupport.Must(u.t, err)

@@ -96,7 +96,7 @@ func (c *client) serve(conn *connection) {
 
 func (c *client) connectPacket() packet {
 	session := "clean=1"
-	if c.role.lasting {
+	if c.role.persistent {
 		session = "session-expiry=86400"
 	}
 	const format = "CONNECT client=%s user=guest password=guest keep-alive=%d receive-maximum=%d %s"
@@ -129,13 +129,13 @@ func (c *client) handle(conn *connection, p packet) bool {
 	return true
 }
 
-// accepted lets a first CONNACK of a lasting session say anything, because an earlier one may have been lost.
+// accepted lets a first CONNACK of a persistent session say anything, because an earlier one may have been lost.
 func (c *client) accepted(conn *connection, present bool) {
 	broker := conn.socket.Broker
 	c.Tell("is accepted by %s, session present: %t", broker, present)
-	resumes := c.role.lasting && c.lastBroker != ""
+	resumes := c.role.persistent && c.lastBroker != ""
 	switch {
-	case present && !c.role.lasting:
+	case present && !c.role.persistent:
 		c.Failf("has asked for a clean session, but %s says that a session is present", broker)
 	case resumes && !present:
 		c.Failf("has lost its session at %s, although %s had confirmed it", broker, c.lastBroker)
@@ -168,7 +168,7 @@ func (c *client) leave(conn *connection) bool {
 		conn.faults = c.Faults()
 		ticksPerWhim = 6
 	}
-	if !c.role.lasting { // Only a clean session that lasts until the end must get all its messages.
+	if !c.role.persistent { // Only a clean session that lasts until the end must get all its messages.
 		ticksPerWhim *= 5
 	}
 	switch {

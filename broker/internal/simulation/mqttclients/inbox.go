@@ -15,7 +15,7 @@ import (
 type sharedSubscription struct {
 	route *ledger.Route
 	queue *ledger.Queue
-	// isKept says that a lasting session is a member. A clean session joins only then, because the queue
+	// isKept says that a persistent session is a member. A clean session joins only then, because the queue
 	// would otherwise end with it.
 	isKept atomic.Bool
 }
@@ -43,7 +43,7 @@ type inbox struct {
 	servedInCalm bool
 }
 
-// session is the state that a lasting session keeps across its connections, and a clean one forgets.
+// session is the state that a persistent session keeps across its connections, and a clean one forgets.
 type session struct {
 	subscriptions []*subscription // the client's own one is the first
 	subscribed    bool
@@ -72,7 +72,7 @@ func (in *inbox) beginSession() {
 		released:      map[*ledger.Message]bool{},
 		answers:       answers{Actor: in.Actor},
 	}
-	if in.role.lasting || in.shared.isKept.Load() {
+	if in.role.persistent || in.shared.isKept.Load() {
 		s := &subscription{filter: "$share/all/" + topicOf(in.shared.route), qos: 1, route: in.shared.route, queue: in.shared.queue}
 		in.subscriptions = append(in.subscriptions, s)
 	}
@@ -99,7 +99,7 @@ func (in *inbox) connected(l *link) {
 }
 
 func (in *inbox) disconnected() {
-	if in.role.lasting || in.subscriptions == nil {
+	if in.role.persistent || in.subscriptions == nil {
 		return
 	}
 	in.Ledger.End(in.subscriptions[0].queue, losses.SessionEnded)
@@ -135,7 +135,7 @@ func (in *inbox) granted(l *link, p packet) {
 	for _, s := range in.subscriptions {
 		in.Ledger.Bind(s.route, s.queue)
 	}
-	if in.role.lasting {
+	if in.role.persistent {
 		in.shared.isKept.Store(true)
 	}
 	for _, p := range in.early {
@@ -211,7 +211,7 @@ func (in *inbox) endIfEmpty() bool {
 	if !in.subscribed || len(in.held) > 0 || slices.ContainsFunc(in.subscriptions, isOwed) {
 		return false
 	}
-	if !in.role.lasting && in.Faults() > in.faults {
+	if !in.role.persistent && in.Faults() > in.faults {
 		in.Reach(cleanLasted)
 	}
 	for _, s := range in.subscriptions {

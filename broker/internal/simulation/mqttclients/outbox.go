@@ -60,7 +60,7 @@ func (f *flight) packet() packet {
 // of QoS 2 is stored at most once, and a subscriber may count on that.
 func (o *outbox) connected(l *link) {
 	o.publisher = o.Ledger.Publisher(o.Name)
-	if !o.role.lasting {
+	if !o.role.persistent {
 		o.flights = slices.DeleteFunc(o.flights, func(f *flight) bool { return f.qos == 2 })
 	}
 	for _, f := range o.flights {

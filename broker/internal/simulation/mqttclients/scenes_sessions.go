@@ -10,7 +10,7 @@ import (
 )
 
 var sessionScenes = []scene{
-	{name: "a lasting session", play: lastingSession},
+	{name: "a persistent session", play: persistentSession},
 	{name: "a clean start", play: cleanStart},
 	{name: "changed subscriptions", play: changedSubscriptions},
 	{name: "a session that expires", play: expiringSession},
@@ -20,7 +20,7 @@ var sessionScenes = []scene{
 	{name: "an operator closes a connection", play: closedByOperator},
 }
 
-func lastingSession(v *visit) {
+func persistentSession(v *visit) {
 	app := v.connect("client=@app session-expiry=999999", "present=0 session-expiry=86400").subscribe("@/x:1")
 	device := v.connect("client=@device clean=1")
 	device.publish("topic=@/x payload=first")

@@ -48,10 +48,10 @@ func takeover(v *visit) {
 }
 
 func delayedWill(v *visit) {
-	const lasting = "client=@device session-expiry=600 will-delay=600"
+	const persistent = "client=@device session-expiry=600 will-delay=600"
 	watcher := v.watch()
-	v.connect(lasting + " will-payload=withdrawn" + will).drop()
-	device := v.connect(lasting+will, "present=1")
+	v.connect(persistent + " will-payload=withdrawn" + will).drop()
+	device := v.connect(persistent+will, "present=1")
 	device.publish("topic=@/state payload=back")
 	watcher.receive("payload=back")
 	device.drop()

@@ -19,7 +19,7 @@ import (
 
 // The rare events of the clients.
 const (
-	sessionMoved     stage.Event = "MQTT: a lasting session goes on at another broker after a fault"
+	sessionMoved     stage.Event = "MQTT: a persistent session goes on at another broker after a fault"
 	oldLinkLives     stage.Event = "MQTT: a client connects while its former connection lives"
 	publishRepeated  stage.Event = "MQTT: a PUBLISH of QoS 2 is repeated after a fault"
 	releaseRepeated  stage.Event = "MQTT: a client repeats a PUBREL"
@@ -30,7 +30,7 @@ const (
 	queueMoved       stage.Event = "MQTT: an operator moves a session's queue"
 )
 
-// Troupe has two clients with lasting sessions, one with clean sessions, and a tourist.
+// Troupe has two clients with persistent sessions, one with clean sessions, and a tourist.
 var Troupe = stage.Troupe{
 	Name: "mqtt",
 	Events: append(sceneEvents(),
@@ -42,10 +42,10 @@ var Troupe = stage.Troupe{
 
 // role says how a client uses its session.
 type role struct {
-	name    string
-	lasting bool
-	qos     int           // of its own subscription
-	gap     time.Duration // the longest time between two bursts of its messages; 0 if it publishes none
+	name       string
+	persistent bool
+	qos        int           // of its own subscription
+	gap        time.Duration // the longest time between two bursts of its messages; 0 if it publishes none
 }
 
 func cast(a *stage.Actor) {
@@ -55,14 +55,14 @@ func cast(a *stage.Actor) {
 	shared := &sharedSubscription{route: routes[(first+1)%len(routes)]}
 	shared.queue = &ledger.Queue{Name: "mqtt-shared", MayLoseTransient: true}
 	roles := []role{
-		{name: "mqtt-device", lasting: true, qos: 1 + a.IntN(2), gap: 200 * time.Millisecond},
-		{name: "mqtt-subscriber", lasting: true, qos: 2, gap: stage.Pick(a, []time.Duration{0, time.Second})},
+		{name: "mqtt-device", persistent: true, qos: 1 + a.IntN(2), gap: 200 * time.Millisecond},
+		{name: "mqtt-subscriber", persistent: true, qos: 2, gap: stage.Pick(a, []time.Duration{0, time.Second})},
 		{name: "mqtt-browser", qos: 1 + a.IntN(2), gap: 600 * time.Millisecond},
 	}
 	a.Play("mqtt-tourist", tour)
 	for _, r := range roles {
 		a.Play(r.name, func(a *stage.Actor) {
-			if r.lasting && a.Chance(4) {
+			if r.persistent && a.Chance(4) {
 				a.Play("mqtt-operator", func(operator *stage.Actor) { moveQueue(operator, "mqtt-subscription-"+a.Name+"qos1") })
 			}
 			newClient(a, r, own, shared).play()

@@ -1,4 +1,4 @@
-// mqtt.js publishes and receives numbers until its input ends, and then waits for all of them. It has lasting
+// mqtt.js publishes and receives numbers until its input ends, and then waits for all of them. It has persistent
 // sessions, and otherwise its default settings. The arguments are the brokers' addresses.
 'use strict';
 const mqtt = require('mqtt');

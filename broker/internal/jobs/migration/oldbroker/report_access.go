@@ -159,7 +159,7 @@ func (s *survey) checkMQTT(f *findings) {
 		f.add(warning, "mqtt-retained", "MQTT's retained messages and wills stay at the old broker.",
 			"Publish the retained messages again in this cluster. A device sets its will anew when it connects.")
 	}
-	f.about(sessions, note, "mqtt-sessions", "These queues of lasting MQTT sessions come with their bindings. A device continues its session when it connects to this cluster.",
+	f.about(sessions, note, "mqtt-sessions", "These queues of persistent MQTT sessions come with their bindings. A device continues its session when it connects to this cluster.",
 		"Let a device of MQTT 5 subscribe again if it needs its subscriptions' options or identifiers.")
 }
 

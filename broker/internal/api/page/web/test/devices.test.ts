@@ -11,7 +11,7 @@ const text = (s: string) => [0, s.length, ...Buffer.from(s)];
 const packet = (kind: number, body: number[]) => [kind, body.length, ...body]; // for less than 128 bytes
 const retain = (topic: string, value: string) => packet(0x31, [...text(topic), ...Buffer.from(value)]);
 
-/** visit connects with a lasting session of MQTT 3.1.1, sends the packets, and disconnects. */
+/** visit connects with a persistent session of MQTT 3.1.1, sends the packets, and disconnects. */
 async function visit(client: string, ...packets: number[][]): Promise<void> {
   const { listeners } = await api<{ listeners: { protocol: string; port: number }[] }>("GET", "overview");
   const port = listeners.find((l) => l.protocol === "mqtt")?.port;
