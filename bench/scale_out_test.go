@@ -45,7 +45,7 @@ var (
 )
 
 // TestMeasureScaleOut puts the same load on clusters of several sizes. Each broker gets the same share of
-// the processor, as if it had a small machine of its own. The test fails on lost or doubled messages, but
+// the processor, as if it had a small machine of its own. The test fails on lost or duplicated messages, but
 // never because of a figure.
 func TestMeasureScaleOut(t *testing.T) {
 	ctx, peers := peersToMeasure(t)

@@ -124,7 +124,7 @@ func TestAPausedMoverLosesNothingWhenItResumes(t *testing.T) {
 
 // A closing connection can't wait for the switch. The former group must not store its publish, because the
 // new group has already taken the producers' records, and would not recognize the retry.
-func TestAProducerThatIsClosedDuringAMoveIsNotDoubled(t *testing.T) {
+func TestAProducerThatIsClosedDuringAMoveIsNotDuplicated(t *testing.T) {
 	t.Parallel()
 	c, b := startWithGroups(t, 2)
 	closed := bt.OpenChannelRaw(t, c.Address("b1"))

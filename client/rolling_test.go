@@ -44,8 +44,8 @@ func TestARollingKillOfThreeBrokers(t *testing.T) {
 	parallel(t)
 	cluster := startCluster(t)
 	r := roll(t, threeBrokers{cluster})
-	for _, doubled := range r.doubled {
-		t.Errorf("BROKEN PROMISE: %s", doubled)
+	for _, duplicated := range r.duplicated {
+		t.Errorf("BROKEN PROMISE: %s", duplicated)
 	}
 	for _, problem := range cluster.Problems() {
 		t.Errorf("problem during the run: %v", problem)
@@ -103,14 +103,14 @@ func (o *oneBroker) strike(ctx context.Context, _ int) (err error) {
 
 // rolled records the outcome of each message of a run.
 type rolled struct {
-	mu        sync.Mutex
-	confirmed map[string]bool
-	unknown   int                    // publishes that were not confirmed
-	plain     map[string][]time.Time // arrival times of deliveries without the redelivered flag
-	struck    []time.Time            // when a broker was killed
-	seen      map[string]bool
-	doubled   []string
-	arrived   chan struct{} // is signaled at each delivery
+	mu         sync.Mutex
+	confirmed  map[string]bool
+	unknown    int                    // publishes that were not confirmed
+	plain      map[string][]time.Time // arrival times of deliveries without the redelivered flag
+	struck     []time.Time            // when a broker was killed
+	seen       map[string]bool
+	duplicated []string
+	arrived    chan struct{} // is signaled at each delivery
 }
 
 // roll runs producers and consumers while brokers are killed. It fails the test if a confirmed
@@ -152,7 +152,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 	defer r.mu.Unlock()
 	for body, times := range r.plain {
 		if len(times) > 1 {
-			r.doubled = append(r.doubled, fmt.Sprintf("message %s arrived %d times without the redelivered flag; times relative to the nearest kill: %s", body, len(times), r.told(times)))
+			r.duplicated = append(r.duplicated, fmt.Sprintf("message %s arrived %d times without the redelivered flag; times relative to the nearest kill: %s", body, len(times), r.told(times)))
 		}
 	}
 	var total client.Stats
@@ -165,7 +165,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 		total.Stale += s.Stale
 	}
 	t.Logf("%d kills; %d messages confirmed, %d not confirmed; %d duplicated without the redelivered flag; %d reconnects, %d republished, %d delivered, %d redelivered, %d stale",
-		strikes, len(r.confirmed), r.unknown, len(r.doubled), total.Reconnects, total.Republished, total.Delivered, total.Redelivered, total.Stale)
+		strikes, len(r.confirmed), r.unknown, len(r.duplicated), total.Reconnects, total.Republished, total.Delivered, total.Redelivered, total.Stale)
 	return r
 }
 

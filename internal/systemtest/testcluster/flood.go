@@ -39,10 +39,10 @@ type Flood struct {
 	publishing sync.WaitGroup
 	mu         struct {
 		sync.Mutex
-		consumed uint64
-		seen     [][]bool // indexed by publisher, then by message number
-		doubled  uint64
-		failure  error
+		consumed   uint64
+		seen       [][]bool // indexed by publisher, then by message number
+		duplicated uint64
+		failure    error
 	}
 }
 
@@ -132,7 +132,7 @@ func (f *Flood) take(d driver.Delivery) {
 		f.mu.seen[publisher] = append(f.mu.seen[publisher], false)
 	}
 	if f.mu.seen[publisher][number] {
-		f.mu.doubled++
+		f.mu.duplicated++
 	}
 	f.mu.seen[publisher][number] = true
 	f.mu.consumed++
@@ -261,8 +261,8 @@ func (f *Flood) Stop(ctx context.Context) error {
 		err = fmt.Errorf(systemtest.BrokenPromise+"confirmed messages did not arrive: %w", err)
 	}
 	err = errors.Join(err, f.close())
-	if f.mu.doubled > 0 {
-		err = errors.Join(err, fmt.Errorf(systemtest.BrokenPromise+"testcluster: %d messages were delivered twice", f.mu.doubled))
+	if f.mu.duplicated > 0 {
+		err = errors.Join(err, fmt.Errorf(systemtest.BrokenPromise+"testcluster: %d messages were delivered twice", f.mu.duplicated))
 	}
 	return err
 }

@@ -127,11 +127,11 @@ type Counts struct {
 	Late int
 
 	// These counts must be 0; see the package comment. Unflagged counts second deliveries without the flag.
-	Lost, Doubled, Unflagged, Resurrected, Reordered, Damaged, NackedLiving, Unconfirmed int
+	Lost, Duplicated, Unflagged, Resurrected, Reordered, Damaged, NackedLiving, Unconfirmed int
 }
 
 func (c Counts) bad() int {
-	return c.Lost + c.Doubled + c.Unflagged + c.Resurrected + c.Reordered + c.Damaged + c.NackedLiving + c.Unconfirmed
+	return c.Lost + c.Duplicated + c.Unflagged + c.Resurrected + c.Reordered + c.Damaged + c.NackedLiving + c.Unconfirmed
 }
 
 func (c Counts) String() string {
@@ -140,9 +140,9 @@ func (c Counts) String() string {
 		verdict = systemtest.BrokenPromise
 	}
 	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged as redelivered (%d of them needlessly), %d late from before a fault, %d nacked; "+
-		"lost %d, doubled %d, repeated without the flag %d, resurrected %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
+		"lost %d, duplicated %d, repeated without the flag %d, resurrected %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
 		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Late, c.Nacked,
-		c.Lost, c.Doubled, c.Unflagged, c.Resurrected, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
+		c.Lost, c.Duplicated, c.Unflagged, c.Resurrected, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
 }
 
 func newLedger(timeline *Timeline, brokers int) *Ledger {

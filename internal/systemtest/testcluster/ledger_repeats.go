@@ -52,7 +52,7 @@ func (l *Ledger) again(m message, r *record, connection int32, redelivered bool,
 		l.mu.counts.Unflagged++
 		l.problem("%s, want the flag", came)
 	} else {
-		l.mu.counts.Doubled++
+		l.mu.counts.Duplicated++
 		l.problem("%s, and is healthy", came)
 	}
 }

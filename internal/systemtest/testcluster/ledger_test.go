@@ -59,7 +59,7 @@ func TestLedgerDetectsViolations(t *testing.T) {
 			l.confirm(m, true)
 			l.deliver(l.connected(1), body(m), false)
 			l.deliver(l.connected(2), body(m), true)
-		}, Counts{Doubled: 1}},
+		}, Counts{Duplicated: 1}},
 		{"a message is redelivered after its consumer's broker died", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.confirm(m, true)
@@ -73,7 +73,7 @@ func TestLedgerDetectsViolations(t *testing.T) {
 			l.deliver(l.connected(1), body(m), false)
 			l.faulted(0)
 			l.deliver(l.connected(2), body(m), true)
-		}, Counts{Doubled: 1}},
+		}, Counts{Duplicated: 1}},
 		{"a resumed broker finishes a write that it had begun", func(l *Ledger) {
 			paused, before, _ := pause(l)
 			l.deliver(paused, body(before), false)
@@ -81,14 +81,14 @@ func TestLedgerDetectsViolations(t *testing.T) {
 		{"a resumed broker delivers a message that another client already got", func(l *Ledger) {
 			paused, _, during := pause(l)
 			l.deliver(paused, body(during), false)
-		}, Counts{Doubled: 1}},
+		}, Counts{Duplicated: 1}},
 		{"a resumed broker delivers a new message, and then a stale one", func(l *Ledger) {
 			paused, before, _ := pause(l)
 			after := publish(l, 1)[0]
 			l.confirm(after, true)
 			l.deliver(paused, body(after), false)
 			l.deliver(paused, body(before), false)
-		}, Counts{Doubled: 1}},
+		}, Counts{Duplicated: 1}},
 		{"messages are delivered in the wrong order", func(l *Ledger) {
 			m, c := publish(l, 2), l.connected(1)
 			for i := range m {
@@ -130,7 +130,7 @@ func TestLedgerDetectsViolations(t *testing.T) {
 			c.play(l)
 			got, problems := l.Judge()
 			only := Counts{
-				Lost: got.Lost, Doubled: got.Doubled, Reordered: got.Reordered, Damaged: got.Damaged,
+				Lost: got.Lost, Duplicated: got.Duplicated, Reordered: got.Reordered, Damaged: got.Damaged,
 				NackedLiving: got.NackedLiving, Unconfirmed: got.Unconfirmed, Returned: got.Returned, Resurrected: got.Resurrected,
 			}
 			if only != c.want {

@@ -64,7 +64,7 @@ func TestMeasureStandStills(t *testing.T) {
 	}
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "ms: median / worst\tbrokers\tbuild\tconfirms\tdeliveries\tdisk alone\tconfirms, coming back\tdeliveries, coming back\tdisk alone\tlost\tdoubled\tnacked\t")
+	fmt.Fprintln(w, "ms: median / worst\tbrokers\tbuild\tconfirms\tdeliveries\tdisk alone\tconfirms, coming back\tdeliveries, coming back\tdisk alone\tlost\tduplicated\tnacked\t")
 	for _, m := range measurements() {
 		for _, size := range *measuredSizes {
 			for _, b := range builds {
@@ -102,7 +102,7 @@ func (m measured) stalls(t *testing.T, size int, binary string) string {
 		slices.Sort(gaps)
 		fmt.Fprintf(&cells, "%d / %d\t", gaps[len(gaps)/2].Milliseconds(), gaps[len(gaps)-1].Milliseconds())
 	}
-	fmt.Fprintf(&cells, "%d\t%d\t%d\t", counts.Lost, counts.Doubled, counts.NackedLiving)
+	fmt.Fprintf(&cells, "%d\t%d\t%d\t", counts.Lost, counts.Duplicated, counts.NackedLiving)
 	return cells.String()
 }
 

@@ -41,6 +41,6 @@ func TestMQTTJSOutlastsAMinuteWithoutAMajority(t *testing.T) {
 	summary, _ := io.ReadAll(output)
 	t.Logf("\n%s", summary)
 	if err := node.Wait(); err != nil {
-		t.Errorf("mqtt.js: %v; want all messages answered and received, and none of QoS 2 doubled", err)
+		t.Errorf("mqtt.js: %v; want all messages answered and received, and none of QoS 2 duplicated", err)
 	}
 }

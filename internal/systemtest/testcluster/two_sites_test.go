@@ -150,18 +150,18 @@ func (p sitePair) judge() {
 	for _, s := range p {
 		for from, numbers := range s.takeAll() {
 			want := p[from].confirmed.Load()
-			seen, newest, doubled, reordered := map[uint32]bool{}, uint32(0), 0, 0
+			seen, newest, duplicated, reordered := map[uint32]bool{}, uint32(0), 0, 0
 			for _, n := range numbers {
 				if seen[n] {
-					doubled++
+					duplicated++
 				} else if n < newest {
 					reordered++
 				}
 				seen[n], newest = true, max(newest, n)
 			}
 			lost := int(want) - len(seen)
-			counts := fmt.Sprintf("%s has %d messages of the %d from %s: lost %d, doubled %d, reordered %d", s.name, len(numbers), want, p[from].name, lost, doubled, reordered)
-			if lost != 0 || doubled+reordered > 0 {
+			counts := fmt.Sprintf("%s has %d messages of the %d from %s: lost %d, duplicated %d, reordered %d", s.name, len(numbers), want, p[from].name, lost, duplicated, reordered)
+			if lost != 0 || duplicated+reordered > 0 {
 				s.t.Error(systemtest.BrokenPromise + counts)
 			} else {
 				s.t.Log(counts)

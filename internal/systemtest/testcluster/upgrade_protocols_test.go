@@ -233,7 +233,7 @@ func (r *run) moveQueue(b *Broker, name string) {
 	}
 }
 
-// finish stops the publishers, and fails the test if a message is lost or doubled.
+// finish stops the publishers, and fails the test if a message is lost or duplicated.
 func (p *protocolLoad) finish() {
 	p.t.Helper()
 	p.stopPublishing()

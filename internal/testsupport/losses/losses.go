@@ -1,5 +1,5 @@
 // Package losses names the rows of docs/operating/losses.md by which the tests' ledgers excuse a message that
-// is lost, doubled or out of order. A ledger has no other excuses.
+// is lost, duplicated or out of order. A ledger has no other excuses.
 package losses
 
 // Excuse is a row of the page.

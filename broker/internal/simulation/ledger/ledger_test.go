@@ -83,7 +83,7 @@ var stories = []struct {
 		s.take(s.queue, m, false)
 		m.Withdrawn()
 	}},
-	{"doubled", "without the redelivered flag", func(s *scene) {
+	{"duplicated", "without the redelivered flag", func(s *scene) {
 		m := s.promised(s.toQueue)
 		s.take(s.queue, m, false)
 		s.take(s.queue, m, false).Acked()

@@ -7,7 +7,7 @@ const pause = () => new Promise((resolve) => setTimeout(resolve, 100));
 
 async function startFlow(address, protocolVersion, qos) {
   const name = `flow-${address}-v${protocolVersion}-qos${qos}`;
-  const flow = { name, qos, sent: 0, answered: 0, received: new Set(), doubled: 0, reconnects: 0 };
+  const flow = { name, qos, sent: 0, answered: 0, received: new Set(), duplicated: 0, reconnects: 0 };
   const connect = async (role) => {
     const options = { protocolVersion, clientId: name + role, clean: false, properties: { sessionExpiryInterval: 3600 } };
     const client = await mqtt.connectAsync(`mqtt://${address}`, options);
@@ -15,7 +15,7 @@ async function startFlow(address, protocolVersion, qos) {
   };
   const reader = await connect('-reader');
   reader.on('message', (_, payload) => {
-    if (flow.received.has(Number(payload))) flow.doubled++;
+    if (flow.received.has(Number(payload))) flow.duplicated++;
     flow.received.add(Number(payload));
   });
   await reader.subscribeAsync(name, { qos });
@@ -35,9 +35,9 @@ async function main() {
   const isComplete = (flow) => flow.answered === flow.sent && flow.received.size === flow.sent;
   for (const deadline = Date.now() + 120000; !flows.every(isComplete) && Date.now() < deadline;) await pause();
   for (const f of flows) {
-    console.log(`${f.name}: ${f.sent} sent, ${f.answered} answered, ${f.received.size} received, ${f.doubled} doubled, ${f.reconnects} reconnects`);
+    console.log(`${f.name}: ${f.sent} sent, ${f.answered} answered, ${f.received.size} received, ${f.duplicated} duplicated, ${f.reconnects} reconnects`);
   }
-  process.exit(flows.every((f) => isComplete(f) && f.reconnects >= 2 && (f.qos === 1 || f.doubled === 0)) ? 0 : 1);
+  process.exit(flows.every((f) => isComplete(f) && f.reconnects >= 2 && (f.qos === 1 || f.duplicated === 0)) ? 0 : 1);
 }
 
 main();
