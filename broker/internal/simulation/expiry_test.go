@@ -39,24 +39,38 @@ func (r *run) declareBriefQueue(paused, at *host) error {
 
 // Regression: the queue counted as unused, and ended with its confirmed messages under a connected consumer.
 func TestAQueueWithExpiryWaitsForAnAbsentBroker(t *testing.T) {
+	playAbsences(t, func(ch *amqp091.Channel) error {
+		_, err := ch.QueueDeclare("brief", true, false, false, false, amqp091.Table{"x-expires": int32(1000)})
+		return err
+	})
+}
+
+func TestAnAutoDeleteQueueInMemoryWaitsForAnAbsentBroker(t *testing.T) {
+	playAbsences(t, func(ch *amqp091.Channel) error {
+		_, err := ch.QueueDeclare("brief", false, true, false, false, nil)
+		return err
+	})
+}
+
+func playAbsences(t *testing.T, declare func(*amqp091.Channel) error) {
 	for name, absence := range absences {
 		t.Run(name+" mirror", func(t *testing.T) {
-			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, mirror, leader) })
+			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, mirror, leader, declare) })
 		})
 		t.Run(name+" leader", func(t *testing.T) {
-			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, leader, mirror) })
+			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, leader, mirror, declare) })
 		})
 	}
 }
 
 // expireDuring demands that a consumer's queue outlasts 20 s of its broker's absence, but not two minutes.
-func (r *run) expireDuring(absence func(*run, *host) func(), victim, other *host) error {
+func (r *run) expireDuring(absence func(*run, *host) func(), victim, other *host, declare func(*amqp091.Channel) error) error {
 	_, consumer, err := r.openAt(victim)
 	_, publisher, publisherError := r.openAt(other)
 	if err = errors.Join(err, publisherError); err != nil {
 		return err
 	}
-	_, err = consumer.QueueDeclare("brief", true, false, false, false, amqp091.Table{"x-expires": int32(1000)})
+	err = declare(publisher)
 	deliveries, consumeError := consumer.Consume("brief", "", false, false, false, false, nil)
 	end := absence(r, victim)
 	r.wait(20 * time.Second)

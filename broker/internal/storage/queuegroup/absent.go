@@ -3,6 +3,8 @@ package queuegroup
 import (
 	"slices"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A leader gives up an unreachable broker within seconds, so that other consumers get its unacked messages. But a
@@ -14,21 +16,62 @@ import (
 // keeps the consumers of a silent node for up to 75 s.
 const absenceGrace = 90 * time.Second
 
+// absence is the leader's record of brokers that it has given up, or has not heard from in its term.
+type absence struct {
+	graceEnd   time.Time
+	returnedAt time.Time // when the last broker returned, but at most the end of its grace
+	// orphans are the queues in memory that would have no consumer left, if no broker were absent.
+	orphans []entry.QueueID
+}
+
+// limit returns the given time, but at most the end of the grace.
+func (a *absence) limit(t time.Time) time.Time {
+	if t.After(a.graceEnd) {
+		return a.graceEnd
+	}
+	return t
+}
+
 // beginAbsenceGrace is called when the leader takes over, and when it gives a broker up.
-func (g *Group) beginAbsenceGrace() { g.absenceEnd = g.loop.Now().Add(absenceGrace) }
+func (g *Group) beginAbsenceGrace() { g.absence.graceEnd = g.loop.Now().Add(absenceGrace) }
+
+// noteReturn gives the clients of a returning broker the whole x-expires of their queues to reconnect.
+func (g *Group) noteReturn() { g.absence.returnedAt = g.absence.limit(g.loop.Now()) }
 
 // missesBroker reports whether a broker may have consumers that this leader doesn't know. It takes O(brokers) time.
 func (g *Group) missesBroker() bool {
 	return slices.ContainsFunc(g.config.MayHaveClients(), func(broker string) bool { return !g.server.HasResumed(broker) })
 }
 
-// assumedUse returns the last time at which an absent broker's consumers count as present, or zero if no broker is absent.
+// awaitsBroker reports whether the leader still counts on the consumers of an absent broker.
+func (g *Group) awaitsBroker() bool {
+	return g.loop.Now().Before(g.absence.graceEnd) && g.missesBroker()
+}
+
+// assumedUse returns the last time at which the leader has counted on the consumers of an absent broker.
 func (g *Group) assumedUse(now time.Time) time.Time {
-	switch {
-	case !g.missesBroker():
-		return time.Time{}
-	case now.Before(g.absenceEnd):
-		return now
+	if g.missesBroker() {
+		return g.absence.limit(now)
 	}
-	return g.absenceEnd
+	return g.absence.returnedAt
+}
+
+// leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one has ended.
+func (g *Group) leavesOrphan(last *consumer, how parting) bool {
+	isInMemory := g.config.Node == nil
+	hasLostConsumer := how == withBroker || g.time() < last.graceEnd
+	return isInMemory && hasLostConsumer && g.awaitsBroker()
+}
+
+// endOrphans reports the queues whose consumers have not returned. Those that are auto-delete then end.
+func (g *Group) endOrphans() {
+	if len(g.absence.orphans) == 0 || g.awaitsBroker() {
+		return
+	}
+	for _, q := range g.absence.orphans {
+		if _, there := g.state.Queue(q); there && g.dispatcher.Consumers(q) == 0 {
+			g.config.Metadata.LastConsumerGone(q, func() {})
+		}
+	}
+	g.absence.orphans = nil
 }

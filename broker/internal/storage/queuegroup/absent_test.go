@@ -50,3 +50,27 @@ func TestAQueueExpiresAsUsualOnceNoBrokerIsAbsent(t *testing.T) {
 		})
 	}
 }
+
+func TestTheClientsOfARestartedBrokerGetTheWholeExpiry(t *testing.T) {
+	u, _, absent := newAbsenceTest(t)
+	u.expectAfter(9*time.Second, true)
+	absent.CloseChannel(absent.holder, func() {})
+	absent.returns()
+	u.expectAfter(9*time.Second, true)
+	u.expectAfter(time.Second, false)
+}
+
+func TestAQueueInMemoryKeepsItsAbsentConsumerWhenTheOtherLeaves(t *testing.T) {
+	u, present, absent := newLeaderWithTwoPeers(t)
+	present.consume(1)
+	absent.consume(2)
+	u.run()
+	u.forget(absent, func() {})
+	present.Detach(1, func() {})
+	u.expectAfter(89*time.Second, true)
+	early := u.broker.orphaned
+	u.expectAfter(time.Second, true)
+	if early != 0 || u.broker.orphaned != 1 {
+		t.Errorf("the last consumer's end was reported %d times after 89 s, and %d times after 90 s; want 0 and 1", early, u.broker.orphaned)
+	}
+}

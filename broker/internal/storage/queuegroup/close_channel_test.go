@@ -31,11 +31,15 @@ func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 			u.setConsensus(order)
 			end(p)
 			u.run()
-			if n := u.requeues[linkQueue]; n != 1 || u.broker.orphaned != 1 {
-				t.Errorf("got %d requeues, and the queue lost its last consumer %d times; want 1 and 1", n, u.broker.orphaned)
+			if n := u.requeues[linkQueue]; n != 1 {
+				t.Errorf("got %d requeues, want 1", n)
 			}
 			order.held = false
 			u.expectLeft(channels, 0)
+			u.expectAfter(absenceGrace, true) // A deaf broker never reports that it has no consumers.
+			if u.broker.orphaned != 1 {
+				t.Errorf("the queue lost its last consumer %d times, want 1", u.broker.orphaned)
+			}
 		})
 	}
 }

@@ -204,12 +204,15 @@ func (g *Group) cancel(spec queue.Consumer) {
 }
 
 // consumerGone records that a queue lost a consumer. An auto-delete queue that lost its last
-// consumer is deleted before the callback is called, unless it waits for a new one: see auto_delete.go.
+// consumer is deleted before the callback is called, unless it waits for a new one: see auto_delete.go and absent.go.
 func (g *Group) consumerGone(c *consumer, how parting, done func()) {
 	g.ttl.used(c.Queue)
 	info, there := g.state.Queue(c.Queue)
 	switch {
 	case !there || g.dispatcher.Consumers(c.Queue) > 0 || g.loop.Err() != nil:
+		done()
+	case !info.Settings.AutoDelete && g.leavesOrphan(c, how):
+		g.absence.orphans = append(g.absence.orphans, c.Queue)
 		done()
 	case !info.Settings.AutoDelete:
 		g.config.Metadata.LastConsumerGone(c.Queue, g.onLoop(done))

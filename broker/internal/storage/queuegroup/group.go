@@ -2,7 +2,6 @@ package queuegroup
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -51,8 +50,8 @@ type Group struct {
 	deletions      deletions
 	forecast       *forecast // nil unless a queue was redeclared recently
 	ttl            queueTTL
-	unconsumed     queueTTL  // the timers of stored auto-delete queues without consumers
-	absenceEnd     time.Time // see absent.go
+	unconsumed     queueTTL // the timers of stored auto-delete queues without consumers
+	absence        absence
 	due            dueState
 	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock
 	turnsHeldUntil int64                      // see holdTurns; on the group's clock

@@ -160,6 +160,7 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 // leader. It resends the deliveries that were lost on the link, and resumes delivering.
 func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
+	g.noteReturn()
 	if g.config.Cluster != nil && !g.server.Recovering() {
 		// The gateway's broker may have just started. Submit an empty entry, so that the copy on that
 		// broker learns the group's time.

@@ -148,6 +148,7 @@ func (g *Group) AfterRound() {
 			g.proposeTrim()
 			g.deleteUnused()
 			g.deleteUnconsumed()
+			g.endOrphans()
 			g.answerDemandCalls()
 			g.passTurns()
 			if g.dispatcher.NeedsReserve() {
@@ -197,6 +198,9 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 		if len(checks) > 0 && (due.IsZero() || checks[0].check.Before(due)) {
 			due = checks[0].check
 		}
+	}
+	if len(g.absence.orphans) > 0 && (due.IsZero() || g.absence.graceEnd.Before(due)) {
+		due = g.absence.graceEnd
 	}
 	return due, true
 }
