@@ -33,7 +33,7 @@ func describeMQTTLimits(usage *apitypes.MQTTUsage) (lines []string) {
 			command = "retained tree"
 		}
 		lines = append(lines, fmt.Sprintf("MQTT's %s use %d%% of their limit of %s: see mirrormq %s",
-			spaced(l.Name), 100*l.Used/l.Limit, bytesize.Format(l.Limit), command))
+			limitName(l.Name), 100*l.Used/l.Limit, bytesize.Format(l.Limit), command))
 	}
 	return lines
 }
@@ -47,4 +47,12 @@ func printMQTT(p *ui.Lines, s ui.Style, usage *apitypes.MQTTUsage) {
 	for _, line := range describeMQTTLimits(usage) {
 		p.Line("%s", s.Alarm(line))
 	}
+}
+
+// limitName returns the manual's words for a limit of the API.
+func limitName(name string) string {
+	if name == "lasting_sessions" {
+		return "persistent sessions"
+	}
+	return spaced(name)
 }

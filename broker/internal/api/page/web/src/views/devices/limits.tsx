@@ -3,7 +3,7 @@ import { usePoll } from "../../poll";
 import { link } from "../../route";
 import type { MqttLimit } from "../../types";
 
-const nameOf = (l: MqttLimit) => l.name.replace("_", " ");
+const nameOf = (l: MqttLimit) => l.name.replace("lasting", "persistent").replace("_", " ");
 const shareOf = (l: MqttLimit) => `${Math.floor((100 * l.used_bytes) / l.limit_bytes)} % of ${size(l.limit_bytes)}`;
 const tabOf = (l: MqttLimit) => (l.name === "retained_messages" ? "retained" : "sessions");
 
