@@ -185,15 +185,15 @@ func (c *connection) handle(ctx context.Context) {
 	case proto.DeletePublisher:
 		err = c.deletePublisher(r)
 	case proto.Subscribe:
-		err = c.subscribe(ctx, r)
+		err = c.onCurrentStream(ctx, r, c.subscribe)
 	case proto.Unsubscribe:
 		err = c.unsubscribe(r)
 	case proto.QuerySequence:
-		err = c.querySequence(ctx, r)
+		err = c.onCurrentStream(ctx, r, c.querySequence)
 	case proto.QueryOffset:
-		err = c.queryOffset(ctx, r)
+		err = c.onCurrentStream(ctx, r, c.queryOffset)
 	case proto.Stats:
-		err = c.stats(ctx, r)
+		err = c.onCurrentStream(ctx, r, c.stats)
 	case proto.Route, proto.Partitions:
 		err = c.partitions(ctx, r)
 	case proto.Create:

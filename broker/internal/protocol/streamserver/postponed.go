@@ -121,7 +121,11 @@ func (c *connection) resume(ctx context.Context) {
 }
 
 func (c *connection) refuseWithoutLeader() {
-	err := amqp.InternalError("stream '%s' has had no leader for %v", c.request.Stream, leaderWait)
+	c.refuseForNow(amqp.InternalError("stream '%s' has had no leader for %v", c.request.Stream, leaderWait))
+}
+
+// refuseForNow ends a request that may succeed later. Two queries get no failure code: see queries.go.
+func (c *connection) refuseForNow(err error) {
 	if key := c.request.Key; key == proto.QuerySequence || key == proto.QueryOffset {
 		c.closeUnanswered(err)
 	} else {

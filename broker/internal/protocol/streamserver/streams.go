@@ -153,6 +153,21 @@ func (c *connection) findHere(name string, action topology.Action) (*topology.Qu
 	return q, err
 }
 
+// onCurrentStream runs a handler that asks the stream's leader. If the leader lacks the stream that this broker
+// knows, a new one may have its name. So the handler runs once more, after this broker has caught up.
+func (c *connection) onCurrentStream(ctx context.Context, r *proto.Request, handler func(context.Context, *proto.Request) error) error {
+	wasKnown := c.Queue(r.Stream) != nil
+	err := handler(ctx, r)
+	if !wasKnown || codeOf(err) != proto.NoStream {
+		return err
+	}
+	if err := c.catchUp(ctx); err != nil {
+		c.refuseForNow(err)
+		return nil
+	}
+	return handler(ctx, r)
+}
+
 // catchUp must precede the answer NoStream, after which clients give up. This broker may have missed the
 // stream's creation. It costs an entry in the topology's log.
 func (c *connection) catchUp(ctx context.Context) error {
