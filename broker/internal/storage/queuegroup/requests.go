@@ -1,6 +1,8 @@
 package queuegroup
 
 import (
+	"errors"
+
 	"cmp"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -36,7 +38,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgTurn:
 		g.reportTurn(g.consumers.byID[m.Consumer.ID], m.Turn())
 	case gateway.MsgDetach:
-		g.serveDetach(m, done)
+		g.serveDetach(from, m, done)
 	case gateway.MsgGet:
 		s.open[m.Channel] = struct{}{}
 		g.logSession(from)
@@ -82,7 +84,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 }
 
 // serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue.
-func (g *Group) serveDetach(m *gateway.Message, done func()) {
+func (g *Group) serveDetach(from *gateway.Session, m *gateway.Message, done func()) {
 	g.loop.Flush()
 	switch follows, allClients := m.Detach(); {
 	case allClients:
@@ -95,6 +97,8 @@ func (g *Group) serveDetach(m *gateway.Message, done func()) {
 			g.config.Counters.consumerTimeouts.Add(1)
 		}
 		done()
+	case g.consumers.byID[m.Consumer.ID] == nil && len(g.sessions.newcomers) > 0: // It must not overtake its own attach.
+		g.afterReports(from.IfServed(func() { g.serveDetach(from, m, done) }))
 	default:
 		if c := g.consumers.byID[m.Consumer.ID]; c != nil && follows {
 			g.departing[c.Queue] = struct{}{}
@@ -104,7 +108,8 @@ func (g *Group) serveDetach(m *gateway.Message, done func()) {
 }
 
 // serveAttach attaches a consumer, or replies with the reason for a refusal. A new consumer waits
-// while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
+// until the leader knows the earlier ones, because one of them may have exclusive use of the queue. It also
+// waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
 // cancelled if the queue is deleted.
 func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
@@ -123,10 +128,13 @@ func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*
 		g.tryAttach(s, m, reply)
 		return
 	}
-	g.afterDeletion(s.gateway, m.Consumer.Queue, func() {
-		if s.isOpen(m.Consumer.Channel) {
-			g.tryAttach(s, m, reply)
-		}
+	from := s.gateway // s.gateway may change later: see BeginResume.
+	g.afterReports(func() {
+		g.afterDeletion(from, m.Consumer.Queue, func() {
+			if s.isOpen(m.Consumer.Channel) {
+				g.tryAttach(s, m, reply)
+			}
+		})
 	})
 }
 
@@ -150,6 +158,10 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*ga
 		// The consumer is reattaching after a change of leader. If its queue is deleted, cancel the
 		// consumer now. If the deletion is only proposed, confirm leadership first: another leader
 		// may keep the queue.
+		if errors.Is(err, queue.ErrExclusiveUse) && !m.Consumer.NoAck && g.trustsReportOf(from) {
+			// The earlier leader has cancelled it at its client's request, and has admitted a successor.
+			g.restoreUnacked(s, 0, m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
+		}
 		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
 		if g.ttl.isDeleting(m.Consumer.Queue) {
 			from.AfterReadIndex(cancelled)

@@ -25,6 +25,8 @@ type sessionLog struct {
 	// recovered is set once the leader has handled the messages of the sessions that did not resume.
 	// A session has resumed when it has finished reporting to this leader.
 	recovered bool
+	// newcomers serve the requests of new consumers that came before the leader had recovered, in their order.
+	newcomers []func()
 }
 
 func newSessionLog(earlier []entry.SessionID) *sessionLog {
@@ -82,8 +84,28 @@ func (g *Group) PrepareDispatch() bool {
 			g.holdTurns()
 			g.proposeBeforeDispatch(ops)
 		}
+		waiting := l.newcomers
+		l.newcomers = nil
+		for _, serve := range waiting {
+			serve()
+		}
 	}
 	return l.pending == 0
+}
+
+// afterReports runs f once the leader has stopped waiting for the gateways' reports, and before its first
+// delivery. Unlike gateway.Server.AfterRecovery, it waits for no commit.
+func (g *Group) afterReports(f func()) {
+	if l := g.sessions; !l.recovered {
+		l.newcomers = append(l.newcomers, f)
+		return
+	}
+	f()
+}
+
+// trustsReportOf reports whether no leader has given up the unacked messages that a session reports.
+func (g *Group) trustsReportOf(from *gateway.Session) bool {
+	return !g.sessions.recovered && !g.MayBeReassigned(from.ID())
 }
 
 // redeliverMissing returns nil if all earlier sessions have resumed. Otherwise it returns ops that
