@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -274,6 +275,16 @@ func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 	if err := b.Gateways().Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneCopy.Error() {
 		t.Errorf("a transfer through the gateway returned %v, want ErrOneCopy", err)
 	}
+}
+
+// Regression: the broker listed the connection, but answered 404 and left it open.
+func TestAStoppingBrokerClosesAConnectionForAnOperator(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", nil)
+	b.SetStopping()
+	listed := bt.Get[[]struct{ Name string }](t, b, "connections")
+	bt.Request(t, b, bt.Guest, "DELETE", "connections/"+url.PathEscape(listed[0].Name), "", 204)
 }
 
 // A stopping broker first hands over its groups, and serves its clients meanwhile.

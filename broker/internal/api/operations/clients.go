@@ -138,7 +138,7 @@ func (s *Source) AsClient(ctx context.Context, login inprocess.Login, do func(*i
 }
 
 func (s *Source) CloseConnection(name, reason string) error {
-	if !s.Life.Ready() || !s.messaging.CloseConnection(name, reason) {
+	if !s.hasServer.Load() || !s.messaging.CloseConnection(name, reason) {
 		return apitypes.ErrNotFound
 	}
 	return nil
