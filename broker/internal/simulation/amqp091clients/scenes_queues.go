@@ -92,7 +92,8 @@ var queueScenes = []scene{
 		numbered := func(body string, n int) message {
 			return note("", q, body, "x-producer", name, "x-producer-sequence", n)
 		}
-		t.post(numbered("1", 1), numbered("again", 1), numbered("2", 10_000))
+		t.post(numbered("1", 1), numbered("again", 1))
+		t.post(numbered("2", 10_000)) // A new leader may nack an unconfirmed number that is so far behind.
 		t.want(t.offer(numbered("too old", 2)) == 0, "a nack for an old number")
 		t.transact()
 		t.publish(numbered("in a transaction", 10_000), nil)
