@@ -45,6 +45,7 @@ func TestAQueueWithExpiryWaitsForAnAbsentBroker(t *testing.T) {
 	})
 }
 
+// Regression: the queue ended with its broker's session, or when a later consumer left.
 func TestAnAutoDeleteQueueInMemoryWaitsForAnAbsentBroker(t *testing.T) {
 	playAbsences(t, func(ch *amqp091.Channel) error {
 		_, err := ch.QueueDeclare("brief", false, true, false, false, nil)
@@ -64,6 +65,7 @@ func playAbsences(t *testing.T, declare func(*amqp091.Channel) error) {
 }
 
 // expireDuring demands that a consumer's queue outlasts 20 s of its broker's absence, but not two minutes.
+// Meanwhile another consumer comes and goes.
 func (r *run) expireDuring(absence func(*run, *host) func(), victim, other *host, declare func(*amqp091.Channel) error) error {
 	_, consumer, err := r.openAt(victim)
 	_, publisher, publisherError := r.openAt(other)
@@ -74,6 +76,8 @@ func (r *run) expireDuring(absence func(*run, *host) func(), victim, other *host
 	deliveries, consumeError := consumer.Consume("brief", "", false, false, false, false, nil)
 	end := absence(r, victim)
 	r.wait(20 * time.Second)
+	_, visitError := publisher.Consume("brief", "visitor", false, false, false, false, nil)
+	err = errors.Join(err, visitError, publisher.Cancel("visitor", false))
 	err = errors.Join(err, consumeError, publisher.Publish("", "brief", false, false, amqp091.Publishing{Body: []byte("kept")}))
 	end()
 	if err != nil {

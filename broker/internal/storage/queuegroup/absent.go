@@ -20,6 +20,8 @@ const absenceGrace = 90 * time.Second
 type absence struct {
 	graceEnd   time.Time
 	returnedAt time.Time // when the last broker returned, but at most the end of its grace
+	// missed holds the queues that may have a consumer at an absent broker.
+	missed map[entry.QueueID]bool
 	// orphans are the queues in memory that would have no consumer left, if no broker were absent.
 	orphans []entry.QueueID
 }
@@ -30,6 +32,14 @@ func (a *absence) limit(t time.Time) time.Time {
 		return a.graceEnd
 	}
 	return t
+}
+
+// miss records that a queue may have a consumer at an absent broker.
+func (a *absence) miss(q entry.QueueID) {
+	if a.missed == nil {
+		a.missed = make(map[entry.QueueID]bool)
+	}
+	a.missed[q] = true
 }
 
 // beginAbsenceGrace is called when the leader takes over, and when it gives a broker up.
@@ -56,16 +66,18 @@ func (g *Group) assumedUse(now time.Time) time.Time {
 	return g.absence.returnedAt
 }
 
+// missesConsumer reports whether the leader still counts on a consumer of a queue at an absent broker.
+// Meanwhile no other consumer is the queue's last one, not even one that has come after the failure.
+func (g *Group) missesConsumer(q entry.QueueID) bool { return g.absence.missed[q] && g.awaitsBroker() }
+
 // leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one has ended.
-func (g *Group) leavesOrphan(last *consumer, how parting) bool {
-	isInMemory := g.config.Node == nil
-	hasLostConsumer := how == withBroker || g.time() < last.graceEnd
-	return isInMemory && hasLostConsumer && g.awaitsBroker()
+func (g *Group) leavesOrphan(q entry.QueueID) bool {
+	return g.config.Node == nil && g.missesConsumer(q)
 }
 
 // endOrphans reports the queues whose consumers have not returned. Those that are auto-delete then end.
 func (g *Group) endOrphans() {
-	if len(g.absence.orphans) == 0 || g.awaitsBroker() {
+	if len(g.absence.missed) == 0 || g.awaitsBroker() {
 		return
 	}
 	for _, q := range g.absence.orphans {
@@ -73,5 +85,5 @@ func (g *Group) endOrphans() {
 			g.config.Metadata.LastConsumerGone(q, func() {})
 		}
 	}
-	g.absence.orphans = nil
+	g.absence.missed, g.absence.orphans = nil, nil
 }

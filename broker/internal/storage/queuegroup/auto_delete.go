@@ -54,9 +54,9 @@ func (g *Group) noteConsumer(c *consumer) {
 }
 
 // hasLeft reports whether a consumer has ended by its client's choice. A link never has: it replaces its consumer
-// when it changes its broker. During a recovery or a relocation, the leader may not know all other consumers.
+// when it changes its broker. During a recovery, a relocation or a broker's absence, the leader may not know all other consumers.
 func (g *Group) hasLeft(c *consumer, how parting) bool {
-	if !g.sessions.recovered || !g.isAtRest(c.Queue) {
+	if !g.sessions.recovered || !g.isAtRest(c.Queue) || g.missesConsumer(c.Queue) {
 		return false
 	}
 	return how == byClient && !c.OfLink && c.Priority != gateway.RelocationPriority && g.time() >= c.graceEnd
@@ -77,6 +77,7 @@ func (g *Group) expectReturn(chosen func(entry.QueueID) bool) {
 func (g *Group) awaitConsumer(info *queue.Info) {
 	if info.Settings.HadConsumer && g.dispatcher.Consumers(info.ID) == 0 && g.unconsumed.queues[info.ID] == nil {
 		g.unconsumed.watch(info.ID, consumerWait)
+		g.absence.miss(info.ID) // Neither a new leader nor a new group knows where that consumer was.
 	}
 }
 

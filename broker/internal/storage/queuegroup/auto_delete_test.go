@@ -116,20 +116,23 @@ func TestAnAutoDeleteQueueWaitsIfItsConsumerGoesWithItsBroker(t *testing.T) {
 	}
 }
 
+// absences are the ways in which a leader comes to miss the consumers of b2.
+var absences = map[string]func(u *leaderUnderTest, b1, b2 *peerUnderTest){
+	"its broker fails": func(u *leaderUnderTest, _, b2 *peerUnderTest) { u.forget(b2, func() {}) },
+	"the leader fails too": func(u *leaderUnderTest, b1, _ *peerUnderTest) {
+		u.leadsAnew("b1")
+		b1.SetLeader("leader", 2)
+	},
+	"the leader changes later": func(u *leaderUnderTest, b1, b2 *peerUnderTest) {
+		u.forget(b2, func() {})
+		u.leadsAnew("b1")
+		b1.SetLeader("leader", 2)
+	},
+}
+
 // The client of the missing consumer may still be connected to its paused broker.
 func TestAnAutoDeleteQueueWaitsIfItsLastKnownConsumerLeavesWhileAnotherIsMissing(t *testing.T) {
-	for name, lose := range map[string]func(u *leaderUnderTest, b1, b2 *peerUnderTest){
-		"its broker fails": func(u *leaderUnderTest, _, b2 *peerUnderTest) { u.forget(b2, func() {}) },
-		"the leader fails too": func(u *leaderUnderTest, b1, _ *peerUnderTest) {
-			u.leadsAnew("b1")
-			b1.SetLeader("leader", 2)
-		},
-		"the leader changes later": func(u *leaderUnderTest, b1, b2 *peerUnderTest) {
-			u.forget(b2, func() {})
-			u.leadsAnew("b1")
-			b1.SetLeader("leader", 2)
-		},
-	} {
+	for name, lose := range absences {
 		t.Run(name, func(t *testing.T) {
 			u, b1, b2 := newAutoDeleteTest(t)
 			b1.consume(1)
@@ -144,6 +147,32 @@ func TestAnAutoDeleteQueueWaitsIfItsLastKnownConsumerLeavesWhileAnotherIsMissing
 			u.expectWait()
 		})
 	}
+}
+
+// Regression: the later consumer counted as the last one, and the queue ended under the connected consumer of a paused broker.
+func TestAnAutoDeleteQueueWaitsIfALaterConsumerLeavesWhileAnotherIsMissing(t *testing.T) {
+	for name, lose := range absences {
+		t.Run(name, func(t *testing.T) {
+			u, b1, b2 := newAutoDeleteTest(t)
+			b2.consume(2)
+			u.expectAfter(time.Hour, true)
+			lose(u, b1, b2)
+			u.expectAfter(time.Second, true)
+			b1.consume(1)
+			u.expectAfter(time.Minute, true)
+			b1.Detach(1, func() {})
+			u.expectWait()
+		})
+	}
+}
+
+func TestAnAbsentBrokerKeepsNoAutoDeleteQueueThatItHasNotConsumed(t *testing.T) {
+	u, b1, b2 := newAutoDeleteTest(t)
+	b1.consume(1)
+	u.run()
+	u.forget(b2, func() {})
+	b1.Detach(1, func() {})
+	u.expectAfter(0, false)
 }
 
 // An end right after the relocation would take the messages of clients that have declared the queue meanwhile.

@@ -51,6 +51,7 @@ func (g *Group) Release(from *gateway.Session) {
 	for _, ch := range closed {
 		for _, c := range ch.gone {
 			lost[c.Queue] = true
+			g.absence.miss(c.Queue)
 		}
 	}
 	g.expectReturn(func(q entry.QueueID) bool { return lost[q] })

@@ -211,7 +211,7 @@ func (g *Group) consumerGone(c *consumer, how parting, done func()) {
 	switch {
 	case !there || g.dispatcher.Consumers(c.Queue) > 0 || g.loop.Err() != nil:
 		done()
-	case !info.Settings.AutoDelete && g.leavesOrphan(c, how):
+	case !info.Settings.AutoDelete && g.leavesOrphan(c.Queue):
 		g.absence.orphans = append(g.absence.orphans, c.Queue)
 		done()
 	case !info.Settings.AutoDelete:
