@@ -7,6 +7,6 @@ import (
 )
 
 // knownArguments lists the arguments and policy keys, from which the page builds its forms.
-func (s *Server) knownArguments(w http.ResponseWriter, _ *http.Request, _ []string) {
+func knownArguments(w http.ResponseWriter, _ *http.Request, _ []string) {
 	writeJSON(w, catalogue.All())
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // attention responds with everything that needs attention, in one vhost or in all that the user may see.
-func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *summaryHandlers) attention(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkPath(w, r, args) {
 		return
 	}
@@ -21,8 +21,8 @@ func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string
 	}
 	found := shownTo(viewerOf(r), s.sampler.Attention(shown))
 	if len(args) == 0 && viewerOf(r).has(monitoring) {
-		found = slices.Insert(found, 0, s.mqttAttention()...)
-		cluster := s.config.Source.Cluster()
+		found = slices.Insert(found, 0, s.mqttAPI.mqttAttention()...)
+		cluster := s.broker.Cluster()
 		found = slices.Insert(found, 0, sampling.OtherClusterAttention(cluster.Brokers)...)
 		found = append(found, sampling.ZoneAttention(cluster.ZoneRisks)...)
 	}

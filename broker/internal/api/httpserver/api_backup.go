@@ -13,6 +13,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// backupHandlers serves backups and restores.
+type backupHandlers struct {
+	*local
+	streams streams
+}
+
 const (
 	// streamTimeout is the timeout for each read or write on a stream.
 	streamTimeout = time.Minute
@@ -21,7 +27,7 @@ const (
 	drainTime = 5 * time.Second
 )
 
-func (s *Server) backupRoutes() []route {
+func (s *backupHandlers) backupRoutes() []route {
 	return []route{
 		{"backup", administrating, onGet(s.backup)},
 		{"restore", administrating, onPost(s.restore)},
@@ -40,7 +46,7 @@ func selectionOf(w http.ResponseWriter, r *http.Request) (selected topology.Sele
 	return selected, true
 }
 
-func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *backupHandlers) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	selected, ok := selectionOf(w, r)
 	if !ok || r.Method == http.MethodHead {
 		return
@@ -54,7 +60,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	case err != nil && out.written == 0:
 		writeFailure(w, err)
 	case err != nil:
-		s.config.Logger.Warn("a backup was not finished", "by", viewerOf(r).name, "bytes", out.written, "error", err)
+		s.logger.Warn("a backup was not finished", "by", viewerOf(r).name, "bytes", out.written, "error", err)
 		_ = out.control.Flush()
 		panic(http.ErrAbortHandler) // The client must see that the backup is incomplete.
 	default:
@@ -63,7 +69,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 }
 
-func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *backupHandlers) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	selected, ok := selectionOf(w, r)
 	if !ok {
 		return
@@ -77,12 +83,12 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	if err == nil {
 		s.logChange(r, "a backup was restored", "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
 		for _, gap := range restored.Gaps {
-			s.config.Logger.Warn("a restored stream has a gap", "vhost", gap.Vhost, "queue", gap.Queue, "first", gap.First, "last", gap.Last)
+			s.logger.Warn("a restored stream has a gap", "vhost", gap.Vhost, "queue", gap.Queue, "first", gap.First, "last", gap.Last)
 		}
 		writeJSON(w, restored)
 		return
 	}
-	s.config.Logger.Warn("a backup was not restored", "by", by, "error", err)
+	s.logger.Warn("a backup was not restored", "by", by, "error", err)
 	writeFailure(w, err)
 	_ = both.control.Flush()
 	if both.extend(both.control.SetReadDeadline, time.Now().Add(drainTime)) == nil {
@@ -90,7 +96,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 }
 
-func (s *Server) makeBackup(ctx context.Context, selected topology.Selection, withGaps bool, w io.Writer) error {
+func (s *backupHandlers) makeBackup(ctx context.Context, selected topology.Selection, withGaps bool, w io.Writer) error {
 	jobs, err := s.servingJobs()
 	if err != nil {
 		return err
@@ -103,7 +109,7 @@ func (s *Server) makeBackup(ctx context.Context, selected topology.Selection, wi
 	return jobs.Backups.Backup(ctx, selected, w)
 }
 
-func (s *Server) restoreBackup(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error) {
+func (s *backupHandlers) restoreBackup(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error) {
 	jobs, err := s.servingJobs()
 	if err != nil {
 		return apitypes.Restored{}, err

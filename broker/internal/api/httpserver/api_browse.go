@@ -17,6 +17,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// backlogHandlers serves the messages that wait in a queue, and their moves.
+type backlogHandlers struct {
+	*local
+	source Messages
+	peers  *peers
+}
+
 const (
 	defaultBrowsed, maxBrowsed = 50, 1000
 	// defaultPayload is the number of body bytes shown by default.
@@ -26,7 +33,7 @@ const (
 )
 
 // browse lists messages of a queue without consuming them.
-func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *backlogHandlers) browse(w http.ResponseWriter, r *http.Request, args []string) {
 	query := r.URL.Query()
 	after, err := messageID(query.Get("after"))
 	offset, offsetErr := messageID(query.Get("offset")) // A stream's message follows the id that equals its offset.
@@ -39,7 +46,7 @@ func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 }
 
 // browseDelayed lists the messages that wait for their time or for a retry.
-func (s *Server) browseDelayed(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *backlogHandlers) browseDelayed(w http.ResponseWriter, r *http.Request, args []string) {
 	tag, after, err := backlog.CutTag(r.URL.Query().Get("after"))
 	if s.checkDelayLevel(w) {
 		s.serveBrowse(w, r, args, backlog.Selection{After: after, Delayed: true, Tag: tag}, err)
@@ -47,8 +54,8 @@ func (s *Server) browseDelayed(w http.ResponseWriter, r *http.Request, args []st
 }
 
 // checkDelayLevel refuses a request while the queue's leader may lack its route, and would answer 404.
-func (s *Server) checkDelayLevel(w http.ResponseWriter) bool {
-	if level := s.config.Source.Cluster().FormatLevel; level > 0 && level < topology.DelayControlLevel { // A starting broker reports 0.
+func (s *backlogHandlers) checkDelayLevel(w http.ResponseWriter) bool {
+	if level := s.broker.Cluster().FormatLevel; level > 0 && level < topology.DelayControlLevel { // A starting broker reports 0.
 		writeFailure(w, backlog.ErrDelayLevel)
 		return false
 	}
@@ -56,7 +63,7 @@ func (s *Server) checkDelayLevel(w http.ResponseWriter) bool {
 }
 
 // endDelays returns the handler that cancels delayed messages, or the one that releases them.
-func (s *Server) endDelays(cancel bool) handler {
+func (s *backlogHandlers) endDelays(cancel bool) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		var body apitypes.DelayedRequest
 		if !decode(w, r, &body) {
@@ -66,11 +73,11 @@ func (s *Server) endDelays(cancel bool) handler {
 			badRequest(w, fmt.Sprintf("want exactly one of ids (up to %d), match and all", maxBrowsed))
 			return
 		}
-		if !s.checkVhost(w, r, args[0]) || !s.checkDelayLevel(w) || s.forwardedToLeader(w, r, args, marshal(body)) {
+		if !s.checkVhost(w, r, args[0]) || !s.checkDelayLevel(w) || s.peers.forwardedToLeader(w, r, args, marshal(body)) {
 			return
 		}
 		user := viewerOf(r).id
-		done, err := s.config.Source.EndDelays(r.Context(), user, apitypes.QueueName{Vhost: args[0], Name: args[1]}, cancel, &body)
+		done, err := s.source.EndDelays(r.Context(), user, apitypes.QueueName{Vhost: args[0], Name: args[1]}, cancel, &body)
 		if done.Messages > 0 {
 			s.logChange(r, "delays ended over http", "queue", args[1], "vhost", args[0], "cancelled", cancel,
 				"messages", done.Messages)
@@ -80,10 +87,10 @@ func (s *Server) endDelays(cancel bool) handler {
 }
 
 // serveBrowse answers with the selected messages. afterErr is the error from parsing the parameter "after".
-func (s *Server) serveBrowse(w http.ResponseWriter, r *http.Request, args []string, selected backlog.Selection, afterErr error) {
+func (s *backlogHandlers) serveBrowse(w http.ResponseWriter, r *http.Request, args []string, selected backlog.Selection, afterErr error) {
 	ctx, cancel := context.WithTimeout(r.Context(), browseTime)
 	defer cancel()
-	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r.WithContext(ctx), args, nil) {
+	if !s.checkVhost(w, r, args[0]) || s.peers.forwardedToLeader(w, r.WithContext(ctx), args, nil) {
 		return
 	}
 	query := r.URL.Query()
@@ -98,7 +105,7 @@ func (s *Server) serveBrowse(w http.ResponseWriter, r *http.Request, args []stri
 	}
 	queue := apitypes.QueueName{Vhost: args[0], Name: args[1]}
 	selected.Match = query.Get("match")
-	found, part, err := s.config.Source.Browse(ctx, viewerOf(r).id, queue, selected, count, min(payload, maxPayload))
+	found, part, err := s.source.Browse(ctx, viewerOf(r).id, queue, selected, count, min(payload, maxPayload))
 	shown := make([]apitypes.BrowsedMessage, len(found))
 	for i := 0; i < len(found) && err == nil; i++ {
 		shown[i], err = browsedView(&found[i], part.Tag)
@@ -172,4 +179,33 @@ func propertiesView(m *amqp.Properties) properties {
 		p.Timestamp = m.Timestamp.Unix()
 	}
 	return p
+}
+
+// messageRoutes returns the routes for individual messages. The queue's leader serves these routes.
+// As in Server.routes, requests from other brokers bypass the concurrency slots.
+func (s *backlogHandlers) messageRoutes(withLimits bool) []route {
+	limited := func(in *limiter, h handler) handler {
+		if withLimits {
+			return in.limitAPI(h)
+		}
+		return h
+	}
+	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
+		return map[string]handler{method: limited(in, h)}
+	}
+	return []route{
+		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
+		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(false))},
+		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(true))},
+		{"queues/*/*/delayed", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browseDelayed)},
+		{"queues/*/*/delayed/cancel", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(true))},
+		{"queues/*/*/delayed/release", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(false))},
+		{"moves", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
+		{"moves/*", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
+		{"moves/*/*", managing, map[string]handler{
+			http.MethodGet:    limited(s.limiters.reads, s.move),
+			http.MethodPut:    limited(s.limiters.moves, s.startMove),
+			http.MethodDelete: s.stopMove,
+		}},
+	}
 }

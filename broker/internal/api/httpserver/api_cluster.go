@@ -12,21 +12,60 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
+// clusterHandlers serves the members and groups of the cluster.
+type clusterHandlers struct {
+	*local
+	source clusterSource
+	peers  *peers
+}
+
+type clusterSource interface {
+	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
+	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
+	// means that the transfer did not finish in time.
+	Transfer(ctx context.Context, group uint32, to string) error
+	// Replace readmits a broker that has lost its data. The broker becomes a new member, and Replace
+	// returns once that member has joined all groups. Errors are as for Transfer.
+	Replace(ctx context.Context, broker string) error
+	// The next five methods return once the change is committed. Errors are as for Transfer.
+	//   - Drain gives a broker's copies and leadership to other brokers, as far as that is possible.
+	//   - Undrain gives the broker its share of copies and leadership again.
+	//   - Remove drains the broker and then removes it from the cluster permanently.
+	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
+	//   - Place sets the brokers of a queue group, leader first. If the list is empty, the cluster
+	//     chooses the brokers.
+	Drain(ctx context.Context, broker string) error
+	Undrain(ctx context.Context, broker string) error
+	Remove(ctx context.Context, broker string) error
+	Resize(ctx context.Context, copies, groups int) error
+	Place(ctx context.Context, group uint32, brokers []string) error
+	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
+	// new group.
+	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
+	// SpreadQueues makes the cluster relocate queues until the groups are even.
+	SpreadQueues(ctx context.Context) error
+	// OpenCluster lets other brokers join a standalone broker.
+	OpenCluster(ctx context.Context, o apitypes.Opening) error
+	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how
+	// much rebalancing is left. It asks the groups' leaders.
+	ClusterWithShares() apitypes.Cluster
+}
+
 // transferTime is the timeout for a leadership transfer, which normally takes milliseconds.
 const transferTime = 5 * time.Second
 
 // cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
 // brokers for the progress of the mirrors. Each broker reports on the groups that it leads.
-func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	asked := make(chan apitypes.Cluster, 1)
-	go func() { asked <- s.config.Source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
+	go func() { asked <- s.source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
 	groups := s.groups()
 	for i := range groups {
 		groups[i].Mirrors = notNil(groups[i].Mirrors)
 		base.Sort(groups[i].Mirrors, func(a, b apitypes.Mirror) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	if isSet(r, "mirrors") {
-		addMirrors(groups, s.askOthers(w, r, "cluster"))
+		addMirrors(groups, s.peers.askOthers(w, r, "cluster"))
 	}
 	cluster := <-asked
 	base.Sort(cluster.Brokers, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
@@ -57,7 +96,7 @@ type transferRequest struct {
 }
 
 // transfer hands a group's leadership to another broker, and responds once that broker leads.
-func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request transferRequest
 	if !decode(w, r, &request) {
 		return
@@ -68,7 +107,7 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), transferTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.config.Source.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
+	s.writeClusterChange(w, r, s.source.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
 }
 
 const (
@@ -80,7 +119,7 @@ const (
 
 // onMember returns a handler for requests that name a broker. The handler passes the broker's name
 // to the callback, which runs with the given timeout.
-func (s *Server) onMember(within time.Duration, do func(context.Context, string) error) handler {
+func (s *clusterHandlers) onMember(within time.Duration, do func(context.Context, string) error) handler {
 	return func(w http.ResponseWriter, r *http.Request, _ []string) {
 		var request apitypes.Member
 		if !decode(w, r, &request) {
@@ -98,7 +137,7 @@ func (s *Server) onMember(within time.Duration, do func(context.Context, string)
 
 // resize changes the number of copies and of queue groups. It responds once the change is
 // committed.
-func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {
 		Copies *int `json:"copies"`
 		Groups *int `json:"groups"`
@@ -118,11 +157,11 @@ func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
+	s.writeClusterChange(w, r, s.source.Resize(ctx, settings.Copies, settings.Groups), settings)
 }
 
 // place chooses the brokers of a queue group. It responds once the change is committed.
-func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {
 		Group   *uint32  `json:"group"`
 		Brokers []string `json:"brokers"`
@@ -136,11 +175,11 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.config.Source.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
+	s.writeClusterChange(w, r, s.source.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
 }
 
 // relocateQueue relocates a queue to another group. It responds once clients use the new group.
-func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) relocateQueue(w http.ResponseWriter, r *http.Request, _ []string) {
 	var m apitypes.Relocation
 	if !decode(w, r, &m) {
 		return
@@ -151,22 +190,22 @@ func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []strin
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
+	s.writeClusterChange(w, r, s.source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
 // spreadQueues evens out the groups' queue counts. It responds once the request is committed.
-func (s *Server) spreadQueues(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) spreadQueues(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct{}
 	if !decode(w, r, &request) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.config.Source.SpreadQueues(ctx), request)
+	s.writeClusterChange(w, r, s.source.SpreadQueues(ctx), request)
 }
 
 // openCluster lets other brokers join this standalone broker. It responds once joining is possible.
-func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *clusterHandlers) openCluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	var o apitypes.Opening
 	if !decode(w, r, &o) {
 		return
@@ -177,13 +216,13 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	err := s.config.Source.OpenCluster(ctx, o)
+	err := s.source.OpenCluster(ctx, o)
 	o.Secret = ""
 	s.writeClusterChange(w, r, err, o)
 }
 
 // writeClusterChange is like writeResult, and logs a success. The answer must hold no secret.
-func (s *Server) writeClusterChange(w http.ResponseWriter, r *http.Request, err error, answer any) {
+func (s *clusterHandlers) writeClusterChange(w http.ResponseWriter, r *http.Request, err error, answer any) {
 	if err == nil {
 		s.logChange(r, "cluster "+path.Base(r.URL.Path)+" over http", "request", string(marshal(answer)))
 	}
@@ -197,4 +236,21 @@ func writeResult(w http.ResponseWriter, err error, answer any) {
 		return
 	}
 	writeJSON(w, answer)
+}
+
+// clusterRoutes returns the routes that show and change the cluster.
+func (s *clusterHandlers) clusterRoutes() []route {
+	return []route{
+		{"cluster", monitoring, onGet(s.cluster)},
+		{"cluster/transfer", administrating, onPost(s.transfer)},
+		{"cluster/replace", administrating, onPost(s.onMember(replaceTime, s.source.Replace))},
+		{"cluster/drain", administrating, onPost(s.onMember(decisionTime, s.source.Drain))},
+		{"cluster/undrain", administrating, onPost(s.onMember(decisionTime, s.source.Undrain))},
+		{"cluster/remove", administrating, onPost(s.onMember(decisionTime, s.source.Remove))},
+		{"cluster/settings", administrating, onPost(s.resize)},
+		{"cluster/place", administrating, onPost(s.place)},
+		{"cluster/move", administrating, onPost(s.relocateQueue)},
+		{"cluster/spread", administrating, onPost(s.spreadQueues)},
+		{"cluster/open", administrating, onPost(s.openCluster)},
+	}
 }

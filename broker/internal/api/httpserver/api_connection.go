@@ -9,49 +9,65 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
+// clientHandlers serves connections, channels and consumers.
+type clientHandlers struct {
+	*local
+	source clientSource
+	peers  *peers
+}
+
+type clientSource interface {
+	// CloseConnection closes the named connection with 320 CONNECTION_FORCED and the reason as its
+	// text. It returns ErrNotFound if there is no such connection.
+	CloseConnection(name, reason string) error
+	Consumers() []apitypes.Consumer
+	Connections() []apitypes.Connection
+	Channels() []apitypes.Channel
+}
+
 // defaultCloseReason is sent to the AMQP client if the request has no X-Reason header. RabbitMQ
 // uses the same text.
 const defaultCloseReason = "Closed via management plugin"
 
 func connectionName(c *apitypes.Connection) string { return c.Name }
 
-func (s *Server) sortedConnections(wanted func(*apitypes.Connection) bool) []apitypes.Connection {
-	list := filter(s.config.Source.Connections(), wanted)
+func (s *clientHandlers) sortedConnections(wanted func(*apitypes.Connection) bool) []apitypes.Connection {
+	list := filter(s.source.Connections(), wanted)
 	base.Sort(list, func(a, b apitypes.Connection) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
-func (s *Server) connections(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) connections(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkPath(w, r, args) {
 		return
 	}
 	viewer := viewerOf(r)
 	list := s.sortedConnections(func(c *apitypes.Connection) bool { return inPath(args, c.Vhost) && viewer.owns(c.User) })
-	writeAll(s, w, r, list, connectionName, s.connectionView, "name")
+	writeAll(s.peers, w, r, list, connectionName, s.connectionView, "name")
 }
 
 // userConnections lists a user's connections.
-func (s *Server) userConnections(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) userConnections(w http.ResponseWriter, r *http.Request, args []string) {
 	if checkOwner(w, r, args[0], monitoring) {
-		writeAll(s, w, r, s.sortedConnections(func(c *apitypes.Connection) bool { return c.User == args[0] }), connectionName, s.connectionView, "name")
+		writeAll(s.peers, w, r, s.sortedConnections(func(c *apitypes.Connection) bool { return c.User == args[0] }), connectionName, s.connectionView, "name")
 	}
 }
 
 // closeUserConnections closes all connections of a user.
-func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) closeUserConnections(w http.ResponseWriter, r *http.Request, args []string) {
 	if !checkOwner(w, r, args[0], administrating) {
 		return
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
 	for _, c := range s.sortedConnections(func(c *apitypes.Connection) bool { return c.User == args[0] }) {
-		_ = s.config.Source.CloseConnection(c.Name, reason) // The connection may already be closed.
+		_ = s.source.CloseConnection(c.Name, reason) // The connection may already be closed.
 	}
 	log := s.logChange
 	if r.Context().Value(askedKey{}) != nil { // The asking broker writes the history.
 		log = s.logOnly
 	}
 	log(r, "connections closed over http", "user", args[0], "reason", reason)
-	others := s.ask(w, r, inquiry{method: r.Method, path: pathOf(r), to: s.config.Source.Others(), all: true})
+	others := s.peers.ask(w, r, inquiry{method: r.Method, path: pathOf(r), to: s.peers.names(), all: true})
 	if silent := silentOf(others); silent != nil {
 		noAnswer(w, silent) // The user may still have connections at the brokers that did not answer.
 		return
@@ -59,7 +75,7 @@ func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, ar
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (s *Server) connection(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) connection(w http.ResponseWriter, r *http.Request, args []string) {
 	if c, ok := s.shownConnection(w, r, args[0], monitoring); ok {
 		writeObject(w, r, s.connectionView(&c))
 	}
@@ -67,10 +83,10 @@ func (s *Server) connection(w http.ResponseWriter, r *http.Request, args []strin
 
 // shownConnection returns the named connection if the requesting user owns it or has the needed
 // right. Otherwise it writes the response, possibly by forwarding the request, and returns false.
-func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (apitypes.Connection, bool) {
+func (s *clientHandlers) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (apitypes.Connection, bool) {
 	list := s.sortedConnections(func(c *apitypes.Connection) bool { return c.Name == name })
 	if len(list) == 0 {
-		s.forwardToOwner(w, r)
+		s.peers.forwardToOwner(w, r)
 		return apitypes.Connection{}, false
 	}
 	return list[0], checkOwner(w, r, list[0].User, need)
@@ -87,12 +103,12 @@ func checkOwner(w http.ResponseWriter, r *http.Request, owner string, need right
 	return false
 }
 
-func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) closeConnection(w http.ResponseWriter, r *http.Request, args []string) {
 	if _, ok := s.shownConnection(w, r, args[0], administrating); !ok {
 		return
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
-	if err := s.config.Source.CloseConnection(args[0], reason); err != nil {
+	if err := s.source.CloseConnection(args[0], reason); err != nil {
 		writeFailure(w, err)
 		return
 	}
@@ -100,8 +116,8 @@ func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (s *Server) sortedChannels(wanted func(*apitypes.Channel) bool) []apitypes.Channel {
-	list := filter(s.config.Source.Channels(), wanted)
+func (s *clientHandlers) sortedChannels(wanted func(*apitypes.Channel) bool) []apitypes.Channel {
+	list := filter(s.source.Channels(), wanted)
 	base.Sort(list, func(a, b apitypes.Channel) int {
 		return cmp.Or(cmp.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Number, b.Number))
 	})
@@ -110,22 +126,22 @@ func (s *Server) sortedChannels(wanted func(*apitypes.Channel) bool) []apitypes.
 
 func channelName(c *apitypes.Channel) string { return c.Name }
 
-func (s *Server) channels(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) channels(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkPath(w, r, args) {
 		return
 	}
 	viewer := viewerOf(r)
 	list := s.sortedChannels(func(c *apitypes.Channel) bool { return inPath(args, c.Vhost) && viewer.owns(c.User) })
-	writeAll(s, w, r, list, channelName, s.channelView, "connection_details.name", "number", "name")
+	writeAll(s.peers, w, r, list, channelName, s.channelView, "connection_details.name", "number", "name")
 }
 
-func (s *Server) connectionChannels(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) connectionChannels(w http.ResponseWriter, r *http.Request, args []string) {
 	if _, ok := s.shownConnection(w, r, args[0], monitoring); !ok {
 		return
 	}
 	list := s.sortedChannels(func(c *apitypes.Channel) bool { return c.Connection.Name == args[0] })
 	consumers := make(map[string][]apitypes.Consumer)
-	for _, c := range s.config.Source.Consumers() {
+	for _, c := range s.source.Consumers() {
 		if c.Channel.ConnectionName == args[0] {
 			consumers[c.Channel.Name] = append(consumers[c.Channel.Name], consumerView(&c))
 		}
@@ -138,23 +154,23 @@ func (s *Server) connectionChannels(w http.ResponseWriter, r *http.Request, args
 	})
 }
 
-func (s *Server) channel(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *clientHandlers) channel(w http.ResponseWriter, r *http.Request, args []string) {
 	list := s.sortedChannels(func(c *apitypes.Channel) bool { return c.Name == args[0] })
 	if len(list) == 0 {
-		s.forwardToOwner(w, r)
+		s.peers.forwardToOwner(w, r)
 		return
 	}
 	if !checkOwner(w, r, list[0].User, monitoring) {
 		return
 	}
 	v := s.channelView(&list[0])
-	consumers := views(filter(s.config.Source.Consumers(), func(c *apitypes.Consumer) bool { return c.Channel.Name == args[0] }), consumerView)
+	consumers := views(filter(s.source.Consumers(), func(c *apitypes.Consumer) bool { return c.Channel.Name == args[0] }), consumerView)
 	v.Details = &consumers
 	writeObject(w, r, v)
 }
 
 // connectionView adds the rates to a connection.
-func (s *Server) connectionView(c *apitypes.Connection) apitypes.Connection {
+func (s *clientHandlers) connectionView(c *apitypes.Connection) apitypes.Connection {
 	v := *c
 	v.BytesInDetails.Rate, v.BytesOutDetails.Rate = s.sampler.ConnectionRates(c.Name)
 	v.ClientProperties = jsonTable(c.ClientProperties)
@@ -165,7 +181,7 @@ func (s *Server) connectionView(c *apitypes.Connection) apitypes.Connection {
 }
 
 // channelView adds the rates to a channel.
-func (s *Server) channelView(c *apitypes.Channel) apitypes.Channel {
+func (s *clientHandlers) channelView(c *apitypes.Channel) apitypes.Channel {
 	v := *c
 	v.MessageStats = s.sampler.ChannelStats(c)
 	return v

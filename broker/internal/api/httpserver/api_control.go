@@ -4,9 +4,25 @@ import (
 	"context"
 	"net/http"
 	"runtime/debug"
+	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
+
+// controlHandlers serves the requests that act on this broker alone.
+type controlHandlers struct {
+	*local
+	source  controlSource
+	peers   *peers
+	control Control
+	// stopRefused is when checkStop last found an obstacle, or nil.
+	stopRefused atomic.Pointer[time.Time]
+}
+
+type controlSource interface {
+	ClusterWithShares() apitypes.Cluster
+}
 
 // Control provides the operations that RabbitMQ offers only through rabbitmqctl.
 type Control interface {
@@ -26,7 +42,7 @@ type Control interface {
 }
 
 // controlRoutes returns the routes that act on the responding broker alone.
-func (s *Server) controlRoutes() []route {
+func (s *controlHandlers) controlRoutes() []route {
 	return []route{
 		{"broker/settings", administrating, map[string]handler{http.MethodPut: s.putSettings}},
 		{"broker/clients", monitoring, onGet(s.clients)},
@@ -37,17 +53,17 @@ func (s *Server) controlRoutes() []route {
 	}
 }
 
-func (s *Server) clients(w http.ResponseWriter, _ *http.Request, _ []string) {
-	writeJSON(w, s.config.Control.Clients())
+func (s *controlHandlers) clients(w http.ResponseWriter, _ *http.Request, _ []string) {
+	writeJSON(w, s.control.Clients())
 }
 
-func (s *Server) putSettings(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *controlHandlers) putSettings(w http.ResponseWriter, r *http.Request, _ []string) {
 	var to apitypes.Settings
 	if !decode(w, r, &to) || !checkValid(w, settingsProblem(&to)) {
 		return
 	}
 	s.change(w, r, "broker settings changed over http", string(marshal(to)), func(r *http.Request) (bool, error) {
-		return false, s.config.Control.Adjust(r.Context(), to)
+		return false, s.control.Adjust(r.Context(), to)
 	})
 }
 
@@ -68,8 +84,8 @@ func settingsProblem(to *apitypes.Settings) string {
 	return "clients: want served, suspended or stopped"
 }
 
-func (s *Server) stopBroker(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.change(w, r, "stop requested over http", s.self(), func(*http.Request) (bool, error) { return false, s.config.Control.Stop() })
+func (s *controlHandlers) stopBroker(w http.ResponseWriter, r *http.Request, _ []string) {
+	s.change(w, r, "stop requested over http", s.self(), func(*http.Request) (bool, error) { return false, s.control.Stop() })
 }
 
 func collectGarbage(w http.ResponseWriter, _ *http.Request, _ []string) {

@@ -13,6 +13,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
+// declareHandlers serves the changes of queues, exchanges and bindings.
+type declareHandlers struct {
+	*local
+	source      declareSource
+	control     Control
+	exchangeAPI *exchangeHandlers
+}
+
+type declareSource interface {
+	Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error)
+	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
+}
+
 // declaration is the request body for declaring a queue or an exchange (PUT), or a binding (POST).
 type declaration struct {
 	Type       string    `json:"type"`
@@ -25,13 +38,13 @@ type declaration struct {
 
 func (d *declaration) durable() bool { return d.Durable == nil || bool(*d.Durable) }
 
-func (s *Server) putQueue(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *declareHandlers) putQueue(w http.ResponseWriter, r *http.Request, args []string) {
 	var d declaration
 	if !decode(w, r, &d) {
 		return
 	}
 	table := amqp.Table(d.Arguments)
-	_, _, missing := s.config.Source.Queue(args[0], args[1])
+	_, _, missing := s.source.Queue(args[0], args[1])
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		return c.DeclareQueue(messaging.QueueSpec{Name: args[1], Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Arguments: table})
 	}) {
@@ -39,13 +52,13 @@ func (s *Server) putQueue(w http.ResponseWriter, r *http.Request, args []string)
 	}
 }
 
-func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *declareHandlers) deleteQueue(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.queueExists(w, r, args) {
 		return
 	}
 	if viewerOf(r).name == "" {
 		s.change(w, r, "deleted over http", r.URL.Path, func(r *http.Request) (bool, error) {
-			return false, s.config.Control.DeleteQueue(r.Context(), args[0], args[1], isSet(r, "if-unused"), isSet(r, "if-empty"))
+			return false, s.control.DeleteQueue(r.Context(), args[0], args[1], isSet(r, "if-unused"), isSet(r, "if-empty"))
 		})
 		return
 	}
@@ -58,11 +71,11 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 
 // queueExists reports whether the queue exists, and responds with 404 if not. The check is needed
 // because AMQP does not report an error when a missing queue is deleted.
-func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []string) bool {
+func (s *declareHandlers) queueExists(w http.ResponseWriter, r *http.Request, args []string) bool {
 	if !s.checkVhost(w, r, args[0]) {
 		return false
 	}
-	_, _, err := s.config.Source.Queue(args[0], args[1])
+	_, _, err := s.source.Queue(args[0], args[1])
 	if errors.Is(err, apitypes.ErrNotFound) {
 		notFound(w)
 		return false
@@ -70,10 +83,10 @@ func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []stri
 	return true
 }
 
-func (s *Server) purgeQueue(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *declareHandlers) purgeQueue(w http.ResponseWriter, r *http.Request, args []string) {
 	if viewerOf(r).name == "" {
 		s.change(w, r, "deleted over http", r.URL.Path, func(r *http.Request) (bool, error) {
-			return false, s.config.Control.PurgeQueue(r.Context(), args[0], args[1])
+			return false, s.control.PurgeQueue(r.Context(), args[0], args[1])
 		})
 		return
 	}
@@ -82,12 +95,12 @@ func (s *Server) purgeQueue(w http.ResponseWriter, r *http.Request, args []strin
 	}
 }
 
-func (s *Server) putExchange(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *declareHandlers) putExchange(w http.ResponseWriter, r *http.Request, args []string) {
 	d := declaration{Type: "direct"}
 	if !decode(w, r, &d) {
 		return
 	}
-	_, existed := s.findExchange(args[0], args[1])
+	_, existed := s.exchangeAPI.findExchange(args[0], args[1])
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		return c.DeclareExchange(messaging.ExchangeSpec{
 			Name: exchangeIn(args[1]), Type: d.Type, Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal),
@@ -98,8 +111,8 @@ func (s *Server) putExchange(w http.ResponseWriter, r *http.Request, args []stri
 	}
 }
 
-func (s *Server) deleteExchange(w http.ResponseWriter, r *http.Request, args []string) {
-	if _, ok := s.shownExchange(w, r, args); !ok {
+func (s *declareHandlers) deleteExchange(w http.ResponseWriter, r *http.Request, args []string) {
+	if _, ok := s.exchangeAPI.shownExchange(w, r, args); !ok {
 		return
 	}
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
@@ -131,12 +144,12 @@ func (e ends) binding(key string, table amqp.Table) topology.Binding {
 }
 
 // between returns all bindings from e's source to e's destination.
-func (s *Server) between(e ends) []apitypes.Binding {
-	return filter(s.config.Source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *apitypes.Binding) bool { return b.Source == e.source })
+func (s *declareHandlers) between(e ends) []apitypes.Binding {
+	return filter(s.source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *apitypes.Binding) bool { return b.Source == e.source })
 }
 
 // bindingRoutes returns the routes for bindings from an exchange to a queue or another exchange.
-func (s *Server) bindingRoutes(path string, toExchange bool) []route {
+func (s *declareHandlers) bindingRoutes(path string, toExchange bool) []route {
 	with := func(h func(http.ResponseWriter, *http.Request, ends)) handler {
 		return func(w http.ResponseWriter, r *http.Request, args []string) { h(w, r, endsOf(args, toExchange)) }
 	}
@@ -146,13 +159,13 @@ func (s *Server) bindingRoutes(path string, toExchange bool) []route {
 	}
 }
 
-func (s *Server) bindingsBetween(w http.ResponseWriter, r *http.Request, e ends) {
+func (s *declareHandlers) bindingsBetween(w http.ResponseWriter, r *http.Request, e ends) {
 	if s.checkVhost(w, r, e.vhost) {
 		writeBindings(w, r, s.between(e))
 	}
 }
 
-func (s *Server) findBinding(w http.ResponseWriter, r *http.Request, e ends) (apitypes.Binding, bool) {
+func (s *declareHandlers) findBinding(w http.ResponseWriter, r *http.Request, e ends) (apitypes.Binding, bool) {
 	if !s.checkVhost(w, r, e.vhost) {
 		return apitypes.Binding{}, false
 	}
@@ -164,14 +177,14 @@ func (s *Server) findBinding(w http.ResponseWriter, r *http.Request, e ends) (ap
 	return *b, true
 }
 
-func (s *Server) binding(w http.ResponseWriter, r *http.Request, e ends) {
+func (s *declareHandlers) binding(w http.ResponseWriter, r *http.Request, e ends) {
 	if b, ok := s.findBinding(w, r, e); ok {
 		writeObject(w, r, newBindingView(&b))
 	}
 }
 
 // bind creates a binding and returns its properties key in the Location header.
-func (s *Server) bind(w http.ResponseWriter, r *http.Request, e ends) {
+func (s *declareHandlers) bind(w http.ResponseWriter, r *http.Request, e ends) {
 	var d declaration
 	if !decode(w, r, &d) {
 		return
@@ -183,7 +196,7 @@ func (s *Server) bind(w http.ResponseWriter, r *http.Request, e ends) {
 	}
 }
 
-func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
+func (s *declareHandlers) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 	b, ok := s.findBinding(w, r, e)
 	if !ok {
 		return
@@ -196,7 +209,7 @@ func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 
 // queueAction accepts a request to synchronise a queue's mirrors. It does nothing, because mirrors
 // synchronise continuously.
-func (s *Server) queueAction(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *declareHandlers) queueAction(w http.ResponseWriter, r *http.Request, args []string) {
 	var body struct{ Action string }
 	if !decode(w, r, &body) || !s.queueExists(w, r, args) {
 		return

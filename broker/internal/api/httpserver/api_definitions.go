@@ -9,11 +9,32 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
+
+// definitionHandlers serves the export and import of definitions.
+type definitionHandlers struct {
+	*local
+	source           definitionSource
+	defaultQueueType string
+	release          string
+	exchangeAPI      *exchangeHandlers
+	parameterAPI     *parameterHandlers
+}
+
+type definitionSource interface {
+	Queues() []apitypes.Queue // in any order
+	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
+	// that was not accepted. Existing users, permissions, policies, limits and parameters are
+	// overwritten; other existing objects are kept even if they differ from the file. The user named in
+	// "by" gets full permissions in new vhosts.
+	Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error)
+	Bindings() []apitypes.Binding // in any order
+}
 
 // importTime is the timeout for an import. It is shorter than the response's write timeout.
 const importTime = 30 * time.Second
@@ -86,9 +107,9 @@ type bindingDefinition struct {
 
 // export writes the definitions of the cluster, or of one vhost. The export of one vhost omits the
 // vhost's name.
-func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *definitionHandlers) export(w http.ResponseWriter, r *http.Request, args []string) {
 	d := exportFile{
-		RabbitVersion: apitypes.FollowedRabbitMQ, RabbitMQVersion: apitypes.FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.config.Version,
+		RabbitVersion: apitypes.FollowedRabbitMQ, RabbitMQVersion: apitypes.FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.release,
 		Queues: []queueDefinition{}, Exchanges: []exchangeDefinition{}, Bindings: []bindingDefinition{},
 		Policies: []policyDefinition{}, Parameters: []apitypes.Parameter{},
 	}
@@ -102,7 +123,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	} else {
 		s.exportAccess(&d)
 	}
-	queues := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) && !q.Exclusive })
+	queues := filter(s.source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) && !q.Exclusive })
 	base.Sort(queues, compareQueues)
 	kept := make(map[apitypes.QueueName]bool)
 	for _, q := range queues {
@@ -111,7 +132,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 		table["x-queue-type"] = q.Type // The vhost's default queue type may have changed since the queue was declared.
 		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, table})
 	}
-	for _, x := range s.sortedExchanges(func(x *apitypes.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
+	for _, x := range s.exchangeAPI.sortedExchanges(func(x *apitypes.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
 		d.Exchanges = append(d.Exchanges, exchangeDefinition{
 			x.Name, named(x.Vhost), x.Type, &x.Durable, x.AutoDelete, x.Internal, jsonTable(x.Arguments),
 		})
@@ -121,13 +142,13 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 			d.Policies = append(d.Policies, policyDefinition{named(p.Vhost), p.Name, newPolicyRequest(&p)})
 		}
 	}
-	for _, p := range s.allParameters() {
+	for _, p := range s.parameterAPI.allParameters() {
 		if in(p.Vhost) {
 			p.Vhost = named(p.Vhost)
 			d.Parameters = append(d.Parameters, newParameterView(&p))
 		}
 	}
-	bindings := s.config.Source.Bindings()
+	bindings := s.source.Bindings()
 	base.Sort(bindings, compareExported)
 	for _, b := range bindings {
 		if in(b.Vhost) && b.Source != "" && (b.ToExchange() || kept[apitypes.QueueName{Vhost: b.Vhost, Name: b.Destination}]) {
@@ -149,22 +170,22 @@ func compareExported(a, b apitypes.Binding) int {
 
 func predeclared(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }
 
-func (s *Server) exportAccess(d *exportFile) {
+func (s *definitionHandlers) exportAccess(d *exportFile) {
 	for _, v := range read(s.topology, userViews) {
 		d.Users = append(d.Users, userDefinition{v.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: marshal(v.Limits)}})
 	}
 	for _, v := range read(s.topology, (*topology.State).Vhosts) {
-		kind := v.QueueType(s.config.DefaultQueueType)
+		kind := v.QueueType(s.defaultQueueType)
 		says := vhostRequest{Description: v.Description, Tags: tagList{true, notNil(v.Tags)}, QueueType: &kind, Tracing: false}
 		d.Vhosts = append(d.Vhosts, vhostDefinition{v.Name, says, &says})
 	}
 	d.Permissions = views(read(s.topology, (*topology.State).Permissions), newPermissionView)
 	d.TopicPermissions = views(read(s.topology, (*topology.State).TopicPermissions), newTopicPermissionView)
-	d.GlobalParameters = views(s.keptGlobalParameters(), newGlobalParameterView)
+	d.GlobalParameters = views(s.parameterAPI.keptGlobalParameters(), newGlobalParameterView)
 }
 
 // importDefinitions imports definitions atomically.
-func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *definitionHandlers) importDefinitions(w http.ResponseWriter, r *http.Request, args []string) {
 	in := definedIn{}
 	if len(args) > 0 {
 		if !s.checkVhost(w, r, args[0]) {
@@ -191,7 +212,7 @@ func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), importTime)
 	defer cancel()
-	done, err := s.config.Source.Import(ctx, d, viewerOf(r).topologyName())
+	done, err := s.source.Import(ctx, d, viewerOf(r).topologyName())
 	if err != nil {
 		s.answerFailure(ctx, w, err)
 		return

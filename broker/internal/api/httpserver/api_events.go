@@ -20,41 +20,6 @@ func (v *viewer) Author() topology.Author {
 
 func (v *viewer) Journaled() { v.isJournaled.Store(true) }
 
-// logChange writes an operator's change to the log and to the history. The details are pairs of a key and a
-// value, and must hold no secret. The message "move started over http" gives the kind "move.started".
-func (s *Server) logChange(r *http.Request, did string, details ...any) {
-	s.logOnly(r, did, details...)
-	jobs, err := s.openJobs()
-	if err != nil || jobs.Journal == nil || viewerOf(r).address == "" { // A job has no address, and its start is recorded.
-		return
-	}
-	kind := strings.TrimPrefix(strings.TrimSuffix(did, " over http"), "a ")
-	kind = strings.ReplaceAll(strings.ReplaceAll(kind, " was ", " "), " ", ".")
-	e := topology.JournalEntry{Shelf: topology.ActionsShelf, Kind: strings.ToLower(kind)}
-	var pairs []string
-	for i := 0; i+1 < len(details); i += 2 {
-		key := details[i]
-		text, isText := details[i+1].(string)
-		switch {
-		case !isText:
-			pairs = append(pairs, fmt.Sprintf("%s=%v", key, details[i+1]))
-		case key == "vhost":
-			e.Vhost = text
-		case e.Name == "":
-			e.Name = text
-		default:
-			pairs = append(pairs, fmt.Sprintf("%s=%q", key, text))
-		}
-	}
-	e.Details = strings.Join(pairs, " ")
-	jobs.Journal(r.Context(), e)
-}
-
-// logOnly is like logChange, for a change that the history has already.
-func (s *Server) logOnly(r *http.Request, did string, details ...any) {
-	s.config.Logger.With(details...).Info(did, "by", viewerOf(r).name)
-}
-
 // eventQuery selects a part of the history.
 type eventQuery struct {
 	after, before uint64 // ids
@@ -138,7 +103,7 @@ func eventView(v *viewer, e *topology.JournalEntry) apitypes.Event {
 }
 
 // events lists the history of changes.
-func (s *Server) events(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *summaryHandlers) events(w http.ResponseWriter, r *http.Request, _ []string) {
 	q, ok := eventQueryOf(w, r)
 	if !ok {
 		return

@@ -11,18 +11,32 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
+// exchangeHandlers serves the lists of exchanges and bindings.
+type exchangeHandlers struct {
+	*local
+	source exchangeSource
+	peers  *peers
+}
+
+type exchangeSource interface {
+	// BindingsTo returns the bindings to one queue or exchange, in any order.
+	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
+	Exchanges() []apitypes.Exchange
+	Bindings() []apitypes.Binding // in any order
+}
+
 // defaultExchange stands for the default exchange in URL paths, because the real name is empty.
 const defaultExchange = "amq.default"
 
 func exchangeName(e *apitypes.Exchange) string { return e.Name }
 
-func (s *Server) sortedExchanges(wanted func(*apitypes.Exchange) bool) []apitypes.Exchange {
-	list := filter(s.config.Source.Exchanges(), wanted)
+func (s *exchangeHandlers) sortedExchanges(wanted func(*apitypes.Exchange) bool) []apitypes.Exchange {
+	list := filter(s.source.Exchanges(), wanted)
 	base.Sort(list, func(a, b apitypes.Exchange) int { return a.Key().Compare(b.Key()) })
 	return list
 }
 
-func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *exchangeHandlers) exchanges(w http.ResponseWriter, r *http.Request, args []string) {
 	in := shownVhosts(r, args)
 	if s.checkPath(w, r, args) {
 		list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return in(e.Vhost) })
@@ -32,14 +46,14 @@ func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, args []string
 
 // exchangeViewer returns a function that builds an exchange's view, including the counters of all
 // brokers. The HTTP request may be for one exchange or for a list.
-func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*apitypes.Exchange) apitypes.Exchange {
+func (s *exchangeHandlers) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*apitypes.Exchange) apitypes.Exchange {
 	if ownOnly(r) {
 		return s.exchangeView
 	}
 	s.sampler.Demand() // Start sampling the rates. Sampling also drops the stored totals of deleted exchanges.
 	others := make(map[apitypes.QueueName]*apitypes.ExchangeStats)
 	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
-	replies := s.askOthers(w, r, path)
+	replies := s.peers.askOthers(w, r, path)
 	silent := silentOf(replies) != nil
 	for _, a := range replies {
 		var list []apitypes.Exchange
@@ -80,7 +94,7 @@ func exchangeIn(name string) string {
 }
 
 // findExchange looks up an exchange by the vhost and name in a path.
-func (s *Server) findExchange(vhost, name string) (apitypes.Exchange, bool) {
+func (s *exchangeHandlers) findExchange(vhost, name string) (apitypes.Exchange, bool) {
 	name = exchangeIn(name)
 	list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return e.Vhost == vhost && e.Name == name })
 	if len(list) == 0 {
@@ -89,7 +103,7 @@ func (s *Server) findExchange(vhost, name string) (apitypes.Exchange, bool) {
 	return list[0], true
 }
 
-func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *exchangeHandlers) exchange(w http.ResponseWriter, r *http.Request, args []string) {
 	if e, ok := s.shownExchange(w, r, args); ok {
 		writeObject(w, r, s.exchangeViewer(w, r)(&e))
 	}
@@ -97,7 +111,7 @@ func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string)
 
 // shownExchange is like findExchange, but writes an error response if the exchange is missing or
 // the requesting user may not see it.
-func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (apitypes.Exchange, bool) {
+func (s *exchangeHandlers) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (apitypes.Exchange, bool) {
 	if !s.checkVhost(w, r, args[0]) {
 		return apitypes.Exchange{}, false
 	}
@@ -107,7 +121,7 @@ func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []st
 
 // exchangeBindings lists the bindings from or to an exchange. The path's last segment selects the
 // direction.
-func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *exchangeHandlers) exchangeBindings(w http.ResponseWriter, r *http.Request, args []string) {
 	e, ok := s.shownExchange(w, r, args)
 	if !ok {
 		return
@@ -115,19 +129,19 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 	if strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/source") {
 		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return b.Vhost == e.Vhost && b.Source == e.Name }))
 	} else {
-		writeBindings(w, r, s.config.Source.BindingsTo(e.Vhost, e.Name, true))
+		writeBindings(w, r, s.source.BindingsTo(e.Vhost, e.Name, true))
 	}
 }
 
-func (s *Server) bindings(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *exchangeHandlers) bindings(w http.ResponseWriter, r *http.Request, args []string) {
 	in := shownVhosts(r, args)
 	if s.checkPath(w, r, args) {
 		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return in(b.Vhost) }))
 	}
 }
 
-func (s *Server) bindingsWhere(wanted func(*apitypes.Binding) bool) []apitypes.Binding {
-	return filter(s.config.Source.Bindings(), wanted)
+func (s *exchangeHandlers) bindingsWhere(wanted func(*apitypes.Binding) bool) []apitypes.Binding {
+	return filter(s.source.Bindings(), wanted)
 }
 
 func writeBindings(w http.ResponseWriter, r *http.Request, list []apitypes.Binding) {

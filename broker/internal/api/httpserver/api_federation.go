@@ -27,7 +27,7 @@ func newFederationView(l *apitypes.Link) apitypes.FederationLink {
 }
 
 // federationLinks returns a handler that lists federation links.
-func (s *Server) federationLinks(onlyDown bool) handler {
+func (s *linkHandlers) federationLinks(onlyDown bool) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if list, ok := s.gatherLinks(w, r, args); ok {
 			list = filter(list, func(l *apitypes.Link) bool { return isFederation(l) && (!onlyDown || l.Down()) })
@@ -38,6 +38,6 @@ func (s *Server) federationLinks(onlyDown bool) handler {
 
 // restartFederationLink ignores the broker named in the path, because the link may have moved to
 // another broker.
-func (s *Server) restartFederationLink(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) restartFederationLink(w http.ResponseWriter, r *http.Request, args []string) {
 	s.restart(w, r, args[0], func(l *apitypes.Link) bool { return isFederation(l) && l.FederationID() == args[1] })
 }

@@ -11,20 +11,33 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// healthHandlers serves the health checks of the API.
+type healthHandlers struct {
+	*local
+	source  healthSource
+	control Control
+}
+
+type healthSource interface {
+	Node() apitypes.Node
+	Totals([]apitypes.Queue) figures.Totals
+}
+
 // healthRoutes returns the routes of RabbitMQ's health checks. Load balancers, monitoring systems
 // and scripts for rolling restarts use them. MirrorMQ's own checks are /healthz and /readyz.
-func (s *Server) healthRoutes() []route {
+func (s *healthHandlers) healthRoutes() []route {
 	var routes []route
 	add := func(path string, check func(args []string) object) {
 		serve := func(w http.ResponseWriter, _ *http.Request, args []string) { writeCheck(w, check(args)) }
 		routes = append(routes, route{path, managing, onGet(serve)})
 	}
 	ready := func([]string) object {
-		if err := s.config.Source.Ready(); err != nil {
+		if err := s.broker.Ready(); err != nil {
 			return failed(err.Error(), "kind", apitypes.KindOf(err))
 		}
 		return nil
@@ -84,7 +97,7 @@ func writeCheck(w http.ResponseWriter, answer object) {
 	writeJSON(w, answer)
 }
 
-func (s *Server) checkAlarms(brokers []apitypes.Broker) object {
+func (s *healthHandlers) checkAlarms(brokers []apitypes.Broker) object {
 	alarms := []object{}
 	for _, b := range brokers {
 		for _, kind := range b.Alarm.Kinds() {
@@ -97,14 +110,14 @@ func (s *Server) checkAlarms(brokers []apitypes.Broker) object {
 	return failed("There are alarms in effect in the cluster", "alarms", alarms, "kind", amqp.KindAlarm)
 }
 
-func (s *Server) checkLocalAlarms([]string) object {
+func (s *healthHandlers) checkLocalAlarms([]string) object {
 	name := s.self()
 	return s.checkAlarms(slices.DeleteFunc(s.brokers(), func(b apitypes.Broker) bool { return b.Name != name }))
 }
 
-func (s *Server) checkPort(args []string) object {
+func (s *healthHandlers) checkPort(args []string) object {
 	wanted, err := strconv.Atoi(args[0])
-	ports := views(s.config.Source.Node().Listeners, func(l *apitypes.Listener) int { return l.Port })
+	ports := views(s.source.Node().Listeners, func(l *apitypes.Listener) int { return l.Port })
 	if err != nil {
 		return wrongParameter("the port must be a number")
 	}
@@ -116,8 +129,8 @@ func (s *Server) checkPort(args []string) object {
 
 // checkProtocol passes if any protocol in a comma-separated list has a listener. It accepts
 // RabbitMQ's aliases.
-func (s *Server) checkProtocol(args []string) object {
-	protocols := views(s.config.Source.Node().Listeners, func(l *apitypes.Listener) string { return l.Protocol })
+func (s *healthHandlers) checkProtocol(args []string) object {
+	protocols := views(s.source.Node().Listeners, func(l *apitypes.Listener) string { return l.Protocol })
 	for wanted := range strings.SplitSeq(args[0], ",") {
 		if name := protocolconf.FindListener(wanted).Name; slices.Contains(protocols, name) {
 			return object{"protocol": name}
@@ -126,21 +139,21 @@ func (s *Server) checkProtocol(args []string) object {
 	return failed("No active listener", "missing", args[0], "protocols", protocols)
 }
 
-func (s *Server) checkCertificates(args []string) object {
+func (s *healthHandlers) checkCertificates(args []string) object {
 	number, err := strconv.Atoi(args[0])
 	days := map[string]int{"day": 1, "week": 7, "month": 30, "year": 365}[strings.TrimSuffix(strings.ToLower(args[1]), "s")]
 	if err != nil || number < 0 || days == 0 {
 		return wrongParameter("want a number and a unit: days, weeks, months or years")
 	}
-	ends := s.config.Source.Node().CertificateEnds
+	ends := s.source.Node().CertificateEnds
 	if ends.IsZero() || ends.After(time.Now().AddDate(0, 0, number*days)) {
 		return nil
 	}
 	return failed("Certificates expiring", "expired", []object{{"expires_on": ends.UTC().Format(time.DateTime)}})
 }
 
-func (s *Server) checkConnections([]string) object {
-	open, limit := s.config.Source.Totals(nil).Connections, s.config.Source.Node().SocketsTotal
+func (s *healthHandlers) checkConnections([]string) object {
+	open, limit := s.source.Totals(nil).Connections, s.source.Node().SocketsTotal
 	if limit > 0 && open >= limit {
 		return failed("node connection limit is reached", "connections", open, "limit", limit)
 	}
@@ -148,7 +161,7 @@ func (s *Server) checkConnections([]string) object {
 }
 
 // checkCritical fails if any group would lose its majority without this broker.
-func (s *Server) checkCritical([]string) object {
+func (s *healthHandlers) checkCritical([]string) object {
 	name, up := s.self(), map[string]bool{}
 	for _, b := range s.brokers() {
 		up[b.Name] = b.Running
@@ -175,7 +188,7 @@ func (s *Server) checkCritical([]string) object {
 }
 
 // checkSize fails while any broker of the cluster is down.
-func (s *Server) checkSize([]string) object {
+func (s *healthHandlers) checkSize([]string) object {
 	away := []string{}
 	for _, b := range s.brokers() {
 		if !b.Running {
@@ -189,8 +202,8 @@ func (s *Server) checkSize([]string) object {
 }
 
 // checkInitialSync fails while this broker has a copy that can't vote yet. RabbitMQ has only a command for this.
-func (s *Server) checkInitialSync([]string) object {
-	if err := s.config.Control.CheckNewCopies(); err != nil {
+func (s *healthHandlers) checkInitialSync([]string) object {
+	if err := s.control.CheckNewCopies(); err != nil {
 		return failed(err.Error())
 	}
 	return nil
@@ -198,7 +211,7 @@ func (s *Server) checkInitialSync([]string) object {
 
 // checkLeaders fails if any group has no leader. It ignores the requested vhost and pattern,
 // because any group may hold matching queues.
-func (s *Server) checkLeaders([]string) object {
+func (s *healthHandlers) checkLeaders([]string) object {
 	groups := []object{}
 	for _, g := range s.groups() {
 		if g.Leader == "" {
@@ -215,7 +228,7 @@ func (s *Server) checkLeaders([]string) object {
 // leaves the queue in place.
 const aliveQueue = "aliveness-test"
 
-func (s *Server) alive(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *healthHandlers) alive(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
 		if err := c.DeclareQueue(messaging.QueueSpec{Name: aliveQueue, Durable: true}); err != nil {
 			return err

@@ -17,7 +17,7 @@ import (
 const maxHistoryAge = 24 * 60 * 60
 
 // history responds with the cluster's backlog and rates, in one vhost or in all that the user may see.
-func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *summaryHandlers) history(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkPath(w, r, args) {
 		return
 	}
@@ -39,7 +39,7 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) 
 	// The history is in memory. After a restart, the other brokers know the earlier part.
 	if len(v.Timestamps) == 0 || time.Since(time.UnixMilli(v.Timestamps[0])) < wanted.Age-wanted.Step-time.Minute {
 		query := url.Values{"age": {r.URL.Query().Get("age")}, "incr": {r.URL.Query().Get("incr")}} // The merge needs all columns.
-		for _, a := range s.askOthers(w, r, pathOf(r)+"?"+query.Encode()) {
+		for _, a := range s.peers.askOthers(w, r, pathOf(r)+"?"+query.Encode()) {
 			var other apitypes.History
 			if a.decode(&other) {
 				prependHistory(&v, &other)
@@ -94,13 +94,13 @@ func prepend[T any](to *[]T, older []T, n int) {
 // reportPath is the route of a broker's report on its clients. Only other brokers can request it.
 const reportPath = "client-report"
 
-func (s *Server) clientReport(w http.ResponseWriter, _ *http.Request, _ []string) {
+func (s *summaryHandlers) clientReport(w http.ResponseWriter, _ *http.Request, _ []string) {
 	writeJSON(w, s.sampler.ClientReport())
 }
 
 // askReports implements sampling.Config.AskReports. It waits up to othersTime for a silent broker.
-func (s *Server) askReports(ctx context.Context) map[string]*sampling.ClientReport {
-	source := s.config.Source
+func (s *summaryHandlers) askReports(ctx context.Context) map[string]*sampling.ClientReport {
+	source := s.source
 	reports := make(map[string]*sampling.ClientReport)
 	for _, a := range s.reporters.askAll(ctx, source, question{Method: http.MethodGet}, inquiry{path: reportPath, to: source.Others()}) {
 		report := new(sampling.ClientReport)

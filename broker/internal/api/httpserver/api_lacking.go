@@ -7,7 +7,7 @@ import (
 
 // lackingRoutes returns routes that serve empty lists for RabbitMQ features that MirrorMQ lacks.
 // Tools request these lists, and would treat a 404 as a failure.
-func (s *Server) lackingRoutes() []route {
+func lackingRoutes() []route {
 	empty := onGet(func(w http.ResponseWriter, r *http.Request, _ []string) {
 		writeList(w, r, nil, func(*string) string { return "" }, itself)
 	})

@@ -16,7 +16,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-func (s *Server) limitRoutes() []route {
+// limitsHandlers serves the limits of vhosts and users.
+type limitsHandlers struct {
+	*local
+}
+
+func (s *limitsHandlers) limitRoutes() []route {
 	changes := func(user bool) map[string]handler {
 		return map[string]handler{
 			http.MethodPut: func(w http.ResponseWriter, r *http.Request, args []string) {
@@ -47,7 +52,7 @@ func allLimits(state *topology.State) map[topology.LimitOf]apitypes.Limits {
 }
 
 // writeLimits lists the limits of all vhosts or users, or only of the one named in args.
-func (s *Server) writeLimits(w http.ResponseWriter, r *http.Request, user bool, args []string, sees func(name string) bool) {
+func (s *limitsHandlers) writeLimits(w http.ResponseWriter, r *http.Request, user bool, args []string, sees func(name string) bool) {
 	limits := read(s.topology, allLimits)
 	list := filter(slices.Collect(maps.Keys(limits)), func(of *topology.LimitOf) bool {
 		return of.User == user && (len(args) == 0 || of.Name == args[0]) && sees(of.Name)
@@ -61,7 +66,7 @@ func (s *Server) writeLimits(w http.ResponseWriter, r *http.Request, user bool, 
 	})
 }
 
-func (s *Server) vhostLimits(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *limitsHandlers) vhostLimits(w http.ResponseWriter, r *http.Request, args []string) {
 	sees := func(string) bool { return true }
 	if viewer := viewerOf(r); !viewer.has(monitoring) {
 		sees = viewer.cachedMayAccess()
@@ -71,7 +76,7 @@ func (s *Server) vhostLimits(w http.ResponseWriter, r *http.Request, args []stri
 	}
 }
 
-func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *limitsHandlers) userLimits(w http.ResponseWriter, r *http.Request, args []string) {
 	if checkFound(w, len(args) == 0 || s.findUser(args[0]) != nil) {
 		s.writeLimits(w, r, true, args, func(string) bool { return true })
 	}
@@ -118,7 +123,7 @@ func parseLimits(of topology.LimitOf, values map[string]json.RawMessage) (change
 }
 
 // putLimits atomically changes limits. It returns ErrNotFound if there is no such vhost or user.
-func (s *Server) putLimits(ctx context.Context, l definitions.Limits) error {
+func (s *limitsHandlers) putLimits(ctx context.Context, l definitions.Limits) error {
 	if (l.Of.User && s.findUser(l.Of.Name) == nil) || (!l.Of.User && !s.hasVhost(l.Of.Name)) {
 		return apitypes.ErrNotFound
 	}
@@ -146,7 +151,7 @@ func decodeValue(w http.ResponseWriter, r *http.Request) (json.RawMessage, bool)
 	return body.Value, body.Value != nil
 }
 
-func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
+func (s *limitsHandlers) putLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
 	value, ok := decodeValue(w, r)
 	if !ok {
 		return
@@ -165,7 +170,7 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.Li
 }
 
 // deleteLimit removes a limit. A missing limit is not an error.
-func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
+func (s *limitsHandlers) deleteLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
 	s.change(w, r, "limit deleted over http", of.Name+" "+name, func(r *http.Request) (bool, error) {
 		if !of.KnowsLimit(name) {
 			return false, nil

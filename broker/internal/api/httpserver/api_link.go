@@ -12,9 +12,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// linkHandlers serves shovels and federation links.
+type linkHandlers struct {
+	*local
+	peers        *peers
+	parameterAPI *parameterHandlers
+}
+
 // linkRoutes returns MirrorMQ's routes for links of all kinds, and RabbitMQ's routes for shovels and
 // federation links.
-func (s *Server) linkRoutes() []route {
+func (s *linkHandlers) linkRoutes() []route {
 	return []route{
 		{"links", managing, onGet(s.links)},
 		{"links/*", managing, onGet(s.links)},
@@ -25,7 +32,7 @@ func (s *Server) linkRoutes() []route {
 		{"shovels", monitoring, onGet(s.shovels)},
 		{"shovels/*", monitoring, onGet(s.shovels)},
 		{"shovels/vhost/*/*", managing, map[string]handler{
-			http.MethodGet: s.only(monitoring, s.shovel), http.MethodDelete: s.only(policymaking, s.deleteShovel),
+			http.MethodGet: only(monitoring, s.shovel), http.MethodDelete: only(policymaking, s.deleteShovel),
 		}},
 		{"shovels/vhost/*/*/restart", policymaking, onDelete(s.restartShovel)},
 		{"federation-links", managing, onGet(s.federationLinks(false))},
@@ -43,7 +50,7 @@ func linkID(l *apitypes.Link) topology.LinkID {
 func linkName(l *apitypes.Link) string { return l.Name }
 
 // listLinks returns one of the engine's lists. A starting broker has no links yet.
-func (s *Server) listLinks(list func(Links) []apitypes.Link) []apitypes.Link {
+func (s *linkHandlers) listLinks(list func(Links) []apitypes.Link) []apitypes.Link {
 	jobs, err := s.openJobs()
 	if err != nil {
 		return nil
@@ -54,7 +61,7 @@ func (s *Server) listLinks(list func(Links) []apitypes.Link) []apitypes.Link {
 // gatherLinks returns the links of the cluster that the viewer may see, sorted. If args is not empty,
 // its first element selects a vhost. For a bad vhost, gatherLinks writes the error response and
 // returns false.
-func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []string) ([]apitypes.Link, bool) {
+func (s *linkHandlers) gatherLinks(w http.ResponseWriter, r *http.Request, args []string) ([]apitypes.Link, bool) {
 	if !s.checkPath(w, r, args) {
 		return nil, false
 	}
@@ -80,8 +87,8 @@ func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []stri
 
 // addStatuses replaces each planned link with the status that the link's broker reports. It ignores
 // a report from any other broker, because that broker is about to close the link.
-func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []apitypes.Link) {
-	asked := slices.DeleteFunc(s.config.Source.Others(), func(broker string) bool {
+func (s *linkHandlers) addStatuses(w http.ResponseWriter, r *http.Request, planned []apitypes.Link) {
+	asked := slices.DeleteFunc(s.peers.names(), func(broker string) bool {
 		return !slices.ContainsFunc(planned, func(l apitypes.Link) bool { return l.Node == broker })
 	})
 	reports := make(map[string]map[topology.LinkID]*apitypes.Link) // by broker
@@ -92,7 +99,7 @@ func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []a
 		}
 	}
 	add(s.self(), s.listLinks(Links.Statuses))
-	for _, a := range s.ask(w, r, inquiry{path: "links", to: asked}) {
+	for _, a := range s.peers.ask(w, r, inquiry{path: "links", to: asked}) {
 		var statuses []apitypes.Link
 		if a.decode(&statuses) {
 			add(a.broker, statuses)
@@ -111,20 +118,20 @@ func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []a
 	}
 }
 
-func (s *Server) links(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) links(w http.ResponseWriter, r *http.Request, args []string) {
 	if list, ok := s.gatherLinks(w, r, args); ok {
 		writeList(w, r, list, linkName, itself)
 	}
 }
 
-func (s *Server) restartLink(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) restartLink(w http.ResponseWriter, r *http.Request, args []string) {
 	id := topology.LinkID{Vhost: args[0], Kind: args[1], Name: args[2], Upstream: r.URL.Query().Get("upstream")}
 	s.restart(w, r, id.Vhost, func(l *apitypes.Link) bool { return linkID(l) == id })
 }
 
 // restart restarts the first link in the vhost that the predicate accepts. Policymakers and the
 // link's owner may do so.
-func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, matches func(*apitypes.Link) bool) {
+func (s *linkHandlers) restart(w http.ResponseWriter, r *http.Request, vhost string, matches func(*apitypes.Link) bool) {
 	if !s.checkVhost(w, r, vhost) {
 		return
 	}
@@ -143,7 +150,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, m
 }
 
 // restartOne restarts a link on any broker. Its error wraps the one of package apitypes that gives the status.
-func (s *Server) restartOne(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
+func (s *linkHandlers) restartOne(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
 	jobs, err := s.servingJobs()
 	if err != nil {
 		return err
@@ -164,7 +171,7 @@ func (s *Server) restartOne(ctx context.Context, id topology.LinkID, user string
 
 // checkLinks is a health check that fails while any link is down. No other check looks at links,
 // so that the failure of a remote site takes no broker out of service.
-func (s *Server) checkLinks(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) checkLinks(w http.ResponseWriter, r *http.Request, args []string) {
 	list, ok := s.gatherLinks(w, r, args)
 	if !ok {
 		return

@@ -63,7 +63,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		writeFailure(w, err)
 		return
 	}
-	s.whoami(w, r, nil)
+	s.userAPI.whoami(w, r, nil)
 }
 
 func (s *Server) startSession(w http.ResponseWriter, r *http.Request, id *login.Identity, before websession.Account) error {
@@ -74,13 +74,13 @@ func (s *Server) startSession(w http.ResponseWriter, r *http.Request, id *login.
 
 // signOut ends all of the user's sessions.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
-	if err := s.config.Authenticator.Opened(); err != nil {
+	if err := s.authenticator.Opened(); err != nil {
 		s.refuseLogin(w, r, "", err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	if err := s.sessions.End(ctx, w, r, s.config.Authenticator.Checker()); err != nil {
+	if err := s.sessions.End(ctx, w, r, s.authenticator.Checker()); err != nil {
 		writeFailure(w, err)
 		return
 	}
@@ -129,5 +129,5 @@ func (s *Server) testLogin(w http.ResponseWriter, r *http.Request, _ []string) {
 		writeFailure(w, apitypes.WithKind(amqp.KindNoVhost, apitypes.Invalid("there is no vhost %q", test.Vhost)))
 		return
 	}
-	writeJSON(w, s.config.Authenticator.Checker().Test(r.Context(), test, remote.Addr(r)))
+	writeJSON(w, s.authenticator.Checker().Test(r.Context(), test, remote.Addr(r)))
 }

@@ -14,6 +14,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// messageHandlers serves the publishing and getting of single messages.
+type messageHandlers struct {
+	*local
+	source      messageSource
+	exchangeAPI *exchangeHandlers
+}
+
+type messageSource interface {
+	// Route finds the queues that a message would go to, in the order of their names.
+	// It returns an error for a CC or BCC header that is not a list.
+	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
+}
+
 // maxGetBytes limits the response to one get request, in bytes. Further messages stay in the queue.
 const maxGetBytes = 4 << 20
 
@@ -80,7 +93,7 @@ func (p *publication) message() (_ amqp.Properties, body []byte, err error) {
 }
 
 // publish publishes a message. The response says whether it was routed to a queue.
-func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *messageHandlers) publish(w http.ResponseWriter, r *http.Request, args []string) {
 	var p publication
 	if !decodeUpTo(w, r, maxPublication, &p) {
 		return
@@ -90,7 +103,7 @@ func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) 
 		badRequest(w, err.Error())
 		return
 	}
-	if _, ok := s.shownExchange(w, r, args); !ok {
+	if _, ok := s.exchangeAPI.shownExchange(w, r, args); !ok {
 		return
 	}
 	var routed bool
@@ -103,7 +116,7 @@ func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) 
 }
 
 // route lists the queues that a message would reach, without publishing it.
-func (s *Server) route(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *messageHandlers) route(w http.ResponseWriter, r *http.Request, args []string) {
 	var asked struct {
 		RoutingKey string    `json:"routing_key"`
 		Headers    arguments `json:"headers"`
@@ -111,10 +124,10 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request, args []string) {
 	if !decode(w, r, &asked) {
 		return
 	}
-	if _, ok := s.shownExchange(w, r, args); !ok {
+	if _, ok := s.exchangeAPI.shownExchange(w, r, args); !ok {
 		return
 	}
-	queues, err := s.config.Source.Route(args[0], exchangeIn(args[1]), asked.RoutingKey, asked.Headers)
+	queues, err := s.source.Route(args[0], exchangeIn(args[1]), asked.RoutingKey, asked.Headers)
 	if err != nil {
 		badRequest(w, err.Error())
 		return
@@ -153,7 +166,7 @@ func (g *getRequest) problem() string {
 }
 
 // get fetches messages, and then acks, rejects or requeues them.
-func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *messageHandlers) get(w http.ResponseWriter, r *http.Request, args []string) {
 	var g getRequest
 	if !decode(w, r, &g) {
 		return

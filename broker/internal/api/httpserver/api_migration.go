@@ -1,11 +1,7 @@
 package httpserver
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
 	"net/http"
 	"time"
 
@@ -13,6 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
+
+// migrationHandlers serves the migration from another broker.
+type migrationHandlers struct {
+	*local
+	peers *peers
+}
 
 const (
 	// maxMigrationSource limits the body that starts a migration. It may hold a definitions file, which
@@ -22,7 +24,7 @@ const (
 	oldBrokerTime = 50 * time.Second
 )
 
-func (s *Server) migrationRoutes() []route {
+func (s *migrationHandlers) migrationRoutes() []route {
 	routes := []route{
 		{"migration", administrating, managed(s.migration, s.startMigration, s.cancelMigration)},
 		{"migration/look", administrating, onPost(s.lookAtOldBroker)},
@@ -34,7 +36,7 @@ func (s *Server) migrationRoutes() []route {
 }
 
 // migration answers with the status. It prefers the status of the broker that runs the migration.
-func (s *Server) migration(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *migrationHandlers) migration(w http.ResponseWriter, r *http.Request, _ []string) {
 	jobs, err := s.openJobs()
 	if err != nil {
 		writeFailure(w, err)
@@ -46,7 +48,7 @@ func (s *Server) migration(w http.ResponseWriter, r *http.Request, _ []string) {
 		return
 	}
 	if status.Node != "" && status.Node != s.self() {
-		for _, a := range s.ask(w, r, inquiry{path: "migration", to: []string{status.Node}}) {
+		for _, a := range s.peers.ask(w, r, inquiry{path: "migration", to: []string{status.Node}}) {
 			var live apitypes.Migration
 			if a.decode(&live) {
 				status = live
@@ -58,7 +60,7 @@ func (s *Server) migration(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeJSON(w, status)
 }
 
-func (s *Server) lookAtOldBroker(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *migrationHandlers) lookAtOldBroker(w http.ResponseWriter, r *http.Request, _ []string) {
 	var source apitypes.MigrationSource
 	if !decodeUpTo(w, r, maxMigrationSource, &source) {
 		return
@@ -75,7 +77,7 @@ func (s *Server) lookAtOldBroker(w http.ResponseWriter, r *http.Request, _ []str
 	writeResult(w, err, report)
 }
 
-func (s *Server) startMigration(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *migrationHandlers) startMigration(w http.ResponseWriter, r *http.Request, _ []string) {
 	var source apitypes.MigrationSource
 	if decodeUpTo(w, r, maxMigrationSource, &source) {
 		s.steerMigration(w, r, "start", func(ctx context.Context, m Migrations, user string) error {
@@ -87,7 +89,7 @@ func (s *Server) startMigration(w http.ResponseWriter, r *http.Request, _ []stri
 	}
 }
 
-func (s *Server) changeMigration(request string) handler {
+func (s *migrationHandlers) changeMigration(request string) handler {
 	return func(w http.ResponseWriter, r *http.Request, _ []string) {
 		s.steerMigration(w, r, request, func(ctx context.Context, m Migrations, user string) error {
 			return m.Request(ctx, user, request, isSet(r, "force"))
@@ -96,7 +98,7 @@ func (s *Server) changeMigration(request string) handler {
 }
 
 // steerMigration carries out a request, and answers with the new status.
-func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request string,
+func (s *migrationHandlers) steerMigration(w http.ResponseWriter, r *http.Request, request string,
 	do func(ctx context.Context, m Migrations, user string) error,
 ) {
 	jobs, err := s.servingJobs()
@@ -114,7 +116,7 @@ func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request 
 	s.migration(w, r, nil)
 }
 
-func (s *Server) cancelMigration(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *migrationHandlers) cancelMigration(w http.ResponseWriter, r *http.Request, _ []string) {
 	jobs, err := s.servingJobs()
 	if err != nil {
 		writeFailure(w, err)
@@ -131,39 +133,4 @@ func (s *Server) cancelMigration(w http.ResponseWriter, r *http.Request, _ []str
 	} else {
 		w.WriteHeader(http.StatusAccepted)
 	}
-}
-
-// Call handles a request as if user had sent it to this broker. The path follows "/api/". The body is
-// encoded as JSON, and the answer is decoded into result; both may be nil. Call also returns the HTTP
-// status that stands for its error.
-func (s *Server) Call(ctx context.Context, user, method, path string, body, result any) (status int, err error) {
-	var content io.Reader = http.NoBody
-	if body != nil {
-		content = bytes.NewReader(marshal(body))
-	}
-	r, err := http.NewRequestWithContext(ctx, method, apiPrefix+path, content)
-	if err != nil {
-		return http.StatusBadRequest, err
-	}
-	id := s.internalUser(user)
-	if user == topology.Operator && s.findUser(user) == nil { // An older release allowed a real user to have that name.
-		id = nil
-	} else if topology.IsOutsideOwner(user) {
-		if id, err = s.asker(&question{User: user, Identity: []byte(user)}); err != nil {
-			return http.StatusServiceUnavailable, err
-		}
-	}
-	r = s.withViewer(r, id)
-	a := &answer{header: make(http.Header)}
-	s.asked.ServeHTTP(a, r)
-	a.WriteHeader(http.StatusOK)
-	if a.status >= http.StatusMultipleChoices {
-		failure := struct{ Reason string }{http.StatusText(a.status)}
-		_ = json.Unmarshal(a.body.Bytes(), &failure) // If the body has no reason, the status text is used.
-		return a.status, errors.New(failure.Reason)
-	}
-	if result != nil {
-		err = json.Unmarshal(a.body.Bytes(), result)
-	}
-	return a.status, err
 }

@@ -33,7 +33,7 @@ func parseMove(m *apitypes.MoveRequest, user *login.Identity, args []string) (mo
 
 // moveMessages returns the handler that moves messages to another queue, or, without needsTarget, the
 // one that moves them back to the queues that dead-lettered them.
-func (s *Server) moveMessages(needsTarget bool) handler {
+func (s *backlogHandlers) moveMessages(needsTarget bool) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		var body apitypes.MoveRequest
 		if !decode(w, r, &body) {
@@ -47,10 +47,10 @@ func (s *Server) moveMessages(needsTarget bool) handler {
 			badRequest(w, err.Error())
 			return
 		}
-		if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
+		if !s.checkVhost(w, r, args[0]) || s.peers.forwardedToLeader(w, r, args, marshal(body)) {
 			return
 		}
-		done, err := s.config.Source.MoveMessages(r.Context(), move)
+		done, err := s.source.MoveMessages(r.Context(), move)
 		if err != nil {
 			writeFailure(w, err)
 			return

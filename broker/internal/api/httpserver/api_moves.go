@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -18,7 +17,7 @@ const maxMatch = 4096
 
 // visibleMoves returns the moves that the viewer may see, in one vhost if args names a vhost. It
 // returns false if it has written an error response.
-func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []string, fresh bool) ([]apitypes.Move, bool) {
+func (s *backlogHandlers) visibleMoves(w http.ResponseWriter, r *http.Request, args []string, fresh bool) ([]apitypes.Move, bool) {
 	if !s.checkPath(w, r, args) {
 		return nil, false
 	}
@@ -28,7 +27,7 @@ func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []str
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	moves, err := s.config.Source.Moves(ctx, user, fresh)
+	moves, err := s.source.Moves(ctx, user, fresh)
 	if err != nil {
 		writeFailure(w, err)
 		return nil, false
@@ -36,7 +35,7 @@ func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []str
 	return filter(moves, func(m *apitypes.Move) bool { return inPath(args, m.Vhost) }), true
 }
 
-func (s *Server) moves(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *backlogHandlers) moves(w http.ResponseWriter, r *http.Request, args []string) {
 	if moves, ok := s.visibleMoves(w, r, args, false); ok {
 		queue := r.URL.Query().Get("queue")
 		moves = filter(moves, func(m *apitypes.Move) bool { return queue == "" || m.Queue == queue })
@@ -46,7 +45,7 @@ func (s *Server) moves(w http.ResponseWriter, r *http.Request, args []string) {
 
 // findMove returns the move that args names, or writes an error response and returns nil. Another
 // broker may just have stored the move, so this broker catches up before it answers 404.
-func (s *Server) findMove(w http.ResponseWriter, r *http.Request, args []string) *apitypes.Move {
+func (s *backlogHandlers) findMove(w http.ResponseWriter, r *http.Request, args []string) *apitypes.Move {
 	for _, fresh := range []bool{false, true} {
 		moves, ok := s.visibleMoves(w, r, args, fresh)
 		if !ok {
@@ -60,13 +59,13 @@ func (s *Server) findMove(w http.ResponseWriter, r *http.Request, args []string)
 	return nil
 }
 
-func (s *Server) move(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *backlogHandlers) move(w http.ResponseWriter, r *http.Request, args []string) {
 	if m := s.findMove(w, r, args); m != nil {
 		writeObject(w, r, m)
 	}
 }
 
-func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *backlogHandlers) startMove(w http.ResponseWriter, r *http.Request, args []string) {
 	var body apitypes.MoveRequest
 	if !decode(w, r, &body) {
 		return
@@ -91,16 +90,16 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 		writeError(w, http.StatusNotFound, "Object Not Found", "until all brokers are upgraded, only an administrator or one of the cluster's own users can move messages in the background")
 		return
 	}
-	if _, err := s.config.Source.Moves(r.Context(), move.By, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
+	if _, err := s.source.Moves(r.Context(), move.By, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
 		writeFailure(w, err)
 		return
 	}
-	if s.forwardedToLeader(w, r, source, marshal(body)) {
+	if s.peers.forwardedToLeader(w, r, source, marshal(body)) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	started, err := s.config.Source.StartMove(ctx, args[1], owner, move)
+	started, err := s.source.StartMove(ctx, args[1], owner, move)
 	if err != nil {
 		writeFailure(w, err)
 		return
@@ -109,26 +108,17 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 	writeJSON(w, started)
 }
 
-func (s *Server) stopMove(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *backlogHandlers) stopMove(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.findMove(w, r, args) == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	stopped, err := s.config.Source.StopMove(ctx, args[0], args[1], viewerOf(r).name)
+	stopped, err := s.source.StopMove(ctx, args[0], args[1], viewerOf(r).name)
 	if err != nil {
 		writeFailure(w, err)
 		return
 	}
 	s.logChange(r, "move stopped over http", "name", args[1], "queue", stopped.Queue, "vhost", args[0])
 	writeJSON(w, stopped)
-}
-
-// MoveBatch moves one batch of a move's messages. It handles the request as if user had sent it to
-// this broker, so the queue's leader moves the batch with that user's present rights. MoveBatch also
-// returns the HTTP status that stands for its error.
-func (s *Server) MoveBatch(ctx context.Context, user, vhost string, batch apitypes.MoveRequest) (moved apitypes.Moved, status int, err error) {
-	path := "queues/" + url.PathEscape(vhost) + "/" + url.PathEscape(batch.Queue) + "/messages/retry"
-	status, err = s.Call(ctx, user, http.MethodPost, path, batch, &moved)
-	return moved, status, err
 }

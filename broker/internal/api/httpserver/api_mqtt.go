@@ -8,23 +8,34 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// mqttHandlers serves MQTT's sessions and retained messages.
+type mqttHandlers struct {
+	*local
+	source mqttSource
+	peers  *peers
+}
+
+type mqttSource interface {
+	Describe([]apitypes.QueueName) []apitypes.Queue
+}
+
 // Every broker has all sessions and retained messages, and they are immutable. So a handler only copies pointers
 // under the topology's lock, and searches without it.
 
-func (s *Server) mqttRoutes() []route {
+func (s *mqttHandlers) mqttRoutes() []route {
 	return []route{
 		{"mqtt", monitoring, onGet(s.mqttSummary)},
 		{connectedPath, monitoring, onGet(s.withDevices(s.mqttConnected))},
 		{"mqtt/sessions/*/*", monitoring, map[string]handler{
 			http.MethodGet:    s.withDevices(s.mqttSession),
-			http.MethodDelete: s.only(administrating, s.withDevices(s.deleteMQTTSession)),
+			http.MethodDelete: only(administrating, s.withDevices(s.deleteMQTTSession)),
 		}},
 	}
 }
 
 // mqttSearchRoutes returns the routes whose work grows with the number of devices. They leave the slots for reads
 // to the other views. No broker asks another for them.
-func (s *Server) mqttSearchRoutes() []route {
+func (s *mqttHandlers) mqttSearchRoutes() []route {
 	search := func(h deviceHandler) handler { return s.limiters.browses.limitAPI(unlessUnchecked(s.withDevices(h))) }
 	deletion := func(preview, remove deviceHandler) map[string]handler {
 		return map[string]handler{http.MethodGet: search(preview), http.MethodPost: s.limiters.moves.limitAPI(s.withDevices(remove))}
@@ -45,7 +56,7 @@ func (s *Server) mqttSearchRoutes() []route {
 // deviceHandler is a handler that runs only while the broker serves, and if the viewer may access the path's vhost.
 type deviceHandler func(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions)
 
-func (s *Server) withDevices(h deviceHandler) handler {
+func (s *mqttHandlers) withDevices(h deviceHandler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		jobs, err := s.servingJobs()
 		if err != nil {
@@ -56,12 +67,12 @@ func (s *Server) withDevices(h deviceHandler) handler {
 	}
 }
 
-func (s *Server) mqttSummary(w http.ResponseWriter, _ *http.Request, _ []string) {
+func (s *mqttHandlers) mqttSummary(w http.ResponseWriter, _ *http.Request, _ []string) {
 	usage, err := s.mqttUsage()
 	writeResult(w, err, usage)
 }
 
-func (s *Server) mqttUsage() (apitypes.MQTTUsage, error) {
+func (s *mqttHandlers) mqttUsage() (apitypes.MQTTUsage, error) {
 	used := read(s.topology, (*topology.State).DevicesUsage)
 	queues := read(s.topology, (*topology.State).SessionQueuesSize)
 	usage := apitypes.MQTTUsage{Sessions: used.Sessions, Retained: used.Retained, Limits: []apitypes.MQTTLimit{}}
@@ -83,7 +94,7 @@ func (s *Server) mqttUsage() (apitypes.MQTTUsage, error) {
 }
 
 // mqttAttention returns the finding for the limits that are nearly reached, or nil if none is.
-func (s *Server) mqttAttention() []apitypes.Attention {
+func (s *mqttHandlers) mqttAttention() []apitypes.Attention {
 	a := apitypes.Attention{
 		Reason: apitypes.ReasonMQTTLimit,
 		Advice: "At the limit, the brokers refuse new ones. Find the device that leaves them, and delete those that nobody needs.",

@@ -64,7 +64,7 @@ func (p *preview) add(name string, version uint64) {
 }
 
 // deleteTargets passes a request's targets to remove, whose result holds even after an error. It logs what was done.
-func (s *Server) deleteTargets(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, did, vhost string,
+func (s *mqttHandlers) deleteTargets(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, did, vhost string,
 	remove func(context.Context, []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error),
 ) {
 	var body apitypes.MQTTDeletion
@@ -93,7 +93,7 @@ func (s *Server) deleteTargets(w http.ResponseWriter, r *http.Request, mqtt MQTT
 	writeJSON(w, done)
 }
 
-func (s *Server) previewSessions(w http.ResponseWriter, r *http.Request, args []string, _ MQTTSessions) {
+func (s *mqttHandlers) previewSessions(w http.ResponseWriter, r *http.Request, args []string, _ MQTTSessions) {
 	p := newPreview(w, r, "client_id", "name", "use_regex", "user", "address", "stem", "away_seconds")
 	if p == nil {
 		return
@@ -127,7 +127,7 @@ func (s *Server) previewSessions(w http.ResponseWriter, r *http.Request, args []
 }
 
 // queuesEndingWith returns the sessions' own queues, and the shared ones that have no other member.
-func (s *Server) queuesEndingWith(vhost string, sessions []*devices.Session) (names []string) {
+func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*devices.Session) (names []string) {
 	leaving := map[string]int{}
 	for _, session := range sessions {
 		names = append(names, s.ownQueues(vhost, session)...)
@@ -144,7 +144,7 @@ func (s *Server) queuesEndingWith(vhost string, sessions []*devices.Session) (na
 	return names
 }
 
-func (s *Server) deleteSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) deleteSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
 	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error) {
 		var unchanged []*devices.Session
@@ -171,7 +171,7 @@ func (s *Server) deleteSessions(w http.ResponseWriter, r *http.Request, args []s
 }
 
 // idOfQueue returns 0 if there is no such queue.
-func (s *Server) idOfQueue(vhost, name string) uint64 {
+func (s *mqttHandlers) idOfQueue(vhost, name string) uint64 {
 	if q := read(s.topology, func(state *topology.State) *topology.Queue { return state.Queue(vhost, name) }); q != nil {
 		return uint64(q.ID)
 	}
@@ -179,13 +179,13 @@ func (s *Server) idOfQueue(vhost, name string) uint64 {
 }
 
 // deleteMQTTSession deletes a session without a preview.
-func (s *Server) deleteMQTTSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) deleteMQTTSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	s.change(w, r, "MQTT session deleted over http", args[0]+" "+args[1], func(r *http.Request) (bool, error) {
 		return false, mqtt.EndMQTTSession(r.Context(), args[0], args[1])
 	})
 }
 
-func (s *Server) previewRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	p := newPreview(w, r, "filter", "search")
 	if p == nil {
 		return
@@ -210,7 +210,7 @@ func (s *Server) previewRetained(w http.ResponseWriter, r *http.Request, args []
 	writeResult(w, cmp.Or(found.failure(), writable.err), p.MQTTPreview)
 }
 
-func (s *Server) deleteRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) deleteRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
 	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done apitypes.MQTTDeleted, err error) {
 		if s.topology.FormatLevel() < topology.DeviceControlLevel {

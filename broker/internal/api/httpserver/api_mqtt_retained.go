@@ -30,7 +30,7 @@ type retainedSearch struct {
 }
 
 // searchRetained begins a search among the topics that a filter matches.
-func (s *Server) searchRetained(r *http.Request, mqtt MQTTSessions, vhost, filter string) *retainedSearch {
+func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost, filter string) *retainedSearch {
 	f := &retainedSearch{
 		rights:      s.topicRights(r, mqtt, vhost, topology.Read, filter),
 		text:        appendLower(nil, []byte(r.URL.Query().Get("search"))),
@@ -117,13 +117,13 @@ func retainedExcerpt(m *devices.Retained) apitypes.MQTTMessage {
 	return mqttserver.DescribeRetained(m, false)
 }
 
-func (s *Server) retainedList(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) retainedList(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	f := s.searchRetained(r, mqtt, args[0], cmp.Or(r.URL.Query().Get("filter"), "#"))
 	writeFound(w, r, f, f.all, retainedExcerpt)
 }
 
 // retainedTree lists one level of the tree of topics. O(messages below it).
-func (s *Server) retainedTree(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) retainedTree(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	under := r.URL.Query().Get("under")
 	if strings.ContainsAny(under, "+#") || (under != "" && !strings.HasSuffix(under, "/")) {
 		badRequest(w, "under: want a topic with a final slash, and without wildcards")
@@ -142,7 +142,7 @@ func (s *Server) retainedTree(w http.ResponseWriter, r *http.Request, args []str
 }
 
 // retainedMessage responds with one whole message. A topic that the viewer may not read looks like one without any.
-func (s *Server) retainedMessage(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) retainedMessage(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	topic := r.URL.Query().Get("topic")
 	if topic == "" || strings.ContainsAny(topic, "+#") {
 		badRequest(w, "topic: want a topic without wildcards")

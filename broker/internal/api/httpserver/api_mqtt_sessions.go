@@ -26,7 +26,7 @@ const maxOrigins = 5
 type listedSession struct {
 	vhost string
 	*devices.Session
-	// Server.countBacklogs sets these fields.
+	// mqttHandlers.countBacklogs sets these fields.
 	connected  *apitypes.MQTTConnected // nil without a connection
 	messages   uint64
 	incomplete bool
@@ -97,7 +97,7 @@ func sessionFilter(q url.Values) (func(*devices.Session) bool, error) {
 
 // selectSessions returns the sessions that a request selects, in no order, and the number of all in its vhosts.
 // On failure it writes the error response.
-func (s *Server) selectSessions(w http.ResponseWriter, r *http.Request, args []string) (list []*listedSession, all int, ok bool) {
+func (s *mqttHandlers) selectSessions(w http.ResponseWriter, r *http.Request, args []string) (list []*listedSession, all int, ok bool) {
 	isWanted, err := sessionFilter(r.URL.Query())
 	if err != nil {
 		writeFailure(w, err)
@@ -126,7 +126,7 @@ func (s *Server) selectSessions(w http.ResponseWriter, r *http.Request, args []s
 	return list, all, true
 }
 
-func (s *Server) mqttSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) mqttSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	field, isPaged := r.URL.Query().Get("sort"), r.URL.Query().Has("page")
 	compare := sessionOrder(field)
 	if compare == nil {
@@ -169,7 +169,7 @@ func (s *Server) mqttSessions(w http.ResponseWriter, r *http.Request, args []str
 	}
 }
 
-func (s *Server) mqttOrigins(w http.ResponseWriter, r *http.Request, args []string, _ MQTTSessions) {
+func (s *mqttHandlers) mqttOrigins(w http.ResponseWriter, r *http.Request, args []string, _ MQTTSessions) {
 	if list, _, ok := s.selectSessions(w, r, args); ok {
 		writeJSON(w, apitypes.MQTTOrigins{
 			Users:     largestOrigins(list, func(v *listedSession) string { return v.User }),
@@ -202,11 +202,11 @@ func largestOrigins(list []*listedSession, nameOf func(*listedSession) string) [
 	return views(origins[:shown], func(o **apitypes.MQTTOrigin) apitypes.MQTTOrigin { return **o })
 }
 
-func (s *Server) findSession(vhost, client string) *devices.Session {
+func (s *mqttHandlers) findSession(vhost, client string) *devices.Session {
 	return read(s.topology, func(state *topology.State) *devices.Session { return state.Devices(vhost).Session(client) })
 }
 
-func (s *Server) mqttSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) mqttSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	v := &listedSession{vhost: args[0], Session: s.findSession(args[0], args[1])}
 	if !checkFound(w, v.Session != nil) {
 		return

@@ -12,7 +12,7 @@ import (
 const brokerHeader = "X-Broker"
 
 // named adds brokerHeader to every response of next.
-func (s *Server) named(next http.Handler) http.Handler {
+func (s *nodeHandlers) named(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(brokerHeader, s.self())
 		next.ServeHTTP(w, r)
@@ -22,10 +22,10 @@ func (s *Server) named(next http.Handler) http.Handler {
 // pages lists where each broker serves the page, so that the page can link to the others when its own
 // broker is gone. The list needs no monitoring tag, just as every AMQP client learns the brokers'
 // addresses from cluster_nodes.
-func (s *Server) pages(w http.ResponseWriter, r *http.Request, _ []string) {
-	listeners := map[string][]apitypes.Listener{s.self(): webListeners(s.config.Source.Node().Listeners)}
+func (s *nodeHandlers) pages(w http.ResponseWriter, r *http.Request, _ []string) {
+	listeners := map[string][]apitypes.Listener{s.self(): webListeners(s.source.Node().Listeners)}
 	// Brokers of release 0.2.0 lack this route. Their overview has the listeners, but only for monitoring users.
-	for _, a := range s.askOthers(w, s.withViewer(r, nil), "overview?columns=listeners") {
+	for _, a := range s.peers.askOthers(w, s.withViewer(r, nil), "overview?columns=listeners") {
 		var other struct{ Listeners []apitypes.Listener }
 		if a.decode(&other) {
 			listeners[a.broker] = webListeners(other.Listeners)

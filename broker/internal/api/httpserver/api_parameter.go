@@ -17,6 +17,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// parameterHandlers serves runtime parameters and global parameters.
+type parameterHandlers struct {
+	*local
+	limitsAPI *limitsHandlers
+	policyAPI *policyHandlers
+}
+
 // These parameter components get special handling, as do the components that define links.
 // Parameters of any other component are only stored.
 const (
@@ -26,7 +33,7 @@ const (
 	vhostLimitsName  = "limits"
 )
 
-func (s *Server) parameterRoutes() []route {
+func (s *parameterHandlers) parameterRoutes() []route {
 	list := onGet(s.parameters)
 	return []route{
 		{"parameters", policymaking, list},
@@ -57,7 +64,7 @@ func parameterView(r *http.Request) func(*topology.Parameter) apitypes.Parameter
 // allParameters returns the parameters of all vhosts. As in RabbitMQ, the list includes limits and
 // operator policies. It omits the parameters that describe moves of messages, so that an import of
 // definitions does not repeat a move.
-func (s *Server) allParameters() []topology.Parameter {
+func (s *parameterHandlers) allParameters() []topology.Parameter {
 	list := filter(read(s.topology, (*topology.State).Parameters), func(p *topology.Parameter) bool {
 		return p.Vhost != "" && p.Component != "" && !p.IsHidden()
 	})
@@ -78,7 +85,7 @@ func (s *Server) allParameters() []topology.Parameter {
 }
 
 // parameters lists parameters, optionally filtered by component and vhost.
-func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) parameters(w http.ResponseWriter, r *http.Request, args []string) {
 	if len(args) > 1 && !s.checkVhost(w, r, args[1]) {
 		return
 	}
@@ -89,7 +96,7 @@ func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []strin
 	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, parameterView(r))
 }
 
-func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) parameter(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkVhost(w, r, args[1]) {
 		return
 	}
@@ -101,7 +108,7 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 // mayChange reports whether the requesting user may change p, and writes the error response if not.
 // Only an administrator may change limits and operator policies. The dedicated routes for limits
 // and operator policies have the same rule.
-func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p topology.Parameter) bool {
+func (s *parameterHandlers) mayChange(w http.ResponseWriter, r *http.Request, p topology.Parameter) bool {
 	if (p.Component == vhostLimits || p.Component == operatorPolicies) && !viewerOf(r).has(administrating) {
 		refuse(w, refusals[administrating])
 		return false
@@ -109,7 +116,7 @@ func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p topology.Pa
 	return s.checkVhost(w, r, p.Vhost)
 }
 
-func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) putParameter(w http.ResponseWriter, r *http.Request, args []string) {
 	p := topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
 	if !s.mayChange(w, r, p) {
 		return
@@ -132,10 +139,10 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	s.change(w, r, "parameter put over http", p.Component+" "+p.Name, func(r *http.Request) (bool, error) {
 		switch p.Component {
 		case operatorPolicies:
-			return s.keepPolicy(r.Context(), parsed.policy)
+			return s.policyAPI.keepPolicy(r.Context(), parsed.policy)
 		case vhostLimits:
 			created := withKey(s.allParameters(), p) == nil
-			return created, s.putLimits(r.Context(), parsed.limits)
+			return created, s.limitsAPI.putLimits(r.Context(), parsed.limits)
 		}
 		return s.keepParameter(r.Context(), parsed.plain)
 	})
@@ -230,7 +237,7 @@ func upstreamProblem(p *topology.Parameter) string {
 }
 
 // keepParameter creates or updates a plain parameter, with its owner.
-func (s *Server) keepParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
+func (s *parameterHandlers) keepParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
 	if problem := topology.CheckParameter(p); problem != "" {
 		return false, apitypes.Invalid("parameter %q: %s", p.Name, problem)
 	}
@@ -244,14 +251,14 @@ func (s *Server) keepParameter(ctx context.Context, p topology.Parameter) (creat
 	switch {
 	case err != nil:
 	case p.Owner != "" && level < topology.LinkLevel:
-		s.config.Logger.Warn("a link was stored, but stays stopped until an administrator restarts it", append(which, "reason", links.ErrOldBrokers)...)
+		s.logger.Warn("a link was stored, but stays stopped until an administrator restarts it", append(which, "reason", links.ErrOldBrokers)...)
 	case p.Owner == "" && p.Component != "":
-		s.config.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", which...)
+		s.logger.Warn("a parameter was stored, but has no effect in MirrorMQ", which...)
 	}
 	return created, err
 }
 
-func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) deleteParameter(w http.ResponseWriter, r *http.Request, args []string) {
 	p := topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
 	if !s.mayChange(w, r, p) {
 		return
@@ -263,7 +270,7 @@ func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []
 		case p.Component == operatorPolicies:
 			return s.submit(r.Context(), edit{ops: topology.AppendDeletePolicy(nil, p.Vhost, p.Name, true)})
 		case p.Component == vhostLimits:
-			return false, s.putLimits(r.Context(), noLimits(p.Vhost))
+			return false, s.limitsAPI.putLimits(r.Context(), noLimits(p.Vhost))
 		}
 		return s.submit(r.Context(), edit{ops: links.AppendDelete(nil, p)})
 	})
@@ -277,12 +284,12 @@ func newGlobalParameterView(p *topology.Parameter) apitypes.GlobalParameter {
 const clusterNameParameter, clusterIDParameter = topology.ClusterNameParameter, "internal_cluster_id"
 
 // keptGlobalParameters returns the global parameters that were set explicitly.
-func (s *Server) keptGlobalParameters() []topology.Parameter {
+func (s *parameterHandlers) keptGlobalParameters() []topology.Parameter {
 	return filter(read(s.topology, (*topology.State).Parameters), (*topology.Parameter).IsGlobal)
 }
 
-func (s *Server) listGlobalParameters() []topology.Parameter {
-	list, cluster := s.keptGlobalParameters(), s.config.Source.Cluster()
+func (s *parameterHandlers) listGlobalParameters() []topology.Parameter {
+	list, cluster := s.keptGlobalParameters(), s.broker.Cluster()
 	for _, p := range []topology.Parameter{
 		{Name: clusterNameParameter, Value: string(marshal(cluster.ClusterName))},
 		{Name: clusterIDParameter, Value: string(marshal(cluster.PermanentID()))},
@@ -295,17 +302,17 @@ func (s *Server) listGlobalParameters() []topology.Parameter {
 	return list
 }
 
-func (s *Server) globalParameters(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *parameterHandlers) globalParameters(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeList(w, r, s.listGlobalParameters(), func(p *topology.Parameter) string { return p.Name }, newGlobalParameterView)
 }
 
-func (s *Server) globalParameter(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) globalParameter(w http.ResponseWriter, r *http.Request, args []string) {
 	if p := withKey(s.listGlobalParameters(), topology.Parameter{Name: args[0]}); checkFound(w, p != nil) {
 		writeObject(w, r, newGlobalParameterView(p))
 	}
 }
 
-func (s *Server) putGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) putGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
 	value, ok := decodeValue(w, r)
 	if !ok {
 		return
@@ -317,7 +324,7 @@ func (s *Server) putGlobalParameter(w http.ResponseWriter, r *http.Request, args
 	}
 }
 
-func (s *Server) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *parameterHandlers) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
 	ops := topology.AppendPutParameter(nil, topology.Parameter{Name: args[0]}) // An empty value deletes.
 	s.apply(w, r, "global parameter deleted over http", args[0], edit{ops: ops})
 }

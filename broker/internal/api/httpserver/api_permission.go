@@ -10,6 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// permissionHandlers serves permissions and topic permissions.
+type permissionHandlers struct {
+	*local
+}
+
 func newPermissionView(p *topology.Permission) apitypes.Permission { return apitypes.Permission(*p) }
 
 // grantee selects permissions by vhost and user. An empty field selects all.
@@ -20,11 +25,11 @@ func (g grantee) has(vhost, user string) bool {
 }
 
 // exists reports whether the vhost and the user exist, as far as g names them.
-func (s *Server) exists(g grantee) bool {
+func (s *permissionHandlers) exists(g grantee) bool {
 	return (g.vhost == "" || s.hasVhost(g.vhost)) && (g.user == "" || s.findUser(g.user) != nil)
 }
 
-func (s *Server) permissionRoutes() []route {
+func (s *permissionHandlers) permissionRoutes() []route {
 	all := func([]string) grantee { return grantee{} }
 	ofVhost := func(args []string) grantee { return grantee{vhost: args[0]} }
 	ofUser := func(args []string) grantee { return grantee{user: args[0]} }
@@ -50,13 +55,13 @@ func (s *Server) permissionRoutes() []route {
 	}
 }
 
-func (s *Server) permissions(w http.ResponseWriter, r *http.Request, of grantee) {
+func (s *permissionHandlers) permissions(w http.ResponseWriter, r *http.Request, of grantee) {
 	list := filter(read(s.topology, (*topology.State).Permissions), func(p *topology.Permission) bool { return of.has(p.Vhost, p.User) })
 	base.SortStable(list, func(a, b topology.Permission) int { return cmp.Compare(a.Vhost, b.Vhost) })
 	writeList(w, r, list, func(p *topology.Permission) string { return p.User }, newPermissionView)
 }
 
-func (s *Server) permission(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *permissionHandlers) permission(w http.ResponseWriter, r *http.Request, args []string) {
 	p := withKey(read(s.topology, (*topology.State).Permissions), topology.Permission{Vhost: args[0], User: args[1]})
 	if checkFound(w, p != nil) {
 		writeObject(w, r, newPermissionView(p))
@@ -75,7 +80,7 @@ func (r *permissionRequest) permission(user, vhost string) (p topology.Permissio
 }
 
 // putPermission sets a user's permissions in a vhost.
-func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *permissionHandlers) putPermission(w http.ResponseWriter, r *http.Request, args []string) {
 	var body permissionRequest
 	if !decode(w, r, &body) {
 		return
@@ -99,6 +104,6 @@ func keyMissing(name string) string {
 // errNoUserOrVhost is RabbitMQ's error for a path that names a missing user or vhost.
 var errNoUserOrVhost = apitypes.WithKind(apitypes.KindNoUserOrVhost, apitypes.Invalid("vhost_or_user_not_found"))
 
-func (s *Server) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *permissionHandlers) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {
 	s.apply(w, r, "permission deleted over http", args[1], edit{ops: topology.AppendDeletePermission(nil, args[1], args[0])}, "vhost", args[0])
 }

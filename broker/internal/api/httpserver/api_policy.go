@@ -12,8 +12,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
+// policyHandlers serves policies and operator policies.
+type policyHandlers struct {
+	*local
+	source policySource
+}
+
+type policySource interface {
+	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
+	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlers.preparePolicy.
+	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
+}
+
 // policyRoutes returns the routes for policies or for operator policies. Both have the same form.
-func (s *Server) policyRoutes(path string, operator bool, need right) []route {
+func (s *policyHandlers) policyRoutes(path string, operator bool, need right) []route {
 	with := func(h func(http.ResponseWriter, *http.Request, policyPath)) handler {
 		return func(w http.ResponseWriter, r *http.Request, args []string) {
 			if s.checkPath(w, r, args) {
@@ -55,7 +67,7 @@ func newPolicyView(p *topology.Policy) apitypes.Policy {
 	}
 }
 
-func (s *Server) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
+func (s *policyHandlers) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
 	mayAccess := viewerOf(r).cachedMayAccess()
 	list := filter(read(s.topology, (*topology.State).Policies), func(p *topology.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
 	type marked struct {
@@ -68,7 +80,7 @@ func (s *Server) policies(w http.ResponseWriter, r *http.Request, at policyPath)
 	})
 }
 
-func (s *Server) policy(w http.ResponseWriter, r *http.Request, at policyPath) {
+func (s *policyHandlers) policy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	if list := filter(read(s.topology, (*topology.State).Policies), at.has); checkFound(w, len(list) > 0) {
 		writeObject(w, r, newPolicyView(&list[0]))
 	}
@@ -133,7 +145,7 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topolo
 }
 
 // preparePolicy validates a policy, and gives it the rules of the cluster's format level.
-func (s *Server) preparePolicy(p *topology.Policy) error {
+func (s *policyHandlers) preparePolicy(p *topology.Policy) error {
 	if problem := topology.CheckPolicy(p); problem != "" {
 		return apitypes.Invalid("%s", invalid(problem))
 	}
@@ -146,7 +158,7 @@ func (s *Server) preparePolicy(p *topology.Policy) error {
 }
 
 // keepPolicy creates or replaces a policy.
-func (s *Server) keepPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
+func (s *policyHandlers) keepPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
 	if err := s.preparePolicy(&p); err != nil {
 		return false, err
 	}
@@ -156,12 +168,12 @@ func (s *Server) keepPolicy(ctx context.Context, p topology.Policy) (created boo
 	}
 	created, err = s.submit(ctx, edit{ops: ops, creates: withKey(read(s.topology, (*topology.State).Policies), p) == nil})
 	if without := p.WithoutEffect(); err == nil && without != "" {
-		s.config.Logger.Warn("a policy has settings that have no effect in MirrorMQ", "policy", p.Name, "vhost", p.Vhost, "settings", without)
+		s.logger.Warn("a policy has settings that have no effect in MirrorMQ", "policy", p.Name, "vhost", p.Vhost, "settings", without)
 	}
 	return created, err
 }
 
-func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
+func (s *policyHandlers) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	if p, ok := at.requested(w, r); ok {
 		s.change(w, r, at.what()+" put over http", at.vhost+" "+at.name, func(r *http.Request) (bool, error) {
 			return s.keepPolicy(r.Context(), p)
@@ -169,7 +181,7 @@ func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath
 	}
 }
 
-func (s *Server) policyLosses(w http.ResponseWriter, r *http.Request, at policyPath) {
+func (s *policyHandlers) policyLosses(w http.ResponseWriter, r *http.Request, at policyPath) {
 	p, ok := at.requested(w, r)
 	if !ok {
 		return
@@ -180,11 +192,11 @@ func (s *Server) policyLosses(w http.ResponseWriter, r *http.Request, at policyP
 			return
 		}
 	}
-	losses, err := s.config.Source.PolicyLosses(p)
+	losses, err := s.source.PolicyLosses(p)
 	writeResult(w, err, notNil(losses))
 }
 
-func (s *Server) deletePolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
+func (s *policyHandlers) deletePolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	ops := topology.AppendDeletePolicy(nil, at.vhost, at.name, at.operator)
 	s.apply(w, r, at.what()+" deleted over http", at.vhost+" "+at.name, edit{ops: ops})
 }

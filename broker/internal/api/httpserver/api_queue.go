@@ -8,16 +8,36 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
+// queueHandlers serves the lists of queues.
+type queueHandlers struct {
+	*local
+	source     queueSource
+	peers      *peers
+	declareAPI *declareHandlers
+}
+
+type queueSource interface {
+	Queues() []apitypes.Queue // in any order
+	// Describe returns the named queues in the order of the names. It omits deleted queues.
+	Describe([]apitypes.QueueName) []apitypes.Queue
+	// Queue returns one queue and its consumers.
+	Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error)
+	// Holders returns this broker's channels that hold unacked messages of a queue.
+	Holders(vhost, queue string) []apitypes.Holder
+	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
+	QueueNames() []apitypes.QueueName
+}
+
 func queueName(q *apitypes.Queue) string { return q.Name }
 
 func compareQueues(a, b apitypes.Queue) int { return a.Key().Compare(b.Key()) }
 
-func (s *Server) queues(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *queueHandlers) queues(w http.ResponseWriter, r *http.Request, args []string) {
 	in := shownVhosts(r, args)
 	if !s.checkPath(w, r, args) || s.writeQueuePage(w, r, in) {
 		return
 	}
-	list := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })
+	list := filter(s.source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })
 	base.Sort(list, compareQueues)
 	if view, ok := s.queueViewer(w, r, shownOf(r, list)); ok {
 		writeList(w, r, list, queueName, view)
@@ -44,19 +64,19 @@ func shownOf(r *http.Request, list []apitypes.Queue) int {
 	return shown
 }
 
-func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *queueHandlers) queue(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
-	q, consumers, err := s.config.Source.Queue(args[0], args[1])
+	q, consumers, err := s.source.Queue(args[0], args[1])
 	if err != nil {
 		writeFailure(w, err)
 		return
 	}
 	v := s.queueView(&q, windowsOf(r))
-	list, holders := views(consumers, consumerView), notNil(s.config.Source.Holders(args[0], args[1]))
+	list, holders := views(consumers, consumerView), notNil(s.source.Holders(args[0], args[1]))
 	if q.Consumers > len(list) || q.Unacked > 0 {
-		for _, a := range s.askOthers(w, r, pathOf(r)) {
+		for _, a := range s.peers.askOthers(w, r, pathOf(r)) {
 			var there apitypes.Queue
 			if a.decode(&there) && there.Details != nil {
 				list = append(list, *there.Details...)
@@ -95,15 +115,15 @@ func withSoleConsumer(q apitypes.Queue, consumers []apitypes.Consumer) detailedQ
 }
 
 // queueMembers lists the brokers that have a copy of a queue, in RabbitMQ's format.
-func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *queueHandlers) queueMembers(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
-	q, _, err := s.config.Source.Queue(args[0], args[1])
+	q, _, err := s.source.Queue(args[0], args[1])
 	if !checkFound(w, err == nil) {
 		return
 	}
-	if q.Node != s.self() && slices.Contains(q.Online, q.Node) && s.forwardedTo(w, r, q.Node) {
+	if q.Node != s.self() && slices.Contains(q.Online, q.Node) && s.peers.forwardedTo(w, r, q.Node) {
 		return // Only the leader knows which copies can vote.
 	}
 	members, learners := []object{}, s.learnersOf(q.Group)
@@ -123,7 +143,7 @@ func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []str
 }
 
 // learnersOf returns the brokers whose new copies can't vote yet, if this broker leads the group.
-func (s *Server) learnersOf(group uint32) map[string]bool {
+func (s *queueHandlers) learnersOf(group uint32) map[string]bool {
 	learners := make(map[string]bool)
 	for _, g := range filter(s.groups(), func(g *apitypes.ClusterGroup) bool { return g.ID == group }) {
 		for _, m := range g.Mirrors {
@@ -133,8 +153,8 @@ func (s *Server) learnersOf(group uint32) map[string]bool {
 	return learners
 }
 
-func (s *Server) queueBindings(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.queueExists(w, r, args) {
-		writeBindings(w, r, s.config.Source.BindingsTo(args[0], args[1], false))
+func (s *queueHandlers) queueBindings(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.declareAPI.queueExists(w, r, args) {
+		writeBindings(w, r, s.source.BindingsTo(args[0], args[1], false))
 	}
 }

@@ -37,7 +37,7 @@ func newShovelView(l *apitypes.Link) apitypes.Shovel {
 	return v
 }
 
-func (s *Server) shovels(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) shovels(w http.ResponseWriter, r *http.Request, args []string) {
 	if list, ok := s.gatherLinks(w, r, args); ok {
 		writeList(w, r, filter(list, func(l *apitypes.Link) bool { return l.Kind == apitypes.LinkShovel }), linkName, newShovelView)
 	}
@@ -47,24 +47,24 @@ func isShovel(name string) func(*apitypes.Link) bool {
 	return func(l *apitypes.Link) bool { return l.Kind == apitypes.LinkShovel && l.Name == name }
 }
 
-func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) shovel(w http.ResponseWriter, r *http.Request, args []string) {
 	list, ok := s.gatherLinks(w, r, args)
 	if list = filter(list, isShovel(args[1])); ok && checkFound(w, len(list) > 0) {
 		writeObject(w, r, newShovelView(&list[0]))
 	}
 }
 
-func (s *Server) restartShovel(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) restartShovel(w http.ResponseWriter, r *http.Request, args []string) {
 	s.restart(w, r, args[0], isShovel(args[1]))
 }
 
-func (s *Server) restartStaticShovel(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *linkHandlers) restartStaticShovel(w http.ResponseWriter, r *http.Request, args []string) {
 	id := topology.LinkID{Kind: apitypes.LinkShovel, Name: args[0]}
 	s.change(w, r, "static shovel restarted over http", id.Name, func(r *http.Request) (bool, error) {
 		return false, s.restartOne(r.Context(), id, viewerOf(r).owner(), true)
 	})
 }
 
-func (s *Server) deleteShovel(w http.ResponseWriter, r *http.Request, args []string) {
-	s.deleteParameter(w, r, []string{topology.ShovelComponent, args[0], args[1]})
+func (s *linkHandlers) deleteShovel(w http.ResponseWriter, r *http.Request, args []string) {
+	s.parameterAPI.deleteParameter(w, r, []string{topology.ShovelComponent, args[0], args[1]})
 }

@@ -22,11 +22,11 @@ const (
 func (s *Server) opened(next func(http.ResponseWriter, *http.Request, *login.Checker)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
-		if err := s.config.Authenticator.Opened(); err != nil {
+		if err := s.authenticator.Opened(); err != nil {
 			s.refuseLogin(w, r, "", err)
 			return
 		}
-		next(w, r, s.config.Authenticator.Checker())
+		next(w, r, s.authenticator.Checker())
 	}
 }
 
@@ -71,7 +71,7 @@ func (s *Server) finishSignIn(w http.ResponseWriter, r *http.Request, checker *l
 	var id *login.Identity
 	if err == nil {
 		given := login.Credentials{Password: token, IsToken: true, Remote: remote.Addr(r)}
-		id, err = s.config.Authenticator.Authenticate(r.Context(), given)
+		id, err = s.authenticator.Authenticate(r.Context(), given)
 	}
 	switch {
 	case errors.Is(err, login.ErrUnavailable), errors.Is(err, apitypes.ErrNotReady):
@@ -92,6 +92,6 @@ func (s *Server) finishSignIn(w http.ResponseWriter, r *http.Request, checker *l
 // failSignIn sends the browser back to the page, which has a text for each word. The URL holds no text of
 // its own, because anybody could send such a link.
 func (s *Server) failSignIn(w http.ResponseWriter, r *http.Request, word string, err error) {
-	s.signInLines.Do(func() { s.config.Logger.Warn("sign-in to the page failed", "remote", r.RemoteAddr, "err", err) })
+	s.signInLines.Do(func() { s.logger.Warn("sign-in to the page failed", "remote", r.RemoteAddr, "err", err) })
 	http.Redirect(w, r, remote.Prefix(r)+"/?sign-in="+word, http.StatusFound)
 }

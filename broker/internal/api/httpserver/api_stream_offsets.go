@@ -15,6 +15,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// streamHandlers serves stored offsets, cuts and super streams.
+type streamHandlers struct {
+	*local
+	source streamSource
+	peers  *peers
+}
+
+type streamSource interface {
+	Offsets
+	StreamReaders(of apitypes.QueueName) []apitypes.StreamReader
+}
+
 // Offsets is the part of a Source that handles the stored offsets and the heads of streams. Its methods work on
 // any broker, and wait for the stream's leader. The user is nil for the local operator.
 //
@@ -29,7 +41,7 @@ type Offsets interface {
 	CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id string, offset uint64, preview bool) error
 }
 
-func (s *Server) offsetRoutes() []route {
+func (s *streamHandlers) offsetRoutes() []route {
 	return []route{
 		{"queues/*/*/offsets", managing, map[string]handler{http.MethodGet: s.listOffsets, http.MethodPut: s.putOffset, http.MethodDelete: s.deleteOffset}},
 		{"queues/*/*/cut", managing, onPost(s.limiters.moves.limitAPI(s.cutStream))},
@@ -39,7 +51,7 @@ func (s *Server) offsetRoutes() []route {
 }
 
 // withStream calls the callback for the stream in a path. On failure it writes the error response and returns false.
-func (s *Server) withStream(w http.ResponseWriter, r *http.Request, args []string, do func(context.Context, apitypes.QueueName) error) bool {
+func (s *streamHandlers) withStream(w http.ResponseWriter, r *http.Request, args []string, do func(context.Context, apitypes.QueueName) error) bool {
 	if !s.checkVhost(w, r, args[0]) {
 		return false
 	}
@@ -52,22 +64,22 @@ func (s *Server) withStream(w http.ResponseWriter, r *http.Request, args []strin
 	return err == nil
 }
 
-func (s *Server) findOffsets(w http.ResponseWriter, r *http.Request, args []string) (all apitypes.StoredOffsets, ok bool) {
+func (s *streamHandlers) findOffsets(w http.ResponseWriter, r *http.Request, args []string) (all apitypes.StoredOffsets, ok bool) {
 	ok = s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) (err error) {
-		all, err = s.config.Source.StoredOffsets(ctx, viewerOf(r).id, stream)
+		all, err = s.source.StoredOffsets(ctx, viewerOf(r).id, stream)
 		return err
 	})
 	return all, ok
 }
 
-func (s *Server) listOffsets(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) listOffsets(w http.ResponseWriter, r *http.Request, args []string) {
 	if all, ok := s.findOffsets(w, r, args); ok {
 		writeJSON(w, all)
 	}
 }
 
 // streamTracking is listOffsets in RabbitMQ's form.
-func (s *Server) streamTracking(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) streamTracking(w http.ResponseWriter, r *http.Request, args []string) {
 	all, ok := s.findOffsets(w, r, args)
 	if !ok {
 		return
@@ -103,20 +115,20 @@ func decodeOffset(w http.ResponseWriter, r *http.Request) (body apitypes.OffsetR
 // readerName is no part of the path. Browsers and proxies resolve the name "..", and a DELETE would then hit the stream.
 func readerName(r *http.Request) string { return r.URL.Query().Get("name") }
 
-func (s *Server) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
 	if to, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, to) {
 		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", readerName(r), "offset", *to.Offset)
 	}
 }
 
-func (s *Server) deleteOffset(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) deleteOffset(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.changeOffset(w, r, args, apitypes.OffsetRequest{}) {
 		s.logChange(r, "offset deleted over http", "queue", args[1], "vhost", args[0], "name", readerName(r))
 	}
 }
 
 // changeOffset answers the request, and reports whether it has succeeded.
-func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []string, to apitypes.OffsetRequest) bool {
+func (s *streamHandlers) changeOffset(w http.ResponseWriter, r *http.Request, args []string, to apitypes.OffsetRequest) bool {
 	if _, mayRead := s.findOffsets(w, r, args); !mayRead {
 		return false
 	}
@@ -131,7 +143,7 @@ func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []str
 		if running && !isSet(r, "force") {
 			return apitypes.Refused("the reader '%s' is connected, and would overwrite the change: stop it first", name)
 		}
-		existed, err := s.config.Source.ChangeOffset(ctx, viewerOf(r).id, stream, name, to, !isSet(r, "force"))
+		existed, err := s.source.ChangeOffset(ctx, viewerOf(r).id, stream, name, to, !isSet(r, "force"))
 		if err == nil {
 			created(w, existed)
 		}
@@ -139,7 +151,7 @@ func (s *Server) changeOffset(w http.ResponseWriter, r *http.Request, args []str
 	})
 }
 
-func (s *Server) cutStream(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) cutStream(w http.ResponseWriter, r *http.Request, args []string) {
 	request, ok := decodeOffset(w, r)
 	if !ok {
 		return
@@ -160,7 +172,7 @@ func (s *Server) cutStream(w http.ResponseWriter, r *http.Request, args []string
 	cut := describeCut(uint64(offset), stored, readers)
 	cut.Unanswered = unanswered
 	if !s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
-		return s.config.Source.CutStream(ctx, viewerOf(r).id, stream, cmp.Or(request.StreamID, stored.StreamID), uint64(offset), preview)
+		return s.source.CutStream(ctx, viewerOf(r).id, stream, cmp.Or(request.StreamID, stored.StreamID), uint64(offset), preview)
 	}) {
 		return
 	}
@@ -179,10 +191,10 @@ type readerPlace struct {
 }
 
 // readerPlaces returns the connected readers of the stream in a path, and the brokers that have not reported theirs.
-func (s *Server) readerPlaces(w http.ResponseWriter, r *http.Request, args []string) (places []readerPlace, unanswered []string) {
-	list := s.config.Source.StreamReaders(apitypes.QueueName{Vhost: args[0], Name: args[1]})
+func (s *streamHandlers) readerPlaces(w http.ResponseWriter, r *http.Request, args []string) (places []readerPlace, unanswered []string) {
+	list := s.source.StreamReaders(apitypes.QueueName{Vhost: args[0], Name: args[1]})
 	path := "stream-readers/" + url.PathEscape(args[0]) + "/" + url.PathEscape(args[1])
-	for _, a := range s.ask(w, r, inquiry{path: path, to: s.config.Source.Others(), all: true}) {
+	for _, a := range s.peers.ask(w, r, inquiry{path: path, to: s.peers.names(), all: true}) {
 		var there []apitypes.StreamReader
 		if !a.decode(&there) {
 			unanswered = append(unanswered, a.broker)
@@ -198,7 +210,7 @@ func (s *Server) readerPlaces(w http.ResponseWriter, r *http.Request, args []str
 }
 
 // shovelPlaces returns the stored positions of a stream's shovels. A stopped shovel has no consumer.
-func (s *Server) shovelPlaces(vhost, stream string) (places []readerPlace) {
+func (s *streamHandlers) shovelPlaces(vhost, stream string) (places []readerPlace) {
 	offsets := read(s.topology, func(state *topology.State) map[topology.LinkID]uint64 { return links.ShovelsOf(state, vhost, stream) })
 	for id, next := range offsets {
 		name := "shovel of another vhost"

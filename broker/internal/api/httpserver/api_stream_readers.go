@@ -11,21 +11,21 @@ import (
 
 // streamReaders lists the readers of all protocols, those that are furthest behind first. It names a reader's
 // connection only to a viewer that may see that connection.
-func (s *Server) streamReaders(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamClientHandlers) streamReaders(w http.ResponseWriter, r *http.Request, args []string) {
 	of, ok := s.selectedStreams(w, r, args)
 	if !ok {
 		return
 	}
 	isShown := shownVhosts(r, args)
-	list := filter(s.config.Source.StreamReaders(of), func(one *apitypes.StreamReader) bool { return isShown(one.Vhost) })
+	list := filter(s.source.StreamReaders(of), func(one *apitypes.StreamReader) bool { return isShown(one.Vhost) })
 	base.Sort(list, compareReaders) // The time may not suffice for all ages.
-	s.config.Source.AddLagAges(list)
+	s.source.AddLagAges(list)
 	for i := range list {
 		if one := &list[i]; one.Channel != nil && !viewerOf(r).owns(one.Channel.User) {
 			one.Channel, one.ConsumerTag = nil, ""
 		}
 	}
-	for _, a := range s.askForLists(w, r) {
+	for _, a := range s.peers.askForLists(w, r) {
 		var there []apitypes.StreamReader
 		if a.decode(&there) {
 			list = append(list, there...)

@@ -65,7 +65,7 @@ func (q *superStreamRequest) streamArguments() amqp.Table {
 	return table
 }
 
-func (s *Server) putSuperStream(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) putSuperStream(w http.ResponseWriter, r *http.Request, args []string) {
 	var body superStreamRequest
 	if !decode(w, r, &body) {
 		return
@@ -75,12 +75,12 @@ func (s *Server) putSuperStream(w http.ResponseWriter, r *http.Request, args []s
 	}
 }
 
-func (s *Server) deleteSuperStream(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamHandlers) deleteSuperStream(w http.ResponseWriter, r *http.Request, args []string) {
 	s.changeSuperStream(w, r, args[0], func(c *inprocess.Client) error { return c.DeleteSuperStream(args[1]) })
 }
 
 // changeSuperStream also serves the local operator, because rabbitmq-streams has no user.
-func (s *Server) changeSuperStream(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) {
+func (s *streamHandlers) changeSuperStream(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) {
 	if s.asUser(w, r, cmp.Or(viewerOf(r).name, topology.Operator), vhost, superStreamTime, do) {
 		w.WriteHeader(http.StatusNoContent)
 	}

@@ -15,12 +15,12 @@ func newTopicPermissionView(p *topology.TopicPermission) apitypes.TopicPermissio
 	return apitypes.TopicPermission(*p)
 }
 
-func (s *Server) topicPermissionsOf(of grantee) []topology.TopicPermission {
+func (s *permissionHandlers) topicPermissionsOf(of grantee) []topology.TopicPermission {
 	return filter(read(s.topology, (*topology.State).TopicPermissions), func(p *topology.TopicPermission) bool { return of.has(p.Vhost, p.User) })
 }
 
 // topicPermissions responds with 404 if the path names a vhost and a user, and nothing matches, as RabbitMQ does.
-func (s *Server) topicPermissions(w http.ResponseWriter, r *http.Request, of grantee) {
+func (s *permissionHandlers) topicPermissions(w http.ResponseWriter, r *http.Request, of grantee) {
 	if list := s.topicPermissionsOf(of); checkFound(w, len(list) > 0 || of.vhost == "" || of.user == "") {
 		base.Sort(list, func(a, b topology.TopicPermission) int {
 			return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.User, b.User), cmp.Compare(a.Exchange, b.Exchange))
@@ -42,7 +42,7 @@ func (r *topicPermissionRequest) permission(user, vhost string) (p topology.Topi
 
 // putTopicPermission sets the routing keys that a user may use when publishing to an exchange, and
 // in bindings that have this exchange as their source.
-func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *permissionHandlers) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
 	var body topicPermissionRequest
 	if !decode(w, r, &body) {
 		return
@@ -59,7 +59,7 @@ func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args
 }
 
 // deleteTopicPermission removes a user's topic permission for one exchange, or for all exchanges of a vhost.
-func (s *Server) deleteTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *permissionHandlers) deleteTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
 	of, exchange := grantee{args[0], args[1]}, ""
 	if len(args) > 2 {
 		exchange = args[2]

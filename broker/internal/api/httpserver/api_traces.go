@@ -15,6 +15,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
+// traceHandlers serves traces.
+type traceHandlers struct {
+	*local
+}
+
 // A trace costs the whole vhost some speed and disk, so only those who may set its policies can start or change one.
 // All users of the vhost may search it, each with their own permissions. The path is not "traces", because
 // RabbitMQ's plugin for trace files gives that path another meaning.
@@ -24,8 +29,8 @@ const (
 	searchTime     = 40 * time.Second
 )
 
-func (s *Server) traceRoutes() []route {
-	change := func(did string, f traceChange) handler { return s.only(policymaking, s.changeTrace(did, f)) }
+func (s *traceHandlers) traceRoutes() []route {
+	change := func(did string, f traceChange) handler { return only(policymaking, s.changeTrace(did, f)) }
 	list := onGet(s.limiters.reads.limitAPI(unlessUnchecked(s.listTraces)))
 	return []route{
 		{"message-traces", managing, list},
@@ -39,7 +44,7 @@ func (s *Server) traceRoutes() []route {
 }
 
 // tracesOf returns the service, or nil if it has written an error response.
-func (s *Server) tracesOf(w http.ResponseWriter, r *http.Request, args []string) *tracing.Service {
+func (s *traceHandlers) tracesOf(w http.ResponseWriter, r *http.Request, args []string) *tracing.Service {
 	if !s.checkPath(w, r, args) {
 		return nil
 	}
@@ -50,7 +55,7 @@ func (s *Server) tracesOf(w http.ResponseWriter, r *http.Request, args []string)
 	return jobs.Traces
 }
 
-func (s *Server) listTraces(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *traceHandlers) listTraces(w http.ResponseWriter, r *http.Request, args []string) {
 	if service := s.tracesOf(w, r, args); service != nil {
 		mayAccess := viewerOf(r).cachedMayAccess()
 		list := filter(service.List(), func(t *apitypes.Trace) bool { return inPath(args, t.Vhost) && mayAccess(t.Vhost) })
@@ -58,7 +63,7 @@ func (s *Server) listTraces(w http.ResponseWriter, r *http.Request, args []strin
 	}
 }
 
-func (s *Server) getTrace(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *traceHandlers) getTrace(w http.ResponseWriter, r *http.Request, args []string) {
 	if service := s.tracesOf(w, r, args); service != nil {
 		t, err := service.Get(args[0], args[1])
 		writeResult(w, err, t)
@@ -80,7 +85,7 @@ func deleteTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trac
 	return service.Delete(ctx, t.Vhost, t.Name)
 }
 
-func (s *Server) changeTrace(did string, f traceChange) handler {
+func (s *traceHandlers) changeTrace(did string, f traceChange) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		t := apitypes.Trace{Vhost: args[0], Name: args[1], User: cmp.Or(viewerOf(r).name, topology.Operator)}
 		if service := s.tracesOf(w, r, args); service != nil && decode(w, r, &t.TraceRequest) {
@@ -92,7 +97,7 @@ func (s *Server) changeTrace(did string, f traceChange) handler {
 }
 
 // extendTrace logs nothing, because the follower of a live trace calls it again and again.
-func (s *Server) extendTrace(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *traceHandlers) extendTrace(w http.ResponseWriter, r *http.Request, args []string) {
 	var body apitypes.TraceRequest
 	service := s.tracesOf(w, r, args)
 	if service == nil || !decode(w, r, &body) {
@@ -107,7 +112,7 @@ func (s *Server) extendTrace(w http.ResponseWriter, r *http.Request, args []stri
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (s *Server) searchTrace(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *traceHandlers) searchTrace(w http.ResponseWriter, r *http.Request, args []string) {
 	service := s.tracesOf(w, r, args)
 	if service == nil {
 		return

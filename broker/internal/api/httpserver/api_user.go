@@ -16,6 +16,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// userHandlers serves users.
+type userHandlers struct {
+	*local
+	limitsAPI *limitsHandlers
+}
+
 // hashingAlgorithm is the prefix of RabbitMQ's names for password hashing algorithms.
 const hashingAlgorithm = "rabbit_password_hashing_"
 
@@ -47,7 +53,7 @@ func userViews(state *topology.State) (list []apitypes.User) {
 
 func userName(u *apitypes.User) string { return u.Name }
 
-func (s *Server) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *userHandlers) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
 	writeJSON(w, struct {
 		Name string   `json:"name"`
@@ -57,11 +63,11 @@ func (s *Server) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
 	}{viewer.name, notNil(viewer.tags), !viewer.hasOwnRights()})
 }
 
-func (s *Server) users(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *userHandlers) users(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeList(w, r, read(s.topology, userViews), userName, itself)
 }
 
-func (s *Server) user(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *userHandlers) user(w http.ResponseWriter, r *http.Request, args []string) {
 	if u := s.findUser(args[0]); checkFound(w, u != nil) {
 		writeObject(w, r, read(s.topology, func(state *topology.State) apitypes.User { return newUserView(state, u) }))
 	}
@@ -114,7 +120,7 @@ func (u *userRequest) user(name string) (user definitions.User, problem string) 
 
 // putUser creates a user, or changes a user's password and tags. As in RabbitMQ, if the request has
 // no password, the user's current password is removed.
-func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *userHandlers) putUser(w http.ResponseWriter, r *http.Request, args []string) {
 	var body userRequest
 	if !decode(w, r, &body) {
 		return
@@ -131,7 +137,7 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 	s.change(w, r, "user put over http", u.Name, func(r *http.Request) (bool, error) {
 		created, err := s.submit(r.Context(), e)
 		if err == nil && len(limits.Most) > 0 {
-			err = s.putLimits(r.Context(), limits)
+			err = s.limitsAPI.putLimits(r.Context(), limits)
 		}
 		return created, err
 	}, "tags", strings.Join(u.Tags, ","))
@@ -140,11 +146,11 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 // userDeletion returns the edit that deletes a user.
 func userDeletion(name string) edit { return edit{ops: topology.AppendDeleteUser(nil, name)} }
 
-func (s *Server) deleteUser(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *userHandlers) deleteUser(w http.ResponseWriter, r *http.Request, args []string) {
 	s.apply(w, r, "user deleted over http", args[0], userDeletion(args[0]))
 }
 
-func (s *Server) usersWithoutPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *userHandlers) usersWithoutPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	permissions := read(s.topology, (*topology.State).Permissions)
 	list := filter(read(s.topology, userViews), func(u *apitypes.User) bool {
 		return !slices.ContainsFunc(permissions, func(p topology.Permission) bool { return p.User == u.Name })
@@ -153,7 +159,7 @@ func (s *Server) usersWithoutPermissions(w http.ResponseWriter, r *http.Request,
 }
 
 // deleteUsers deletes the listed users, ignoring unknown names.
-func (s *Server) deleteUsers(w http.ResponseWriter, r *http.Request, _ []string) {
+func (s *userHandlers) deleteUsers(w http.ResponseWriter, r *http.Request, _ []string) {
 	var body struct{ Users []string }
 	if !decode(w, r, &body) {
 		return

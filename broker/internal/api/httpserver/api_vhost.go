@@ -8,16 +8,27 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-func (s *Server) vhosts(w http.ResponseWriter, r *http.Request, _ []string) {
+// vhostHandlers serves vhosts.
+type vhostHandlers struct {
+	*local
+	source           vhostSource
+	defaultQueueType string
+}
+
+type vhostSource interface {
+	Queues() []apitypes.Queue // in any order
+	QueueNames() []apitypes.QueueName
+}
+
+func (s *vhostHandlers) vhosts(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
 	list := filter(read(s.topology, (*topology.State).Vhosts), func(v *topology.Vhost) bool { return viewer.has(monitoring) || viewer.mayAccess(v.Name) })
 	writeList(w, r, list, func(v *topology.Vhost) string { return v.Name }, s.vhostViewer())
 }
 
-func (s *Server) vhost(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *vhostHandlers) vhost(w http.ResponseWriter, r *http.Request, args []string) {
 	if v, there := s.findVhost(args[0]); checkFound(w, there) {
 		writeObject(w, r, s.vhostViewer()(&v))
 	}
@@ -25,7 +36,7 @@ func (s *Server) vhost(w http.ResponseWriter, r *http.Request, args []string) {
 
 // vhostViewer returns a function that builds a vhost's view. vhostViewer sums the counts of the
 // queues only once, no matter how often the returned function is called.
-func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
+func (s *vhostHandlers) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 	sums := s.vhostSums()
 	recents := s.sampler.Vhosts()
 	protected := s.protectedVhosts()
@@ -40,7 +51,7 @@ func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 		tags := notNil(v.Tags)
 		sum, recently := sums[v.Name], recents[v.Name]
 		return apitypes.Vhost{
-			Name: v.Name, Description: v.Description, Tags: tags, QueueType: v.QueueType(s.config.DefaultQueueType),
+			Name: v.Name, Description: v.Description, Tags: tags, QueueType: v.QueueType(s.defaultQueueType),
 			Metadata: apitypes.VhostMetadata{Description: v.Description, Tags: tags},
 			Messages: sum.Ready + sum.Unacked + sum.Delayed, Ready: sum.Ready, Unacked: sum.Unacked, Delayed: sum.Delayed,
 			MessagesDetails: recently.Messages(), ReadyDetails: recently.Ready(),
@@ -53,15 +64,15 @@ func (s *Server) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 
 // vhostSums sums the counts of each vhost's queues. If there are many queues, it returns the sums
 // from the last sample instead.
-func (s *Server) vhostSums() map[string]sampling.Counts {
+func (s *vhostHandlers) vhostSums() map[string]sampling.Counts {
 	sums := make(map[string]sampling.Counts)
-	if len(s.config.Source.QueueNames()) >= manyQueues {
+	if len(s.source.QueueNames()) >= manyQueues {
 		for name, recently := range s.sampler.Vhosts() {
 			sums[name] = recently.Counts()
 		}
 		return sums
 	}
-	for _, q := range s.config.Source.Queues() {
+	for _, q := range s.source.Queues() {
 		sum := sums[q.Vhost]
 		sum.Add(&q)
 		sums[q.Vhost] = sum
@@ -75,28 +86,6 @@ func notNil[T any](list []T) []T {
 		return []T{}
 	}
 	return list
-}
-
-// checkVhost reports whether the vhost exists and the requesting user may access it. If not, it
-// responds with 404, 401 or 503.
-func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string) bool {
-	if !checkFound(w, s.hasVhost(name)) {
-		return false
-	}
-	switch v := viewerOf(r); {
-	case v.mayAccess(name):
-		return true
-	case v.unchecked != nil:
-		writeFailure(w, v.unchecked)
-	default:
-		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", "User not authorised to access virtual host", amqp.KindNoPermission)
-	}
-	return false
-}
-
-// checkPath is like checkVhost, for a list whose path may begin with a vhost.
-func (s *Server) checkPath(w http.ResponseWriter, r *http.Request, args []string) bool {
-	return len(args) == 0 || s.checkVhost(w, r, args[0])
 }
 
 // inPath reports whether such a path selects the vhost. A path without a vhost selects all.
@@ -140,7 +129,7 @@ func (v *vhostRequest) problem() string {
 
 // putVhost creates a vhost or updates its metadata. The body is optional. The creator gets full
 // permissions in a new vhost.
-func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *vhostHandlers) putVhost(w http.ResponseWriter, r *http.Request, args []string) {
 	var body vhostRequest
 	if !decode(w, r, &body) || !checkValid(w, body.problem()) {
 		return
@@ -168,7 +157,7 @@ func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string)
 // Component is empty.
 const protection = "protected_from_deletion"
 
-func (s *Server) protectedVhosts() map[string]bool {
+func (s *vhostHandlers) protectedVhosts() map[string]bool {
 	protected := make(map[string]bool)
 	for _, p := range read(s.topology, (*topology.State).Parameters) {
 		if p.Component == "" && p.Vhost != "" && p.Name == protection {
@@ -179,7 +168,7 @@ func (s *Server) protectedVhosts() map[string]bool {
 }
 
 // setProtection returns a handler that stores the parameter protection, or deletes it if the value is "".
-func (s *Server) setProtection(did, value string) handler {
+func (s *vhostHandlers) setProtection(did, value string) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !checkFound(w, s.hasVhost(args[0])) {
 			return
@@ -195,7 +184,7 @@ func (s *Server) setProtection(did, value string) handler {
 	}
 }
 
-func (s *Server) deleteVhost(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *vhostHandlers) deleteVhost(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.protectedVhosts()[args[0]] {
 		writeError(w, http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '"+args[0]+"' because it is protected from deletion")
 		return

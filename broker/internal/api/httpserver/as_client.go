@@ -21,16 +21,16 @@ import (
 
 // asClient connects to the vhost as the requesting user, and passes the client to the callback.
 // On failure it writes the error response and returns false. On success the caller must respond.
-func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) bool {
+func (s *local) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) bool {
 	return s.asUser(w, r, viewerOf(r).name, vhost, changeTime, do)
 }
 
 // asUser is like asClient, with a timeout. The user is the requesting one, or topology.Operator for the local operator.
-func (s *Server) asUser(w http.ResponseWriter, r *http.Request, user, vhost string, timeout time.Duration, do func(*inprocess.Client) error) bool {
+func (s *local) asUser(w http.ResponseWriter, r *http.Request, user, vhost string, timeout time.Duration, do func(*inprocess.Client) error) bool {
 	if !s.checkVhost(w, r, vhost) {
 		return false
 	}
-	login := inprocess.Login{User: user, Identity: viewerOf(r).id, Vhost: vhost, Address: remote.Addr(r), Log: s.config.Logger}
+	login := inprocess.Login{User: user, Identity: viewerOf(r).id, Vhost: vhost, Address: remote.Addr(r), Log: s.logger}
 	if login.User == "" {
 		refuse(w, "this needs a user with permissions in the virtual host: the data directory's token has no such permissions")
 		return false
@@ -38,7 +38,7 @@ func (s *Server) asUser(w http.ResponseWriter, r *http.Request, user, vhost stri
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	var refusal *amqp.Error
-	if err := s.config.Source.AsClient(ctx, login, do); errors.As(err, &refusal) && ctx.Err() == nil {
+	if err := s.broker.AsClient(ctx, login, do); errors.As(err, &refusal) && ctx.Err() == nil {
 		answerRefusal(w, refusal)
 		return false
 	} else if err != nil {
@@ -52,7 +52,7 @@ func (s *Server) asUser(w http.ResponseWriter, r *http.Request, user, vhost stri
 }
 
 // answerFailure writes the error response for an operation that ran under ctx.
-func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err error) {
+func (s *local) answerFailure(ctx context.Context, w http.ResponseWriter, err error) {
 	if ctx.Err() == nil {
 		writeFailure(w, err)
 		return
@@ -86,24 +86,6 @@ func answerRefusal(w http.ResponseWriter, refusal *amqp.Error) {
 	default:
 		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", reason, refusal.Kind)
 	}
-}
-
-// cutOff returns an error while this broker has no majority. It explains a failure that does not know its own cause.
-func (s *Server) cutOff() error {
-	if err := s.config.Source.Ready(); apitypes.KindOf(err) == apitypes.KindNoMajority {
-		return err
-	}
-	return nil
-}
-
-// alarm describes an active alarm of any broker, or returns "".
-func (s *Server) alarm() string {
-	for _, b := range s.config.Source.Cluster().Brokers {
-		if b.Alarm != "" {
-			return b.Alarm.At(b.Name)
-		}
-	}
-	return ""
 }
 
 // created responds with 201, or with 204 if the object already existed.

@@ -49,7 +49,7 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 // identify returns the user who makes a request, or nil for the local operator, who needs no backend.
 func (s *Server) identify(r *http.Request) (*login.Identity, error) {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	isBearer, notOpened := strings.EqualFold(scheme, "Bearer"), s.config.Authenticator.Opened()
+	isBearer, notOpened := strings.EqualFold(scheme, "Bearer"), s.authenticator.Opened()
 	if user, password, is := r.BasicAuth(); is {
 		return s.checkPassword(r, user, password)
 	}
@@ -60,10 +60,10 @@ func (s *Server) identify(r *http.Request) (*login.Identity, error) {
 		return nil, notOpened
 	case notOpened != nil:
 		return nil, errNoCredentials
-	case isBearer && s.config.Authenticator.Checker().Ways().Tokens:
-		return s.config.Authenticator.Authenticate(r.Context(), login.Credentials{Password: token, IsToken: true, Remote: remote.Addr(r)})
+	case isBearer && s.authenticator.Checker().Ways().Tokens:
+		return s.authenticator.Authenticate(r.Context(), login.Credentials{Password: token, IsToken: true, Remote: remote.Addr(r)})
 	}
-	id, err := s.sessions.User(r, s.config.Authenticator.Checker())
+	id, err := s.sessions.User(r, s.authenticator.Checker())
 	if err != nil && !errors.Is(err, login.ErrUnavailable) {
 		err = errNoCredentials
 	}
@@ -71,17 +71,17 @@ func (s *Server) identify(r *http.Request) (*login.Identity, error) {
 }
 
 func (s *Server) checkPassword(r *http.Request, user, password string) (*login.Identity, error) {
-	if s.config.Authenticator.Opened() == nil && !s.config.Authenticator.Checker().Ways().Passwords {
+	if s.authenticator.Opened() == nil && !s.authenticator.Checker().Ways().Passwords {
 		return nil, errTokensOnly
 	}
 	given := login.Credentials{User: user, Password: password, Remote: remote.Addr(r), Vhost: vhostInPath(pathOf(r))}
-	id, err := s.config.Authenticator.Authenticate(r.Context(), given)
+	id, err := s.authenticator.Authenticate(r.Context(), given)
 	if err != nil || given.Vhost == "" || !slices.Contains(id.GivenTags, "administrator") {
 		return id, err
 	}
 	// An administrator's links reach all vhosts, so a backend can't give that tag for only one.
 	given.Vhost = ""
-	return s.config.Authenticator.Authenticate(r.Context(), given)
+	return s.authenticator.Authenticate(r.Context(), given)
 }
 
 // vhostInPath returns the vhost that a path below /api/ names, or "". RabbitMQ passes it to the backends.
@@ -126,7 +126,7 @@ func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string
 		return
 	}
 	if !base.IsLogged(err) {
-		s.config.Logger.Warn("http login refused", "user", user, "remote", r.RemoteAddr, "host", r.Host, "error", err)
+		s.logger.Warn("http login refused", "user", user, "remote", r.RemoteAddr, "host", r.Host, "error", err)
 	}
 	if errors.Is(err, base.ErrLoginUnchecked) {
 		w.Header().Set("Retry-After", "1")

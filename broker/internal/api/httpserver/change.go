@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"reflect"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
@@ -89,7 +91,7 @@ func jsonName(t reflect.Type) string {
 // change runs f with the timeout changeTime. It responds with 201 if f created an object, and with
 // 204 if f changed or deleted one. On success it logs the given message, the object's name and the
 // details: see logChange.
-func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error), details ...any) {
+func (s *local) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error), details ...any) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
 	created, err := f(r.WithContext(ctx))
@@ -156,4 +158,39 @@ func (t *tagList) UnmarshalJSON(text []byte) error {
 		}
 	}
 	return nil
+}
+
+// logChange writes an operator's change to the log and to the history. The details are pairs of a key and a
+// value, and must hold no secret. The message "move started over http" gives the kind "move.started".
+func (s *local) logChange(r *http.Request, did string, details ...any) {
+	s.logOnly(r, did, details...)
+	jobs, err := s.openJobs()
+	if err != nil || jobs.Journal == nil || viewerOf(r).address == "" { // A job has no address, and its start is recorded.
+		return
+	}
+	kind := strings.TrimPrefix(strings.TrimSuffix(did, " over http"), "a ")
+	kind = strings.ReplaceAll(strings.ReplaceAll(kind, " was ", " "), " ", ".")
+	e := topology.JournalEntry{Shelf: topology.ActionsShelf, Kind: strings.ToLower(kind)}
+	var pairs []string
+	for i := 0; i+1 < len(details); i += 2 {
+		key := details[i]
+		text, isText := details[i+1].(string)
+		switch {
+		case !isText:
+			pairs = append(pairs, fmt.Sprintf("%s=%v", key, details[i+1]))
+		case key == "vhost":
+			e.Vhost = text
+		case e.Name == "":
+			e.Name = text
+		default:
+			pairs = append(pairs, fmt.Sprintf("%s=%q", key, text))
+		}
+	}
+	e.Details = strings.Join(pairs, " ")
+	jobs.Journal(r.Context(), e)
+}
+
+// logOnly is like logChange, for a change that the history has already.
+func (s *local) logOnly(r *http.Request, did string, details ...any) {
+	s.logger.With(details...).Info(did, "by", viewerOf(r).name)
 }

@@ -142,7 +142,7 @@ func TestASilentBrokerIsNamedAndCausesNoSpike(t *testing.T) {
 	if got := get[apitypes.History](t, s, "/api/history?own=true").Uncounted; !slices.Equal(got, []string{"b2"}) {
 		t.Errorf("the uncounted brokers are %v, want b2", got)
 	}
-	c.fakes["b1"].others["b2"], s.reporters.silent = c.servers["b2"], nil
+	c.fakes["b1"].others["b2"], s.summaryAPI.reporters.silent = c.servers["b2"], nil
 	c.run(time.Minute)
 	if h := get[apitypes.History](t, s, "/api/history"); !slices.Equal(slices.Compact(h.Publish), []float64{9, 6, 9}) || h.Uncounted != nil {
 		t.Errorf("%s without %v, want the publish rates 9, 6 and 9 of all brokers", changesOf(h), h.Uncounted)

@@ -16,6 +16,8 @@
 //
 //	server.go   listens, stops, and dispatches requests to health checks, metrics or the API
 //	router.go   the table of API paths: one line for each resource and method
+//	handlers.go a type for the handlers of each subject, and their wiring
+//	local.go    the part of the broker that all handlers share
 //	auth.go     HTTP basic authentication for all paths except health checks and metrics
 //	jobs.go     the one check that the jobs exist, and take work
 //	topology.go reads and changes the topology
@@ -30,6 +32,6 @@
 //	fields.go   sorts lists by a field, and limits responses to the requested fields
 //	windows.go  reads which part of a history a request asks for
 //
-// To add a resource to the management API, write a handler and add a line to router.go. The web
+// To add a resource to the management API, write a handler for its subject's type, and add its route. The web
 // page is in package page, and the metrics are in package metrics.
 package httpserver

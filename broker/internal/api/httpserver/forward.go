@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -9,23 +10,36 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/tidwall/gjson"
 )
 
-// A broker knows only its own clients. To answer for the whole cluster, it queries the other
-// brokers.
+// peers queries the other brokers. A broker knows only its own clients, so it needs them to answer for the whole cluster.
+type peers struct {
+	*local
+	source peerSource
+	others others
+}
+
+type peerSource interface {
+	Others
+	Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error)
+}
+
+// names returns the brokers that can be queried.
+func (s *peers) names() []string { return s.source.Others() }
 
 // askOthers sends a GET request for path to all other brokers.
-func (s *Server) askOthers(w http.ResponseWriter, r *http.Request, path string) []reply {
-	return s.ask(w, r, inquiry{path: path, to: s.config.Source.Others()})
+func (s *peers) askOthers(w http.ResponseWriter, r *http.Request, path string) []reply {
+	return s.ask(w, r, inquiry{path: path, to: s.names()})
 }
 
 // askForLists sends the request for a list to all other brokers. A broker that refuses counts as missing too:
 // its release may lack the route.
-func (s *Server) askForLists(w http.ResponseWriter, r *http.Request) []reply {
+func (s *peers) askForLists(w http.ResponseWriter, r *http.Request) []reply {
 	replies := s.askOthers(w, r, pathOf(r))
 	var missing []string
 	for _, a := range replies {
@@ -46,10 +60,10 @@ func pathAndQueryOf(r *http.Request) string { return strings.TrimPrefix(r.URL.Re
 
 // forwardToOwner answers a request for an object that this broker lacks. It first locates the
 // object with a GET, so that a request that changes the object goes to only one broker.
-func (s *Server) forwardToOwner(w http.ResponseWriter, r *http.Request) {
+func (s *peers) forwardToOwner(w http.ResponseWriter, r *http.Request) {
 	path := pathAndQueryOf(r)
 	changes := r.Method != http.MethodGet && r.Method != http.MethodHead
-	replies := s.ask(w, r, inquiry{path: path, to: s.config.Source.Others(), all: changes})
+	replies := s.ask(w, r, inquiry{path: path, to: s.names(), all: changes})
 	i := slices.IndexFunc(replies, func(a reply) bool { return a.status != 0 && a.status != http.StatusNotFound })
 	if i < 0 {
 		if silent := silentOf(replies); silent != nil {
@@ -91,7 +105,7 @@ var givenNames = []string{"user_provided_name", "container_id", "connection_deta
 
 // writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
 // fields to sort on. The last of these fields must hold the item's name.
-func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
+func writeAll[T, V any](s *peers, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
 	others := s.askForLists(w, r)
 	if len(others) == 0 && !isSet(r, clientNames) {
 		writeList(w, r, items, name, view)
@@ -137,8 +151,8 @@ const (
 
 // forwardedToLeader forwards a request about a queue's messages to the queue's leader, and reports
 // whether it wrote a response. It returns false if this broker must handle the request itself.
-func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
-	q, _, err := s.config.Source.Queue(args[0], args[1])
+func (s *peers) forwardedToLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
+	q, _, err := s.source.Queue(args[0], args[1])
 	if err != nil {
 		writeFailure(w, backlog.NoQueue(args[0], args[1]))
 		return true
@@ -151,7 +165,7 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	var watching sync.WaitGroup
 	watching.Go(func() { // An unreachable broker will send no reply, and another broker will soon be the leader.
 		for base.Sleep(ctx, leaderCheckInterval) == nil {
-			if !slices.Contains(s.config.Source.Others(), q.Node) {
+			if !slices.Contains(s.source.Others(), q.Node) {
 				cancel()
 			}
 		}
@@ -169,4 +183,34 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	}
 	writeRaw(w, replies[0].status, replies[0].body)
 	return true
+}
+
+// forwardedTo forwards the request to a broker, and reports whether it relayed a response.
+func (s *peers) forwardedTo(w http.ResponseWriter, r *http.Request, broker string) bool {
+	path := pathOf(r) + "?" + r.URL.RawQuery
+	for _, a := range s.ask(w, r, inquiry{path: path, to: []string{broker}}) {
+		if a.status != 0 {
+			writeRaw(w, a.status, a.body)
+			return true
+		}
+	}
+	return false
+}
+
+// ask queries brokers concurrently. If some do not respond, it lists them in the response header
+// missingHeader.
+func (s *peers) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply {
+	if len(i.to) == 0 || ownOnly(r) {
+		return nil
+	}
+	begun := time.Now()
+	i.method = cmp.Or(i.method, http.MethodGet)
+	replies := s.others.askAll(r.Context(), s.source, question{Method: i.method, Reason: r.Header.Get("X-Reason"), Body: i.body}.by(viewerOf(r)), i)
+	if a, is := w.(*answer); is {
+		a.waited += time.Since(begun)
+	}
+	if silent := silentOf(replies); silent != nil {
+		w.Header().Set(missingHeader, strings.Join(silent, ", "))
+	}
+	return replies
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync"
 	"time"
 
@@ -55,10 +54,10 @@ func (s *Server) asker(q *question) (*login.Identity, error) {
 	case q.Identity == nil:
 		return s.internalUser(q.User), nil
 	}
-	if err := s.config.Authenticator.Opened(); err != nil {
+	if err := s.authenticator.Opened(); err != nil {
 		return nil, err
 	}
-	return s.config.Authenticator.Checker().Decode(q.Identity)
+	return s.authenticator.Checker().Decode(q.Identity)
 }
 
 type askedKey struct{}
@@ -77,7 +76,7 @@ func (s *Server) Answer(ctx context.Context, text []byte) (found []byte) {
 	}
 	defer func() { // Recover from panics, as net/http does.
 		if failure := recover(); failure != nil {
-			s.config.Logger.Error("a request from another broker panicked", "path", q.Path, "error", failure)
+			s.logger.Error("a request from another broker panicked", "path", q.Path, "error", failure)
 			found = nil
 		}
 	}()
@@ -129,24 +128,6 @@ func silentOf(replies []reply) (brokers []string) {
 		}
 	}
 	return brokers
-}
-
-// ask queries brokers concurrently. If some do not respond, it lists them in the response header
-// missingHeader.
-func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply {
-	if len(i.to) == 0 || ownOnly(r) {
-		return nil
-	}
-	begun := time.Now()
-	i.method = cmp.Or(i.method, http.MethodGet)
-	replies := s.others.askAll(r.Context(), s.config.Source, question{Method: i.method, Reason: r.Header.Get("X-Reason"), Body: i.body}.by(viewerOf(r)), i)
-	if a, is := w.(*answer); is {
-		a.waited += time.Since(begun)
-	}
-	if silent := silentOf(replies); silent != nil {
-		w.Header().Set(missingHeader, strings.Join(silent, ", "))
-	}
-	return replies
 }
 
 // The type "others" tracks which of the other brokers have timed out.

@@ -73,7 +73,7 @@ func TestCloseConnectionAffectsOnlyOneBroker(t *testing.T) {
 	s, fakes := brokersOf()
 	fakes[0].connectionList = nil
 	for name := range fakes[0].others { // Pretend that one of the other brokers timed out a moment ago.
-		s.others.silent = map[string]time.Time{name: time.Now()}
+		s.peers.others.silent = map[string]time.Time{name: time.Now()}
 	}
 	if w := serve(s, request("DELETE", "/api/connections/"+url.PathEscape(peer))); w.Code != http.StatusNoContent || len(fakes[1].closed)+len(fakes[2].closed) != 1 {
 		t.Errorf("DELETE = %d %s, b2 closed %v, b3 closed %v; want 204 and exactly one connection closed", w.Code, body(w), fakes[1].closed, fakes[2].closed)
@@ -102,7 +102,7 @@ func TestConsumersAreCountedOnce(t *testing.T) {
 
 func TestAnswerRecoversFromPanic(t *testing.T) {
 	s := newServer(newFake())
-	s.config.Source = nil
+	s.summaryAPI.source = nil
 	if got := s.Answer(t.Context(), marshal(question{Method: "GET", Path: "overview", User: "guest"})); got != nil {
 		t.Errorf("the answer after a panic is %q, want nil", got)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // Jobs holds the parts of the broker that handlers call directly. The broker serves HTTP before it has
-// created them, so handlers get them only from Server.openJobs or Server.servingJobs. Once created, they are
+// created them, so handlers get them only from local.openJobs or local.servingJobs. Once created, they are
 // never replaced, and may still be called while the broker stops.
 type Jobs struct {
 	Links        Links
@@ -66,17 +66,17 @@ type Life interface {
 }
 
 // openJobs returns the jobs, to read their status. It fails until the broker has created them.
-func (s *Server) openJobs() (Jobs, error) {
-	if err := s.config.Authenticator.Opened(); err != nil {
+func (s *local) openJobs() (Jobs, error) {
+	if err := s.authenticator.Opened(); err != nil {
 		return Jobs{}, err
 	}
-	return s.config.Jobs(), nil
+	return s.jobs(), nil
 }
 
 // servingJobs returns the jobs, to give them work. It also fails while the broker catches up or stops, and
 // after a failure.
-func (s *Server) servingJobs() (Jobs, error) {
-	if err := s.config.Source.Serving(); err != nil {
+func (s *local) servingJobs() (Jobs, error) {
+	if err := s.broker.Serving(); err != nil {
 		return Jobs{}, err
 	}
 	return s.openJobs()

@@ -49,8 +49,8 @@ func TestAStartingBrokerTouchesNoJob(t *testing.T) {
 	f := newFake()
 	f.notServing = errors.New("starting")
 	s := newServer(f)
-	s.config.Authenticator = notOpened{}
-	s.config.Jobs = func() Jobs {
+	s.authenticator = notOpened{}
+	s.jobs = func() Jobs {
 		t.Error("a handler took the jobs before the broker had created them")
 		return f.jobs()
 	}
@@ -90,6 +90,6 @@ func (b stoppingBackups) Backup(ctx context.Context, _ topology.Selection, _ io.
 func TestABackupEndsWhenTheBrokerStops(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
-	s.config.Jobs = func() Jobs { return Jobs{Backups: stoppingBackups{stop: f.life.Cancel}, Life: f.life} }
+	s.jobs = func() Jobs { return Jobs{Backups: stoppingBackups{stop: f.life.Cancel}, Life: f.life} }
 	expectCall(t, s, "GET", "backup", 503, "the broker stops")
 }

@@ -27,7 +27,7 @@ type connectedQuestion struct {
 }
 
 // mqttConnected answers only other brokers, because those apply the viewer's rights.
-func (s *Server) mqttConnected(w http.ResponseWriter, r *http.Request, _ []string, mqtt MQTTSessions) {
+func (s *mqttHandlers) mqttConnected(w http.ResponseWriter, r *http.Request, _ []string, mqtt MQTTSessions) {
 	var q connectedQuestion
 	if checkFound(w, r.Context().Value(askedKey{}) != nil) && decode(w, r, &q) {
 		writeJSON(w, mqtt.MQTTConnected(q.Holders, q.Details))
@@ -35,7 +35,7 @@ func (s *Server) mqttConnected(w http.ResponseWriter, r *http.Request, _ []strin
 }
 
 // countBacklogs adds what the sessions' queues and connections know. It names silent brokers in missingHeader.
-func (s *Server) countBacklogs(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, list []*listedSession, details bool) {
+func (s *mqttHandlers) countBacklogs(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, list []*listedSession, details bool) {
 	owners := map[apitypes.QueueName]*listedSession{}
 	byBroker := map[string][]*listedSession{}
 	for _, v := range list {
@@ -66,7 +66,7 @@ func (s *Server) countBacklogs(w http.ResponseWriter, r *http.Request, mqtt MQTT
 }
 
 // addConnected asks for the connections of some sessions. REQUIRES: they all have the same broker.
-func (s *Server) addConnected(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, list []*listedSession, details bool) (answered bool) {
+func (s *mqttHandlers) addConnected(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, list []*listedSession, details bool) (answered bool) {
 	q := connectedQuestion{Details: details}
 	for _, v := range list {
 		q.Holders = append(q.Holders, v.ID)
@@ -75,8 +75,8 @@ func (s *Server) addConnected(w http.ResponseWriter, r *http.Request, mqtt MQTTS
 	if broker := list[0].Broker; broker == s.self() {
 		found = mqtt.MQTTConnected(q.Holders, details)
 		answered = true
-	} else if slices.Contains(s.config.Source.Others(), broker) {
-		replies := s.ask(w, r, inquiry{path: connectedPath, to: []string{broker}, body: marshal(q)})
+	} else if slices.Contains(s.peers.names(), broker) {
+		replies := s.peers.ask(w, r, inquiry{path: connectedPath, to: []string{broker}, body: marshal(q)})
 		answered = len(replies) == 1 && replies[0].decode(&found) // Release 0.4.0 answers 404.
 	}
 	for _, v := range list {
@@ -90,7 +90,7 @@ func (s *Server) addConnected(w http.ResponseWriter, r *http.Request, mqtt MQTTS
 }
 
 // ownQueues returns the names of those of a session's own queues that exist.
-func (s *Server) ownQueues(vhost string, session *devices.Session) (found []string) {
+func (s *mqttHandlers) ownQueues(vhost string, session *devices.Session) (found []string) {
 	s.topology.View(func(state *topology.State) {
 		if names, ok := state.SessionQueues(vhost, session.Client); ok {
 			for _, q := range state.QueuesNamed(vhost, names) {
@@ -103,7 +103,7 @@ func (s *Server) ownQueues(vhost string, session *devices.Session) (found []stri
 
 // visitLengths reports the number of messages in each queue. Each step may wait for a silent leader, so after
 // filterTime it reports the remaining queues as stale.
-func (s *Server) visitLengths(names []apitypes.QueueName, visit func(name apitypes.QueueName, messages uint64, isStale bool)) {
+func (s *mqttHandlers) visitLengths(names []apitypes.QueueName, visit func(name apitypes.QueueName, messages uint64, isStale bool)) {
 	began := time.Now()
 	for part := range slices.Chunk(names, backlogStep) {
 		if time.Since(began) > filterTime {
@@ -112,7 +112,7 @@ func (s *Server) visitLengths(names []apitypes.QueueName, visit func(name apityp
 			}
 			continue
 		}
-		queues := s.config.Source.Describe(part)
+		queues := s.source.Describe(part)
 		for i := range queues {
 			q := &queues[i]
 			visit(q.Key(), q.Ready+q.Unacked+q.Delayed, q.Stale)
@@ -121,7 +121,7 @@ func (s *Server) visitLengths(names []apitypes.QueueName, visit func(name apityp
 }
 
 // queueLengths returns the numbers of messages in some queues of a vhost.
-func (s *Server) queueLengths(vhost string, names []string) (lengths map[string]uint64, incomplete bool) {
+func (s *mqttHandlers) queueLengths(vhost string, names []string) (lengths map[string]uint64, incomplete bool) {
 	lengths = map[string]uint64{}
 	inVhost := views(names, func(name *string) apitypes.QueueName { return apitypes.QueueName{Vhost: vhost, Name: *name} })
 	s.visitLengths(inVhost, func(q apitypes.QueueName, messages uint64, isStale bool) {

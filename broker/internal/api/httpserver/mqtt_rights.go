@@ -29,7 +29,7 @@ func (t *topicRights) allowsTopic(topic string) bool { return t.allows(t.form.Ke
 func anyKey(string) bool { return true }
 
 // topicRights returns the viewer's rights on the topics that a filter matches.
-func (s *Server) topicRights(r *http.Request, mqtt MQTTSessions, vhost string, action topology.Action, filter string) *topicRights {
+func (s *mqttHandlers) topicRights(r *http.Request, mqtt MQTTSessions, vhost string, action topology.Action, filter string) *topicRights {
 	t := &topicRights{form: read(s.topology, (*topology.State).TopicKeys).Form, rule: anyKey}
 	id := viewerOf(r).id
 	if id == nil {

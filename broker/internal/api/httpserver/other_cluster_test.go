@@ -18,7 +18,7 @@ func TestABrokerOfAnotherClusterNeedsAttention(t *testing.T) {
 	if got := serve(s, request("GET", "/api/attention")).Body.String(); strings.Contains(got, "other_cluster") {
 		t.Errorf("one cluster has the findings %s, want none about another", got)
 	}
-	s.config.Source = splitSource{s.config.Source}
+	s.broker = splitSource{s.config.Source}
 	got := serve(s, request("GET", "/api/attention")).Body.String()
 	if !strings.HasPrefix(got, `[{"reason":"other_cluster"`) || !strings.Contains(got, `"broker":"b2"`) || strings.Contains(got, `"broker":"b1"`) {
 		t.Errorf("got the findings %s, want first that b2 belongs to another cluster", got)

@@ -15,11 +15,11 @@ const manyQueues = 1000
 
 // writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and
 // returns false if there are few queues, or if the samples don't contain the field to sort by.
-func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) bool {
+func (s *queueHandlers) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) bool {
 	if !r.URL.Query().Has("page") {
 		return false
 	}
-	names := s.config.Source.QueueNames()
+	names := s.source.QueueNames()
 	attended := isSet(r, "attention")
 	if len(names) < manyQueues && !attended && r.URL.Query().Get("sort") != "attention" {
 		return false
@@ -68,7 +68,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 	if by.reverse {
 		slices.Reverse(filtered)
 	}
-	items := s.config.Source.Describe(filtered[first:last])
+	items := s.source.Describe(filtered[first:last])
 	wanted.write(w, narrowedViews(r, items, view), len(items), len(filtered), all)
 	return true
 }

@@ -38,10 +38,10 @@ func managed(get, put, remove handler) map[string]handler {
 // handler waits for a slot; the slots limit the number of concurrent requests. Requests from other
 // brokers need no slot. Otherwise two brokers whose slots are all taken could wait for each other.
 func (s *Server) routes(withLimits bool) []route {
-	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(),
-		s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.permissionRoutes(), s.mqttRoutes(),
-		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
-		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true), s.streamClientRoutes(), s.offsetRoutes())
+	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterAPI.clusterRoutes(), s.controlAPI.controlRoutes(), s.healthAPI.healthRoutes(),
+		lackingRoutes(), s.limitsAPI.limitRoutes(), s.parameterAPI.parameterRoutes(), s.linkAPI.linkRoutes(), s.migrationAPI.migrationRoutes(), s.permissionAPI.permissionRoutes(), s.mqttAPI.mqttRoutes(),
+		s.policyAPI.policyRoutes("policies", false, policymaking), s.policyAPI.policyRoutes("operator-policies", true, administrating),
+		s.declareAPI.bindingRoutes("bindings/*/e/*/q/*", false), s.declareAPI.bindingRoutes("bindings/*/e/*/e/*", true), s.streamClientAPI.streamClientRoutes(), s.streamAPI.offsetRoutes())
 	for i := range routes {
 		if read := routes[i].methods[http.MethodGet]; read != nil {
 			read = unlessUnchecked(read)
@@ -52,153 +52,107 @@ func (s *Server) routes(withLimits bool) []route {
 			routes[i].methods[http.MethodGet] = read
 		}
 	}
-	routes = append(routes, s.messageRoutes(withLimits)...)
-	routes = append(routes, s.mqttSearchRoutes()...)
+	routes = append(routes, s.backlogAPI.messageRoutes(withLimits)...)
+	routes = append(routes, s.mqttAPI.mqttSearchRoutes()...)
 	// Backups are streamed, so their responses are not buffered.
-	routes = append(routes, s.backupRoutes()...)
-	routes = append(routes, s.traceRoutes()...)
+	routes = append(routes, s.backupAPI.backupRoutes()...)
+	routes = append(routes, s.traceAPI.traceRoutes()...)
 	routes = append(routes, route{"login-test", administrating, onPost(s.testLogin)})
-	return append(routes, route{"aliveness-test/*", managing, onGet(s.limiters.probes.limitAPI(s.alive))})
-}
-
-// messageRoutes returns the routes for individual messages. The queue's leader serves these routes.
-// As in Server.routes, requests from other brokers bypass the concurrency slots.
-func (s *Server) messageRoutes(withLimits bool) []route {
-	limited := func(in *limiter, h handler) handler {
-		if withLimits {
-			return in.limitAPI(h)
-		}
-		return h
-	}
-	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
-		return map[string]handler{method: limited(in, h)}
-	}
-	return []route{
-		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
-		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(false))},
-		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(true))},
-		{"queues/*/*/delayed", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browseDelayed)},
-		{"queues/*/*/delayed/cancel", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(true))},
-		{"queues/*/*/delayed/release", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(false))},
-		{"moves", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
-		{"moves/*", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
-		{"moves/*/*", managing, map[string]handler{
-			http.MethodGet:    limited(s.limiters.reads, s.move),
-			http.MethodPut:    limited(s.limiters.moves, s.startMove),
-			http.MethodDelete: s.stopMove,
-		}},
-	}
-}
-
-// clusterRoutes returns the routes that show and change the cluster.
-func (s *Server) clusterRoutes() []route {
-	return []route{
-		{"cluster", monitoring, onGet(s.cluster)},
-		{"cluster/transfer", administrating, onPost(s.transfer)},
-		{"cluster/replace", administrating, onPost(s.onMember(replaceTime, s.config.Source.Replace))},
-		{"cluster/drain", administrating, onPost(s.onMember(decisionTime, s.config.Source.Drain))},
-		{"cluster/undrain", administrating, onPost(s.onMember(decisionTime, s.config.Source.Undrain))},
-		{"cluster/remove", administrating, onPost(s.onMember(decisionTime, s.config.Source.Remove))},
-		{"cluster/settings", administrating, onPost(s.resize)},
-		{"cluster/place", administrating, onPost(s.place)},
-		{"cluster/move", administrating, onPost(s.relocateQueue)},
-		{"cluster/spread", administrating, onPost(s.spreadQueues)},
-		{"cluster/open", administrating, onPost(s.openCluster)},
-	}
+	return append(routes, route{"aliveness-test/*", managing, onGet(s.limiters.probes.limitAPI(s.healthAPI.alive))})
 }
 
 // resources returns the routes of most resources. Each handler omits the objects that the user may
 // not see.
 func (s *Server) resources() []route {
-	exported := map[string]handler{http.MethodGet: s.export, http.MethodPost: s.limiters.imports.limitAPI(s.importDefinitions)}
+	exported := map[string]handler{http.MethodGet: s.definitionAPI.export, http.MethodPost: s.limiters.imports.limitAPI(s.definitionAPI.importDefinitions)}
 	return []route{
-		{"overview", managing, onGet(s.overview)},
-		{"whoami", managing, onGet(s.whoami)},
+		{"overview", managing, onGet(s.summaryAPI.overview)},
+		{"whoami", managing, onGet(s.userAPI.whoami)},
 		{"whoami/permissions", managing, onGet(s.ownPermissions)},
-		{"version", managing, onGet(s.version)},
-		{"pages", managing, onGet(s.pages)},
-		{"arguments", managing, onGet(s.knownArguments)},
-		{"cluster-name", managing, map[string]handler{http.MethodGet: s.clusterName, http.MethodPut: s.only(administrating, s.putClusterName)}},
-		{"auth/hash_password/*", managing, onGet(s.hashPassword)},
-		{"reset", administrating, onDelete(s.resetStatistics)},
-		{"reset/*", administrating, onDelete(s.resetStatistics)},
+		{"version", managing, onGet(s.nodeAPI.version)},
+		{"pages", managing, onGet(s.nodeAPI.pages)},
+		{"arguments", managing, onGet(knownArguments)},
+		{"cluster-name", managing, map[string]handler{http.MethodGet: s.nodeAPI.clusterName, http.MethodPut: only(administrating, s.nodeAPI.putClusterName)}},
+		{"auth/hash_password/*", managing, onGet(s.nodeAPI.hashPassword)},
+		{"reset", administrating, onDelete(s.nodeAPI.resetStatistics)},
+		{"reset/*", administrating, onDelete(s.nodeAPI.resetStatistics)},
 		{"feature-flags", managing, onGet(featureFlags)},
 		{"feature-flags/*/enable", administrating, map[string]handler{http.MethodPut: enableFeatureFlag}},
-		{"auth/attempts/*", monitoring, onGet(s.loginAttempts)},
+		{"auth/attempts/*", monitoring, onGet(s.nodeAPI.loginAttempts)},
 		{"definitions", administrating, exported},
 		{"definitions/*", administrating, exported},
 		{"all-configuration", administrating, exported}, // An older name.
-		{"rebalance/queues", administrating, onPost(s.nothingToDo)},
-		{"nodes", monitoring, onGet(s.nodes)},
-		{"nodes/*", monitoring, onGet(s.node)},
-		{"nodes/*/memory", monitoring, onGet(s.nodeMemory)},
-		{"nodes/*/memory/relative", monitoring, onGet(s.nodeMemoryShares)},
-		{"users", administrating, onGet(s.users)},
-		{"users/without-permissions", administrating, onGet(s.usersWithoutPermissions)},
-		{"users/bulk-delete", administrating, onPost(s.deleteUsers)},
-		{"users/*", administrating, managed(s.user, s.putUser, s.deleteUser)},
-		{"connections", managing, onGet(s.connections)},
+		{"rebalance/queues", administrating, onPost(s.nodeAPI.nothingToDo)},
+		{"nodes", monitoring, onGet(s.nodeAPI.nodes)},
+		{"nodes/*", monitoring, onGet(s.nodeAPI.node)},
+		{"nodes/*/memory", monitoring, onGet(s.nodeAPI.nodeMemory)},
+		{"nodes/*/memory/relative", monitoring, onGet(s.nodeAPI.nodeMemoryShares)},
+		{"users", administrating, onGet(s.userAPI.users)},
+		{"users/without-permissions", administrating, onGet(s.userAPI.usersWithoutPermissions)},
+		{"users/bulk-delete", administrating, onPost(s.userAPI.deleteUsers)},
+		{"users/*", administrating, managed(s.userAPI.user, s.userAPI.putUser, s.userAPI.deleteUser)},
+		{"connections", managing, onGet(s.clientAPI.connections)},
 		{"connections/*", managing, map[string]handler{
-			http.MethodGet:    s.connection,
-			http.MethodDelete: s.closeConnection,
+			http.MethodGet:    s.clientAPI.connection,
+			http.MethodDelete: s.clientAPI.closeConnection,
 		}},
 		{"connections/username/*", managing, map[string]handler{
-			http.MethodGet:    s.userConnections,
-			http.MethodDelete: s.closeUserConnections,
+			http.MethodGet:    s.clientAPI.userConnections,
+			http.MethodDelete: s.clientAPI.closeUserConnections,
 		}},
-		{"connections/*/channels", managing, onGet(s.connectionChannels)}, // It comes second, because a user may be named "channels".
-		{"channels", managing, onGet(s.channels)},
-		{"channels/*", managing, onGet(s.channel)},
-		{"consumers", managing, onGet(s.consumers)},
-		{"consumers/*", managing, onGet(s.consumers)},
-		{"queues", managing, onGet(s.queues)},
-		{"queues/detailed", managing, onGet(s.queues)}, // The plain list already has all details.
-		{"queues/*", managing, onGet(s.queues)},
-		{"queues/*/*", managing, managed(s.queue, s.putQueue, s.deleteQueue)},
-		{"queues/*/*/actions", administrating, onPost(s.queueAction)},
-		{"queues/quorum/*/*/status", managing, onGet(s.queueMembers)},
-		{"queues/*/*/contents", managing, onDelete(s.purgeQueue)},
-		{"queues/*/*/get", managing, onPost(s.limiters.gets.limitAPI(s.get))},
-		{"queues/*/*/bindings", managing, onGet(s.queueBindings)},
-		{"exchanges", managing, onGet(s.exchanges)},
-		{"exchanges/*", managing, onGet(s.exchanges)},
-		{"exchanges/*/*", managing, managed(s.exchange, s.putExchange, s.deleteExchange)},
-		{"exchanges/*/*/publish", managing, onPost(s.limiters.publishes.limitAPI(s.publish))},
-		{"exchanges/*/*/route", managing, onPost(s.route)},
-		{"exchanges/*/*/bindings/source", managing, onGet(s.exchangeBindings)},
-		{"exchanges/*/*/bindings/destination", managing, onGet(s.exchangeBindings)},
-		{"bindings", managing, onGet(s.bindings)},
-		{"bindings/*", managing, onGet(s.bindings)},
+		{"connections/*/channels", managing, onGet(s.clientAPI.connectionChannels)}, // It comes second, because a user may be named "channels".
+		{"channels", managing, onGet(s.clientAPI.channels)},
+		{"channels/*", managing, onGet(s.clientAPI.channel)},
+		{"consumers", managing, onGet(s.clientAPI.consumers)},
+		{"consumers/*", managing, onGet(s.clientAPI.consumers)},
+		{"queues", managing, onGet(s.queueAPI.queues)},
+		{"queues/detailed", managing, onGet(s.queueAPI.queues)}, // The plain list already has all details.
+		{"queues/*", managing, onGet(s.queueAPI.queues)},
+		{"queues/*/*", managing, managed(s.queueAPI.queue, s.declareAPI.putQueue, s.declareAPI.deleteQueue)},
+		{"queues/*/*/actions", administrating, onPost(s.declareAPI.queueAction)},
+		{"queues/quorum/*/*/status", managing, onGet(s.queueAPI.queueMembers)},
+		{"queues/*/*/contents", managing, onDelete(s.declareAPI.purgeQueue)},
+		{"queues/*/*/get", managing, onPost(s.limiters.gets.limitAPI(s.messageAPI.get))},
+		{"queues/*/*/bindings", managing, onGet(s.queueAPI.queueBindings)},
+		{"exchanges", managing, onGet(s.exchangeAPI.exchanges)},
+		{"exchanges/*", managing, onGet(s.exchangeAPI.exchanges)},
+		{"exchanges/*/*", managing, managed(s.exchangeAPI.exchange, s.declareAPI.putExchange, s.declareAPI.deleteExchange)},
+		{"exchanges/*/*/publish", managing, onPost(s.limiters.publishes.limitAPI(s.messageAPI.publish))},
+		{"exchanges/*/*/route", managing, onPost(s.messageAPI.route)},
+		{"exchanges/*/*/bindings/source", managing, onGet(s.exchangeAPI.exchangeBindings)},
+		{"exchanges/*/*/bindings/destination", managing, onGet(s.exchangeAPI.exchangeBindings)},
+		{"bindings", managing, onGet(s.exchangeAPI.bindings)},
+		{"bindings/*", managing, onGet(s.exchangeAPI.bindings)},
 	}
 }
 
 // summaryRoutes returns the routes that sum up the cluster for the page's first view.
 func (s *Server) summaryRoutes() []route {
 	return []route{
-		{"history", managing, onGet(s.history)},
-		{"history/*", managing, onGet(s.history)},
-		{"events", managing, onGet(s.events)},
-		{"attention", managing, onGet(s.attention)},
-		{"attention/*", managing, onGet(s.attention)},
+		{"history", managing, onGet(s.summaryAPI.history)},
+		{"history/*", managing, onGet(s.summaryAPI.history)},
+		{"events", managing, onGet(s.summaryAPI.events)},
+		{"attention", managing, onGet(s.summaryAPI.attention)},
+		{"attention/*", managing, onGet(s.summaryAPI.attention)},
 	}
 }
 
 func (s *Server) vhostRoutes() []route {
 	return []route{
-		{"vhosts", managing, onGet(s.vhosts)},
-		{"vhosts/*", administrating, managed(s.vhost, s.putVhost, s.deleteVhost)},
+		{"vhosts", managing, onGet(s.vhostAPI.vhosts)},
+		{"vhosts/*", administrating, managed(s.vhostAPI.vhost, s.vhostAPI.putVhost, s.vhostAPI.deleteVhost)},
 		{"vhosts/*/deletion/protection", administrating, map[string]handler{
-			http.MethodPost:   s.setProtection("vhost protected over http", "true"),
-			http.MethodDelete: s.setProtection("vhost protection removed over http", ""),
+			http.MethodPost:   s.vhostAPI.setProtection("vhost protected over http", "true"),
+			http.MethodDelete: s.vhostAPI.setProtection("vhost protection removed over http", ""),
 		}},
-		{"vhosts/*/start/*", administrating, onPost(s.nothingToDo)},
-		{"vhosts/*/connections", managing, onGet(s.connections)},
-		{"vhosts/*/channels", managing, onGet(s.channels)},
+		{"vhosts/*/start/*", administrating, onPost(s.nodeAPI.nothingToDo)},
+		{"vhosts/*/connections", managing, onGet(s.clientAPI.connections)},
+		{"vhosts/*/channels", managing, onGet(s.clientAPI.channels)},
 	}
 }
 
-// Server.only wraps the handler h, so that h requires a further right in addition to the route's right.
-func (s *Server) only(need right, h handler) handler {
+// only wraps the handler h, so that h requires a further right in addition to the route's right.
+func only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {
 			refuse(w, refusals[need])

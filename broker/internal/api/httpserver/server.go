@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	xrate "golang.org/x/time/rate"
@@ -68,25 +67,19 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// Server is the HTTP side of one broker.
+// Server is the HTTP side of one broker. It knows the routes, the logins and the rights.
 type Server struct {
-	config    Config
-	topology  Topology
-	sampler   *sampling.Sampler
-	sessions  *websession.Sessions
-	http      *http.Server
-	open      []*http.Server // servers that require no login
-	limiters  limiters
-	sockets   sockets
-	streams   streams
-	asked     *router       // serves requests from other brokers
-	self      func() string // the broker's name
-	others    others        // for requests
-	reporters others        // for the sampler, whose timeouts must not make requests skip a broker
+	*local
+	handlers
+	config   Config
+	peers    *peers
+	sessions *websession.Sessions
+	http     *http.Server
+	open     []*http.Server // servers that require no login
+	sockets  sockets
+	asked    *router // serves requests from other brokers
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
 	signInLines xrate.Sometimes
-	// stopRefused is when Server.checkStop last found an obstacle, or nil.
-	stopRefused atomic.Pointer[time.Time]
 
 	done sync.WaitGroup
 }
@@ -96,18 +89,19 @@ type Server struct {
 func New(c Config) *Server {
 	c.setDefaults()
 	s := &Server{
-		config: c, topology: c.Source, limiters: newLimiters(), sockets: sockets{most: c.MaxSockets},
+		local: newLocal(&c), config: c, sockets: sockets{most: c.MaxSockets},
 		signInLines: xrate.Sometimes{First: 20, Interval: time.Second},
 	}
-	s.sampler = sampling.New(sampling.Config{Source: c.Source, AskReports: s.askReports, Interval: c.SampleInterval})
+	s.peers = &peers{local: s.local, source: c.Source}
+	s.handlers = newHandlers(&c, s.local, s.peers)
+	s.sampler = sampling.New(sampling.Config{Source: c.Source, AskReports: s.summaryAPI.askReports, Interval: c.SampleInterval})
 	s.sessions = s.newSessions()
-	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
 	s.asked = newRouter(func() []route {
-		return append(s.routes(false), route{reportPath, administrating, onGet(s.clientReport)})
+		return append(s.routes(false), route{reportPath, administrating, onGet(s.summaryAPI.clientReport)})
 	})
 	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
-	s.http.RegisterOnShutdown(s.streams.stop)
+	s.http.RegisterOnShutdown(s.backupAPI.streams.stop)
 	return s
 }
 
@@ -120,7 +114,7 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ConnState:         s.sockets.changed,
-		ErrorLog:          slog.NewLogLogger(s.config.Logger.Handler(), slog.LevelDebug),
+		ErrorLog:          slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
 }
 
@@ -133,7 +127,7 @@ func (s *Server) Handler() http.Handler {
 	if s.config.Started != nil {
 		mux.HandleFunc("GET /startedz", probe(s.config.Started))
 	}
-	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.config.Logger)))
+	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.logger)))
 	mux.HandleFunc("GET /ports", s.ports)
 	mux.Handle("GET "+waysPath, s.opened(loginWays))
 	mux.Handle("GET "+signInPath, s.opened(s.startSignIn))
@@ -143,7 +137,7 @@ func (s *Server) Handler() http.Handler {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
 	}
 	router := newRouter(func() []route { return s.withScriptRoute(s.routes(true)) })
-	api, login := ownOrigin(s.authenticated(s.named(router))), ownOrigin(http.HandlerFunc(s.login))
+	api, login := ownOrigin(s.authenticated(s.nodeAPI.named(router))), ownOrigin(http.HandlerFunc(s.login))
 	mux.Handle("GET /{$}", s.authenticated(http.HandlerFunc(index)))
 	files := webpage.Handler(mux)
 	// API requests bypass the mux, which would redirect unclean paths, such as the path of a queue
@@ -192,7 +186,7 @@ func (s *Server) StartOpen(l net.Listener, handler http.Handler) {
 func (s *Server) serve(server *http.Server, l net.Listener) {
 	s.done.Go(func() {
 		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			s.config.Logger.Error("http server stopped", "error", err)
+			s.logger.Error("http server stopped", "error", err)
 		}
 	})
 }

@@ -6,11 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Authenticator decides who may use the HTTP API.
@@ -36,81 +33,27 @@ type Source interface {
 	metrics.Source
 	sampling.Source
 	Topology
+	localSource
+	peerSource
+
+	// Each subject declares the part that its handlers use.
 	Messages
-	Offsets
-	Others
-
-	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such
-	// as a failed disk write, so that a supervisor restarts the broker.
-	Healthy() error
-	// Ready returns nil while the broker can serve clients. Otherwise it returns an error that says
-	// what the broker is waiting for.
-	Ready() error
-	// Serving returns nil from the end of the broker's start until it stops or fails, and otherwise the reason.
-	// Unlike Ready, it still returns nil while the broker has no majority, or an operator has stopped its clients.
-	Serving() error
-
-	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
-	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
-	// means that the transfer did not finish in time.
-	Transfer(ctx context.Context, group uint32, to string) error
-	// Replace readmits a broker that has lost its data. The broker becomes a new member, and Replace
-	// returns once that member has joined all groups. Errors are as for Transfer.
-	Replace(ctx context.Context, broker string) error
-	// The next five methods return once the change is committed. Errors are as for Transfer.
-	//   - Drain gives a broker's copies and leadership to other brokers, as far as that is possible.
-	//   - Undrain gives the broker its share of copies and leadership again.
-	//   - Remove drains the broker and then removes it from the cluster permanently.
-	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
-	//   - Place sets the brokers of a queue group, leader first. If the list is empty, the cluster
-	//     chooses the brokers.
-	Drain(ctx context.Context, broker string) error
-	Undrain(ctx context.Context, broker string) error
-	Remove(ctx context.Context, broker string) error
-	Resize(ctx context.Context, copies, groups int) error
-	Place(ctx context.Context, group uint32, brokers []string) error
-	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
-	// new group.
-	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
-	// SpreadQueues makes the cluster relocate queues until the groups are even.
-	SpreadQueues(ctx context.Context) error
-	// OpenCluster lets other brokers join a standalone broker.
-	OpenCluster(ctx context.Context, o apitypes.Opening) error
-	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how
-	// much rebalancing is left. It asks the groups' leaders.
-	ClusterWithShares() apitypes.Cluster
-
-	Queues() []apitypes.Queue // in any order
-	// Describe returns the named queues in the order of the names. It omits deleted queues.
-	Describe([]apitypes.QueueName) []apitypes.Queue
-	// Queue returns one queue and its consumers.
-	Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error)
-	// Holders returns this broker's channels that hold unacked messages of a queue.
-	Holders(vhost, queue string) []apitypes.Holder
-	// Route finds the queues that a message would go to, in the order of their names.
-	// It returns an error for a CC or BCC header that is not a list.
-	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
-	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
-	// definition stands for its deletion. REQUIRES: any other p has passed Server.preparePolicy.
-	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
-	// BindingsTo returns the bindings to one queue or exchange, in any order.
-	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
-	// AsClient calls inprocess.Run, if the broker takes clients.
-	AsClient(ctx context.Context, login inprocess.Login, do func(*inprocess.Client) error) error
-
-	// CloseConnection closes the named connection with 320 CONNECTION_FORCED and the reason as its
-	// text. It returns ErrNotFound if there is no such connection.
-	CloseConnection(name, reason string) error
-	Consumers() []apitypes.Consumer
-	StreamPublishers() []apitypes.StreamPublisher
-	// StreamCopy describes this broker's copy of a stream. It returns false if there is none.
-	StreamCopy(apitypes.QueueName) (apitypes.StreamCopy, bool)
-
-	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
-	// that was not accepted. Existing users, permissions, policies, limits and parameters are
-	// overwritten; other existing objects are kept even if they differ from the file. The user named in
-	// "by" gets full permissions in new vhosts.
-	Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error)
+	clientSource
+	clusterSource
+	controlSource
+	declareSource
+	definitionSource
+	exchangeSource
+	healthSource
+	messageSource
+	mqttSource
+	nodeSource
+	policySource
+	queueSource
+	streamClientSource
+	streamSource
+	summarySource
+	vhostSource
 }
 
 // Messages is the part of a Source that handles individual messages. It works on queues that this

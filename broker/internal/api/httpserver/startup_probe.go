@@ -7,7 +7,7 @@ import (
 )
 
 // isStartupProbe reports whether a request asks for the cluster's size without a login. With a login,
-// Server.checkSize answers instead, because alerts for earlier releases expect a failure while a member is down.
+// healthHandlers.checkSize answers instead, because alerts for earlier releases expect a failure while a member is down.
 func isStartupProbe(r *http.Request) bool {
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	return reads && r.URL.Path == apitypes.StartupProbePath && r.Header.Get("Authorization") == "" && len(r.Cookies()) == 0

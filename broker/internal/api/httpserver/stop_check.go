@@ -21,8 +21,8 @@ const (
 
 // checkStop tells whether every group keeps a connected majority without this broker. It asks the other
 // brokers, because this broker can't see whether they reach each other.
-func (s *Server) checkStop(w http.ResponseWriter, r *http.Request, _ []string) {
-	if err := s.config.Source.Serving(); err != nil {
+func (s *controlHandlers) checkStop(w http.ResponseWriter, r *http.Request, _ []string) {
+	if err := s.broker.Serving(); err != nil {
 		writeJSON(w, apitypes.StopCheck{Obstacle: err.Error(), Final: true})
 		return
 	}
@@ -44,15 +44,15 @@ func (s *Server) checkStop(w http.ResponseWriter, r *http.Request, _ []string) {
 }
 
 // tellStopping responds with true if this broker is drained, or waits until it may stop.
-func (s *Server) tellStopping(w http.ResponseWriter, _ *http.Request, _ []string) {
+func (s *controlHandlers) tellStopping(w http.ResponseWriter, _ *http.Request, _ []string) {
 	refused := s.stopRefused.Load()
 	waits := refused != nil && time.Since(*refused) < stopWishTime
-	writeJSON(w, waits || s.config.Control.Clients() == apitypes.ClientsStopped)
+	writeJSON(w, waits || s.control.Clients() == apitypes.ClientsStopped)
 }
 
 // areOthersStopping reports whether each other running broker says that it is about to stop.
-func (s *Server) areOthersStopping(w http.ResponseWriter, r *http.Request) bool {
-	for _, a := range s.askOthers(w, r, "broker/stopping") {
+func (s *controlHandlers) areOthersStopping(w http.ResponseWriter, r *http.Request) bool {
+	for _, a := range s.peers.askOthers(w, r, "broker/stopping") {
 		var stopping bool
 		if !a.decode(&stopping) || !stopping {
 			return false
@@ -69,17 +69,17 @@ type survey struct {
 }
 
 // surveyCluster uses only routes that release 0.4.0 has too, because the check runs during upgrades.
-func (s *Server) surveyCluster(w http.ResponseWriter, r *http.Request) survey {
-	own := s.config.Source.ClusterWithShares()
+func (s *controlHandlers) surveyCluster(w http.ResponseWriter, r *http.Request) survey {
+	own := s.source.ClusterWithShares()
 	own.Groups = s.groups()
 	v := survey{self: s.self(), views: map[string]apitypes.Cluster{s.self(): own}, ready: map[string]bool{}}
-	for _, a := range s.askOthers(w, r, "cluster") {
+	for _, a := range s.peers.askOthers(w, r, "cluster") {
 		var view apitypes.Cluster
 		if a.decode(&view) {
 			v.views[a.broker] = view
 		}
 	}
-	for _, a := range s.askOthers(w, r, "health/checks/is-in-service") {
+	for _, a := range s.peers.askOthers(w, r, "health/checks/is-in-service") {
 		v.ready[a.broker] = a.status == http.StatusOK
 	}
 	return v

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Topology is the part of a Source that holds users, permissions, vhosts, policies, parameters and limits.
@@ -41,16 +42,16 @@ func withKey[T topology.Keyed](list []T, like T) *T {
 }
 
 // findUser returns the named user, or nil. The topology never modifies the record.
-func (s *Server) findUser(name string) *topology.User {
+func (s *local) findUser(name string) *topology.User {
 	return read(s.topology, func(state *topology.State) *topology.User { return state.User(name) })
 }
 
-func (s *Server) findVhost(name string) (v topology.Vhost, there bool) {
+func (s *local) findVhost(name string) (v topology.Vhost, there bool) {
 	s.topology.View(func(state *topology.State) { v, there = state.Vhost(name) })
 	return v, there
 }
 
-func (s *Server) hasVhost(name string) bool {
+func (s *local) hasVhost(name string) bool {
 	_, there := s.findVhost(name)
 	return there
 }
@@ -72,7 +73,7 @@ type edit struct {
 var errLastAdministrator = apitypes.Refused("this is the last administrator with a password: add another one first")
 
 // submit makes an edit, and returns e.creates.
-func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
+func (s *local) submit(ctx context.Context, e edit) (created bool, err error) {
 	propose := s.topology.Change
 	if e.creates {
 		propose = s.topology.Add
@@ -94,7 +95,29 @@ func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
 	return e.creates, err
 }
 
-// apply makes an edit, and responds as Server.change does.
-func (s *Server) apply(w http.ResponseWriter, r *http.Request, did, name string, e edit, details ...any) {
+// apply makes an edit, and responds as local.change does.
+func (s *local) apply(w http.ResponseWriter, r *http.Request, did, name string, e edit, details ...any) {
 	s.change(w, r, did, name, func(r *http.Request) (bool, error) { return s.submit(r.Context(), e) }, details...)
+}
+
+// checkVhost reports whether the vhost exists and the requesting user may access it. If not, it
+// responds with 404, 401 or 503.
+func (s *local) checkVhost(w http.ResponseWriter, r *http.Request, name string) bool {
+	if !checkFound(w, s.hasVhost(name)) {
+		return false
+	}
+	switch v := viewerOf(r); {
+	case v.mayAccess(name):
+		return true
+	case v.unchecked != nil:
+		writeFailure(w, v.unchecked)
+	default:
+		writeErrorOfKind(w, http.StatusUnauthorized, "not_authorised", "User not authorised to access virtual host", amqp.KindNoPermission)
+	}
+	return false
+}
+
+// checkPath is like checkVhost, for a list whose path may begin with a vhost.
+func (s *local) checkPath(w http.ResponseWriter, r *http.Request, args []string) bool {
+	return len(args) == 0 || s.checkVhost(w, r, args[0])
 }

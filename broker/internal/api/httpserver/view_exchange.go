@@ -12,7 +12,7 @@ import (
 )
 
 // exchangeView adds this broker's rates to an exchange.
-func (s *Server) exchangeView(e *apitypes.Exchange) apitypes.Exchange {
+func (s *exchangeHandlers) exchangeView(e *apitypes.Exchange) apitypes.Exchange {
 	v := *e
 	v.Arguments = jsonTable(e.Arguments)
 	v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = s.sampler.ExchangeRates(e.Key())

@@ -23,14 +23,14 @@ func newPeerView(b *apitypes.Broker) apitypes.Peer {
 }
 
 // nodeView returns this broker's node, with details of its process, log and groups added.
-func (s *Server) nodeView(n *apitypes.Node) apitypes.Node {
-	v, log := *n, s.config.Source.Log()
-	v.Type, v.NodeBasics, v.Partitions, v.Version = "disc", nodeBasics, []string{}, s.config.Version
+func (s *nodeHandlers) nodeView(n *apitypes.Node) apitypes.Node {
+	v, log := *n, s.source.Log()
+	v.Type, v.NodeBasics, v.Partitions, v.Version = "disc", nodeBasics, []string{}, s.release
 	v.Plugins, v.BeingDrained = notNil(n.Plugins), n.BeingDrained
-	v.Running, v.Uptime = s.config.Source.Healthy() == nil, time.Since(n.Started).Milliseconds()
+	v.Running, v.Uptime = s.source.Healthy() == nil, time.Since(n.Started).Milliseconds()
 	v.PID, v.Processors, v.Goroutines = strconv.Itoa(os.Getpid()), runtime.GOMAXPROCS(0), runtime.NumGoroutine()
-	v.SocketsUsed = s.config.Source.Totals(nil).Connections
-	log.Fsyncs = s.config.Metrics.Fsyncs()
+	v.SocketsUsed = s.source.Totals(nil).Connections
+	log.Fsyncs = s.metrics.Fsyncs()
 	v.Log, v.Groups = &log, views(s.groups(), func(g *apitypes.ClusterGroup) apitypes.Group { return g.Group })
 	return v
 }

@@ -13,7 +13,7 @@ import (
 // queueViewer returns a function that builds a queue's view with the requested history. If the
 // history would be too large for the given number of queues, queueViewer writes an error response
 // and returns false.
-func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*apitypes.Queue) apitypes.Queue, ok bool) {
+func (s *queueHandlers) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*apitypes.Queue) apitypes.Queue, ok bool) {
 	requested := windowsOf(r)
 	if queues*s.sampler.NumbersPerQueue(requested) > maxNumbers {
 		badRequest(w, fmt.Sprintf("too much history for %d queues: ask for fewer queues (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
@@ -23,7 +23,7 @@ func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int)
 }
 
 // queueView adds rates, history and derived fields to a queue.
-func (s *Server) queueView(q *apitypes.Queue, w sampling.Windows) apitypes.Queue {
+func (s *queueHandlers) queueView(q *apitypes.Queue, w sampling.Windows) apitypes.Queue {
 	v := *q
 	r := s.sampler.Queue(q, w)
 	v.Arguments, v.Effective = jsonTable(q.Arguments), jsonTable(q.Effective)

@@ -59,12 +59,12 @@ type viewer struct {
 type viewerKey struct{}
 
 // internalUser returns the identity of one of the topology's users.
-func (s *Server) internalUser(name string) *login.Identity {
+func (s *local) internalUser(name string) *login.Identity {
 	return login.Internal(s.topology.View, name)
 }
 
 // withViewer returns r with a user as its viewer. The user nil is the local operator, an administrator.
-func (s *Server) withViewer(r *http.Request, id *login.Identity) *http.Request {
+func (s *local) withViewer(r *http.Request, id *login.Identity) *http.Request {
 	v := &viewer{tags: []string{"administrator"}}
 	if id != nil {
 		v = &viewer{id: id, name: id.Name, tags: id.Tags(), mayEnter: func(vhost string) bool {
