@@ -62,7 +62,7 @@ type Queue struct {
 	Group     uint32   `json:"group"`
 	OldestAge int64    `json:"oldest_message_age"`  // in ms; 0 if the queue is empty
 	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator
-	HeldKeys  uint64   `json:"keys_held"`           // keys that consumers hold, in a queue that is ordered by key
+	figures.Gauges
 	figures.Events
 
 	figures.Counters `json:"-"`
@@ -74,8 +74,6 @@ type Queue struct {
 	// BrokenExchange is set if the queue's dead-letter exchange is missing or routes nowhere.
 	BrokenExchange  *Case `json:"-"`
 	GetsDeadLetters bool  `json:"-"`
-	// ExtraMemory is the part of QueueStorage.Memory that keys and paused retries take.
-	ExtraMemory uint64 `json:"-"`
 	// OverflowByPolicy is set if the overflow in Effective overrules the one in Arguments.
 	OverflowByPolicy bool `json:"overflow_by_policy,omitempty"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.

@@ -35,6 +35,13 @@ func (c *Counters) Add(other *Counters) {
 // DeliverGet returns the number of messages sent to clients by any method.
 func (c Counters) DeliverGet() uint64 { return c.Deliver + c.DeliverNoAck + c.Get + c.GetNoAck }
 
+// Gauges holds the figures of a queue that reach the API as its leader has counted them.
+type Gauges struct {
+	HeldKeys uint64 `json:"keys_held"` // keys that consumers hold, in a queue that is ordered by key
+	// ExtraMemory is the memory of deduplication keys, paused retries and the keys of an ordered queue, in bytes.
+	ExtraMemory uint64 `json:"-"`
+}
+
 // Events counts what a queue did on its own, and what became of its messages.
 type Events struct {
 	Deduplicated     uint64 `json:"messages_deduplicated"` // messages dropped because the queue remembered their deduplication key

@@ -192,8 +192,8 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			for i, c := range counts {
 				q := &queues[indexes[i]]
 				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
-				q.Consumers, q.Events, q.HeldKeys, q.GetsDeadLetters = c.Consumers, c.Events, c.HeldKeys, c.GetsDeadLetters
 				addMessages(q, &c)
+				q.Consumers, q.Events, q.Gauges, q.GetsDeadLetters = c.Consumers, c.Events, c.Gauges, c.GetsDeadLetters
 				if records[indexes[i]].IsStream() {
 					q.QueueStream = streamOf(&c)
 				}

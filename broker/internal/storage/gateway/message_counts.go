@@ -32,14 +32,11 @@ type QueueCounts struct {
 	// unacked. DueIn is the time until the first of them is due.
 	Delayed uint64
 	DueIn   time.Duration
-	// HeldKeys counts the keys that consumers hold, in a queue that is ordered by key.
-	HeldKeys uint64
-	// ExtraMemory is the memory of deduplication keys, paused retries and the keys of an ordered queue, in bytes.
-	ExtraMemory uint64
 	// GetsDeadLetters is set if the queue has ever received a dead letter.
 	GetsDeadLetters bool
 	// FirstOffset and Segments describe a stream, whose retained messages count as ready.
 	FirstOffset, Segments uint64
+	figures.Gauges
 	QueueTraffic
 }
 
@@ -51,9 +48,54 @@ func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed
 // its sender knows, and the reply has no more.
 const countFields, minCountFields, fieldsWithoutReasons = 41, 13, 20
 
-// The values of figures.Removed and figures.Discarded begin at these indexes. ExtraMemory, a
-// stream's values and GotNothing follow them. Release 0.5.0 knows all but the last.
-const removedAt, discardedAt, extraMemoryAt = 22, 32, 37
+// fields lists the counts in their order on the wire. Add a new one at the end, and raise countFields.
+func (c *QueueCounts) fields() [countFields]any {
+	removed, discarded := &c.Removed, &c.Discarded
+	return [...]any{
+		// Release 0.2.0:
+		&c.Ready, &c.Unacked, &c.Consumers, &c.Bytes, &c.Published,
+		&c.Delivered, &c.DeliveredNoAck, &c.Redelivered, &c.Got, &c.Acked, &c.GotNoAck, &c.Number, &c.Oldest,
+		// Release 0.3.0:
+		&c.Delayed, (*int64)(&c.DueIn), &c.Deduplicated, &c.Retried, &c.ConsumerTimeouts, &c.HeldKeys, &c.OverDeliveryLimit,
+		// Up to release 0.5.0:
+		&c.GetsDeadLetters, &c.DeadLettered,
+		&removed[figures.Acked], &removed[figures.TakenWithoutAck], &removed[figures.Rejected], &removed[figures.Expired],
+		&removed[figures.OverLengthLimit], &removed[figures.OverDeliveryLimit], &removed[figures.Purged],
+		&removed[figures.Moved], &removed[figures.Duplicate], &removed[figures.Refused],
+		&discarded[figures.NoDeadLetterExchange], &discarded[figures.NoSuchExchange], &discarded[figures.NoRoute],
+		&discarded[figures.Cycle], &discarded[figures.TargetFull],
+		&c.ExtraMemory, &c.FirstOffset, &c.Segments,
+		// Release 0.6.0:
+		&c.GotNothing,
+	}
+}
+
+// encodeCount returns the value of one of QueueCounts.fields.
+func encodeCount(field any) uint64 {
+	switch field := field.(type) {
+	case *int:
+		return uint64(*field)
+	case *int64:
+		return uint64(*field)
+	case *bool:
+		return flagBits(*field)
+	}
+	return *field.(*uint64)
+}
+
+// decodeCount undoes encodeCount.
+func decodeCount(field any, n uint64) {
+	switch typed := field.(type) {
+	case *int:
+		*typed = int(n)
+	case *int64:
+		*typed = int64(n)
+	case *bool:
+		*typed = n != 0
+	default:
+		*field.(*uint64) = n
+	}
+}
 
 // NewCount asks for a queue's counts. The counts reflect all earlier submissions: see
 // Session.AfterReadIndex.
@@ -99,15 +141,10 @@ func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err 
 	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(fields))
 	for _, q := range request.Queues() {
 		c := count(q)
-		all := [countFields]uint64{
-			c.Ready, c.Unacked, uint64(c.Consumers), c.Bytes, c.Published,
-			c.Delivered, c.DeliveredNoAck, c.Redelivered, c.Got, c.Acked, c.GotNoAck, c.Number, uint64(c.Oldest),
-			c.Delayed, uint64(c.DueIn), c.Deduplicated, c.Retried, c.ConsumerTimeouts, c.HeldKeys, c.OverDeliveryLimit,
-			flagBits(c.GetsDeadLetters), c.DeadLettered, extraMemoryAt: c.ExtraMemory, c.FirstOffset, c.Segments, c.GotNothing,
+		all := c.fields()
+		for _, field := range all[:fields] {
+			m.numbers = append(m.numbers, encodeCount(field))
 		}
-		copy(all[removedAt:discardedAt], c.Removed[:])
-		copy(all[discardedAt:], c.Discarded[:])
-		m.numbers = append(m.numbers, all[:fields]...)
 	}
 	return m
 }
@@ -120,22 +157,12 @@ func (m *Message) Counts(counts []QueueCounts) error {
 		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.numbers), len(counts))
 	}
 	for i := range counts {
-		var n [countFields]uint64
-		copy(n[:], m.numbers[i*fields:][:fields])
-		counts[i] = QueueCounts{
-			Ready: n[0], Unacked: n[1], Consumers: int(n[2]), Bytes: n[3], Published: n[4], Number: n[11], Oldest: int64(n[12]),
-			Delayed: n[13], DueIn: time.Duration(n[14]), HeldKeys: n[18], GetsDeadLetters: n[20] != 0, ExtraMemory: n[extraMemoryAt],
-			FirstOffset: n[extraMemoryAt+1], Segments: n[extraMemoryAt+2],
-			QueueTraffic: QueueTraffic{
-				Delivered: n[5], DeliveredNoAck: n[6], Redelivered: n[7], Got: n[8], Acked: n[9], GotNoAck: n[10],
-				GotNothing: n[extraMemoryAt+3],
-				Events: figures.Events{
-					Deduplicated: n[15], Retried: n[16], ConsumerTimeouts: n[17], OverDeliveryLimit: n[19],
-					Removed: figures.Removed(n[removedAt:]), Fates: figures.Fates{DeadLettered: n[21], Discarded: figures.Discarded(n[discardedAt:])},
-				},
-			},
-		}
 		c := &counts[i]
+		*c = QueueCounts{}
+		all := c.fields()
+		for at, field := range all[:min(fields, countFields)] {
+			decodeCount(field, m.numbers[i*fields+at])
+		}
 		if fields == fieldsWithoutReasons { // The older counts tell four of the reasons.
 			c.Removed = figures.Removed{
 				figures.Acked: c.Acked, figures.TakenWithoutAck: c.DeliveredNoAck + c.GotNoAck,

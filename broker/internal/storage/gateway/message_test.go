@@ -255,3 +255,24 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(examples["ask"].Payload()), "[1 2]")
 	expect(fmt.Sprintln(examples["answer"].Payload()), "[1 2]")
 }
+
+func TestEachCountKeepsItsReleasedPlace(t *testing.T) {
+	want := QueueCounts{
+		Ready: 0, Unacked: 1, Consumers: 2, Bytes: 3, Published: 4, Number: 11, Oldest: 12, Delayed: 13, DueIn: 14,
+		GetsDeadLetters: true, FirstOffset: 38, Segments: 39, Gauges: figures.Gauges{HeldKeys: 18, ExtraMemory: 37},
+		QueueTraffic: QueueTraffic{Delivered: 5, DeliveredNoAck: 6, Redelivered: 7, Got: 8, Acked: 9, GotNoAck: 10},
+	}
+	want.Events = figures.Events{
+		Deduplicated: 15, Retried: 16, ConsumerTimeouts: 17, OverDeliveryLimit: 19,
+		Removed: figures.Removed{22, 23, 24, 25, 26, 27, 28, 29, 30, 31},
+		Fates:   figures.Fates{DeadLettered: 21, Discarded: figures.Discarded{32, 33, 34, 35, 36}},
+	}
+	reply := NewReply(nil)
+	for place := range uint64(fieldsOf050) {
+		reply.numbers = append(reply.numbers, place)
+	}
+	var got [1]QueueCounts
+	if err := reply.Counts(got[:]); err != nil || got[0] != want {
+		t.Errorf("the places are %+v (error: %v), want %+v", got[0], err, want)
+	}
+}
