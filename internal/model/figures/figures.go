@@ -38,6 +38,8 @@ func (c Counters) DeliverGet() uint64 { return c.Deliver + c.DeliverNoAck + c.Ge
 // Gauges holds the figures of a queue that reach the API as its leader has counted them.
 type Gauges struct {
 	HeldKeys uint64 `json:"keys_held"` // keys that consumers hold, in a queue that is ordered by key
+	// DeduplicationKeys counts the keys that the queue remembers. Expired ones count until they are freed.
+	DeduplicationKeys uint64 `json:"deduplication_keys,omitempty"`
 	// ExtraMemory is the memory of deduplication keys, paused retries and the keys of an ordered queue, in bytes.
 	ExtraMemory uint64 `json:"-"`
 }

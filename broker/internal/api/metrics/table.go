@@ -193,6 +193,7 @@ var table = []family{
 		{gauge, "queue_messages_delayed", "", "Messages of the queue that wait for their time or for a retry.", each(queues, func(q *queue) uint64 { return q.Delayed })},
 		{gauge, "queue_next_due_time_seconds", "", "When the queue's first delayed message is due, in seconds since 1970.", each(delayingQueues, func(q *queue) float64 { return float64(q.NextDue) / 1000 })},
 		{gauge, "queue_keys_held", "", "Keys that consumers hold, in a queue that is ordered by key. With fewer keys than consumers, some consumers are idle.", each(keyedQueues, func(q *queue) uint64 { return q.HeldKeys })},
+		{gauge, "queue_deduplication_keys", "", "Keys that the queue remembers for deduplication. A queue without any has no series.", each(queues.without(func(q *queue) bool { return q.DeduplicationKeys == 0 }), func(q *queue) uint64 { return q.DeduplicationKeys })},
 		{counter, "messages_retried_total", "", "Requeued messages that had to wait for a delayed retry.", total(func(t totals) uint64 { return t.Retried })},
 		{counter, "queue_messages_retried_total", "", "Messages of the queue that had to wait for a delayed retry.", each(countedQueues, func(q *queue) uint64 { return q.Retried })},
 		{counter, "messages_deduplicated_total", "", "Messages dropped because of their deduplication key, counted once per queue.", total(func(t totals) uint64 { return t.Deduplicated })},

@@ -120,6 +120,7 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Delayed, c.Bytes, c.GetsDeadLetters = info.Delayed, c.Bytes+info.DelayedBytes, info.GetsDeadLetters
 	use := g.state.MemoryUse(g.dispatcher, q)
 	c.ExtraMemory = uint64(use.Keys + use.Pauses + use.Lines)
+	c.DeduplicationKeys = g.state.KnownKeys(q)
 	stream, _ := g.state.Stream(q, "")
 	c.Ready, c.Bytes = c.Ready+stream.Next-stream.First, c.Bytes+stream.Bytes
 	c.FirstOffset, c.Segments = stream.First, stream.Segments
