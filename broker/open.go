@@ -24,15 +24,6 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The topology's size limit in bytes is max(Config.MemoryLimit/topologyShare, leastTopology).
-const (
-	topologyShare = 4
-	leastTopology = 16 << 20
-)
-
-// The queue groups share Config.MemoryLimit/pendingShare equally for paused retries and held keys.
-const pendingShare = 4
-
 // loopConfig returns the configuration of a group's loop. The given name appears in log lines.
 func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 	c := raftgroup.Config{Name: name, Logger: b.logger, OnFailure: b.life.Fail}

@@ -87,7 +87,7 @@ func (b *Broker) components() operations.Components {
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
 			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
 		}),
-		Messages: b.newMessages(), Traces: b.newTraces(),
+		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets,
 	}
 }
 

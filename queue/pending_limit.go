@@ -19,6 +19,9 @@ type pendingUse struct {
 	unreported   []entry.QueueID  // see TakeLimited
 }
 
+// PendingBytes returns the bytes that count against the limit of LimitPending.
+func (d *Dispatcher) PendingBytes() int64 { return d.pendingUse.bytes }
+
 // LimitPending limits the bytes that paused messages and the keys of ordered queues take in the
 // whole group. Without this call, there is no limit.
 func (d *Dispatcher) LimitPending(bytes int64) { d.pendingUse.limit = bytes }

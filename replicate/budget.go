@@ -26,6 +26,9 @@ func NewBudget(limit, each int64) *Budget {
 	return &Budget{limit: limit, each: each, idleBytes: each / idleShare}
 }
 
+// Use returns the bytes that all rings hold, and their limit.
+func (b *Budget) Use() (held, limit int64) { return b.held.Load(), b.limit }
+
 // share returns the byte limit for a ring that now holds the given number of bytes. The ring may use
 // the space that the other rings leave free, and always at least an equal share of the budget. The
 // other rings shrink on their next append or when their groups become quiet. Until then the total

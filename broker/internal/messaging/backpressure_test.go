@@ -3,6 +3,8 @@ package messaging
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 )
 
 // sender is a connection that submits to one group.
@@ -11,7 +13,7 @@ type sender struct {
 	to groupWindow
 }
 
-func newSender(shared *sharedWindow) *sender {
+func newSender(shared *budget.Budget) *sender {
 	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
 }
 
@@ -25,7 +27,7 @@ func (s *sender) complete(size int) {
 	s.to.release(size)
 	s.release(&s.mu.submissions, size)
 	s.mu.Unlock()
-	s.to.shared.wakeNext()
+	s.to.shared.WakeNext()
 }
 
 func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
@@ -46,7 +48,7 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 	if !other.try(1) {
 		t.Error("the submission is refused although there is room again")
 	}
-	for shared.count.Load() < maxSharedCount {
+	for shared.Items() < maxSharedCount {
 		newSender(shared).submit(1)
 	}
 	if other.try(1) {
@@ -58,14 +60,14 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 // majority. The connection must still proceed when other connections make room.
 func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var shared sharedWindow
-		full, small := newSender(&shared), newSender(&shared)
+		shared := newSharedWindow()
+		full, small := newSender(shared), newSender(shared)
 		full.submit(maxSharedBytes - 4)
 		small.submit(4)
 		submitted := make(chan int, 3)
 		waiting := make([]*sender, cap(submitted))
 		for i := range waiting {
-			waiting[i] = newSender(&shared)
+			waiting[i] = newSender(shared)
 			waiting[i].submit(1) // This submission never completes.
 			go func() { waiting[i].submit(1); submitted <- i }()
 			synctest.Wait()
@@ -86,8 +88,8 @@ func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 		if n := len(submitted); n != 2 {
 			t.Fatalf("%d further submissions proceeded, want both: there is room", n)
 		}
-		if len(shared.mu.waiters) > 0 || shared.waiting.Load() > 0 {
-			t.Errorf("%d waiters are left, want none", len(shared.mu.waiters))
+		if shared.Waiting() > 0 {
+			t.Errorf("%d waiters are left, want none", shared.Waiting())
 		}
 	})
 }
@@ -96,12 +98,12 @@ func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 // get the next wakeup, and the other waiters would never wake.
 func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var shared sharedWindow
-		full := newSender(&shared)
+		shared := newSharedWindow()
+		full := newSender(shared)
 		full.submit(maxSharedBytes)
 		submitted := make(chan string, 4)
 		wait := func(name string) *sender {
-			s := newSender(&shared)
+			s := newSender(shared)
 			s.submit(1)
 			go func() { s.submit(1); submitted <- name }()
 			synctest.Wait()
@@ -135,7 +137,7 @@ func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 }
 
 func TestOnlySmallSubmissionsExceedTwiceTheSharedWindow(t *testing.T) {
-	shared := new(sharedWindow)
+	shared := newSharedWindow()
 	newSender(shared).submit(maxSharedBytes)
 	if !newSender(shared).try(maxSharedBytes) {
 		t.Error("a connection's only submission waits at the bound, want it admitted")

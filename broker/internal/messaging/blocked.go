@@ -43,7 +43,7 @@ const (
 // allowance returns bytes. They don't grow with a large memory, because the alarm may be the disk's.
 func (s *Service) allowance(kind Passage) int64 {
 	if kind == WithinWindows {
-		return min(32<<20, s.held.limit/2)
+		return min(32<<20, s.held.Unfinished.Limit/2)
 	}
 	return 4 << 20
 }

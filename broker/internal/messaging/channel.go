@@ -158,7 +158,7 @@ func (ch *Channel) release(done func()) {
 	ch.conn.outbox.closeChannel(ch)
 	if open {
 		ch.conn.service.counts.channelsClosed.Add(1)
-		ch.conn.service.crowd.Add(-1)
+		ch.conn.service.held.Consumers.Add(-weightBytes)
 		ch.conn.quota.removeChannel()
 	}
 	failed := ch.failedDeliveries()

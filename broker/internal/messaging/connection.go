@@ -49,7 +49,7 @@ type Connection struct {
 func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{service: s, peer: peer, clientInfo: newClientInfo(&client, peer)}
 	info, out := &c.clientInfo, &c.outbox
-	out.init(peer, info, &s.crowd)
+	out.init(peer, info, &s.held.Consumers)
 	c.life = lifecycle{peer: peer, outbox: out, log: info.log}
 	c.holding = holding{service: s}
 	c.stalls = stalls{service: s, life: &c.life, outbox: out, holding: &c.holding}
@@ -110,7 +110,7 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 	}
 	ch := &Channel{conn: c, sink: sink, number: number, id: c.service.newChannelID()}
 	c.service.counts.channelsOpened.Add(1)
-	c.service.crowd.Add(1)
+	c.service.held.Consumers.Add(weightBytes)
 	c.channels.add(ch)
 	ch.announce(true)
 	return ch, nil

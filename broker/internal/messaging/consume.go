@@ -187,7 +187,7 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 func (s *consumer) economize() {
 	c := s.channel.conn
 	isCongested := c.service.held.width() == narrow
-	isCrowded := c.service.crowd.Load() > c.service.crowdBudget()/4
+	isCrowded := c.service.crowd() > c.service.crowdBudget()/4
 	if (isCongested || isCrowded) && c.outbox.countConsumers() > 1 {
 		s.maxUnwritten = minUnwritten
 	}

@@ -97,10 +97,10 @@
 //	submitter.buffers   the map of a connection's groupBuffers
 //	unacked.mu          a channel's unacked deliveries: the writer adds and the reader removes them
 //	channelTraces.mu    a channel's traced messages; only the sinks of traces run under it
-//	sharedWindow.mu     the connections that wait for room in one group's window
+//	budget.Budget.mu    the connections that wait for memory, or for room in one group's window
 //	connections.mu      the broker's open connections
 //
-// The lock order is: connections or submitter.buffers, then outbox, then unacked or sharedWindow, then channelTraces.
+// The lock order is: connections or submitter.buffers, then outbox, then unacked or a budget, then channelTraces.
 //
 // # A publish, until its confirm
 //

@@ -20,22 +20,22 @@ var NewTestService = newTestService
 
 // LimitHeld sets the limits of the memory for unfinished messages and transactions, and for large contents.
 func (s *Service) LimitHeld(all, contents int64) {
-	s.held.limit, s.held.contents.maxBytes = all, contents
+	s.held.Unfinished.Limit, s.held.Incoming.Limit = all, contents
 }
 
 // Held returns the counted bytes of routes, of unfinished messages and transactions, and of large contents.
 func (s *Service) Held() (routes, all, contents int64) {
-	return s.routes.Load(), s.held.bytes.Load(), s.held.contents.bytes.Load()
+	return s.held.Routes.Used(), s.held.Unfinished.Used(), s.held.Incoming.Used()
 }
 
 // LimitInputBuffers sets the budget of large buffers for input.
-func (s *Service) LimitInputBuffers(n int64) { s.held.input.maxBytes = n * buffers.LargestBuffer }
+func (s *Service) LimitInputBuffers(n int64) { s.held.Input.Limit = n * buffers.LargestBuffer }
 
 // InputBuffers returns how many of them count.
-func (s *Service) InputBuffers() int64 { return s.held.input.bytes.Load() / buffers.LargestBuffer }
+func (s *Service) InputBuffers() int64 { return s.held.Input.Used() / buffers.LargestBuffer }
 
 // Crowd returns the counted channels and consumers.
-func (s *Service) Crowd() int64 { return s.crowd.Load() }
+func (s *Service) Crowd() int64 { return s.crowd() }
 
 // First returns the first connection.
 func (s *Service) First() *Connection { return s.connections.list()[0] }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -40,44 +41,38 @@ const (
 // unread output occupies.
 var errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
 
-// heldMemory counts client data that can't be submitted until the client sends more: partly
+// heldMemory has the budgets of all clients, and the state of the goroutines that free them. It is safe for concurrent use.
+//
+// The budget Unfinished counts client data that can't be submitted until the client sends more: partly
 // received contents and open transactions. No group's window counts this memory yet. An alarm can't
 // free the memory, because an alarm stops the clients from sending the rest.
 //
-// A large content is read only after its announced size is reserved. Reservations may use half of
-// Config.MaxHeld, and are guaranteed: if Config.MaxHeld is exceeded, closeHolders closes connections
-// that hold unreserved memory. A heldMemory is safe for concurrent use.
+// A large content is read only after its announced size is reserved in Incoming. Reservations
+// are guaranteed: if Unfinished is exceeded, closeHolders closes connections that hold unreserved memory.
 type heldMemory struct {
-	limit     int64 // Config.MaxHeld
-	bytes     atomic.Int64
-	contents  sharedWindow
-	input     sharedWindow // see input_memory.go
-	bodies    bodyMemory   // bodies being delivered; they have a separate budget of half of MaxHeld
-	output    outputMemory
-	readAhead atomic.Int64 // bytes of the log's entries and the streams' batches that wait for their clients
-	closing   struct {
+	budget.Table
+	bodies          bodyMemory
+	isOutputWatched atomic.Bool // a call of closeStalledReaders is scheduled or runs
+	closing         struct {
 		sync.Mutex
 		checked time.Time // when closeQuietHolders last ran
 	}
 }
 
-func (h *heldMemory) readAheadLimit() int64 { return h.limit / 4 }
-
 // mayReadAhead reports whether a client may keep more in memory than its next few messages.
-func (h *heldMemory) mayReadAhead() bool { return h.readAhead.Load() <= h.readAheadLimit() }
+func (h *heldMemory) mayReadAhead() bool { return h.ReadAhead.Used() <= h.ReadAhead.Limit }
 
-// addHuge counts the given number of bytes in h.contents, if that number is at least hugeContent.
+// addHuge counts the given number of bytes in h.Incoming, if that number is at least hugeContent.
 func (h *heldMemory) addHuge(size int) {
 	if size >= hugeContent {
-		h.contents.bytes.Add(int64(size))
+		h.Incoming.Add(int64(size))
 	}
 }
 
 // removeHuge undoes addHuge. REQUIRES: no outbox's mutex is held.
 func (h *heldMemory) removeHuge(size int) {
 	if size >= hugeContent {
-		h.contents.bytes.Add(int64(-size))
-		h.contents.wakeNext()
+		h.Incoming.Free(int64(size))
 	}
 }
 
@@ -107,7 +102,7 @@ func (s *Service) closeHolders() {
 			holders = append(holders, holder{c, unreserved, c.holding.isQuiet(now) && !c.isHeldUp()})
 		}
 	}
-	if all <= s.held.limit {
+	if all <= s.held.Unfinished.Limit {
 		return
 	}
 	base.Sort(holders, func(a, b holder) int {
@@ -120,7 +115,7 @@ func (s *Service) closeHolders() {
 		return 1
 	})
 	for _, h := range holders {
-		if all <= s.held.limit {
+		if all <= s.held.Unfinished.Limit {
 			return
 		}
 		all -= h.bytes
@@ -130,14 +125,14 @@ func (s *Service) closeHolders() {
 		}
 		h.conn.Fail(amqp.ResourceError(
 			"unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d",
-			h.bytes, s.held.limit))
+			h.bytes, s.held.Unfinished.Limit))
 	}
 }
 
 // closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
 // quietTime, but only if memory is short. Stalled connections call this method periodically.
 func (s *Service) closeQuietHolders() {
-	lacksContents, lacksInput := !s.held.contents.hasRoom(), !s.held.input.hasRoom()
+	lacksContents, lacksInput := !s.held.Incoming.HasRoom(), !s.held.Input.HasRoom()
 	if !lacksContents && !lacksInput {
 		return
 	}

@@ -3,6 +3,8 @@ package messaging
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 )
 
 // holding is one connection's share of heldMemory. Its methods are safe from any goroutine, unless they say otherwise.
@@ -29,8 +31,8 @@ type holding struct {
 func (h *holding) add(n int) {
 	h.bytes.Add(int64(n))
 	held := &h.service.held
-	all := held.bytes.Add(int64(n))
-	if all > held.limit && n > 0 {
+	all := held.Unfinished.Add(int64(n))
+	if all > held.Unfinished.Limit && n > 0 {
 		h.service.closeHolders()
 	}
 }
@@ -62,16 +64,16 @@ func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))
 // already receiving a large content doesn't wait, because the parts of the two contents may be
 // interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
 func (h *holding) awaitContents(size int, turn *readerTurn, out *outbox) (reserved bool) {
-	contents := &h.service.held.contents
+	contents := &h.service.held.Incoming
 	count := func(bool) { // A client that has left needs no room, because it sends no more than its socket holds.
 		h.contents.Add(int64(size))
-		contents.bytes.Add(int64(size))
+		contents.Add(int64(size))
 	}
-	reserved = contents.hasRoom()
+	reserved = contents.HasRoom()
 	if reserved || h.contents.Load() > 0 {
 		count(reserved)
 	} else {
-		turn.wait(func() { out.awaitRoom(&waiter{out: out}, contents, 0, count) })
+		turn.wait(func() { out.awaitRoom(&budget.Waiter{Wake: out.wake}, contents, 0, count) })
 		reserved = true
 	}
 	if reserved {
@@ -83,13 +85,12 @@ func (h *holding) awaitContents(size int, turn *readerTurn, out *outbox) (reserv
 // freeContents undoes awaitContents when a large content is complete or dropped. reserved must be
 // the result of awaitContents.
 func (h *holding) freeContents(size int, reserved bool) {
-	contents := &h.service.held.contents
+	contents := &h.service.held.Incoming
 	if reserved {
 		h.reserved.Add(int64(-size))
 	}
 	h.contents.Add(int64(-size))
-	contents.bytes.Add(int64(-size))
-	contents.wakeNext()
+	contents.Free(int64(size))
 }
 
 // held returns all held bytes, and the part of them that has no reservation.

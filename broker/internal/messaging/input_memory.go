@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
@@ -11,10 +12,7 @@ import (
 // buffers above the smallest size have a budget. Beyond half of it, readers don't read ahead. Beyond all of it,
 // a frame that needs such a buffer waits. Each counts with the largest size, so that nobody waits while holding one.
 
-// minInputBuffers is the smallest budget.
-const minInputBuffers = 64
-
-// inputBuffer is a connection's part of heldMemory.input.
+// inputBuffer is a connection's part of heldMemory.Input.
 type inputBuffer struct {
 	isLarge      bool        // owned by the reader
 	isIncomplete atomic.Bool // see buffers.Budget
@@ -27,33 +25,32 @@ func (c *Connection) InputBudget() buffers.Budget { return inputBudget{c} }
 type inputBudget struct{ c *Connection }
 
 func (b inputBudget) MayReadAhead() bool {
-	input := &b.c.service.held.input
-	return input.bytes.Load() <= input.maxBytes/2
+	input := &b.c.service.held.Input
+	return input.Used() <= input.Limit/2
 }
 
 func (b inputBudget) Await() {
-	c, input := b.c, &b.c.service.held.input
+	c, input := b.c, &b.c.service.held.Input
 	// Other readers may keep their buffers until this one has finished its large content.
 	hasReservation := c.holding.contents.Load() > 0
-	if c.holding.input.isLarge || input.hasRoom() || hasReservation {
+	if c.holding.input.isLarge || input.HasRoom() || hasReservation {
 		b.Count(true)
 		return
 	}
 	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
-	c.turn.wait(func() { c.outbox.awaitRoom(&waiter{out: &c.outbox}, input, 0, count) })
+	c.turn.wait(func() { c.outbox.awaitRoom(&budget.Waiter{Wake: c.outbox.wake}, input, 0, count) })
 }
 
 func (b inputBudget) Count(isLarge bool) {
-	own, input := &b.c.holding.input, &b.c.service.held.input
+	own, input := &b.c.holding.input, &b.c.service.held.Input
 	if own.isLarge == isLarge {
 		return
 	}
 	own.isLarge = isLarge
 	if isLarge {
-		input.bytes.Add(buffers.LargestBuffer)
+		input.Add(buffers.LargestBuffer)
 	} else {
-		input.bytes.Add(-buffers.LargestBuffer)
-		input.wakeNext()
+		input.Free(buffers.LargestBuffer)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -28,8 +29,8 @@ import (
 type outbox struct {
 	peer   Peer
 	client *clientInfo
-	crowd  *atomic.Int64 // Service.crowd
-	weight atomic.Int64  // the part of it that is this connection's consumers
+	crowd  *budget.Budget // of all channels and consumers
+	weight atomic.Int64   // the part of it that is this connection's consumers
 
 	mu struct {
 		sync.Mutex
@@ -81,7 +82,7 @@ type channelOutput struct {
 	cancelled []string      // the tags of the channel's consumers that this deletion has ended
 }
 
-func (o *outbox) init(peer Peer, client *clientInfo, crowd *atomic.Int64) {
+func (o *outbox) init(peer Peer, client *clientInfo, crowd *budget.Budget) {
 	o.peer = peer
 	o.client = client
 	o.crowd = crowd

@@ -74,7 +74,7 @@ func (o *outbox) register(s *consumer) {
 	}
 	o.mu.consumers[s.id] = s
 	out.tags[s.tag] = s
-	o.crowd.Add(s.weight())
+	o.crowd.Add(s.weight() * weightBytes)
 	o.weight.Add(s.weight())
 }
 
@@ -85,7 +85,7 @@ func (o *outbox) unregister(id queue.ConsumerID) {
 			s.stream.end()
 		}
 		delete(o.mu.consumers, id)
-		o.crowd.Add(-s.weight())
+		o.crowd.Add(-s.weight() * weightBytes)
 		o.weight.Add(-s.weight())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -43,41 +44,41 @@ func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 // or until mustNotWait is true.
 func (o *outbox) reserveFor(to *groupWindow, size int) {
 	o.reserve(&o.mu.submissions, size)
-	w := &waiter{out: o}
+	w := &budget.Waiter{Wake: o.wake}
 	o.mu.Lock()
 	for !to.fits(size) && !o.mustNotWait() {
-		if !to.shared.enlist(w) {
+		if !to.shared.Enlist(w) {
 			o.room.Wait()
 		}
 	}
 	to.add(size)
 	o.mu.Unlock()
-	to.shared.leave(w)
+	to.shared.Leave(w)
 }
 
 // awaitRoom blocks until a shared window has room, mustNotWait is true, or the connection is
 // ending. It then calls the function take, which claims the room before the next waiter is woken. A
 // timeout of 0 means no timeout. On timeout awaitRoom returns false, and w keeps its place in line.
-func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func(hasRoom bool)) bool {
+func (o *outbox) awaitRoom(w *budget.Waiter, shared *budget.Budget, timeout time.Duration, take func(hasRoom bool)) bool {
 	o.mu.Lock()
 	until := time.Now().Add(timeout)
 	if timeout > 0 {
 		defer time.AfterFunc(timeout, o.wake).Stop()
 	}
-	hasRoom := shared.hasRoom()
+	hasRoom := shared.HasRoom()
 	for !hasRoom && !o.mustNotWait() && !o.mu.ending {
 		if timeout > 0 && !time.Now().Before(until) {
 			o.mu.Unlock()
 			return false
 		}
-		if !shared.enlist(w) {
+		if !shared.Enlist(w) {
 			o.room.Wait()
 		}
-		hasRoom = shared.hasRoom()
+		hasRoom = shared.HasRoom()
 	}
 	take(hasRoom)
 	o.mu.Unlock()
-	shared.leave(w)
+	shared.Leave(w)
 	return true
 }
 
@@ -100,7 +101,7 @@ func (o *outbox) release(w *gateway.Window, size int) {
 
 // complete queues the confirms and nacks of a submission, and takes the submission out of the windows. Both happen
 // in one step, so that awaitCompleted never sees an empty window while a confirm is missing. The caller must then
-// call wakeNext on the group's shared window.
+// call WakeNext on the group's shared window.
 func (o *outbox) complete(s *submission, v verdict) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

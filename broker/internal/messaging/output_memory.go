@@ -3,7 +3,6 @@ package messaging
 import (
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -43,15 +42,9 @@ func (w *width) giveBuffer(b *[]byte) {
 	}
 }
 
-// outputMemory counts the encoded output of all connections. It is safe for concurrent use.
-type outputMemory struct {
-	sharedWindow             // its limit is heldMemory.limit
-	watched      atomic.Bool // whether a call of closeStalledReaders is scheduled or runs
-}
-
 // width returns the width for new output.
 func (h *heldMemory) width() *width {
-	if h.output.bytes.Load() > h.limit/4 {
+	if h.Output.Used() > h.Output.Limit/4 {
 		return narrow
 	}
 	return wide
@@ -69,14 +62,14 @@ func (c *Connection) HoldOutput(n int) {
 
 // HasRoomForHeaders reports whether a protocol may encode headers of so many bytes now. Safe from any goroutine.
 func (c *Connection) HasRoomForHeaders(size int) bool {
-	return size < narrow.write || c.service.held.output.hasRoom()
+	return size < narrow.write || c.service.held.Output.HasRoom()
 }
 
 func (s *Service) holdOutput(n int) {
-	output := &s.held.output
-	output.bytes.Add(int64(n))
-	output.wakeNext()
-	if !output.hasRoom() && output.watched.CompareAndSwap(false, true) {
+	output := &s.held.Output
+	output.Add(int64(n))
+	output.WakeNext()
+	if !output.HasRoom() && s.held.isOutputWatched.CompareAndSwap(false, true) {
 		time.AfterFunc(watchInterval, s.closeStalledReaders)
 	}
 }
@@ -87,11 +80,11 @@ var errStalled = errors.New("client has stopped reading, and the memory of its o
 func (s *Service) closeStalledReaders() {
 	now := time.Now()
 	for _, c := range s.connections.list() {
-		if c.holding.writeBlockedFor(now) >= quietTime && !s.held.output.hasRoom() {
+		if c.holding.writeBlockedFor(now) >= quietTime && !s.held.Output.HasRoom() {
 			c.GiveUp(errStalled) // The client wouldn't read the reason.
 		}
 	}
-	s.held.output.watched.Store(false)
+	s.held.isOutputWatched.Store(false)
 	s.holdOutput(0)
 }
 
@@ -99,7 +92,7 @@ func (s *Service) closeStalledReaders() {
 // because only that writer can free it.
 func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
 	areLarge := len(content.Properties)+len(content.Sections) >= narrow.write && !d.isEncoded(content)
-	return areLarge && !w.service.held.output.hasRoom() && w.holding.output.Load() == 0 && !w.client.inProcess
+	return areLarge && !w.service.held.Output.HasRoom() && w.holding.output.Load() == 0 && !w.client.inProcess
 }
 
 // awaitOutputRoom frees all of the writer's memory, and waits until the output is within its limit.
@@ -111,7 +104,7 @@ func (w *writer) awaitOutputRoom() (goesOn bool, err error) {
 	w.bodies.Release()
 	w.buffer = nil
 	w.countBuffer()
-	return w.afterWait(w.awaitRoom(&w.service.held.output.sharedWindow, w.client.heartbeat/2, func() {}))
+	return w.afterWait(w.awaitRoom(&w.service.held.Output, w.client.heartbeat/2, func() {}))
 }
 
 // countBuffer brings the writer's share of outputMemory up to date.
@@ -134,8 +127,8 @@ func (w *writer) writeBuffer() error {
 		defer held.bodies.endWrite(w)
 	case kept == 0:
 	case held.mayReadAhead():
-		held.readAhead.Add(int64(kept))
-		defer held.readAhead.Add(int64(-kept))
+		held.ReadAhead.Add(int64(kept))
+		defer held.ReadAhead.Add(int64(-kept))
 	default:
 		w.bodies.StopReadingAhead()
 		w.large.bytes = nil

@@ -75,14 +75,15 @@ func stallWithHeaders(t *testing.T, s *Service, headers, body []byte) stalledRea
 func TestManyStalledReadersKeepLittleAndMissNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, body := newTestService(nil, nil), make([]byte, 60_000)
-		s.held.limit, s.held.output.maxBytes = 4<<20, 4<<20
+		s.held.Output.Limit = 4 << 20
+		s.held.ReadAhead.Limit = s.held.Output.Limit / 4
 		_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 		readers, entries := make([]stalledReader, 100), 0
 		for i := range readers {
 			readers[i] = stallReader(t, s, body)
 			entries += readers[i].bodies.Size()
 		}
-		if buffers := s.held.output.bytes.Load(); buffers > 3<<20 || entries > 3<<20 {
+		if buffers := s.held.Output.Used(); buffers > 3<<20 || entries > 3<<20 {
 			t.Errorf("the readers keep %d bytes of buffers and %d of entries, want at most 3 MiB of each", buffers, entries)
 		}
 		<-time.After(2 * quietTime)
@@ -92,7 +93,7 @@ func TestManyStalledReadersKeepLittleAndMissNothing(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if left := s.held.output.bytes.Load() + s.held.readAhead.Load(); left != 0 {
+		if left := s.held.Output.Used() + s.held.ReadAhead.Used(); left != 0 {
 			t.Errorf("%d bytes still count, want 0", left)
 		}
 	})
@@ -101,7 +102,8 @@ func TestManyStalledReadersKeepLittleAndMissNothing(t *testing.T) {
 func TestBeyondTheLimitOfOutputOnlyStalledReadersAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, body := newTestService(nil, nil), make([]byte, 60_000)
-		s.held.limit, s.held.output.maxBytes = 1, 1
+		s.held.Output.Limit = 1
+		s.held.ReadAhead.Limit = s.held.Output.Limit / 4
 		stalled, slow, idle := stallReader(t, s, body), stallReader(t, s, body), newClient(s, io.Discard)
 		s.connections.add(idle)
 		for range 3 {
@@ -121,12 +123,13 @@ func TestBeyondTheLimitOfOutputOnlyStalledReadersAreClosed(t *testing.T) {
 func TestLargeHeadersWaitForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, headers, body := newTestService(nil, nil), make([]byte, 100_000), []byte("body")
-		s.held.limit, s.held.output.maxBytes = 1<<20, 1<<20
+		s.held.Output.Limit = 1 << 20
+		s.held.ReadAhead.Limit = s.held.Output.Limit / 4
 		readers := make([]stalledReader, 100)
 		for i := range readers {
 			readers[i] = stallWithHeaders(t, s, headers, body)
 		}
-		if got := s.held.output.bytes.Load(); got > 1<<20+200_000 {
+		if got := s.held.Output.Used(); got > 1<<20+200_000 {
 			t.Errorf("the readers keep %d bytes, want at most the limit and one message", got)
 		}
 		readBody(t, stallReader(t, s, body), len(body)) // A message without large headers doesn't wait.

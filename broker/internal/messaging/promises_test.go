@@ -24,7 +24,7 @@ type twoGroups struct {
 func newTwoGroups(t *testing.T) *twoGroups {
 	u := &twoGroups{t: t}
 	s := newTestService(topology.New(), &u.groups)
-	s.held.limit = 1 << 30
+	s.held.SetLimits(1 << 30)
 	var err error
 	u.ch, err = newClient(s, nil).OpenChannel(1, u)
 	testsupport.Must(t, err)

@@ -79,7 +79,9 @@ func (s *consumer) weight() int64 {
 	return 1
 }
 
-func (s *Service) crowdBudget() int64 { return s.held.limit / 2 / weightBytes }
+// crowd and crowdBudget return the use and the limit of that budget, as numbers of channels.
+func (s *Service) crowd() int64       { return s.held.Consumers.Used() / weightBytes }
+func (s *Service) crowdBudget() int64 { return s.held.Consumers.Limit / weightBytes }
 
 // checkCrowded returns an error if the connection may add neither a channel nor a consumer.
 func (q *quota) checkCrowded() *amqp.Error {
@@ -88,7 +90,7 @@ func (q *quota) checkCrowded() *amqp.Error {
 	if hasAlarm {
 		budget = min(budget, crowdedTotal)
 	}
-	if s.crowd.Load() < budget {
+	if s.crowd() < budget {
 		return nil
 	}
 	channels := q.channels.countOpen()

@@ -29,7 +29,7 @@ func BenchmarkRouteCache(b *testing.B) {
 
 func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 	s := newTestService(topology.New(), nil)
-	s.held.limit = 1000 * routeBytes
+	s.held.Routes.Limit = 1000 * routeBytes
 	var all []*Connection
 	for range 20 {
 		c := newClient(s, nil)
@@ -40,13 +40,13 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 			}
 		}
 	}
-	if n := s.routes.Load(); n > int64(1000+len(all)*2*fewRoutes)*routeBytes {
+	if n := s.held.Routes.Used(); n > int64(1000+len(all)*2*fewRoutes)*routeBytes {
 		t.Errorf("%d bytes of routes are cached, more than the limit allows", n)
 	}
 	for _, c := range all {
 		c.router.forget()
 	}
-	if n := s.routes.Load(); n != 0 {
+	if n := s.held.Routes.Used(); n != 0 {
 		t.Errorf("%d bytes are counted after all routes were dropped, want 0", n)
 	}
 }

@@ -32,7 +32,7 @@ type router struct {
 	last    *route
 	routes  map[string]*route // keyed by exchange, a zero byte and routing key
 	weight  int               // number of routes plus number of their queues
-	counted int64             // bytes that this cache has added to Service.routes
+	counted int64             // bytes that this cache has added to budget.Table.Routes
 	scratch []byte
 	queues  []*topology.Queue
 	passed  []topology.Deduplicated // of the route that is being made
@@ -78,7 +78,7 @@ func (rt *router) find(exchange, key []byte) (*route, error) {
 	rt.routes[string(rt.scratch)] = r
 	rt.last = r
 	total := rt.count(r, 1)
-	if total > rt.service.held.limit && len(rt.routes) > fewRoutes {
+	if total > rt.service.held.Routes.Limit && len(rt.routes) > fewRoutes {
 		rt.dropSoon()
 	}
 	return r, nil
@@ -101,12 +101,12 @@ func (rt *router) count(r *route, sign int) int64 {
 	rt.weight += sign * (1 + int(r.fanout))
 	bytes := int64(sign * (routeBytes + 2*len(rt.scratch) + r.size()))
 	rt.counted += bytes
-	return rt.service.routes.Add(bytes)
+	return rt.service.held.Routes.Add(bytes)
 }
 
 // forget subtracts this cache's size from the service's total.
 func (rt *router) forget() {
-	rt.service.routes.Add(-rt.counted)
+	rt.service.held.Routes.Add(-rt.counted)
 	rt.counted = 0
 }
 

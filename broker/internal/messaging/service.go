@@ -14,7 +14,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
-	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -88,7 +87,6 @@ type Service struct {
 	quorums     atomic.Pointer[queueargs.AckQuorums]
 	connections *connections
 	usage       usage
-	crowd       atomic.Int64 // the open channels and the consumers of all connections
 	memoryAlarm atomic.Bool
 	passed      [passages]atomic.Int64 // the bytes that have passed the current alarm
 	counts      churn
@@ -97,7 +95,6 @@ type Service struct {
 	windows     sharedWindows
 	replays     replays
 	held        heldMemory
-	routes      atomic.Int64 // bytes in the route caches of all connections
 	exchanges   countedExchanges
 	incidents   incidents.Log
 	ignored     ignoredArguments
@@ -119,10 +116,8 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetCopies(config.Copies)
-	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
-	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit/2
-	s.held.input.maxBytes = max(s.held.limit, minInputBuffers*buffers.LargestBuffer)
-	s.held.output.maxBytes = s.held.limit
+	s.held.SetLimits(cmp.Or(config.MaxHeld, defaultMaxHeld))
+	s.held.bodies.Budget = &s.held.Outgoing
 	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
 	return s
 }

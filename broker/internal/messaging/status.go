@@ -155,6 +155,7 @@ func (s *Service) Count(t *figures.Totals) {
 	n := &s.counts
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
+	t.Budgets = s.held.Figures()
 	t.QueuesDeclared = n.queuesDeclared.Load()
 	t.ExchangeTypes, t.Replayed = n.types.read(), n.replayed.Load()
 	t.ReplayPauses = time.Duration(s.replays.paused.Load()).Seconds()

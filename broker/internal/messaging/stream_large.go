@@ -24,7 +24,7 @@ func (h *heldMemory) batchLimit() batchLimit {
 	if !h.mayReadAhead() {
 		return batchLimit{cursor: 0, copies: 16 << 10}
 	}
-	return batchLimit{cursor: int(h.readAheadLimit() / 8), copies: 256 << 10}
+	return batchLimit{cursor: int(h.ReadAhead.Limit / 8), copies: 256 << 10}
 }
 
 // rereads bounds the attempts to get a chunk again. Each may ask another broker.

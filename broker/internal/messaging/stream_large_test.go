@@ -28,7 +28,7 @@ func largeChunk(first uint64) (chunks.Chunk, [][]byte) {
 // stream begins with the chunk at the given offset.
 func collectedBatch(t *testing.T, wantsChunks bool, first uint64) (*writer, []delivery) {
 	s := newTestService(nil, nil)
-	s.held.limit = 16 << 20 // A batch may then keep half of the chunk.
+	s.held.ReadAhead.Limit = 4 << 20 // A batch may then keep half of the chunk.
 	s.config.Stream = func(entry.GroupID, entry.QueueID, uint64, int64) StreamReader {
 		chunk, _ := largeChunk(first)
 		return &oneChunk{chunk: chunk}
@@ -84,7 +84,7 @@ func TestBatchesShrinkOnceTheBrokersBatchesHaveUsedTheirBudget(t *testing.T) {
 	chunk := b.Seal(0, 0)
 	for held, want := range map[int64]int{0: messages, defaultMaxHeld: 17} {
 		s := newTestService(nil, nil)
-		s.held.readAhead.Store(held)
+		s.held.ReadAhead.Add(held - s.held.ReadAhead.Used())
 		r := new(streamConsumer)
 		r.credit.Store(messages)
 		to := &consumer{channel: &Channel{conn: newClient(s, nil)}, queue: &topology.Queue{}, stream: r}

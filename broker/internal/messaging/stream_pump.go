@@ -114,8 +114,8 @@ func (p *pump) endRead(at *cursor) {
 	release := func() { <-c.streamReads }
 	if at != nil {
 		size := int64(at.size())
-		c.service.held.readAhead.Add(size)
-		defer c.service.held.readAhead.Add(-size)
+		c.service.held.ReadAhead.Add(size)
+		defer c.service.held.ReadAhead.Add(-size)
 	}
 	for heldBack := r.heldBack; at != nil; {
 		select {

@@ -131,7 +131,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 		untold:      err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops),
 		provisional: isProvisional(&o),
 	})
-	s.buffer.window.shared.wakeNext()
+	s.buffer.window.shared.WakeNext()
 	from.service.held.removeHuge(s.size)
 	if s.result != nil {
 		s.result(err)

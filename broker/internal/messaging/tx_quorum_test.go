@@ -14,7 +14,7 @@ func TestATransactionWaitsForTheStrongestQuorumOfItsPublishes(t *testing.T) {
 		{majority, leader, majority}, {leader, majority, majority}, {all, majority, all}, {leader, leader, leader},
 	} {
 		conn := newClient(newTestService(nil, &recordingGroup{}), nil)
-		conn.service.held.limit = 1 << 30
+		conn.service.held.SetLimits(1 << 30)
 		conn.service.SetCopies(5)
 		tx, ch := &transaction{}, &Channel{conn: conn}
 		ch.incoming.options.MinQuorum = leader // No header asks for more.

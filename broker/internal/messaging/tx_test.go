@@ -39,7 +39,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 // broker's memory.
 func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	s := newTestService(nil, nil)
-	s.held.limit = 1 << 40
+	s.held.SetLimits(1 << 40)
 	c := newClient(s, nil)
 	ch, tx := &Channel{conn: c}, &transaction{}
 	r := &route{targets: []target{{buffer: &groupBuffer{submitter: &c.submitter}, queues: make([]entry.QueueID, 3000)}}}
@@ -59,7 +59,7 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Hour} {
 		g := &recordingGroup{}
 		c := newClient(newTestService(nil, g), nil)
-		c.service.held.limit = 1 << 30
+		c.service.held.SetLimits(1 << 30)
 		tx, r := &transaction{}, &route{targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
 		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
 			if err := tx.publish(&Channel{conn: c, incoming: incoming{options: o}}, r, []byte{0, 0}, nil); err != nil {
@@ -76,7 +76,7 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 // A subscriber's queue may end at any time. That must not fail a commit whose mandatory message is stored.
 func TestOnlyTheGroupOfAMandatoryPublishNeedsItsQueue(t *testing.T) {
 	c := newClient(newTestService(nil, &recordingGroup{}), nil)
-	c.service.held.limit = 1 << 30
+	c.service.held.SetLimits(1 << 30)
 	tx := &transaction{}
 	for i, mandatory := range []bool{true, false} {
 		r := &route{targets: []target{{buffer: c.submitter.buffer(entry.GroupID(1 + i)), queues: []entry.QueueID{1}}}}

@@ -59,7 +59,7 @@ func TestBeyondTheBudgetOnlyGreedyConnectionsAreRefused(t *testing.T) {
 		wantRefusal bool
 	}{{2500, budget, true}, {2499, budget, false}, {2500, budget - 1, false}} {
 		s := newTestService(nil, nil)
-		s.held.limit = 2 * budget * weightBytes
+		s.held.Consumers.Limit = budget * weightBytes
 		for range connections {
 			s.connections.add(newClient(s, io.Discard))
 		}
@@ -67,7 +67,7 @@ func TestBeyondTheBudgetOnlyGreedyConnectionsAreRefused(t *testing.T) {
 		for range c.own {
 			client.outbox.addConsumer(&consumer{id: s.newConsumerID(), channel: new(Channel), queue: new(topology.Queue)})
 		}
-		s.crowd.Store(c.all)
+		s.held.Consumers.Add(c.all*weightBytes - s.held.Consumers.Used())
 		if refusal := client.quota.checkCrowded(); (refusal != nil) != c.wantRefusal {
 			t.Errorf("with %d of %d consumers, a connection gets %v, want a refusal: %t", c.own, c.all, refusal, c.wantRefusal)
 		}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -33,7 +34,7 @@ const (
 // bodyMemory counts the bytes of the large bodies that writers have loaded. It is safe for
 // concurrent use.
 type bodyMemory struct {
-	sharedWindow
+	*budget.Budget
 	awaited atomic.Int64 // number of writers that wait for room
 	watched atomic.Bool  // whether a call of reclaim is scheduled
 	// writes lists the writers that have a reservation and are writing to their sockets. While a
@@ -163,7 +164,7 @@ func (w *writer) reloadBody(u *unfinished) error {
 func (w *writer) growBody(size int) {
 	if more := size - w.large.reserved; more > 0 {
 		w.large.reserved = size
-		w.service.held.bodies.bytes.Add(int64(more))
+		w.service.held.bodies.Add(int64(more))
 	}
 }
 
@@ -178,7 +179,7 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 		return nil
 	}
 	memory := &w.service.held.bodies
-	if size <= w.large.reserved || memory.hasRoom() {
+	if size <= w.large.reserved || memory.HasRoom() {
 		w.growBody(size)
 		return nil
 	}
@@ -187,11 +188,11 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 	memory.awaited.Add(1)
 	defer memory.awaited.Add(-1)
 	memory.watch()
-	return w.awaitRoom(&memory.sharedWindow, beat, func() { w.growBody(size) })
+	return w.awaitRoom(memory.Budget, beat, func() { w.growBody(size) })
 }
 
 // awaitRoom waits as reserveBody describes. It calls take once the window has room.
-func (w *writer) awaitRoom(window *sharedWindow, beat time.Duration, take func()) (err error) {
+func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func()) (err error) {
 	end := func(hasRoom bool) {
 		if hasRoom {
 			take()
@@ -199,7 +200,7 @@ func (w *writer) awaitRoom(window *sharedWindow, beat time.Duration, take func()
 			err = errNoRoom
 		}
 	}
-	place := &waiter{out: w.outbox}
+	place := &budget.Waiter{Wake: w.outbox.wake}
 	for {
 		isOver := false
 		w.holding.writerWaits.Store(true)
@@ -210,7 +211,7 @@ func (w *writer) awaitRoom(window *sharedWindow, beat time.Duration, take func()
 		}
 		w.buffer = w.peer.AppendHeartbeat(w.buffer)
 		if err := w.flush(); err != nil {
-			window.leave(place)
+			window.Leave(place)
 			return err
 		}
 	}
@@ -240,9 +241,9 @@ func (w *writer) freeBody() {
 	}
 	memory := &w.service.held.bodies
 	w.bodies.Release()
-	memory.bytes.Add(-int64(w.large.reserved))
+	memory.Add(-int64(w.large.reserved))
 	w.large.reserved, w.large.bytes = 0, nil
-	memory.wakeNext()
+	memory.WakeNext()
 }
 
 func (m *bodyMemory) beginWrite(w *writer) {
@@ -271,8 +272,8 @@ func (m *bodyMemory) reclaim() {
 		return
 	}
 	defer m.watch()
-	if m.hasRoom() {
-		m.wakeNext() // Wake another writer: the last one woken may be blocked in sending a heartbeat.
+	if m.HasRoom() {
+		m.WakeNext() // Wake another writer: the last one woken may be blocked in sending a heartbeat.
 		return
 	}
 	m.writes.Lock()

@@ -114,7 +114,7 @@ func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestService(nil, nil)
-			s.held.bodies.maxBytes = 1 // room for one body at a time
+			s.held.bodies.Limit = 1 // room for one body at a time
 			body := make([]byte, 16<<20+12345)
 			random := rand.NewChaCha8([32]byte{})
 			_, _ = random.Read(body)
@@ -140,7 +140,7 @@ func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			if n := s.held.bodies.bytes.Load(); n != 0 {
+			if n := s.held.bodies.Used(); n != 0 {
 				t.Errorf("%d bytes of large bodies are still reserved, want 0", n)
 			}
 		})
@@ -153,12 +153,12 @@ func TestNoHeartbeatInterruptsAWholeBody(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, out := newTestService(nil, nil), new(bytes.Buffer)
 			memory := &s.held.bodies
-			memory.maxBytes = 1
-			memory.bytes.Add(1)
+			memory.Limit = 1
+			memory.Add(1)
 			c := s.newConnection(Client{Heartbeat: time.Second, WholeBodies: whole}, textPeer{out})
 			w := newWriter(t.Context(), c)
 			w.bodies = &oneBody{}
-			time.AfterFunc(3*time.Second, func() { memory.bytes.Add(-1); memory.wakeNext() })
+			time.AfterFunc(3*time.Second, func() { memory.Add(-1); memory.WakeNext() })
 			testsupport.Must(t, w.reloadBody(&unfinished{delivery: &delivery{ref: entry.Ref{Size: largeBody}, to: &consumer{channelQueue: &channelQueue{buffer: &groupBuffer{}}}}}))
 			if got := out.Len() > 0; got != want {
 				t.Errorf("WholeBodies is %t, and the writer sent %q while it waited for memory", whole, out)
@@ -178,7 +178,7 @@ func (c slowClient) Read(b []byte) (int, error) {
 // A body that is freed during a write has to be loaded again.
 func TestSlowClientsCauseFewBodyReloads(t *testing.T) {
 	s := newTestService(nil, nil)
-	s.held.bodies.maxBytes = 1
+	s.held.bodies.Limit = 1
 	message, start := &oneBody{body: make([]byte, 1<<20)}, time.Now()
 	var reading sync.WaitGroup
 	for range 2 {
@@ -202,7 +202,7 @@ func TestSlowClientsCauseFewBodyReloads(t *testing.T) {
 func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestService(nil, nil)
-		s.held.bodies.maxBytes = 100_000
+		s.held.bodies.Limit = 100_000
 		writers, waits := make([]*writer, 3), make([]bool, 3)
 		for i := range writers {
 			_, socket := net.Pipe()
@@ -249,7 +249,7 @@ func TestAnEndingConnectionLoadsNoBodyWithoutRoom(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, message := newTestService(nil, nil), &oneBody{body: make([]byte, 1<<20)}
-			s.held.bodies.maxBytes = 1
+			s.held.bodies.Limit = 1
 			client, done := writeLargeMessage(t, s, message, pipePair, 4<<10)
 			defer client.Close()
 			synctest.Wait()
@@ -268,13 +268,13 @@ func TestAnEndingConnectionLoadsNoBodyWithoutRoom(t *testing.T) {
 func TestASmallReservationAdmitsNoLargerBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestService(nil, nil)
-		s.held.bodies.maxBytes = 1 << 20
+		s.held.bodies.Limit = 1 << 20
 		first, second := newWriter(t.Context(), newClient(s, io.Discard)), newWriter(t.Context(), newClient(s, io.Discard))
 		testsupport.Must(t, errors.Join(first.reserveBody(largeBody, 0), second.reserveBody(12<<20, 0)))
 		done := make(chan error)
 		go func() { done <- first.reserveBody(12<<20, 0) }()
 		synctest.Wait()
-		if got := s.held.bodies.bytes.Load(); got != 12<<20 {
+		if got := s.held.bodies.Used(); got != 12<<20 {
 			t.Errorf("%d bytes are reserved, want only the second writer's", got)
 		}
 		second.freeBody()

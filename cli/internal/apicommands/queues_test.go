@@ -61,8 +61,14 @@ func TestDelaysAndDuplicatesGoFromFlagsToListsAndMetrics(t *testing.T) {
 	}
 	defer answer.Body.Close()
 	metrics, err := io.ReadAll(answer.Body)
-	if want := `mirrormq_queue_keys_held{queue="q",vhost="/"} 0`; !strings.Contains(string(metrics), want) {
-		t.Errorf("the metrics lack %s", want)
+	for _, want := range []string{
+		`queue_keys_held{queue="q",vhost="/"} 0`, `queue_deduplication_keys{queue="q",vhost="/"} 1\n`,
+		`memory_budget_used_bytes{budget="retries_and_keys"} [1-9]`, `memory_budget_used_bytes{budget="topology"} [1-9]`,
+		`memory_budget_limit_bytes{budget="routes"} [1-9]`,
+	} {
+		if !regexp.MustCompile("mirrormq_" + want).Match(metrics) {
+			t.Errorf("the metrics lack %s", want)
+		}
 	}
 	for _, want := range []string{"messages_delayed%s 3", "messages_retried_total%s 1", "messages_deduplicated_total%s 2", "consumer_timeouts_total%s 0"} {
 		for _, line := range []string{"mirrormq_" + fmt.Sprintf(want, ""), "mirrormq_queue_" + fmt.Sprintf(want, `{queue="q",vhost="/"}`)} {

@@ -116,7 +116,8 @@ type Totals struct {
 	// SlowSubscribers counts the subscribers that the broker has disconnected at their bound, and SlowMessages their messages.
 	SlowSubscribers, SlowMessages uint64
 
-	MQTT MQTT
+	MQTT    MQTT
+	Budgets []Budget
 
 	ConnectionsOpened, ConnectionsClosed          uint64
 	ChannelsOpened, ChannelsClosed                uint64
@@ -125,4 +126,10 @@ type Totals struct {
 	Vhosts, Exchanges, Queues, Bindings           int
 	MessagesReady, MessagesUnacked, MessagesBytes uint64
 	MessagesDelayed                               uint64
+}
+
+// Budget is one share of a broker's memory, in bytes.
+type Budget struct {
+	Name        string
+	Used, Limit int64
 }

@@ -265,3 +265,11 @@ func loginBackends(s *snapshot, add addSeries) {
 		add(boolean(down), name)
 	}
 }
+
+func eachBudget(get func(figures.Budget) int64) reading {
+	return labelled(func(s *snapshot, add addSeries) {
+		for _, b := range s.totals().Budgets {
+			add(float64(get(b)), b.Name)
+		}
+	}, "budget")
+}

@@ -167,6 +167,8 @@ var table = []family{
 		{gauge, "mirror_lag_entries", "", "Entries by which the mirror is behind. Reported by the group's leader.", eachMirror(func(m *apitypes.Mirror) uint64 { return m.Lag })},
 		{gauge, "mirror_heard", "", "1 while the mirror responds. Reported by the group's leader.", eachMirror(func(m *apitypes.Mirror) float64 { return boolean(m.Heard) })},
 		{gauge, "start_time_seconds", "", "When the broker started, in seconds since 1970.", one(func(s *snapshot) float64 { return float64(s.node().Started.UnixMilli()) / 1000 })},
+		{gauge, "memory_budget_used_bytes", "", "Memory that counts against a budget.", eachBudget(func(b figures.Budget) int64 { return b.Used })},
+		{gauge, "memory_budget_limit_bytes", "", "Size of a budget of memory. Beyond it, work waits, goes on in smaller steps, or is refused.", eachBudget(func(b figures.Budget) int64 { return b.Limit })},
 		{gauge, "log_disk_bytes", "", "Bytes of the write-ahead log on disk. If they stay above twice the live bytes plus 80 MiB, compaction can't keep up.", one(func(s *snapshot) int64 { return s.log().DiskBytes })},
 		{gauge, "log_live_bytes", "", "Bytes of write-ahead log entries that are still needed.", one(func(s *snapshot) int64 { return s.log().LiveBytes })},
 		{gauge, "log_segments", "", "Segment files of the write-ahead log.", one(func(s *snapshot) int { return s.log().Segments })},

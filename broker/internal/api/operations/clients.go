@@ -49,6 +49,7 @@ func (s *Source) Totals(queues []apitypes.Queue) figures.Totals {
 		totals.Vhosts, totals.Exchanges, totals.Bindings = state.Count()
 	})
 	s.messaging.Count(&totals)
+	totals.Budgets = append(totals.Budgets, s.Budgets()...)
 	totals.MQTT = s.servers.MQTT.Figures()
 	totals.QueuesCreated, totals.QueuesDeleted = s.Counters.QueuesCreated.Load(), s.Counters.QueuesDeleted.Load()
 	totals.Duplicates, totals.TooOld = s.Counters.Duplicates.Load(), s.Counters.TooOld.Load()

@@ -33,6 +33,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
@@ -79,6 +80,8 @@ type Components struct {
 	Member     *membership.Member
 	Counters   *queuegroup.Counters
 	Bodies     *bodies.Source
+	// Budgets describes the budgets of memory that don't belong to clients.
+	Budgets func() []figures.Budget
 	// Definitions imports definitions.
 	Definitions *definitions.Store
 	Messages    *backlog.Store

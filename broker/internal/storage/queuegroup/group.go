@@ -23,6 +23,8 @@ type Group struct {
 	effects queue.Effects // effects of the current or last applied entry
 	applied appliedIndex
 	delays  atomic.Bool // see UsesDelays
+	// pendingBytes is the result of PendingBytes.
+	pendingBytes atomic.Int64
 	// preparing is set while the reads of prepareEntries are pending.
 	preparing bool
 

@@ -30,6 +30,9 @@ func (g *Group) limitPending() {
 	}
 }
 
+// PendingBytes returns the bytes that count against that limit, or 0 at a mirror. Safe from any goroutine.
+func (g *Group) PendingBytes() int64 { return g.pendingBytes.Load() }
+
 // maySweep reports whether all brokers know the op queue.Sweep.
 func (g *Group) maySweep() (known bool) {
 	g.config.Metadata.View(func(s *topology.State) { known = s.FormatLevel() >= 4 })

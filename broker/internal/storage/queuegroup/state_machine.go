@@ -120,6 +120,7 @@ func (g *Group) Follow() {
 	g.cancelDeadLettering()
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
 	g.unconsumed = queueTTL{}
+	g.pendingBytes.Store(0)
 	g.consumers.clear()
 	clear(g.onArrival)
 	g.lateRejections = nil
@@ -143,6 +144,7 @@ func (g *Group) AfterRound() {
 		if !g.server.Recovering() {
 			g.dispatch()
 			g.warnOfLimited()
+			g.pendingBytes.Store(g.dispatcher.PendingBytes())
 			g.removeDead()
 			g.proposeDue()
 			g.proposeTrim()
