@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"context"
+
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -21,8 +24,9 @@ func (b *Broker) newTraces() *tracing.Service {
 func (b *Broker) publishing(kind string, maxBytes int) emit.Config {
 	return emit.Config{
 		Runtime: b.runtime(), Gateways: &b.gateways, Alarm: b.anyAlarm, MaxBytes: maxBytes,
-		View:      func(f func(*topology.State)) { b.metadata.View(f) },
-		OnDropped: b.droppedCounter(kind),
+		View:        func(f func(*topology.State)) { b.metadata.View(f) },
+		AwaitUnheld: func(ctx context.Context, q entry.QueueID) error { return b.metadata.AwaitUnheld(ctx, q) },
+		OnDropped:   b.droppedCounter(kind),
 	}
 }
 

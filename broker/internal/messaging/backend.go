@@ -17,6 +17,8 @@ type Metadata interface {
 	// anything that it reads, except *topology.Queue and *topology.Exchange records, which are
 	// immutable.
 	View(f func(*topology.State))
+	// Await waits until a condition holds, which it checks like View after each change.
+	Await(ctx context.Context, holds func(*topology.State) bool) error
 	// Version returns a number that changes with every change of the topology. A computed route
 	// stays valid as long as that number is the same, and beyond that while its topology.Basis holds.
 	Version() uint64
@@ -152,4 +154,6 @@ type Cluster interface {
 	AnnounceSoon()
 	// LacksMajority reports whether this broker can't reach a majority of a group's voters.
 	LacksMajority(entry.GroupID) bool
+	// NextArrival returns a channel that is closed when the next broker becomes reachable.
+	NextArrival() <-chan struct{}
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -16,8 +15,9 @@ import (
 
 // connections holds a broker's open connections.
 type connections struct {
-	limit int // the maximum number of connections (see mu.places); 0 for no limit
-	mu    struct {
+	limit   int         // the maximum number of connections (see mu.places); 0 for no limit
+	removed base.Signal // a connection has left mu.open
+	mu      struct {
 		sync.Mutex
 		open    map[string]*Connection // by id
 		places  int                    // number of open connections whose clients have not left
@@ -90,6 +90,7 @@ func (r *connections) remove(c *Connection) {
 		return
 	}
 	delete(r.mu.open, c.id)
+	r.removed.Notify()
 	sum := c.outbox.totals()
 	r.mu.ended.Counters.Add(&sum.counts)
 	addCounters(r.mu.endedIn, c.vhost, sum.counts)
@@ -179,11 +180,10 @@ func (s *Service) CloseAll(reason string) {
 
 // AwaitEnded waits until no connection is open, or until ctx ends. Call it after CloseAll.
 func (s *Service) AwaitEnded(ctx context.Context) {
-	for {
-		if open, _ := s.Connections(); open == 0 || base.Sleep(ctx, time.Millisecond) != nil {
-			return
-		}
-	}
+	_ = base.Await(ctx, s.connections.removed.Next, func() bool {
+		open, _ := s.Connections()
+		return open == 0
+	})
 }
 
 // Disconnect closes all connections with 320 CONNECTION_FORCED, as a shutdown does. Unlike CloseAll, it has

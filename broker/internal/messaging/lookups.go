@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"slices"
 
@@ -48,11 +49,20 @@ const SuperStream = "x-super-stream"
 
 // IsUnfinished reports whether an exchange is marked as a super stream, but has no partitions.
 func (c *Connection) IsUnfinished(exchange string) (unfinished bool) {
-	c.service.metadata.View(func(s *topology.State) {
-		x := s.Exchange(c.vhost, exchange)
-		unfinished = x != nil && x.Arguments[SuperStream] == true && len(s.BindingsFrom(c.vhost, exchange)) == 0
-	})
+	c.service.metadata.View(func(s *topology.State) { unfinished = isUnfinished(s, c.vhost, exchange) })
 	return unfinished
+}
+
+// AwaitFinished waits until IsUnfinished is false. Only the connection's reader may call it.
+func (c *Connection) AwaitFinished(ctx context.Context, exchange string) (err error) {
+	isFinished := func(s *topology.State) bool { return !isUnfinished(s, c.vhost, exchange) }
+	c.WaitFor(func() { err = c.service.metadata.Await(ctx, isFinished) })
+	return err
+}
+
+func isUnfinished(s *topology.State, vhost, exchange string) bool {
+	x := s.Exchange(vhost, exchange)
+	return x != nil && x.Arguments[SuperStream] == true && len(s.BindingsFrom(vhost, exchange)) == 0
 }
 
 // PartitionOrder is the argument of a binding that gives a stream its place in a super stream.

@@ -65,6 +65,9 @@ func (c *Connection) HasRoomForHeaders(size int) bool {
 	return size < narrow.write || c.service.held.Output.HasRoom()
 }
 
+// AfterRoomForHeaders runs f in a goroutine of its own, once large headers have room. Safe from any goroutine.
+func (c *Connection) AfterRoomForHeaders(f func()) { c.service.held.Output.AfterRoom(f) }
+
 func (s *Service) holdOutput(n int) {
 	output := &s.held.Output
 	output.Add(int64(n))

@@ -113,7 +113,8 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 // misses nothing that is published after the answer.
 func (s *consumer) attachToStream(ctx context.Context, started func(tag string)) error {
 	r, service := s.stream, s.channel.conn.service
-	if !service.awaitMajority(ctx, s.queue.Group) {
+	// Wait only shortly after a loss, so that a stream without a majority doesn't hold up the connection's other requests.
+	if !service.AwaitMajority(ctx, s.queue.Group, service.lastLoss.grace()) {
 		r.end()
 		return service.noMajority(s.queue)
 	}

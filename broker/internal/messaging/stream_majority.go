@@ -15,7 +15,7 @@ import (
 // A stream's reader gets its messages from its own broker's copy. Without the group's majority, that copy
 // stops growing, and the reader would take it for a quiet stream. So the broker ends such readers.
 
-// majorityPoll is how often a request or a consumer that waits for other brokers checks again.
+// majorityPoll is how often a single active consumer that waits for its leader checks again.
 const majorityPoll = 20 * time.Millisecond
 
 // lastLoss records when this broker last lost another one. A majority that is missing has been missing at
@@ -38,10 +38,11 @@ func (s *Service) BrokerLost() {
 	l.timer = time.AfterFunc(gateway.ReaderGrace, s.endCutOffReaders)
 }
 
-func (l *lastLoss) isRecent() bool {
+// grace returns how much longer requests may wait for the lost broker.
+func (l *lastLoss) grace() time.Duration {
 	l.Lock()
 	defer l.Unlock()
-	return time.Since(l.at) < gateway.ReaderGrace
+	return gateway.ReaderGrace - time.Since(l.at)
 }
 
 // endCutOffReaders costs O(connections + consumers).
@@ -71,22 +72,26 @@ func (s *Service) noMajority(q *topology.Queue) *amqp.Error {
 	return amqp.ConnectionForced("%s can't reach a majority of the copies of stream '%s' in vhost '%s': try another broker", s.config.Name, q.Name, q.Vhost)
 }
 
-// awaitMajority reports whether this broker reaches a group's majority. It waits only shortly after a loss,
-// so that a stream without a majority doesn't hold up a connection's other requests.
-func (s *Service) awaitMajority(ctx context.Context, g entry.GroupID) bool {
-	for s.config.Cluster.LacksMajority(g) {
-		if !s.lastLoss.isRecent() || base.Sleep(ctx, majorityPoll) != nil {
-			return false
-		}
-	}
-	return true
+// AwaitMajority waits up to the given time until this broker reaches a group's majority, and reports whether it does.
+func (s *Service) AwaitMajority(ctx context.Context, g entry.GroupID, patience time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	reaches := func() bool { return !s.config.Cluster.LacksMajority(g) }
+	_ = base.Await(ctx, s.config.Cluster.NextArrival, reaches)
+	return reaches() // The group's voters may have changed too.
 }
 
-// AwaitsLeader reports whether a request to a group would wait, for an election or in awaitMajority. Only the
+// reachesMajority is like AwaitMajority. It waits only shortly after a loss, so that a stream without a
+// majority doesn't hold up a connection's other requests.
+func (s *Service) reachesMajority(ctx context.Context, g entry.GroupID) bool {
+	return !s.config.Cluster.LacksMajority(g) || s.AwaitMajority(ctx, g, s.lastLoss.grace())
+}
+
+// AwaitsLeader reports whether a request to a group would wait, for an election or in AwaitMajority. Only the
 // connection's reader may call it.
 func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
 	if c.LacksMajority(g) {
-		return c.service.lastLoss.isRecent()
+		return c.service.lastLoss.grace() > 0
 	}
 	b := c.submitter.buffer(g)
 	if b == nil {

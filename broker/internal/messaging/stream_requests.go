@@ -35,7 +35,7 @@ func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Qu
 func (ch *Channel) CatchUp(ctx context.Context) {
 	s := ch.conn.service
 	ch.run(ctx, func(ctx context.Context) error {
-		if !s.awaitMajority(ctx, entry.Topology) {
+		if !s.reachesMajority(ctx, entry.Topology) {
 			return amqp.InternalError("%s has no majority of the brokers", s.config.Name)
 		}
 		return s.config.CatchUp(ctx)
@@ -53,7 +53,7 @@ type StreamProducer struct {
 func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *StreamProducer) {
 	s, group := ch.conn.service, ch.conn.submitter.buffer(q.Group).group
 	ch.run(ctx, func(ctx context.Context) error {
-		if !s.awaitMajority(ctx, q.Group) {
+		if !s.reachesMajority(ctx, q.Group) {
 			return s.noMajority(q)
 		}
 		if p.Name == "" || s.FormatLevel() < topology.StreamEpochLevel {
@@ -138,7 +138,7 @@ func (b *groupBuffer) addOp(encode Encode) {
 func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string, answer func(queue.StreamInfo)) {
 	s, group := ch.conn.service, ch.conn.submitter.buffer(q.Group).group
 	ch.run(ctx, func(ctx context.Context) error {
-		if !s.awaitMajority(ctx, q.Group) {
+		if !s.reachesMajority(ctx, q.Group) {
 			return s.noMajority(q)
 		}
 		info, err := group.Stream(ctx, q.ID, name)

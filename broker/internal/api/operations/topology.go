@@ -8,19 +8,14 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-const (
-	// levelTime is how long a new link waits for the format level at which the topology can record
-	// owners of links. A new cluster reaches that level just after the cluster has become ready.
-	// levelInterval is the polling interval.
-	levelTime     = 2 * time.Second
-	levelInterval = 10 * time.Millisecond
-)
+// levelTime is how long a new link waits for the format level at which the topology can record
+// owners of links. A new cluster reaches that level just after the cluster has become ready.
+const levelTime = 2 * time.Second
 
 // View implements httpserver.Topology, as do FormatLevel, AwaitLinkLevel, Change and Add.
 func (s *Source) View(f func(*topology.State)) {
@@ -41,11 +36,8 @@ func (s *Source) FormatLevel() uint64 { return s.Metadata.FormatLevel() }
 func (s *Source) AwaitLinkLevel(ctx context.Context) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, levelTime)
 	defer cancel()
-	for {
-		if level := s.Metadata.FormatLevel(); level >= topology.LinkLevel || base.Sleep(ctx, levelInterval) != nil {
-			return level
-		}
-	}
+	_ = s.Metadata.AwaitFormatLevel(ctx, topology.LinkLevel) // The result shows a timeout.
+	return s.Metadata.FormatLevel()
 }
 
 func (s *Source) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {

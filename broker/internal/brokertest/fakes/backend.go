@@ -38,6 +38,7 @@ type Standalone struct{}
 
 func (Standalone) UseElsewhere(topology.LimitOf) topology.Use { return topology.Use{} }
 func (Standalone) LacksMajority(entry.GroupID) bool           { return false }
+func (Standalone) NextArrival() <-chan struct{}               { return nil }
 func (Standalone) AnnounceSoon()                              {}
 
 // NoAddresses is the list of the cluster's brokers that a Standalone broker offers.

@@ -15,9 +15,8 @@ import (
 
 const (
 	// formatTimeout is how long a starting broker waits for all brokers to support the format level
-	// that the definitions need. formatInterval is the polling interval.
-	formatTimeout  = 3 * time.Second
-	formatInterval = 10 * time.Millisecond
+	// that the definitions need.
+	formatTimeout = 3 * time.Second
 	// laterInterval is the retry interval for definitions that could not be applied yet.
 	laterInterval = 5 * time.Second
 )
@@ -55,10 +54,10 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 		wanted = max(wanted, topology.StorageLevel)
 	}
 	life.SetNotReady("definitions are being applied")
-	for waited := time.Duration(0); s.Metadata.FormatLevel() < wanted && waited < formatTimeout; waited += formatInterval {
-		if err := base.Sleep(ctx, formatInterval); err != nil {
-			return err
-		}
+	brief, cancel := context.WithTimeout(ctx, formatTimeout)
+	defer cancel()
+	if s.Metadata.AwaitFormatLevel(brief, wanted) != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
 	if s.Metadata.FormatLevel() < level {
 		s.Logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", f.Path)
@@ -117,10 +116,7 @@ func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 
 // applyLater applies definitions once all brokers support the given format level.
 func (s *Store) applyLater(life *lifecycle.State, level uint64, f StartupConfig) {
-	for base.Sleep(life.Context(), laterInterval) == nil {
-		if s.Metadata.FormatLevel() < level {
-			continue
-		}
+	for s.Metadata.AwaitFormatLevel(life.Context(), level) == nil {
 		ctx, cancel := life.CallContext(life.Context())
 		err := s.apply(ctx, f)
 		cancel()
@@ -128,7 +124,7 @@ func (s *Store) applyLater(life *lifecycle.State, level uint64, f StartupConfig)
 			return
 		}
 		s.Logger.Error("definitions were not applied", "err", err)
-		if errors.Is(err, ErrFile) {
+		if errors.Is(err, ErrFile) || base.Sleep(life.Context(), laterInterval) != nil {
 			return
 		}
 	}

@@ -34,6 +34,8 @@ type Config struct {
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// View runs a function with the topology under a read lock.
 	View func(func(*topology.State))
+	// AwaitUnheld is metadata.Store.AwaitUnheld.
+	AwaitUnheld func(context.Context, entry.QueueID) error
 	// Alarm describes a resource alarm, or returns "". During an alarm, only urgent messages are published.
 	Alarm func() string
 	// MaxBytes bounds the messages that wait or are in flight; default 8 MiB. A larger message passes alone.

@@ -19,7 +19,6 @@ const (
 	sendTimeout     = 10 * time.Second // how long a batch waits for leaders and relocations
 	submissionBytes = 256 << 10
 	window          = 32 // submissions in flight
-	relocationPoll  = 5 * time.Millisecond
 )
 
 // outcome says what has become of a message.
@@ -40,7 +39,7 @@ func (p *Publisher) send(batch []Message) {
 		m := &batch[i]
 		m.gap += p.failed.take(m.To)
 		queues = p.route(m, queues[:0])
-		for slices.ContainsFunc(queues, isRelocating) && base.Sleep(ctx, relocationPoll) == nil {
+		for p.awaitRelocation(ctx, queues) {
 			queues = p.route(m, queues[:0])
 		}
 		switch {
@@ -68,6 +67,12 @@ func isRelocating(q *topology.Queue) bool { return q.Next != 0 }
 func (p *Publisher) drop(m *Message) {
 	p.failed.add(m.To, m.gap+m.records())
 	p.config.OnDropped(m.records())
+}
+
+// awaitRelocation waits if one of the queues is changing groups. It reports whether that has ended.
+func (p *Publisher) awaitRelocation(ctx context.Context, queues []*topology.Queue) bool {
+	i := slices.IndexFunc(queues, isRelocating)
+	return i >= 0 && p.config.AwaitUnheld(ctx, queues[i].ID) == nil
 }
 
 // route appends a message's queues.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -23,8 +22,8 @@ import (
 const (
 	// changeTimeout limits a change of the record.
 	changeTimeout = 5 * time.Second
-	// cancelWait is how long Cancel waits for the link, and cancelPoll is how often it checks.
-	cancelWait, cancelPoll = 8 * time.Second, 20 * time.Millisecond
+	// cancelWait is how long Cancel waits for the link.
+	cancelWait = 8 * time.Second
 )
 
 var errNoMigration = apitypes.NotFound("this cluster has no migration")
@@ -285,10 +284,6 @@ func (m *Service) Cancel(ctx context.Context, user string) (gone bool, err error
 	if isDone {
 		return true, forget(ctx, m.config.Links.Metadata, r.fence)
 	}
-	for base.Sleep(ctx, cancelPoll) == nil {
-		if now := readRecord(m.config.Links.Metadata); now == nil || now.fence != r.fence {
-			return true, nil
-		}
-	}
-	return false, nil
+	isGone := func(s *topology.State) bool { return s.MigrationFence() != r.fence }
+	return m.config.Copier.Metadata.Await(ctx, isGone) == nil, nil
 }

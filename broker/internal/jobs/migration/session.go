@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -60,7 +61,7 @@ type session struct {
 	mu struct {
 		sync.Mutex
 		mode     mode
-		changed  chan struct{} // closed and replaced when the mode changes
+		changed  base.Signal // the mode has changed
 		warnings map[string]string
 	}
 }
@@ -104,18 +105,14 @@ func (s *session) getHere(ctx context.Context, path string, result any) error {
 func (s *session) mode() (mode, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.changed == nil {
-		s.mu.changed = make(chan struct{})
-	}
-	return s.mu.mode, s.mu.changed
+	return s.mu.mode, s.mu.changed.Next()
 }
 
 func (s *session) setMode(m mode) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.mode != m && s.mu.changed != nil {
-		close(s.mu.changed)
-		s.mu.changed = nil
+	if s.mu.mode != m {
+		s.mu.changed.Notify()
 	}
 	s.mu.mode = m
 }

@@ -55,7 +55,7 @@ func (b *Budget) Free(bytes int64) {
 
 // HasRoom reports whether no limit is reached.
 func (b *Budget) HasRoom() bool {
-	return b.Used() < b.Limit && (b.MaxItems == 0 || b.items.Load() < b.MaxItems)
+	return b.Used() < b.Limit && (b.MaxItems == 0 || b.Items() < b.MaxItems)
 }
 
 // Enlist adds a waiter to the list, or returns false if the waiter is already listed. After a
@@ -81,6 +81,18 @@ func (b *Budget) Leave(w *Waiter) {
 	}
 	b.mu.Unlock()
 	b.WakeNext()
+}
+
+// AfterRoom runs f in a goroutine of its own, once its turn has come. The caller may hold any mutex.
+func (b *Budget) AfterRoom(f func()) {
+	take := func() {
+		f()
+		b.WakeNext()
+	}
+	b.Enlist(&Waiter{Wake: func() { go take() }})
+	if b.HasRoom() {
+		go b.WakeNext()
+	}
 }
 
 // WakeNext wakes the first waiter if there is room.

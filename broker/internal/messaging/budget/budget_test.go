@@ -1,6 +1,9 @@
 package budget
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+)
 
 func TestEachBudgetHasItsDocumentedShare(t *testing.T) {
 	const watermark = 1 << 30
@@ -18,4 +21,24 @@ func TestEachBudgetHasItsDocumentedShare(t *testing.T) {
 	if len(divisors) > 0 {
 		t.Errorf("the table lacks %v", divisors)
 	}
+}
+
+func TestCallbacksTakeTheRoomInTheirOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, served := &Budget{Limit: 2}, ""
+		for _, name := range []string{"a", "b", "c", "d", "e"} {
+			b.AfterRoom(func() {
+				served += name
+				b.Add(1)
+			})
+			synctest.Wait()
+		}
+		for _, want := range []string{"ab", "abcd", "abcde"} {
+			if served != want {
+				t.Errorf("%q have got room, want %q", served, want)
+			}
+			b.Free(2)
+			synctest.Wait()
+		}
+	})
 }

@@ -29,6 +29,7 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 
 // welcome sends this broker's state to a newly trusted broker, and notifies the local components.
 func (c *Cluster) welcome(name string) {
+	defer c.peers.arrived.Notify()
 	c.shareIncarnations(name)
 	c.announceStatus(name)
 	c.ApplyAlarms()

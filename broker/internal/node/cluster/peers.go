@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -55,8 +56,9 @@ type peer struct {
 
 // peers knows which other brokers can be reached, and which of them are trusted.
 type peers struct {
-	layout *Layout
-	logger *slog.Logger
+	layout  *Layout
+	logger  *slog.Logger
+	arrived base.Signal // a peer has become trusted
 
 	// The saving mutex is held while the incarnations are written to their file. The saved map holds
 	// the content of that file.
@@ -252,6 +254,9 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 	}
 	return infos
 }
+
+// NextArrival returns a channel that is closed when the next broker becomes reachable and trusted.
+func (c *Cluster) NextArrival() <-chan struct{} { return c.peers.arrived.Next() }
 
 // ReachableCopies returns the other reachable brokers that have a copy of a group.
 func (c *Cluster) ReachableCopies(g entry.GroupID) []string {

@@ -132,7 +132,7 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 			return 0, nil
 		}
 		if m.isHeld(q) { // Wait: the queue may be about to get messages in another group.
-			if err := base.Sleep(ctx, time.Millisecond); err != nil {
+			if err := m.AwaitUnheld(ctx, q.ID); err != nil {
 				return 0, err
 			}
 			continue
@@ -153,6 +153,14 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 		// used the queue since, and the request did not cover their messages.
 		ifUnused, ifEmpty = true, true
 	}
+}
+
+// AwaitUnheld waits until a queue's publishers no longer wait for it to change groups.
+func (m *Store) AwaitUnheld(ctx context.Context, id entry.QueueID) error {
+	return m.Await(ctx, func(s *topology.State) bool {
+		q := s.QueueByID(id)
+		return q == nil || q.Next == 0
+	})
 }
 
 // isHeld reports whether q's publishers are waiting for q to change groups.

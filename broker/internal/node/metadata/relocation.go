@@ -54,6 +54,7 @@ type relocations struct {
 	// unflushed lists the indexes of those entries, for as long as publishes to the old groups may be
 	// in flight.
 	unflushed []uint64
+	flushed   base.Signal // an index has left that list
 	// held records when the topology's leader first saw each queue in the held state (step 1).
 	held map[heldQueue]time.Time
 	// cancelling is set while the topology's leader cancels holds.
@@ -93,6 +94,7 @@ func (r *replica) startFlush(index uint64, flush func(count uint64)) {
 		r.loop.Call(func() {
 			i := slices.Index(r.relocations.unflushed, index) // One entry may start two flushes.
 			r.relocations.unflushed = slices.Delete(r.relocations.unflushed, i, i+1)
+			r.relocations.flushed.Notify()
 			r.announce()
 		})
 	})
@@ -285,15 +287,14 @@ func (m *Store) awaitFlushedEverywhere(ctx context.Context, index uint64) bool {
 
 // awaitFlushed waits until the local publishes that were routed before the entry at the given index
 // have reached their groups.
-func (r *replica) awaitFlushed(ctx context.Context, index uint64) bool {
-	for ctx.Err() == nil {
-		flushed, err := raftgroup.Ask(ctx, r.loop, func() bool { return len(r.relocations.unflushed) == 0 || r.relocations.unflushed[0] > index })
-		if flushed || err != nil {
-			return flushed
-		}
-		_ = base.Sleep(ctx, time.Millisecond)
-	}
-	return false
+func (r *replica) awaitFlushed(ctx context.Context, index uint64) (flushed bool) {
+	isFlushed := func() bool { return len(r.relocations.unflushed) == 0 || r.relocations.unflushed[0] > index }
+	_ = base.Await(ctx, r.relocations.flushed.Next, func() bool {
+		var err error
+		flushed, err = raftgroup.Ask(ctx, r.loop, isFlushed)
+		return flushed || err != nil
+	})
+	return flushed
 }
 
 // IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -67,8 +68,8 @@ type replica struct {
 		sync.RWMutex
 		state *topology.State
 	}
-	// applied is broadcast after every applied entry. It uses mu's write lock.
-	applied sync.Cond
+	// applied is notified after every applied entry.
+	applied base.Signal
 }
 
 // open initializes the replica. Its loop does not run yet.
@@ -81,7 +82,6 @@ func (m *Store) open(state *topology.State) {
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
 	r.formatLevel.Store(state.FormatLevel())
-	r.applied.L = &r.mu
 	r.loop.SetMachine(r)
 }
 
@@ -154,14 +154,8 @@ func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 
 // await waits until the entry at index is applied here.
 func (r *replica) await(ctx context.Context, index uint64) error {
-	defer context.AfterFunc(ctx, r.wakeWaiters)()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for r.mu.state.Applied() < index {
-		if err := cmp.Or(ctx.Err(), r.loop.EndCause()); err != nil {
-			return err
-		}
-		r.applied.Wait()
+	if err := r.store.Await(ctx, func(s *topology.State) bool { return s.Applied() >= index }); err != nil {
+		return cmp.Or(ctx.Err(), err)
 	}
 	return nil
 }
@@ -190,7 +184,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.noteMembers()
 	r.noteLinks()
 	r.store.discard(fx.QueuesDeleted, fx.VhostsDeleted)
-	r.applied.Broadcast()
+	r.applied.Notify()
 	r.mu.Unlock()
 	if err != nil {
 		return err
@@ -301,12 +295,9 @@ func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.proposing.Load() && len(r.mu.state.Relocating()) == 0))
 }
 
-func (r *replica) LoopEnded(error) { r.wakeWaiters() }
-
-func (r *replica) wakeWaiters() {
-	r.mu.Lock() // Under the lock, no caller of await can miss the wakeup.
-	r.applied.Broadcast()
-	r.mu.Unlock()
+func (r *replica) LoopEnded(error) {
+	r.applied.Notify()
+	r.relocations.flushed.Notify()
 }
 
 // Snapshot needs no lock, because only the loop's goroutine changes the state.
@@ -344,7 +335,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.noteLinks()
 	added, deleted := missing(state, old), missing(old, state)
 	r.store.discard(deleted, emptiedVhosts(old, state))
-	r.applied.Broadcast()
+	r.applied.Notify()
 	r.mu.Unlock()
 	r.quorums.change(added, deleted)
 	r.version.Add(1)

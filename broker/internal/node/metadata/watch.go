@@ -1,9 +1,11 @@
 package metadata
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -13,18 +15,23 @@ func (m *Store) AwaitNext(ctx context.Context, applied uint64) error {
 	return m.replica.await(ctx, applied+1)
 }
 
+// Await waits until a condition holds in this broker's topology. It checks the condition after each change, under
+// the read lock. It fails if ctx or the topology's loop ends first.
+func (m *Store) Await(ctx context.Context, holds func(*topology.State) bool) error {
+	var ended error
+	err := base.Await(ctx, m.replica.applied.Next, func() (does bool) {
+		m.View(func(s *topology.State) { does = holds(s) })
+		if !does {
+			ended = m.replica.loop.EndCause()
+		}
+		return does || ended != nil
+	})
+	return cmp.Or(err, ended)
+}
+
 // AwaitFormatLevel waits until this broker's topology has at least the given format level.
 func (m *Store) AwaitFormatLevel(ctx context.Context, level uint64) error {
-	for {
-		var applied, reached uint64
-		m.View(func(s *topology.State) { applied, reached = s.Applied(), s.FormatLevel() })
-		if reached >= level {
-			return nil
-		}
-		if err := m.AwaitNext(ctx, applied); err != nil {
-			return err
-		}
-	}
+	return m.Await(ctx, func(s *topology.State) bool { return s.FormatLevel() >= level })
 }
 
 // AwaitDemand is like gateway.Client.AwaitDemand, but follows the queue to another group. If the queue

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -17,11 +16,8 @@ import (
 //
 // So a failure that may pass ends the connection: with connection:forced, or during the login without an answer.
 
-const (
-	// majorityWait is below the 3 s after which RabbitMQ's Go client gives up a link that it recovers.
-	majorityWait = 2 * time.Second
-	majorityPoll = 50 * time.Millisecond
-)
+// majorityWait is below the 3 s after which RabbitMQ's Go client gives up a link that it recovers.
+const majorityWait = 2 * time.Second
 
 // forced returns the fault after which clients connect again.
 func forced(format string, args ...any) *fault {
@@ -48,13 +44,15 @@ func (c *connection) isJavaClient() bool {
 }
 
 // awaitMajority fails if this broker can't soon reach a majority of a queue's copies. The queue need not exist.
-func (c *connection) awaitMajority(ctx context.Context, queue string) (err error) {
+func (c *connection) awaitMajority(ctx context.Context, queue string) error {
 	q := c.Queue(queue)
-	for waited := time.Duration(0); err == nil && q != nil && c.LacksMajority(q.Group); waited += majorityPoll {
-		if waited >= majorityWait {
-			return forced("%s can't reach a majority of the copies of queue '%s' in vhost '%s': try another broker", c.server.Broker, q.Name, q.Vhost)
-		}
-		c.WaitFor(func() { err = base.Sleep(ctx, majorityPoll) })
+	if q == nil || !c.LacksMajority(q.Group) {
+		return nil
 	}
-	return err
+	var reaches bool
+	c.WaitFor(func() { reaches = c.server.Transport.Service.AwaitMajority(ctx, q.Group, majorityWait) })
+	if reaches || ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return forced("%s can't reach a majority of the copies of queue '%s' in vhost '%s': try another broker", c.server.Broker, q.Name, q.Vhost)
 }

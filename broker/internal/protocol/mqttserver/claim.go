@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -57,12 +56,17 @@ func (c *connection) admitClaim(ctx context.Context, began time.Time) (old prede
 // awaitPredecessor gives the session's holder some time to leave.
 func (c *connection) awaitPredecessor(ctx context.Context, began time.Time) (old predecessor, err error) {
 	for {
+		changed := c.server.changed.Next()
 		c.server.Store.View(func(t *topology.State) { old, err = findPredecessor(t, c.vhost, c.client) })
-		if err != nil || time.Since(began) >= old.timeToLeave(c.BlockState()) {
+		left := old.timeToLeave(c.BlockState()) - time.Since(began)
+		if err != nil || left <= 0 {
 			return old, err
 		}
-		if err := base.Sleep(ctx, pollTime); err != nil {
-			return old, err
+		select {
+		case <-changed:
+		case <-time.After(left):
+		case <-ctx.Done():
+			return old, context.Cause(ctx)
 		}
 	}
 }

@@ -95,9 +95,6 @@ func (s *sender) isReady(i int) bool {
 	return (f == nil || f.isSaved) && s.hasRoomFor(&s.mu.waiting[i])
 }
 
-// roomPoll is how often a message with large properties asks for room again. The hub can't wait for it.
-const roomPoll = 100 * time.Millisecond
-
 // hasRoomFor reports whether the sender may copy a message's properties. If not, it calls pump later. A sender with
 // messages from a queue never waits, because they keep their room until they are written.
 func (s *sender) hasRoomFor(o *outgoing) bool {
@@ -110,7 +107,7 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 	s.mu.stuck = time.Time{} // The wait is not the client's fault.
 	if !s.mu.retries {
 		s.mu.retries = true
-		time.AfterFunc(roomPoll, func() {
+		s.conn.AfterRoomForHeaders(func() { // The hub can't wait for it.
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.mu.retries = false

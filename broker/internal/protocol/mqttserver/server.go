@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/devices"
@@ -56,11 +57,11 @@ type Server struct {
 	settingForm longlock.Mutex // held while setForm changes the topology
 	isFormSet   atomic.Bool    // setForm has nothing left to do
 
-	mu struct {
+	changed base.Signal // the sessions or the retained messages have changed
+	mu      struct {
 		sync.Mutex
 		holders map[uint64]*connection // the connections that have claimed a session, by their holders' ids
 		hubs    map[string]*hub        // by vhost
-		changed chan struct{}          // see nextChange; nil while nobody waits
 	}
 }
 
@@ -126,11 +127,8 @@ var errTakenOver = mqtt.Errorf(mqtt.TakenOver, "another connection has this clie
 // devicesChanged closes the connections that have lost their sessions, and tells the steward.
 func (s *Server) devicesChanged(formerHolders []uint64, unknown bool) {
 	var suspects []*connection
+	s.changed.Notify()
 	s.mu.Lock()
-	if s.mu.changed != nil {
-		close(s.mu.changed)
-		s.mu.changed = nil
-	}
 	for _, id := range formerHolders {
 		suspects = append(suspects, s.mu.holders[id])
 	}

@@ -49,7 +49,7 @@ func (t *turn) ask(question func(*devices.Turns, uint64, uint64) bool) (yes bool
 func (t *turn) await() {
 	timeout := time.NewTimer(turnTime)
 	defer timeout.Stop()
-	for changed := t.server.nextChange(); t.ask((*devices.Turns).MustWait); changed = t.server.nextChange() {
+	for changed := t.server.changed.Next(); t.ask((*devices.Turns).MustWait); changed = t.server.changed.Next() {
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -60,16 +60,6 @@ func (t *turn) await() {
 
 func (t *turn) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTurn(t.appendFence(nil), t.number))
-}
-
-// nextChange returns a channel that is closed at the next change of the devices.
-func (s *Server) nextChange() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.changed == nil {
-		s.mu.changed = make(chan struct{})
-	}
-	return s.mu.changed
 }
 
 // withdraw gives each topic whose last message is refused the latest one that is not. A deletion stands, because

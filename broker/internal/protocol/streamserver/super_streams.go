@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
@@ -16,7 +15,7 @@ import (
 
 const (
 	// A client waits for up to creationWait while another one creates the same super stream.
-	creationWait, creationPoll = 5 * time.Second, 20 * time.Millisecond
+	creationWait = 5 * time.Second
 )
 
 // createSuperStream creates a direct exchange, and the streams that it is bound to. Only the client that has
@@ -71,12 +70,12 @@ func (c *connection) createPartitions(ctx context.Context, r *proto.Request) (cr
 // finishExisting returns StreamExists once a super stream has its partitions, because a client asks for them
 // next. It creates them if their creator seems to be lost.
 func (c *connection) finishExisting(ctx context.Context, r *proto.Request) (err error) {
-	for began := time.Now(); c.IsUnfinished(r.Stream) && err == nil; {
-		if time.Since(began) > creationWait {
-			_, err = c.createPartitions(ctx, r)
-			return cmp.Or(err, error(proto.StreamExists))
-		}
-		c.WaitFor(func() { err = base.Sleep(ctx, creationPoll) })
+	brief, cancel := context.WithTimeout(ctx, creationWait)
+	defer cancel()
+	err = c.AwaitFinished(brief, r.Stream)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		_, err = c.createPartitions(ctx, r)
+		return cmp.Or(err, error(proto.StreamExists))
 	}
 	if err == nil && !c.HasExchange(r.Stream) { // Its creator was refused.
 		return c.createSuperStream(ctx, r)
