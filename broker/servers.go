@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/mqttsteward"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp10server"
@@ -170,7 +171,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		Bodies: func(ctx context.Context, slot *slots.Slot) messaging.Bodies {
 			return b.bodies.Reader(ctx, slot)
 		},
-		Stream: func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) messaging.StreamReader {
+		Stream: func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) streams.Reader {
 			return b.bodies.StreamReader(g, q, offset, since)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,

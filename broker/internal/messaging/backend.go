@@ -3,8 +3,8 @@ package messaging
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -103,11 +103,8 @@ type Group interface {
 	// EndChannel detaches a channel's consumers and requeues its unsettled messages. Only the failed ones
 	// count against their delivery limit. The callback runs when the requeue is applied. For sentAway, see gateway.NewSentAway.
 	EndChannel(channel queue.ChannelID, failed gateway.Failed, sentAway bool, done func())
-	// Stream describes a stream, and what it knows about a name. Unlike the other methods, it waits for the leader.
-	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
-	// SearchStream and SubmitAndWait also wait for the leader: see gateway.Client.
-	SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error)
-	SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
+	// Unlike the others, the methods for streams wait for the leader.
+	streams.Leader
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
 	// During a long pause the leader may give the message to another consumer. Each pause starts a new
 	// epoch. The argument arrived is the delivery's epoch, and the argument now is the current epoch;
@@ -131,18 +128,6 @@ type Bodies interface {
 	Size() int
 	// StopReadingAhead is like Release. Until the next Expect, Content then reads only its own message.
 	StopReadingAhead()
-}
-
-// StreamReader reads a stream's chunks in order, for one goroutine: see bodies.StreamReader.
-type StreamReader interface {
-	// Await waits until Read will probably return a chunk. It fails only when ctx ends.
-	Await(ctx context.Context) error
-	// Read returns the next chunks, or none if it would have to wait. An error means that they are lost.
-	Read(ctx context.Context, buffer []byte) ([]byte, error)
-	// End returns an offset that the stream had reached at the last Read.
-	End() uint64
-	// Rewind makes the reader continue with the chunk that has the offset.
-	Rewind(offset uint64)
 }
 
 // Cluster is the service's view of the other brokers. Its methods must not block.

@@ -138,7 +138,9 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 		s.channel.freed++
 	}
 	if s.stream != nil {
-		s.stream.bookmark.settle(message, to)
+		if to == Acked {
+			s.stream.bookmark.Ack(message)
+		}
 		to = Acked
 	}
 	switch {
@@ -178,7 +180,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
 		s.channel.conn.tally.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
-		return s.stream.bookmark.appendOp(ops, q), settlements
+		return s.stream.bookmark.AppendOp(ops, q), settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)

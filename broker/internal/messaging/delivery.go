@@ -22,7 +22,7 @@ type delivery struct {
 	// isEnd marks the answer to Cancel, which is queued after the consumer's last delivery.
 	// Such a delivery has no message.
 	isEnd bool
-	// isMark says that a stream's consumer gets a mark instead of a message: see stream_marks.go.
+	// isMark says that a stream's consumer gets a mark instead of a message: see streams.Marks.
 	isMark bool
 }
 

@@ -36,7 +36,7 @@
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
 //	transactions                  tx.go
-//	streams                       stream_consumer.go, stream_marks.go, stream_requests.go, stream_protocol.go
+//	streams                       stream_consumer.go, stream_requests.go, stream_protocol.go; package streams
 //
 // # The parts of a connection
 //

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -27,7 +28,7 @@ type Config struct {
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
 	PublishTimeout   time.Duration   // how long a publish waits for a refresh of the topology; 0 or less for no limit
 	MaxConnections   int             // 0 for no limit
-	ReplayRate       int64           // bytes per second and processor: see stream_replay.go; 0 or less for no limit
+	ReplayRate       int64           // bytes per second and processor: see streams.Replays; 0 or less for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
@@ -52,7 +53,7 @@ type Config struct {
 	// processor slot while it is blocked. ctx cancels the reader's waits for other brokers.
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Stream returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
-	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) StreamReader
+	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) streams.Reader
 	// Clock is the wall clock, from which a stream's reader counts an age back. Default: time.Now.
 	Clock func() time.Time
 	// CatchUp waits until this broker knows all changes of the topology so far. Only the stream protocol needs it.
@@ -93,7 +94,7 @@ type Service struct {
 	slots       *slots.Slots
 	exit        slots.Door // for the connections whose sockets have broken
 	windows     sharedWindows
-	replays     replays
+	replays     streams.Replays
 	held        heldMemory
 	exchanges   countedExchanges
 	incidents   incidents.Log
@@ -116,6 +117,7 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetCopies(config.Copies)
+	s.replays = streams.Replays{Rate: config.ReplayRate, Enqueues: config.Enqueues}
 	s.held.SetLimits(cmp.Or(config.MaxHeld, defaultMaxHeld))
 	s.held.bodies.Budget = &s.held.Outgoing
 	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)

@@ -158,7 +158,7 @@ func (s *Service) Count(t *figures.Totals) {
 	t.Budgets = s.held.Figures()
 	t.QueuesDeclared = n.queuesDeclared.Load()
 	t.ExchangeTypes, t.Replayed = n.types.read(), n.replayed.Load()
-	t.ReplayPauses = time.Duration(s.replays.paused.Load()).Seconds()
+	t.ReplayPauses = s.replays.Paused().Seconds()
 	t.SlowSubscribers, t.SlowMessages = n.slowSubscribers.Load(), n.slowMessages.Load()
 	// If a connection ends after the next line, it is still counted only once, as an open connection.
 	open, ended := s.connections.counted()

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"weak"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -16,7 +17,7 @@ import (
 // A stream's consumer is attached at the group's leader, which counts it and cancels it, but delivers nothing.
 // Instead, a goroutine reads the stream while the consumer has credit (stream_pump.go). It puts one batch of
 // deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only
-// give credit, unless the reader has a name (stream_bookmark.go).
+// give credit, unless the reader has a name (streams.Bookmark).
 
 // maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
 const maxStreamReads = 4
@@ -40,9 +41,9 @@ type streamConsumer struct {
 	chunks  bool                     // each delivery is a chunk, not a message
 	start   *queueargs.StreamStart
 	reached *atomic.Uint64 // StreamSpec.End; nil for messages
-	marks   *marks
+	marks   *streams.Marks
 
-	bookmark *bookmark
+	bookmark *streams.Bookmark
 
 	takesTurns atomic.Bool // it is a single active consumer
 	progress   readerProgress
@@ -93,9 +94,9 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
 	}
 	if !r.chunks {
-		r.marks = marksFor(m.Arguments)
+		r.marks = streams.MarksFor(m.Arguments)
 		var err error
-		if r.bookmark, err = ch.bookmarkFor(q, m.Arguments); err != nil {
+		if r.bookmark, err = streams.BookmarkFor(q, m.Arguments, ch.conn.service.FormatLevel()); err != nil {
 			return nil, err
 		}
 	}
@@ -109,22 +110,25 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	return r, nil
 }
 
+func (s *consumer) source() streams.Source {
+	return streams.Source{Queue: s.queue, Leader: s.channelQueue.buffer.group, Open: s.channel.conn.service.config.Stream}
+}
+
 // attachToStream is like attach. It fixes the start before the client is answered, so that the consumer
 // misses nothing that is published after the answer.
 func (s *consumer) attachToStream(ctx context.Context, started func(tag string)) error {
 	r, service := s.stream, s.channel.conn.service
-	// Wait only shortly after a loss, so that a stream without a majority doesn't hold up the connection's other requests.
-	if !service.AwaitMajority(ctx, s.queue.Group, service.lastLoss.grace()) {
+	if !service.reachesMajority(ctx, s.queue.Group) {
 		r.end()
 		return service.noMajority(s.queue)
 	}
 	if r.start != nil {
-		start, err := s.resolve(ctx, *r.start)
+		start, err := s.source().Resolve(ctx, *r.start)
 		if err == nil {
-			err = r.bookmark.begin(ctx, s, &start)
+			err = r.bookmark.Begin(ctx, s.source(), r.marks, &start)
 		}
 		if err == nil {
-			err = r.marks.begin(ctx, s, &start)
+			err = r.marks.Begin(ctx, s.source(), &start)
 		}
 		if err != nil {
 			r.end()
@@ -157,27 +161,6 @@ func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	})
 }
 
-// resolve turns a start into an offset, and for a time also into the time of a chunk. It asks the leader,
-// because this broker's copy may lag.
-func (s *consumer) resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
-	group := s.channelQueue.buffer.group
-	switch start.Kind {
-	case queueargs.StartOffset:
-		return start, nil
-	case queueargs.StartTime:
-		offset, since, err := group.SearchStream(ctx, s.queue.ID, start.Time)
-		if since == 0 {
-			start.Kind = queueargs.StartOffset
-		}
-		return queueargs.StreamStart{Kind: start.Kind, Offset: offset, Time: since}, err
-	}
-	info, err := group.Stream(ctx, s.queue.ID, "")
-	if start.Kind == queueargs.StartLast {
-		return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.LastChunk}, err
-	}
-	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.Next}, err
-}
-
 // streamReader returns the consumer with the given tag, or nil unless there is one and it reads a stream.
 func (ch *Channel) streamReader(tag string) *consumer {
 	if s := ch.conn.outbox.consumerByTag(ch, tag); s != nil && s.stream != nil {
@@ -202,7 +185,7 @@ func (ch *Channel) ReadFrom(tag string, start queueargs.StreamStart) {
 		return
 	}
 	ch.conn.outbox.replacePump(s, func(ctx context.Context) {
-		if start, err := s.resolve(ctx, start); err == nil { // Otherwise the consumer or the broker is ending.
+		if start, err := s.source().Resolve(ctx, start); err == nil { // Otherwise the consumer or the broker is ending.
 			s.newPump(start).run(ctx, 0)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -29,7 +30,7 @@ func largeChunk(first uint64) (chunks.Chunk, [][]byte) {
 func collectedBatch(t *testing.T, wantsChunks bool, first uint64) (*writer, []delivery) {
 	s := newTestService(nil, nil)
 	s.held.ReadAhead.Limit = 4 << 20 // A batch may then keep half of the chunk.
-	s.config.Stream = func(entry.GroupID, entry.QueueID, uint64, int64) StreamReader {
+	s.config.Stream = func(entry.GroupID, entry.QueueID, uint64, int64) streams.Reader {
 		chunk, _ := largeChunk(first)
 		return &oneChunk{chunk: chunk}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"weak"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -14,20 +15,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// maxStreamBatch bounds the deliveries of one batch.
-const maxStreamBatch = 2048
-
 // pump is the goroutine that reads a stream for one consumer.
 type pump struct {
 	*consumer
-	reader StreamReader
+	reader streams.Reader
 	offset uint64 // the consumer needs no message before this one
 	// A consumer may wait for credit in the middle of a run, and for any time. The pointer is weak, so that the
 	// garbage collector may take the run meanwhile. If partial is set, the pump then reads it again.
 	kept    weak.Pointer[cursor]
 	partial bool
 
-	replay replay
+	replay streams.Replay
 }
 
 // cursor holds a run of chunks, and how far the pump has come in it.
@@ -69,7 +67,7 @@ func (p *pump) run(ctx context.Context, until uint64) {
 			}
 			continue
 		}
-		if !p.partial && !p.stream.marks.isDue(p.offset) && p.reader.Await(ctx) != nil {
+		if !p.partial && !p.stream.marks.IsDue(p.offset) && p.reader.Await(ctx) != nil {
 			return
 		}
 		if !p.awaitTurn(ctx) {
@@ -86,11 +84,11 @@ func (p *pump) run(ctx context.Context, until uint64) {
 			p.fail(err)
 			return
 		}
-		p.replay.giveWay(ctx, c.service, p.offset, p.reader.End())
+		p.replay.GiveWay(ctx, &c.service.replays, p.offset, p.reader.End())
 	}
 }
 
-// damage is a StreamReader's error about a chunk that no reachable copy has.
+// damage is a streams.Reader's error about a chunk that no reachable copy has.
 type damage interface {
 	error
 	NextOffset() uint64
@@ -146,7 +144,7 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 		}
 		p.kept, p.partial = weak.Make(at), false
 	}
-	if !p.partial && !p.stream.marks.isDue(p.offset) {
+	if !p.partial && !p.stream.marks.IsDue(p.offset) {
 		run, err := p.reader.Read(ctx, at.buffer)
 		if len(run) == 0 {
 			if err == nil && p.reader.End() > p.offset { // The reader has skipped to the end.
@@ -154,7 +152,7 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 			}
 			return nil, err
 		}
-		at.buffer, at.chunks, p.replay.work = run, run, len(run)
+		at.buffer, at.chunks, p.replay.Work = run, run, len(run)
 		if p.stream.reached != nil {
 			p.stream.reached.Store(p.reader.End())
 		}
@@ -163,9 +161,9 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 	at.batchValues, at.valueBytes = nil, 0
 	at.batch, at.deliveries, at.smallBytes = at.batch[:0], at.deliveries[:0], 0
 	limit := p.channel.conn.service.held.batchLimit()
-	p.collect(at, int(min(p.stream.credit.Load(), p.replay.maxBatch())), limit)
+	p.collect(at, int(min(p.stream.credit.Load(), p.replay.MaxBatch())), limit)
 	p.stream.progress.reach(p.offset)
-	p.replay.work += len(at.batch) * deliveryBytes
+	p.replay.Work += len(at.batch) * streams.DeliveryBytes
 	p.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
 	if at.size() > limit.cursor {
 		at = at.detach()
@@ -179,8 +177,8 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *cursor, err error) {
 // skipTo passes messages that are removed or too old. A mark says so at once, because no later message may come.
 func (p *pump) skipTo(end uint64) {
 	p.stream.progress.reach(end)
-	if marks := p.stream.marks; marks != nil && marks.located {
-		marks.reach(p.offset, end)
+	if marks := p.stream.marks; marks.IsLocated() {
+		marks.Reach(p.offset, end)
 		p.offset = end
 	}
 }
@@ -199,8 +197,8 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 		switch {
 		case at.smallBytes >= limit.copies && at.size() > limit.cursor, at.valueBytes >= limit.copies:
 			return
-		case p.stream.marks.isDue(p.offset):
-			add(p.stream.marks.take(p.queue.ID, p.offset), p.stream.bookmark.idOfMark(p.offset), 0)
+		case p.stream.marks.IsDue(p.offset):
+			add(p.stream.marks.Take(p.queue.ID, p.offset), p.stream.bookmark.IDOfMark(p.offset), 0)
 			at.deliveries[len(at.deliveries)-1].isMark = true
 		case len(at.messages) > 0:
 			if at.next >= p.offset && p.selects(at, at.messages[0]) {
@@ -226,7 +224,7 @@ func (p *pump) collect(at *cursor, n int, limit batchLimit) {
 		case len(at.chunks) > 0:
 			var c chunks.Chunk
 			c, at.chunks = chunks.Split(at.chunks)
-			p.stream.marks.reach(p.offset, c.First())
+			p.stream.marks.Reach(p.offset, c.First())
 			switch {
 			case !p.stream.filter.MayMatch(c):
 				p.offset = c.Next()

@@ -8,12 +8,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
 // oneChunk is a stream that has one chunk, and never gets another.
 type oneChunk struct {
-	StreamReader
+	streams.Reader
 	chunk chunks.Chunk
 }
 

@@ -9,17 +9,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // chunkMessages is the number of messages in each chunk of a madeStream. They fill several limited batches.
-const chunkMessages = 3 * replayBatch
+const chunkMessages = 3 * streams.ReplayBatch
 
 // madeStream makes one chunk for each read. Publishers add "growth" messages meanwhile.
 type madeStream struct {
-	StreamReader
+	streams.Reader
 	next, end, growth uint64
 	read              int // bytes
 }
@@ -63,14 +64,14 @@ func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) in
 	if next != until {
 		t.Errorf("the deliveries end at offset %d, want %d", next, until)
 	}
-	return s.read + int(messages)*deliveryBytes
+	return s.read + int(messages)*streams.DeliveryBytes
 }
 
 // testRate is the rate of all processors together.
 const testRate = 16 << 20
 
 func withQueues(enqueues func() uint64) *Service {
-	return &Service{config: Config{Enqueues: enqueues, ReplayRate: testRate / int64(runtime.GOMAXPROCS(0))}}
+	return &Service{replays: streams.Replays{Enqueues: enqueues, Rate: testRate / int64(runtime.GOMAXPROCS(0))}}
 }
 
 // withBusyQueues returns a service whose queues get messages all the time.
@@ -86,19 +87,19 @@ func limitedTime(bytes int) time.Duration {
 
 func TestReplaysShareALimitedRateWhileQueuesAreUsed(t *testing.T) {
 	const length, removed = 100 * chunkMessages, 1000 * chunkMessages
-	for name, streams := range map[string][]madeStream{
+	for name, made := range map[string][]madeStream{
 		"one reader":            {{end: length}},
 		"three readers":         {{end: length}, {end: length}, {end: length}},
-		"behind slow publishes": {{end: length, growth: chunkMessages / replayLead / 4}},
+		"behind slow publishes": {{end: length, growth: chunkMessages / streams.ReplayLead / 4}},
 		"after a retention":     {{next: removed, end: removed + length}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			service, began, done := withBusyQueues(), time.Now(), make(chan int)
-			for i := range streams {
-				go func() { done <- readMade(t, service, &streams[i], length) }()
+			for i := range made {
+				go func() { done <- readMade(t, service, &made[i], length) }()
 			}
 			work := 0
-			for range streams {
+			for range made {
 				work += <-done
 			}
 			if took, want := time.Since(began), limitedTime(work); took > want*21/20 || took < want*9/10 {
@@ -129,7 +130,7 @@ func TestOtherReadersOfStreamsNeverPause(t *testing.T) {
 		stream  madeStream
 	}{
 		"the queues were used only earlier": {withQueues(func() uint64 { return 7 }), madeStream{end: length}},
-		"the limit is off":                  {&Service{config: Config{Enqueues: withBusyQueues().config.Enqueues, ReplayRate: -1}}, madeStream{end: length}},
+		"the limit is off":                  {&Service{replays: streams.Replays{Enqueues: withBusyQueues().replays.Enqueues, Rate: -1}}, madeStream{end: length}},
 		"the messages are new":              {withBusyQueues(), madeStream{end: chunkMessages}},
 		"the publishers are fast":           {withBusyQueues(), madeStream{end: length, growth: chunkMessages / 2}},
 		"and retention has removed much":    {withBusyQueues(), madeStream{next: removed, end: removed + length, growth: chunkMessages / 2}},
@@ -142,50 +143,4 @@ func TestOtherReadersOfStreamsNeverPause(t *testing.T) {
 			}
 		})
 	}
-}
-
-// pauseAfter returns how long a replay far from its stream's end pauses after so much work.
-func pauseAfter(ctx context.Context, s *Service, r *replay, work int) time.Duration {
-	began := time.Now()
-	r.work = work
-	r.giveWay(ctx, s, 1, 1000)
-	return time.Since(began)
-}
-
-func TestAReplayPausesOnlyForItsOwnWorkAndBriefly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := withBusyQueues()
-		left, leave := context.WithCancel(t.Context())
-		leave()
-		for range 100 {
-			pauseAfter(left, s, new(replay), 8<<20)
-		}
-		if got, want := pauseAfter(t.Context(), s, new(replay), 1<<20), limitedTime(1<<20); got > want || got < want/2 {
-			t.Errorf("the pause after others have left is %v, want almost %v", got, want)
-		}
-		go pauseAfter(t.Context(), s, new(replay), 8<<20)
-		synctest.Wait()
-		if got := pauseAfter(t.Context(), s, new(replay), deliveryBytes); got != 0 {
-			t.Errorf("the pause after one delivery, beside a long replay, is %v, want none", got)
-		}
-		if got := pauseAfter(t.Context(), s, new(replay), 512<<20); got != maxReplayPause {
-			t.Errorf("the pause after a huge message is %v, want %v", got, maxReplayPause)
-		}
-	})
-}
-
-func TestTheLimitOfReplaysEndsWhenTheQueuesRest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var enqueues uint64
-		s, r, began := withQueues(func() uint64 { return enqueues }), new(replay), time.Now()
-		pauseAfter(t.Context(), s, r, 1)
-		for enqueues++; time.Since(began) < 2*queueRest; {
-			if pauseAfter(t.Context(), s, r, 1<<20) == 0 {
-				break
-			}
-		}
-		if took := time.Since(began); took < queueRest || took > queueRest+maxReplayPause || r.maxBatch() != maxStreamBatch {
-			t.Errorf("the limit held for %v after the last message, want %v and then full batches", took, queueRest)
-		}
-	})
 }

@@ -1,12 +1,10 @@
-package messaging
+package streams
 
 import (
 	"context"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -20,11 +18,8 @@ import (
 // As the stream protocol's clients do, it stores the offset of the last handled message. Before the offset 0,
 // that number wraps around.
 
-// locateTime bounds the search for a time, because a StreamReader would wait for a deleted stream for ever.
-const locateTime = 10 * time.Second
-
-// bookmark is the state of a named reader. A nil value stands for a reader without a name.
-type bookmark struct {
+// Bookmark is the state of a named reader. A nil value stands for a reader without a name.
+type Bookmark struct {
 	name string
 	// reconnects says that the client knows its place, which may be ahead of the stored offset.
 	reconnects bool
@@ -36,8 +31,8 @@ type bookmark struct {
 	moved bool   // next is not submitted yet
 }
 
-// bookmarkFor reads a consumer's arguments.
-func (ch *Channel) bookmarkFor(q *topology.Queue, arguments amqp.Table) (*bookmark, error) {
+// BookmarkFor reads a consumer's arguments.
+func BookmarkFor(q *topology.Queue, arguments amqp.Table, formatLevel uint64) (*Bookmark, error) {
 	given, named := arguments["x-stream-reader"]
 	name, _ := given.(string)
 	switch {
@@ -46,21 +41,20 @@ func (ch *Channel) bookmarkFor(q *topology.Queue, arguments amqp.Table) (*bookma
 	case name == "" || len(name) > queue.MaxStreamName || arguments["x-stream-marks"] != true:
 		const text = "invalid arg 'x-stream-reader' for queue '%s' in vhost '%s': expected a name of 1 to %d bytes, and x-stream-marks"
 		return nil, amqp.PreconditionFailed(text, q.Name, q.Vhost, queue.MaxStreamName).OfKind(amqp.KindInvalidArgument)
-	case ch.conn.service.FormatLevel() < topology.StreamOffsetsLevel:
+	case formatLevel < topology.StreamOffsetsLevel:
 		return nil, amqp.PreconditionFailed("named readers of streams need release 0.5.0: upgrade all brokers first")
 	}
 	turn, reconnects := amqp.Integer(arguments["x-stream-reconnect"])
-	return &bookmark{name: name, reconnects: reconnects, formerTurn: turn}, nil
+	return &Bookmark{name: name, reconnects: reconnects, formerTurn: turn}, nil
 }
 
-// begin replaces a resolved start with the stored place. For a new name it stores the start instead. Otherwise a
+// Begin replaces a resolved start with the stored place. For a new name it stores the start instead. Otherwise a
 // reader that begins at "next", and fails at its first message, would skip that message after its restart.
-func (b *bookmark) begin(ctx context.Context, s *consumer, start *queueargs.StreamStart) error {
+func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *queueargs.StreamStart) error {
 	if b == nil {
 		return nil
 	}
-	group, marks := s.channelQueue.buffer.group, s.stream.marks
-	info, err := group.Stream(ctx, s.queue.ID, b.name)
+	info, err := s.Leader.Stream(ctx, s.Queue.ID, b.name)
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
 	marks.turn = new(int64(info.Turn))
 	// An operator can't see a reader that is about to reconnect, so the operator's offset goes before its place.
@@ -79,51 +73,34 @@ func (b *bookmark) begin(ctx context.Context, s *consumer, start *queueargs.Stre
 	}
 	if offset > info.Next {
 		const text = "reader '%s' would skip future messages: its offset %d is beyond the end of stream '%s' at %d; see mirrormq stream set-offset"
-		return amqp.PreconditionFailed(text, b.name, offset, s.queue.Name, info.Next)
+		return amqp.PreconditionFailed(text, b.name, offset, s.Queue.Name, info.Next)
 	}
 	*start = queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: offset}
 	marks.fromFirst = false
 	if info.HasOffset || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	_, err = group.SubmitAndWait(ctx, queue.AppendStoreInTurn(raftgroup.TakeOps(), s.queue.ID, b.name, offset-1, b.turn))
+	_, err = s.Leader.SubmitAndWait(ctx, queue.AppendStoreInTurn(raftgroup.TakeOps(), s.Queue.ID, b.name, offset-1, b.turn))
 	return err
 }
 
-// locate returns the offset of a start at a time. If it can't read that chunk, it returns an earlier offset.
-func (s *consumer) locate(ctx context.Context, start queueargs.StreamStart, info queue.StreamInfo) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, locateTime)
-	defer cancel()
-	reader := s.channel.conn.service.config.Stream(s.queue.Group, s.queue.ID, start.Offset, start.Time)
-	for reader.End() < info.Next && reader.Await(ctx) == nil {
-		run, err := reader.Read(ctx, nil)
-		if err != nil {
-			break
-		}
-		if len(run) > 0 {
-			return chunks.Chunk(run).First()
-		}
-	}
-	return max(start.Offset, info.First)
-}
-
-// idOfMark returns the message id of a mark at a position. Its ack must not cover the message at that position.
-func (b *bookmark) idOfMark(position uint64) uint64 {
+// IDOfMark returns the message id of a mark at a position. Its ack must not cover the message at that position.
+func (b *Bookmark) IDOfMark(position uint64) uint64 {
 	if b == nil {
 		return position
 	}
 	return position - 1
 }
 
-// settle notes a delivery's outcome.
-func (b *bookmark) settle(message entry.MessageID, to Outcome) {
-	if b != nil && to == Acked && uint64(message)+1 > b.next {
+// Ack notes that a delivery was acked.
+func (b *Bookmark) Ack(message entry.MessageID) {
+	if b != nil && uint64(message)+1 > b.next {
 		b.next, b.moved = uint64(message)+1, true
 	}
 }
 
-// appendOp appends the op that stores the offset, if that has moved.
-func (b *bookmark) appendOp(ops []byte, stream entry.QueueID) []byte {
+// AppendOp appends the op that stores the offset, if that has moved.
+func (b *Bookmark) AppendOp(ops []byte, stream entry.QueueID) []byte {
 	if b == nil || !b.moved {
 		return ops
 	}

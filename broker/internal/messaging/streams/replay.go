@@ -1,4 +1,4 @@
-package messaging
+package streams
 
 import (
 	"context"
@@ -12,85 +12,95 @@ import (
 
 // A replay reads the messages that a stream had when the consumer began. Nothing but the processors limits its
 // speed. Go's scheduler has no priorities, so each step of a queue's confirm would wait behind it for milliseconds.
-// Therefore a broker's replays share Config.ReplayRate while its queues get messages.
+// Therefore a broker's replays share Replays.Rate while its queues get messages.
 //
 // A replay pauses only for its own work. With one token bucket for all, readers that take a batch and leave
 // would run up a debt, and the others would stand still until it is paid.
 
 const (
-	// deliveryBytes is how many bytes the broker can read and send in the time that it needs for a delivery.
-	deliveryBytes = 256
-	// replayBatch bounds the deliveries of a limited replay's batch, so that no confirm waits long behind one.
-	replayBatch = 128
+	// MaxBatch bounds the deliveries of one batch.
+	MaxBatch = 2048
+	// DeliveryBytes is how many bytes the broker can read and send in the time that it needs for a delivery.
+	DeliveryBytes = 256
+	// ReplayBatch bounds the deliveries of a limited replay's batch, so that no confirm waits long behind one.
+	ReplayBatch = 128
 	// replayBurst is how long a replay's unused rate is kept. It makes up for timers that are late.
 	replayBurst = 2 * time.Millisecond
 	// maxReplayPause bounds a pause, because a replay learns of its stream's publishers only when it reads.
 	maxReplayPause = 100 * time.Millisecond
 	// queueRest is how long the queues count as busy after a message.
 	queueRest = time.Second
-	// replayLead is how many times as fast as its stream's publishers a replay may always be. Otherwise it
+	// ReplayLead is how many times as fast as its stream's publishers a replay may always be. Otherwise it
 	// could fall further behind, until retention removes the messages ahead of it.
-	replayLead = 4
+	ReplayLead = 4
 )
 
-// replay is a pump's part of the limit.
-type replay struct {
+// Replay is a pump's part of the limit.
+type Replay struct {
 	from, end uint64    // the pump's offset and the stream's end after the first batch; 0 before that
-	work      int       // of the current batch, in bytes
+	Work      int       // of the current batch, in bytes
 	limited   bool      // the limit applied to the last batch
 	paidTill  time.Time // the replay has used up its share until then
 }
 
-func (r *replay) maxBatch() int64 {
+// MaxBatch returns how many deliveries the next batch may have.
+func (r *Replay) MaxBatch() int64 {
 	if r.limited {
-		return replayBatch
+		return ReplayBatch
 	}
-	return maxStreamBatch
+	return MaxBatch
 }
 
-// giveWay ends a batch that has brought the pump to the offset. It pauses if the limit applies.
-func (r *replay) giveWay(ctx context.Context, s *Service, offset, end uint64) {
-	work := r.work
-	r.work = 0
-	if work == 0 || s.config.ReplayRate <= 0 {
+// GiveWay ends a batch that has brought the pump to the offset. It pauses if the limit applies.
+func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) {
+	work := r.Work
+	r.Work = 0
+	if work == 0 || all.Rate <= 0 {
 		return
 	}
 	if r.end == 0 {
 		r.from, r.end = offset, end
 	}
 	published := max(end, r.end) - r.end // Another broker's copy may know an earlier end.
-	r.limited = offset < r.end && offset-r.from >= replayLead*published && s.replays.queuesBusy(s.config.Enqueues)
+	r.limited = offset < r.end && offset-r.from >= ReplayLead*published && all.queuesBusy()
 	if !r.limited {
 		return
 	}
-	share := float64(s.config.ReplayRate) * float64(runtime.GOMAXPROCS(0)) / float64(s.replays.pausing.Add(1))
-	defer s.replays.pausing.Add(-1)
+	share := float64(all.Rate) * float64(runtime.GOMAXPROCS(0)) / float64(all.pausing.Add(1))
+	defer all.pausing.Add(-1)
 	now, cost := time.Now(), time.Duration(float64(work)/share*float64(time.Second))
 	pause := min(max(r.paidTill.Sub(now), -replayBurst)+cost, maxReplayPause)
 	r.paidTill = now.Add(pause)
 	if pause > 0 {
 		_ = base.Sleep(ctx, pause) // The pump checks ctx.
-		s.replays.paused.Add(int64(time.Since(now)))
+		all.paused.Add(int64(time.Since(now)))
 	}
 }
 
-// replays is what a broker's replays share. Safe for concurrent use.
-type replays struct {
+// Replays is what a broker's replays share. Safe for concurrent use.
+type Replays struct {
+	Rate int64 // bytes per second and processor; 0 or less for no limit
+	// Enqueues returns a number that grows while the broker's queues get messages.
+	Enqueues func() uint64
+
 	pausing atomic.Int64 // A limited replay pauses most of the time, so this counts those that share the rate.
 	paused  atomic.Int64 // the sum of all pauses, in nanoseconds
 	mu      struct {
 		sync.Mutex
-		enqueues uint64    // Config.Enqueues at the last check
+		enqueues uint64    // Enqueues at the last check
 		checked  time.Time // when that was
 		busyTill time.Time
 	}
 }
 
+// Paused returns the sum of all pauses.
+func (r *Replays) Paused() time.Duration { return time.Duration(r.paused.Load()) }
+
 // queuesBusy reports whether a queue has got a message lately. It samples a count, so that a publish reads no clock.
-func (r *replays) queuesBusy(enqueues func() uint64) bool {
+func (r *Replays) queuesBusy() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now, count := time.Now(), enqueues()
+	now, count := time.Now(), r.Enqueues()
 	if count != r.mu.enqueues && now.Sub(r.mu.checked) < queueRest { // Otherwise the messages may be of any age.
 		r.mu.busyTill = now.Add(queueRest)
 	}

@@ -1,4 +1,4 @@
-package messaging
+package streams
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 //   - after retention has removed messages that the consumer had not reached,
 //   - once the consumer has passed the messages that the stream had at its start.
 
-// marks is the state of a consumer's marks. The pump owns it. A nil value asks for none.
-type marks struct {
+// Marks is the state of a consumer's marks. The pump owns it. A nil value asks for none.
+type Marks struct {
 	fromFirst bool   // the consumer asked for the oldest message, so it has not missed older ones
 	end       uint64 // the stream's next offset when the consumer started
 	located   bool   // the pump's offset is known; a start at a time knows it only with the first chunk
@@ -27,30 +27,31 @@ type marks struct {
 	turn      *int64 // of a named reader, which gives it back when it reconnects
 }
 
-func marksFor(arguments amqp.Table) *marks {
+// MarksFor reads a consumer's arguments.
+func MarksFor(arguments amqp.Table) *Marks {
 	if arguments["x-stream-marks"] != true {
 		return nil
 	}
-	return &marks{fromFirst: arguments["x-stream-offset"] == "first"}
+	return &Marks{fromFirst: arguments["x-stream-offset"] == "first"}
 }
 
-// begin prepares the first mark. It moves a resolved start past the removed messages.
-func (m *marks) begin(ctx context.Context, s *consumer, start *queueargs.StreamStart) error {
+// Begin prepares the first mark. It moves a resolved start past the removed messages.
+func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStart) error {
 	if m == nil {
 		return nil
 	}
-	info, err := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, "")
+	info, err := s.Leader.Stream(ctx, s.Queue.ID, "")
 	m.end = info.Next
 	if start.Kind == queueargs.StartOffset {
 		m.located, m.due = !m.fromFirst, true
-		m.reach(start.Offset, info.First)
+		m.Reach(start.Offset, info.First)
 		start.Offset = max(start.Offset, info.First)
 	}
 	return err
 }
 
-// reach notes that a consumer that wants the given offset gets a chunk that begins at first.
-func (m *marks) reach(offset, first uint64) {
+// Reach notes that a consumer that wants the given offset gets a chunk that begins at first.
+func (m *Marks) Reach(offset, first uint64) {
 	switch {
 	case m == nil:
 	case !m.located:
@@ -60,12 +61,16 @@ func (m *marks) reach(offset, first uint64) {
 	}
 }
 
-func (m *marks) isDue(offset uint64) bool {
+// IsLocated reports whether the consumer has marks, and they know its offset.
+func (m *Marks) IsLocated() bool { return m != nil && m.located }
+
+// IsDue reports whether a mark must precede the message at an offset.
+func (m *Marks) IsDue(offset uint64) bool {
 	return m != nil && (m.due || (m.located && !m.ended && offset >= m.end))
 }
 
-// take returns the encoded properties of the mark for a consumer that is about to read the given offset.
-func (m *marks) take(stream entry.QueueID, offset uint64) []byte {
+// Take returns the encoded properties of the mark for a consumer that is about to read the given offset.
+func (m *Marks) Take(stream entry.QueueID, offset uint64) []byte {
 	headers := amqp.Table{
 		"x-stream-id": int64(stream), "x-stream-position": int64(offset), "x-stream-removed": int64(m.removed), "x-stream-end": offset >= m.end,
 	}

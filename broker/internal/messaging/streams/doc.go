@@ -1,0 +1,8 @@
+// Package streams knows where a stream's consumer is, and how fast it may read. It knows no connection: package
+// messaging runs the consumer's goroutine, the pump, and writes its deliveries.
+//
+//	source.go     finds offsets and messages in one stream
+//	bookmark.go   the stored offset of a named reader
+//	marks.go      deliveries that tell a consumer its position
+//	replay.go     the rate that readers of old messages share
+package streams

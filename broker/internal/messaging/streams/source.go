@@ -1,0 +1,81 @@
+package streams
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Source is one stream, as this broker reaches it.
+type Source struct {
+	Queue  *topology.Queue
+	Leader Leader
+	// Open returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
+	Open func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) Reader
+}
+
+// Leader is the part of a gateway.Client that streams need. Its methods wait for the group's leader.
+type Leader interface {
+	// Stream describes a stream, and what it knows about a name.
+	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
+	SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error)
+	SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
+}
+
+// Reader reads a stream's chunks in order, for one goroutine: see bodies.StreamReader.
+type Reader interface {
+	// Await waits until Read will probably return a chunk. It fails only when ctx ends.
+	Await(ctx context.Context) error
+	// Read returns the next chunks, or none if it would have to wait. An error means that they are lost.
+	Read(ctx context.Context, buffer []byte) ([]byte, error)
+	// End returns an offset that the stream had reached at the last Read.
+	End() uint64
+	// Rewind makes the reader continue with the chunk that has the offset.
+	Rewind(offset uint64)
+}
+
+// Resolve turns a start into an offset, and for a time also into the time of a chunk. It asks the leader,
+// because this broker's copy may lag.
+func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
+	switch start.Kind {
+	case queueargs.StartOffset:
+		return start, nil
+	case queueargs.StartTime:
+		offset, since, err := s.Leader.SearchStream(ctx, s.Queue.ID, start.Time)
+		if since == 0 {
+			start.Kind = queueargs.StartOffset
+		}
+		return queueargs.StreamStart{Kind: start.Kind, Offset: offset, Time: since}, err
+	}
+	info, err := s.Leader.Stream(ctx, s.Queue.ID, "")
+	if start.Kind == queueargs.StartLast {
+		return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.LastChunk}, err
+	}
+	return queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: info.Next}, err
+}
+
+// locateTime bounds the search for a time, because a Reader would wait for a deleted stream for ever.
+const locateTime = 10 * time.Second
+
+// locate returns the offset of a start at a time. If it can't read that chunk, it returns an earlier offset.
+func (s Source) locate(ctx context.Context, start queueargs.StreamStart, info queue.StreamInfo) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, locateTime)
+	defer cancel()
+	reader := s.Open(s.Queue.Group, s.Queue.ID, start.Offset, start.Time)
+	for reader.End() < info.Next && reader.Await(ctx) == nil {
+		run, err := reader.Read(ctx, nil)
+		if err != nil {
+			break
+		}
+		if len(run) > 0 {
+			return chunks.Chunk(run).First()
+		}
+	}
+	return max(start.Offset, info.First)
+}
