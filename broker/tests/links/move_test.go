@@ -197,7 +197,7 @@ func TestMovesAreCheckedBoundedAndHidden(t *testing.T) {
 			t.Errorf("%s shows a move, want none", path)
 		}
 	}
-	parameter := "parameters/" + topology.MoveComponent + "/%2f/hidden-0"
+	parameter := "parameters/" + topology.RecordComponent + "/%2f/hidden-0"
 	bt.Request(t, b, bt.Guest, "PUT", parameter, `{"value":{}}`, 400)
 	bt.Request(t, b, bt.Guest, "DELETE", parameter, "", 404)
 }

@@ -38,7 +38,7 @@ import (
 //	    Member.Announced: each broker writes its own address into the member list
 //	3   release 0.3.0:
 //	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
-//	    moves of messages (move.go), and Queue.Arrival
+//	    moves of messages (record.go), and Queue.Arrival
 //	    migrations (migration.go)
 //	    the ops queue.Delayed and queue.Due
 //	    queue.Settings.QuorumPriorities, and gateway.NewTimeOut
@@ -74,8 +74,8 @@ import (
 //	    filter values in chunks (chunks.ValuesLevel)
 //	    the op queue.Annotate, its section in a checkpoint, and queue.Delivery.Annotations
 //	    Member.Zone (zone.go)
-//	    the positions of shovels in streams, in parameters of MoveComponent
-//	    static shovels, in parameters of MoveComponent without a vhost (StaticShovelLevel)
+//	    the positions of shovels in streams, in parameters of RecordComponent
+//	    static shovels, in parameters of RecordComponent without a vhost (StaticShovelLevel)
 //	    traces: their parameters and hidden streams (trace.go)
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex

@@ -33,8 +33,8 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendPutOwnedParameter(b, Parameter{"v", "shovel", "owned", "{}", "u"}, LinkLevel)
 	b = AppendAdoptParameter(b, Parameter{"v", "shovel", "s", "{}", "m"})
 	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 0, "b", true), "b", true)
-	move := Parameter{Vhost: "v", Component: MoveComponent, Name: "m", Value: "1", Owner: "u"}
-	b = AppendUpdateMove(AppendPutOwnedParameter(b, move, LinkLevel), move, "2")
+	move := Parameter{Vhost: "v", Component: RecordComponent, Name: "m", Value: "1", Owner: "u"}
+	b = AppendSwapRecord(AppendPutOwnedParameter(b, move, LinkLevel), move, "2")
 	b = AppendPutMigrationValue(AppendSwapMigration(b, "f", "", "{}", "u"), "f", "count", "1")
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
 	b = AppendDeviceLimits(b, devices.Limits{Retained: 1 << 20, Sessions: 1 << 20, Queues: 1 << 20})

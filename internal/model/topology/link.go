@@ -14,7 +14,7 @@ import (
 // assignments of links. Below this level no link runs.
 const LinkLevel = 3
 
-// StaticShovelLevel is the format level from which parameters of MoveComponent may lack a vhost. They
+// StaticShovelLevel is the format level from which parameters of RecordComponent may lack a vhost. They
 // hold static shovels and their positions. Like moves, they appear in no list, export or backup.
 const StaticShovelLevel = 5
 
@@ -32,7 +32,7 @@ const (
 	ShovelComponent      = "shovel"
 	UpstreamComponent    = "federation-upstream"
 	UpstreamSetComponent = "federation-upstream-set"
-	MoveComponent        = "mirrormq-move"      // reserved; older releases let users store any component
+	RecordComponent      = "mirrormq-move"      // reserved; older releases let users store any component
 	MigrationComponent   = "mirrormq-migration" // reserved; see migration.go
 )
 

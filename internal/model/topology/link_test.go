@@ -101,7 +101,7 @@ func TestAnAssignmentChangesOnlyFromItsCurrentNumber(t *testing.T) {
 
 func TestBackupsAndRecoveriesStopLinks(t *testing.T) {
 	d := newLinkDriver(t)
-	move := Parameter{Vhost: "/", Component: MoveComponent, Name: "m", Value: "{}", Owner: "ann"}
+	move := Parameter{Vhost: "/", Component: RecordComponent, Name: "m", Value: "{}", Owner: "ann"}
 	d.do(AppendAssignLink(AppendPutOwnedParameter(nil, move, LinkLevel), LinkID{Name: "s"}, 0, "b1", false))
 	extracted, _ := d.state.Extract(Selection{})
 	expectOwner(t, extracted, "")

@@ -50,7 +50,7 @@ const (
 	opDeleteRevision     opCode = 39
 	opAssignLink         opCode = 40
 	opWithdrawBroker     opCode = 41
-	opUpdateMove         opCode = 42
+	opSwapRecord         opCode = 42
 	opArrival            opCode = 43 // only in checkpoints: a queue's id and Queue.Arrival
 	opSwapMigration      opCode = 44
 	opPutMigrationValue  opCode = 45
@@ -173,8 +173,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return adoptParameter{parseOwnedParameter(r)}
 	case opDeleteRevision:
 		return deleteRevision{parseParameter(r), r.Uvarint()}
-	case opUpdateMove:
-		return updateMove{parseParameter(r), r.Text()}
+	case opSwapRecord:
+		return swapRecord{parseParameter(r), r.Text()}
 	case opSwapMigration:
 		return swapMigration{MigrationFence(r.Text()), r.Text(), r.Text(), r.Text()}
 	case opPutMigrationValue:

@@ -25,7 +25,7 @@ func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" 
 
 // IsHidden reports whether the broker keeps the parameter for its own work. Lists, definitions and backups omit it.
 func (p *Parameter) IsHidden() bool {
-	return p.Component == MoveComponent || p.Component == TraceComponent
+	return p.Component == RecordComponent || p.Component == TraceComponent
 }
 
 // maxParameter limits the size of a parameter's value in bytes, because every broker keeps the value
@@ -54,7 +54,7 @@ type storedParameter struct {
 
 // parametersOf returns the map that holds p, or nil if p's vhost does not exist.
 func (s *State) parametersOf(p *Parameter) map[parameterKey]storedParameter {
-	if p.IsGlobal() || (p.Vhost == "" && p.Component == MoveComponent) { // See StaticShovelLevel.
+	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) { // See StaticShovelLevel.
 		return s.parameters
 	}
 	if p.Vhost == "" && p.Component == MigrationComponent && p.Name == MigrationRecord && len(s.migration) > 0 {

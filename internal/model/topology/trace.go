@@ -7,7 +7,7 @@ import "strings"
 const (
 	// TraceLevel is the format level from which traces exist. An older broker would show their streams to clients.
 	TraceLevel = 5
-	// TraceComponent is reserved, like MoveComponent.
+	// TraceComponent is reserved, like RecordComponent.
 	TraceComponent = "mirrormq-trace"
 	// TraceStreamPrefix begins the name of a trace's stream. Clients can't declare names that begin with "amq.".
 	TraceStreamPrefix = "amq.mirrormq.trace."

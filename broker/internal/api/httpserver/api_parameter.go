@@ -150,7 +150,7 @@ func (s *parameterHandlers) putParameter(w http.ResponseWriter, r *http.Request,
 
 // linkProblem returns why the viewer may not put a parameter that defines links, or "".
 func linkProblem(p topology.Parameter, v *viewer) string {
-	if p.Component == topology.MoveComponent {
+	if p.Component == topology.RecordComponent {
 		return "moves may not be set using this method"
 	}
 	if p.Component == topology.TraceComponent {

@@ -31,7 +31,7 @@ func (p *plan) planParameters(d *File) error {
 		if problem := topology.CheckParameter(one); problem != "" {
 			return errors.New(problem)
 		}
-		if one.Component == topology.MoveComponent {
+		if one.Component == topology.RecordComponent {
 			p.skip(at, "a move of messages is not a definition")
 			return nil
 		}

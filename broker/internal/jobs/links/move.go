@@ -59,12 +59,12 @@ func runMove(ctx context.Context, a *Attempt) error {
 		case m.HasEnded():
 			if err = base.Sleep(ctx, min(time.Until(m.Ended.Add(moveResultTime)), moveResultTime)); err == nil {
 				// Delete the move's parameter here, because the engine can't if the move's owner was deleted.
-				_, err = a.Config.Metadata.Change(ctx, topology.AppendUpdateMove(nil, m.stored, ""))
+				_, err = a.Config.Metadata.Change(ctx, topology.AppendSwapRecord(nil, m.stored, ""))
 			}
 		case m.stored.Owner != a.Owner: // The engine is about to end this attempt.
 			<-ctx.Done()
 		case !isNoted:
-			isNoted, err = true, updateMove(ctx, a, m, func(now *moveRecord) { now.Begun, now.Interrupted = true, m.Begun })
+			isNoted, err = true, swapRecord(ctx, a, m, func(now *moveRecord) { now.Begun, now.Interrupted = true, m.Begun })
 		case m.StoppedBy != "":
 			m.end()
 			err = m.save(ctx, a.Config.Metadata)
@@ -90,7 +90,7 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 		a.Running(true)
 		a.waiting("")
 		a.Passed(part.Moved)
-		return updateMove(ctx, a, m, func(m *moveRecord) {
+		return swapRecord(ctx, a, m, func(m *moveRecord) {
 			m.Moved, m.WithoutQueue, m.Refused, m.Waiting = m.Moved+part.Moved, m.WithoutQueue+part.WithoutQueue, m.Refused+part.Refused, ""
 			if part.Next != nil {
 				m.Next.After = *part.Next
@@ -103,14 +103,14 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 		return err
 	case slices.Contains(finalStatuses, status):
 		a.Config.Logger.Warn("a move has failed", "name", a.ID.Name, "vhost", a.ID.Vhost, "queue", m.Next.Queue, "err", err)
-		return updateMove(ctx, a, m, func(m *moveRecord) {
+		return swapRecord(ctx, a, m, func(m *moveRecord) {
 			m.Error, m.ErrorStatus = err.Error(), status
 			m.end()
 		})
 	}
 	a.Running(true)
 	a.waiting(err.Error())
-	return cmp.Or(updateMove(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), errWaits)
+	return cmp.Or(swapRecord(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), errWaits)
 }
 
 // askForBatch requests the next batch. It returns the same values as Config.MoveBatch.
@@ -129,10 +129,10 @@ func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (apitypes.Moved
 	return a.Config.MoveBatch(ctx, a.Owner, a.ID.Vhost, m.Next)
 }
 
-// updateMove stores the outcome of the batch that started from the record "before". A user may stop
-// the move at the same time, so updateMove tries until the outcome is stored. It drops the outcome if
+// swapRecord stores the outcome of the batch that started from the record "before". A user may stop
+// the move at the same time, so swapRecord tries until the outcome is stored. It drops the outcome if
 // another broker has continued the move, or if the move's owner was deleted.
-func updateMove(ctx context.Context, a *Attempt, before *moveRecord, change func(*moveRecord)) error {
+func swapRecord(ctx context.Context, a *Attempt, before *moveRecord, change func(*moveRecord)) error {
 	for {
 		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
 		if m == nil || m.HasEnded() || m.Next.After != before.Next.After || !m.Started.Equal(before.Started) || m.stored.Owner != a.Owner {

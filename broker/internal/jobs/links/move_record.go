@@ -23,7 +23,7 @@ const (
 )
 
 // moveRecord is a move as the topology holds it. Its JSON is the value of a parameter of
-// topology.MoveComponent, and therefore a stored format: its fields must keep their JSON names.
+// topology.RecordComponent, and therefore a stored format: its fields must keep their JSON names.
 type moveRecord struct {
 	// Next is the request for the next batch. Only its field After changes.
 	Next apitypes.MoveRequest `json:"next"`
@@ -48,7 +48,7 @@ func parseMoveRecord(p topology.Parameter) *moveRecord {
 
 // moveRecords returns all moves, oldest first.
 func moveRecords(s *topology.State) (records []*moveRecord) {
-	for _, p := range s.Moves() {
+	for _, p := range s.Records() {
 		if m := parseMoveRecord(p); m != nil {
 			records = append(records, m)
 		}
@@ -59,7 +59,7 @@ func moveRecords(s *topology.State) (records []*moveRecord) {
 
 // readMove returns nil if the move does not exist.
 func readMove(metadata Metadata, vhost, name string) (m *moveRecord) {
-	metadata.View(func(s *topology.State) { m = parseMoveRecord(s.Move(vhost, name)) })
+	metadata.View(func(s *topology.State) { m = parseMoveRecord(s.Record(vhost, name)) })
 	return m
 }
 
@@ -127,7 +127,7 @@ func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move
 	if m.Next.Until == "0" { // There is nothing to move. A batch with Until 0 would select messages that arrive later.
 		m.end()
 	}
-	m.stored = topology.Parameter{Vhost: n.Vhost, Component: topology.MoveComponent, Name: n.Name, Owner: n.Owner, Value: m.value()}
+	m.stored = topology.Parameter{Vhost: n.Vhost, Component: topology.RecordComponent, Name: n.Name, Owner: n.Owner, Value: m.value()}
 	if problem := topology.CheckParameter(m.stored); problem != "" {
 		return apitypes.Move{}, apitypes.Invalid("the move is not valid: %s", problem)
 	}
@@ -157,7 +157,7 @@ func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
 	}
 	base.SortStable(ended, func(a, b *moveRecord) int { return a.Ended.Compare(b.Ended) })
 	for _, m := range ended[:max(len(ended)-maxEndedMoves+1, 0)] {
-		ops = topology.AppendPutParameter(ops, topology.Parameter{Vhost: vhost, Component: topology.MoveComponent, Name: m.stored.Name})
+		ops = topology.AppendPutParameter(ops, topology.Parameter{Vhost: vhost, Component: topology.RecordComponent, Name: m.stored.Name})
 	}
 	return ops, nil
 }
@@ -187,7 +187,7 @@ func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) 
 // can be lost when the leader changes, so the caller reads the record again to learn whether it was
 // saved.
 func (m *moveRecord) save(ctx context.Context, metadata Metadata) error {
-	_, err := metadata.Change(ctx, topology.AppendUpdateMove(nil, m.stored, m.value()))
+	_, err := metadata.Change(ctx, topology.AppendSwapRecord(nil, m.stored, m.value()))
 	if err != nil {
 		return fmt.Errorf("no majority of the brokers has stored the move's state: %w", err)
 	}

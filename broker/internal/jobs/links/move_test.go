@@ -111,7 +111,7 @@ func TestAMoveWaitsIfItsOwnerIsDeletedDuringABatch(t *testing.T) {
 		m := newMoveTopology(t)
 		m.start("m", "30")
 		go m.run(func(apitypes.MoveRequest) (apitypes.Moved, int, error) {
-			_, err := m.Change(t.Context(), topology.AppendPutParameter(nil, m.state.Move("/", "m"))) // This clears the owner.
+			_, err := m.Change(t.Context(), topology.AppendPutParameter(nil, m.state.Record("/", "m"))) // This clears the owner.
 			return apitypes.Moved{}, http.StatusUnauthorized, errors.Join(err, errors.New("no such user"))
 		})
 		synctest.Wait()

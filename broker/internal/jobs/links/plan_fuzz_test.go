@@ -22,7 +22,7 @@ func FuzzPlanOfStoredValues(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, component := range []string{topology.ShovelComponent, topology.UpstreamComponent, topology.UpstreamSetComponent, topology.MoveComponent} {
+		for _, component := range []string{topology.ShovelComponent, topology.UpstreamComponent, topology.UpstreamSetComponent, topology.RecordComponent} {
 			ops = topology.AppendPutParameter(ops, topology.Parameter{Vhost: "/", Component: component, Name: "p", Value: value})
 		}
 		s := topology.New()

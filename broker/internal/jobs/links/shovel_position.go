@@ -52,12 +52,12 @@ type position struct {
 
 func positionParameter(id topology.LinkID) topology.Parameter {
 	name := fmt.Sprintf("%s%x", positionPrefix, sha256.Sum256([]byte(id.Name)))
-	return topology.Parameter{Vhost: id.Vhost, Component: topology.MoveComponent, Name: name}
+	return topology.Parameter{Vhost: id.Vhost, Component: topology.RecordComponent, Name: name}
 }
 
 // storedPosition returns the JSON of a shovel's position, or "".
 func storedPosition(s *topology.State, id topology.LinkID) string {
-	return s.Move(id.Vhost, positionParameter(id).Name).Value
+	return s.Record(id.Vhost, positionParameter(id).Name).Value
 }
 
 // ShovelsOf returns the offsets at which shovels go on in a stream of this cluster. O(parameters).
@@ -104,7 +104,7 @@ func forgetPosition(ctx context.Context, a *Attempt) error {
 		return nil
 	}
 	// The op names the old value, so a late clean-up keeps the position of a new shovel with this name.
-	_, err := a.Config.Metadata.Change(ctx, topology.AppendUpdateMove(nil, old, ""))
+	_, err := a.Config.Metadata.Change(ctx, topology.AppendSwapRecord(nil, old, ""))
 	return err
 }
 
@@ -370,12 +370,12 @@ func (b *bookmark) store() {
 // an update names the old value, and only the current revision stores a first position.
 func (b *bookmark) opsToStore(s *topology.State, parameter topology.Parameter) []byte {
 	id := b.attempt.ID
-	old := s.Move(id.Vhost, parameter.Name)
+	old := s.Record(id.Vhost, parameter.Name)
 	switch {
 	case s.FormatLevel() < positionLevel || old.Value == parameter.Value:
 		return nil
 	case old.Value != "":
-		return topology.AppendUpdateMove(nil, old, parameter.Value)
+		return topology.AppendSwapRecord(nil, old, parameter.Value)
 	case s.Revision(topology.Parameter{Vhost: id.Vhost, Component: topology.ShovelComponent, Name: id.Name}) != b.run.revision:
 		return nil
 	}

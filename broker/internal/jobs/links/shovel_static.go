@@ -39,13 +39,13 @@ type staticRecord struct {
 func (r staticRecord) parameter() topology.Parameter {
 	name := fmt.Sprintf("%s%x", staticPrefix, sha256.Sum256([]byte(r.Broker+"\x00"+r.Name)))
 	text, _ := json.Marshal(r) // Strings can't fail.
-	return topology.Parameter{Component: topology.MoveComponent, Name: name, Value: string(text), Owner: topology.Operator}
+	return topology.Parameter{Component: topology.RecordComponent, Name: name, Value: string(text), Owner: topology.Operator}
 }
 
 // staticRecords returns the records of all brokers, newest first.
 func staticRecords(s *topology.State) (records []staticRecord) {
 	stored := slices.DeleteFunc(s.Parameters(), func(p topology.Parameter) bool {
-		return p.Vhost != "" || p.Component != topology.MoveComponent || !strings.HasPrefix(p.Name, staticPrefix)
+		return p.Vhost != "" || p.Component != topology.RecordComponent || !strings.HasPrefix(p.Name, staticPrefix)
 	})
 	base.SortStable(stored, func(a, b topology.Parameter) int { return cmp.Compare(s.Revision(b), s.Revision(a)) })
 	for _, p := range stored {
@@ -134,12 +134,12 @@ func (c configuredShovels) updates(s *topology.State) (ops []byte) {
 		ops = AppendDelete(ops, r.parameter())
 		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
 		if !isConfigured && !isShared { // The shovel may not run anywhere, and then gets no clean-up.
-			ops = topology.AppendUpdateMove(ops, s.Move("", positionParameter(topology.LinkID{Name: r.Name}).Name), "")
+			ops = topology.AppendSwapRecord(ops, s.Record("", positionParameter(topology.LinkID{Name: r.Name}).Name), "")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.values)) {
 		p := staticRecord{Broker: c.broker, Name: name, Value: c.values[name]}.parameter()
-		if s.Move("", p.Name).Value != p.Value {
+		if s.Record("", p.Name).Value != p.Value {
 			ops = topology.AppendPutOwnedParameter(ops, p, s.FormatLevel())
 		}
 	}

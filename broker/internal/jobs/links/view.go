@@ -37,7 +37,7 @@ func (s *Spec) parameter() topology.Parameter {
 	case s.isFederation():
 		p.Component, p.Name = topology.UpstreamComponent, s.Upstream
 	case s.ID.Kind == topology.MoveLink:
-		p.Component = topology.MoveComponent
+		p.Component = topology.RecordComponent
 	case s.ID.Kind == topology.MigrationLink:
 		p.Component, p.Name = topology.MigrationComponent, topology.MigrationRecord
 	}

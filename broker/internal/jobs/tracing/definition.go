@@ -234,7 +234,7 @@ func (s *Service) update(ctx context.Context, vhost, name string, next func(*def
 		if err != nil {
 			return err
 		}
-		results, err := s.Metadata.Change(ctx, topology.AppendUpdateMove(nil, d.stored, value))
+		results, err := s.Metadata.Change(ctx, topology.AppendSwapRecord(nil, d.stored, value))
 		if err != nil || results[0].Code == topology.OK {
 			return err
 		}

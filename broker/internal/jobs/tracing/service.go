@@ -132,9 +132,9 @@ func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
 	for _, d := range all {
 		switch {
 		case d.Running && now.After(d.Ends):
-			errs = append(errs, s.Metadata.Record(ctx, topology.AppendUpdateMove(nil, d.stored, s.ended(d))))
+			errs = append(errs, s.Metadata.Record(ctx, topology.AppendSwapRecord(nil, d.stored, s.ended(d))))
 		case now.After(d.Ends.Add(seconds(d.KeepSeconds))):
-			errs = append(errs, s.Metadata.Record(ctx, topology.AppendUpdateMove(nil, d.stored, "")))
+			errs = append(errs, s.Metadata.Record(ctx, topology.AppendSwapRecord(nil, d.stored, "")))
 		}
 	}
 	for _, q := range streams {
