@@ -19,7 +19,7 @@ func (a *Assembly) IsExpected() bool { return len(a.bytes) < a.expected+largeCon
 // reservation ends first, because two clients could otherwise wait for each other's.
 func (c *Connection) Expect(a *Assembly, size int) {
 	c.holding.freeContents(a.expected, a.isReserved)
-	a.expected, a.isReserved = size, c.holding.awaitContents(size, &c.turn, &c.outbox)
+	a.expected, a.isReserved = size, c.holding.awaitContents(size, &c.cpu, &c.outbox)
 }
 
 // Assemble copies the next piece.

@@ -31,7 +31,7 @@ type Client struct {
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
-	// PromisesAll says that an answer may promise earlier publishes without a confirm: see Connection.TakeBlind.
+	// PromisesAll says that an answer may promise earlier publishes without a confirm: see Connection.TakeUnrefreshed.
 	PromisesAll bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool

@@ -87,7 +87,7 @@ func (c *Connection) Release() {
 		}
 	}
 	wait.Done()
-	c.turn.releaseDuring(func() {
+	c.cpu.releaseDuring(func() {
 		// The connection's own context has ended or is about to.
 		ctx, cancel := c.service.releaseContext()
 		defer cancel()
@@ -106,7 +106,7 @@ func (c *Connection) Release() {
 // that the client already has.
 func (c *Connection) awaitWritten(withoutAcks bool) {
 	if withoutAcks {
-		c.turn.releaseDuring(c.outbox.awaitWritten)
+		c.cpu.releaseDuring(c.outbox.awaitWritten)
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *Service) releaseContext() (context.Context, context.CancelFunc) {
 //
 // When End returns, the connection counts toward no limit, and the protocol may write its last words.
 func (c *Connection) End(err error, beforeLastWrites func()) {
-	c.turn.release()
+	c.cpu.release()
 	c.outbox.beginEnd()
 	if err != nil {
 		c.outbox.clientHasLeft()

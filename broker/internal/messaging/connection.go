@@ -22,7 +22,7 @@ type Connection struct {
 	clientInfo
 
 	// The reader owns these parts.
-	turn      readerTurn // its turn to use a CPU, and its waits
+	cpu       readerSlot // its CPU slot, and its waits
 	access    access     // what the user may do
 	router    router     // which queues a publish goes to
 	refresh   refresh    // whether the routes are up to date
@@ -56,8 +56,8 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.supervisor = supervisor{service: s, client: info, peer: peer, life: &c.life, outbox: out, channels: &c.channels}
 	c.supervisor.timeouts.Init(&c.supervisor)
 	c.quota = quota{service: s, client: info, channels: &c.channels, outbox: out}
-	c.turn = readerTurn{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
-	c.submitter = submitter{service: s, outbox: out, turn: &c.turn, tally: &c.tally, cancelled: c.supervisor.consumerCancelled}
+	c.cpu = readerSlot{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
+	c.submitter = submitter{service: s, outbox: out, cpu: &c.cpu, tally: &c.tally, cancelled: c.supervisor.consumerCancelled}
 	c.publisher = publisher{service: s, client: info}
 	c.access = access{service: s, client: info, life: &c.life, submitter: &c.submitter}
 	c.access.setIdentity(client.Identity)
@@ -148,8 +148,8 @@ func (c *Connection) ListedAs() (name, user string) { return c.name, c.user }
 // its socket. Safe from any goroutine.
 func (c *Connection) Stalled() bool { return c.stalls.now() }
 
-// Turn returns the reader's turn.
-func (c *Connection) Turn() Turn { return Turn{&c.turn} }
+// CPUSlot returns the reader's slot.
+func (c *Connection) CPUSlot() CPUSlot { return CPUSlot{&c.cpu} }
 
 // Unflushed reports whether Flush has something to do.
 func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
@@ -185,7 +185,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 			(*c.stalls.look.Load())()
 		}
 		var hungUp bool
-		c.turn.waitIdle(func() { hungUp = c.outbox.awaitReadable() })
+		c.cpu.waitIdle(func() { hungUp = c.outbox.awaitReadable() })
 		if hungUp && c.State() == Running && handleFirst() {
 			return
 		}
@@ -214,9 +214,9 @@ func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 // Call AwaitStored first.
 func (c *Connection) TakeRefused() bool { return c.outbox.takeRefused() }
 
-// TakeBlind reports whether a publish without a confirm may have missed a queue since the last call, because this
+// TakeUnrefreshed reports whether a publish without a confirm may have missed a queue since the last call, because this
 // broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
-func (c *Connection) TakeBlind() bool { return c.publisher.takeBlind() }
+func (c *Connection) TakeUnrefreshed() bool { return c.publisher.takeUnrefreshed() }
 
 // SetSettled gives a sequence number of an MQTT client's publishes. Each publish up to that number is stored
 // already, or the client will never repeat it. This keeps the queues' records small.

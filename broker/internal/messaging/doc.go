@@ -13,7 +13,7 @@
 //
 // The protocol implements Peer for each connection, and Sink for each channel (protocol.go). After the
 // login it calls Service.Connect and Connection.Start. Its reader then runs this loop, and holds the
-// connection's Turn except while it waits for input:
+// connection's CPUSlot except while it waits for input:
 //
 //	for {
 //		if no input is buffered { c.Flush() }
@@ -44,7 +44,7 @@
 // Each part owns its state, and has the file of its name.
 // The reader, which is the protocol's goroutine, owns these parts:
 //
-//	readerTurn   the reader's turn to use a CPU, and all its waits (turn.go)
+//	readerSlot   the reader's CPU slot, and all its waits (cpu_slot.go)
 //	access       what the user may do, and when the login expires
 //	router       which queues a publish goes to, with a cache
 //	refresh      whether the routes have the other brokers' latest changes
@@ -66,7 +66,7 @@
 //
 // A part points only to the parts that it needs, and those don't point back. These are the main arrows:
 //
-//	router -> access -> submitter -> readerTurn -> stalls -> lifecycle -> outbox
+//	router -> access -> submitter -> readerSlot -> stalls -> lifecycle -> outbox
 //	writer -> stalls -> holding
 //	supervisor, quota -> channelSet, outbox
 //

@@ -19,7 +19,7 @@ type inputBuffer struct {
 	receives     progress    // guarded by heldMemory.closing
 }
 
-// InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its turn.
+// InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its slot.
 func (c *Connection) InputBudget() buffers.Budget { return inputBudget{c} }
 
 type inputBudget struct{ c *Connection }
@@ -38,7 +38,7 @@ func (b inputBudget) Await() {
 		return
 	}
 	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
-	c.turn.wait(func() { c.outbox.awaitRoom(&budget.Waiter{Wake: c.outbox.wake}, input, 0, count) })
+	c.cpu.wait(func() { c.outbox.awaitRoom(&budget.Waiter{Wake: c.outbox.wake}, input, 0, count) })
 }
 
 func (b inputBudget) Count(isLarge bool) {

@@ -105,7 +105,7 @@ func TestARelocationWaitsForBufferedPublishes(t *testing.T) {
 		if refusal := c.service.connections.add(c); refusal != nil {
 			t.Fatal(refusal)
 		}
-		c.Turn().Begin()
+		c.CPUSlot().Begin()
 		u.publish()
 		settled := make(chan struct{})
 		go func() {
@@ -118,7 +118,7 @@ func TestARelocationWaitsForBufferedPublishes(t *testing.T) {
 		case <-time.After(time.Second):
 		}
 		c.Flush()
-		c.Turn().End()
+		c.CPUSlot().End()
 		<-settled
 	})
 }

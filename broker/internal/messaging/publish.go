@@ -29,13 +29,13 @@ const (
 // incoming is a channel's partly received publish. A body in one piece is not stored here: it is
 // copied straight from the input to the ops of its groups. The connection's reader owns this struct.
 type incoming struct {
-	expects   Part
-	mandatory bool
-	retained  bool // see SetRetained
-	route     *route
-	named     *route                   // the route, if it needs no refresh because it names its queue
-	blind     bool                     // the route may be outdated: see refresh.go
-	options   queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
+	expects     Part
+	mandatory   bool
+	retained    bool // see SetRetained
+	route       *route
+	named       *route                   // the route, if it needs no refresh because it names its queue
+	unrefreshed bool                     // the route may be outdated: see refresh.go
+	options     queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
 	// properties is a copy, and includes the BCC keys (see withBCC). Its
 	// memory is reused.
 	properties []byte
@@ -236,13 +236,13 @@ func (ch *Channel) AddBody(piece []byte) error {
 func (ch *Channel) assemble() {
 	in := &ch.incoming
 	if in.size >= largeContent {
-		in.reserved = ch.conn.holding.awaitContents(int(in.size), &ch.conn.turn, &ch.conn.outbox)
+		in.reserved = ch.conn.holding.awaitContents(int(in.size), &ch.conn.cpu, &ch.conn.outbox)
 		in.large = int(in.size)
 	}
 	switch {
 	case len(in.route.targets) == 0 && !in.mandatory && ch.scope() == nil:
 		// The message will be counted and dropped, so its body is not needed.
-	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx && !in.blind:
+	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx && !in.unrefreshed:
 		in.target = &in.route.targets[0]
 		in.assembled = ch.appendOrigin(raftgroup.TakeOps(), in.route, in.target)
 		in.assembled = in.options.AppendPublish(
@@ -281,8 +281,8 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	if c.service.isTapped() {
 		ch.tracePublish(r, tag, properties, body)
 	}
-	if in.blind && ch.mode.Load() == modePlain {
-		c.publisher.noteBlind() // It is delivered all the same.
+	if in.unrefreshed && ch.mode.Load() == modePlain {
+		c.publisher.noteUnrefreshed() // It is delivered all the same.
 	}
 	switch {
 	case ch.mode.Load() == modeTx:
@@ -293,7 +293,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	case len(r.targets) == 0:
 		ch.unroutable(r, mandatory, tag, properties, body)
 		return nil
-	case in.blind && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
+	case in.unrefreshed && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
 		c.outbox.failPublish(ch, tag)
 		return nil
 	case r.relocating && (options.Sequence > 0 || tag != 0):
@@ -401,7 +401,7 @@ func (ch *Channel) endContent() {
 }
 
 // unroutable handles a message that is routed to no queue. A mandatory message is returned to the
-// client. In confirm mode the message is confirmed, whether or not it is mandatory, unless it is blind.
+// client. In confirm mode the message is confirmed, whether or not it is mandatory, unless it is unrefreshed.
 func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	ch.countUnroutable(r, mandatory)
@@ -410,7 +410,7 @@ func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
-		c.outbox.confirmUnroutable(ch, tag, ch.incoming.blind)
+		c.outbox.confirmUnroutable(ch, tag, ch.incoming.unrefreshed)
 	}
 }
 

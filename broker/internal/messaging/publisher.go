@@ -18,8 +18,8 @@ type publisher struct {
 	service *Service
 	client  *clientInfo
 
-	blind   bool   // see Connection.TakeBlind
-	settled uint64 // see Connection.SetSettled
+	unrefreshed bool   // see Connection.TakeUnrefreshed
+	settled     uint64 // see Connection.SetSettled
 
 	// One publish may pass through all three buffers, so they can't share their memory.
 	linkProperties    []byte // see withoutLinkProducer
@@ -29,12 +29,12 @@ type publisher struct {
 
 func (p *publisher) setSettled(sequence uint64) { p.settled = sequence }
 
-func (p *publisher) noteBlind() { p.blind = true }
+func (p *publisher) noteUnrefreshed() { p.unrefreshed = true }
 
-func (p *publisher) takeBlind() bool {
-	blind := p.blind
-	p.blind = false
-	return blind
+func (p *publisher) takeUnrefreshed() bool {
+	unrefreshed := p.unrefreshed
+	p.unrefreshed = false
+	return unrefreshed
 }
 
 // appendProducer appends an op with the producer's name and sequence number for the next publish to

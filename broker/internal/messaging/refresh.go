@@ -17,7 +17,7 @@ import (
 // serves all input that had reached this host before it began.
 // No clock decides whether a route is valid.
 //
-// A publish whose refresh fails is blind, and the broker promises nothing for it.
+// A publish whose refresh fails is unrefreshed, and the broker promises nothing for it.
 //
 // A publish that names its queue needs no refresh, because no binding can add another queue. If its group no
 // longer has that queue, a refresh follows: see namedRoutes. That doesn't hold for a queue whose group may miss its
@@ -72,7 +72,7 @@ func (ch *Channel) refreshRoute(hasMoreKeys bool) (err error) {
 		// A publish to a durable queue would wait for a majority anyway.
 		mayBeDurable := r.movable > 0 || r.varies || hasMoreKeys
 		mayBeRepeated := ch.mode.Load() != modePlain || in.options.Sequence > 0
-		in.blind = !ch.conn.awaitRefresh(mayBeDurable && mayBeRepeated)
+		in.unrefreshed = !ch.conn.awaitRefresh(mayBeDurable && mayBeRepeated)
 		in.route, err = ch.conn.router.find(r.exchange, r.key)
 	}
 	return err

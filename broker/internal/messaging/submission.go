@@ -35,7 +35,7 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	// A dead connection still submits the acks and publishes that it has read.
 	out := b.submitter.outbox
 	if !out.tryReserve(&b.window, s.size, counted) {
-		b.submitter.turn.stalls.wait(slot, func() { out.reserveFor(&b.window, s.size) })
+		b.submitter.cpu.stalls.wait(slot, func() { out.reserveFor(&b.window, s.size) })
 	}
 	b.group.Submit(&s.Submission)
 }
@@ -44,7 +44,7 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 func (b *groupBuffer) submitAsReader(s *submission) {
 	b.submitter.submitted++
 	s.number = b.submitter.submitted
-	b.submit(s, &b.submitter.turn.slot, b.submitter.tally)
+	b.submit(s, &b.submitter.cpu.slot, b.submitter.tally)
 }
 
 // submit submits the part of a transaction that belongs to one group. It runs on a goroutine that
@@ -151,7 +151,7 @@ func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entr
 		size += int(r.Len()) * deadLetterBytes
 	}
 	out := b.submitter.outbox
-	b.submitter.turn.wait(func() { out.beginDeadLetters(ch, size) })
+	b.submitter.cpu.wait(func() { out.beginDeadLetters(ch, size) })
 	b.group.DeadLetter(ch.id, q, messages, func() {
 		b.submitter.service.forwardRejections(q, messages, func(err error) { out.endDeadLetters(ch, size, err != nil) })
 	})

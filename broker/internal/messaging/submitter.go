@@ -19,7 +19,7 @@ import (
 type submitter struct {
 	service   *Service
 	outbox    *outbox
-	turn      *readerTurn
+	cpu       *readerSlot
 	tally     *tally
 	cancelled func(queue.ConsumerID, bool) // see gateway.Receiver
 
@@ -104,11 +104,11 @@ func (s *submitter) flushFreedKeys() {
 // waitFor flushes, and calls f, which blocks.
 func (s *submitter) waitFor(f func()) {
 	s.flush()
-	s.turn.waitIdle(f)
+	s.cpu.waitIdle(f)
 }
 
 // awaitDeadLetters waits until the rejected messages so far are dead-lettered. It runs within a flush.
-func (s *submitter) awaitDeadLetters() { s.turn.wait(s.outbox.awaitDeadLetters) }
+func (s *submitter) awaitDeadLetters() { s.cpu.wait(s.outbox.awaitDeadLetters) }
 
 // awaitConfirms implements Connection.AwaitConfirms.
 func (s *submitter) awaitConfirms() (done bool) {
@@ -173,5 +173,5 @@ func (s *submitter) endCommit() { s.committing.Add(-1) }
 // isSettled reports whether the connection has submitted all publishes that it routed while
 // Metadata.Relocations was below the given value. Safe from any goroutine.
 func (s *submitter) isSettled(count uint64) bool {
-	return (s.turn.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
+	return (s.cpu.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
 }

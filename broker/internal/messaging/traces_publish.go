@@ -49,7 +49,7 @@ func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
 	case ch.tx != nil:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
-	case in.options.Sequence > 0 && ch.mode.Load() == modePlain && (in.blind || r.relocating): // No nack will tell.
+	case in.options.Sequence > 0 && ch.mode.Load() == modePlain && (in.unrefreshed || r.relocating): // No nack will tell.
 		return traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the route may be outdated"}
 	case in.options.Delay.For > 0:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.options.Delay.For.String()}

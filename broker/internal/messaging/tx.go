@@ -34,7 +34,7 @@ type transaction struct {
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
 	named       namedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
-	// refusal is set if a publish was blind: see refresh.go. The commit then rolls the transaction back.
+	// refusal is set if a publish was unrefreshed: see refresh.go. The commit then rolls the transaction back.
 	refusal error
 }
 
@@ -92,7 +92,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	tx.named.add(ch.incoming.named)
 	tx.fansOut = tx.fansOut || r.movable > 1
 	switch {
-	case !ch.incoming.blind:
+	case !ch.incoming.unrefreshed:
 	case len(r.targets) == 0:
 		tx.refusal = partialCompletion()
 	default:

@@ -130,7 +130,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	q.policies = newPolicies(h.policies.ofQueue(q))
 	h.federated.noteQueue(q, q.Policies())
 	h.queues[q.Name] = q
-	h.ownQueues += boolInt(q.IsBrokers())
+	h.ownQueues += boolInt(q.IsInternal())
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
 	s.queues[q.ID] = q

@@ -77,14 +77,14 @@ func event(kind, vhost, name string, object any) []Event {
 }
 
 func queueEvent(kind string, q *Queue) []Event {
-	if q.IsBrokers() {
+	if q.IsInternal() {
 		return nil
 	}
 	return event(kind, q.Vhost, q.Name, q)
 }
 
 func (s *State) bindingEvent(kind string, b Binding) []Event {
-	if q := s.RegisteredQueue(b.Vhost, b.Destination); q != nil && !b.ToExchange && q.IsBrokers() {
+	if q := s.RegisteredQueue(b.Vhost, b.Destination); q != nil && !b.ToExchange && q.IsInternal() {
 		return nil
 	}
 	return event(kind, b.Vhost, b.Destination, b)
@@ -205,7 +205,7 @@ func parameterEvent(p Parameter) []Event {
 
 // unbound notes the end of a binding.
 func (fx *Effects) unbound(b *binding) {
-	if fx.isWatching && (b.queue == nil || !b.queue.IsBrokers()) {
+	if fx.isWatching && (b.queue == nil || !b.queue.IsInternal()) {
 		fx.Events = append(fx.Events, event(bindingDeleted, b.source.Vhost, b.destination(), b.view())...)
 	}
 }

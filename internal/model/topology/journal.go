@@ -145,7 +145,7 @@ func newestID(shelf [][]byte) (id uint64) {
 // if the journal leaves the change out.
 func ShelfOf(q *Queue, lasting Shelf, by Author) (Shelf, bool) {
 	switch {
-	case q.IsBrokers():
+	case q.IsInternal():
 		return 0, false
 	case isSessionQueue(q.Name):
 		return TemporaryShelf, lasting == RemovalsShelf

@@ -3,7 +3,7 @@ package topology
 import "strings"
 
 // The broker declares some queues for its own work. Their users can't know that they exist, so a policy or a
-// limit that was meant for other queues would drop messages where nobody looks. Queue.IsBrokers finds them all:
+// limit that was meant for other queues would drop messages where nobody looks. Queue.IsInternal finds them all:
 //
 //	a history queue                 by its name, which no client can declare
 //	a trace's stream                likewise
@@ -25,8 +25,8 @@ const (
 // a queue in memory applies them alone, and none has ever applied to a history queue.
 const OwnQueuesLevel = 5
 
-// IsBrokers reports whether the broker has declared the queue for its own work.
-func (q *Queue) IsBrokers() bool {
+// IsInternal reports whether the broker has declared the queue for its own work.
+func (q *Queue) IsInternal() bool {
 	return q.IsHidden() || strings.HasPrefix(q.Name, ReplyQueuePrefix) || strings.HasPrefix(q.Owner, BrokerOwnerPrefix)
 }
 
@@ -37,14 +37,14 @@ func isHiddenName(queue string) bool { return isHistoryName(queue) || isTraceNam
 
 // ofQueue returns the policies that apply to a queue, or nil.
 func (ps *policies) ofQueue(q *Queue) *Applied {
-	if q.IsBrokers() {
+	if q.IsInternal() {
 		return nil
 	}
 	return ps.of(q.Type, q.Name)
 }
 
 // isLimited reports whether the queue limit of q's vhost applies to q.
-func (s *State) isLimited(q *Queue) bool { return s.formatLevel < OwnQueuesLevel || !q.IsBrokers() }
+func (s *State) isLimited(q *Queue) bool { return s.formatLevel < OwnQueuesLevel || !q.IsInternal() }
 
 // limitedQueues returns how many of a vhost's queues count towards its queue limit.
 func (s *State) limitedQueues(h *vhost) int {

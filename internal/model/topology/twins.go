@@ -31,12 +31,12 @@ func (e EndedQueue) key() string {
 	return fmt.Sprintf("%s%x", endedPrefix, sha256.Sum256(fmt.Appendf(nil, "%q %q", e.Vhost, e.Name)))
 }
 
-// HasTwins reports whether a migration runs, and has copied the definitions.
-func (s *State) HasTwins() bool { return s.MigrationValue(copiedValue) != "" }
+// HasMigratedDefinitions reports whether a migration runs, and has copied the definitions.
+func (s *State) HasMigratedDefinitions() bool { return s.MigrationValue(copiedValue) != "" }
 
-// AppendMarkEnded marks a queue that is about to be deleted. It appends nothing unless HasTwins is true.
+// AppendMarkEnded marks a queue that is about to be deleted. It appends nothing unless HasMigratedDefinitions is true.
 func (s *State) AppendMarkEnded(dst []byte, q *Queue) []byte {
-	if !s.HasTwins() {
+	if !s.HasMigratedDefinitions() {
 		return dst
 	}
 	key := EndedQueue{Vhost: q.Vhost, Name: q.Name}.key()

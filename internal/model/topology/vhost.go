@@ -112,7 +112,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 // removeQueue removes q with its bindings.
 func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	delete(h.queues, q.Name)
-	h.ownQueues -= boolInt(q.IsBrokers())
+	h.ownQueues -= boolInt(q.IsInternal())
 	q.stamp.Add(1)
 	h.federated.noteQueue(q, nil)
 	*h.accountOf(q) -= q.size()

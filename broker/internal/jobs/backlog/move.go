@@ -61,17 +61,17 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if err != nil {
 		return done, err
 	}
-	endTurn, err := s.turns.take(ctx, j.from.ID)
+	unlock, err := s.moving.take(ctx, j.from.ID)
 	if err != nil {
 		return done, err
 	}
 	ended := make(chan result, 1)
 	if err = j.claim(ctx, move, &done); err != nil || len(j.claimed) == 0 {
-		endTurn()
+		unlock()
 		return done, err
 	}
-	if !s.Spawn(func() { defer endTurn(); ended <- j.run() }) {
-		endTurn()
+	if !s.Spawn(func() { defer unlock(); ended <- j.run() }) {
+		unlock()
 		return done, errStops
 	}
 	select {

@@ -66,7 +66,7 @@ type Config struct {
 // Store browses and moves messages.
 type Store struct {
 	Config
-	turns turns
+	moving queueLocks
 	// These semaphores have one element for each history that is being copied.
 	largeReplays, smallReplays chan struct{}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// copiedNote holds the copier's memory of the objects that both sides have had. State.HasTwins in
+	// copiedNote holds the copier's memory of the objects that both sides have had. State.HasMigratedDefinitions in
 	// package topology knows its name.
 	copiedNote = "copied"
 	// importTimeout bounds one reading of the old broker's definitions, together with their import.

@@ -63,7 +63,7 @@ func end(ctx context.Context, config *Config, vhost string, session *devices.Ses
 	migrates := false
 	config.Store.View(func(state *topology.State) {
 		t.plan = planFor(state, vhost, session, time.Now().UnixMilli())
-		migrates = state.HasTwins()
+		migrates = state.HasMigratedDefinitions()
 	})
 	if migrates {
 		return errMigration

@@ -67,7 +67,7 @@ func planFor(t *topology.State, vhost string, old *devices.Session, now int64) p
 		old:         old,
 		left:        cmp.Or(old.Left, now),
 		expired:     mqttsessions.EndOf(old, now) <= now,
-		keepsQueues: t.HasTwins() && old.Expiry > shortExpiry,
+		keepsQueues: t.HasMigratedDefinitions() && old.Expiry > shortExpiry,
 	}
 	if names, ok := t.SessionQueues(vhost, old.Client); ok && !p.keepsQueues {
 		p.queues = t.QueuesNamed(vhost, names)

@@ -144,13 +144,13 @@ func (v *weaver) enter(w *way, queues []string) {
 	}
 }
 
-// turn is a delivery with its outcome, or a single step.
-type turn []*record
+// attempt is a delivery with its outcome, or a single step.
+type attempt []*record
 
-func (t turn) isOpen() bool { return len(t) == 1 && t[0].Kind == traces.Delivered }
+func (t attempt) isOpen() bool { return len(t) == 1 && t[0].Kind == traces.Delivered }
 
-// rank orders the turns of a stay.
-func (t turn) rank() int {
+// rank orders the attempts of a stay.
+func (t attempt) rank() int {
 	switch last := t[len(t)-1]; {
 	case last.isRemoval():
 		return 4
@@ -166,27 +166,27 @@ func (t turn) rank() int {
 
 func (s *stay) inOrder() []*record {
 	base.SortStable(s.steps, func(a, b *record) int { return a.Time.Compare(b.Time) })
-	var turns []turn
+	var attempts []attempt
 	for _, r := range s.steps {
-		i := slices.IndexFunc(turns, func(t turn) bool { return t.isOpen() && t[0].Connection == r.Connection })
+		i := slices.IndexFunc(attempts, func(t attempt) bool { return t.isOpen() && t[0].Connection == r.Connection })
 		if i >= 0 && r.Kind != traces.Delivered && !r.isRemoval() {
-			turns[i] = append(turns[i], r)
+			attempts[i] = append(attempts[i], r)
 		} else if r.Reason != traces.BrokerLost {
-			turns = append(turns, turn{r})
+			attempts = append(attempts, attempt{r})
 		}
 	}
-	byRank := func(a, b turn) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a[0].position, b[0].position)) }
-	base.Sort(turns, byRank)
+	byRank := func(a, b attempt) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a[0].position, b[0].position)) }
+	base.Sort(attempts, byRank)
 	for _, r := range s.steps {
 		if r.Reason != traces.BrokerLost { // That step names no connection.
 			continue
 		}
-		if i := slices.IndexFunc(turns, turn.isOpen); i >= 0 {
-			turns[i] = append(turns[i], r)
+		if i := slices.IndexFunc(attempts, attempt.isOpen); i >= 0 {
+			attempts[i] = append(attempts[i], r)
 		} else {
-			turns = append(turns, turn{r})
+			attempts = append(attempts, attempt{r})
 		}
 	}
-	base.Sort(turns, byRank)
-	return slices.Concat(turns...)
+	base.Sort(attempts, byRank)
+	return slices.Concat(attempts...)
 }

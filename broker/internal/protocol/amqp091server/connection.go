@@ -52,8 +52,8 @@ func (c *connection) serve(ctx context.Context, name string) {
 	c.heartbeat.Start(c.Connection, &c.socket)
 	c.startEnding()
 	c.socket.Web.Serve(c.Connection)
-	c.Turn().Begin()
-	c.reader.SetSlot(c.Turn())
+	c.CPUSlot().Begin()
+	c.reader.SetSlot(c.CPUSlot())
 	c.reader.SetBudget(c.InputBudget())
 	defer c.reader.Release()
 	err := c.read(ctx)
@@ -154,7 +154,7 @@ func (c *connection) unreadable(err error) error {
 	// client's close-ok, until the stream ends.
 	c.socket.Conn.SetReadDeadline(time.Now().Add(transport.CloseTimeout))
 	c.Flush()
-	c.Turn().End()
+	c.CPUSlot().End()
 	io.Copy(io.Discard, c.socket.Conn)
 	return protocol
 }

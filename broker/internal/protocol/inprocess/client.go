@@ -128,8 +128,8 @@ func (c *Client) do(invalid error, request func() error) error {
 	if err := cmp.Or(invalid, c.gone(), context.Cause(c.requests)); err != nil {
 		return err
 	}
-	c.conn.Turn().Begin()
-	defer c.conn.Turn().End()
+	c.conn.CPUSlot().Begin()
+	defer c.conn.CPUSlot().End()
 	err := request()
 	c.conn.Flush()
 	if err != nil {

@@ -85,8 +85,8 @@ func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	blind := c.conn.TakeBlind()
-	if !c.conn.AwaitStored() || blind {
+	unrefreshed := c.conn.TakeUnrefreshed()
+	if !c.conn.AwaitStored() || unrefreshed {
 		return ErrNotConfirmed
 	}
 	if c.conn.TakeRefused() {
@@ -115,8 +115,8 @@ func (c *Client) Attend(stop <-chan struct{}) {
 		if c.conn.State() != messaging.Running {
 			return
 		}
-		c.conn.Turn().Begin()
+		c.conn.CPUSlot().Begin()
 		c.conn.Attend()
-		c.conn.Turn().End()
+		c.conn.CPUSlot().End()
 	}
 }

@@ -62,7 +62,8 @@ func (t *turn) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTurn(t.appendFence(nil), t.number))
 }
 
-// withdraw gives each topic whose last message is refused the latest one that is not. A deletion stands, because
+// withdraw undoes the retaining of refused messages: such a topic gets its latest accepted message back.
+// A deletion stands, because
 // the topology can't tell it from another writer's later deletion. refused has the values of answer.retained.
 func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	last, accepted := map[string]*devices.Retained{}, map[string]*devices.Retained{}

@@ -194,8 +194,8 @@ func (c *connection) awaitAllStored() bool {
 
 // takeUnstored reports whether a queue may lack a message without a receipt, since the last call.
 func (c *connection) takeUnstored() bool {
-	refused, blind := c.TakeRefused(), c.TakeBlind()
-	return refused || blind
+	refused, unrefreshed := c.TakeRefused(), c.TakeUnrefreshed()
+	return refused || unrefreshed
 }
 
 func errNotStored() *refusal {

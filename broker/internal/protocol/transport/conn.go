@@ -103,7 +103,7 @@ func (c *Conn) Refuse(err error) {
 	c.Leave()
 }
 
-// Begin starts the writer and the heartbeats, and takes the reader's turn. It returns the context for requests.
+// Begin starts the writer and the heartbeats, and takes the reader's slot. It returns the context for requests.
 func (c *Conn) Begin(ctx context.Context) context.Context {
 	ctx = c.Start(ctx)
 	c.Heartbeat.Start(c.Connection, &c.Socket)
@@ -112,8 +112,8 @@ func (c *Conn) Begin(ctx context.Context) context.Context {
 		c.WhileBlocked(c.noticeWebClose)
 	}
 	c.Socket.Web.Serve(c.Connection)
-	c.Turn().Begin()
-	c.Input.SetSlot(c.Turn())
+	c.CPUSlot().Begin()
+	c.Input.SetSlot(c.CPUSlot())
 	c.Input.SetBudget(c.InputBudget())
 	return ctx
 }

@@ -82,11 +82,11 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 	defer cancel()
 	backoff := base.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	pause := time.Duration(0)
-	turn := slots.Slot{Of: s.Service.Slots()}
+	slot := slots.Slot{Of: s.Service.Slots()}
 	for n := 1; ; n++ {
 		if n%acceptsPerTurn == 0 {
-			turn.Begin()
-			turn.End()
+			slot.Begin()
+			slot.End()
 		}
 		socket, err := l.Accept()
 		if err == nil {

@@ -1,0 +1,53 @@
+package messaging
+
+import (
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+)
+
+// CPUSlot is the reader's permit to use a CPU (see package slots). The reader must hold it while it handles
+// input, and must not hold it while it waits for input.
+type CPUSlot struct{ of *readerSlot }
+
+// Begin waits for the slot.
+func (t CPUSlot) Begin() {
+	t.of.slot.Begin()
+	t.of.idle.Store(false)
+}
+
+// End gives the slot up. REQUIRES: Flush was called after the last publish, because a relocation does
+// not wait for a reader that has no slot.
+func (t CPUSlot) End() {
+	t.of.idle.Store(true)
+	t.of.slot.End()
+}
+
+// readerSlot is the state of a CPUSlot. The reader gives its slot up whenever it waits, so all its waits pass through
+// here. The reader owns it, but any goroutine may call isIdle.
+type readerSlot struct {
+	stalls *stalls
+	slot   slots.Slot
+	// idle is set while no publish is buffered. The next publish is routed only after this flag is cleared.
+	idle atomic.Bool
+}
+
+// wait calls f, which blocks on something inside this broker: see stalls.wait.
+func (t *readerSlot) wait(f func()) { t.stalls.wait(&t.slot, f) }
+
+// waitIdle is like wait, but a relocation need not wait for the reader meanwhile. REQUIRES: all publishes are submitted.
+func (t *readerSlot) waitIdle(f func()) {
+	t.wait(func() {
+		t.idle.Store(true)
+		f()
+		t.idle.Store(false)
+	})
+}
+
+func (t *readerSlot) isIdle() bool { return t.idle.Load() }
+
+// releaseDuring is like wait, for a channel or connection that closes. It does not count as a stall.
+func (t *readerSlot) releaseDuring(f func()) { t.slot.ReleaseDuring(f) }
+
+// release gives the slot up for good. Unlike CPUSlot.End, it allows for publishes that are not submitted yet.
+func (t *readerSlot) release() { t.slot.End() }
