@@ -28,7 +28,7 @@ type Outlook struct {
 	// DataBytes is the size of the log. FreeDisk is the free space on the log's file system, or -1 if
 	// unknown.
 	DataBytes, FreeDisk int64
-	// Copies is how many brokers have a copy of each queue. Groups is the number of queue groups.
+	// Copies is how many brokers have a replica of each queue. Groups is the number of queue groups.
 	Copies, Groups int
 	// Backbone is the address on which the broker would listen for other brokers. It is "" if the
 	// broker is alone or uses NATS. Awaited is true if the host name in that address doesn't resolve
@@ -94,7 +94,7 @@ func (o *Outlook) checkData() error {
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if c.mustJoin() {
-		return nil // The broker learns the numbers of copies and groups when it joins.
+		return nil // The broker learns the numbers of replicas and groups when it joins.
 	}
 	layout, _, err := cluster.ReadLayout(c.dataDirectory(), c.layout(), found.Incarnation, found.Group, logger)
 	if err != nil {

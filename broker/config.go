@@ -114,10 +114,10 @@ type Config struct {
 	// Groups is the number of queue groups. Default: 1 for a standalone broker; in a cluster one for each
 	// broker, and at least 3. Once a number is given, joining brokers add no groups. The number never falls.
 	Groups int
-	// Copies is how many brokers have a copy of each queue. Default: 3, or all brokers if there are
-	// fewer. An existing data directory keeps its number of copies.
+	// Copies is how many brokers have a replica of each queue. Default: 3, or all brokers if there are
+	// fewer. An existing data directory keeps its number of replicas.
 	Copies int
-	// Zone names this broker's failure domain. The cluster spreads each group's copies over the zones.
+	// Zone names this broker's failure domain. The cluster spreads each group's replicas over the zones.
 	// Default: none.
 	Zone string
 	// MaxMessageSize is the largest body that a publisher may send, in bytes.

@@ -29,7 +29,7 @@ func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {
 		t.Errorf(bt.BrokenPromise+"got %d messages, want %d in order", len(got), publishes)
 	}
 
-	// The leader stops. The broker without a copy finds the next leader, and nothing is lost.
+	// The leader stops. The broker without a replica finds the next leader, and nothing is lost.
 	bt.Call[*amqp.BasicConsumeOk](p, &amqp.BasicConsume{Queue: "q", ConsumerTag: "all"})
 	for i := range publishes {
 		if i == publishes/2 {

@@ -71,7 +71,7 @@ func (b *Broker) AMQPConfig() amqp091server.Config {
 	return config
 }
 
-// BeforeDroppingCopy makes the broker call the given function before it drops a copy of a group.
+// BeforeDroppingCopy makes the broker call the given function before it drops a replica of a group.
 // If the function returns an error, the drop fails.
 func (b *Broker) BeforeDroppingCopy(check func() error) {
 	b.member.Copies = checkedCopies{b.member.Copies, check}

@@ -43,7 +43,7 @@ func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 type stores struct {
 	entries     replicate.Log
 	checkpoints raftgroup.CheckpointLog
-	promises    *cluster.Promises // the last log position of each copy that this broker has dropped
+	promises    *cluster.Promises // the last log position of each replica that this broker has dropped
 }
 
 // openRaft creates a durable group's raft node and checkpointer.

@@ -17,7 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// moveTest is a cluster with one queue group. The test chooses which brokers have the group's copies.
+// moveTest is a cluster with one queue group. The test chooses which brokers have the group's replicas.
 type moveTest struct {
 	*testCluster
 	p    *bt.Raw
@@ -29,7 +29,7 @@ func newMoveTest(t *testing.T, brokers, copies int, change ...func(*broker.Confi
 	return &moveTest{testCluster: startFormedCluster(t, brokers, append(change, func(c *broker.Config) { c.Copies = copies })...)}
 }
 
-// placed returns the brokers that have a copy of the group, and the brokers that have none.
+// placed returns the brokers that have a replica of the group, and the brokers that have none.
 func (c *moveTest) placed() (has, free []uint64) {
 	m := c.Brokers[c.Running()[0]].Layout().Members()
 	for _, b := range m.Brokers {
@@ -42,7 +42,7 @@ func (c *moveTest) placed() (has, free []uint64) {
 
 func brokerName(number uint64) string { return fmt.Sprint("b", number) }
 
-// place moves the group's copies to these brokers.
+// place moves the group's replicas to these brokers.
 func (c *moveTest) place(brokers ...uint64) {
 	c.T.Helper()
 	c.changeMembers(c.Running()[0], func(m *topology.Members) {
@@ -71,8 +71,8 @@ func (c *moveTest) allThere(name string) {
 	bt.Confirming(c.T, c.Address(name)).ExpectQueue("q", bt.Numbers(int(c.sent))...)
 }
 
-// A broker is away while the group's copies move, and comes back with a stale copy. By then a
-// majority of the group's members is down, and another former member starts an empty copy. The two
+// A broker is away while the group's replicas move, and comes back with a stale replica. By then a
+// majority of the group's members is down, and another former member starts an empty replica. The two
 // former members must not elect a leader.
 func TestFormerMembersCannotElectALeader(t *testing.T) {
 	bt.Long(t)
@@ -125,8 +125,8 @@ func (w promotionWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// The broker that receives a new copy is cut off as soon as it can vote. While the new copy is
-// unreachable, no other broker may drop its old copy.
+// The broker that receives a new replica is cut off as soon as it can vote. While the new replica is
+// unreachable, no other broker may drop its old replica.
 func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	t.Parallel()
 	var c *moveTest

@@ -70,7 +70,7 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	p.ExpectQueue("weak", "waits")
 }
 
-// With an ack quorum of 2 and 5 copies, a confirmed message may be on the leader and one mirror only.
+// With an ack quorum of 2 and 5 replicas, a confirmed message may be on the leader and one mirror only.
 // When the leader is lost, that mirror must be promoted. A majority vote alone would not ensure this.
 func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 	// This test is not parallel: other clusters in this process would make its brokers time out.

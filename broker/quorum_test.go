@@ -19,7 +19,7 @@ const (
 	atAll      = replicate.QuorumAll
 )
 
-// fiveCopies makes an AMQP server assume five copies.
+// fiveCopies makes an AMQP server assume five replicas.
 func fiveCopies(c *frontConfig) { c.Copies = 5 }
 
 func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
@@ -43,7 +43,7 @@ func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 	}
 	c.Send(1, &amqp.ChannelCloseOk{})
 	c.OpenChannel(1)
-	// An in-memory queue has one copy, so no quorum applies.
+	// An in-memory queue has one replica, so no quorum applies.
 	declare(int32(6), func(m *amqp.QueueDeclare) { m.Durable = false })
 	bt.Receive[*amqp.QueueDeclareOk](c, 1)
 	bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})

@@ -174,12 +174,12 @@ func (b *Broker) awaitReplace(ctx context.Context) error {
 	return nil
 }
 
-// awaitMirrors waits until the local copies have caught up with their leaders. It skips groups without
+// awaitMirrors waits until the local replicas have caught up with their leaders. It skips groups without
 // a majority. Without this wait, clients would wait for bodies that are still being replicated.
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
 		if g.Node() == nil || !b.cluster.IsVoter(g.ID()) {
-			continue // A new copy needs no wait, because it reads missing bodies from other brokers.
+			continue // A new replica needs no wait, because it reads missing bodies from other brokers.
 		}
 		quorate, cancel := b.cluster.UntilMinority(ctx, g.ID())
 		var o raftgroup.Outcome
@@ -195,7 +195,7 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g.ID(), err)
 		}
-		for b.groups.Get(g.ID()) == g && g.AwaitApplied(o.Index) != nil { // The copy may be dropped meanwhile.
+		for b.groups.Get(g.ID()) == g && g.AwaitApplied(o.Index) != nil { // The replica may be dropped meanwhile.
 			if ctx.Err() != nil {
 				return fmt.Errorf("group %d: %w", g.ID(), context.Cause(ctx))
 			}

@@ -104,7 +104,7 @@ func TestAPausedMoverLosesNothingWhenItResumes(t *testing.T) {
 
 	second := holdQueue(t, b, "q")
 	first.resume()
-	// If the late switch had succeeded, the messages would now go to the copy that the second mover replaces.
+	// If the late switch had succeeded, the messages would now go to the replica that the second mover replaces.
 	c.Eventually("no messages to be on their way", func() bool { return b.Metadata().Queue("/", "q").Former == 0 })
 	second.handOver()
 	if n := second.storedMessages(); n != 3 {

@@ -89,8 +89,8 @@ func (c *testCluster) awaitOneLog() {
 	})
 }
 
-// The brokers stop after they have persisted the new placement of a group's copies, but before they
-// have dropped their own copies.
+// The brokers stop after they have persisted the new placement of a group's replicas, but before they
+// have dropped their own replicas.
 func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
@@ -135,11 +135,11 @@ func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	})
 	at := c.Brokers["b1"].Layout().BrokersOf(bt.FirstGroup)
 	other := at[slices.IndexFunc(at, func(name string) bool { return name != "b1" && name != "b2" })]
-	c.Remove(other) // That broker also has a copy of the queues.
+	c.Remove(other) // That broker also has a replica of the queues.
 	c.Remove("b2")
 }
 
-// A failed attempt to drop a copy is retried, and nothing of the copy stays on disk.
+// A failed attempt to drop a replica is retried, and nothing of the replica stays on disk.
 func TestDroppingACopyIsRetriedAfterDiskError(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)

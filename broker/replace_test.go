@@ -119,7 +119,7 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 	c.serve()
 }
 
-// A broker with an empty directory does not know how many copies and groups its cluster has.
+// A broker with an empty directory does not know how many replicas and groups its cluster has.
 func TestReplacementAdoptsCopyAndGroupCounts(t *testing.T) {
 	t.Parallel()
 	c := &catchupTest{testCluster: startCluster(t, 5, func(c *broker.Config) { c.Copies, c.Groups = 5, 2 })}

@@ -256,7 +256,7 @@ func (ch *simChannel) check(d simDelivery) {
 	message := s.model.queues[d.place()].messages[d.Message]
 	from := ch.p.readsFrom(d.group)
 	if from == nil {
-		return // The copy has just been dropped; a real client would wait.
+		return // The replica has just been dropped; a real client would wait.
 	}
 	bodies := from.bodies[d.group]
 	payload, ok := bodies.Recent(d.Ref.Index)

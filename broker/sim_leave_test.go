@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// leave asks for a broker to be removed once its copies have moved, or cancels such a request. Only
+// leave asks for a broker to be removed once its replicas have moved, or cancels such a request. Only
 // one broker leaves at a time.
 func (s *simulation) leave(by *simProcess, name string) {
 	stays := s.chance(4)

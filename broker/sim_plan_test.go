@@ -16,7 +16,7 @@ import (
 type simPlan struct {
 	name    string
 	brokers int
-	copies  int // the number of copies of each group
+	copies  int // the number of replicas of each group
 	// founders is the number of initial brokers. The others join later.
 	founders int
 	queues   int
@@ -173,7 +173,7 @@ func drawPlan(seed uint64) simPlan {
 	if r.IntN(3) == 0 || *simDeadly {
 		p.groups = 2 + r.IntN(2)
 	}
-	if large { // With three groups, each broker has one copy. With nine, the groups overlap.
+	if large { // With three groups, each broker has one replica. With nine, the groups overlap.
 		p.groups = []int{3, 9, 9}[r.IntN(3)]
 	}
 	if p.groups > 1 {

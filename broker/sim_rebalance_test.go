@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// move requests that a copy of a group be moved to another broker. If the copies are then spread
-// unevenly, the brokers move the copy back.
+// move requests that a replica of a group be moved to another broker. If the replicas are then spread
+// unevenly, the brokers move the replica back.
 func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	members := by.broker.layout.Members()
 	has, lacks := members.Groups[g].Brokers, []uint64(nil)
@@ -101,7 +101,7 @@ func (p *simProcess) played(what string, do func() error) error {
 
 var errSimBusy = errors.New("earlier writes are not on the disk yet")
 
-// simCopies opens and drops copies on the simulated disk.
+// simCopies opens and drops replicas on the simulated disk.
 type simCopies struct {
 	*simProcess
 	stores stores
@@ -170,7 +170,7 @@ func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 	return nil
 }
 
-// settled describes a misplaced copy, or returns "" if there is none.
+// settled describes a misplaced replica, or returns "" if there is none.
 func (p *simProcess) settled() string {
 	for g := range p.s.groups() {
 		if has, wanted := p.groups[g] != nil, p.broker.layout.HasCopy(p.of.name, g); has != wanted {

@@ -45,7 +45,7 @@ func playStreams(t *testing.T, seed uint64) (hash uint64) {
 		name: "streams", streams: true, brokers: 3, founders: 3, copies: 3, groups: 1, crash: 3, pause: 10, cut: 5, stop: 10, stall: 10, transfer: 6,
 		lose: 2000, slow: 2 * time.Millisecond, checkpoint: 96 << 10, keep: 1, size: 4 << 10, usual: "majority",
 	}
-	if seed%2 == 1 { // One broker has no copy, and the copies move.
+	if seed%2 == 1 { // One broker has no replica, and the replicas move.
 		plan.brokers, plan.founders, plan.moves = 4, 4, 8
 	}
 	inBubble(t, seed, plan, func(s *simulation) {
@@ -274,7 +274,7 @@ func (r *simStreams) readAll() {
 	})
 }
 
-// compareFiles describes how the copies differ, or returns "" if they are equal byte for byte.
+// compareFiles describes how the replicas differ, or returns "" if they are equal byte for byte.
 func (r *simStreams) compareFiles() (why string) {
 	if r.s.now < r.nextComparison {
 		return r.difference

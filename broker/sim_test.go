@@ -55,7 +55,7 @@ var (
 //	sim_log_test.go       checkpoints and bodies
 //	sim_broker_test.go    a broker's process
 //	sim_life_test.go      a process's lifecycle: start, crash, pause, stop
-//	sim_rebalance_test.go copies of groups that move from one broker to another
+//	sim_rebalance_test.go replicas of groups that move from one broker to another
 //	sim_relocate_test.go  queues that are relocated from one group to another
 //	sim_leave_test.go     brokers that are removed, and rejoin as new members
 //	sim_client_test.go    clients and their pending work

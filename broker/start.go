@@ -149,7 +149,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 		return err
 	}
 	service := messaging.New(b.metadata, b.messagingConfig(limits, machine.Memory()))
-	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of copies.
+	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of replicas.
 	b.metadata.View(func(s *topology.State) {
 		b.messaging = service
 		b.tap.SetFirehoses(s.TracingVhosts())

@@ -82,7 +82,7 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	}
 	logged := store.Groups()
 	for id := range layout.QueueGroups() {
-		if layout.HasCopy(b.config.Name, id) || slices.Contains(logged, id) { // A leftover copy is opened now and dropped later.
+		if layout.HasCopy(b.config.Name, id) || slices.Contains(logged, id) { // A leftover replica is opened now and dropped later.
 			if err := copies.Open(id); err != nil {
 				return err
 			}

@@ -23,7 +23,7 @@ func recoverWithoutOldSegments(t *testing.T, change func(directory string)) bt.C
 	bt.Must(t, client.Qos(5, 0, false))
 	deliveries, err := client.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-offset": 4})
 	bt.Must(t, err)
-	bt.Next(t, deliveries) // The broker's own copy has all segments now.
+	bt.Next(t, deliveries) // The broker's own replica has all segments now.
 	c.Stop("b1", "b2", "b3")
 
 	data := c.Configs["b1"].Data

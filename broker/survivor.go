@@ -7,7 +7,7 @@ import "github.com/mirrormq/mirrormq/broker/internal/node/survivor"
 // with one member, and Survivor.Close leaves the broker unchanged.
 type Survivor = survivor.Survivor
 
-// SurvivingGroup describes a survivor's copy of a group.
+// SurvivingGroup describes a survivor's replica of a group.
 type SurvivingGroup = survivor.Group
 
 // OpenSurvivor reads a stopped broker's data. The broker's name may be empty if the data directory

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// The first leader passes the requests to its mirrors, but never hears of their copies. The next leader
+// The first leader passes the requests to its mirrors, but never hears of their replicas. The next leader
 // commits them, and then takes the gateway's second attempts for repeats, which have no results.
 func TestARefusalOutlastsTheTopologysLeader(t *testing.T) {
 	bt.Long(t)

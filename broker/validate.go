@@ -80,7 +80,7 @@ func (c Config) validate() error {
 		refuse("groups", "groups %d: must be from 1 to %d", c.Groups, cluster.MaxGroups)
 	}
 	switch brokers := len(c.Cluster); {
-	case len(c.Join) > 0: // The cluster determines the number of copies.
+	case len(c.Join) > 0: // The cluster determines the number of replicas.
 	case brokers == 0 && c.Copies > 1:
 		refuse("copies", "copies %d: a standalone broker has only one copy", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
@@ -195,7 +195,7 @@ func validAckQuorum(quorum string) error {
 	return nil
 }
 
-// validateCopies checks that the cluster has enough copies for the ack quorum.
+// validateCopies checks that the cluster has enough replicas for the ack quorum.
 func (c Config) validateCopies(copies int) error {
 	if n, _ := strconv.Atoi(c.AckQuorum); n > copies {
 		return setting.Errorf("ack-quorum", "ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, copies)

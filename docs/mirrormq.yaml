@@ -136,7 +136,7 @@ data: /var/lib/mirrormq
 #fsync: always
 #fsync-interval: 100ms
 
-# How many copies have to be on disk: leader, a number, majority or all. The same on all brokers.
+# How many replicas have to be on disk: leader, a number, majority or all. The same on all brokers.
 #ack-quorum: majority
 
 # Publishes wait up to this long for others that share their fsync. With thousands of messages a
@@ -225,13 +225,13 @@ data: /var/lib/mirrormq
 #cluster-tls-key: /etc/mirrormq/b1.key
 #cluster-tls-ca: /etc/mirrormq/ca.pem
 
-# The copies of each queue, and the number of queue groups (replicated logs). A single broker has
-# 1 of each. A cluster has 3 copies, and a group for each broker, at least 3. If you set groups, brokers
+# The replicas of each queue, and the number of queue groups (replicated logs). A single broker has
+# 1 of each. A cluster has 3 replicas, and a group for each broker, at least 3. If you set groups, brokers
 # that join add none. Change both later with mirrormq set.
 #copies: 3
 #groups: 3
 
-# This broker's failure domain. Each queue's copies are spread over the zones.
+# This broker's failure domain. Each queue's replicas are spread over the zones.
 #zone: eu-west-1a
 
 # With true, this broker sends its clients away while it can't reach a majority. Set that in production.

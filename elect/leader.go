@@ -45,7 +45,7 @@ func (e *Elector) Beat(now time.Time, from string, beat Beat) {
 func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 	switch {
 	case term < e.local.Term, term < e.fenceTerm, term < e.leader.term:
-		// raft ignores such a leader too. But it may hold the only copy of a confirmed message, and it sends
+		// raft ignores such a leader too. But it may hold the only replica of a confirmed message, and it sends
 		// its position only after it has stepped down for lack of a majority. So the round must not give up yet.
 		if e.round != nil {
 			e.round.waitingSince = now

@@ -298,7 +298,7 @@ func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 
 // fencedPositions returns the fenced positions of a ranking, highest first. Equal positions keep their
 // order. Unfit mirrors do not rank last here: if a message was confirmed at an ack quorum below the
-// majority, an unfit mirror may have the only copy, and skipping that mirror would lose the message.
+// majority, an unfit mirror may have the only replica, and skipping that mirror would lose the message.
 func fencedPositions(ranked []MirrorPosition) []MirrorPosition {
 	fenced := slices.DeleteFunc(slices.Clone(ranked), func(s MirrorPosition) bool { return !s.Fenced })
 	slices.SortStableFunc(fenced, func(a, b MirrorPosition) int { return b.Position.Compare(a.Position) })

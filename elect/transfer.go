@@ -51,7 +51,7 @@ func (e *Elector) TransferTo(now time.Time, name string) error {
 	return e.transferTo(now, name, Ordered)
 }
 
-// PassOn transfers leadership to one of the named brokers, because this broker will lose its copy
+// PassOn transfers leadership to one of the named brokers, because this broker will lose its replica
 // or must stop leading. Among the brokers that can take over, PassOn picks the one that is reachable
 // from the most brokers. In a tie, the first in the list wins. Unlike TransferTo, PassOn does not turn
 // off balancing.

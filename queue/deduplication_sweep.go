@@ -11,7 +11,7 @@ import (
 // A new key makes its window drop two expired keys. That frees nothing while no publishes come, for
 // example during a memory alarm. So the leader proposes Sweep ops, from format level 4 on.
 //
-// A copy can't free expired keys by itself. They count towards MaxKeys, so copies would disagree on
+// A replica can't free expired keys by itself. They count towards MaxKeys, so replicas would disagree on
 // which other keys to forget, and then on which publishes to enqueue.
 
 const (

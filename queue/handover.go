@@ -11,7 +11,7 @@ import (
 // Every relocation of a queue begins with a hold in the topology. The hold's epoch is the index of its
 // entry, so a later hold has a higher epoch. The broker that takes a step may be paused for any time, and
 // so each op of this file names the epoch. Each group stores the highest epoch that it has seen with its
-// copy of the queue, and refuses the steps of earlier holds.
+// replica of the queue, and refuses the steps of earlier holds.
 //
 //	the former group                 the new group
 //	Seal

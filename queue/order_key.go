@@ -15,7 +15,7 @@ import (
 // noKey is the hash of a message that has no key.
 const noKey = 0
 
-// hashOrderKey returns the hash of the given header's value in an encoded content, or noKey. Every copy
+// hashOrderKey returns the hash of the given header's value in an encoded content, or noKey. Every replica
 // must compute the same hash, so never change this function.
 //
 // A client can choose two keys with the same hash. That does no harm: the queue treats them as one

@@ -9,7 +9,7 @@ import (
 
 // This file has the last steps of applying a policy to a queue; internal/model/topology/policy.go lists the
 // earlier steps. The group's leader (package queuegroup) proposes the new settings as a Configure op.
-// Machine.configure applies that op on every copy. Then Dispatcher.configured updates the leader's
+// Machine.configure applies that op on every replica. Then Dispatcher.configured updates the leader's
 // dispatcher.
 
 // AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority, SingleActive,

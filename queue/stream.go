@@ -258,8 +258,8 @@ func (m *Machine) trimAll(fx *Effects) {
 	}
 }
 
-// ForgetSegments removes a stream's n oldest segments without an op. It is only for the last copy of a group,
-// because other copies would differ afterwards. REQUIRES: the stream has that many segments.
+// ForgetSegments removes a stream's n oldest segments without an op. It is only for the last replica of a group,
+// because other replicas would differ afterwards. REQUIRES: the stream has that many segments.
 func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
 	s := m.queues[id].stream
 	for _, g := range s.Segments[:n] {

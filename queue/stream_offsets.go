@@ -46,7 +46,7 @@ func AppendCutStream(dst []byte, q entry.QueueID, offset uint64) []byte {
 	return binary.AppendUvarint(appendOp(dst, CutStream, q), offset)
 }
 
-// cutStream keeps the segment in which the offset lies, because a chunk must have the same place in all copies.
+// cutStream keeps the segment in which the offset lies, because a chunk must have the same place in all replicas.
 func (q *queueState) cutStream(offset uint64, fx *Effects) {
 	s := q.stream
 	if offset <= s.First() || offset > s.Next {

@@ -162,7 +162,7 @@ func TestAStreamForgetsItsOldestOffsetsInBulk(t *testing.T) {
 			t.Errorf("got %+v for the name %s, want HasOffset = %v", info, name, want)
 		}
 	}
-	var flood []byte // The names of one entry are equally old, but all copies must forget the same ones.
+	var flood []byte // The names of one entry are equally old, but all replicas must forget the same ones.
 	for i := range uint64(maxStreamNames + 1) {
 		flood = AppendStoreOffset(flood, 1, fmt.Sprint("f", i), i)
 	}

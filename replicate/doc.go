@@ -29,7 +29,7 @@
 //
 //   - A response that raft attaches to a write is delivered once that write and all
 //     writes before it are durable. Such responses are the answers to appends and to vote
-//     requests, and the leader's acknowledgement of its own copy. A response without a write
+//     requests, and the leader's acknowledgement of its own replica. A response without a write
 //     of its own waits for all writes that the Node has already passed to the log.
 //   - A new term or vote needs its own write. A new commit index does not: it is stored
 //     with the next write (section 3.8 of the Raft thesis lists the commit index as volatile).

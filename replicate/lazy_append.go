@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Lazy appends. A commit needs only a majority of the copies, so with three copies it need not wait
+// Lazy appends. A commit needs only a majority of the replicas, so with three copies it need not wait
 // for one of the mirrors. That mirror is called lazy. With Config.LazyAppends the leader delays small
 // appends to lazy mirrors and merges several into one. When publishes come one at a time, this saves
 // a third of all fsyncs and wake-ups. A confirmed entry is still on the disks of a majority, even
@@ -19,7 +19,7 @@ import (
 //  2. The owner calls SendCommits for that mirror.
 //  3. The next tick occurs.
 //  4. The delayed entries exceed lazyBytes.
-//  5. The owner calls ExpectQuorum for a proposal that needs more copies than a majority.
+//  5. The owner calls ExpectQuorum for a proposal that needs more replicas than a majority.
 
 const (
 	// lazyBytes bounds the payload that is delayed for one mirror.
@@ -34,7 +34,7 @@ const (
 
 // chooseLazyMirrors selects the mirrors that are not needed for a commit. Their number is:
 //
-//	lazy mirrors = up-to-date voters (including this member) − majority of the copies
+//	lazy mirrors = up-to-date voters (including this member) − majority of the replicas
 //
 // A voter is up to date if it responds, is not being probed, and has all entries that were
 // committed at the last tick. The up-to-date mirrors with the highest ids become lazy. Every tick
@@ -117,7 +117,7 @@ func (n *Node) SendDelayed() {
 }
 
 // ExpectQuorum announces that a proposal with this quorum follows. If the quorum needs more
-// copies than a majority, delayed entries are sent and no mirror is lazy for a second.
+// replicas than a majority, delayed entries are sent and no mirror is lazy for a second.
 func (n *Node) ExpectQuorum(q Quorum) {
 	if n.err != nil || (q != QuorumAll && int(q) <= len(n.storage.members.Voters)/2+1) {
 		return

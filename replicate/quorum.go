@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Quorum is how many copies must be on disk before an entry is confirmed: a number of
+// Quorum is how many replicas must be on disk before an entry is confirmed: a number of
 // members, or one of the constants.
 type Quorum int
 

@@ -15,7 +15,7 @@ import (
 //
 // CatchUp first removes what the checkpoint no longer has, so the files never need more room than the result.
 // It keeps what an earlier call has fetched, also one before a restart. It leaves a gap only where all other
-// copies have answered that they lack the chunks.
+// replicas have answered that they lack the chunks.
 func (c *Copy) CatchUp(streams Streams, index uint64) error {
 	if len(streams) == 0 {
 		return nil
@@ -81,7 +81,7 @@ func (c *Copy) setProgress(p Progress) {
 }
 
 // beginCatchUp queues the removal of all that a checkpoint doesn't have. It returns false if the log has
-// taken the copy beyond that checkpoint meanwhile. The removal would then hit newer messages, and the group
+// taken the replica beyond that checkpoint meanwhile. The removal would then hit newer messages, and the group
 // won't install the checkpoint.
 func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	c.mu.Lock()

@@ -20,7 +20,7 @@ import (
 // maxPending is how many bytes of chunks may wait for the writer before Apply waits too.
 const maxPending = 32 << 20
 
-// ErrClosed is returned for a read from a copy that is closed.
+// ErrClosed is returned for a read from a replica that is closed.
 var ErrClosed = errors.New("streamfiles: the copy is closed")
 
 // Streams holds the segment lists of a group's streams.
@@ -32,11 +32,11 @@ type Config struct {
 	Data   string       // the broker's data directory
 	Group  entry.GroupID
 	Logger *slog.Logger
-	// Fetch gets chunks from another copy, beginning exactly at the query's hint. If the index is not 0, it
-	// asks a copy that has applied that entry, and returns ErrGone if the copy has removed the segment.
+	// Fetch gets chunks from another replica, beginning exactly at the query's hint. If the index is not 0, it
+	// asks a replica that has applied that entry, and returns ErrGone if the replica has removed the segment.
 	Fetch func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error)
-	// Probe asks the group's other copies, until one has the chunk. It returns the answers, and an error if a copy
-	// has not answered. With ErrNoProbes, or if Probe is nil, the copy accepts no gap.
+	// Probe asks the group's other replicas, until one has the chunk. It returns the answers, and an error if a replica
+	// has not answered. With ErrNoProbes, or if Probe is nil, the replica accepts no gap.
 	Probe func(ctx context.Context, g entry.GroupID, p chunks.Probe) ([]chunks.Finding, error)
 	// OnFailure is called once, if a write or a sync fails. Such a failure is final.
 	OnFailure func(error)
@@ -44,7 +44,7 @@ type Config struct {
 	OnDamage func()
 }
 
-// Copy is a broker's copy of a group's streams. Its methods are safe from any goroutine.
+// Copy is a broker's replica of a group's streams. Its methods are safe from any goroutine.
 type Copy struct {
 	config    Config
 	context   context.Context
@@ -56,7 +56,7 @@ type Copy struct {
 	mu struct {
 		sync.Mutex
 		streams Streams  // what is written, and so can be read
-		awaited Streams  // the lists of a catch-up that has begun, until the copy changes in another way
+		awaited Streams  // the lists of a catch-up that has begun, until the replica changes in another way
 		copying Progress // of the running catch-up
 		gaps    map[segmentKey][]chunks.Gap
 		index   uint64 // the newest entry of the log whose changes are written or queued
@@ -91,7 +91,7 @@ func Open(config Config, streams Streams, index uint64) (*Copy, error) {
 	return open(config, index, func(c *Copy) error { return c.takeOver(streams, index) })
 }
 
-// OpenAlone is like Open, for the last copy of a group. No checkpoint of the others can follow, so it also
+// OpenAlone is like Open, for the last replica of a group. No checkpoint of the others can follow, so it also
 // removes what an interrupted CatchUp has fetched. Dropped gives the same answer until DropTarget.
 func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 	return open(config, index, func(c *Copy) error { return c.reset(streams) })
@@ -318,7 +318,7 @@ func (c *Copy) list(streams Streams) {
 	}
 }
 
-// listed returns a segment as far as it can be read, or false if the copy doesn't have it.
+// listed returns a segment as far as it can be read, or false if the replica doesn't have it.
 func (c *Copy) listed(key segmentKey) (chunks.Segment, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

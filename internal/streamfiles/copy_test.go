@@ -44,7 +44,7 @@ type broker struct {
 	fetching sync.Mutex
 	peer     *broker
 	fetched  []uint64  // the offsets that were asked of the peer
-	others   []*broker // the copies that get probes, with nil for one that is down; without any, gaps are not allowed
+	others   []*broker // the replicas that get probes, with nil for one that is down; without any, gaps are not allowed
 }
 
 // newBroker returns a broker whose stream has n chunks.

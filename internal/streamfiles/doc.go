@@ -12,7 +12,7 @@
 //
 // # Why the files are right
 //
-// The group's replicated state decides the bytes and the place of each chunk. So all copies are equal, and
+// The group's replicated state decides the bytes and the place of each chunk. So all replicas are equal, and
 // writing a chunk twice does no harm. The files are never asked what they hold: they are only checked.
 //
 // The write-ahead log keeps every entry after the group's checkpoint, and the group calls Copy.Sync before it
@@ -20,7 +20,7 @@
 // point, and the replay of the log writes the rest again.
 //
 // Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another
-// copy. It serves a flipped bit, a lost file, and a new mirror. It also checks each segment once a week.
+// replica. It serves a flipped bit, a lost file, and a new mirror. It also checks each segment once a week.
 //
 // # Catching up
 //
@@ -31,13 +31,13 @@
 //
 // # Gaps
 //
-// A gap is a series of chunks that no copy can supply. The other chunks keep their places, and the gap's bytes
+// A gap is a series of chunks that no replica can supply. The other chunks keep their places, and the gap's bytes
 // stay as they are, so a read there fails like any read of damage. The gap's records all hold its end and its
-// position. The file FIRST.gap makes Open start a repair, which then probes the other copies until one has the chunks.
+// position. The file FIRST.gap makes Open start a repair, which then probes the other replicas until one has the chunks.
 //
-// A catch-up accepts a gap only if every other copy has answered that it lacks those chunks. So a gap never
+// A catch-up accepts a gap only if every other replica has answered that it lacks those chunks. So a gap never
 // stands in for a chunk that the group still has. The rule has no exception for a broker that is down: the group
-// could later drop that broker's copy without a successor, for example when the number of copies is lowered.
+// could later drop that broker's replica without a successor, for example when the number of replicas is lowered.
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
 // open between two calls.

@@ -19,7 +19,7 @@ var (
 	errGap = errors.New("no copy that answers has some of its chunks")
 )
 
-// Missing names the messages of a stream that no running copy had at the last attempt.
+// Missing names the messages of a stream that no running replica had at the last attempt.
 type Missing struct {
 	Queue       entry.QueueID
 	First, Next uint64 // the offsets of the first message, and after the last one
@@ -69,8 +69,8 @@ func (c *Copy) gapsOf(key segmentKey) []chunks.Gap {
 	return c.mu.gaps[key]
 }
 
-// search probes all copies, including this one. It returns the chunks of any of them, or else the gap that
-// all have in common. If another copy doesn't answer, a search that needs all answers fails.
+// search probes all replicas, including this one. It returns the chunks of any of them, or else the gap that
+// all have in common. If another replica doesn't answer, a search that needs all answers fails.
 func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at chunks.Edge, needsAll bool) (chunks.Finding, error) {
 	if c.config.Probe == nil {
 		return chunks.Finding{}, ErrNoProbes
@@ -85,7 +85,7 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	if silence != nil && needsAll {
 		return chunks.Finding{}, fmt.Errorf("a copy that doesn't answer may have the chunk: %w", silence)
 	}
-	for _, other := range others { // This copy need only look as far as the shortest gap.
+	for _, other := range others { // This replica need only look as far as the shortest gap.
 		if to := other.Gap.To; to.Position < g.Bytes {
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
 		}
@@ -93,7 +93,7 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	return c.look(key, g, at)
 }
 
-// mayShrink reports whether a copy may now have a chunk of a segment's known gaps. It reads no good chunks
+// mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It reads no good chunks
 // between them, so it is far cheaper than a repair.
 func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
 	g, _ := c.listed(key)

@@ -17,7 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 )
 
-// setOthers names the group's other copies. A fetch asks only the first one.
+// setOthers names the group's other replicas. A fetch asks only the first one.
 func (b *broker) setOthers(others ...*broker) {
 	b.fetching.Lock()
 	defer b.fetching.Unlock()
@@ -97,7 +97,7 @@ func TestACatchUpCopiesAllButTheGap(t *testing.T) {
 			b.add(2)
 			b.expectGap(c.first, c.next)
 
-			heir := newBroker(t, 0) // It learns the gap from a copy that never had the chunks.
+			heir := newBroker(t, 0) // It learns the gap from a replica that never had the chunks.
 			heir.setOthers(b)
 			heir.catchUp(b.checkpoint())
 			heir.expectGap(c.first, c.next)

@@ -13,16 +13,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
-// This file finds out which chunks a copy lacks. Another copy may accept a gap because of the answer, and this
-// copy may then be deleted. So every doubt is an error.
+// This file finds out which chunks a replica lacks. Another replica may accept a gap because of the answer, and this
+// replica may then be deleted. So every doubt is an error.
 
 var (
 	errNotReached = errors.New("this copy has not reached the chunk, or has removed its segment")
 	errUnindexed  = errors.New("a good chunk follows the damage, but the index doesn't list it")
 )
 
-// Probe returns the chunks at an edge, or the gap that begins there. A copy that is catching up answers too.
-// Otherwise two such copies would wait for each other.
+// Probe returns the chunks at an edge, or the gap that begins there. A replica that is catching up answers too.
+// Otherwise two such replicas would wait for each other.
 func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	key := segmentKey{p.Queue, p.At.Segment}
 	c.mu.Lock()

@@ -38,7 +38,7 @@ func (d *Damage) Unwrap() error { return d.Err }
 func (d *Damage) NextOffset() uint64 { return d.next }
 
 // Await waits until a stream has a message at the offset or later, or had one. It also waits for a stream
-// that the copy doesn't know, because the copy may lag.
+// that the replica doesn't know, because the replica may lag.
 //
 // Errors: ErrClosed; ctx.Err().
 func (c *Copy) Await(ctx context.Context, q entry.QueueID, offset uint64) error {
@@ -111,7 +111,7 @@ func (c *Copy) cutFor(q chunks.Query) uint64 {
 	return 0
 }
 
-// IDs returns the copy's streams. It may omit those that never had a message.
+// IDs returns the replica's streams. It may omit those that never had a message.
 func (c *Copy) IDs() []entry.QueueID {
 	c.mu.Lock()
 	defer c.mu.Unlock()

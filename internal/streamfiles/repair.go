@@ -30,14 +30,14 @@ var ErrGone = errors.New("streamfiles: the segment was removed")
 // purpose says why a segment is filled. A repair passes the zero value.
 type purpose struct {
 	index uint64 // the index of a catch-up's checkpoint
-	// needsAll is set if success lets the group delete another copy. A gap then needs the answers of all copies.
+	// needsAll is set if success lets the group delete another replica. A gap then needs the answers of all replicas.
 	needsAll bool
 	// reached is told each position up to which the segment is filled. It may be nil.
 	reached func(position uint64)
 }
 
-// Complete reads all segments, and repairs them. After it has succeeded, no other copy has a chunk that
-// this one lacks. So the group may delete another copy without a successor.
+// Complete reads all segments, and repairs them. After it has succeeded, no other replica has a chunk that
+// this one lacks. So the group may delete another replica without a successor.
 func (c *Copy) Complete(ctx context.Context) error {
 	var keys []segmentKey
 	c.mu.Lock()
@@ -58,7 +58,7 @@ func (c *Copy) Complete(ctx context.Context) error {
 }
 
 // Repair checks the whole segment in which Read has found damage. It fetches the damaged chunks from another
-// copy, and rebuilds the index. It fails if a gap is left, but repairs the rest.
+// replica, and rebuilds the index. It fails if a gap is left, but repairs the rest.
 func (c *Copy) Repair(ctx context.Context, d *Damage) error {
 	if _, known := c.GapOf(d); known && !c.mayShrink(ctx, d.segment) {
 		return fmt.Errorf("%v: %w", d, errGap)
@@ -124,7 +124,7 @@ func (c *Copy) scrubLater() {
 	}
 }
 
-// scrub finds damage that no reader meets, while other copies are still good. Each segment has a fixed hour
+// scrub finds damage that no reader meets, while other replicas are still good. Each segment has a fixed hour
 // of the week, so the work is spread, and a restart doesn't begin it anew.
 func (c *Copy) scrub() {
 	c.mu.Lock()
@@ -141,7 +141,7 @@ func (c *Copy) scrub() {
 	c.scrubLater()
 }
 
-// exclusively runs one repair at a time. The callback's context also ends when the copy is closed.
+// exclusively runs one repair at a time. The callback's context also ends when the replica is closed.
 func (c *Copy) exclusively(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -241,7 +241,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 	return nil
 }
 
-// obtain gets the chunks at a query's hint from another copy, or finds the gap that begins there.
+// obtain gets the chunks at a query's hint from another replica, or finds the gap that begins there.
 func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, why purpose) (chunks.Finding, error) {
 	run, failure := c.config.Fetch(ctx, c.config.Group, q, why.index)
 	if failure == nil || errors.Is(failure, ErrGone) {

@@ -53,7 +53,7 @@ func (c *Cluster) Group(at string, id entry.GroupID) (g apitypes.ClusterGroup) {
 	return g
 }
 
-// HasCopy reports whether a broker runs a copy of a group.
+// HasCopy reports whether a broker runs a replica of a group.
 func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
 	c.T.Helper()
 	return c.Group(name, g).Role != apitypes.RoleNone
@@ -115,7 +115,7 @@ func (c *Cluster) Post(at, action string, request any, want int) string {
 	return Decode[struct{ Reason string }](c.T, answer).Reason
 }
 
-// AwaitCopies waits until each queue group has the given number of copies, and these copies are on
+// AwaitCopies waits until each queue group has the given number of replicas, and these replicas are on
 // the brokers that the topology assigns to the group.
 func (c *Cluster) AwaitCopies(copies int) {
 	c.T.Helper()

@@ -21,7 +21,7 @@ import (
 // Config configures a Service.
 type Config struct {
 	Name             string          // the broker's name
-	Copies           int             // copies per queue, including this broker's; see SetCopies
+	Copies           int             // replicas per queue, including this broker's; see SetCopies
 	AckQuorum        string          // default ack quorum of queues; "" for the majority
 	DefaultQueueType string          // for vhosts that set none; "" for classic
 	MaxMessageSize   int64           // maximum size of a body, in bytes
@@ -58,7 +58,7 @@ type Config struct {
 	Clock func() time.Time
 	// CatchUp waits until this broker knows all changes of the topology so far. Only the stream protocol needs it.
 	CatchUp func(context.Context) error
-	// Enqueues returns a number that grows while the broker's copies of queues get messages.
+	// Enqueues returns a number that grows while the broker's replicas of queues get messages.
 	Enqueues func() uint64
 	// Tap holds the traces, and may be nil. Firehose publishes a copy; it neither blocks nor keeps the bytes.
 	Tap      *traces.Tap
@@ -124,7 +124,7 @@ func New(metadata Metadata, config Config) *Service {
 	return s
 }
 
-// SetCopies sets the number of copies of each queue. When that number changes, call SetCopies before
+// SetCopies sets the number of replicas of each queue. When that number changes, call SetCopies before
 // the topology's version changes, because connections cache their routes until the next version.
 func (s *Service) SetCopies(n int) {
 	quorums := queueargs.NewAckQuorums(n, s.config.AckQuorum)

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A stream's reader gets its messages from its own broker's copy. Without the group's majority, that copy
+// A stream's reader gets its messages from its own broker's replica. Without the group's majority, that replica
 // stops growing, and the reader would take it for a quiet stream. So the broker ends such readers.
 
 // majorityPoll is how often a single active consumer that waits for its leader checks again.
@@ -87,7 +87,7 @@ func (s *Service) reachesMajority(ctx context.Context, g entry.GroupID) bool {
 	return !s.config.Cluster.LacksMajority(g) || s.AwaitMajority(ctx, g, s.lastLoss.grace())
 }
 
-// AwaitsLeader reports whether a request to a group would wait, for an election or in AwaitMajority. Only the
+// AwaitsLeader reports whether a request to a group would wait, for an election or in reachesMajority. Only the
 // connection's reader may call it.
 func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
 	if c.LacksMajority(g) {

@@ -88,7 +88,7 @@ func (p *pump) run(ctx context.Context, until uint64) {
 	}
 }
 
-// damage is a streams.Reader's error about a chunk that no reachable copy has.
+// damage is a streams.Reader's error about a chunk that no reachable replica has.
 type damage interface {
 	error
 	NextOffset() uint64

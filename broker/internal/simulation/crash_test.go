@@ -65,7 +65,7 @@ func recordCrash(t *testing.T, isBehind bool) *crash {
 func (r *run) setCopies(n int) func() error {
 	return func() error {
 		r.insist("settings", stage.Object{"copies": n}, func() bool { return false })
-		r.wait(5 * time.Second) // The brokers drop or open their copies.
+		r.wait(5 * time.Second) // The brokers drop or open their replicas.
 		return r.await("the copies to move", r.checkMoves)
 	}
 }

@@ -28,7 +28,7 @@ func middle(paths []string) []string { return paths[len(paths)/2:][:1] }
 func newest(paths []string) []string { return paths[len(paths)-1:] }
 func every(paths []string) []string  { return paths }
 
-// droppedSuffix ends the name of a checkpoint at index 0, which marks a dropped copy.
+// droppedSuffix ends the name of a checkpoint at index 0, which marks a dropped replica.
 const droppedSuffix = "-00000000000000000000-00000000000000000000.checkpoint"
 
 func withState(paths []string) []string {

@@ -38,7 +38,7 @@ func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
 	if g := c.Group(outsider, bt.FirstGroup); g.Role != "none" || len(g.Members) != 3 || g.Leader != heir {
 		t.Errorf("the group is %+v, want no role, 3 members and the leader %s", g, heir)
 	}
-	// The group still works when the other brokers that have no copy are stopped.
+	// The group still works when the other brokers that have no replica are stopped.
 	c.Stop(c.Others(append(members, outsider)...)...)
 	p.Publish("", "all", "1")
 	p.ExpectAck(2)

@@ -150,8 +150,8 @@ func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	}
 }
 
-// The survivor dropped its copy of a group, and was later assigned a copy of that group again. The
-// other brokers were lost before the new copy had caught up.
+// The survivor dropped its replica of a group, and was later assigned a replica of that group again. The
+// other brokers were lost before the new replica had caught up.
 func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)

@@ -47,7 +47,7 @@ func bodiesOf(all []bt.Message) (bodies []string) {
 	return bodies
 }
 
-// Each group has only one copy, so the backup reads at least one group from another broker.
+// Each group has only one replica, so the backup reads at least one group from another broker.
 func TestBackupOfQueuesThatMoveInOppositeDirections(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Groups, c.Copies = 2, 1 })
@@ -85,7 +85,7 @@ func TestBackupOfQueuesThatMoveInOppositeDirections(t *testing.T) {
 	}
 }
 
-// Each of the three groups has only one copy, so the backup must read two of them from other brokers.
+// Each of the three groups has only one replica, so the backup must read two of them from other brokers.
 // The backup is restored into a cluster of a different size.
 func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	t.Parallel()

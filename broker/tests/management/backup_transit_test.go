@@ -13,7 +13,7 @@ import (
 )
 
 // Consumers reject every message, so the messages circle between two queues as dead letters. Each
-// group has only one copy, so the backup reads one of them from the other broker.
+// group has only one replica, so the backup reads one of them from the other broker.
 func TestABackupHasTheMessagesThatPassBetweenGroups(t *testing.T) {
 	t.Parallel()
 	for _, saved := range backUpCirclingMessages(t, true) {

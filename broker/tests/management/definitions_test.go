@@ -36,7 +36,7 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		{"reserved names", "", `{"queues":[{"name":"amq.gen-x","vhost":"/"},{"name":"ok","vhost":"/"}],"exchanges":[{"name":"amq.direct","vhost":"/","type":"direct"},{"name":"","vhost":"/","type":"direct"}],"bindings":[{"source":"","vhost":"/","destination":"ok","destination_type":"queue","routing_key":"ok"}]}`, 200,
 			`"made":1,"kept":0,"passed_over":["exchanges[0] 'amq.direct' in '/'`},
 		{"mirrored queues", "", `{"policies":[{"name":"ha","vhost":"/","pattern":"^ha","definition":{"ha-mode":"all","ha-sync-mode":"automatic"}}]}`, 200,
-			"'/': ha-sync-mode: a replicated queue has as many copies"},
+			"'/': ha-sync-mode: a replicated queue has as many replicas"},
 		{"a plugin's exchange", "", `{"exchanges":[{"name":"later","vhost":"/","type":"x-jms-topic"}]}`, 400, "exchanges[0] 'later' in '/': unknown exchange type"},
 		{"a shovel", "", `{"parameters":[{"name":"s","vhost":"/","component":"shovel","value":{"src-queue":"a"}}]}`, 200, "a shovel is stored, but does not run"},
 		{"a binding to a missing queue", "", `{"bindings":[{"source":"amq.topic","vhost":"/","destination":"none","destination_type":"queue","routing_key":""}]}`, 200, `"made":0,"kept":0,"passed_over":["bindings[0] 'none' in '/': there is no such queue"]`},

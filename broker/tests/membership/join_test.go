@@ -14,7 +14,7 @@ import (
 )
 
 // Two brokers join a cluster of three while clients publish and consume. The new brokers add a
-// group each, get their share of the copies, and reconnect after a restart. No queue changes its group.
+// group each, get their share of the replicas, and reconnect after a restart. No queue changes its group.
 func TestBrokersJoinWithActiveClients(t *testing.T) {
 	t.Parallel()
 	const groups = 5

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// While clients publish, a broker is drained, stopped, started and given its share of copies again.
+// While clients publish, a broker is drained, stopped, started and given its share of replicas again.
 // Then it is removed. After that it can't start with its old data, but it can join again with an
 // empty directory.
 func TestBrokerLeavesWithActiveClients(t *testing.T) {

@@ -87,7 +87,7 @@ func (w *waiter) awaitHint(c *bt.Cluster, text string) {
 	})
 }
 
-// growWithMessages lets brokers join, and stores messages in a group that has no copy on a founder.
+// growWithMessages lets brokers join, and stores messages in a group that has no replica on a founder.
 func growWithMessages(t *testing.T, c *bt.Cluster, joiners int) (joined []string) {
 	first := c.Configs["b1"]
 	for range joiners {

@@ -52,7 +52,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	}
 }
 
-// A group's only copy moves away from the broker that founded the group, and then back. That broker's
+// A group's only replica moves away from the broker that founded the group, and then back. That broker's
 // log is then empty, and must not be mistaken for the group's log.
 func TestSingleCopyMovesAwayAndBack(t *testing.T) {
 	t.Parallel()

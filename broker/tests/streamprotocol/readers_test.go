@@ -70,7 +70,7 @@ func TestEachBrokerListsAllReadersWithTheirLag(t *testing.T) {
 			`["n","active",1,0,3,0,"stream"],["gone","absent",2,2,2,0],["","active",3,null,1,0,"AMQP 0-9-1"],["n","waiting",null,0,null,null,"stream"]`)
 		b.awaitList(bt.Guest, "stream/consumers?sort=subscription_id", "offset_lag,activity_status", `[3,"single_active"],[0,"waiting"]`)
 		b.awaitList(bt.Guest, "stream/publishers/%2F/s", "published,confirmed", `[5,5]`)
-		b.awaitList(bt.Guest, "stream-copies/%2F/s", "committed_offset,readers", `[4,0]`) // The only consumer at the copy waits.
+		b.awaitList(bt.Guest, "stream-copies/%2F/s", "committed_offset,readers", `[4,0]`) // The only consumer at the replica waits.
 	}
 	leader.awaitList(bt.Guest, "consumers?own=true", "active,activity_status", `[false,"waiting"]`)
 	wait.Until(t, "each lag to have the age of the second chunk", func() error {

@@ -88,7 +88,7 @@ func TestABrokerThatReturnsCopiesAllButAGap(t *testing.T) {
 		t.Errorf("the metrics lack %q", want)
 	}
 
-	c.Stop("b1") // The group now needs the copy with the gap.
+	c.Stop("b1") // The group now needs the replica with the gap.
 	publish(bt.NewClient(t, c.Brokers["b3"]), 200, 209)
 	expectAllBut(t, c.Brokers["b3"], gap)
 
@@ -165,7 +165,7 @@ func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {
 	c.Join("b4")
 	c.Eventually("b4 to be active", func() bool { return c.Member("b1", "b4").State == "active" }) // So b3 gets a successor.
 	c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 200)
-	// The failed fetches of b4 make b1 check its own copy.
+	// The failed fetches of b4 make b1 check its own replica.
 	awaitGap(t, c.Brokers["b1"], "b1")
 	if c.IsRemoved("b3", "b1") || !slices.Contains(c.Group("b1", 1).Members, "b3") {
 		t.Fatal("BROKEN PROMISE: the group has dropped the only good copy of a chunk")

@@ -115,7 +115,7 @@ func makeBackup(c *cli.Context, path string) error {
 		if _, err := os.Stat(target); len(summary.Gaps) == 0 || errors.Is(err, fs.ErrNotExist) {
 			return target
 		}
-		path = target + gapsSuffix // The earlier backup may have the last copy of the missing messages.
+		path = target + gapsSuffix // The earlier backup may have the last replica of the missing messages.
 		return path
 	}
 	if err := files.WriteAndName(path, write, name); err != nil {

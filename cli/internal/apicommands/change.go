@@ -190,7 +190,7 @@ func rebalancingLeft(v *apitypes.Cluster) string {
 }
 
 // isDrained reports whether a draining broker may be stopped, because it has handed over as many
-// leader roles and copies as it can.
+// leader roles and replicas as it can.
 func isDrained(v *apitypes.Cluster, b *apitypes.Broker) bool {
 	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop && drainedToo(v, b) == ""
 }
@@ -225,7 +225,7 @@ func describeChanges(v *apitypes.Cluster) string {
 	return strings.Join(parts, ", ")
 }
 
-// leftOn describes the leadership and copies that a broker must still hand over, or returns "".
+// leftOn describes the leadership and replicas that a broker must still hand over, or returns "".
 func leftOn(v *apitypes.Cluster, b *apitypes.Broker) string {
 	var parts []string
 	if b.Leads > 0 {

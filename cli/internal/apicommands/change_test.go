@@ -50,7 +50,7 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 }
 
 // viewOf returns a cluster of b1 and the given brokers. moves is the number of pending
-// moves. If that number is positive, a group's copy is moving from b4 to b1.
+// moves. If that number is positive, a group's replica is moving from b4 to b1.
 func viewOf(moves int, brokers ...apitypes.Broker) apitypes.Cluster {
 	v := apitypes.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]apitypes.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
 	g := apitypes.ClusterGroup{Kind: "queues", Members: []string{"b1", "b2", "b3"}}

@@ -73,7 +73,7 @@ func set(c *cli.Context, things string, put func(*apitypes.ClusterSettings, int)
 	return ui.Report(c, wanted, "each queue group is on %s", ui.Plural(n, "broker"))
 }
 
-// leftToSet describes what must still happen before the cluster has the requested copies and
+// leftToSet describes what must still happen before the cluster has the requested replicas and
 // groups.
 func leftToSet(v *apitypes.Cluster, wanted apitypes.ClusterSettings) (string, error) {
 	if wanted.Copies > 0 && v.Copies > 0 && v.Copies != wanted.Copies {

@@ -44,7 +44,7 @@ func spreadingLeft(v *apitypes.Cluster) string {
 	return ui.Plural(v.QueuesToSpread, "queue") + " left to spread"
 }
 
-// smallCluster is the size up to which each broker has a copy of every group, by default.
+// smallCluster is the size up to which each broker has a replica of every group, by default.
 const smallCluster = 3
 
 // capacityAdvice names the command that would put more brokers to work, or returns "".

@@ -72,7 +72,7 @@ type statusView struct {
 }
 
 // fetchStatus fetches a broker's view. Unless the argument bare is true, the view also shows how far
-// new copies of groups have caught up.
+// new replicas of groups have caught up.
 func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, error) {
 	v := &statusView{}
 	if err := a.Get(ctx, "overview", &v.raw.Overview); err != nil {
@@ -95,7 +95,7 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 	}
 	v.raw.MQTT = fetchMQTT(ctx, a)
 	v.raw.LinksDown = fetchDownLinks(ctx, a)
-	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new copy.
+	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new replica.
 		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
 		}

@@ -104,7 +104,7 @@ func isChanging(v *apitypes.Cluster) bool {
 	})
 }
 
-// lacksCopies reports whether a group has too few copies although the cluster has enough brokers.
+// lacksCopies reports whether a group has too few replicas although the cluster has enough brokers.
 func lacksCopies(v *apitypes.Cluster) bool {
 	return slices.ContainsFunc(v.Groups, func(g apitypes.ClusterGroup) bool { return len(g.Members) < min(v.Copies, len(v.Brokers)) })
 }

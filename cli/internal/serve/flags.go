@@ -66,7 +66,7 @@ func serveFlags() []cli.Flag {
 		text("fsync", "always", "`WHEN` a write counts as durable: always; interval (a power loss may lose the writes of one --fsync-interval); never (a power loss may lose more)"),
 		duration("fsync-interval", 100*time.Millisecond, "`TIME` between fsyncs with --fsync interval"),
 		duration("commit-delay", 0, "delay publishes up to `TIME` after the previous batch, to share fsyncs; saves work, and lowers latency under overload"),
-		text("ack-quorum", "majority", "confirm a publish once `QUORUM` has it: leader, a number of copies, majority or all"),
+		text("ack-quorum", "majority", "confirm a publish once `QUORUM` has it: leader, a number of replicas, majority or all"),
 		&cli.IntFlag{Name: "default-delivery-limit", EnvVars: envName("default-delivery-limit"), Usage: "redeliver a message up to `N` times in quorum queues that set no limit; give each broker the same value", DefaultText: "no limit"},
 		text("default-queue-type", "classic", "`TYPE` of queues that are declared without one, unless their vhost sets it: classic, quorum or stream; give each broker the same value"),
 		&cli.StringFlag{
@@ -128,12 +128,12 @@ func linkFlags() []cli.Flag {
 	}
 }
 
-// placementFlags returns the flags that say where the copies of queues go.
+// placementFlags returns the flags that say where the replicas of queues go.
 func placementFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "1 alone; in a cluster one for each broker, and at least 3"},
 		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
-		&cli.StringFlag{Name: "zone", EnvVars: envName("zone"), Usage: "`NAME` of this broker's failure domain; each queue's copies are spread over the zones"},
+		&cli.StringFlag{Name: "zone", EnvVars: envName("zone"), Usage: "`NAME` of this broker's failure domain; each queue's replicas are spread over the zones"},
 	}
 }
 

@@ -18,7 +18,7 @@ type Cluster struct {
 
 	// Copies is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
 	Copies int `json:"copies,omitempty"`
-	// RebalancesLeft counts the copies of queue groups that must still move to balance the cluster.
+	// RebalancesLeft counts the replicas of queue groups that must still move to balance the cluster.
 	RebalancesLeft int `json:"moves_left"`
 	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
@@ -58,7 +58,7 @@ type Broker struct {
 	Zone string `json:"zone,omitempty"`
 	// The Leaves flag is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
-	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is what that count will be
+	// Copies counts the queue groups that the broker has a replica of. CopiesAhead is what that count will be
 	// after rebalancing. Leads counts the groups that the broker leads, including the topology.
 	Copies      int `json:"copies"`
 	CopiesAhead int `json:"copies_ahead"`
@@ -100,20 +100,20 @@ type ClusterGroup struct {
 	Latency time.Duration `json:"-"` // recent latency of the entries that this broker wrote as leader
 }
 
-// Rebalance lists the brokers that are giving up their copy of a queue group, and those getting one.
+// Rebalance lists the brokers that are giving up their replica of a queue group, and those getting one.
 type Rebalance struct {
 	From []string `json:"from"`
 	To   []string `json:"to"`
 }
 
-// Mirror is the leader's view of another copy of a group.
+// Mirror is the leader's view of another replica of a group.
 type Mirror struct {
 	Name   string `json:"name"`
 	Match  uint64 `json:"match"` // the last index of the leader's log that the mirror has on disk
 	Lag    uint64 `json:"lag"`
 	Heard  bool   `json:"heard"`  // the mirror responded recently
 	Behind bool   `json:"behind"` // the mirror needs discarded entries, so it waits for a checkpoint
-	// Learner is set while a new copy has no vote. Releases before 0.5.0 omit the field.
+	// Learner is set while a new replica has no vote. Releases before 0.5.0 omit the field.
 	Learner bool `json:"learner,omitempty"`
 }
 

@@ -17,7 +17,7 @@ type Size struct {
 	OfMemory float64 `json:"of_memory,omitempty"`
 }
 
-// Clients says which AMQP clients a broker serves. In every state, the broker keeps its copies of the
+// Clients says which AMQP clients a broker serves. In every state, the broker keeps its replicas of the
 // cluster's data up to date.
 type Clients string
 

@@ -85,7 +85,7 @@ type Log struct {
 	// damage was found in them.
 	StreamBytes  int64  `json:"stream_bytes"`
 	StreamDamage uint64 `json:"stream_damage"`
-	// StreamMissing counts the messages in the gaps of this broker's copies. StreamGaps lists the first gaps.
+	// StreamMissing counts the messages in the gaps of this broker's replicas. StreamGaps lists the first gaps.
 	StreamMissing uint64      `json:"stream_missing_messages"`
 	StreamGaps    []StreamGap `json:"stream_gaps,omitempty"`
 	// StreamCopying lists the groups whose streams this broker is fetching from other brokers.
@@ -111,7 +111,7 @@ func (g StreamGap) String() string {
 	return fmt.Sprintf("stream %q in vhost %q lacks the offsets %d to %d", g.Queue, g.Vhost, g.First, g.Last)
 }
 
-// RoleNone is the role of a broker that has no copy of a group.
+// RoleNone is the role of a broker that has no replica of a group.
 const RoleNone = "none"
 
 // Group is one replicated log as the broker sees it; its numbers are raft's terms and indexes.

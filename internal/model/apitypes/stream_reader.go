@@ -101,7 +101,7 @@ func (c ChannelDetails) StreamClient() StreamClient {
 	return StreamClient{Name: c.ConnectionName, User: c.User, Node: c.Node, PeerHost: c.PeerHost, PeerPort: c.PeerPort}
 }
 
-// StreamCopy describes one broker's copy of a stream. It is a MirrorMQ extension.
+// StreamCopy describes one broker's replica of a stream. It is a MirrorMQ extension.
 type StreamCopy struct {
 	QueueStream
 	Node    string `json:"node"`

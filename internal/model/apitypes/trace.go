@@ -18,7 +18,7 @@ type TraceRequest struct {
 	Bodies      bool  `json:"bodies"`
 	ForSeconds  int64 `json:"for_seconds"`  // how long the trace records
 	KeepSeconds int64 `json:"keep_seconds"` // how long it keeps each step
-	MaxBytes    int64 `json:"max_bytes"`    // of its steps, on each broker that has a copy
+	MaxBytes    int64 `json:"max_bytes"`    // of its steps, on each broker that has a replica
 }
 
 // Trace records the steps of messages.

@@ -61,7 +61,7 @@ const (
 	AnyValue                       // Kind doesn't restrict a declaration.
 	Dependent                      // A declaration without the argument in Needs gets the Refusal.
 	OrDigits                       // A declaration may write the number as text, as in RabbitMQ. It then has no effect.
-	AckQuorum                      // The value may also be a number of copies.
+	AckQuorum                      // The value may also be a number of replicas.
 	HeaderName                     // The text has 1 to 255 bytes.
 	Age                            // The text is a number and a unit, such as 7D.
 )

@@ -125,7 +125,7 @@ func features() []Argument {
 	}, {
 		Name: "x-ack-quorum", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Text, Traits: AckQuorum,
 		Choices: []string{"majority", "all", "leader"},
-		Title:   "Ack quorum", Help: "A publish is confirmed once these copies have it: majority, all, leader or a number.",
+		Title:   "Ack quorum", Help: "A publish is confirmed once these replicas have it: majority, all, leader or a number.",
 		Flag: "ack-quorum", Usage: "confirm publishes at `QUORUM`: leader, a number, majority or all",
 	}, {
 		Name: "x-group-header", Classic: Taken, Quorum: Taken, Kind: Text, Traits: Warned | OnceIgnored | HeaderName,
@@ -241,7 +241,7 @@ func placement() []Argument {
 		Choices:        []string{"all", "exactly", "nodes"},
 		OperatorPolicy: true, PolicyRefusal: notValid + "ha-mode value",
 		Title: "Mirroring mode",
-		Help:  "New queues that are not durable are stored and replicated too, except those of replies and subscriptions. --copies sets the number of copies.",
+		Help:  "New queues that are not durable are stored and replicated too, except those of replies and subscriptions. --copies sets the number of replicas.",
 	}, {
 		Name: "x-hash-on", Exchange: "x-consistent-hash", Kind: Text,
 		Title: "Hashed header (LavinMQ)", Help: "This is LavinMQ's name for hash-header.",
@@ -254,9 +254,9 @@ func placement() []Argument {
 
 // These texts say why a setting has no effect. The first two are for Help, the others for NoEffect.
 const (
-	allMirrored = "Every replicated queue has as many copies as the cluster's --copies says."
+	allMirrored = "Every replicated queue has as many replicas as the cluster's --copies says."
 	onDisk      = "Messages are on disk, and the latest are in memory too."
-	mirrored    = "a replicated queue has as many copies as --copies says"
+	mirrored    = "a replicated queue has as many replicas as --copies says"
 	stored      = "messages are on disk, and the latest in memory too"
 )
 
@@ -318,7 +318,7 @@ func ofMirroring() []Argument {
 		Title: "Initial cluster size", Help: allMirrored, NoEffect: mirrored,
 	}, {
 		Name: "x-copies", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Count, Min: 1,
-		Title: "Copies", Help: allMirrored,
+		Title: "Replicas", Help: allMirrored,
 	}, {
 		PolicyKey: "ha-params", Classic: Taken, Kind: Count,
 		OperatorPolicy: true,

@@ -2,7 +2,7 @@ package chunks
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// GapLevel is the format level from which copies answer a Probe, and may have gaps.
+// GapLevel is the format level from which replicas answer a Probe, and may have gaps.
 const GapLevel = 5
 
 // Edge is the beginning of a chunk, or the end of a segment.
@@ -39,7 +39,7 @@ func BeforeLost(run []byte) []byte {
 	return run
 }
 
-// Probe asks a copy what its files hold at the beginning of a chunk.
+// Probe asks a replica what its files hold at the beginning of a chunk.
 type Probe struct {
 	Queue entry.QueueID
 	// Oldest is the time of the segment's first chunk. It tells a stream from an earlier one with the same id.
@@ -50,5 +50,5 @@ type Probe struct {
 // Finding answers a Probe.
 type Finding struct {
 	Data []byte // the verified chunks that begin at the edge
-	Gap  Gap    // if there are none: the copy has no good chunk in this gap, which begins at the edge
+	Gap  Gap    // if there are none: the replica has no good chunk in this gap, which begins at the edge
 }

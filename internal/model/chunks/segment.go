@@ -80,8 +80,8 @@ type Query struct {
 // Run answers a Query with consecutive, verified chunks of one segment.
 type Run struct {
 	Place
-	Data []byte // empty if the copy has no such chunk
-	End  uint64 // the copy has no message at this offset or later
+	Data []byte // empty if the replica has no such chunk
+	End  uint64 // the replica has no message at this offset or later
 }
 
 // Tail returns the offset and the place that follow the run. REQUIRES: the run is not empty.

@@ -184,7 +184,7 @@ func notInteger(v any) string { return fmt.Sprintf(`"expected integer, got %s"`,
 func unacceptable(v any) string { return fmt.Sprintf("{unacceptable_type,%s}", FieldType(v)) }
 
 // AckQuorum parses an x-ack-quorum argument or header: "leader", "majority", "all", or a positive
-// number of copies as an integer or a string. It returns any of the three words unchanged, and a
+// number of replicas as an integer or a string. It returns any of the three words unchanged, and a
 // number as a decimal string.
 func AckQuorum(v any) (string, bool) {
 	if s, ok := v.(string); ok {
@@ -200,7 +200,7 @@ func AckQuorum(v any) (string, bool) {
 }
 
 // CheckAckQuorum returns 406 if the queue's numeric ack quorum exceeds its group's number of
-// copies.
+// replicas.
 func CheckAckQuorum(q *Queue, copies int) *amqp.Error {
 	if n, err := strconv.Atoi(q.AckQuorum); err == nil && n > copies {
 		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d copies of its group", n, describe(QueueKind, q.Vhost, q.Name), copies)

@@ -1,6 +1,6 @@
 // Package topology holds a cluster's metadata: vhosts, users and their permissions, exchanges,
 // bindings, and the registry of queues. It also lists the cluster's members and, for each member, the
-// groups of which that member has a copy.
+// groups of which that member has a replica.
 //
 // State is the pure state machine of the topology group, without I/O, clock, goroutine or
 // randomness. Apply takes the payload of a log entry and returns the results as Effects. Route

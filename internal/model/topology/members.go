@@ -2,7 +2,7 @@ package topology
 
 import "slices"
 
-// Members lists the brokers of a cluster, and which brokers have a copy of each group. It is
+// Members lists the brokers of a cluster, and which brokers have a replica of each group. It is
 // immutable: a change creates a new value.
 type Members struct {
 	// Version starts at 1 and increases with each change.
@@ -14,7 +14,7 @@ type Members struct {
 	Founders []string `json:"founders"`
 	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`
-	// Copies is how many brokers have a copy of each queue group.
+	// Copies is how many brokers have a replica of each queue group.
 	Copies uint64 `json:"copies"`
 	// Brokers is sorted by number. A removed broker stays listed, so that its number and raft ids are
 	// never reused.
@@ -68,12 +68,12 @@ type Member struct {
 	Zone string `json:"zone,omitempty"`
 }
 
-// Placement says which brokers have a copy of a group.
+// Placement says which brokers have a replica of a group.
 type Placement struct {
 	// Brokers lists the assigned brokers by number, the preferred leader first.
 	Brokers []uint64 `json:"brokers"`
-	// Before lists the previously assigned brokers while the group's copies are being rebalanced. It
-	// is empty once all assigned brokers, and no others, have a copy.
+	// Before lists the previously assigned brokers while the group's replicas are being rebalanced. It
+	// is empty once all assigned brokers, and no others, have a replica.
 	Before []uint64 `json:"before,omitempty"`
 	// Founders holds the raft ids of the group's initial members.
 	Founders []uint64 `json:"founders"`
@@ -81,7 +81,7 @@ type Placement struct {
 	Fixed bool `json:"fixed,omitempty"`
 }
 
-// Copies returns the numbers of the brokers that have or are getting a copy, the preferred leader
+// Copies returns the numbers of the brokers that have or are getting a replica, the preferred leader
 // first.
 func (p *Placement) Copies() []uint64 {
 	copies := slices.Clone(p.Brokers)
@@ -97,10 +97,10 @@ func (p *Placement) Copies() []uint64 {
 type MemberState string
 
 const (
-	// Joining: the broker is receiving its copies.
+	// Joining: the broker is receiving its replicas.
 	Joining MemberState = "joining"
 	Active  MemberState = "active"
-	// Draining: the broker's copies and leaderships are being moved to other brokers.
+	// Draining: the broker's replicas and leaderships are being moved to other brokers.
 	Draining MemberState = "draining"
 	Removed  MemberState = "removed"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A queue is either stored or in memory. A stored queue is in a replicated group, and on the disks of its copies.
+// A queue is either stored or in memory. A stored queue is in a replicated group, and on the disks of its replicas.
 // A queue in memory is in the group of the broker that declared it, and is lost with that broker. The choice is made
 // once, when the queue is declared. Neither a later policy nor a higher format level changes it.
 
@@ -46,7 +46,7 @@ func (q *Queue) WantsStorage(level uint64) bool {
 	return q.Policies().mirrors()
 }
 
-// mirrors reports whether the policies ask for more than one copy of a classic queue. a may be nil.
+// mirrors reports whether the policies ask for more than one replica of a classic queue. a may be nil.
 func (a *Applied) mirrors() bool {
 	if a == nil {
 		return false

@@ -138,7 +138,7 @@ func (b *bed) start(config testcluster.Config) {
 }
 
 // spread makes each broker the leader of the queue that is named after that broker, provided that
-// all brokers have a copy. If two queues share a group, the second queue's broker leads both queues.
+// all brokers have a replica. If two queues share a group, the second queue's broker leads both queues.
 func (b *bed) spread() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
@@ -229,7 +229,7 @@ func times(short, full time.Duration) time.Duration {
 }
 
 const (
-	// copies is the number of copies of each queue.
+	// replicas is the number of replicas of each queue.
 	copies = 3
 	// stands is the longest time that clients may stall. Brokers need under a second to distinguish a
 	// silent link from a slow one; the remaining time is a margin for a loaded machine.
@@ -256,7 +256,7 @@ func TestOneLinkOfThreeIsCut(t *testing.T) {
 	b.judge()
 }
 
-// Each queue has three copies, so a broker at one end of the cut link may have no copy.
+// Each queue has three replicas, so a broker at one end of the cut link may have no replica.
 func TestOneLinkOfFiveIsCut(t *testing.T) {
 	onlyLong(t)
 	b := start(t, 5)

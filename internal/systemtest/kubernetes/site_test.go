@@ -210,7 +210,7 @@ func (s *site) awaitView(pod int, check func(apitypes.Cluster) error) {
 	})
 }
 
-// awaitCluster waits until so many pods are ready, know each other, and have their copies.
+// awaitCluster waits until so many pods are ready, know each other, and have their replicas.
 func (s *site) awaitCluster(brokers int) {
 	s.t.Helper()
 	for pod := range brokers {

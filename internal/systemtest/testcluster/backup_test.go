@@ -21,7 +21,7 @@ func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	onlyLong(t)
 	const messages, size = 1200, 64 << 10
 	r := startBrokers(t, directory(t), 3, "--copies", "2", "--groups", "2")
-	asked := r.cluster.Brokers[r.random.IntN(3)] // This broker may lack a copy of one of the groups.
+	asked := r.cluster.Brokers[r.random.IntN(3)] // This broker may lack a replica of one of the groups.
 	channel := r.session(r.cluster.Brokers[0])
 	for _, q := range []string{"saved", "passing"} {
 		_, err := channel.QueueDeclare(q, true, false, false, false, nil)

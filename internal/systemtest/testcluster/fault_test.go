@@ -185,7 +185,7 @@ func choose(n int, faults []Fault) []Fault {
 	return faults[:n]
 }
 
-// With the ack quorum "leader", one copy is enough for a confirm. But a leader that can't reach a
+// With the ack quorum "leader", one replica is enough for a confirm. But a leader that can't reach a
 // majority must stop confirming, since another broker may lead by then. Messages that the old leader
 // confirmed before it stopped may be lost, so this test does not run the ledger's checks.
 func TestALeaderThatIsCutOffDoesNotConfirmAlone(t *testing.T) {

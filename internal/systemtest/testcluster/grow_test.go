@@ -21,7 +21,7 @@ const growRate = 200
 var grows = flag.Int("grows", 0, "how often to grow one broker to five and replace brokers; 0 skips the test")
 
 // A standalone broker grows into a cluster of three, spreads its queues, and grows to five brokers.
-// New brokers replace the first two. The number of copies of each queue rises to five and returns to
+// New brokers replace the first two. The number of replicas of each queue rises to five and returns to
 // three. Finally all brokers restart in turn. In each phase the test also kills one broker. Clients
 // run throughout.
 func TestOneBrokerGrowsUnderLoad(t *testing.T) {
@@ -168,7 +168,7 @@ func (g *growing) spreads(want int) {
 	})
 }
 
-// settles waits until each queue group has the given number of copies, and no copy is moving.
+// settles waits until each queue group has the given number of replicas, and no replica is moving.
 func (g *growing) settles(copies int) {
 	g.t.Helper()
 	var left string

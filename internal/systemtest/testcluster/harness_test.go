@@ -98,7 +98,7 @@ func startBrokers(t *testing.T, dir string, brokers int, args ...string) *run {
 	return startConfig(t, oneGroup(dir, brokers, args...))
 }
 
-// oneGroup describes a cluster with one queue group. Every broker has a copy, so any of them can lead.
+// oneGroup describes a cluster with one queue group. Every broker has a replica, so any of them can lead.
 func oneGroup(dir string, brokers int, args ...string) Config {
 	return Config{Dir: dir, Brokers: brokers, Args: append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...)}
 }

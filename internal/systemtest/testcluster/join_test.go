@@ -22,7 +22,7 @@ const (
 	joinRate = 2000
 	// joinedRate is the rate of each publisher on a broker that has joined.
 	joinedRate = 10
-	// longestPublish is the extra latency allowed for a publish while brokers join and copies of
+	// longestPublish is the extra latency allowed for a publish while brokers join and replicas of
 	// groups move. It is added to a measured baseline, so that a busy machine does not fail the test.
 	longestPublish = time.Second
 	// lookPause is the interval for polling the cluster's status. Each poll costs the brokers CPU time.
@@ -36,7 +36,7 @@ var joinArguments = amqp091.Table{"x-queue-type": "quorum", "x-queue-leader-loca
 
 // Two brokers join a cluster of three under load. Each gets its share of the queue groups and
 // serves its own clients. Meanwhile the test kills and restarts a broker in three situations: just
-// after it began to join, while it receives a copy of a group, and while it sends such a copy.
+// after it began to join, while it receives a replica of a group, and while it sends such a replica.
 func TestBrokersJoinUnderLoad(t *testing.T) {
 	if *joins == 0 {
 		t.Skip("skipped: runs with -joins N (make suite NAME=members)")
@@ -172,8 +172,8 @@ func (j *joining) settles(b *Broker) {
 	j.must(j.load.Join(ctx, b, joinedRate))
 }
 
-// shared reports whether the cluster is balanced. In a balanced cluster no copy is moving, and each
-// group has all its copies and is led by its preferred leader. The numbers of copies per broker
+// shared reports whether the cluster is balanced. In a balanced cluster no replica is moving, and each
+// group has all its replicas and is led by its preferred leader. The numbers of replicas per broker
 // differ by at most one.
 func shared(cluster apitypes.Cluster) bool {
 	copies := make(map[string]int)
@@ -208,7 +208,7 @@ func state(cluster apitypes.Cluster, b *Broker) string {
 	return ""
 }
 
-// moves waits until a broker is receiving a copy of a queue group, and returns that group's leader.
+// moves waits until a broker is receiving a replica of a queue group, and returns that group's leader.
 // It returns nil if the cluster becomes balanced before such a move is seen.
 func (j *joining) moves(to *Broker) (leader *Broker) {
 	j.t.Helper()

@@ -106,7 +106,7 @@ func (m measured) stalls(t *testing.T, size int, binary string) string {
 	return cells.String()
 }
 
-// mirrorWithCopy returns a random broker that has a copy of the clients' queue, and does not lead it.
+// mirrorWithCopy returns a random broker that has a replica of the clients' queue, and does not lead it.
 func (r *run) mirrorWithCopy() (mirror *Broker) {
 	wait.Until(r.t, "the leader lists a mirror", func() error {
 		leader := r.leader()

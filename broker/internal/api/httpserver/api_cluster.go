@@ -28,10 +28,10 @@ type clusterSource interface {
 	// returns once that member has joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
 	// The next five methods return once the change is committed. Errors are as for Transfer.
-	//   - Drain gives a broker's copies and leadership to other brokers, as far as that is possible.
-	//   - Undrain gives the broker its share of copies and leadership again.
+	//   - Drain gives a broker's replicas and leadership to other brokers, as far as that is possible.
+	//   - Undrain gives the broker its share of replicas and leadership again.
 	//   - Remove drains the broker and then removes it from the cluster permanently.
-	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
+	//   - Resize sets the number of replicas and of queue groups; 0 leaves a number unchanged.
 	//   - Place sets the brokers of a queue group, leader first. If the list is empty, the cluster
 	//     chooses the brokers.
 	Drain(ctx context.Context, broker string) error
@@ -135,7 +135,7 @@ func (s *clusterHandlers) onMember(within time.Duration, do func(context.Context
 	}
 }
 
-// resize changes the number of copies and of queue groups. It responds once the change is
+// resize changes the number of replicas and of queue groups. It responds once the change is
 // committed.
 func (s *clusterHandlers) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {

@@ -201,7 +201,7 @@ func (s *healthHandlers) checkSize([]string) object {
 	return failed("There are brokers that can't be reached", "nodes", away)
 }
 
-// checkInitialSync fails while this broker has a copy that can't vote yet. RabbitMQ has only a command for this.
+// checkInitialSync fails while this broker has a replica that can't vote yet. RabbitMQ has only a command for this.
 func (s *healthHandlers) checkInitialSync([]string) object {
 	if err := s.control.CheckNewCopies(); err != nil {
 		return failed(err.Error())

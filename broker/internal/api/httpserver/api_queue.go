@@ -114,7 +114,7 @@ func withSoleConsumer(q apitypes.Queue, consumers []apitypes.Consumer) detailedQ
 	return v
 }
 
-// queueMembers lists the brokers that have a copy of a queue, in RabbitMQ's format.
+// queueMembers lists the brokers that have a replica of a queue, in RabbitMQ's format.
 func (s *queueHandlers) queueMembers(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkVhost(w, r, args[0]) {
 		return
@@ -124,7 +124,7 @@ func (s *queueHandlers) queueMembers(w http.ResponseWriter, r *http.Request, arg
 		return
 	}
 	if q.Node != s.self() && slices.Contains(q.Online, q.Node) && s.peers.forwardedTo(w, r, q.Node) {
-		return // Only the leader knows which copies can vote.
+		return // Only the leader knows which replicas can vote.
 	}
 	members, learners := []object{}, s.learnersOf(q.Group)
 	for _, name := range q.Members {
@@ -142,7 +142,7 @@ func (s *queueHandlers) queueMembers(w http.ResponseWriter, r *http.Request, arg
 	writeJSON(w, members)
 }
 
-// learnersOf returns the brokers whose new copies can't vote yet, if this broker leads the group.
+// learnersOf returns the brokers whose new replicas can't vote yet, if this broker leads the group.
 func (s *queueHandlers) learnersOf(group uint32) map[string]bool {
 	learners := make(map[string]bool)
 	for _, g := range filter(s.groups(), func(g *apitypes.ClusterGroup) bool { return g.ID == group }) {

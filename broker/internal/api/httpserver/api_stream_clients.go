@@ -20,14 +20,14 @@ type streamClientHandlers struct {
 
 type streamClientSource interface {
 	StreamPublishers() []apitypes.StreamPublisher
-	// StreamCopy describes this broker's copy of a stream. It returns false if there is none.
+	// StreamCopy describes this broker's replica of a stream. It returns false if there is none.
 	StreamCopy(apitypes.QueueName) (apitypes.StreamCopy, bool)
 	StreamReaders(of apitypes.QueueName) []apitypes.StreamReader
 	AddLagAges([]apitypes.StreamReader)
 }
 
 // streamClientRoutes returns the lists of RabbitMQ's plugin rabbitmq_stream_management, and our own lists of
-// readers and copies.
+// readers and replicas.
 func (s *streamClientHandlers) streamClientRoutes() []route {
 	return []route{
 		{"stream/connections", managing, onGet(s.streamConnections)},

@@ -109,7 +109,7 @@ func (v survey) checkStop() (check apitypes.StopCheck) {
 	return check
 }
 
-// isGrowing reports whether groups may get more copies. Their moves are planned only once a broker has joined.
+// isGrowing reports whether groups may get more replicas. Their moves are planned only once a broker has joined.
 func (v survey) isGrowing() bool {
 	own := v.views[v.self]
 	isJoining := func(b apitypes.Broker) bool { return b.State == string(topology.Joining) }

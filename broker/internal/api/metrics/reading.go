@@ -109,7 +109,7 @@ var (
 		labels: []string{"vhost"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name != "" },
 		values: func(x *exchange) []string { return []string{label(x.Vhost)} },
 	}
-	// copies lists the groups that this broker has a copy of.
+	// replicas lists the groups that this broker has a replica of.
 	copies = groups.without(func(g *group) bool { return g.Role == apitypes.RoleNone })
 	// countedQueues lists the queues whose counters could be read.
 	countedQueues = queues.without(func(q *queue) bool { return q.Stale })

@@ -147,8 +147,8 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 }
 
 // checkRemovalLoss returns an error if removing an unreachable broker would lose groups. Such a
-// removal loses each group that has a copy on that broker and lacks a majority: the group has no
-// leader, and only a leader can add new copies.
+// removal loses each group that has a replica on that broker and lacks a majority: the group has no
+// leader, and only a leader can add new replicas.
 func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	if name == s.Name || s.Membership.Trusted(name) {
 		return nil

@@ -250,7 +250,7 @@ func addMessages(q *apitypes.Queue, c *gateway.QueueCounts) {
 	}
 }
 
-// Home returns a group's current or last known leader, and the brokers that have a copy.
+// Home returns a group's current or last known leader, and the brokers that have a replica.
 func (s *Source) Home(id entry.GroupID) (leader string, members []string) {
 	members = s.Layout.BrokersOf(id)
 	if id >= entry.Volatile && len(members) > 0 {
@@ -296,8 +296,8 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 	return counts, term
 }
 
-// ownCounts is like counts, but reads this broker's copy. A mirror knows how many messages there
-// are, but not which are unacked. If this broker has no copy, all counts are zero.
+// ownCounts is like counts, but reads this broker's replica. A mirror knows how many messages there
+// are, but not which are unacked. If this broker has no replica, all counts are zero.
 func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
 	type reading struct {
 		counts []gateway.QueueCounts

@@ -76,8 +76,8 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	return leaders, needed
 }
 
-// copiesOn counts the queue groups that a broker has a copy of. While a group is being rebalanced,
-// its copies are counted on the brokers that had them before the rebalance.
+// copiesOn counts the queue groups that a broker has a replica of. While a group is being rebalanced,
+// its replicas are counted on the brokers that had them before the rebalance.
 func copiesOn(m *topology.Members, number uint64) (copies int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers
@@ -91,7 +91,7 @@ func copiesOn(m *topology.Members, number uint64) (copies int) {
 	return copies
 }
 
-// withPlacement adds the group's members, and the brokers that are gaining or losing a copy.
+// withPlacement adds the group's members, and the brokers that are gaining or losing a replica.
 func (s *Source) withPlacement(group apitypes.Group) apitypes.ClusterGroup {
 	id, members := entry.GroupID(group.ID), s.Layout.Members()
 	brokers := s.Layout.BrokersOf(id)

@@ -138,7 +138,7 @@ func (s *Source) Authenticate(ctx context.Context, given login.Credentials) (*lo
 		return nil, err
 	}
 	id, err := s.Logins.Authenticate(ctx, given)
-	if err != nil && s.Serving() != nil { // This broker's copy of the users may be outdated.
+	if err != nil && s.Serving() != nil { // This broker's replica of the users may be outdated.
 		return nil, apitypes.NotReady("%w", cmp.Or(s.Serving(), err))
 	}
 	return id, err

@@ -14,7 +14,7 @@ const maxShownCases = 20
 var advice = []apitypes.Attention{
 	{
 		Reason: apitypes.ReasonUnavailable,
-		Advice: "Start or reconnect the queue's brokers. A queue needs a majority of its copies.",
+		Advice: "Start or reconnect the queue's brokers. A queue needs a majority of its replicas.",
 	},
 	{
 		Reason: apitypes.ReasonDiscarding,

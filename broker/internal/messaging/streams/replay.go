@@ -61,7 +61,7 @@ func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) 
 	if r.end == 0 {
 		r.from, r.end = offset, end
 	}
-	published := max(end, r.end) - r.end // Another broker's copy may know an earlier end.
+	published := max(end, r.end) - r.end // Another broker's replica may know an earlier end.
 	r.limited = offset < r.end && offset-r.from >= ReplayLead*published && all.queuesBusy()
 	if !r.limited {
 		return

@@ -41,7 +41,7 @@ type Reader interface {
 }
 
 // Resolve turns a start into an offset, and for a time also into the time of a chunk. It asks the leader,
-// because this broker's copy may lag.
+// because this broker's replica may lag.
 func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
 	switch start.Kind {
 	case queueargs.StartOffset:

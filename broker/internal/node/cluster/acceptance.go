@@ -141,7 +141,7 @@ func (c *Cluster) JoinInstead(members *topology.Members) error {
 	return c.rewrite(func() error { return JoinAs(c.Data, c.Layout.self, members, c.Layout.identity) })
 }
 
-// CheckUnused returns an error if this founding broker can't join another cluster. A group with one copy
+// CheckUnused returns an error if this founding broker can't join another cluster. A group with one replica
 // needs no other broker's vote, so its log begins at once.
 func (c *Cluster) CheckUnused() error {
 	if c.hasAnyEntries() {

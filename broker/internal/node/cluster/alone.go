@@ -15,7 +15,7 @@ var ErrNotAlone = errors.New("this broker is already in a cluster: others join i
 // reach it.
 func (c *Cluster) Alone() bool { return c.StartsAlone && c.started.Load() == nil }
 
-// Mirrored reports whether every group with a copy on this broker has at least two voters.
+// Mirrored reports whether every group with a replica on this broker has at least two voters.
 func (c *Cluster) Mirrored() bool {
 	for _, e := range c.elections.All() {
 		if len(*e.known.Load()) < 2 {

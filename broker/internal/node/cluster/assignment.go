@@ -32,7 +32,7 @@ func (m *Layout) IsUneven(emptiest, fullest int) bool {
 }
 
 // ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its
-// leader, such as "client-local", and may be nil. Ties go to a group with a copy on this broker, which
+// leader, such as "client-local", and may be nil. Ties go to a group with a replica on this broker, which
 // saves its consumers a transfer of each body, and then to the lowest group id. Only groups that
 // have had a leader are considered; if no group has had a leader, all groups are considered. The two
 // callbacks describe a group: whether it has had a leader, and how many queues it holds.

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// beatsToAllEvery says which heartbeats go to all brokers: every fourth. A broker without a copy needs them
+// beatsToAllEvery says which heartbeats go to all brokers: every fourth. A broker without a replica needs them
 // only to find the leader. The gap is shorter than the electors' LeaderTimeout, so a mirror that this
 // broker's layout doesn't list yet starts no election.
 const beatsToAllEvery = 4

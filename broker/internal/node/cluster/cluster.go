@@ -75,7 +75,7 @@ type Cluster struct {
 	// atFormerAddress is true if this broker was started at one of its former addresses.
 	atFormerAddress bool
 
-	// elections has an entry for each group with a copy on this broker.
+	// elections has an entry for each group with a replica on this broker.
 	elections      base.Table[entry.GroupID, *election]
 	beater         *elect.Beater
 	audience       beatAudience
@@ -125,8 +125,8 @@ type Config struct {
 	Log  Log
 	// Addresses are the URLs at which clients reach this broker.
 	Addresses []string
-	// Gateways holds this broker's gateway to every group. Groups holds this broker's copies of queue
-	// groups. Servers holds the gateway servers of the groups that have a copy on this broker.
+	// Gateways holds this broker's gateway to every group. Groups holds this broker's replicas of queue
+	// groups. Servers holds the gateway servers of the groups that have a replica on this broker.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]

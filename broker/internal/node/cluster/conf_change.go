@@ -119,7 +119,7 @@ func (e *election) proposeChange(now time.Time) {
 //  2. An id that is missing is added as a learner.
 //  3. A learner becomes a voter once it has the entry that added it to the group, and lacks at most
 //     maxLearnerLag entries.
-//  4. A member that should no longer have a copy is removed, once its successors can vote and a
+//  4. A member that should no longer have a replica is removed, once its successors can vote and a
 //     majority is reachable without that member. If that member is the leader, it transfers
 //     leadership first. A member without a successor also waits for mayShrink.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
@@ -167,7 +167,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 
 // awaits reports whether the named broker must become a voter before the group removes a member.
 // The group never waits for a joining broker. It waits for an unreachable broker only if that
-// broker is getting a new copy.
+// broker is getting a new replica.
 func (e *election) awaits(name string) bool {
 	layout := e.cluster.Layout
 	if layout.joins(name) {
@@ -176,7 +176,7 @@ func (e *election) awaits(name string) bool {
 	return e.isNew(name) || name == layout.self || e.cluster.Trusted(name)
 }
 
-// isNew reports whether the group is being rebalanced and the named broker is getting a new copy.
+// isNew reports whether the group is being rebalanced and the named broker is getting a new replica.
 func (e *election) isNew(name string) bool {
 	layout := e.cluster.Layout
 	p, rebalancing := layout.placement(e.group)
@@ -223,8 +223,8 @@ func (e *election) hasWantedMembers(m replicate.Members) bool {
 	return true
 }
 
-// newCopiesCaughtUp reports whether the new copies of a group have caught up to the last
-// membership change. After that the group no longer needs the old copies.
+// newCopiesCaughtUp reports whether the new replicas of a group have caught up to the last
+// membership change. After that the group no longer needs the old replicas.
 func (e *election) newCopiesCaughtUp(ids map[string]uint64) bool {
 	if _, rebalancing := e.cluster.Layout.placement(e.group); !rebalancing {
 		return true
@@ -257,7 +257,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 	e.cluster.Broker.OnRebalanced(e.group, p.Brokers)
 }
 
-// transferLeadership transfers leadership because this broker is giving up its copy or is draining.
+// transferLeadership transfers leadership because this broker is giving up its replica or is draining.
 func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
 	if now.Sub(e.transferredAt) < proposalTimeout {
 		return
@@ -278,9 +278,9 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 }
 
 // voterNames returns the names of the voters. The preferred leader comes first, and brokers that
-// are giving up their copy come last.
+// are giving up their replica come last.
 //
-// A broker that regains a copy replays old log entries, from a time when it was a voter. Until the
+// A broker that regains a replica replays old log entries, from a time when it was a voter. Until the
 // broker has applied those entries, it stays a learner, and takes the voters from the topology
 // instead of the log. If the broker used the voters from the old entries, it would not find the
 // leader among them. It would then start an election and refuse the rest of the log.

@@ -22,7 +22,7 @@ func (firstEntries) Term(entry.GroupID, uint64) (uint64, error) { return 1, nil 
 
 func (firstEntries) HardState(entry.GroupID) (none replicate.HardState, ok bool) { return none, false }
 
-// At the start of the group's log, b1 is the only voter. b1 dropped its copy at entry 100.
+// At the start of the group's log, b1 is the only voter. b1 dropped its replica at entry 100.
 func TestFormerSoleVoterRegainsItsCopyAsALearner(t *testing.T) {
 	b1 := startNetwork(t, "b1", "b2", "b3")["b1"]
 	for _, received := range []uint64{0, 1, 99, 100, 200} {

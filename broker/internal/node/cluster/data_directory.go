@@ -15,7 +15,7 @@ import (
 
 const (
 	// membersFile is the file in the data directory that identifies the cluster to which the data
-	// belongs. It has a line for each broker's name (or "alone"), and the numbers of copies and groups.
+	// belongs. It has a line for each broker's name (or "alone"), and the numbers of replicas and groups.
 	// The file is ignored once stateFile exists.
 	membersFile = "members"
 	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
@@ -27,7 +27,7 @@ const (
 // OpenLayout reads the layout from the data directory. The argument identity is the directory's id.
 // The argument logged is the highest group id in the directory's log, or -1 if the log has no group.
 //
-// A data directory belongs to one cluster permanently. The requested numbers of copies and groups
+// A data directory belongs to one cluster permanently. The requested numbers of replicas and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
 // differences are logged and ignored.
 func OpenLayout(data Directory, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
@@ -60,7 +60,7 @@ func ReadLayout(data Directory, asked LayoutConfig, identity uint64, logged int,
 	path, alone := data.pathOf(stateFile), known != nil && isAlone(known)
 	if known == nil {
 		if replacement {
-			logged = max(logged, 0) // The cluster's copies and groups are fixed, although this log is empty.
+			logged = max(logged, 0) // The cluster's replicas and groups are fixed, although this log is empty.
 		}
 		path = data.pathOf(membersFile)
 		content, err := data.read(membersFile)
@@ -104,10 +104,10 @@ func IsStandalone(data Directory) bool {
 }
 
 // merge returns the configuration that the cluster was created with, given the content of
-// membersFile. While the log has no group, the requested copies and groups override the file.
+// membersFile. While the log has no group, the requested replicas and groups override the file.
 //
 // Earlier versions wrote only the brokers' names to the file. With such a file, every broker has a
-// copy of each group, and the number of groups comes from the log.
+// replica of each group, and the number of groups comes from the log.
 func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
 	if content == "" {
 		return c
@@ -176,7 +176,7 @@ func othersData(names, wanted []string) error {
 
 // becomeReplacement makes this broker use its replacement id from the next start on. It stores the
 // member list received from the other brokers. Before format level 1, those brokers send only the
-// numbers of copies and groups, and the argument members is nil.
+// numbers of replicas and groups, and the argument members is nil.
 func (m *Layout) becomeReplacement(data Directory, members *topology.Members, copies, groups int) error {
 	var err error
 	if members != nil {

@@ -2,7 +2,7 @@
 // are reachable and trusted, carries their messages, decides which brokers hold and lead each
 // group, and readmits a broker that has lost its data.
 //
-// # Which brokers have a copy of a group?
+// # Which brokers have a replica of a group?
 //
 // The topology's member list records this as the group's placement, and [Layout] is this broker's
 // view of that list. The founders (the brokers that create a cluster) compute the first placement
@@ -17,12 +17,12 @@
 // connect. It also listens for brokers that joined later. Brokers of two clusters with the same list
 // refuse each other (other_cluster.go).
 //
-// # How does a joining broker get its copies?
+// # How does a joining broker get its replicas?
 //
 //  1. A member adds the broker to the member list in the state "joining" ([Join]). The broker gets a
-//     copy of the topology, and becomes active once that copy is a voter ([Layout.Align]).
+//     replica of the topology, and becomes active once that replica is a voter ([Layout.Align]).
 //  2. The topology's leader calls [Rebalance] (rebalance.go), which adds the broker to the placement
-//     of one queue group. The broker sees the new placement and opens an empty copy.
+//     of one queue group. The broker sees the new placement and opens an empty replica.
 //  3. That group's leader adds the broker as a raft learner (nextChange in conf_change.go) and sends
 //     the log to the broker. If the start of the log has been deleted, package snapshot sends a
 //     checkpoint first.
@@ -30,7 +30,7 @@
 //     longer in the placement. The leader then reports the group as rebalanced, and step 2 is
 //     repeated for the next group.
 //
-// When a broker is draining or leaving, it gives up its copies by the same steps (leave.go).
+// When a broker is draining or leaving, it gives up its replicas by the same steps (leave.go).
 //
 // # Who decides which broker leads?
 //
@@ -39,18 +39,18 @@
 //     The order of preference breaks ties. election.go drives the electors.
 //  3. raft (package replicate) makes the choice safe: a broker leads when a majority votes for it.
 //  4. A preferred leader that comes back regains leadership once it has caught up; an operator can
-//     transfer leadership to any broker that has a copy.
+//     transfer leadership to any broker that has a replica.
 //
 // # What happens when a leader is lost?
 //
 //  1. The leader's heartbeats stop, or the backbone reports that the route to the leader is lost
 //     (PeerDown).
-//  2. The electors of the other copies start an election round. Once a majority can't reach the
+//  2. The electors of the other replicas start an election round. Once a majority can't reach the
 //     leader, they compare their log positions.
-//  3. The broker with the most complete copy campaigns at once. raft elects that broker, which then
+//  3. The broker with the most complete replica campaigns at once. raft elects that broker, which then
 //     commits an entry of its own term.
 //  4. The brokers' gateways learn of the new leader (reportState, or observeLeader on a broker
-//     without a copy) and resume: they report their clients' unacked deliveries and resend
+//     without a replica) and resume: they report their clients' unacked deliveries and resend
 //     unconfirmed ops. Package gateway has the details.
 //
 // A planned stop transfers leadership first (HandOver), so no broker has to wait for a timeout.

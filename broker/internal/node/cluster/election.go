@@ -48,12 +48,12 @@ type election struct {
 	// The field told holds the version last passed to the elector. stableAt holds the latest version
 	// that needed no membership change.
 	told, stableAt membershipVersion
-	// The flag votes is true once this broker's copy is a voter. Until then the copy may be far behind.
+	// The flag votes is true once this broker's replica is a voter. Until then the replica may be far behind.
 	votes atomic.Bool
 	// suspended is true if the elector did not run in the last round.
 	suspended bool
 	// quiescentAt is when the loop last became quiescent (idle). The field behind counts the ticks for
-	// which this copy has lagged behind a quiescent leader.
+	// which this replica has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
@@ -92,7 +92,7 @@ func (e *election) setVoters(names []string) {
 	e.known.Store(&names)
 }
 
-// RemoveGroup forgets a group whose local copy is being dropped. The group's loop must have ended.
+// RemoveGroup forgets a group whose local replica is being dropped. The group's loop must have ended.
 func (c *Cluster) RemoveGroup(g entry.GroupID) {
 	c.elections.Delete(g)
 	c.transfers.Remove(g)
@@ -249,7 +249,7 @@ func (c *Cluster) oldestWrite() time.Time {
 	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
 }
 
-// KeepsCopy reports whether this broker will keep its copy of a group. Any goroutine may call
+// KeepsCopy reports whether this broker will keep its replica of a group. Any goroutine may call
 // KeepsCopy.
 func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 	if g >= entry.Volatile || c.Layout.Members().Version == 0 {
@@ -259,7 +259,7 @@ func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 	return stays
 }
 
-// IsVoter reports whether this broker's copy of a group is a voter. A new copy is not a voter until
+// IsVoter reports whether this broker's replica of a group is a voter. A new replica is not a voter until
 // it has caught up. Any goroutine may call IsVoter.
 func (c *Cluster) IsVoter(g entry.GroupID) bool {
 	e := c.elections.Get(g)
@@ -287,7 +287,7 @@ func (c *Cluster) TransferLeader(g entry.GroupID, to string) error {
 	return e.elector.TransferTo(e.loop.Now(), to)
 }
 
-// TellCommits sends the commit index to a broker's copy immediately. Called on the group's loop.
+// TellCommits sends the commit index to a broker's replica immediately. Called on the group's loop.
 func (e *election) TellCommits(to string) {
 	layout := e.cluster.Layout
 	if to == layout.self {

@@ -8,7 +8,7 @@ import "github.com/mirrormq/mirrormq/internal/model/topology"
 const leastGroups = 3
 
 // defaultGroups returns a cluster's default number of queue groups: one for each broker to lead. A broker then
-// has as many copies in a large cluster as in a small one. More groups would make the batches smaller.
+// has as many replicas in a large cluster as in a small one. More groups would make the batches smaller.
 func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 
 // GroupsChooser returns the value of GroupsBy for next, which Align has made from known.

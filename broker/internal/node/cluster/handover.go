@@ -66,7 +66,7 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 	return g < entry.Volatile && !IsMajority(c.votersOf(g), func(name string) bool { return slices.Contains(living, name) })
 }
 
-// votersOf returns a group's voters. It uses raft's list if the local copy is a voter and will stay
+// votersOf returns a group's voters. It uses raft's list if the local replica is a voter and will stay
 // a voter. If not, it uses the layout, but omits joining brokers, because they have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
 	if c.IsVoter(g) && c.KeepsCopy(g) && g < entry.Volatile {

@@ -32,7 +32,7 @@ type LayoutConfig struct {
 // A broker has one of two kinds of raft ids:
 //
 //   - An initial id is a hash of two settings with which the cluster was created: the broker names
-//     and the number of copies. So brokers that have never connected agree on all ids, and brokers
+//     and the number of replicas. So brokers that have never connected agree on all ids, and brokers
 //     that were started with different configurations don't understand each other's raft messages.
 //
 //   - A replacement id belongs to a broker that has lost its data. The broker has forgotten the
@@ -188,10 +188,10 @@ func (m *Layout) Self() string { return m.self }
 // Names returns all brokers' names, ordered by number. The caller must not modify the slice.
 func (m *Layout) Names() []string { return m.at.Load().names }
 
-// Copies is how many brokers have a copy of each queue group.
+// Copies is how many brokers have a replica of each queue group.
 func (m *Layout) Copies() int { return int(m.Members().Copies) }
 
-// PresentCopies returns the number of copies that ack quorums are based on: Copies, capped at the
+// PresentCopies returns the number of replicas that ack quorums are based on: Copies, capped at the
 // number of brokers. Joining brokers don't count.
 func (m *Layout) PresentCopies() int {
 	members, there := m.Members(), 0
@@ -243,8 +243,8 @@ func (m *Layout) wantedIDs(g entry.GroupID) map[string]uint64 {
 	return wanted
 }
 
-// countedCopies returns the number of copies that a group's ack quorums are based on. While the
-// group is gaining copies, the old number applies. It returns 0 before format level 1.
+// countedCopies returns the number of replicas that a group's ack quorums are based on. While the
+// group is gaining replicas, the old number applies. It returns 0 before format level 1.
 func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
 	members := m.Members()
 	if members.Version == 0 || int(g) >= len(members.Groups) {
@@ -265,7 +265,7 @@ func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
 // joins reports whether a broker is still joining.
 func (m *Layout) joins(name string) bool { return m.stateOf(name) == topology.Joining }
 
-// drains reports whether a broker is draining, that is, giving its copies and leadership to others.
+// drains reports whether a broker is draining, that is, giving its replicas and leadership to others.
 func (m *Layout) drains(name string) bool {
 	return m.stateOf(name) == topology.Draining
 }
@@ -344,9 +344,9 @@ func (m *Layout) QueueGroups() iter.Seq[entry.GroupID] {
 	}
 }
 
-// BrokersOf returns the brokers that have a copy of a group or are getting one. The first broker is
+// BrokersOf returns the brokers that have a replica of a group or are getting one. The first broker is
 // the preferred leader, the second leads if the first is down, and so on. This order spreads leaders
-// evenly. All brokers have a copy of the topology.
+// evenly. All brokers have a replica of the topology.
 func (m *Layout) BrokersOf(g entry.GroupID) []string {
 	v := m.at.Load()
 	switch {
@@ -364,7 +364,7 @@ func (m *Layout) IsDraining(name string) bool {
 	return b != nil && b.State == topology.Draining
 }
 
-// HasCopy reports whether a broker has a copy of a group.
+// HasCopy reports whether a broker has a replica of a group.
 func (m *Layout) HasCopy(name string, g entry.GroupID) bool {
 	return slices.Contains(m.BrokersOf(g), name)
 }

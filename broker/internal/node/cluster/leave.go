@@ -75,7 +75,7 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 	return next, nil
 }
 
-// Resize returns the member list with new numbers of copies and queue groups, or nil if nothing
+// Resize returns the member list with new numbers of replicas and queue groups, or nil if nothing
 // changes. An argument of 0 keeps the current number. The callback reports whether a broker is
 // reachable; see WithGroups.
 func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {

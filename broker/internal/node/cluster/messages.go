@@ -42,7 +42,7 @@ func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	}
 }
 
-// onElection wakes a group's loop and runs f on it, if this broker has a copy of the group.
+// onElection wakes a group's loop and runs f on it, if this broker has a replica of the group.
 func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 	if e := c.elections.Get(g); e != nil {
 		e.loop.CallUrgent(func() {
@@ -53,7 +53,7 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 }
 
 // observeLeader records a group's leader and reports whether the term is new. It records the leader
-// only if the local raft node can't know the leader, because the local copy is absent, new, or being
+// only if the local raft node can't know the leader, because the local replica is absent, new, or being
 // dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)

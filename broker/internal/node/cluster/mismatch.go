@@ -11,8 +11,8 @@ import (
 // can learn the reason.
 const mismatchDelay = time.Second
 
-// checkLayout compares this broker's numbers of copies and groups with another broker's. Brokers
-// that disagree on the number of copies compute different raft ids and can't exchange raft
+// checkLayout compares this broker's numbers of replicas and groups with another broker's. Brokers
+// that disagree on the number of replicas compute different raft ids and can't exchange raft
 // messages. In that case this broker stops with an error, unless it already serves clients.
 func (c *Cluster) checkLayout(name string, copies, groups int) {
 	own := c.Layout

@@ -38,7 +38,7 @@ func KeepOpened(data Directory, address, secret string) error {
 }
 
 // WithBackbone returns a standalone broker's member list, with the backbone address filled in. The
-// argument copies is the number of copies per queue once there are enough brokers, and groups is the
+// argument replicas is the number of replicas per queue once there are enough brokers, and groups is the
 // number of queue groups. For both, 0 selects the default for a cluster.
 func WithBackbone(m *topology.Members, address string, copies, groups int) (*topology.Members, error) {
 	have := len(m.Groups) - 1

@@ -258,7 +258,7 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 // NextArrival returns a channel that is closed when the next broker becomes reachable and trusted.
 func (c *Cluster) NextArrival() <-chan struct{} { return c.peers.arrived.Next() }
 
-// ReachableCopies returns the other reachable brokers that have a copy of a group.
+// ReachableCopies returns the other reachable brokers that have a replica of a group.
 func (c *Cluster) ReachableCopies(g entry.GroupID) []string {
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return !c.Trusted(name) })
 }
@@ -275,7 +275,7 @@ func (c *Cluster) Reaches(number uint64) bool {
 	return b != nil && (b.Name == c.Layout.self || c.Trusted(b.Name))
 }
 
-// lostAfter is how long a broker must be unreachable before the new copies that were assigned to it
+// lostAfter is how long a broker must be unreachable before the new replicas that were assigned to it
 // are reassigned to other brokers.
 const lostAfter = 30 * time.Second
 

@@ -14,7 +14,7 @@ var ErrNoGroup = errors.New("the cluster has no queue group of that number")
 
 // Pin pins a queue group to the named brokers, with the first as preferred leader. It returns the new
 // member list, or nil if nothing changes. A pinned group is not moved to even out the brokers'
-// shares. It still moves if one of its brokers drains or the number of copies changes. An empty list
+// shares. It still moves if one of its brokers drains or the number of replicas changes. An empty list
 // of names unpins the group. If the group is being rebalanced, the named brokers become its new
 // destination. The callback reports whether a broker is reachable.
 func Pin(m *topology.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*topology.Members, error) {

@@ -33,7 +33,7 @@ func TestPinnedGroupIsNotRebalanced(t *testing.T) {
 	if led, err := Pin(m, 2, []string{"b2", "b1", "b3"}, everybody); err != nil || len(led.Groups[2].Before) > 0 || led.Groups[2].Brokers[0] != 2 {
 		t.Errorf("Pin with another leader = %+v, %v; want b2 first and no copy moved", led, err)
 	}
-	// A leaving broker loses its copies even if they are pinned.
+	// A leaving broker loses its replicas even if they are pinned.
 	next, err := Drain(m, "b1", true)
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestPinRejectsInvalidPlacements(t *testing.T) {
 	}
 }
 
-// Group 1 gets a fourth copy on b4, which is running but never catches up.
+// Group 1 gets a fourth replica on b4, which is running but never catches up.
 func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).NextVersion()
 	before := []uint64{1, 2, 3}

@@ -8,12 +8,12 @@ import (
 )
 
 // placeGroups returns the brokers of each queue group, the preferred leader first. The brokers take
-// turns as preferred leader. The other copies go to the brokers with the fewest copies so far. A tie
+// turns as preferred leader. The other replicas go to the brokers with the fewest replicas so far. A tie
 // goes to the broker that must wait longest for its next turn as leader. This
-// spreads copies and leaders evenly, and adding groups does not affect existing ones. The running
+// spreads replicas and leaders evenly, and adding groups does not affect existing ones. The running
 // time is O(groups · brokers · log brokers).
 func placeGroups[T any](brokers []T, copies, groups int) [][]T {
-	has := make([]int, len(brokers)) // copies so far, by broker
+	has := make([]int, len(brokers)) // replicas so far, by broker
 	placed := make([][]T, groups)
 	for g := range placed {
 		order := make([]int, len(brokers)) // brokers in order of preference as leader

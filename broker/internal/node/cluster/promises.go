@@ -7,10 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// promisesFile is a file in the data directory. For each group whose copy this broker has dropped,
-// it stores the copy's last log position. These positions are called promises, because the broker
+// promisesFile is a file in the data directory. For each group whose replica this broker has dropped,
+// it stores the replica's last log position. These positions are called promises, because the broker
 // has acked the entries up to each position. The acks still count, because the broker uses the same
-// raft id if it gets a copy of the group again.
+// raft id if it gets a replica of the group again.
 const promisesFile = "given-up.json"
 
 // Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its
@@ -30,7 +30,7 @@ func OpenPromises(data Directory) (*Promises, error) {
 	return p, data.readJSON(promisesFile, &p.mu.reached)
 }
 
-// Of returns the last log position of a dropped copy of g, or zero if none was dropped.
+// Of returns the last log position of a dropped replica of g, or zero if none was dropped.
 func (p *Promises) Of(g entry.GroupID) entry.Position {
 	if p == nil {
 		return entry.Position{}

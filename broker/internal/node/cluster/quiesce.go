@@ -68,7 +68,7 @@ func (e *election) isLateAnswer(m *raftpb.Message) bool {
 	return (t == raftpb.MsgHeartbeatResp || t == raftpb.MsgAppResp) && e.loop.Quiescent() && e.loop.Now().Sub(e.quiescentAt) < lateAnswers
 }
 
-// askIfBehind asks a quiescent leader to bring this copy up to date, because the leader's last
+// askIfBehind asks a quiescent leader to bring this replica up to date, because the leader's last
 // message may have been lost. Called at each tick.
 func (e *election) askIfBehind() {
 	s := e.node.Status()

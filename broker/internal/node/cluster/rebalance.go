@@ -10,11 +10,11 @@ import (
 
 // WithGroups adds queue groups to the member list until it has the given number. It returns the new
 // list, or nil if there are enough groups already. A new group is spread over the zones, and goes to the
-// brokers with the fewest copies. Among those brokers, the one that leads the fewest groups becomes
+// brokers with the fewest replicas. Among those brokers, the one that leads the fewest groups becomes
 // the preferred leader.
 //
 // The group's log begins with the current raft ids of the group's brokers. The callback reports whether a
-// broker is reachable. Unreachable brokers get a copy only as a last resort, and drained ones after them.
+// broker is reachable. Unreachable brokers get a replica only as a last resort, and drained ones after them.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -46,7 +46,7 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 	for _, s := range chosen {
 		p.Brokers = append(p.Brokers, s.number)
 	}
-	// With too few copies, the group might not survive the loss of one disk.
+	// With too few replicas, the group might not survive the loss of one disk.
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
 		if b.State == topology.Draining && !b.Leaves && len(p.Brokers) < int(m.Copies) {
@@ -99,19 +99,19 @@ func sharesOf(m *topology.Members) (all []*share) {
 
 // Rebalance returns the member list after the next step toward an even spread of queue groups over
 // the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
-// callback up() reports whether a broker is reachable; an unreachable broker gets no new copy. The
+// callback up() reports whether a broker is reachable; an unreachable broker gets no new replica. The
 // callback lost() reports whether a broker is lost.
 //
 // A group is rebalanced for these reasons, in order of priority:
-//   - One of the group's brokers is draining. However, that broker keeps its copy if the broker will
-//     stay in the cluster and no other broker can take the copy.
-//   - The group has too few or too many copies.
-//   - One zone has at least two more of the group's copies than another zone.
-//   - One broker has at least two more copies than another broker, or is the preferred leader of at
+//   - One of the group's brokers is draining. However, that broker keeps its replica if the broker will
+//     stay in the cluster and no other broker can take the replica.
+//   - The group has too few or too many replicas.
+//   - One zone has at least two more of the group's replicas than another zone.
+//   - One broker has at least two more replicas than another broker, or is the preferred leader of at
 //     least two more groups.
 //
-// Only one group's copies move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
-// Missing groups are added first, even during a step, because each empty copy on a new broker saves a move.
+// Only one group's replicas move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
+// Missing groups are added first, even during a step, because each empty replica on a new broker saves a move.
 func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
 	if next := withDefaultGroups(m, up); next != nil {
 		return next
@@ -155,7 +155,7 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	return withLeadersPassedOn(m, active)
 }
 
-// withCopiesSpread moves one copy from the broker with the most copies to the reachable broker with the
+// withCopiesSpread moves one replica from the broker with the most replicas to the reachable broker with the
 // fewest. Zones may forbid that, so a cluster with zones also tries the other pairs of brokers. It returns
 // the new member list, or nil if no move helps.
 func withCopiesSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
@@ -180,7 +180,7 @@ func withCopiesSpread(m *topology.Members, active []*share, up func(uint64) bool
 }
 
 // shouldReverse reports whether a rebalancing step should be reversed. That is the case if a
-// destination broker is lost or draining, or if an operator has lowered the number of copies. An
+// destination broker is lost or draining, or if an operator has lowered the number of replicas. An
 // operator can thus cancel a step that is stuck.
 func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
 	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
@@ -254,8 +254,8 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	return wanted
 }
 
-// worstPlaced returns the active broker that should be the first to give up its copy of a group, or nil if none
-// of the group's brokers is active. In the group's fullest zone, it is the last broker with the most copies.
+// worstPlaced returns the active broker that should be the first to give up its replica of a group, or nil if none
+// of the group's brokers is active. In the group's fullest zone, it is the last broker with the most replicas.
 func worstPlaced(m *topology.Members, active []*share, brokers []uint64) (worst *share) {
 	compare := byZoneThenCopies(m, brokers)
 	for _, number := range brokers {
@@ -309,7 +309,7 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 	return slices.MinFunc(reachable, compare)
 }
 
-// groupToRebalance returns a group that has a copy on the source broker and none on the destination
+// groupToRebalance returns a group that has a replica on the source broker and none on the destination
 // broker, or 0 if there is no such group. It favors groups whose preferred leader is not the source.
 // It skips groups that the move would spread worse over the zones.
 func groupToRebalance(m *topology.Members, from, to *share) (found int) {
@@ -345,7 +345,7 @@ func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
 }
 
 // withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
-// returns the new member list, or nil if no such change helps. No copy is moved.
+// returns the new member list, or nil if no such change helps. No replica is moved.
 func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers

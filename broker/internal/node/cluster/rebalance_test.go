@@ -104,7 +104,7 @@ func spread(all []*share, of func(*share) int) int {
 	return most - least
 }
 
-// An unreachable broker gets no new copies and keeps its existing copies.
+// An unreachable broker gets no new replicas and keeps its existing replicas.
 func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})

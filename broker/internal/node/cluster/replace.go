@@ -68,7 +68,7 @@ func (p *peers) toNotify() map[string]uint64 {
 }
 
 // receiveWiped handles MsgWiped, which says that the sender remembers this broker with a different
-// data directory. The message carries the member list or, before format level 1, the numbers of copies
+// data directory. The message carries the member list or, before format level 1, the numbers of replicas
 // and groups.
 //
 // If the local log is empty, this broker stops and becomes a replacement at its next start. If the
@@ -171,14 +171,14 @@ func (c *Cluster) AwaitVote(ctx context.Context) error {
 	return c.AwaitMembers(ctx, c.Layout.self, func(m replicate.Members) bool { return slices.Contains(m.Voters, c.Layout.id) })
 }
 
-// AwaitMembers waits until the callback returns true for every group that has a copy on both this
+// AwaitMembers waits until the callback returns true for every group that has a replica on both this
 // broker and the named broker.
 func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(replicate.Members) bool) error {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()
 	for _, e := range c.elections.All() {
 		shared := func() bool { return c.Layout.HasCopy(c.Layout.self, e.group) && c.Layout.HasCopy(name, e.group) }
-		for shared() { // A rebalancing may take either copy away meanwhile.
+		for shared() { // A rebalancing may take either replica away meanwhile.
 			done, err := raftgroup.Ask(ctx, e.loop, func() bool { return wanted(e.node.Members()) })
 			if err != nil && shared() {
 				return fmt.Errorf("group %d: %w", e.group, err)

@@ -51,7 +51,7 @@ func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 	}
 }
 
-// A rebalancing may take a copy away while a replacement waits for its votes. The start must go on.
+// A rebalancing may take a replica away while a replacement waits for its votes. The start must go on.
 func TestAWaitForMembersSkipsACopyThatIsGone(t *testing.T) {
 	b := startNetwork(t, "b1", "b2", "b3", "b4")["b3"]
 	b.Layout = NewLayout(LayoutConfig{Self: "b3", Cluster: b.Layout.Names(), Copies: 3, Groups: 1}, nil, 3)

@@ -7,14 +7,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A group shrinks if it gives up a copy without a successor: an operator has lowered the number of copies, or
-// has removed a broker. That copy may have a stream's chunk that the other disks have damaged, and that nobody
+// A group shrinks if it gives up a replica without a successor: an operator has lowered the number of replicas, or
+// has removed a broker. That replica may have a stream's chunk that the other disks have damaged, and that nobody
 // has read since. So the leader first completes its own streams. A leader never removes itself.
 
 // completionRetry is the pause after a failed completion.
 const completionRetry = 10 * time.Second
 
-// completion is one attempt to complete a copy's streams, for one version of the member list.
+// completion is one attempt to complete a replica's streams, for one version of the member list.
 type completion struct {
 	version uint64
 	began   time.Time
@@ -31,7 +31,7 @@ func (e *election) mayShrink(now time.Time, id uint64) bool {
 		return true
 	}
 	if owner := members.OwnerOf(id); owner == nil || owner.RaftID() != id {
-		return true // An operator has replaced the broker, so this copy is gone.
+		return true // An operator has replaced the broker, so this replica is gone.
 	}
 	version := members.Version
 	if last := e.completion; last == nil || last.isOver(now, version) {

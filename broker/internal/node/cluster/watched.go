@@ -6,8 +6,8 @@ import "github.com/mirrormq/mirrormq/internal/model/topology"
 // would save next to nothing.
 const quietFrom = 4
 
-// watched implements backbone.Config.Watched. A broker watches the leaders of its copies, because their
-// hellos carry the heartbeats of quiescent groups. All brokers have a copy of the topology, so its leader
+// watched implements backbone.Config.Watched. A broker watches the leaders of its replicas, because their
+// hellos carry the heartbeats of quiescent groups. All brokers have a replica of the topology, so its leader
 // connects them all.
 func (c *Cluster) watched() (names []string, enabled bool) {
 	all := c.Layout.Names()

@@ -10,7 +10,7 @@ import (
 )
 
 // A zone is a set of brokers that may fail together. Each broker writes its own zone into the member list,
-// and Rebalance then spreads the copies. The founders' first placement ignores zones, because every founder
+// and Rebalance then spreads the replicas. The founders' first placement ignores zones, because every founder
 // must compute it without the others.
 
 // WithZone returns the member list in which the broker with the given raft id has the given zone, or
@@ -36,14 +36,14 @@ func hasZones(m *topology.Members) bool {
 }
 
 const (
-	// sharedZoneCost is the cost of each other copy in a broker's zone.
+	// sharedZoneCost is the cost of each other replica in a broker's zone.
 	sharedZoneCost = 2
 	// unknownZoneCost is the cost of a broker without a zone. It may be about to announce any zone, so it
 	// is worse than a broker in an unused zone, and better than one in a used zone.
 	unknownZoneCost = 1
 )
 
-// zoneCost rates a broker as the place for a copy of a group whose other copies are on the given brokers.
+// zoneCost rates a broker as the place for a replica of a group whose other replicas are on the given brokers.
 // Lower is better. All brokers cost the same in a cluster without zones.
 func zoneCost(m *topology.Members, brokers []uint64, number uint64) (cost int) {
 	zone := m.Member(number).Zone
@@ -58,20 +58,20 @@ func zoneCost(m *topology.Members, brokers []uint64, number uint64) (cost int) {
 	return cost
 }
 
-// zoneGain returns how much a group's cost falls if one of its copies moves. Steps that spread a group over
+// zoneGain returns how much a group's cost falls if one of its replicas moves. Steps that spread a group over
 // zones have a gain, and steps that even out the shares have no loss. So they never undo each other.
 func zoneGain(m *topology.Members, brokers []uint64, from, to uint64) int {
 	return zoneCost(m, brokers, from) - zoneCost(m, withoutBroker(brokers, from), to)
 }
 
-// byZoneThenCopies orders brokers as places for a copy beside those on the given brokers, the best first.
+// byZoneThenCopies orders brokers as places for a replica beside those on the given brokers, the best first.
 func byZoneThenCopies(m *topology.Members, brokers []uint64) func(a, b *share) int {
 	return func(a, b *share) int {
 		return cmp.Or(cmp.Compare(zoneCost(m, brokers, a.number), zoneCost(m, brokers, b.number)), byCopies(a, b))
 	}
 }
 
-// withZonesSpread moves one copy to a zone that has at least two copies fewer of its group. It returns the
+// withZonesSpread moves one replica to a zone that has at least two replicas fewer of its group. It returns the
 // new member list, or nil if there is no such step. It skips pinned groups, and groups with an unreachable
 // broker: a step that can't finish would hold up all others.
 func withZonesSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {

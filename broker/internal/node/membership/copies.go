@@ -9,19 +9,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Copies stores and runs this broker's copies of queue groups.
+// Copies stores and runs this broker's replicas of queue groups.
 type Copies interface {
 	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
-	// Forget removes a group from the log. It records the last position that this broker's copy had
+	// Forget removes a group from the log. It records the last position that this broker's replica had
 	// reached; replicate.Config.Promised explains how that position is used.
 	Forget(g entry.GroupID, reached entry.Position) error
 }
 
-// AlignCopies opens the copies of queue groups that are newly placed on this broker, and closes
-// the copies that are no longer placed here. The error names the copies that could not be closed.
-// If a copy can't be opened, the broker fails.
+// AlignCopies opens the replicas of queue groups that are newly placed on this broker, and closes
+// the replicas that are no longer placed here. The error names the replicas that could not be closed.
+// If a replica can't be opened, the broker fails.
 func (m *Member) AlignCopies(ctx context.Context) error {
 	select {
 	case m.aligning <- struct{}{}:
@@ -56,12 +56,12 @@ func (m *Member) openCopy(id entry.GroupID) error {
 	return err
 }
 
-// closeCopy drops this broker's copy of a group after another broker has taken the copy over. Dropping
-// the copy discards entries that this broker has acked, so the group must no longer depend on it.
+// closeCopy drops this broker's replica of a group after another broker has taken the replica over. Dropping
+// the replica discards entries that this broker has acked, so the group must no longer depend on it.
 // closeCopy therefore first stops acking entries, and then asks the leader to confirm that this broker
-// is not a member. If the leader does not confirm that, closeCopy reopens the copy.
+// is not a member. If the leader does not confirm that, closeCopy reopens the replica.
 func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
-	if err := m.persistMembers(); err != nil { // If the old member list stayed on disk, the next start would reopen the copy.
+	if err := m.persistMembers(); err != nil { // If the old member list stayed on disk, the next start would reopen the replica.
 		return err
 	}
 	if err := m.checkRemoved(ctx, id); err != nil {
@@ -88,7 +88,7 @@ func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
 	return nil
 }
 
-// errStillMember means that a copy must stay open.
+// errStillMember means that a replica must stay open.
 var errStillMember = errors.New("the group still counts on this broker's copy")
 
 func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {

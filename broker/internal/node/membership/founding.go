@@ -194,7 +194,7 @@ func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 	}
 }
 
-// PrepareGrowth gives a new cluster of one its address, and a cluster's numbers of copies and groups. For
+// PrepareGrowth gives a new cluster of one its address, and a cluster's numbers of replicas and groups. For
 // both numbers, 0 selects the default. REQUIRES: AnnounceAddress has not been called in this run.
 func (m *Member) PrepareGrowth(ctx context.Context, copies, groups int) error {
 	if known := m.Layout.Members(); len(known.Brokers) > 1 || len(known.Brokers[0].Announced) > 0 {

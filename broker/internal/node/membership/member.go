@@ -44,7 +44,7 @@ type Member struct {
 	Config
 	name           string
 	membersChanged chan struct{} // holds a token after the member list has changed
-	aligning       chan struct{} // holds a token while copies are being opened or closed
+	aligning       chan struct{} // holds a token while replicas are being opened or closed
 	warnOfRefusal  sync.Once
 }
 
@@ -85,7 +85,7 @@ func (m *Member) persistMembers() error {
 }
 
 // Follow runs until the broker stops. Whenever the member list changes, Follow persists it, and opens
-// or closes this broker's copies to match it.
+// or closes this broker's replicas to match it.
 func (m *Member) Follow() {
 	var retry <-chan time.Time
 	for {

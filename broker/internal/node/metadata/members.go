@@ -60,7 +60,7 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 	}
 }
 
-// Rebalanced records that a queue group, which this broker leads, now has its copies on the brokers
+// Rebalanced records that a queue group, which this broker leads, now has its replicas on the brokers
 // assigned to it. The argument "at" holds the numbers of those brokers.
 func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {

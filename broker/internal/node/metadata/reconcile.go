@@ -108,7 +108,7 @@ func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []b
 	return ops
 }
 
-// appendRemoveRemnant appends the op that removes a group's copy of a queue that lives in another group.
+// appendRemoveRemnant appends the op that removes a group's replica of a queue that lives in another group.
 func (m *Store) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
 	if n := remnant.Messages + remnant.Delayed; n > 0 {
 		m.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)

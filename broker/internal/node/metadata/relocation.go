@@ -127,8 +127,8 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	for _, g := range slices.Compact(groups) {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have those publishes. The reason: if one of them is resent after the relocation,
-		// the duplicate is confirmed like the original, whatever quorum it asks for. A copy may be down for
+		// Every replica must have those publishes. The reason: if one of them is resent after the relocation,
+		// the duplicate is confirmed like the original, whatever quorum it asks for. A replica may be down for
 		// a long time, so the wait times out and starts again. Without the timeout, the wait would keep all
 		// later submissions in memory.
 		for m.Context.Err() == nil {

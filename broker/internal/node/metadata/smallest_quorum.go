@@ -11,7 +11,7 @@ import (
 
 // smallestQuorums tracks, per group, the smallest numeric ack quorum above 1 that any queue uses.
 // If that quorum is below the majority, an election must compare the log positions of more than a
-// majority of the copies (see package elect).
+// majority of the replicas (see package elect).
 type smallestQuorums struct {
 	// counts holds the number of queues by group and ack quorum. The topology's loop owns this map.
 	counts map[entry.GroupID]map[int]int

@@ -31,7 +31,7 @@ type Config struct {
 	MaxTopology int64
 	// MaxRetained bounds the memory of all retained messages, in bytes; 0 selects the default of DeviceLimits.
 	MaxRetained int64
-	// Gateways holds the gateway to every group. Groups holds this broker's copies of groups.
+	// Gateways holds the gateway to every group. Groups holds this broker's replicas of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Cluster  *cluster.Cluster

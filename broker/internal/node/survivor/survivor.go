@@ -41,11 +41,11 @@ type Survivor struct {
 	topology *topology.State
 }
 
-// Group describes the survivor's copy of a group.
+// Group describes the survivor's replica of a group.
 type Group struct {
 	ID uint32 `json:"id"`
-	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. If there
-	// are several survivors, the copy with the latest entry is the most complete.
+	// Has is true if the survivor has a replica. Term and Index identify the replica's last entry. If there
+	// are several survivors, the replica with the latest entry is the most complete.
 	Has   bool   `json:"has_copy"`
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
@@ -161,7 +161,7 @@ func (s *Survivor) Begin(backbone string) error {
 	return errors.Join(cluster.EndRecovery(cluster.RealDirectory(s.data)), s.Close())
 }
 
-// takeOverGroup makes the local copy the only voter of a queue group. If there is no local copy, it
+// takeOverGroup makes the local replica the only voter of a queue group. If there is no local replica, it
 // recreates the group's queues without messages.
 func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	state, from, err := raftgroup.Restore(s.log, id, queue.NewMachine, queue.Restore)
@@ -203,7 +203,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q, s.topology.FormatLevel()))
 			}
 		}
-		// If this broker has deleted an earlier copy of the group, it remembers that copy's last position.
+		// If this broker has deleted an earlier replica of the group, it remembers that replica's last position.
 		// The new log starts there. Otherwise raft would wait until the log reaches that position.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)

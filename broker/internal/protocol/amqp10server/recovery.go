@@ -43,7 +43,7 @@ func (c *connection) isJavaClient() bool {
 	return string(properties.Lookup("product").Bytes) == "RabbitMQ" && string(properties.Lookup("platform").Bytes) == "Java"
 }
 
-// awaitMajority fails if this broker can't soon reach a majority of a queue's copies. The queue need not exist.
+// awaitMajority fails if this broker can't soon reach a majority of a queue's replicas. The queue need not exist.
 func (c *connection) awaitMajority(ctx context.Context, queue string) error {
 	q := c.Queue(queue)
 	if q == nil || !c.LacksMajority(q.Group) {

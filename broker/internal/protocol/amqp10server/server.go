@@ -31,7 +31,7 @@ type Server struct {
 	transport.Settings // MaxMessage counts all sections of a message.
 	Transport          *transport.Server
 	Anonymous          protocolconf.Login
-	// Home returns a group's leader or "", and the brokers that have a copy.
+	// Home returns a group's leader or "", and the brokers that have a replica.
 	Home func(entry.GroupID) (leader string, members []string)
 	// IdleTimeout is how long a client may be silent; 0 for no limit.
 	IdleTimeout time.Duration

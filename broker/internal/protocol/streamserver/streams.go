@@ -70,7 +70,7 @@ func (c *connection) delete(ctx context.Context, name string) error {
 }
 
 // metadata says at which brokers clients should use streams. Any broker would do, but the leader saves a
-// publisher one hop, and a copy saves a consumer one. Another broker stands in for a leader that is not listed.
+// publisher one hop, and a replica saves a consumer one. Another broker stands in for a leader that is not listed.
 //
 // Without a stream's majority it names no broker, as RabbitMQ does during an election. Clients then ask again.
 func (c *connection) metadata(ctx context.Context, r *proto.Request) {

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// scriptedPeer is a broker b2 with a copy of group 1. It answers each request with the pieces that
+// scriptedPeer is a broker b2 with a replica of group 1. It answers each request with the pieces that
 // the test chooses.
 type scriptedPeer struct {
 	Peers

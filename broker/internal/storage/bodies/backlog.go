@@ -39,8 +39,8 @@ const (
 )
 
 // Backlog returns the current messages of a group's selected queues, including all messages that
-// were confirmed before the call. It reads the local copy of the group if that copy has caught up.
-// If not, it reads another broker's copy. The group keeps running meanwhile.
+// were confirmed before the call. It reads the local replica of the group if that replica has caught up.
+// If not, it reads another broker's replica. The group keeps running meanwhile.
 //
 // The request selects the queues. If it has Follow set, the caller must call Complete before it reads.
 func (s *Source) Backlog(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (_ Backlog, err error) {
@@ -57,7 +57,7 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, r gateway.CopyRe
 	return s.captureElsewhere(ctx, id, r)
 }
 
-// commitBarrier commits an empty entry, and returns its index. A copy that has applied this entry also
+// commitBarrier commits an empty entry, and returns its index. A replica that has applied this entry also
 // has all earlier commits.
 func (s *Source) commitBarrier(ctx context.Context, id entry.GroupID) (index uint64, err error) {
 	w := s.Gateways.Get(id)
@@ -73,7 +73,7 @@ func (s *Source) commitBarrier(ctx context.Context, id entry.GroupID) (index uin
 	return o.Index, nil
 }
 
-// ErrNoCopy is returned when this broker has no copy of a group and can't ask another broker.
+// ErrNoCopy is returned when this broker has no replica of a group and can't ask another broker.
 var ErrNoCopy = errors.New("no copy on this broker")
 
 func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (*localBacklog, error) {
@@ -99,7 +99,7 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 	return b, nil
 }
 
-// localBacklog reads this broker's copy of a group.
+// localBacklog reads this broker's replica of a group.
 type localBacklog struct {
 	*queuegroup.Capture
 	source  *Source
@@ -129,7 +129,7 @@ func (b *localBacklog) Complete(ctx context.Context) error {
 	return b.completeAt(ctx, index)
 }
 
-// completeAt completes the capture once this copy has applied the given entry.
+// completeAt completes the capture once this replica has applied the given entry.
 func (b *localBacklog) completeAt(ctx context.Context, index uint64) error {
 	if err := b.group.AwaitApplied(index); err != nil {
 		return err

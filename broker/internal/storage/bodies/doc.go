@@ -2,7 +2,7 @@
 //
 // A delivery has no body, only a reference: group, index of the log entry, offset and size.
 // A Reader first checks whether the leader sent the body with the delivery. If not, and this broker
-// has a copy of the group, the Reader looks in these places, in order:
+// has a replica of the group, the Reader looks in these places, in order:
 //
 //  1. the entry that was read last
 //  2. the group's recent entries, in memory
@@ -10,22 +10,22 @@
 //  4. the log, on disk. If delays have put the messages in another order than the log's, the Reader
 //     reads each message alone instead of its whole entry
 //
-// If this broker has no copy, the Reader looks among the bodies that were fetched ahead. If the body
-// is not there, the Reader fetches it from another broker that has a copy.
+// If this broker has no replica, the Reader looks among the bodies that were fetched ahead. If the body
+// is not there, the Reader fetches it from another broker that has a replica.
 //
 // At low delivery rates the leader sends the bodies with the deliveries, even to a broker that has a
-// copy. If the local copy has not applied a delivery's entry yet, the reader waits until it has.
+// replica. If the local replica has not applied a delivery's entry yet, the reader waits until it has.
 //
 // A fetch (gateway.MsgFetch) requests several bodies at once, including those for the connection's
 // next deliveries. The answer comes in pieces (gateway.MsgFetched). The leader is asked first, then
-// the other copies in turn. No group's loop ever waits for a disk or a link to get a body.
+// the other replicas in turn. No group's loop ever waits for a disk or a link to get a body.
 //
-// A Backlog reads all messages of a group for a backup, in log order. If this broker has no copy,
+// A Backlog reads all messages of a group for a backup, in log order. If this broker has no replica,
 // the Backlog requests the messages piece by piece from another broker (gateway.MsgCopy).
 //
 // A StreamReader reads a stream's chunks from this broker's files (package streamfiles). If the broker has no
-// copy, or a damaged one, the reader fetches them, also with gateway.MsgFetch. If no copy sends a chunk, a probe
-// asks each copy where its next good chunk begins (probe.go).
+// replica, or a damaged one, the reader fetches them, also with gateway.MsgFetch. If no replica sends a chunk, a probe
+// asks each replica where its next good chunk begins (probe.go).
 //
 // Package cluster creates the Source of a clustered broker and passes the fetch messages to that
 // Source. Package bodies reads from the groups of package queuegroup. Package gateway provides the

@@ -67,7 +67,7 @@ func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) (
 }
 
 // chooseBroker returns the broker to ask in the given attempt, starting with the leader. It returns
-// "" if no copy is reachable.
+// "" if no replica is reachable.
 func (s *Source) chooseBroker(g entry.GroupID, attempt int) string {
 	copies := s.Peers.ReachableCopies(g)
 	if len(copies) == 0 {

@@ -13,7 +13,7 @@ import (
 
 var errStaleMembers = errors.New("broker: the broker that asks has an outdated list of members")
 
-// ProbeCopies implements streamfiles.Config.Probe. It also asks the brokers that are giving up their copy.
+// ProbeCopies implements streamfiles.Config.Probe. It also asks the brokers that are giving up their replica.
 func (s *Source) ProbeCopies(ctx context.Context, g entry.GroupID, p chunks.Probe) (found []chunks.Finding, silence error) {
 	if group := s.Groups.Get(g); group == nil || !group.AllowsGaps() {
 		return nil, streamfiles.ErrNoProbes
@@ -54,7 +54,7 @@ func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gate
 	return chunks.Finding{Data: data}, err
 }
 
-// sendFinding answers another broker's probe. That broker must know all copies that this one knows, because
+// sendFinding answers another broker's probe. That broker must know all replicas that this one knows, because
 // it may accept a gap once those that it knows have answered.
 func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeRequest) error {
 	group := s.Groups.Get(m.Group)
@@ -78,7 +78,7 @@ func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeReque
 	return s.sendPieces(to, m, chunks.Run{Place: r.At.Place, Data: found.Data})
 }
 
-// GapError is a reader's error at messages that no running copy has, or that a restored backup lacked.
+// GapError is a reader's error at messages that no running replica has, or that a restored backup lacked.
 type GapError struct {
 	Next uint64 // the offset after these messages
 }

@@ -57,7 +57,7 @@ func noGroup(g entry.GroupID) error { return fmt.Errorf("no group %d on this bro
 // Content returns a message's content, which is valid until the next call.
 //
 // Errors: entry.ErrContent; log.ErrNotFound if the message's queue was deleted meanwhile; other
-// errors of the log; gateway.ErrBodyUnavailable if the local copy lags, or no broker with the body is reachable.
+// errors of the log; gateway.ErrBodyUnavailable if the local replica lags, or no broker with the body is reachable.
 func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
 	if w := r.source.Gateways.Get(g); w != nil {
 		if b, ok := w.TakeBody(ref); ok {
@@ -69,7 +69,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 		read = r.readLocal
 	}
 	b, err := read(g, ref)
-	if err != nil && (!r.source.has(g) || errors.Is(err, errIncompleteCopy)) { // The local copy is being dropped, or is gone.
+	if err != nil && (!r.source.has(g) || errors.Is(err, errIncompleteCopy)) { // The local replica is being dropped, or is gone.
 		b, err = r.readRemote(g, ref)
 	}
 	if err != nil {
@@ -78,7 +78,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 	return entry.ParseContent(b)
 }
 
-// has reports whether bodies are read from this broker's copy of a group.
+// has reports whether bodies are read from this broker's replica of a group.
 func (s *Source) has(g entry.GroupID) bool {
 	return s.Groups.Get(g) != nil && (s.Peers == nil || s.Peers.IsVoter(g))
 }
@@ -109,7 +109,7 @@ func (r *Reader) Release() {
 	}
 }
 
-// readLocal reads a message from this broker's copy of the group. Without delays it prefers whole
+// readLocal reads a message from this broker's replica of the group. Without delays it prefers whole
 // entries: a requeue or a second queue also steps backwards, but the next messages are neighbours.
 func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	scattered := r.order.isScattered(g, ref.Index)
@@ -148,7 +148,7 @@ func (r *Reader) takeBuffer(ref entry.Ref) {
 	}
 }
 
-// load reads a message's log entry. It first waits until this broker's copy of the group has
+// load reads a message's log entry. It first waits until this broker's replica of the group has
 // applied that entry.
 func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	index := ref.Index
@@ -194,7 +194,7 @@ func (r *Reader) readEntry(group *queuegroup.Group, ref entry.Ref) (payload []by
 	return payload, err
 }
 
-// readRemote reads a message of a group that this broker has no copy of.
+// readRemote reads a message of a group that this broker has no replica of.
 func (r *Reader) readRemote(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	w := r.source.Gateways.Get(g)
 	if w == nil || r.source.Peers == nil {

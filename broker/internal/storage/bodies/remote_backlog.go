@@ -25,7 +25,7 @@ const (
 
 var errBacklogClosed = errors.New("broker: the backlog was closed")
 
-// captureElsewhere requests a group's backlog from the brokers that have a copy of the group. It
+// captureElsewhere requests a group's backlog from the brokers that have a replica of the group. It
 // asks the leader first.
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
@@ -46,7 +46,7 @@ func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gatew
 	return nil, err
 }
 
-// remoteBacklog reads another broker's copy of a group, a piece at a time.
+// remoteBacklog reads another broker's replica of a group, a piece at a time.
 type remoteBacklog struct {
 	source  *Source
 	context context.Context

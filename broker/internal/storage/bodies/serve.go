@@ -65,7 +65,7 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	for _, ref := range refs {
 		body, err := reader.readLocal(m.Group, ref)
 		if err != nil && !s.has(m.Group) {
-			return errIncompleteCopy // Another copy may still have the message.
+			return errIncompleteCopy // Another replica may still have the message.
 		}
 		if err != nil {
 			return err

@@ -16,7 +16,7 @@ type entrySession struct {
 
 // Session returns queue.FirstSession of the log entry that holds a message. A call invalidates the
 // content that Reader.Content last returned. The errors are the same as for Reader.Content. A broker
-// without a copy of the group makes one fetch for each entry.
+// without a replica of the group makes one fetch for each entry.
 func (r *Reader) Session(g entry.GroupID, ref entry.Ref) (entry.SessionID, error) {
 	if r.session.index != ref.Index || r.session.group != g {
 		head, err := r.readHead(g, ref)

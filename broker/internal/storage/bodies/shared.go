@@ -35,7 +35,7 @@ type sharedSlot struct {
 }
 
 type sharedEntry struct {
-	from    *queuegroup.Group // the copy to read from; a broker may lose its copy and get a new one
+	from    *queuegroup.Group // the replica to read from; a broker may lose its replica and get a new one
 	read    sync.Once
 	payload []byte // immutable; nil if the read failed
 }

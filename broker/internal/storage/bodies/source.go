@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Source supplies a broker's readers with bodies, from local copies of groups and from other
+// Source supplies a broker's readers with bodies, from local replicas of groups and from other
 // brokers.
 type Source struct {
 	Config
@@ -31,7 +31,7 @@ type Source struct {
 // Config holds a Source's dependencies.
 type Config struct {
 	base.Runtime
-	// Groups holds this broker's copies of groups. Gateways holds this broker's gateways to all groups.
+	// Groups holds this broker's replicas of groups. Gateways holds this broker's gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// Peers and Throttle are nil for a single broker.
@@ -49,14 +49,14 @@ type Throttle interface {
 // Peers gives access to the other brokers.
 type Peers interface {
 	gateway.Remote
-	// ReachableCopies returns the reachable brokers that have a copy of a group.
+	// ReachableCopies returns the reachable brokers that have a replica of a group.
 	ReachableCopies(entry.GroupID) []string
-	// OtherCopies returns all other brokers that have a copy of a group, or are getting one. It also returns
+	// OtherCopies returns all other brokers that have a replica of a group, or are getting one. It also returns
 	// the version of the member list that says so.
 	OtherCopies(entry.GroupID) (brokers []string, version uint64)
-	// IsVoter reports whether this broker's copy of a group is complete.
+	// IsVoter reports whether this broker's replica of a group is complete.
 	IsVoter(entry.GroupID) bool
-	// KeepsCopy reports whether this broker will keep its copy of a group. A copy that is being dropped
+	// KeepsCopy reports whether this broker will keep its replica of a group. A replica that is being dropped
 	// gets no new entries.
 	KeepsCopy(entry.GroupID) bool
 	// Trusted reports whether a broker is reachable and takes part in the cluster.

@@ -22,7 +22,7 @@ const (
 	runTimeout = pollTime + 2*pieceTimeout
 )
 
-// StreamReader reads a stream's chunks in order, for one goroutine. It reads this broker's copy if there is
+// StreamReader reads a stream's chunks in order, for one goroutine. It reads this broker's replica if there is
 // one, and otherwise that of another broker. It can't tell a deleted stream from one without new messages.
 type StreamReader struct {
 	source  *Source
@@ -39,7 +39,7 @@ func (s *Source) StreamReader(g entry.GroupID, q entry.QueueID, offset uint64, s
 	return &StreamReader{source: s, group: g, query: chunks.Query{Queue: q, Offset: offset, Time: since, MaxBytes: runBytes, Retained: true}}
 }
 
-// StreamTime is like streamfiles.Copy.TimeAt. If this broker's copy doesn't tell, it fetches the chunk.
+// StreamTime is like streamfiles.Copy.TimeAt. If this broker's replica doesn't tell, it fetches the chunk.
 func (s *Source) StreamTime(ctx context.Context, g entry.GroupID, q entry.QueueID, offset uint64) (millis int64, known bool) {
 	if files := s.StreamReader(g, q, offset, 0).local(); files != nil {
 		if millis, known := files.TimeAt(q, offset); known {
@@ -66,7 +66,7 @@ func (r *StreamReader) End() uint64 { return r.end }
 // Rewind makes the reader continue with the chunk that has the offset.
 func (r *StreamReader) Rewind(offset uint64) { r.query.Offset, r.query.Hint = offset, chunks.Place{} }
 
-// local returns this broker's copy, or nil if it has none that gets new entries.
+// local returns this broker's replica, or nil if it has none that gets new entries.
 func (r *StreamReader) local() *streamfiles.Copy {
 	s := r.source
 	if g := s.Groups.Get(r.group); g != nil && s.has(r.group) && (s.Peers == nil || s.Peers.KeepsCopy(r.group)) {
@@ -93,7 +93,7 @@ func (r *StreamReader) Await(ctx context.Context) error {
 // Read returns the next chunks, in the buffer unless that is too small. It returns none if it would have to wait
 // for a publish, or if another broker has failed to answer.
 //
-// Errors: *streamfiles.Damage or *GapError, if no copy that can be reached has the next chunk.
+// Errors: *streamfiles.Damage or *GapError, if no replica that can be reached has the next chunk.
 func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
 	run, err := r.read(ctx, buffer)
 	r.end = run.End
@@ -139,7 +139,7 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 	return run, err
 }
 
-// gapOfAll returns the result of readRemote if that is a gap, and each other copy has had its turn. Otherwise it
+// gapOfAll returns the result of readRemote if that is a gap, and each other replica has had its turn. Otherwise it
 // returns nil, so that the reader tries again.
 func (r *StreamReader) gapOfAll(failure error) error {
 	if _, isGap := errors.AsType[*GapError](failure); !isGap {
@@ -152,7 +152,7 @@ func (r *StreamReader) gapOfAll(failure error) error {
 	return failure
 }
 
-// readRemote asks one other broker: the leader, or after failures the other copies in turn. It pauses after a failure.
+// readRemote asks one other broker: the leader, or after failures the other replicas in turn. It pauses after a failure.
 func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, err error) {
 	s, err := r.source, errLinkBroken
 	if s.Peers != nil {
@@ -169,7 +169,7 @@ func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequ
 		r.gaps = 0
 	}
 	if len(run.Data) == 0 && run.End <= request.Offset {
-		r.attempt = 0 // That copy may be cut off from the leader.
+		r.attempt = 0 // That replica may be cut off from the leader.
 	}
 	return run, nil
 }
@@ -189,7 +189,7 @@ func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, req
 	return run, err
 }
 
-// FetchChunks implements streamfiles.Config.Fetch. It asks each other copy once.
+// FetchChunks implements streamfiles.Config.Fetch. It asks each other replica once.
 func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error) {
 	failure := errors.New("no other copy can be reached")
 	if s.Peers == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// refusingPeer is another broker with a copy. It counts the requests, and refuses them.
+// refusingPeer is another broker with a replica. It counts the requests, and refuses them.
 type refusingPeer struct {
 	Peers
 	asked int

@@ -23,7 +23,7 @@ type Config struct {
 	Group entry.GroupID
 	// Session identifies this run of the broker's process.
 	Session entry.SessionID
-	// Voters is the number of copies of the group. It determines which quorums are weak, that is,
+	// Voters is the number of replicas of the group. It determines which quorums are weak, that is,
 	// smaller than a majority.
 	Voters int
 	// Self is this broker's name. While this broker leads, the Client uses the group's Server, which it
@@ -159,7 +159,7 @@ func NewClient(config Config) *Client {
 	return c
 }
 
-// SetVoters updates the number of copies of the group.
+// SetVoters updates the number of replicas of the group.
 func (c *Client) SetVoters(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -112,7 +112,7 @@ func (c *Client) Await(ctx context.Context, s *Submission) (raftgroup.Outcome, e
 	}
 }
 
-// AwaitAll waits until all earlier submissions are applied and stored on every copy of the group.
+// AwaitAll waits until all earlier submissions are applied and stored on every replica of the group.
 func (c *Client) AwaitAll(ctx context.Context) error {
 	_, err := c.Await(ctx, &Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true})
 	return err

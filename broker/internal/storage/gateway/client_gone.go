@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// GiveUp is called after the group's only copy was lost with its broker, and the group's queues were
+// GiveUp is called after the group's only replica was lost with its broker, and the group's queues were
 // removed from the registry. Pending requests complete as if the queues were deleted. New requests
 // complete in the same way until a broker with the lost broker's name is reachable again.
 func (c *Client) GiveUp() {

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Regression test: if the broker that held the only copy of a group was lost, requests to the group
+// Regression test: if the broker that held the only replica of a group was lost, requests to the group
 // blocked until that broker came back.
 func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u := newClientUnderTest(t, 1)

@@ -97,7 +97,7 @@ func (c *Client) disconnect() {
 }
 
 // connect returns a function that sends a message to the given leader. That function returns false if
-// the message is lost. If this broker is named as the leader but has no copy of the group, connect
+// the message is lost. If this broker is named as the leader but has no replica of the group, connect
 // returns nil.
 func (c *Client) connect(leader string) func(*Message) bool {
 	if leader != c.Self {

@@ -7,7 +7,7 @@ import (
 )
 
 // A failing broker stops its gateways while its groups still run. If another request got the buffer, a local
-// leader would log that request's bytes, and no copy could apply the entry.
+// leader would log that request's bytes, and no replica could apply the entry.
 func TestAFailedSubmissionKeepsItsOpsOutOfThePool(t *testing.T) {
 	ops := []byte("the ops that a local leader still holds")
 	s := &Submission{Ops: ops, finished: true}

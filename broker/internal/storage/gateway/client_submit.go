@@ -37,7 +37,7 @@ type Submission struct {
 	// broker learns of it.
 	Early bool
 
-	// weak is set if Quorum is a weak quorum: one that needs fewer copies than a commit does.
+	// weak is set if Quorum is a weak quorum: one that needs fewer replicas than a commit does.
 	weak bool
 	// finished is set if Done was already called, because the weak quorum was reached or the
 	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.

@@ -59,8 +59,8 @@
 //
 //	a session's start, submissions, deliveries and credit   message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go, browse.go
-//	bodies and backlogs from another broker's copy          message_bodies.go
-//	streams, and their chunks from another broker's copy    stream.go
+//	bodies and backlogs from another broker's replica          message_bodies.go
+//	streams, and their chunks from another broker's replica    stream.go
 //	progress, status and incarnations of brokers            message_cluster.go
 //
 // testdata/messages.txt records the encoding of each message.

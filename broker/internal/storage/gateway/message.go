@@ -30,7 +30,7 @@ const (
 	MsgPurge
 	MsgAwaitDeadLetters
 	MsgDeadLetter
-	MsgFetch // may be sent to any broker that has a copy of the group
+	MsgFetch // may be sent to any broker that has a replica of the group
 	MsgTransfer
 
 	// From a Server to a Client.
@@ -107,7 +107,7 @@ type Message struct {
 	Settlements []Settlement
 	Results     []Result
 	Deliveries  []queue.Delivery
-	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local copy
+	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local replica
 
 	// The meaning of these fields depends on Kind. Only each kind's constructor and accessor methods
 	// use them.

@@ -11,11 +11,11 @@ import (
 
 // This file has the constructors and readers of the messages that the package "bodies" uses.
 
-// ErrBodyUnavailable is wrapped by the errors of a read that has waited in vain: this broker's copy of the group
-// lags, or no other copy answers. Nothing is damaged, and another broker may have the body.
+// ErrBodyUnavailable is wrapped by the errors of a read that has waited in vain: this broker's replica of the group
+// lags, or no other replica answers. Nothing is damaged, and another broker may have the body.
 var ErrBodyUnavailable = errors.New("broker: the message is not available on this broker")
 
-// NewFetch returns a request for message bodies, addressed to a broker that has a copy of the group.
+// NewFetch returns a request for message bodies, addressed to a broker that has a replica of the group.
 // The answer, a MsgFetched, holds the concatenated bodies.
 func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	m := &Message{Kind: MsgFetch, Group: g, Call: call}

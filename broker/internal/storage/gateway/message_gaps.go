@@ -7,10 +7,10 @@ import (
 
 // This file has the messages about gaps in streams. All need the format level chunks.GapLevel.
 
-// ProbeRequest asks a broker with a copy of the group what its files hold.
+// ProbeRequest asks a broker with a replica of the group what its files hold.
 type ProbeRequest struct {
 	chunks.Probe
-	// Members is the version of the cluster's member list from which the sender knows the group's copies.
+	// Members is the version of the cluster's member list from which the sender knows the group's replicas.
 	Members uint64
 }
 

@@ -22,7 +22,7 @@ const (
 	remindAfter = time.Second
 )
 
-// ErrOneCopy is returned for a leadership transfer in a group with only one copy.
+// ErrOneCopy is returned for a leadership transfer in a group with only one replica.
 var ErrOneCopy = errors.New("only one broker has the group: no other broker can lead it")
 
 // Server serves the Clients of all living brokers, while this broker leads the group.
@@ -48,7 +48,7 @@ type Peers interface {
 	Heard(broker string) time.Time
 	// Transfer makes another broker the leader of the group.
 	Transfer(to string) error
-	// TellCommits sends the commit index to a broker's copy of the group.
+	// TellCommits sends the commit index to a broker's replica of the group.
 	TellCommits(to string)
 	// HasMember reports whether a raft id belongs to a member of the group, or to a broker whose vote may
 	// still be needed.

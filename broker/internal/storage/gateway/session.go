@@ -218,7 +218,7 @@ func (s *Session) submit(m *Message) {
 
 // report passes a submission's outcome to the Client. A local Client gets it at once. A remote Client
 // gets it with the round's other results. The zero Outcome means that a weak quorum (an ack quorum
-// with fewer copies than a commit needs) is reached.
+// with fewer replicas than a commit needs) is reached.
 func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	switch {
 	case o.Err == raftgroup.ErrNotLeader: // The Client sends the submission again to the next leader.

@@ -9,18 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// AckQuorumKey is the name of both a queue argument and a publish header. Each says how many copies
+// AckQuorumKey is the name of both a queue argument and a publish header. Each says how many replicas
 // have to be on disk before a publish is confirmed.
 const AckQuorumKey = "x-ack-quorum"
 
 // AckQuorums translates ack quorums into replicate.Quorum values, for a cluster in which each
-// group has the same number of copies. docs/operating/clusters.md describes the guarantees to users.
+// group has the same number of replicas. docs/operating/clusters.md describes the guarantees to users.
 type AckQuorums struct {
 	copies       int
 	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
 }
 
-// NewAckQuorums takes the number of copies and the configured default, where "" means the majority.
+// NewAckQuorums takes the number of replicas and the configured default, where "" means the majority.
 func NewAckQuorums(copies int, defaultValue string) AckQuorums {
 	k := AckQuorums{copies: copies}
 	k.defaultValue = k.parse(defaultValue) // "" gives the zero value, which is replicate.QuorumMajority.
@@ -32,7 +32,7 @@ func (k AckQuorums) Default() replicate.Quorum { return k.defaultValue }
 
 func (k AckQuorums) majority() int { return k.copies/2 + 1 }
 
-// Disks returns how many copies have to be on disk for a quorum.
+// Disks returns how many replicas have to be on disk for a quorum.
 func (k AckQuorums) Disks(q replicate.Quorum) int {
 	switch q {
 	case replicate.QuorumMajority:
@@ -46,9 +46,9 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 // beforeCommit reports whether the quorum q lets a publish be confirmed before it is committed.
 func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
-// ofCopies returns the quorum that requires n copies. Even if n equals the majority, it returns n
+// ofCopies returns the quorum that requires n replicas. Even if n equals the majority, it returns n
 // instead of QuorumMajority. The reason is that the size of a majority differs between groups while
-// the number of copies is being changed.
+// the number of replicas is being changed.
 func (k AckQuorums) ofCopies(n int) replicate.Quorum {
 	if k.copies == 1 {
 		return replicate.QuorumMajority
@@ -74,7 +74,7 @@ func (k AckQuorums) parse(s string) replicate.Quorum {
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil || n > k.copies {
-		// The queue was declared when the groups had more copies. QuorumAll is the strongest quorum
+		// The queue was declared when the groups had more replicas. QuorumAll is the strongest quorum
 		// that is still possible.
 		return replicate.QuorumAll
 	}
@@ -84,7 +84,7 @@ func (k AckQuorums) parse(s string) replicate.Quorum {
 // OfQueue returns the quorum at which publishes to q are confirmed.
 func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 	if q.Group >= entry.Volatile {
-		return replicate.QuorumMajority // A queue in memory has one copy, which is the majority.
+		return replicate.QuorumMajority // A queue in memory has one replica, which is the majority.
 	}
 	quorum := k.parse(q.AckQuorum)
 	if s := Settings(q); s.Refuses() && k.beforeCommit(quorum) {
@@ -101,7 +101,7 @@ func (k AckQuorums) OfNamedProducer(q *topology.Queue) replicate.Quorum {
 	return k.Stronger(k.OfQueue(q), replicate.QuorumMajority)
 }
 
-// Stronger returns the quorum that needs more copies on disk.
+// Stronger returns the quorum that needs more replicas on disk.
 func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
 	if k.Disks(b) > k.Disks(a) {
 		return b
@@ -145,7 +145,7 @@ func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
 	case n > int64(k.copies):
 		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies of the queue", AckQuorumKey, n, k.copies)
 	case n == 1:
-		// With a single copy, ofCopies(1) would return QuorumMajority. Callers rely on QuorumLeader to
+		// With a single replica, ofCopies(1) would return QuorumMajority. Callers rely on QuorumLeader to
 		// mean that the header does not raise the quorum.
 		return replicate.QuorumLeader, nil
 	}

@@ -27,7 +27,7 @@ func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 		{3, "leader", atLeader, 1, true}, {3, "1", atLeader, 1, true}, {3, "2", 2, 2, false}, {3, "3", 3, 3, false},
 		{5, "", atMajority, 3, false}, {5, "2", 2, 2, true}, {5, "3", 3, 3, false}, {5, "4", 4, 4, false}, {5, "all", atAll, 5, false},
 		{4, "2", 2, 2, true}, {4, "3", 3, 3, false},
-		{3, "5", atAll, 3, false}, // The queue was declared when there were more copies.
+		{3, "5", atAll, 3, false}, // The queue was declared when there were more replicas.
 	} {
 		k := NewAckQuorums(r.copies, "majority")
 		if q := k.parse(r.name); q != r.want || k.Disks(q) != r.disks || k.beforeCommit(q) != r.beforeCommit {

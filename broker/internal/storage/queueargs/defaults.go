@@ -35,7 +35,7 @@ func (d Defaults) Settings(q *topology.Queue, formatLevel uint64) queue.Settings
 		s.LimitsDeliveries, s.DeliveryLimit = true, d.DeliveryLimit
 	}
 	if formatLevel < topology.FeatureLevel {
-		return s // Older brokers would ignore the remaining settings, and their copies would differ.
+		return s // Older brokers would ignore the remaining settings, and their replicas would differ.
 	}
 	s.Retry = Retry(q)
 	s.QuorumPriorities = q.Type == "quorum" && s.MaxPriority == 0

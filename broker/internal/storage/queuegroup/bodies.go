@@ -77,16 +77,16 @@ func (g *Group) releaseBodies() {
 	}
 }
 
-// maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a copy of
-// the group. If the bodies are not sent, that broker reads them from its copy. For that to work, the
-// leader must send every entry and every new commit index to that copy without delay (see lazy appends
+// maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a replica of
+// the group. If the bodies are not sent, that broker reads them from its replica. For that to work, the
+// leader must send every entry and every new commit index to that replica without delay (see lazy appends
 // in package replicate). Up to this size, it is cheaper to send the bodies with the deliveries.
 const maxInlineToCopy = 16 << 10
 
 // inlineBodies returns the bodies to send along with deliveries. It returns them only if the
-// receiving broker has no copy of the group, or if the bodies are small. It takes only bodies that
+// receiving broker has no replica of the group, or if the bodies are small. It takes only bodies that
 // are in memory, up to gateway.MaxInlineBytes, and only if the link has room. The receiver fetches
-// the rest, or reads them from its copy.
+// the rest, or reads them from its replica.
 func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
 	if g.config.Cluster == nil || (g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
 		return nil

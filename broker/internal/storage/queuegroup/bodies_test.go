@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// If a delivery includes its body, the consumer's broker does not read the body from its own copy of
-// the group. The leader therefore need not tell that copy at once that the entry is committed.
+// If a delivery includes its body, the consumer's broker does not read the body from its own replica of
+// the group. The leader therefore need not tell that replica at once that the entry is committed.
 func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -57,7 +57,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 	}
 }
 
-// fakeMirrors gives every broker a copy of the group, and records a call of TellCommits.
+// fakeMirrors gives every broker a replica of the group, and records a call of TellCommits.
 type fakeMirrors struct {
 	Cluster
 	gateway.Peers

@@ -52,11 +52,11 @@ type Config struct {
 	OnLost func([]*topology.Queue)
 }
 
-// Cluster knows a group's other copies. cluster.Cluster implements it.
+// Cluster knows a group's other replicas. cluster.Cluster implements it.
 type Cluster interface {
 	// Alone reports whether this broker is standalone, so that no other broker can reach it.
 	Alone() bool
-	// Votes reports whether a broker has a complete copy of the group.
+	// Votes reports whether a broker has a complete replica of the group.
 	Votes(g entry.GroupID, broker string) bool
 	// Room reports whether the link to a broker has room for the given number of additional bytes.
 	Room(broker string, size int) bool

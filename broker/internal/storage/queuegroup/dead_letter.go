@@ -18,7 +18,7 @@ import (
 // left its queue.
 
 // maxStartedDeaths is a soft limit on how many dead messages of a queue are logged and handed to the
-// worker at a time. Each such message costs 36 bytes on every copy. The other dead messages wait at
+// worker at a time. Each such message costs 36 bytes on every replica. The other dead messages wait at
 // the leader, as id ranges.
 const maxStartedDeaths = 1 << 16
 

@@ -2,7 +2,7 @@
 // While this broker leads the group, it also tracks the consumers of all brokers and their
 // deliveries.
 //
-// A group's queues share one raft log. Each broker with a copy has a Group. The leader's Group does
+// A group's queues share one raft log. Each broker with a replica has a Group. The leader's Group does
 // the work, and the mirrors only apply the log. Unless noted otherwise, everything in a Group
 // belongs to the goroutine of its raftgroup.Loop.
 //

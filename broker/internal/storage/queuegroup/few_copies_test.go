@@ -11,7 +11,7 @@ import (
 )
 
 // fewCopies is a Consensus that commits entries but never confirms them at an ack quorum. This
-// happens, for example, when one of four copies is being replaced and another is down.
+// happens, for example, when one of four replicas is being replaced and another is down.
 type fewCopies struct{ raftgroup.Consensus }
 
 func (fewCopies) ConfirmedIndex(replicate.Quorum) uint64 { return 0 }

@@ -176,7 +176,7 @@ func (g *Group) hasDelayed(q entry.QueueID) bool {
 }
 
 // isCommitted reports whether a submission was committed. A publish timeout means that the
-// submission was committed, but is on fewer copies than its ack quorum requires.
+// submission was committed, but is on fewer replicas than its ack quorum requires.
 func isCommitted(o raftgroup.Outcome) bool {
 	return o.Err == nil || o.Err == raftgroup.ErrPublishTimeout
 }

@@ -162,7 +162,7 @@ func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
 	g.noteReturn()
 	if g.config.Cluster != nil && !g.server.Recovering() {
-		// The gateway's broker may have just started. Submit an empty entry, so that the copy on that
+		// The gateway's broker may have just started. Submit an empty entry, so that the replica on that
 		// broker learns the group's time.
 		g.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}

@@ -142,7 +142,7 @@ func (g *Group) AllSessionsKnown() bool {
 func (g *Group) MayBeReassigned(s entry.SessionID) bool { return !g.sessions.trusted[s] }
 
 // proposeBeforeDispatch proposes ops that have to be committed before anything is delivered.
-// It does not wait for the ack quorum, which may be more than a majority while a copy is being
+// It does not wait for the ack quorum, which may be more than a majority while a replica is being
 // replaced.
 func (g *Group) proposeBeforeDispatch(ops []byte) {
 	l := g.sessions

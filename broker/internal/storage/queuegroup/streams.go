@@ -31,7 +31,7 @@ func (g *Group) applyToStreams(fx *queue.Effects, index uint64) {
 	}
 	g.config.Streams.Apply(fx.Streams, index)
 	if g.dispatcher != nil && g.hasReaders(fx.Streams) {
-		// Readers wait until their broker's copy learns of the commit.
+		// Readers wait until their broker's replica learns of the commit.
 		g.config.Node.SendCommits(func(uint64) bool { return true })
 	}
 }

@@ -40,7 +40,7 @@
 //	applied    Complete was called; the OnApplied functions run
 //	completed  it is applied and has reached its ack quorum, or it was refused; Done is called
 //
-// A weak quorum needs fewer copies than a commit. For a submission with a weak quorum, the loop calls
+// A weak quorum needs fewer replicas than a commit. For a submission with a weak quorum, the loop calls
 // OnWeakQuorum while the submission is still in the proposed state. When this broker loses
 // leadership, all uncompleted submissions fail with ErrNotLeader, and the gateway resubmits them to
 // the next leader. On a standalone broker, a submission that promises nothing is applied and completed

@@ -9,7 +9,7 @@ import (
 
 // MemoryLog implements Consensus for a broker's in-memory queues. A proposal is committed in the
 // round of the loop in which it was made, and its payload is kept until MemoryLog.Release is called.
-// Nothing outlives the process, and no other broker has a copy.
+// Nothing outlives the process, and no other broker has a replica.
 type MemoryLog struct {
 	// Owned by the loop's goroutine.
 	next      uint64 // index of the next entry to be applied
@@ -66,7 +66,7 @@ func (m *MemoryLog) InvalidateLease()        {}
 func (m *MemoryLog) ReadIndex(number uint64) { m.readIndex = number }
 func (m *MemoryLog) ReadConfirmed() uint64   { return m.readIndex }
 
-// The single copy satisfies every quorum.
+// The single replica satisfies every quorum.
 
 func (m *MemoryLog) ConfirmedIndex(replicate.Quorum) uint64 { return m.next - 1 }
 func (m *MemoryLog) AppendsDelayed() bool                   { return false }

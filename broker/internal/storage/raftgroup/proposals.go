@@ -74,7 +74,7 @@ func (l *Loop) succeed(p proposal, o Outcome) {
 	}
 }
 
-// confirm confirms the submissions whose quorum is reached. A weak quorum needs fewer copies than a
+// confirm confirms the submissions whose quorum is reached. A weak quorum needs fewer replicas than a
 // commit, so a submission with a weak quorum is confirmed before the commit. Other submissions are
 // confirmed after the commit. While a barrier (a check that this broker still leads) is pending, no
 // submission is confirmed early, because a newer leader may not have that submission.

@@ -7,7 +7,7 @@ import (
 )
 
 // quorumWait is an applied submission that still waits for its ack quorum, because that quorum
-// needs more copies than the commit needed.
+// needs more replicas than the commit needed.
 type quorumWait struct {
 	proposal
 	outcome Outcome

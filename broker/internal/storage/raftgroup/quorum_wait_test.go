@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// While a copy is being replaced, a majority of the remaining copies can commit an entry. The entry
+// While a replica is being replaced, a majority of the remaining replicas can commit an entry. The entry
 // may then be on fewer disks than the ack quorum "majority" promises.
 func TestMajorityQuorumMayNeedMoreCopiesThanCommit(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
@@ -44,7 +44,7 @@ func TestWeakConfirmsGoOutBeforeTheCommitAndStrongOnesAfter(t *testing.T) {
 	u.expect("4 done")
 	u.submit(7, atAll, false)
 	u.consensus.commit, u.consensus.confirms[atAll] = 7, 7
-	u.expect("7 done") // Submission 7 is confirmed at once, since all copies have its entry at the commit.
+	u.expect("7 done") // Submission 7 is confirmed at once, since all replicas have its entry at the commit.
 }
 
 func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {

@@ -20,7 +20,7 @@ type Submission struct {
 	// Done is called once, on the loop: when the ops are applied and their quorum is reached, or when
 	// they are refused. It must not block.
 	Done func(Outcome)
-	// OnWeakQuorum is a callback for a submission whose Quorum needs fewer copies than a commit. It is
+	// OnWeakQuorum is a callback for a submission whose Quorum needs fewer replicas than a commit. It is
 	// called at most once, before Done, when that quorum is reached.
 	OnWeakQuorum func()
 

@@ -304,7 +304,7 @@ func (c *carrier) carry(ctx context.Context, deliveries []queue.Delivery) error 
 	return c.submitDelivered(ctx, ops, ids)
 }
 
-// content reads a message, or returns nil if it was purged. It retries while no copy is reachable.
+// content reads a message, or returns nil if it was purged. It retries while no replica is reachable.
 func (c *carrier) content(ctx context.Context, id entry.MessageID, ref entry.Ref, delivered bool) (*entry.Content, error) {
 	for {
 		content, err := c.read(ref, delivered)

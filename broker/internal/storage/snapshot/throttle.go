@@ -13,7 +13,7 @@ const (
 	// 1, or a mirror would never catch up.
 	commitShare = 1.5
 	// minRate is the lowest rate in a run, in bytes per second. Confirms can be slow for other reasons, and
-	// a missing copy is worse than a slow confirm. restRate is the lowest rate in a rest.
+	// a missing replica is worse than a slow confirm. restRate is the lowest rate in a rest.
 	minRate  = 32 << 20
 	restRate = 1 << 20
 	// rateWindow is the time over which the rate of commits is measured. The limit changes once in that time.

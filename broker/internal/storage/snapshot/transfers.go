@@ -36,7 +36,7 @@ type Transfers struct {
 	Config
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	// replicas are this broker's copies of groups.
+	// replicas are this broker's replicas of groups.
 	replicas base.Table[entry.GroupID, *Replica]
 
 	mu struct {
@@ -71,7 +71,7 @@ type Peers interface {
 	BrokerOf(id uint64) string
 }
 
-// Replica is this broker's copy of a group.
+// Replica is this broker's replica of a group.
 type Replica struct {
 	loop        *raftgroup.Loop
 	checkpoints *raftgroup.Checkpointer
@@ -97,7 +97,7 @@ func New(config Config) (*Transfers, error) {
 	return u, err
 }
 
-// Add registers a group's local copy for transfers. Call it before the group's loop runs.
+// Add registers a group's local replica for transfers. Call it before the group's loop runs.
 func (u *Transfers) Add(l *raftgroup.Loop, k *raftgroup.Checkpointer) *Replica {
 	k.OnCommitted(u.Throttle.committed)
 	meter := &harmMeter{throttle: u.Throttle}

@@ -79,7 +79,7 @@ test("a broker's state says what to do", () => {
   assert.match(stateOf({ ...broker, alarm: "low on disk" })[2], /purge queues/);
   assert.match(
     stateOf({ ...broker, state: "draining", copies_ahead: 0 })[2],
-    /3 copies and 1 leader are still to move. Don't stop it yet/,
+    /3 replicas and 1 leader are still to move. Don't stop it yet/,
   );
   const empty: Broker = { ...broker, state: "draining", copies: 0, copies_ahead: 0, leads: 0 };
   assert.match(stateOf(empty)[2], /Don't stop it yet: too many of the others are drained/);

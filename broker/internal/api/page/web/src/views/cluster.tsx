@@ -39,21 +39,21 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
     ];
   if (!b.running) return ["down", "bad", "Start it again. The others go on as long as they are a majority."];
   if (b.alarm) return [b.alarm, "bad", advice(b.alarm)];
-  if (b.state === "joining") return ["joining", "warn", "It gets its copies of the queues, and then takes part."];
+  if (b.state === "joining") return ["joining", "warn", "It gets its replicas of the queues, and then takes part."];
   if (b.state === "draining") {
     if (!b.leaves && b.may_stop && b.copies > 0 && b.copies === b.copies_ahead) {
       const kept = plural(b.copies, "queue group");
       return [
         "drained",
         "good",
-        `It may be stopped. It keeps its copies of ${kept}: there is no other broker for them.`,
+        `It may be stopped. It keeps its replicas of ${kept}: there is no other broker for them.`,
       ];
     }
     if (!b.leaves && b.may_stop && b.copies === 0)
       return ["drained", "good", "No other broker depends on it. It may be stopped."];
     if (!b.leaves && !b.may_stop && b.leads === 0 && b.copies <= b.copies_ahead)
       return ["draining", "warn", "Don't stop it yet: too many of the others are drained, down or behind."];
-    const left = plural(Math.max(b.copies - b.copies_ahead, 0), "copy", "copies");
+    const left = plural(Math.max(b.copies - b.copies_ahead, 0), "replica", "replicas");
     const next = b.leaves
       ? "It will then be removed from the cluster."
       : b.may_stop
@@ -170,9 +170,9 @@ export function Cluster() {
 }
 
 function quorum(q: string): string {
-  if (q === "majority") return "a majority of its copies";
-  if (q === "all") return "all of its copies";
-  return q === "leader" || q === "1" ? "its leader alone" : `${q} of its copies`;
+  if (q === "majority") return "a majority of its replicas";
+  if (q === "all") return "all of its replicas";
+  return q === "leader" || q === "1" ? "its leader alone" : `${q} of its replicas`;
 }
 
 function BrokerCard({
@@ -200,7 +200,7 @@ function BrokerCard({
           ],
           ["Leads", plural(b.leads, "group")],
           [
-            "Has copies of",
+            "Has replicas of",
             `${plural(b.copies, "queue group")}${b.copies_ahead !== b.copies ? `, ${count(b.copies_ahead)} in the end` : ""}`,
           ],
           ["Memory", n?.mem_used !== undefined && <Meter used={n.mem_used} of={n.mem_limit} />],
@@ -344,9 +344,9 @@ function Promotions({ list }: { list: Promotion[] }) {
 const changes = {
   drain: [
     "Drain",
-    "Its leaders and copies move to the others, as far as there is room. This page says when it may be stopped.",
+    "Its leaders and replicas move to the others, as far as there is room. This page says when it may be stopped.",
   ],
-  undrain: ["Undrain", "It gets its share again: leaders and copies move to it again."],
+  undrain: ["Undrain", "It gets its share again: leaders and replicas move to it again."],
   remove: ["Remove", "It is drained and then permanently removed from the cluster. It can't come back with its data."],
 } as const;
 
