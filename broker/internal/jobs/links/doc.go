@@ -41,7 +41,7 @@
 // The [Engine] does a round after each change, and twice a second while the cluster has links. Each
 // link has one goroutine (runner.go), which makes one [Attempt] after another to run the link, and
 // keeps the link's status.
-// Shovels and federation links connect their ends with [Attempt.Dial], and pass messages with a [Pump].
+// Shovels and federation links connect their ends with [Dial], and pass messages with a [Pump].
 // The pump has a pure machine that decides (pump_transfer.go), and a driver that does the I/O (pump_driver.go).
 // A shovel that reads a stream stores its position in the topology (shovel_position.go).
 package links

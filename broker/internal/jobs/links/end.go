@@ -18,7 +18,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // maxName is the length of an AMQP short string, which holds the names of queues and exchanges.
@@ -71,15 +70,15 @@ func (e *End) isMirrorMQ() bool { return e.Connection.Properties["broker"] == "M
 // shovel, and the link's own vhost for the other kinds, as in RabbitMQ.
 //
 // The caller must close the End. Once ctx has ended, every call on the End returns within closeTimeout.
-func (a *Attempt) Dial(ctx context.Context, uris []string) (*End, error) {
-	return dialAny(ctx, uris, a.dial)
+func Dial(ctx context.Context, a *Attempt, uris []string) (*End, error) {
+	return dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*End, error) { return dialOne(ctx, a, e) })
 }
 
 // DialVhost is like Dial, but connects to the given vhost, whichever vhost the URIs name.
-func (a *Attempt) DialVhost(ctx context.Context, uris []string, vhost string) (*End, error) {
+func DialVhost(ctx context.Context, a *Attempt, uris []string, vhost string) (*End, error) {
 	return dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*End, error) {
 		e.vhost = vhost
-		return a.dial(ctx, e)
+		return dialOne(ctx, a, e)
 	})
 }
 
@@ -105,7 +104,7 @@ func dialAny[T any](ctx context.Context, uris []string, dial func(context.Contex
 	return nil, errors.New(cmp.Or(strings.Join(failures, "; "), "no URI to connect to"))
 }
 
-func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
+func dialOne(ctx context.Context, a *Attempt, e *endpoint) (*End, error) {
 	end := &End{URI: e.redacted, Vhost: e.vhost, User: e.user, Local: e.isLocal()}
 	if end.Vhost == "" {
 		end.Vhost = a.ID.Vhost
@@ -129,7 +128,7 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 		end.User = end.owner.Name
 		config.SASL = []amqp091.Authentication{&amqp091.PlainAuth{Username: end.User}}
 	}
-	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
+	end.socket, err = connect(ctx, a, e, func(s *socket) (err error) {
 		wrapper := &headerWrapper{socket: s}
 		if end.Connection, err = amqp091.Open(wrapper, config); err != nil {
 			return end.explainHandshake(err)
@@ -146,10 +145,10 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 }
 
 // connect opens a socket, and runs a protocol's handshake on it within the URI's connection_timeout.
-func (a *Attempt) connect(ctx context.Context, e *endpoint, handshake func(*socket) error) (*socket, error) {
+func connect(ctx context.Context, a *Attempt, e *endpoint, handshake func(*socket) error) (*socket, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
-	s, err := a.openSocket(ctx, e)
+	s, err := openSocket(ctx, a, e)
 	if err == nil {
 		stop := context.AfterFunc(ctx, func() { s.Close() })
 		if err = handshake(s); stop() && err == nil {
@@ -163,7 +162,7 @@ func (a *Attempt) connect(ctx context.Context, e *endpoint, handshake func(*sock
 	return nil, err
 }
 
-func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) {
+func openSocket(ctx context.Context, a *Attempt, e *endpoint) (*socket, error) {
 	if e.isLocal() {
 		conn, err := a.Config.Connect(localAddress(a.connectionName()), a.Owner)
 		if err != nil {
@@ -176,7 +175,7 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 		if e.tls.namesFiles() && a.remoteName == "" && !a.ownerIsAdministrator() {
 			return nil, errFilesNeedAdministrator
 		}
-		options, err := a.tlsOptions(e)
+		options, err := tlsOptionsOf(a, e)
 		if err != nil {
 			return nil, err
 		}
@@ -197,25 +196,6 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 		return nil, fmt.Errorf("TLS handshake: %w", explain(err))
 	}
 	return newSocket(secured, raw), nil
-}
-
-func (a *Attempt) ownerIsAdministrator() (is bool) {
-	a.Config.Metadata.View(func(s *topology.State) { is = hasAdministratorTag(s, a.Owner) })
-	return is
-}
-
-// connectionName is what the brokers at both ends show in their lists of connections.
-func (a *Attempt) connectionName() string {
-	if a.remoteName != "" {
-		return a.remoteName
-	}
-	if a.ID.Kind == apitypes.LinkShovel {
-		return "Shovel " + a.ID.Name
-	}
-	if a.ID.Kind == apitypes.LinkMigration {
-		return MigrationConnection
-	}
-	return fmt.Sprintf("Federation link (upstream: %s, %s: %s)", a.ID.Upstream, a.ID.Kind, a.ID.Name)
 }
 
 // localAddress stands for the client's address in a connection without a socket.
@@ -302,4 +282,28 @@ func (e *End) FindQueue(name string) (*amqp091.Queue, error) {
 		return nil, nil
 	}
 	return &q, err
+}
+
+// fencedHeartbeat makes another broker close a silent connection within about 6 s. That and leaseTime
+// together must stay below takeoverAfter.
+const fencedHeartbeat = 2 * time.Second
+
+// DialFenced is like DialVhost, for requests that must not arrive after another broker has taken the link
+// over. The peer knows none of our epochs. So DialFenced checks the assignment after it has connected, and
+// returns topology.ErrFenced if that is over. If this broker is paused later, the peer misses the
+// heartbeats, and closes the connection before the link gets another broker.
+func DialFenced(ctx context.Context, a *Attempt, uris []string, vhost string) (*End, error) {
+	end, err := dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*End, error) {
+		e.vhost = vhost
+		e.heartbeat = fencedHeartbeat
+		return dialOne(ctx, a, e)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := a.CheckFence(ctx); err != nil {
+		end.Close()
+		return nil, err
+	}
+	return end, nil
 }

@@ -20,8 +20,6 @@ const (
 	// in Plan. Plan holds the topology's read lock, and its cost grows with the number of links. Without
 	// the longer pause, a stream of new federated queues would keep the lock busy.
 	pausePerPlan = 9
-	// requestTimeout limits each request to the topology's leader.
-	requestTimeout = 3 * time.Second
 	// startGrace is how long a starting broker may keep its links while it does not serve clients yet.
 	startGrace = 3 * time.Second
 	// maxChanges limits the assignments that one commit changes.

@@ -22,18 +22,6 @@ const purposeArgument = "x-internal-purpose"
 // renameAdvice is the last part of the errors which report that two clusters have the same name.
 const renameAdvice = "Choose a name such as east, and run this on a broker of this cluster: mirrormq rabbitmqctl set_cluster_name east"
 
-// Watcher lets a federation link wait for changes in its own cluster. metadata.Store implements it.
-type Watcher interface {
-	// CatchUp waits until this broker's topology has every change that was committed before the call.
-	CatchUp(ctx context.Context) error
-	// AwaitNext waits until the topology is newer than the given topology.State.Applied.
-	AwaitNext(ctx context.Context, applied uint64) error
-	// AwaitDemand waits until a queue's consumers start or stop waiting for messages, and returns
-	// whether they wait. The argument known is the answer that the caller already has; AwaitDemand
-	// may also return that same answer.
-	AwaitDemand(ctx context.Context, vhost, queue string, known bool) (bool, error)
-}
-
 // federationLink brings messages from one upstream to one exchange or queue of this cluster.
 type federationLink struct {
 	upstream
@@ -125,11 +113,11 @@ func (l *federationLink) dialBoth(ctx context.Context, a *Attempt) (from, to *En
 	if err := l.checkTrust(a); err != nil {
 		return nil, nil, err
 	}
-	if from, err = a.Dial(ctx, l.uris); err != nil {
+	if from, err = Dial(ctx, a, l.uris); err != nil {
 		return nil, nil, atSource(err)
 	}
 	if err = l.checkUpstreamSite(siteOf(from)); err == nil {
-		to, err = a.Dial(ctx, []string{localURI(l.id.Vhost)})
+		to, err = Dial(ctx, a, []string{localURI(l.id.Vhost)})
 		err = atDestination(err)
 	}
 	if err != nil {
@@ -190,7 +178,7 @@ func (l *federationLink) pump(a *Attempt, from, to *End, queue string, rewrite f
 		},
 	}
 	p.reconnectDelay, p.redial = l.reconnectDelay, func(ctx context.Context) (destination, error) {
-		to, err := a.Dial(ctx, []string{localURI(l.id.Vhost)})
+		to, err := Dial(ctx, a, []string{localURI(l.id.Vhost)})
 		if err != nil {
 			return nil, err
 		}
@@ -199,18 +187,4 @@ func (l *federationLink) pump(a *Attempt, from, to *End, queue string, rewrite f
 		return p.openDestination(a)
 	}
 	return p
-}
-
-// together runs two functions until one returns. It then cancels the other, waits for it, and returns
-// the first result.
-func (a *Attempt) together(ctx context.Context, f, g func(context.Context) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	results := make(chan error, 2)
-	for _, part := range []func(context.Context) error{f, g} {
-		go func() { results <- Guard(a.Config.Logger, func() error { return part(ctx) }) }()
-	}
-	first := <-results
-	cancel()
-	<-results
-	return first
 }

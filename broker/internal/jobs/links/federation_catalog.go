@@ -103,8 +103,3 @@ func (c *catalog) chooseOwner(u *upstream, set topology.Parameter) {
 		u.problem = fmt.Sprintf("the set %q overrides keys of the upstream, but the two have different owners: store both as the same user", set.Name)
 	}
 }
-
-func hasAdministratorTag(s *topology.State, owner string) bool {
-	u := s.Actor(owner)
-	return u != nil && u.HasTag(topology.Administrator)
-}

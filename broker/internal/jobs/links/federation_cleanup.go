@@ -46,7 +46,7 @@ func (l *federationLink) sharesQueueWith(next *federationLink) bool {
 }
 
 func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) error {
-	from, err := a.Dial(ctx, l.uris)
+	from, err := Dial(ctx, a, l.uris)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topol
 		if next.owner == "" || next.problem != "" {
 			continue
 		}
-		end, err := (&Attempt{ID: next.id, Owner: next.owner, Config: a.Config}).Dial(ctx, next.uris)
+		end, err := Dial(ctx, &Attempt{ID: next.id, Owner: next.owner, Config: a.Config}, next.uris)
 		if err != nil && (next.name == l.name || ctx.Err() != nil) {
 			return nil, err // The waiting messages must not be lost because of a typo in the new URI.
 		}
@@ -174,7 +174,7 @@ func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, ne
 	if found.Messages == 0 {
 		return nil
 	}
-	to, err := a.Dial(ctx, []string{localURI(l.id.Vhost)})
+	to, err := Dial(ctx, a, []string{localURI(l.id.Vhost)})
 	if err != nil {
 		return err
 	}

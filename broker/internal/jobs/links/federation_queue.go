@@ -46,7 +46,7 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 	defer watchers.Wait()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	pump.resume = func() error { return a.awaitTurn(watching, pump, &watchers) }
+	pump.resume = func() error { return awaitTurn(watching, a, pump, &watchers) }
 	for err == nil {
 		if err = pump.resume(); err == nil {
 			err = pump.Run(ctx, a)
@@ -56,7 +56,7 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 }
 
 // awaitTurn waits for demand, and sets the pump's Until to the end of that demand.
-func (a *Attempt) awaitTurn(ctx context.Context, pump *Pump, watchers *sync.WaitGroup) error {
+func awaitTurn(ctx context.Context, a *Attempt, pump *Pump, watchers *sync.WaitGroup) error {
 	err := a.together(ctx,
 		func(ctx context.Context) error { return a.AwaitDemand(ctx, true) },
 		func(ctx context.Context) error { return awaitFailure(ctx, pump.From, pump.To) })
@@ -85,15 +85,6 @@ func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
 	}
 	_, err := from.Channel.QueueDeclare(l.source, q.Durable, q.AutoDelete, false, false, ClientTable(q.Arguments))
 	return err
-}
-
-// AwaitDemand waits until the queue that the attempt's ID names has demand, or, if wanted is false, until it has none.
-func (a *Attempt) AwaitDemand(ctx context.Context, wanted bool) error {
-	for {
-		if demand, err := a.Config.Watcher.AwaitDemand(ctx, a.ID.Vhost, a.ID.Name, !wanted); err != nil || demand == wanted {
-			return err
-		}
-	}
 }
 
 // awaitFailure waits until ctx ends or a connection is lost.

@@ -105,3 +105,8 @@ func (u *upstream) parseShared(k *keyReader) {
 	k.flag("bind-nowait") // A link never waits for each binding.
 	k.choice("channel-use-mode", "multiple", "single")
 }
+
+// checkUpstream returns why an upstream is invalid, or "".
+func checkUpstream(p topology.Parameter, isAdministrator bool) (problem string) {
+	return parseUpstream(p, nil, isAdministrator).problem
+}

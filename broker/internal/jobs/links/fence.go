@@ -2,7 +2,6 @@ package links
 
 import (
 	"context"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -39,30 +38,6 @@ func (c Config) fenced(fence topology.Fence) *Config {
 
 // Fence returns the fence of the attempt's assignment, for writes that bypass Config.Metadata.
 func (a *Attempt) Fence() topology.Fence { return a.fence }
-
-// fencedHeartbeat makes another broker close a silent connection within about 6 s. That and leaseTime
-// together must stay below takeoverAfter.
-const fencedHeartbeat = 2 * time.Second
-
-// DialFenced is like DialVhost, for requests that must not arrive after another broker has taken the link
-// over. The peer knows none of our epochs. So DialFenced checks the assignment after it has connected, and
-// returns topology.ErrFenced if that is over. If this broker is paused later, the peer misses the
-// heartbeats, and closes the connection before the link gets another broker.
-func (a *Attempt) DialFenced(ctx context.Context, uris []string, vhost string) (*End, error) {
-	end, err := dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*End, error) {
-		e.vhost = vhost
-		e.heartbeat = fencedHeartbeat
-		return a.dial(ctx, e)
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := a.CheckFence(ctx); err != nil {
-		end.Close()
-		return nil, err
-	}
-	return end, nil
-}
 
 // CheckFence asks the topology's leader, and returns topology.ErrFenced if the link has another assignment now.
 // After a success, no other broker takes the link away for over 10 s: see takeoverAfter and inheritedLease.

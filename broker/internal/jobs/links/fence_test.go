@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/network"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -108,9 +109,9 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 	number := r.state.Assignments()[rigLink].Number
 	lagging := &laggingTopology{rig: r, missed: topology.AppendPutVhost(nil, topology.Vhost{Name: "v"})}
 	config := &Config{Metadata: r, Watcher: lagging, Network: network.Real{}}
-	a := &Attempt{ID: rigLink, Config: config, fence: topology.LinkFence(rigLink, number, "b1")}
+	a := NewAttempt(&Spec{ID: rigLink}, config, topology.LinkFence(rigLink, number, "b1"), apitypes.Link{})
 
-	end, err := a.DialFenced(t.Context(), []string{uri}, "/")
+	end, err := DialFenced(t.Context(), a, []string{uri}, "/")
 	if err != nil {
 		t.Fatalf("the link's own broker got %v, want a connection", err)
 	}
@@ -119,7 +120,7 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 		t.Errorf("heartbeats come every %v, want the peer to miss three between the lease's end and the takeover", heartbeat)
 	}
 	lagging.missed = topology.AppendAssignLink(nil, rigLink, number, "b2", false)
-	if _, err := a.DialFenced(t.Context(), []string{uri}, "/"); !errors.Is(err, topology.ErrFenced) {
+	if _, err := DialFenced(t.Context(), a, []string{uri}, "/"); !errors.Is(err, topology.ErrFenced) {
 		t.Errorf("the link's former broker got %v, want %v", err, topology.ErrFenced)
 	}
 }

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
@@ -18,16 +19,21 @@ func Guard(logger *slog.Logger, run func() error) (err error) {
 	return run()
 }
 
-// guardMessage returns the message that admit makes of a delivery. After a panic it returns a message that
-// the pump sets aside. Ending the attempt would return all prefetched messages to the source, each time.
-func (a *Attempt) guardMessage(tag uint64, admit func() *message) (m *message) {
-	if err := Guard(a.Config.Logger, func() error { m = admit(); return nil }); err != nil {
-		return &message{tag: tag, unfit: err.Error()}
-	}
-	return m
-}
-
 // panicError names only the type of a panic's value, because the value may hold a secret.
 func panicError(value any) error {
 	return fmt.Errorf("internal error (%T): please report it with the broker's log", value)
+}
+
+// together runs two functions until one returns. It then cancels the other, waits for it, and returns
+// the first result.
+func (a *Attempt) together(ctx context.Context, f, g func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	results := make(chan error, 2)
+	for _, part := range []func(context.Context) error{f, g} {
+		go func() { results <- Guard(a.Config.Logger, func() error { return part(ctx) }) }()
+	}
+	first := <-results
+	cancel()
+	<-results
+	return first
 }

@@ -4,15 +4,19 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// requestTimeout limits each request to the topology's leader.
+	requestTimeout = 3 * time.Second
+	// minReconnectDelay keeps a link that fails at once from using a whole CPU.
+	minReconnectDelay = 100 * time.Millisecond
 )
 
 // Spec describes a link that should run.
@@ -47,26 +51,6 @@ type Spec struct {
 	// CleanUp, if not nil, is called on the link's broker after the link was removed or its Settings have
 	// changed. The changed link may already run. After an error the engine calls CleanUp again.
 	CleanUp func(ctx context.Context, a *Attempt) error
-}
-
-// Plan returns all links of the cluster. It is deterministic, and the result does not refer to s.
-// The engine calls Plan under the topology's read lock, and only after State.LinksVersion has changed.
-func Plan(s *topology.State) []Spec {
-	return slices.Concat(planShovels(s), planStaticShovels(s), planFederation(s), planMoves(s))
-}
-
-// Check returns why the value of a link's parameter is invalid. It returns "" for a valid value, and
-// for a parameter that defines no link.
-func Check(p topology.Parameter, isAdministrator bool) (problem string) {
-	switch p.Component {
-	case topology.ShovelComponent:
-		_, problem = parseShovel(p.Value, isAdministrator)
-	case topology.UpstreamComponent:
-		problem = parseUpstream(p, nil, isAdministrator).problem
-	case topology.UpstreamSetComponent:
-		problem = checkUpstreamSet(p)
-	}
-	return problem
 }
 
 // Metadata is this broker's replica of the topology. metadata.Store implements it.
@@ -113,97 +97,30 @@ func (c *Config) Cluster() (name string, id uint64) {
 	return name, id
 }
 
-// Attempt is one try to run a link. Its methods are safe from any goroutine.
-type Attempt struct {
-	ID     topology.LinkID
-	Owner  string
-	Config *Config
-	// fence also guards the writes of Config.Metadata. It is zero for an attempt without an assignment.
-	fence topology.Fence
-	// kept holds what Spec.Run leaves for the next attempt. It is empty after a restart of the link.
-	kept *any
-	// fitting, if not nil, holds a limit on the prefetch, or 0. Like kept, it outlasts the attempt.
-	fitting *int
-	// remoteName is set only by Remote.Dial, which connects without a link. It names the connection.
-	remoteName string
+// Watcher lets a federation link wait for changes in its own cluster. metadata.Store implements it.
+type Watcher interface {
+	// CatchUp waits until this broker's topology has every change that was committed before the call.
+	CatchUp(ctx context.Context) error
+	// AwaitNext waits until the topology is newer than the given topology.State.Applied.
+	AwaitNext(ctx context.Context, applied uint64) error
+	// AwaitDemand waits until a queue's consumers start or stop waiting for messages, and returns
+	// whether they wait. The argument known is the answer that the caller already has; AwaitDemand
+	// may also return that same answer.
+	AwaitDemand(ctx context.Context, vhost, queue string, known bool) (bool, error)
+}
 
-	onRunning func()      // may be nil
-	onDown    func(error) // records a failure that the attempt outlasts; may be nil
-	whole     *Attempt    // the attempt that this one is a part of, or nil
-	passed    atomic.Uint64
-	mu        struct {
-		sync.Mutex
-		status apitypes.Link
+// parameter returns the key of the parameter from which the link gets its owner.
+func (s *Spec) parameter() topology.Parameter {
+	p := topology.Parameter{Vhost: s.ID.Vhost, Component: topology.ShovelComponent, Name: s.ID.Name}
+	switch {
+	case s.OwningSet != "":
+		p.Component, p.Name = topology.UpstreamSetComponent, s.OwningSet
+	case s.isFederation():
+		p.Component, p.Name = topology.UpstreamComponent, s.Upstream
+	case s.ID.Kind == topology.MoveLink:
+		p.Component = topology.RecordComponent
+	case s.ID.Kind == topology.MigrationLink:
+		p.Component, p.Name = topology.MigrationComponent, topology.MigrationRecord
 	}
-}
-
-// checkOwner returns an error if a backend no longer knows the link's owner. The topology stops the links
-// of its own deleted users.
-func (a *Attempt) checkOwner(ctx context.Context) error {
-	if !topology.IsOutsideOwner(a.Owner) {
-		return nil
-	}
-	owner, err := a.Config.Owner(a.Owner)
-	if err != nil {
-		return nil // The link's local ends report that.
-	}
-	return owner.CheckExists(ctx)
-}
-
-// Running records that both ends are connected.
-func (a *Attempt) Running(exactlyOnce bool) {
-	a.Update(func(l *apitypes.Link) {
-		if l.State != apitypes.LinkRunning {
-			l.State, l.Reason, l.Since = apitypes.LinkRunning, "", time.Now()
-		}
-		l.ExactlyOnce = exactlyOnce
-	})
-	if a.onRunning != nil {
-		a.onRunning()
-	}
-}
-
-// Failed shows in the status that the link is down, and why.
-func (a *Attempt) Failed(reason string) {
-	now := time.Now()
-	a.Update(func(l *apitypes.Link) {
-		if l.State != apitypes.LinkTerminated {
-			l.State, l.Since = apitypes.LinkTerminated, now
-		}
-		l.Reason, l.LastError, l.LastErrorAt = reason, reason, now
-	})
-}
-
-// Passed adds to the count of messages that have reached the destination.
-func (a *Attempt) Passed(messages int) {
-	for ; a != nil; a = a.whole {
-		a.passed.Add(uint64(messages))
-	}
-}
-
-// Part returns an attempt for one of several pumps of a link. The part has a status of its own, and
-// its messages also count for the link.
-func (a *Attempt) Part(vhost, name string) *Attempt {
-	part := &Attempt{ID: a.ID, Owner: a.Owner, Config: a.Config, whole: a}
-	part.ID.Vhost, part.ID.Name = vhost, name
-	return part
-}
-
-// Progress returns how many messages have reached the destination, and why the pump waits, if it does.
-func (a *Attempt) Progress() (passed uint64, reason string) {
-	status := a.status()
-	return status.Passed, status.Reason
-}
-
-// Update changes the link's status. The callback must not block.
-func (a *Attempt) Update(change func(*apitypes.Link)) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	change(&a.mu.status)
-}
-
-func (a *Attempt) status() (status apitypes.Link) {
-	a.Update(func(l *apitypes.Link) { status = *l })
-	status.Passed = a.passed.Load()
-	return status
+	return p
 }

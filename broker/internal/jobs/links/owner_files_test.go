@@ -4,18 +4,19 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // The owner may have been an administrator when it stored the link. The file is missing, so no attempt dials.
 func TestALinkReadsTheBrokersFilesOnlyWhileItsOwnerIsAnAdministrator(t *testing.T) {
-	r := &engineRig{t: t, state: topology.New(), guard: make(chan struct{}, 1)}
-	r.apply(topology.AppendPutUser(nil, topology.User{Name: "ann", Tags: []string{"policymaker"}}))
+	id := topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
+	r := fakes.NewTopology(t, topology.AppendPutUser(nil, topology.User{Name: "ann", Tags: []string{"policymaker"}}))
 	e, err := parseURI("amqps://b.example?cacertfile=missing.pem")
 	testsupport.Must(t, err)
 	for owner, want := range map[string]bool{"ann": true, topology.Guest: false} {
-		_, err := (&Attempt{ID: rigLink, Owner: owner, Config: &Config{Metadata: r}}).openSocket(t.Context(), e)
+		_, err := openSocket(t.Context(), &Attempt{ID: id, Owner: owner, Config: &Config{Metadata: r}}, e)
 		if refused := errors.Is(err, errFilesNeedAdministrator); refused != want {
 			t.Errorf("the link of %s is kept from the file: %t (%v), want %t", owner, refused, err, want)
 		}

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
-
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // AckMode says when a link acks a message at its source.
@@ -153,31 +151,4 @@ func (p *Pump) prefetch() int {
 		return maxPrefetch
 	}
 	return min(p.Prefetch, maxPrefetch)
-}
-
-// down shows a failure in the link's status and in the log, while the attempt goes on.
-func (a *Attempt) down(err error) {
-	if a.onDown != nil {
-		a.onDown(err)
-	}
-}
-
-// waiting shows in the link's status why a running link forwards no messages. An empty reason means
-// that the link is forwarding again.
-// A new reason also becomes the link's last error, and is logged.
-func (a *Attempt) waiting(reason string) {
-	isNew := false
-	a.Update(func(l *apitypes.Link) {
-		if l.State != apitypes.LinkRunning || l.Reason == reason {
-			return
-		}
-		l.Reason = reason
-		if reason != "" {
-			isNew = l.LastError != reason
-			l.LastError, l.LastErrorAt = reason, time.Now()
-		}
-	})
-	if isNew {
-		a.Config.Logger.Warn("a link waits", "vhost", a.ID.Vhost, "kind", a.ID.Kind, "name", a.ID.Name, "reason", reason)
-	}
 }

@@ -113,3 +113,12 @@ type destination interface {
 	// disconnect closes the connection. It is idempotent.
 	disconnect()
 }
+
+// guardMessage returns the message that admit makes of a delivery. After a panic it returns a message that
+// the pump sets aside. Ending the attempt would return all prefetched messages to the source, each time.
+func guardMessage(a *Attempt, tag uint64, admit func() *message) (m *message) {
+	if err := Guard(a.Config.Logger, func() error { m = admit(); return nil }); err != nil {
+		return &message{tag: tag, unfit: err.Error()}
+	}
+	return m
+}

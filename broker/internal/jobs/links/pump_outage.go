@@ -126,11 +126,3 @@ func (d *driver) noteFit() {
 		}
 	}
 }
-
-// fit lowers a prefetch count as noteFit has decided.
-func (a *Attempt) fit(prefetch int) int {
-	if a.fitting == nil || *a.fitting == 0 {
-		return prefetch
-	}
-	return min(prefetch, *a.fitting)
-}

@@ -89,7 +89,7 @@ func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err err
 		for len(c.deliveries) > 0 {
 			for d := range <-c.deliveries {
 				c.pump.cursor.delivered(&d)
-				m := c.attempt.guardMessage(d.DeliveryTag, func() *message { return c.pump.admit(&d, c.once) })
+				m := guardMessage(c.attempt, d.DeliveryTag, func() *message { return c.pump.admit(&d, c.once) })
 				if c.pump.cautious && c.countsReturns {
 					m.returns = returnsOf(&d)
 				}

@@ -54,12 +54,12 @@ func streamChecksum(d *amqp091.Delivery) uint32 {
 	return max(sum, 1)
 }
 
-// resume begins at a stored position.
-func (c *streamCursor) resume(p position) {
-	c.start = p.Offset
+// resume begins at a stored offset. It takes the checksum of the message before that, or 0.
+func (c *streamCursor) resume(offset int64, before uint32) {
+	c.start = offset
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.previous = streamMessage{offset: p.Offset - 1, checksum: p.Before}
+	c.mu.previous = streamMessage{offset: offset - 1, checksum: before}
 }
 
 // recognize records that the source has refused what only a stream refuses.

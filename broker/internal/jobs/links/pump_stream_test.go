@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
-
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 func TestAStreamsPositionStaysAtTheOldestUnackedMessage(t *testing.T) {
@@ -21,20 +19,6 @@ func TestAStreamsPositionStaysAtTheOldestUnackedMessage(t *testing.T) {
 		c.acked([]ack{step.ack})
 		if got, _, _ := c.position(); got != step.want {
 			t.Errorf("after the ack %+v the position is %d, want %d", step.ack, got, step.want)
-		}
-	}
-}
-
-func TestOnlyADeletedShovelLosesItsPosition(t *testing.T) {
-	r := &engineRig{t: t, state: topology.New(), guard: make(chan struct{}, 1)}
-	position := positionParameter(rigLink)
-	position.Value = `{"offset":7}`
-	r.apply(topology.AppendPutParameter(topology.AppendRaiseFormatLevel(nil, positionLevel), position))
-	for _, c := range []struct{ definition, want string }{{"{}", position.Value}, {"", ""}} {
-		r.apply(topology.AppendPutParameter(nil, topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: "s", Value: c.definition}))
-		err := forgetPosition(t.Context(), &Attempt{ID: rigLink, Config: &Config{Metadata: r}})
-		if got := storedPosition(r.state, rigLink); got != c.want || err != nil {
-			t.Errorf("with the definition %q the position is %q (error: %v), want %q", c.definition, got, err, c.want)
 		}
 	}
 }

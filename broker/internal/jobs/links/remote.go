@@ -47,7 +47,7 @@ func (r Remote) TLS(host string) (*tls.Config, error) { return r.e.tls.config(ho
 func (r Remote) Dial(ctx context.Context, vhost, name string) (*End, error) {
 	e := *r.e
 	e.vhost = vhost
-	return (&Attempt{Config: &Config{Network: network.Real{}}, remoteName: name}).dial(ctx, &e)
+	return dialOne(ctx, &Attempt{Config: &Config{Network: network.Real{}}, remoteName: name}, &e)
 }
 
 // greetingTimeout limits the wait of OwnURIs.
@@ -55,7 +55,7 @@ const greetingTimeout = 3 * time.Second
 
 // OwnURIs returns those URIs at whose host a broker of this cluster answers. It reads the greeting of
 // each address once, and sends no login.
-func (a *Attempt) OwnURIs(ctx context.Context, uris []string) map[string]bool {
+func OwnURIs(ctx context.Context, a *Attempt, uris []string) map[string]bool {
 	_, id := a.Config.Cluster()
 	own, byAddress := make(map[string]bool), make(map[string][]string)
 	for _, uri := range uris {
@@ -69,7 +69,7 @@ func (a *Attempt) OwnURIs(ctx context.Context, uris []string) map[string]bool {
 		e, _ := parseURI(same[0]) // It was parsed above.
 		e.timeout = greetingTimeout
 		greetings.Go(func() {
-			_, _ = a.connect(ctx, e, func(s *socket) error { // Without a mechanism, the handshake fails after the greeting.
+			_, _ = connect(ctx, a, e, func(s *socket) error { // Without a mechanism, the handshake fails after the greeting.
 				c, err := amqp091.Open(s, amqp091.Config{})
 				mu.Lock()
 				defer mu.Unlock()

@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// minReconnectDelay keeps a link that fails at once from using a whole CPU.
-	minReconnectDelay = 100 * time.Millisecond
 	// workedAfter is how long an idle link must run to count as working.
 	workedAfter = 30 * time.Second
 	// rateInterval is the period over which a link's rate is measured.
@@ -101,7 +99,7 @@ func (r *runner) run(ctx context.Context) {
 			r.fail(errNoLease)
 		case ctx.Err() != nil:
 		case err == nil && !r.isFederation():
-			r.logger.Info("a link has finished", "messages", r.attempt.Load().passed.Load())
+			r.logger.Info("a link has finished", "messages", r.attempt.Load().status().Passed)
 			r.finished = true
 		default:
 			if err == nil {
@@ -125,10 +123,9 @@ func (r *runner) run(ctx context.Context) {
 // stays "terminated" while it tries again.
 func (r *runner) newAttempt(status apitypes.Link) *Attempt {
 	fence := topology.LinkFence(r.ID, r.number, r.config.Name)
-	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config.fenced(fence), fence: fence, kept: &r.kept, fitting: &r.fitting}
+	a := NewAttempt(&r.Spec, r.config, fence, status)
+	a.kept, a.fitting = &r.kept, &r.fitting
 	a.onRunning, a.onDown = r.announce, r.fail
-	a.mu.status = status
-	a.passed.Store(status.Passed)
 	r.attempt.Store(a)
 	return a
 }
@@ -209,7 +206,7 @@ func (r *runner) deleteParameter(ctx context.Context) {
 func (r *runner) sample(now time.Time) {
 	if elapsed := now.Sub(r.sampled); elapsed >= rateInterval {
 		a := r.attempt.Load()
-		passed := a.passed.Load()
+		passed := a.status().Passed
 		rate := float64(passed-min(r.passedBefore, passed)) / elapsed.Seconds()
 		a.Update(func(l *apitypes.Link) { l.Rate = rate })
 		r.sampled, r.passedBefore = now, passed

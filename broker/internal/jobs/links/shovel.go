@@ -130,7 +130,7 @@ func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (t
 	if s.to.protocol == protocol10 {
 		return s.openSender(ctx, a)
 	}
-	if p.To, err = a.Dial(ctx, s.to.uris); err != nil {
+	if p.To, err = Dial(ctx, a, s.to.uris); err != nil {
 		return nil, err
 	}
 	a.Update(func(l *apitypes.Link) { l.Destination.URI = p.To.URI })
@@ -175,7 +175,7 @@ func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from s
 	if s.from.protocol == protocol10 {
 		return s.openReceiver(ctx, a, p)
 	}
-	if p.From, err = a.Dial(ctx, s.from.uris); err != nil {
+	if p.From, err = Dial(ctx, a, s.from.uris); err != nil {
 		return nil, nil, err
 	}
 	a.Update(func(l *apitypes.Link) { l.Source.URI = p.From.URI })
@@ -189,19 +189,20 @@ func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from s
 }
 
 func (s *shovelRun) openSender(ctx context.Context, a *Attempt) (to destination, err error) {
-	end, err := a.dial10(ctx, s.to.uris, map[string]any{entry.LinkProperty: true})
+	end, err := dial10(ctx, a, s.to.uris, map[string]any{entry.LinkProperty: true})
 	if err != nil {
 		return nil, err
 	}
 	a.Update(func(l *apitypes.Link) { l.Destination.URI = end.uri })
-	if to, err = end.openSender(ctx, s); err != nil {
+	options := SenderOptions{Address: s.to.address, AckMode: s.ackMode, Change: s.rewriter10(a), MovesUserID: &s.movesUserID}
+	if to, err = end.openSender(ctx, options); err != nil {
 		end.disconnect()
 	}
 	return to, err
 }
 
 func (s *shovel) openReceiver(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
-	end, err := a.dial10(ctx, s.from.uris, nil)
+	end, err := dial10(ctx, a, s.from.uris, nil)
 	if err != nil {
 		return nil, nil, err
 	}

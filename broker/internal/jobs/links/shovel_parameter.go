@@ -226,3 +226,9 @@ func (s *shovel) parseProperties(outer *keyReader) {
 	number("priority", math.MaxUint8, func(p *amqp091.Publishing, n int64) { p.Priority = uint8(n) })
 	number("timestamp", math.MaxInt64, func(p *amqp091.Publishing, n int64) { p.Timestamp = time.Unix(n, 0) })
 }
+
+// checkShovel returns why the value of a shovel's parameter is invalid, or "".
+func checkShovel(value string, isAdministrator bool) (problem string) {
+	_, problem = parseShovel(value, isAdministrator)
+	return problem
+}

@@ -220,7 +220,7 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	case b.beforeFirst.Since != 0:
 		b.cursor.start = time.Unix(b.beforeFirst.Since, 0)
 	default:
-		b.cursor.resume(b.beforeFirst)
+		b.cursor.resume(b.beforeFirst.Offset, b.beforeFirst.Before)
 	}
 	return nil
 }

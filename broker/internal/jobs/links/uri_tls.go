@@ -67,7 +67,7 @@ func CheckTLSDefaults(text string) error {
 }
 
 // tlsOptions completes a URI's options with Config.TLSDefaults. A migration uses only its own.
-func (a *Attempt) tlsOptions(e *endpoint) (tlsOptions, error) {
+func tlsOptionsOf(a *Attempt, e *endpoint) (tlsOptions, error) {
 	if a.remoteName != "" || a.ID.Kind == topology.MigrationLink {
 		return e.tls, nil
 	}

@@ -28,22 +28,6 @@ func (s *Spec) isFederation() bool {
 	return s.ID.Kind == topology.ExchangeLink || s.ID.Kind == topology.QueueLink
 }
 
-// parameter returns the key of the parameter from which the link gets its owner.
-func (s *Spec) parameter() topology.Parameter {
-	p := topology.Parameter{Vhost: s.ID.Vhost, Component: topology.ShovelComponent, Name: s.ID.Name}
-	switch {
-	case s.OwningSet != "":
-		p.Component, p.Name = topology.UpstreamSetComponent, s.OwningSet
-	case s.isFederation():
-		p.Component, p.Name = topology.UpstreamComponent, s.Upstream
-	case s.ID.Kind == topology.MoveLink:
-		p.Component = topology.RecordComponent
-	case s.ID.Kind == topology.MigrationLink:
-		p.Component, p.Name = topology.MigrationComponent, topology.MigrationRecord
-	}
-	return p
-}
-
 // status returns the link's status before its first attempt.
 func (s *Spec) status(broker string) apitypes.Link {
 	l := s.Describe

@@ -34,7 +34,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 	defer old.Close()
 	old.SetFence(s.attempt.CheckFence, s.logger)
 	c := s.copying
-	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
+	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.ownURIs
 	c.Fence = s.attempt.Fence()
 	c.OldPassword, c.RunningLinks, c.Handover = old.PasswordOf(c.Owner), old.RunningLinks, s.handover().Handover
 	c.Read = func(ctx context.Context) (copier.Export, error) {

@@ -251,7 +251,7 @@ func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link
 		return nil, nil
 	}
 	a := &links.Attempt{ID: topology.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}
-	end, err := a.Dial(ctx, l.URIs())
+	end, err := links.Dial(ctx, a, l.URIs())
 	if err != nil {
 		return nil, err
 	}

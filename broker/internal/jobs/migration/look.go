@@ -3,6 +3,7 @@ package migration
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -22,7 +23,7 @@ func look(ctx context.Context, s *session) (apitypes.MigrationReport, error) {
 // preview tries the step make with the given definitions.
 func preview(ctx context.Context, s *session, export copier.Export) (copier.Result, error) {
 	c := s.copying
-	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
+	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.ownURIs
 	c.OldPassword, c.RunningLinks = s.old.PasswordOf(c.Owner), s.old.RunningLinks
 	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
 	return copier.New(c).Preview(ctx)
@@ -42,4 +43,8 @@ func freeDisk(ctx context.Context, s *session) int64 {
 		}
 	}
 	return least
+}
+
+func (s *session) ownURIs(ctx context.Context, uris []string) map[string]bool {
+	return links.OwnURIs(ctx, s.attempt, uris)
 }

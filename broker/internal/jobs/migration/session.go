@@ -68,16 +68,16 @@ type session struct {
 
 // dialOld connects to a vhost of the old broker. The caller must close the End.
 func (s *session) dialOld(ctx context.Context, vhost string) (*links.End, error) {
-	end, err := s.attempt.DialVhost(ctx, s.source.URIs, vhost)
+	end, err := links.DialVhost(ctx, s.attempt, s.source.URIs, vhost)
 	if err == nil {
 		s.noteOwn(end)
 	}
 	return end, err
 }
 
-// dialOldFenced is like dialOld, for requests that unbind or delete. See links.Attempt.DialFenced.
+// dialOldFenced is like dialOld, for requests that unbind or delete. See links.DialFenced.
 func (s *session) dialOldFenced(ctx context.Context, vhost string) (*links.End, error) {
-	end, err := s.attempt.DialFenced(ctx, s.source.URIs, vhost)
+	end, err := links.DialFenced(ctx, s.attempt, s.source.URIs, vhost)
 	if err == nil {
 		s.noteOwn(end)
 	}
@@ -92,7 +92,7 @@ func (s *session) noteOwn(end *links.End) {
 
 // dialHere connects to a vhost of this cluster, without a socket. The caller must close the End.
 func (s *session) dialHere(ctx context.Context, vhost string) (*links.End, error) {
-	return s.attempt.DialVhost(ctx, []string{"amqp://"}, vhost)
+	return links.DialVhost(ctx, s.attempt, []string{"amqp://"}, vhost)
 }
 
 // getHere reads a path of this broker's HTTP API with the rights of the migration's administrator.

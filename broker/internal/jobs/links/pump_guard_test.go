@@ -23,7 +23,7 @@ func TestAPanicOnAGoroutineOfAnAttemptBecomesAnError(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "internal error") {
 		t.Errorf("together returned %v, want an internal error", err)
 	}
-	if m := a.guardMessage(7, func() *message { panic("bug") }); m.tag != 7 || m.dropped || !strings.Contains(m.unfit, "internal error") {
+	if m := guardMessage(a, 7, func() *message { panic("bug") }); m.tag != 7 || m.dropped || !strings.Contains(m.unfit, "internal error") {
 		t.Errorf("got the message %+v, want one with the tag 7 that stays at its source", m)
 	}
 	if _, err := new(headerWrapper).Read(make([]byte, 1)); err == nil {
