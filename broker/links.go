@@ -5,6 +5,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -14,7 +16,7 @@ import (
 // startLinks starts the engine for shovels, federation, moves and the migration. The engine starts
 // before the broker is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
-	config := links.Config{
+	config := link.Config{
 		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Network: b.config.network(),
 		Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger, TLSDefaults: b.config.LinkTLS,
 	}
@@ -37,7 +39,7 @@ func (b *Broker) startLinks() *links.Engine {
 func (c Config) shovelProblems() map[string]string {
 	problems := map[string]string{}
 	for name, value := range c.Shovels {
-		if problem := links.CheckStaticShovel(name, value); problem != "" {
+		if problem := shovels.CheckStatic(name, value); problem != "" {
 			problems[name] = problem
 		}
 	}

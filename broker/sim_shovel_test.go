@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -30,7 +31,7 @@ func (v *simShovels) startEngine(p *simProcess) *links.Engine {
 	connect := func(client net.Addr, _ string) (net.Conn, error) {
 		return v.connect(p, strings.TrimPrefix(client.String(), "Shovel ")), nil
 	}
-	return links.Start(b.life.Context(), links.Config{Name: p.of.name, Metadata: b.metadata, Connect: connect, Owner: b.logins.Owner, Logger: b.logger},
+	return links.Start(b.life.Context(), link.Config{Name: p.of.name, Metadata: b.metadata, Connect: connect, Owner: b.logins.Owner, Logger: b.logger},
 		links.HostConfig{Replica: b.metadata, Serves: func() bool { return p.ready }})
 }
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
@@ -126,7 +126,7 @@ func (c Config) validateContents() error {
 		c.validateSeed(),
 		c.validateDefaults(),
 		setting.AboutFlag("http-path-prefix", prefixError),
-		setting.AboutFlag("link-tls", links.CheckTLSDefaults(c.LinkTLS)),
+		setting.AboutFlag("link-tls", pumps.CheckTLSDefaults(c.LinkTLS)),
 		setting.AboutFlag("protocols", protocolsError),
 		setting.AboutFlag("logins", login.Check(c.Logins, c.listeners().AsksForCertificates())),
 		setting.AboutFlag("load-definitions", definitionsError),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -272,7 +273,7 @@ func (s *parameterHandlers) deleteParameter(w http.ResponseWriter, r *http.Reque
 		case p.Component == vhostLimits:
 			return false, s.limitsAPI.putLimits(r.Context(), noLimits(p.Vhost))
 		}
-		return s.submit(r.Context(), edit{ops: links.AppendDelete(nil, p)})
+		return s.submit(r.Context(), edit{ops: shovels.AppendDelete(nil, p)})
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -211,7 +211,7 @@ func (s *streamHandlers) readerPlaces(w http.ResponseWriter, r *http.Request, ar
 
 // shovelPlaces returns the stored positions of a stream's shovels. A stopped shovel has no consumer.
 func (s *streamHandlers) shovelPlaces(vhost, stream string) (places []readerPlace) {
-	offsets := read(s.topology, func(state *topology.State) map[topology.LinkID]uint64 { return links.ShovelsOf(state, vhost, stream) })
+	offsets := read(s.topology, func(state *topology.State) map[topology.LinkID]uint64 { return shovels.ShovelsOf(state, vhost, stream) })
 	for id, next := range offsets {
 		name := "shovel of another vhost"
 		if id.Vhost == vhost {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/federation"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -28,27 +30,27 @@ func (e *Engine) cleanUpAfter(ctx context.Context, r *runner, v *view) {
 }
 
 func (e *Engine) cleanUp(ctx context.Context, r *runner) {
-	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config}
+	a := &link.Attempt{ID: r.ID, Owner: r.Owner, Config: r.config}
 	a.Update(func(l *apitypes.Link) { *l = r.Describe })
 	end := time.Now().Add(cleanUpPatience)
 	hasWarned := false
-	backoff := base.Backoff{Min: minReconnectDelay, Max: cleanUpTimeout}
+	backoff := base.Backoff{Min: link.MinReconnectDelay, Max: cleanUpTimeout}
 	for pause := backoff.Min; ; pause = backoff.After(pause) {
 		try, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 		err := e.host.Replica.CatchUp(try) // An outdated topology may lack a link that was defined again.
 		if err == nil {
-			err = Guard(r.logger, func() error { return r.CleanUp(try, a) })
+			err = link.Guard(r.logger, func() error { return r.CleanUp(try, a) })
 		}
 		cancel()
 		if err == nil {
 			return
 		}
-		if errors.Is(err, errLockRefused) && !hasWarned {
+		if errors.Is(err, federation.ErrLockRefused) && !hasWarned {
 			hasWarned = true
 			r.logger.Warn("a removed or changed link can't clean up its queue at the upstream; give its user there all permissions for names that begin with 'federation: '", "err", err)
 		}
 		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {
-			if r.isFederation() {
+			if r.IsFederation() {
 				r.logger.Warn("a removed or changed link may have left a queue at its upstream; move the messages that you need, and then delete it", "err", err)
 			}
 			return

@@ -28,7 +28,7 @@ func (e *Engine) Statuses() (list []apitypes.Link) {
 	defer e.mu.Unlock()
 	for _, id := range base.Sorted(maps.Keys(e.mu.runners), topology.LinkID.Compare) {
 		if r, p := e.mu.runners[id], v.byID[id]; p != nil && !p.Unlisted && !r.stopping && r.matches(p, v.assigned[id].Number) {
-			list = append(list, r.attempt.Load().status())
+			list = append(list, r.attempt.Load().Status())
 		}
 	}
 	return list
@@ -67,7 +67,7 @@ func (e *Engine) Restart(ctx context.Context, id topology.LinkID, user string, i
 	case p.Problem == noOwner && !isAdministrator:
 		return ErrNoOwner
 	case p.Problem == noOwner:
-		return e.adopt(ctx, p.parameter(), user)
+		return e.adopt(ctx, p.Parameter(), user)
 	case p.Problem != "":
 		return apitypes.Refused("%s", p.Problem)
 	case a.Broker == "" || a.Revoked:

@@ -3,9 +3,9 @@
 //
 // # Which links exist?
 //
-// [Plan] derives a [Spec] for each link from the topology's parameters and policies. Every broker
+// [Plan] derives a [link.Spec] for each link from the topology's parameters and policies. Every broker
 // plans for itself, and only after a definition has changed (view.go). The shovels of a broker's
-// configuration get into the topology first (shovel_static.go).
+// configuration get into the topology first (shovels/static.go).
 //
 // # Which broker runs a link?
 //
@@ -34,14 +34,18 @@
 //
 // The exception is a paused process. When it resumes, its links keep running until the lease's timer
 // fires and stops them. So the lease only bounds how long messages may pass twice. An attempt's writes to
-// the topology name its assignment, and have no effect once another broker has the link (fence.go).
+// the topology name its assignment, and have no effect once another broker has the link (link/fence.go).
 //
 // # How does a link run?
 //
 // The [Engine] does a round after each change, and twice a second while the cluster has links. Each
-// link has one goroutine (runner.go), which makes one [Attempt] after another to run the link, and
+// link has one goroutine (runner.go), which makes one [link.Attempt] after another to run the link, and
 // keeps the link's status.
-// Shovels and federation links connect their ends with [Dial], and pass messages with a [Pump].
-// The pump has a pure machine that decides (pump_transfer.go), and a driver that does the I/O (pump_driver.go).
-// A shovel that reads a stream stores its position in the topology (shovel_position.go).
+//
+// Each package below this one imports only those that follow it here:
+//
+//	shovels, federation   the two kinds of links that users define
+//	linkkeys              reads their parameters
+//	pumps                 connects to brokers, and passes messages
+//	link                  the types that all of them share with the engine
 package links

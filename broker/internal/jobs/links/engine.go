@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -41,7 +43,7 @@ type HostConfig struct {
 	// Serves reports whether this broker serves clients. Only such a broker runs links.
 	Serves func() bool
 	// PlanMore, if not nil, returns further links. It has the same duties as Plan.
-	PlanMore func(*topology.State) []Spec
+	PlanMore func(*topology.State) []link.Spec
 	// Shovels maps the name of each static shovel of this broker to its keys, in JSON.
 	Shovels map[string]string
 }
@@ -49,7 +51,7 @@ type HostConfig struct {
 // Engine runs the links that are assigned to this broker. On the topology's leader it also assigns
 // the links of the whole cluster.
 type Engine struct {
-	config Config
+	config link.Config
 	host   HostConfig
 	views  viewCache
 	wake   chan struct{} // signals that a link's goroutine has ended
@@ -75,20 +77,20 @@ type Engine struct {
 }
 
 // Start returns an engine that runs until ctx ends or Stop is called. The caller must call Stop.
-func Start(ctx context.Context, config Config, host HostConfig) *Engine {
+func Start(ctx context.Context, config link.Config, host HostConfig) *Engine {
 	if host.PlanMore == nil {
 		return start(ctx, config, host, Plan)
 	}
-	return start(ctx, config, host, func(s *topology.State) []Spec { return append(Plan(s), host.PlanMore(s)...) })
+	return start(ctx, config, host, func(s *topology.State) []link.Spec { return append(Plan(s), host.PlanMore(s)...) })
 }
 
-func start(ctx context.Context, config Config, host HostConfig, plan func(*topology.State) []Spec) *Engine {
+func start(ctx context.Context, config link.Config, host HostConfig, plan func(*topology.State) []link.Spec) *Engine {
 	e := &Engine{
 		config: config, host: host, views: viewCache{metadata: config.Metadata, plan: plan},
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		lease: lease{replica: host.Replica}, graceEnds: time.Now().Add(startGrace), released: make(map[topology.LinkID]uint64),
 	}
-	e.views.static = configuredShovels{broker: config.Name, values: host.Shovels}
+	e.views.static = shovels.Configured{Broker: config.Name, Values: host.Shovels}
 	e.mu.runners = make(map[topology.LinkID]*runner)
 	ctx, e.cancel = context.WithCancel(ctx)
 	go e.run(ctx)
@@ -258,7 +260,7 @@ func (e *Engine) appendReleases(ops []byte, v *view, serves bool) []byte {
 
 // commit reports whether the ops were applied. If not, the next round decides again.
 func (e *Engine) commit(ctx context.Context, ops []byte) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, link.RequestTimeout)
 	defer cancel()
 	_, err := e.config.Metadata.Change(ctx, ops)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -39,7 +40,7 @@ const slowPlan = 50 * time.Millisecond
 var rigLink = topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
 
 // withEngine starts an engine that creates one link for each parameter. Each attempt of a link calls run.
-func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context, a *Attempt, nth int64) error, test func(*engineRig)) {
+func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context, a *link.Attempt, nth int64) error, test func(*engineRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &engineRig{t: t, state: topology.New(), changed: make(chan struct{}, 1), guard: make(chan struct{}, 1)}
 		r.apply(topology.AppendPutMembers(topology.AppendRaiseFormatLevel(nil, topology.LinkLevel), &topology.Members{
@@ -47,13 +48,13 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			Brokers: []topology.Member{{Number: 1, Name: "b1", State: topology.Active, RaftIDs: []uint64{1}}},
 			Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 		}))
-		plan := func(s *topology.State) (specs []Spec) {
+		plan := func(s *topology.State) (specs []link.Spec) {
 			r.plans.Add(1)
 			if r.streaming.Load() {
 				<-time.After(slowPlan)
 			}
 			for _, p := range s.Parameters() {
-				specs = append(specs, Spec{ID: rigLink, Owner: p.Owner, Settings: p.Value, ReconnectDelay: delay, Run: func(ctx context.Context, a *Attempt) error {
+				specs = append(specs, link.Spec{ID: rigLink, Owner: p.Owner, Settings: p.Value, ReconnectDelay: delay, Run: func(ctx context.Context, a *link.Attempt) error {
 					return run(ctx, a, r.attempts.Add(1))
 				}})
 			}
@@ -66,7 +67,7 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			}
 			return !r.stopped.Load()
 		}
-		r.Engine = start(t.Context(), Config{Name: "b1", Metadata: r, Logger: slog.New(slog.NewTextHandler(r, nil))}, HostConfig{Replica: r, Serves: serves}, plan)
+		r.Engine = start(t.Context(), link.Config{Name: "b1", Metadata: r, Logger: slog.New(slog.NewTextHandler(r, nil))}, HostConfig{Replica: r, Serves: serves}, plan)
 		defer r.Stop()
 		test(r)
 	})
@@ -152,7 +153,7 @@ func (r *engineRig) expectLogged(text string, times int) {
 	}
 }
 
-func runUntilStopped(ctx context.Context, a *Attempt, _ int64) error {
+func runUntilStopped(ctx context.Context, a *link.Attempt, _ int64) error {
 	a.Running(false)
 	<-ctx.Done()
 	return nil
@@ -194,7 +195,7 @@ func TestEngineIsIdleWithoutLinksAndCommitsNothingForARunningOne(t *testing.T) {
 }
 
 func TestEngineLogsAnErrorOnceUntilItChangesOrTheLinkHasWorked(t *testing.T) {
-	run := func(_ context.Context, a *Attempt, nth int64) error {
+	run := func(_ context.Context, a *link.Attempt, nth int64) error {
 		switch {
 		case nth == 7:
 			a.Passed(3)
@@ -219,7 +220,7 @@ func TestEngineLogsAnErrorOnceUntilItChangesOrTheLinkHasWorked(t *testing.T) {
 }
 
 func TestEngineWithoutReconnectDelayWaitsForARestartEvenAfterAPanic(t *testing.T) {
-	withEngine(t, 0, func(context.Context, *Attempt, int64) error { panic("secret") }, func(r *engineRig) {
+	withEngine(t, 0, func(context.Context, *link.Attempt, int64) error { panic("secret") }, func(r *engineRig) {
 		r.put("1", topology.Guest)
 		r.cutOff.Store(true)
 		r.pass(time.Minute)
@@ -274,7 +275,7 @@ func TestEngineStartsALinkWithoutOwnerOnlyForAnAdministrator(t *testing.T) {
 }
 
 func TestEngineEndsTheOldAttemptBeforeTheNewOneAndMeasuresTheRate(t *testing.T) {
-	run := func(ctx context.Context, a *Attempt, _ int64) error {
+	run := func(ctx context.Context, a *link.Attempt, _ int64) error {
 		for a.Running(false); ctx.Err() == nil; a.Passed(1) {
 			<-time.After(10 * time.Millisecond)
 		}
@@ -293,7 +294,7 @@ func TestEngineEndsTheOldAttemptBeforeTheNewOneAndMeasuresTheRate(t *testing.T) 
 }
 
 func TestEngineNeverRepeatsAFinishedLink(t *testing.T) {
-	run := func(context.Context, *Attempt, int64) error { <-time.After(2 * time.Second); return nil }
+	run := func(context.Context, *link.Attempt, int64) error { <-time.After(2 * time.Second); return nil }
 	withEngine(t, time.Second, run, func(r *engineRig) {
 		r.put("1", topology.Guest)
 		r.cutOff.Store(true) // The parameter can't be deleted yet, and the lease expires.

@@ -9,14 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 func TestAnAttemptCannotWriteOnceAnotherBrokerHasItsLink(t *testing.T) {
-	attempts := make(chan *Attempt, 1)
-	run := func(ctx context.Context, a *Attempt, nth int64) error {
+	attempts := make(chan *link.Attempt, 1)
+	run := func(ctx context.Context, a *link.Attempt, nth int64) error {
 		if nth == 1 {
 			attempts <- a
 		}
@@ -91,7 +93,7 @@ func serveHandshake(t *testing.T) (uri string, heartbeats <-chan time.Duration) 
 
 // laggingTopology applies the ops that it has missed only when it catches up.
 type laggingTopology struct {
-	Watcher
+	link.Watcher
 	rig    *engineRig
 	missed []byte
 }
@@ -108,10 +110,10 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 	r.apply(topology.AppendAssignLink(nil, rigLink, 0, "b1", false))
 	number := r.state.Assignments()[rigLink].Number
 	lagging := &laggingTopology{rig: r, missed: topology.AppendPutVhost(nil, topology.Vhost{Name: "v"})}
-	config := &Config{Metadata: r, Watcher: lagging, Network: network.Real{}}
-	a := NewAttempt(&Spec{ID: rigLink}, config, topology.LinkFence(rigLink, number, "b1"), apitypes.Link{})
+	config := &link.Config{Metadata: r, Watcher: lagging, Network: network.Real{}}
+	a := link.NewAttempt(&link.Spec{ID: rigLink}, config, topology.LinkFence(rigLink, number, "b1"), apitypes.Link{})
 
-	end, err := DialFenced(t.Context(), a, []string{uri}, "/")
+	end, err := pumps.DialFenced(t.Context(), a, []string{uri}, "/")
 	if err != nil {
 		t.Fatalf("the link's own broker got %v, want a connection", err)
 	}
@@ -120,7 +122,7 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 		t.Errorf("heartbeats come every %v, want the peer to miss three between the lease's end and the takeover", heartbeat)
 	}
 	lagging.missed = topology.AppendAssignLink(nil, rigLink, number, "b2", false)
-	if _, err := DialFenced(t.Context(), a, []string{uri}, "/"); !errors.Is(err, topology.ErrFenced) {
+	if _, err := pumps.DialFenced(t.Context(), a, []string{uri}, "/"); !errors.Is(err, topology.ErrFenced) {
 		t.Errorf("the link's former broker got %v, want %v", err, topology.ErrFenced)
 	}
 }

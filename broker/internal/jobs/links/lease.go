@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 )
 
 const (
@@ -33,7 +35,7 @@ func (l *lease) valid() bool { return l.held != nil && l.held.Err() == nil }
 // keep acquires or renews the lease. A failure needs no handling: the next round tries again.
 func (l *lease) keep(ctx context.Context) {
 	asked := time.Now()
-	request, cancel := context.WithTimeout(ctx, requestTimeout)
+	request, cancel := context.WithTimeout(ctx, link.RequestTimeout)
 	defer cancel()
 	if l.valid() {
 		if asked.Sub(l.renewed) >= renewEvery && l.replica.ReachLeader(request) == nil && l.timer.Stop() {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -31,9 +32,9 @@ var errWaits = errors.New("the link waits")
 // finalStatuses lists the HTTP statuses of the errors that end a move.
 var finalStatuses = []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict}
 
-func planMoves(s *topology.State) (specs []Spec) {
+func planMoves(s *topology.State) (specs []link.Spec) {
 	for _, m := range moveRecords(s) {
-		spec := Spec{
+		spec := link.Spec{
 			ID:    topology.LinkID{Vhost: m.stored.Vhost, Kind: topology.MoveLink, Name: m.stored.Name},
 			Owner: m.stored.Owner, Settings: m.Started.Format(time.RFC3339Nano), ReconnectDelay: moveRetryDelay, Run: runMove,
 			Describe: apitypes.Link{
@@ -49,7 +50,7 @@ func planMoves(s *topology.State) (specs []Spec) {
 }
 
 // runMove moves batches until the move ends. It then keeps the result for moveResultTime.
-func runMove(ctx context.Context, a *Attempt) error {
+func runMove(ctx context.Context, a *link.Attempt) error {
 	for isNoted := false; ctx.Err() == nil; {
 		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
 		var err error
@@ -80,7 +81,7 @@ func runMove(ctx context.Context, a *Attempt) error {
 
 // moveBatch moves the next batch and stores the outcome. It returns an error if the batch must be
 // repeated.
-func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
+func moveBatch(ctx context.Context, a *link.Attempt, m *moveRecord) error {
 	if m.Waiting == "" {
 		a.Running(true)
 	}
@@ -88,7 +89,7 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 	switch {
 	case err == nil:
 		a.Running(true)
-		a.waiting("")
+		a.Waiting("")
 		a.Passed(part.Moved)
 		return swapRecord(ctx, a, m, func(m *moveRecord) {
 			m.Moved, m.WithoutQueue, m.Refused, m.Waiting = m.Moved+part.Moved, m.WithoutQueue+part.WithoutQueue, m.Refused+part.Refused, ""
@@ -109,12 +110,12 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 		})
 	}
 	a.Running(true)
-	a.waiting(err.Error())
+	a.Waiting(err.Error())
 	return cmp.Or(swapRecord(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), errWaits)
 }
 
 // askForBatch requests the next batch. It returns the same values as Config.MoveBatch.
-func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (apitypes.Moved, int, error) {
+func askForBatch(ctx context.Context, a *link.Attempt, m *moveRecord) (apitypes.Moved, int, error) {
 	var exists bool
 	a.Config.Metadata.View(func(s *topology.State) {
 		q := s.Queue(a.ID.Vhost, m.Next.Queue)
@@ -123,7 +124,7 @@ func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (apitypes.Moved
 	if !exists {
 		return apitypes.Moved{}, http.StatusNotFound, fmt.Errorf("queue '%s' was deleted", m.Next.Queue)
 	}
-	if err := a.checkOwner(ctx); err != nil {
+	if err := a.CheckOwner(ctx); err != nil {
 		return apitypes.Moved{}, http.StatusUnauthorized, err
 	}
 	return a.Config.MoveBatch(ctx, a.Owner, a.ID.Vhost, m.Next)
@@ -132,7 +133,7 @@ func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (apitypes.Moved
 // swapRecord stores the outcome of the batch that started from the record "before". A user may stop
 // the move at the same time, so swapRecord tries until the outcome is stored. It drops the outcome if
 // another broker has continued the move, or if the move's owner was deleted.
-func swapRecord(ctx context.Context, a *Attempt, before *moveRecord, change func(*moveRecord)) error {
+func swapRecord(ctx context.Context, a *link.Attempt, before *moveRecord, change func(*moveRecord)) error {
 	for {
 		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
 		if m == nil || m.HasEnded() || m.Next.After != before.Next.After || !m.Started.Equal(before.Started) || m.stored.Owner != a.Owner {

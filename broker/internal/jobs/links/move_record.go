@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -58,7 +60,7 @@ func moveRecords(s *topology.State) (records []*moveRecord) {
 }
 
 // readMove returns nil if the move does not exist.
-func readMove(metadata Metadata, vhost, name string) (m *moveRecord) {
+func readMove(metadata link.Metadata, vhost, name string) (m *moveRecord) {
 	metadata.View(func(s *topology.State) { m = parseMoveRecord(s.Record(vhost, name)) })
 	return m
 }
@@ -112,9 +114,9 @@ type NewMove struct {
 // StartMove stores a move, which the engine of some broker then runs. If the same move exists under
 // that name, StartMove returns the existing move. REQUIRES: the format level is at least
 // topology.LinkLevel, and the owner may move the messages.
-func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move, error) {
-	if strings.HasPrefix(n.Name, positionPrefix) {
-		return apitypes.Move{}, apitypes.Invalid("the name of a move can't begin with '%s'", positionPrefix)
+func StartMove(ctx context.Context, metadata link.Metadata, n NewMove) (apitypes.Move, error) {
+	if strings.HasPrefix(n.Name, shovels.PositionPrefix) {
+		return apitypes.Move{}, apitypes.Invalid("the name of a move can't begin with '%s'", shovels.PositionPrefix)
 	}
 	if old := readMove(metadata, n.Vhost, n.Name); old != nil {
 		a, b := old.Next, n.Request
@@ -146,7 +148,7 @@ func StartMove(ctx context.Context, metadata Metadata, n NewMove) (apitypes.Move
 
 // makeRoomForMove returns the ops that delete the records of a vhost's oldest ended moves. It returns
 // apitypes.ErrRefused if too many moves run in the vhost.
-func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
+func makeRoomForMove(metadata link.Metadata, vhost string) (ops []byte, err error) {
 	var records []*moveRecord
 	metadata.View(func(s *topology.State) { records = moveRecords(s) })
 	records = slices.DeleteFunc(records, func(m *moveRecord) bool { return m.stored.Vhost != vhost })
@@ -163,7 +165,7 @@ func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
 }
 
 // StopMove makes a move end after its current batch. It does nothing if the move has already ended.
-func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) (apitypes.Move, error) {
+func StopMove(ctx context.Context, metadata link.Metadata, vhost, name, user string) (apitypes.Move, error) {
 	for {
 		m := readMove(metadata, vhost, name)
 		if m == nil {
@@ -186,7 +188,7 @@ func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) 
 // save stores the record, unless the stored record has changed since it was read. The result of an op
 // can be lost when the leader changes, so the caller reads the record again to learn whether it was
 // saved.
-func (m *moveRecord) save(ctx context.Context, metadata Metadata) error {
+func (m *moveRecord) save(ctx context.Context, metadata link.Metadata) error {
 	_, err := metadata.Change(ctx, topology.AppendSwapRecord(nil, m.stored, m.value()))
 	if err != nil {
 		return fmt.Errorf("no majority of the brokers has stored the move's state: %w", err)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -62,11 +63,11 @@ func (m *moveTopology) start(name, until string) {
 
 // run makes one attempt of the move "m". The function batch answers the move's requests.
 func (m *moveTopology) run(batch func(apitypes.MoveRequest) (apitypes.Moved, int, error)) error {
-	config := &Config{Metadata: m, Logger: slog.New(slog.DiscardHandler)}
+	config := &link.Config{Metadata: m, Logger: slog.New(slog.DiscardHandler)}
 	config.MoveBatch = func(_ context.Context, _, _ string, r apitypes.MoveRequest) (apitypes.Moved, int, error) {
 		return batch(r)
 	}
-	return runMove(m.t.Context(), &Attempt{ID: topology.LinkID{Vhost: "/", Kind: topology.MoveLink, Name: "m"}, Owner: topology.Guest, Config: config})
+	return runMove(m.t.Context(), &link.Attempt{ID: topology.LinkID{Vhost: "/", Kind: topology.MoveLink, Name: "m"}, Owner: topology.Guest, Config: config})
 }
 
 func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -25,9 +27,9 @@ const (
 type runner struct {
 	*planned
 	number  uint64 // the assignment's number
-	config  *Config
+	config  *link.Config
 	logger  *slog.Logger
-	attempt atomic.Pointer[Attempt] // the latest attempt, which holds the status
+	attempt atomic.Pointer[link.Attempt] // the latest attempt, which holds the status
 
 	// The engine's goroutine owns these fields.
 	cancel       context.CancelFunc
@@ -46,7 +48,7 @@ type runner struct {
 	fitting          int // see Attempt.fitting
 }
 
-func newRunner(p *planned, number uint64, config *Config) *runner {
+func newRunner(p *planned, number uint64, config *link.Config) *runner {
 	r := &runner{planned: p, number: number, config: config, sampled: time.Now()}
 	r.logger = config.Logger.With("vhost", p.ID.Vhost, "kind", p.ID.Kind, "name", p.ID.Name)
 	if p.ID.Upstream != "" {
@@ -93,13 +95,13 @@ func (r *runner) stop() {
 // run returns only when ctx has ended.
 func (r *runner) run(ctx context.Context) {
 	for ctx.Err() == nil && !r.finished && !r.gaveUp {
-		err := r.try(ctx, r.newAttempt(r.attempt.Load().status()))
+		err := r.try(ctx, r.newAttempt(r.attempt.Load().Status()))
 		switch {
 		case errors.Is(context.Cause(ctx), errNoLease):
 			r.fail(errNoLease)
 		case ctx.Err() != nil:
-		case err == nil && !r.isFederation():
-			r.logger.Info("a link has finished", "messages", r.attempt.Load().status().Passed)
+		case err == nil && !r.IsFederation():
+			r.logger.Info("a link has finished", "messages", r.attempt.Load().Status().Passed)
 			r.finished = true
 		default:
 			if err == nil {
@@ -109,7 +111,7 @@ func (r *runner) run(ctx context.Context) {
 				r.fail(err)
 			}
 			if r.gaveUp = r.ReconnectDelay <= 0; !r.gaveUp {
-				_ = base.Sleep(ctx, max(r.ReconnectDelay, minReconnectDelay)) // The loop checks ctx.
+				_ = base.Sleep(ctx, max(r.ReconnectDelay, link.MinReconnectDelay)) // The loop checks ctx.
 			}
 		}
 	}
@@ -121,11 +123,11 @@ func (r *runner) run(ctx context.Context) {
 
 // newAttempt returns an attempt that continues from the given status. So a link that keeps failing
 // stays "terminated" while it tries again.
-func (r *runner) newAttempt(status apitypes.Link) *Attempt {
+func (r *runner) newAttempt(status apitypes.Link) *link.Attempt {
 	fence := topology.LinkFence(r.ID, r.number, r.config.Name)
-	a := NewAttempt(&r.Spec, r.config, fence, status)
-	a.kept, a.fitting = &r.kept, &r.fitting
-	a.onRunning, a.onDown = r.announce, r.fail
+	a := link.NewAttempt(&r.Spec, r.config, fence, status)
+	a.Kept, a.Fitting = &r.kept, &r.fitting
+	a.OnRunning, a.OnDown = r.announce, r.fail
 	r.attempt.Store(a)
 	return a
 }
@@ -140,19 +142,19 @@ func (r *runner) announce() {
 
 // try makes one attempt. It turns a panic into an error. Otherwise the panic would crash this broker,
 // and the link would move to the next broker and crash that one too.
-func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
+func (r *runner) try(ctx context.Context, a *link.Attempt) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer func() {
 		if value := recover(); value != nil {
-			err = panicError(value)
-			if r.logged != withoutLocalPort(err) {
+			err = link.PanicError(value)
+			if r.logged != pumps.WithoutLocalPort(err) {
 				r.logger.Error("a link panicked", "stack", string(debug.Stack()))
 			}
 		}
 	}()
 	if r.ID.Kind != topology.MoveLink { // A move checks before each batch, so that it can store its end.
-		if err := a.checkOwner(ctx); err != nil {
+		if err := a.CheckOwner(ctx); err != nil {
 			return err
 		}
 	}
@@ -163,12 +165,12 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 // logged only if the link has worked in between.
 func (r *runner) fail(err error) {
 	a := r.attempt.Load()
-	was := a.status()
+	was := a.Status()
 	if was.State == apitypes.LinkRunning && (was.Passed > r.passedAtFailure || time.Since(was.Since) >= workedAfter) {
 		r.logged = ""
 	}
 	r.passedAtFailure = was.Passed
-	if text := withoutLocalPort(err); text != r.logged {
+	if text := pumps.WithoutLocalPort(err); text != r.logged {
 		r.logged = text
 		r.announced.Store(false)
 		r.logger.Warn("a link has failed", "err", err, "reconnect_delay", r.ReconnectDelay)
@@ -182,7 +184,7 @@ func (r *runner) report(hasEnded bool) {
 	if r.config.OnState == nil {
 		return
 	}
-	status := r.attempt.Load().status()
+	status := r.attempt.Load().Status()
 	before := r.reported.Swap(status.State)
 	if hasEnded || before != status.State {
 		r.config.OnState(status, hasEnded)
@@ -193,8 +195,8 @@ func (r *runner) report(hasEnded bool) {
 // ended. If the parameter stayed, the next broker would run the link again.
 func (r *runner) deleteParameter(ctx context.Context) {
 	for {
-		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
-		_, err := r.config.Metadata.Change(request, topology.AppendDeleteRevision(nil, r.parameter(), r.revision))
+		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), link.RequestTimeout)
+		_, err := r.config.Metadata.Change(request, topology.AppendDeleteRevision(nil, r.Parameter(), r.revision))
 		cancel()
 		if err == nil || base.Sleep(ctx, roundInterval) != nil {
 			return
@@ -206,7 +208,7 @@ func (r *runner) deleteParameter(ctx context.Context) {
 func (r *runner) sample(now time.Time) {
 	if elapsed := now.Sub(r.sampled); elapsed >= rateInterval {
 		a := r.attempt.Load()
-		passed := a.status().Passed
+		passed := a.Status().Passed
 		rate := float64(passed-min(r.passedBefore, passed)) / elapsed.Seconds()
 		a.Update(func(l *apitypes.Link) { l.Rate = rate })
 		r.sampled, r.passedBefore = now, passed

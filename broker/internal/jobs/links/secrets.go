@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/linkkeys"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -57,7 +58,7 @@ func CheckNotHidden(p topology.Parameter) (problem string) {
 func KeepSecrets(p, stored topology.Parameter) string {
 	var given, shown, kept map[string]any
 	if p.Owner != stored.Owner || CheckNotHidden(p) == "" ||
-		!decodeJSON(p.Value, &given) || !decodeJSON(HideSecrets(stored), &shown) || !decodeJSON(stored.Value, &kept) {
+		!linkkeys.DecodeJSON(p.Value, &given) || !linkkeys.DecodeJSON(HideSecrets(stored), &shown) || !linkkeys.DecodeJSON(stored.Value, &kept) {
 		return p.Value
 	}
 	for key, value := range given {
@@ -72,7 +73,7 @@ func KeepSecrets(p, stored topology.Parameter) string {
 // mapURIs decodes the value of a link's parameter, and replaces each text that may be a URI with the
 // result of change. It returns nil for other parameters.
 func mapURIs(p topology.Parameter, change func(uri string) string) (value any) {
-	if !IsComponent(p.Component) || !decodeJSON(p.Value, &value) {
+	if !IsComponent(p.Component) || !linkkeys.DecodeJSON(p.Value, &value) {
 		return nil
 	}
 	var walk func(value any, isURI bool) any

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -17,19 +19,14 @@ const noOwner = "the link has no owner: its user was deleted, or it comes from a
 
 // planned is a Spec together with the details that the engine adds to it.
 type planned struct {
-	Spec
+	link.Spec
 	// revision is the revision of the parameter that defines a shovel or a move; see
 	// topology.State.Revision.
 	revision uint64
 }
 
-// isFederation reports whether the link comes from a policy, and so has no parameter of its own.
-func (s *Spec) isFederation() bool {
-	return s.ID.Kind == topology.ExchangeLink || s.ID.Kind == topology.QueueLink
-}
-
 // status returns the link's status before its first attempt.
-func (s *Spec) status(broker string) apitypes.Link {
+func (s *planned) status(broker string) apitypes.Link {
 	l := s.Describe
 	l.Vhost, l.Kind, l.Name, l.Upstream = s.ID.Vhost, s.ID.Kind, s.ID.Name, s.ID.Upstream
 	l.Node, l.Owner, l.State = broker, topology.OwnerLabel(s.Owner), apitypes.LinkStarting
@@ -48,15 +45,15 @@ type view struct {
 	assigned  map[topology.LinkID]topology.Assignment
 	withdrawn []string
 	members   *topology.Members
-	// staticUpdates holds the result of configuredShovels.updates.
+	// staticUpdates holds the result of Configured.updates.
 	staticUpdates []byte
 }
 
 // viewCache builds views. It plans again only after a definition has changed.
 type viewCache struct {
-	metadata Metadata
-	plan     func(*topology.State) []Spec
-	static   configuredShovels
+	metadata link.Metadata
+	plan     func(*topology.State) []link.Spec
+	static   shovels.Configured
 	spent    atomic.Int64 // nanoseconds of planning since the engine's last pause
 	mu       struct {
 		sync.Mutex
@@ -74,8 +71,8 @@ func (c *viewCache) current() *view {
 		first := v.byID == nil
 		if first || s.LinksVersion() != c.mu.definitions {
 			began := time.Now()
-			v.setLinks(s, append(c.plan(s), c.static.waiting(s)...))
-			v.staticUpdates = c.static.updates(s)
+			v.setLinks(s, append(c.plan(s), c.static.Waiting(s)...))
+			v.staticUpdates = c.static.Updates(s)
 			c.spent.Add(int64(time.Since(began)))
 		}
 		if first || s.AssignmentsVersion() != c.mu.assignments {
@@ -87,13 +84,13 @@ func (c *viewCache) current() *view {
 	return &v
 }
 
-func (v *view) setLinks(s *topology.State, specs []Spec) {
+func (v *view) setLinks(s *topology.State, specs []link.Spec) {
 	v.level, v.links, v.wanted, v.byID = s.FormatLevel(), nil, nil, make(map[topology.LinkID]*planned, len(specs))
-	base.SortStable(specs, func(a, b Spec) int { return a.ID.Compare(b.ID) })
-	for _, spec := range slices.CompactFunc(specs, func(a, b Spec) bool { return a.ID == b.ID }) {
+	base.SortStable(specs, func(a, b link.Spec) int { return a.ID.Compare(b.ID) })
+	for _, spec := range slices.CompactFunc(specs, func(a, b link.Spec) bool { return a.ID == b.ID }) {
 		p := &planned{Spec: spec}
-		if !p.isFederation() {
-			p.revision = s.Revision(p.parameter())
+		if !p.IsFederation() {
+			p.revision = s.Revision(p.Parameter())
 		}
 		switch {
 		case v.level < topology.LinkLevel:

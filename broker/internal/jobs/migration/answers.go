@@ -8,7 +8,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/answers"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
@@ -45,17 +45,17 @@ func (s *session) relay(vhost string) *answers.Relay {
 	if s.relays.mu.byVhost[vhost] == nil {
 		s.relays.mu.byVhost[vhost] = answers.New(answers.Config{
 			Vhost: vhost, View: s.attempt.Config.Metadata.View, Interval: s.timing.Look, Logger: s.logger,
-			DialOld:  func(ctx context.Context) (*links.End, error) { return s.dialOld(ctx, vhost) },
-			DialHere: func(ctx context.Context) (*links.End, error) { return s.dialHere(ctx, vhost) },
+			DialOld:  func(ctx context.Context) (*pumps.End, error) { return s.dialOld(ctx, vhost) },
+			DialHere: func(ctx context.Context) (*pumps.End, error) { return s.dialHere(ctx, vhost) },
 		})
 	}
 	return s.relays.mu.byVhost[vhost]
 }
 
 // rewriteReplyTo returns the hook that the bridges of a vhost call for each message.
-func (s *session) rewriteReplyTo(vhost string) func(string, bool, *links.Outgoing) {
+func (s *session) rewriteReplyTo(vhost string) func(string, bool, *pumps.Outgoing) {
 	relay := s.relay(vhost)
-	return func(queue string, toOld bool, out *links.Outgoing) {
+	return func(queue string, toOld bool, out *pumps.Outgoing) {
 		out.ReplyTo = relay.ReplyTo(toOld, queue, out.ReplyTo)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/bridge"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -27,8 +27,8 @@ func newBridges(s *session, vhost string) *bridges {
 	m, _ := s.mode()
 	b.Bridges = bridge.New(bridge.Config{
 		Vhost: vhost, Attempt: s.attempt, Mode: m.ofBridges(), Ordered: s.source.Ordered,
-		DialOld:  func(ctx context.Context) (*links.End, error) { return s.dialOld(ctx, vhost) },
-		DialHere: func(ctx context.Context) (*links.End, error) { return s.dialHere(ctx, vhost) },
+		DialOld:  func(ctx context.Context) (*pumps.End, error) { return s.dialOld(ctx, vhost) },
+		DialHere: func(ctx context.Context) (*pumps.End, error) { return s.dialHere(ctx, vhost) },
 		Stored:   func(queue string) bridge.Counts { return bridge.Counts(s.counts.get(vhost, queue)) },
 		Store: func(ctx context.Context, queue string) error {
 			b.updateCounts(queue)

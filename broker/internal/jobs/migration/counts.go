@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -36,7 +36,7 @@ type storedCounts struct {
 // counts holds the counts of all bridged queues. It starts from the stored ones. Its methods are safe
 // from any goroutine.
 type counts struct {
-	metadata links.Metadata
+	metadata link.Metadata
 	fence    topology.MigrationFence
 	storing  chan struct{} // holds a token while a write runs, so that an old count never overtakes a new one
 	mu       struct {
@@ -46,14 +46,14 @@ type counts struct {
 	}
 }
 
-func loadCounts(metadata links.Metadata, fence topology.MigrationFence) *counts {
+func loadCounts(metadata link.Metadata, fence topology.MigrationFence) *counts {
 	c := &counts{metadata: metadata, fence: fence, storing: make(chan struct{}, 1)}
 	c.mu.all, c.mu.changed = readCounts(metadata), make(map[queueKey]bool)
 	return c
 }
 
 // readCounts returns the stored counts. O(bridged queues).
-func readCounts(metadata links.Metadata) map[queueKey]apitypes.MigrationCounts {
+func readCounts(metadata link.Metadata) map[queueKey]apitypes.MigrationCounts {
 	var values map[string]string
 	metadata.View(func(s *topology.State) { values = s.MigrationValues() })
 	all := make(map[queueKey]apitypes.MigrationCounts)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -20,7 +20,7 @@ var errNoRights = errors.New("the migration's owner is no administrator any more
 // keeps nothing that a later attempt needs.
 type driver struct {
 	*session
-	metadata links.Metadata
+	metadata link.Metadata
 	fence    topology.MigrationFence
 	// upSince is when the handover last had a reason to wait for links. overlapping is set once it has started some.
 	upSince     time.Time

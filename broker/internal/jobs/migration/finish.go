@@ -7,7 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -77,8 +78,8 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 	}
 	for _, vhost := range d.vhosts {
 		limited, cancel := context.WithTimeout(ctx, removeTimeout)
-		if err := links.Guard(d.logger, func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
-			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", links.MigrationPrefix, vhost, err))
+		if err := link.Guard(d.logger, func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
+			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", pumps.MigrationPrefix, vhost, err))
 		}
 		cancel()
 	}

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/federation"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -226,7 +228,7 @@ func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 
 // belongsTo reports whether a link of this cluster comes from an upstream.
 func belongsTo(m *apitypes.Link, upstream copier.Link) bool {
-	return m.Vhost == upstream.Vhost && links.ShowsUpstream(m.Upstream, cmp.Or(m.Source.Exchange, m.Source.Queue), upstream.Name)
+	return m.Vhost == upstream.Vhost && federation.ShowsUpstream(m.Upstream, cmp.Or(m.Source.Exchange, m.Source.Queue), upstream.Name)
 }
 
 func (s *session) clusterName() (name string) {
@@ -245,13 +247,13 @@ type feedQueues map[oldbroker.Feed][]upstreamQueue
 // upstreamQueues returns the existing queues of the given clusters, for each feed of an upstream.
 func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link, clusters []string) (feedQueues, error) {
 	feeds := slices.DeleteFunc(slices.Clone(h.Feeds), func(f oldbroker.Feed) bool {
-		return f.Vhost != l.Vhost || !links.ShowsUpstream(f.Upstream, f.Source, l.Name)
+		return f.Vhost != l.Vhost || !federation.ShowsUpstream(f.Upstream, f.Source, l.Name)
 	})
 	if len(feeds) == 0 || !l.IsUpstream() {
 		return nil, nil
 	}
-	a := &links.Attempt{ID: topology.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}
-	end, err := links.Dial(ctx, a, l.URIs())
+	a := &link.Attempt{ID: topology.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}
+	end, err := pumps.Dial(ctx, a, l.URIs())
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -30,7 +30,7 @@ func newNotingSession(t *testing.T) *session {
 	metadata := notesTopology{topology.New()}
 	_, err := metadata.Change(t.Context(), topology.AppendSwapMigration(topology.AppendPutUser(nil, topology.User{Name: "root"}), fence, "", "{}", "root"))
 	testsupport.Must(t, err)
-	return &session{attempt: &links.Attempt{Config: &links.Config{Metadata: metadata}}, counts: loadCounts(metadata, fence)}
+	return &session{attempt: &link.Attempt{Config: &link.Config{Metadata: metadata}}, counts: loadCounts(metadata, fence)}
 }
 
 func TestADeletionStaysNotedUnlessItIsAnswered(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
@@ -105,7 +105,7 @@ func (s *session) unlock(ctx context.Context, selected func(name string) bool) e
 // isNeededByBridges reports whether the bridges can't connect while a user or a vhost is locked.
 func (s *session) isNeededByBridges(name string) bool {
 	return len(s.source.Vhosts) > 0 || slices.ContainsFunc(s.source.URIs, func(uri string) bool {
-		remote, err := links.ParseRemote(uri)
+		remote, err := pumps.ParseRemote(uri)
 		if err != nil {
 			return false
 		}

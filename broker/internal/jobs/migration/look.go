@@ -3,7 +3,7 @@ package migration
 import (
 	"context"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -46,5 +46,5 @@ func freeDisk(ctx context.Context, s *session) int64 {
 }
 
 func (s *session) ownURIs(ctx context.Context, uris []string) map[string]bool {
-	return links.OwnURIs(ctx, s.attempt, uris)
+	return pumps.OwnURIs(ctx, s.attempt, uris)
 }

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -36,7 +36,7 @@ func (s *session) saveNote(ctx context.Context, name, text string) error {
 	return putValues(ctx, s.counts.metadata, s.counts.fence, notePieces(name, text))
 }
 
-func readNote(metadata links.Metadata, name string) string {
+func readNote(metadata link.Metadata, name string) string {
 	var text []byte
 	metadata.View(func(s *topology.State) {
 		for i := 0; s.MigrationValue(pieceName(name, i)) != ""; i++ {
@@ -57,7 +57,7 @@ func notePieces(name, text string) map[string]string {
 }
 
 // putValues stores values by name in one commit.
-func putValues(ctx context.Context, metadata links.Metadata, fence topology.MigrationFence, values map[string]string) error {
+func putValues(ctx context.Context, metadata link.Metadata, fence topology.MigrationFence, values map[string]string) error {
 	if len(values) == 0 {
 		return nil
 	}

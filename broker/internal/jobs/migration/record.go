@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -64,7 +64,7 @@ func recordOf(s *topology.State) *record {
 	return r
 }
 
-func readRecord(metadata links.Metadata) (r *record) {
+func readRecord(metadata link.Metadata) (r *record) {
 	metadata.View(func(s *topology.State) { r = recordOf(s) })
 	return r
 }
@@ -106,7 +106,7 @@ func firstThatFit(texts []string, size int) (kept []string, dropped int) {
 // changeRecord applies a change to the stored record, and repeats that until no other change has come
 // between. So the change must have no effect on a record that it has changed before. An owner other
 // than "" takes the migration over if the present owner is no administrator.
-func changeRecord(ctx context.Context, metadata links.Metadata, fence topology.MigrationFence, owner string, change func(*record) error) error {
+func changeRecord(ctx context.Context, metadata link.Metadata, fence topology.MigrationFence, owner string, change func(*record) error) error {
 	for {
 		r := readRecord(metadata)
 		if r == nil || r.fence != fence {
@@ -132,7 +132,7 @@ func changeRecord(ctx context.Context, metadata links.Metadata, fence topology.M
 }
 
 // commit sends ops to the topology. The caller reads the topology to learn whether they had an effect.
-func commit(ctx context.Context, metadata links.Metadata, ops []byte) error {
+func commit(ctx context.Context, metadata link.Metadata, ops []byte) error {
 	results, err := metadata.Change(ctx, ops)
 	if err != nil {
 		return fmt.Errorf("no majority of the brokers has stored the migration's state yet, and the change may take effect later: %w", err)
@@ -144,7 +144,7 @@ func commit(ctx context.Context, metadata links.Metadata, ops []byte) error {
 }
 
 // forget deletes a migration with its counts and notes.
-func forget(ctx context.Context, metadata links.Metadata, fence topology.MigrationFence) error {
+func forget(ctx context.Context, metadata link.Metadata, fence topology.MigrationFence) error {
 	for r := readRecord(metadata); r != nil && r.fence == fence; r = readRecord(metadata) {
 		if err := commit(ctx, metadata, topology.AppendSwapMigration(nil, fence, r.stored.Value, "", "")); err != nil {
 			return err

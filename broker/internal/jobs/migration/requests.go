@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -129,7 +129,7 @@ func isSameBroker(a, b apitypes.MigrationSource) bool {
 
 func addressesOf(source apitypes.MigrationSource) (addresses []string) {
 	for _, uri := range source.URIs {
-		if remote, err := links.ParseRemote(uri); err == nil {
+		if remote, err := pumps.ParseRemote(uri); err == nil {
 			host, port, _ := remote.Address()
 			addresses = append(addresses, strings.ToLower(host)+" "+port)
 		}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -26,7 +26,7 @@ var linkID = topology.LinkID{Kind: topology.MigrationLink, Name: "migration"}
 
 // Config holds a Service's dependencies on the rest of the broker.
 type Config struct {
-	Links links.Config
+	Links link.Config
 	// CatchUp waits until this broker's topology has all committed changes.
 	CatchUp func(context.Context) error
 	Call    Call
@@ -45,7 +45,7 @@ type Service struct {
 func New(config Config) *Service { return &Service{config: config} }
 
 // Plan returns the link of the migration, if the cluster has one. See links.Plan.
-func (m *Service) Plan(s *topology.State) []links.Spec {
+func (m *Service) Plan(s *topology.State) []link.Spec {
 	r := recordOf(s)
 	if r == nil || r.Step == apitypes.StepDone {
 		return nil
@@ -56,14 +56,14 @@ func (m *Service) Plan(s *topology.State) []links.Spec {
 	}
 	// A cancel restarts the link, which interrupts whatever the link waits for.
 	settings := encode([]any{r.fence, r.Renewals, r.Vhosts, r.Step == apitypes.StepCancel})
-	return []links.Spec{{
+	return []link.Spec{{
 		ID: linkID, Owner: r.stored.Owner, Settings: settings, ReconnectDelay: timingFor(r.Source.QuietMillis).Look, Finite: true,
 		Describe: apitypes.Link{Source: from, Destination: to}, Run: m.run,
 	}}
 }
 
 // run makes one attempt of the link.
-func (m *Service) run(ctx context.Context, a *links.Attempt) error {
+func (m *Service) run(ctx context.Context, a *link.Attempt) error {
 	r := readRecord(a.Config.Metadata)
 	if r == nil || r.Step == apitypes.StepDone {
 		<-ctx.Done()
@@ -91,7 +91,7 @@ func (m *Service) run(ctx context.Context, a *links.Attempt) error {
 }
 
 // newSession returns a session without counts. The caller must close its field old.
-func (m *Service) newSession(a *links.Attempt, source apitypes.MigrationSource) (*session, error) {
+func (m *Service) newSession(a *link.Attempt, source apitypes.MigrationSource) (*session, error) {
 	old, err := oldbroker.New(source)
 	if err != nil {
 		return nil, apitypes.Invalid("%w", err)
@@ -104,7 +104,7 @@ func (m *Service) newSession(a *links.Attempt, source apitypes.MigrationSource) 
 }
 
 // sessionOf is newSession for a stored migration.
-func (m *Service) sessionOf(a *links.Attempt, r *record) (*session, error) {
+func (m *Service) sessionOf(a *link.Attempt, r *record) (*session, error) {
 	source := r.Source
 	if text := readNote(m.config.Links.Metadata, suppliedNote); text != "" {
 		if err := json.Unmarshal([]byte(text), &source); err != nil {
@@ -119,8 +119,8 @@ func (m *Service) sessionOf(a *links.Attempt, r *record) (*session, error) {
 }
 
 // attemptOf returns an attempt through which a request connects to the two sides.
-func (m *Service) attemptOf(user string) *links.Attempt {
-	return &links.Attempt{ID: linkID, Owner: user, Config: &m.config.Links}
+func (m *Service) attemptOf(user string) *link.Attempt {
+	return &link.Attempt{ID: linkID, Owner: user, Config: &m.config.Links}
 }
 
 // Status returns the migration, or apitypes.ErrNotFound. The figures are live only on the broker that
@@ -161,7 +161,7 @@ func (m *Service) Status(ctx context.Context) (apitypes.Migration, error) {
 	return status, nil
 }
 
-func storedQueues(metadata links.Metadata) []apitypes.MigrationQueue {
+func storedQueues(metadata link.Metadata) []apitypes.MigrationQueue {
 	queues := []apitypes.MigrationQueue{}
 	for key, stored := range readCounts(metadata) {
 		queues = append(queues, apitypes.MigrationQueue{Vhost: key.vhost, Name: key.name, MigrationCounts: stored})

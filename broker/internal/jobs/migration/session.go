@@ -10,7 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -39,7 +40,7 @@ type mode struct {
 // goroutine.
 type session struct {
 	// attempt.Owner is the administrator, and attempt.Config.Metadata is this broker's topology.
-	attempt *links.Attempt
+	attempt *link.Attempt
 	source  apitypes.MigrationSource
 	// vhosts and oldBroker come from the report at the start of the migration.
 	vhosts    []string
@@ -67,8 +68,8 @@ type session struct {
 }
 
 // dialOld connects to a vhost of the old broker. The caller must close the End.
-func (s *session) dialOld(ctx context.Context, vhost string) (*links.End, error) {
-	end, err := links.DialVhost(ctx, s.attempt, s.source.URIs, vhost)
+func (s *session) dialOld(ctx context.Context, vhost string) (*pumps.End, error) {
+	end, err := pumps.DialVhost(ctx, s.attempt, s.source.URIs, vhost)
 	if err == nil {
 		s.noteOwn(end)
 	}
@@ -76,8 +77,8 @@ func (s *session) dialOld(ctx context.Context, vhost string) (*links.End, error)
 }
 
 // dialOldFenced is like dialOld, for requests that unbind or delete. See links.DialFenced.
-func (s *session) dialOldFenced(ctx context.Context, vhost string) (*links.End, error) {
-	end, err := links.DialFenced(ctx, s.attempt, s.source.URIs, vhost)
+func (s *session) dialOldFenced(ctx context.Context, vhost string) (*pumps.End, error) {
+	end, err := pumps.DialFenced(ctx, s.attempt, s.source.URIs, vhost)
 	if err == nil {
 		s.noteOwn(end)
 	}
@@ -85,14 +86,14 @@ func (s *session) dialOldFenced(ctx context.Context, vhost string) (*links.End, 
 }
 
 // noteOwn keeps a connection of the migration from counting as a client of the old broker.
-func (s *session) noteOwn(end *links.End) {
+func (s *session) noteOwn(end *pumps.End) {
 	address, _ := netip.ParseAddrPort(end.Connection.LocalAddr().String()) // An unknown address matches by its user.
 	s.own.add(&ownConnection{address: address, user: end.User, vhost: end.Vhost, isClosed: end.Connection.IsClosed})
 }
 
 // dialHere connects to a vhost of this cluster, without a socket. The caller must close the End.
-func (s *session) dialHere(ctx context.Context, vhost string) (*links.End, error) {
-	return links.DialVhost(ctx, s.attempt, []string{"amqp://"}, vhost)
+func (s *session) dialHere(ctx context.Context, vhost string) (*pumps.End, error) {
+	return pumps.DialVhost(ctx, s.attempt, []string{"amqp://"}, vhost)
 }
 
 // getHere reads a path of this broker's HTTP API with the rights of the migration's administrator.

@@ -9,7 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -74,7 +75,7 @@ func (v *survey) readClients(ctx context.Context, s *session) {
 		var all []apitypes.Connection
 		v.err = s.getHere(ctx, "connections?columns=vhost,user,user_provided_name,peer_host", &all)
 		for _, c := range all {
-			if slices.Contains(s.vhosts, c.Vhost) && !strings.HasPrefix(c.UserName, links.MigrationConnection) {
+			if slices.Contains(s.vhosts, c.Vhost) && !strings.HasPrefix(c.UserName, link.MigrationConnection) {
 				v.clients = append(v.clients, apitypes.MigrationClient{Name: c.UserName, User: c.User, Vhost: c.Vhost, Address: c.PeerHost})
 			}
 		}
@@ -199,7 +200,7 @@ func (v *survey) readHere(ctx context.Context, s *session) error {
 	err := s.getHere(ctx, "queues?columns=vhost,name,type,durable,exclusive,auto_delete,messages_ready,messages_unacknowledged,messages_delayed", &queues)
 	for _, q := range queues {
 		record := topology.Queue{Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete}
-		if slices.Contains(s.vhosts, q.Vhost) && !record.IsTemporary() && q.Type != "stream" && !links.IsHelper(q.Name) {
+		if slices.Contains(s.vhosts, q.Vhost) && !record.IsTemporary() && q.Type != "stream" && !pumps.IsHelper(q.Name) {
 			v.queues = append(v.queues, surveyedQueue{queueKey: queueKey{q.Vhost, q.Name}, ready: q.Ready, unacked: q.Unacked})
 			if q.Delayed > 0 { // A bridge takes these messages when they are due.
 				v.delayed = fmt.Sprintf("%s holds %s", queueKey{q.Vhost, q.Name}, counted(q.Delayed, "delayed message"))

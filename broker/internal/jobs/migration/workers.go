@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -55,7 +55,7 @@ func (w *workers) keep(ctx context.Context, what string, run func() error) {
 		for pause := backoff.Min; ; pause = backoff.After(pause) {
 			began := time.Now()
 			recovered := time.AfterFunc(s.timing.Quiet, func() { s.warn(what, "") })
-			err := links.Guard(s.logger, run)
+			err := link.Guard(s.logger, run)
 			recovered.Stop()
 			if err == nil || ctx.Err() != nil {
 				return

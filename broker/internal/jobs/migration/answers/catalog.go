@@ -9,7 +9,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -81,13 +81,13 @@ func (c *Catalog) hasQueue(name string) (has bool) {
 func catalogOf(s *topology.State, vhost string) *Catalog {
 	c := NewCatalog()
 	for _, x := range s.Exchanges(vhost) {
-		c.AddExchange(Exchange{x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, links.ClientTable(x.Arguments)})
+		c.AddExchange(Exchange{x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, pumps.ClientTable(x.Arguments)})
 	}
 	for _, q := range s.Queues(vhost) {
 		c.AddQueue(q.Name, isTemporary(q))
 		if isTemporary(q) {
 			for _, b := range s.BindingsToQueue(vhost, q.Name) {
-				c.AddBinding(q.Name, b.Source, b.RoutingKey, links.ClientTable(b.Arguments))
+				c.AddBinding(q.Name, b.Source, b.RoutingKey, pumps.ClientTable(b.Arguments))
 			}
 		}
 	}
@@ -110,7 +110,7 @@ type shadow struct {
 func planShadows(home, other *Catalog) (shadows map[string]shadow, omitted int) {
 	shadows = map[string]shadow{}
 	for _, queue := range slices.Sorted(maps.Keys(home.bindings)) {
-		if links.IsHelper(queue) || other.hasQueue(queue) {
+		if pumps.IsHelper(queue) || other.hasQueue(queue) {
 			continue
 		}
 		s := shadow{subscriber: queue, bindings: map[string]binding{}}

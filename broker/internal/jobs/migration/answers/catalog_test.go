@@ -9,13 +9,13 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 func TestOnlyASubscriberOfOneSideGetsAShadow(t *testing.T) {
 	home, other := NewCatalog(), NewCatalog()
 	for queue, exchange := range map[string]string{
-		"subscriber": "events", "on both sides": "events", links.MigrationPrefix + "shadow.x": "events",
+		"subscriber": "events", "on both sides": "events", pumps.MigrationPrefix + "shadow.x": "events",
 		"unbound": "", "of a missing exchange": "private", "of the log": "amq.rabbitmq.log",
 	} {
 		home.AddQueue(queue, true)
@@ -56,7 +56,7 @@ func TestBindingsThatDifferInAnArgumentsTypeAreDifferent(t *testing.T) {
 func TestLongNamesGiveDifferentInboxesThatFit(t *testing.T) {
 	long := strings.Repeat("x", maxName-1)
 	a, b := inboxName(replyPrefix, long+"a"), inboxName(replyPrefix, long+"b")
-	if a == b || len(a) > maxName || !links.IsHelper(a) {
+	if a == b || len(a) > maxName || !pumps.IsHelper(a) {
 		t.Errorf("expected two short names of helpers, got %q and %q", a, b)
 	}
 }

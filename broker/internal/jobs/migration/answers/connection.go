@@ -6,7 +6,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 const (
@@ -14,7 +14,7 @@ const (
 	prefetch = 32
 	// maxHeld limits the bytes of all those messages of a side. The relay stops reading at half of that. But it
 	// must read on to get the answer to a call, and then it drops the messages beyond the limit.
-	maxHeld = 2 * links.MaxHeld
+	maxHeld = 2 * pumps.MaxHeld
 	// callRoom keeps the connection reading during a call.
 	callRoom = 1 << 30
 )
@@ -22,7 +22,7 @@ const (
 // connection is a connection of the relay, with the inboxes that it owns. It has at most three channels,
 // however many inboxes there are. A refused declare or publish closes only its own channel.
 type connection struct {
-	end                              *links.End
+	end                              *pumps.End
 	declaring, publishing, consuming *amqp091.Channel // each is nil until it is needed
 	inboxes                          map[string]*inbox
 	// refused holds when the broker last refused to declare an inbox, by the inbox's name.
@@ -31,7 +31,7 @@ type connection struct {
 	blocked atomic.Bool
 }
 
-func newConnection(end *links.End) *connection {
+func newConnection(end *pumps.End) *connection {
 	c := &connection{end: end, declaring: end.Channel, inboxes: map[string]*inbox{}, refused: map[string]time.Time{}}
 	notices := end.Connection.NotifyBlocked(make(chan amqp091.Blocking, 1))
 	go func() {

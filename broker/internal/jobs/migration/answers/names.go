@@ -6,12 +6,12 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 const (
-	shadowPrefix = links.MigrationPrefix + "shadow"
-	replyPrefix  = links.MigrationPrefix + "reply"
+	shadowPrefix = pumps.MigrationPrefix + "shadow"
+	replyPrefix  = pumps.MigrationPrefix + "reply"
 	// maxName is the length of an AMQP short string.
 	maxName = 255
 )
@@ -29,18 +29,18 @@ func inboxName(prefix, queue string) string {
 // inboxes: mirrormq.migration.1.reply.NAME.
 const spareNames = 1000
 
-var numbered = regexp.MustCompile(`^` + regexp.QuoteMeta(links.MigrationPrefix) + `\d+\.`)
+var numbered = regexp.MustCompile(`^` + regexp.QuoteMeta(pumps.MigrationPrefix) + `\d+\.`)
 
 // withNumber returns the name that an inbox has at the broker.
 func withNumber(name string, n int) string {
 	if n == 0 {
 		return name
 	}
-	return fmt.Sprintf("%s%d.%s", links.MigrationPrefix, n, strings.TrimPrefix(name, links.MigrationPrefix))
+	return fmt.Sprintf("%s%d.%s", pumps.MigrationPrefix, n, strings.TrimPrefix(name, pumps.MigrationPrefix))
 }
 
 func withoutNumber(name string) string {
-	return numbered.ReplaceAllLiteralString(name, links.MigrationPrefix)
+	return numbered.ReplaceAllLiteralString(name, pumps.MigrationPrefix)
 }
 
 // isDirectReply reports whether the name is an address for direct reply-to, which no listing shows.

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 func TestDirectRepliesAreRationedForEachSourceWithoutAProbe(t *testing.T) {
-	s := &side{config: &Config{Interval: time.Hour}, dial: func(context.Context) (*links.End, error) {
+	s := &side{config: &Config{Interval: time.Hour}, dial: func(context.Context) (*pumps.End, error) {
 		t.Error("expected no probe")
 		return nil, errors.New("no broker")
 	}}

@@ -10,7 +10,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -20,7 +21,7 @@ type Config struct {
 	Vhost string
 	// DialOld and DialHere connect to the vhost at the old broker and in this cluster. The relay holds at
 	// most two connections to each side, and only while it has work there.
-	DialOld, DialHere func(context.Context) (*links.End, error)
+	DialOld, DialHere func(context.Context) (*pumps.End, error)
 	// View runs a function under the read lock of this cluster's topology.
 	View func(func(*topology.State))
 	// Interval is the time between two listings.
@@ -64,7 +65,7 @@ func (r *Relay) Run(ctx context.Context, listOld func(context.Context) (*Catalog
 	var failure sync.Once
 	start := func(f func()) {
 		r.goroutines.Go(func() {
-			if panicked := links.Guard(r.config.Logger, func() error { f(); return nil }); panicked != nil {
+			if panicked := link.Guard(r.config.Logger, func() error { f(); return nil }); panicked != nil {
 				failure.Do(func() { err = panicked })
 				cancel()
 			}
@@ -154,17 +155,17 @@ func (r *Relay) forward(from *side, hold func(int), in *inbox, deliveries <-chan
 	defer close(in.ended)
 	to := r.opposite(from)
 	for d := range deliveries {
-		size := links.SizeOf(d)
+		size := pumps.SizeOf(d)
 		d.ReplyTo = r.replyAddress(from, in.target, d.ReplyTo)
 		to.sender.do(func(ctx context.Context) error {
-			return to.sender.publish(ctx, d, func(out *links.Outgoing) { r.address(to, in.target, out) })
+			return to.sender.publish(ctx, d, func(out *pumps.Outgoing) { r.address(to, in.target, out) })
 		})
 		from.release(hold, d, size)
 	}
 }
 
 // address directs a message to one queue, and keeps as much of its original address as the side allows.
-func (r *Relay) address(to *side, queue string, out *links.Outgoing) {
+func (r *Relay) address(to *side, queue string, out *pumps.Outgoing) {
 	exchange, key := out.Exchange, out.Key
 	if exchange == "" {
 		key = queue
@@ -194,7 +195,7 @@ func (r *Relay) mayNameQueue(key string) bool {
 		return true
 	}
 	exists, _ := r.findHere(key)
-	return exists || isGenerated(key) || links.IsHelper(key) || old.hasQueue(key)
+	return exists || isGenerated(key) || pumps.IsHelper(key) || old.hasQueue(key)
 }
 
 // findHere looks a queue up in this cluster.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 // maxReplies limits the reply inboxes of one vhost on one side. Beyond it, the inbox that was unused
@@ -31,7 +31,7 @@ func (r *Relay) ReplyTo(toOld bool, source, replyTo string) string {
 }
 
 func (r *Relay) replyAddress(from *side, source, replyTo string) string {
-	if links.IsHelper(replyTo) {
+	if pumps.IsHelper(replyTo) {
 		return restore(from, replyTo)
 	}
 	if replyTo == "" || !r.needsInbox(from, source, replyTo) {

@@ -9,7 +9,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -22,7 +22,7 @@ const callTimeout = 10 * time.Second
 type side struct {
 	config   *Config
 	name     string
-	dial     func(context.Context) (*links.End, error)
+	dial     func(context.Context) (*pumps.End, error)
 	warnings *warnings
 	// onConsume starts the goroutine that empties an inbox.
 	onConsume func(hold func(int), in *inbox, deliveries <-chan amqp091.Delivery)
@@ -54,7 +54,7 @@ func (j job) run(ctx context.Context) error {
 	return j.work(ctx)
 }
 
-func newSide(config *Config, name string, dial func(context.Context) (*links.End, error), w *warnings) *side {
+func newSide(config *Config, name string, dial func(context.Context) (*pumps.End, error), w *warnings) *side {
 	s := &side{config: config, name: name, dial: dial, warnings: w, jobs: make(chan job), replies: map[string]*reply{}}
 	// A bridge may pass its first request just before the relay runs.
 	early := make(chan struct{})
@@ -148,7 +148,7 @@ func (s *side) disconnect() {
 func (s *side) take(hold func(int), deliveries <-chan amqp091.Delivery, taken chan<- *amqp091.Delivery) {
 	defer close(taken)
 	for d := range deliveries {
-		size := links.SizeOf(&d)
+		size := pumps.SizeOf(&d)
 		hold(size)
 		if s.held.Add(int64(size))-int64(size) < maxHeld {
 			taken <- &d
@@ -167,7 +167,7 @@ func (s *side) release(hold func(int), d *amqp091.Delivery, size int) {
 
 // publish sends a delivery of the other side to the address that the function address sets.
 // REQUIRES: called in a job.
-func (s *side) publish(ctx context.Context, d *amqp091.Delivery, address func(*links.Outgoing)) error {
+func (s *side) publish(ctx context.Context, d *amqp091.Delivery, address func(*pumps.Outgoing)) error {
 	// A new connection would be blocked too, and RabbitMQ keeps the abandoned ones until its alarm ends.
 	for s.connection != nil && s.connection.blocked.Load() {
 		if err := base.Sleep(ctx, s.config.Interval); err != nil {

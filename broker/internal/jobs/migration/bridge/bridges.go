@@ -7,7 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -15,9 +16,9 @@ import (
 // Config describes the bridges of one vhost.
 type Config struct {
 	Vhost   string
-	Attempt *links.Attempt
+	Attempt *link.Attempt
 	// DialOld and DialHere connect to the vhost at the old broker and in this cluster.
-	DialOld, DialHere func(context.Context) (*links.End, error)
+	DialOld, DialHere func(context.Context) (*pumps.End, error)
 	// Mode is the mode at the start.
 	Mode Mode
 	// Ordered names the queues that pass messages one way only.
@@ -32,7 +33,7 @@ type Config struct {
 	// counts must not overtake one another. Several goroutines call Store at once.
 	Store func(ctx context.Context, queue string) error
 	// Rewrite, if not nil, may change a message before it is published. Several goroutines call it at once.
-	Rewrite func(queue string, toOld bool, out *links.Outgoing)
+	Rewrite func(queue string, toOld bool, out *pumps.Outgoing)
 
 	// Poll is the pause between two sweeps over the queues.
 	Poll time.Duration
@@ -159,7 +160,7 @@ func (b *Bridges) Run(ctx context.Context) {
 
 // isBridged reports whether a queue of this cluster gets a bridge.
 func isBridged(q *topology.Queue) bool {
-	return q != nil && !q.IsTemporary() && !q.IsStream() && !links.IsHelper(q.Name)
+	return q != nil && !q.IsTemporary() && !q.IsStream() && !pumps.IsHelper(q.Name)
 }
 
 // list brings the list of queues up to date with the topology, and returns the list. A deleted queue

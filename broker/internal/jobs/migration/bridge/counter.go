@@ -8,7 +8,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -20,7 +20,7 @@ var errLate = errors.New("the queue has not answered yet")
 
 // counter counts the messages and consumers of queues at one broker. One goroutine owns it.
 type counter struct {
-	end     *links.End
+	end     *pumps.End
 	calls   *sync.WaitGroup  // ends when the connection is closed
 	channel *amqp091.Channel // nil until it is needed
 	took    time.Duration    // by the latest call that answered in time

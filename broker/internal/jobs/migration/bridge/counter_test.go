@@ -7,13 +7,13 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 func TestOnlyAQueueThatHasAnsweredMayHoldUpTheSweep(t *testing.T) {
 	done, errDown := make(chan struct{}), errors.New("the queue is down")
 	close(done)
-	c := counter{end: &links.End{Connection: &amqp091.Connection{Config: amqp091.Config{ChannelMax: 128}}}, late: map[string]*call{
+	c := counter{end: &pumps.End{Connection: &amqp091.Connection{Config: amqp091.Config{ChannelMax: 128}}}, late: map[string]*call{
 		"silent": {start: time.Now().Add(time.Hour)}, "slow": {done: done}, "down": {done: done, err: errDown},
 	}}
 	for _, step := range []struct {

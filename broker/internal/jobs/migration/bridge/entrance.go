@@ -5,11 +5,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 // onChannel runs f on a channel of its own, because a refusal closes the channel.
-func onChannel(e *links.End, f func(*amqp091.Channel) error) error {
+func onChannel(e *pumps.End, f func(*amqp091.Channel) error) error {
 	ch, err := e.Connection.Channel()
 	if err != nil {
 		return e.Explain(err)
@@ -20,7 +20,7 @@ func onChannel(e *links.End, f func(*amqp091.Channel) error) error {
 
 // openEntrance declares the exchange that leads to a queue of the old broker. The exchange is
 // auto-delete, so that it never outlasts the queue.
-func openEntrance(old *links.End, queue string) error {
+func openEntrance(old *pumps.End, queue string) error {
 	return onChannel(old, func(ch *amqp091.Channel) error {
 		if err := ch.ExchangeDeclare(entrance(queue), amqp091.ExchangeFanout, true, true, false, false, nil); err != nil {
 			return err
@@ -30,7 +30,7 @@ func openEntrance(old *links.End, queue string) error {
 }
 
 // removeEntrances deletes the exchanges that lead to the given queues, as far as they exist.
-func removeEntrances(old *links.End, queues ...string) error {
+func removeEntrances(old *pumps.End, queues ...string) error {
 	return onChannel(old, func(ch *amqp091.Channel) error {
 		for _, queue := range queues {
 			if err := ch.ExchangeDelete(entrance(queue), false, false); err != nil {

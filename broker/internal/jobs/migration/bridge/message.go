@@ -7,7 +7,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -24,7 +24,7 @@ const (
 )
 
 // entrancePrefix starts the names of the entrances.
-const entrancePrefix = links.MigrationPrefix + "to."
+const entrancePrefix = pumps.MigrationPrefix + "to."
 
 // entrance returns the name of the fanout exchange that leads to one queue of the old broker. The default
 // exchange would replace a message's routing key with the queue's name.
@@ -46,7 +46,7 @@ func deliveries(d *amqp091.Delivery) int64 {
 }
 
 // addressHere addresses a message of the old broker to a queue of this cluster.
-func addressHere(d *amqp091.Delivery, out *links.Outgoing, queue string) {
+func addressHere(d *amqp091.Delivery, out *pumps.Outgoing, queue string) {
 	exchange, count := d.Exchange, deliveries(d)
 	if strings.HasPrefix(exchange, entrancePrefix) {
 		for _, header := range []string{spareExchangeHeader, exchangeHeader} {
@@ -66,7 +66,7 @@ func addressHere(d *amqp091.Delivery, out *links.Outgoing, queue string) {
 }
 
 // addressOld addresses a message of this cluster to a queue of the old broker.
-func addressOld(d *amqp091.Delivery, out *links.Outgoing, queue string) {
+func addressOld(d *amqp091.Delivery, out *pumps.Outgoing, queue string) {
 	header := exchangeHeader
 	if _, taken := out.Headers[header]; taken {
 		header = spareExchangeHeader
@@ -79,7 +79,7 @@ func addressOld(d *amqp091.Delivery, out *links.Outgoing, queue string) {
 }
 
 // markRepeat flags a message that is already addressed.
-func markRepeat(to direction, out *links.Outgoing) {
+func markRepeat(to direction, out *pumps.Outgoing) {
 	if to == toOld {
 		out.SetHeader(redeliveredHeader, true)
 	} else if origin, ok := out.Headers[entry.BridgeHeader].(amqp091.Table); ok && origin["deliveries"] == int64(0) {

@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 const (
@@ -27,7 +28,7 @@ type session struct {
 	bridges    *Bridges
 	config     *Config
 	old, here  counter
-	publisher  *links.End // nil until a message goes to the old broker
+	publisher  *pumps.End // nil until a message goes to the old broker
 	workers    map[*worker]struct{}
 	goroutines sync.WaitGroup
 	turns      chan struct{}
@@ -84,7 +85,7 @@ func (s *session) end(disconnect func()) {
 
 // failure returns why the session has to end, or nil.
 func (s *session) failure(ctx context.Context) error {
-	for _, end := range []*links.End{s.old.end, s.here.end} {
+	for _, end := range []*pumps.End{s.old.end, s.here.end} {
 		if end.Connection.IsClosed() {
 			return end.Explain(errConnectionLost)
 		}
@@ -163,7 +164,7 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 	s.goroutines.Go(func() {
 		defer close(w.done)
 		defer stop()
-		w.err = links.Guard(w.part.Config.Logger, func() error { return w.run(connected, working, s) })
+		w.err = link.Guard(w.part.Config.Logger, func() error { return w.run(connected, working, s) })
 	})
 	return nil
 }

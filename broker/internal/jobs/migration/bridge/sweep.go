@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -138,7 +138,7 @@ func (s *session) collect(w *worker) {
 		q.haltedAt, q.halts = limit, q.halts+1
 		problem = fmt.Sprintf("the bridge has stopped, because a message has used %d of its %d deliveries: "+
 			"remove the cause, and then raise the queue's delivery limit on both sides. The cause: %s", spent, limit, problem)
-	case errors.Is(w.err, links.ErrExclusiveUse):
+	case errors.Is(w.err, pumps.ErrExclusiveUse):
 		problem = "the bridge waits, because a client consumes from the queue where the messages are, and one of the two is exclusive"
 		q.pumping.pause = min(q.pumping.pause, s.config.Turn/2) // The client may leave at any time.
 	}

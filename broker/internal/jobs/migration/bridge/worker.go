@@ -9,7 +9,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 	// consumer as demand.
 	consumerPriority = -1
 	// consumerTag is the tag of the bridges' consumers on both sides.
-	consumerTag = links.MigrationPrefix + "bridge"
+	consumerTag = pumps.MigrationPrefix + "bridge"
 )
 
 var errStuck = errors.New("the destination refuses messages: its queue is full or unavailable")
@@ -27,12 +28,12 @@ var errStuck = errors.New("the destination refuses messages: its queue is full o
 // worker passes one queue's messages in one direction, until the sweep stops it or it fails.
 type worker struct {
 	queue     *queue
-	old       *links.End // the shared connection on which the worker consumes or publishes
+	old       *pumps.End // the shared connection on which the worker consumes or publishes
 	direction direction
 	onDemand  bool // whether the worker waits for demand in this cluster
 	exclusive bool
 	polls     bool // see links.Pump.Polls
-	part      *links.Attempt
+	part      *link.Attempt
 	hasEnded  func() bool // see session.twinHasEnded
 	stop      context.CancelFunc
 	done      chan struct{}
@@ -101,12 +102,12 @@ func (w *worker) run(ctx, working context.Context, s *session) (err error) {
 	return err
 }
 
-func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *links.Pump {
+func (w *worker) newPump(ctx context.Context, c *Config, from, to *pumps.End) *pumps.Pump {
 	q := w.queue
-	return &links.Pump{
+	return &pumps.Pump{
 		From: from, To: to, Queue: q.name, Prefetch: prefetch, Exclusive: w.exclusive, Polls: w.polls,
 		ConsumerTag: consumerTag, ConsumerArguments: amqp091.Table{"x-priority": int32(consumerPriority)},
-		Rewrite: func(d *amqp091.Delivery, out *links.Outgoing) bool {
+		Rewrite: func(d *amqp091.Delivery, out *pumps.Outgoing) bool {
 			w.take(d)
 			if w.direction == toHere {
 				addressHere(d, out, q.name)
@@ -118,7 +119,7 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 			}
 			return true
 		},
-		Repeat: func(out *links.Outgoing) {
+		Repeat: func(out *pumps.Outgoing) {
 			q.locked(w.countTwice)
 			markRepeat(w.direction, out)
 		},
@@ -154,7 +155,7 @@ func (w *worker) countTwice() {
 }
 
 // pumpOnDemand waits until a consumer of this cluster waits for messages, and pumps until none does.
-func (w *worker) pumpOnDemand(ctx, working context.Context, pump *links.Pump) error {
+func (w *worker) pumpOnDemand(ctx, working context.Context, pump *pumps.Pump) error {
 	if err := w.part.AwaitDemand(working, true); err != nil {
 		if working.Err() != nil {
 			return nil
@@ -174,7 +175,7 @@ func (w *worker) pumpOnDemand(ctx, working context.Context, pump *links.Pump) er
 }
 
 // pump runs the pump once, and accounts for the messages that it leaves at the source.
-func (w *worker) pump(ctx context.Context, pump *links.Pump, until <-chan struct{}) error {
+func (w *worker) pump(ctx context.Context, pump *pumps.Pump, until <-chan struct{}) error {
 	if w.hasEnded() { // The demand may be a new session's, which has begun since the sweep looked.
 		w.halt()
 		return nil

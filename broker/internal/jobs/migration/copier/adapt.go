@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -82,15 +83,15 @@ func isPredeclared(exchange string) bool {
 func dropUncopied(d *definitions.File) {
 	queues := make(map[object]bool)
 	drop(&d.Queues, func(q *topology.Queue, _ definitions.Position) bool {
-		unwanted := q.IsTemporary() || links.IsHelper(q.Name)
+		unwanted := q.IsTemporary() || pumps.IsHelper(q.Name)
 		queues[queueNamed(q.Vhost, q.Name)] = !unwanted
 		return unwanted
 	})
 	drop(&d.Exchanges, func(x *topology.Exchange, _ definitions.Position) bool {
-		return isPredeclared(x.Name) || links.IsHelper(x.Name)
+		return isPredeclared(x.Name) || pumps.IsHelper(x.Name)
 	})
 	drop(&d.Bindings, func(b *topology.Binding, _ definitions.Position) bool {
-		return b.Source == "" || links.IsHelper(b.Source) || links.IsHelper(b.Destination) ||
+		return b.Source == "" || pumps.IsHelper(b.Source) || pumps.IsHelper(b.Destination) ||
 			(!b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)])
 	})
 	drop(&d.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {

@@ -16,7 +16,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -47,7 +47,7 @@ type Config struct {
 	Parse func([]byte) (*definitions.File, error)
 	// Dial connects to a vhost of the old broker. If Dial is nil, nothing is copied to the old broker.
 	// The connection must be fenced, or a paused broker's unbinding could undo its successor's binding.
-	Dial func(ctx context.Context, vhost string) (*links.End, error)
+	Dial func(ctx context.Context, vhost string) (*pumps.End, error)
 	// CheckUnbound fails if the old broker's management API still lists a binding. It is set if Dial is.
 	CheckUnbound func(ctx context.Context, b *topology.Binding, matches func(arguments map[string]any) bool) error
 	// HasWorker reports whether the bridge of a queue may have a consumer. It is set if Dial is.

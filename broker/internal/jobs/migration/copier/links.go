@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -144,7 +145,7 @@ func endsOf(p topology.Parameter) (text string, leaves bool) {
 	describe := func(prefix, defaultVhost string) string {
 		var places []string
 		for _, uri := range value.Get(prefix + "uri").Array() {
-			place := links.RedactURI(uri.Str)
+			place := pumps.RedactURI(uri.Str)
 			if u, err := url.Parse(place); err == nil && ((u.Hostname() == "" && u.Scheme != "") || value.Get(prefix+"protocol").Str == "local") {
 				vhost := cmp.Or(strings.TrimPrefix(u.Path, "/"), defaultVhost)
 				place, leaves = fmt.Sprintf("vhost '%s'", vhost), leaves || vhost != p.Vhost

@@ -10,7 +10,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -18,8 +18,8 @@ import (
 // remote makes changes at the old broker over AMQP, which needs no tag. It holds one connection at most,
 // and only while there is work, because hosted services limit the number of connections.
 type remote struct {
-	dial func(ctx context.Context, vhost string) (*links.End, error)
-	end  *links.End
+	dial func(ctx context.Context, vhost string) (*pumps.End, error)
+	end  *pumps.End
 	// unreachable holds the error of each vhost whose connection has failed in this round.
 	unreachable map[string]error
 }
@@ -132,21 +132,21 @@ func probe(ch *amqp091.Channel, b *topology.Binding) error {
 func declare(ch *amqp091.Channel, definition any) (err error) {
 	switch v := definition.(type) {
 	case *topology.Exchange:
-		err = ch.ExchangeDeclare(v.Name, v.Kind, v.Durable, v.AutoDelete, v.Internal, false, links.ClientTable(v.Arguments))
+		err = ch.ExchangeDeclare(v.Name, v.Kind, v.Durable, v.AutoDelete, v.Internal, false, pumps.ClientTable(v.Arguments))
 	case *topology.Queue:
-		_, err = ch.QueueDeclare(v.Name, v.Durable, false, false, false, links.ClientTable(v.Arguments))
+		_, err = ch.QueueDeclare(v.Name, v.Durable, false, false, false, pumps.ClientTable(v.Arguments))
 	case *topology.Binding:
 		if v.ToExchange {
-			return ch.ExchangeBind(v.Destination, v.RoutingKey, v.Source, false, links.ClientTable(v.Arguments))
+			return ch.ExchangeBind(v.Destination, v.RoutingKey, v.Source, false, pumps.ClientTable(v.Arguments))
 		}
-		err = ch.QueueBind(v.Destination, v.RoutingKey, v.Source, false, links.ClientTable(v.Arguments))
+		err = ch.QueueBind(v.Destination, v.RoutingKey, v.Source, false, pumps.ClientTable(v.Arguments))
 	}
 	return err
 }
 
 func unbind(ch *amqp091.Channel, b *topology.Binding) error {
 	if b.ToExchange {
-		return ch.ExchangeUnbind(b.Destination, b.RoutingKey, b.Source, false, links.ClientTable(b.Arguments))
+		return ch.ExchangeUnbind(b.Destination, b.RoutingKey, b.Source, false, pumps.ClientTable(b.Arguments))
 	}
-	return ch.QueueUnbind(b.Destination, b.RoutingKey, b.Source, links.ClientTable(b.Arguments))
+	return ch.QueueUnbind(b.Destination, b.RoutingKey, b.Source, pumps.ClientTable(b.Arguments))
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 // The hosted services that need special handling.
@@ -21,7 +21,7 @@ const (
 type apiAddress struct {
 	base           string // the URL up to "/api/", without a login and without a final slash
 	user, password string
-	tls            *links.Remote // holds the TLS options of the URL's query; nil without a query
+	tls            *pumps.Remote // holds the TLS options of the URL's query; nil without a query
 }
 
 // serviceOf returns the hosted service that a host name belongs to, or "".
@@ -70,7 +70,7 @@ func parseAPI(text string) (apiAddress, error) {
 	address := apiAddress{base: scheme + "://" + u.Host + prefix, user: u.User.Username()}
 	address.password, _ = u.User.Password()
 	if u.RawQuery != "" {
-		options, err := links.ParseRemote("amqps://" + u.Host + "?" + u.RawQuery)
+		options, err := pumps.ParseRemote("amqps://" + u.Host + "?" + u.RawQuery)
 		if err != nil {
 			return apiAddress{}, err
 		}

@@ -11,7 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -25,7 +26,7 @@ const (
 type Client struct {
 	config  apitypes.MigrationSource
 	timeout time.Duration // of one HTTP request
-	remotes []links.Remote
+	remotes []pumps.Remote
 	dialed  atomic.Int32 // the index of the remote that accepted the last connection
 	given   sections     // the definitions from the config; nil if the client has the management API
 
@@ -47,7 +48,7 @@ func New(config apitypes.MigrationSource) (*Client, error) {
 		return nil, fmt.Errorf("the old broker has %d URIs: give at most %d", len(config.URIs), maxURIs)
 	}
 	for i, uri := range config.URIs {
-		remote, err := links.ParseRemote(uri)
+		remote, err := pumps.ParseRemote(uri)
 		if err != nil {
 			return nil, fmt.Errorf("URI %d of the old broker is invalid: %w", i+1, err)
 		}
@@ -143,13 +144,13 @@ func (c *Client) selects(vhost string) bool {
 
 // dial connects to a vhost at the first node that answers. It begins with the node that answered last,
 // because a silent node would cost a timeout for each vhost.
-func (c *Client) dial(ctx context.Context, vhost string) (*links.End, error) {
+func (c *Client) dial(ctx context.Context, vhost string) (*pumps.End, error) {
 	var failures error
 	first := int(c.dialed.Load())
 	for i := range c.remotes {
 		next := (first + i) % len(c.remotes)
 		remote := c.remotes[next]
-		end, err := remote.Dial(ctx, vhost, links.MigrationConnection+" (look)")
+		end, err := remote.Dial(ctx, vhost, link.MigrationConnection+" (look)")
 		if err == nil {
 			c.dialed.Store(int32(next))
 			return end, nil

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -74,7 +74,7 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 			}
 			one.Internal = strings.HasPrefix(one.Name, "<") // The name of an Erlang process.
 		}
-		if c.selects(one.Vhost) && !strings.HasPrefix(one.ClientName, links.MigrationConnection) {
+		if c.selects(one.Vhost) && !strings.HasPrefix(one.ClientName, link.MigrationConnection) {
 			clients = append(clients, one)
 		}
 	}

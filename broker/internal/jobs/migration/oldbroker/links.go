@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/federation"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -48,7 +48,7 @@ type Feed struct {
 
 // Queue returns the name of the queue that a cluster keeps for the feed in a vhost of the upstream.
 func (f Feed) Queue(cluster, vhost string) string {
-	return links.UpstreamQueue(f.Source, vhost, topology.Site{Cluster: cluster, Vhost: f.Vhost}, f.Exchange)
+	return federation.UpstreamQueue(f.Source, vhost, topology.Site{Cluster: cluster, Vhost: f.Vhost}, f.Exchange)
 }
 
 // Feeds returns the feeds of the selected vhosts, as far as the old broker tells them.

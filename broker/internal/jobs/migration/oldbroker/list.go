@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -135,7 +135,7 @@ func escape(name string) string {
 // isHelper reports whether a queue, an exchange or a binding belongs to the migration itself.
 func isHelper(object gjson.Result) bool {
 	return slices.ContainsFunc([]string{"name", "source", "destination"}, func(field string) bool {
-		return links.IsHelper(object.Get(field).Str)
+		return pumps.IsHelper(object.Get(field).Str)
 	})
 }
 

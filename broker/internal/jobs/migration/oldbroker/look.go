@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -111,7 +111,7 @@ func (c *Client) tryAMQP(ctx context.Context, s *survey) {
 		switch g, err := c.greet(ctx, vhost); {
 		case err == nil:
 			s.greeting = g
-		case errors.Is(err, links.ErrVhostRefused):
+		case errors.Is(err, pumps.ErrVhostRefused):
 			s.refusedVhosts = append(s.refusedVhosts, vhost)
 		default:
 			s.amqpFailure = err

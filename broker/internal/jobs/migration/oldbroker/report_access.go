@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 // connectionsPerVhost is the most connections that a migration opens to one vhost of the old broker.
@@ -45,7 +45,7 @@ func (s *survey) checkAccess(f *findings) {
 		}
 	}
 	f.about(narrow, warning, "permissions", fmt.Sprintf("The user '%s' has limited permissions in these vhosts of the old broker.", s.user),
-		"Give the user all permissions. The migration reads every queue, and declares objects named "+links.MigrationPrefix+"*.")
+		"Give the user all permissions. The migration reads every queue, and declares objects named "+pumps.MigrationPrefix+"*.")
 }
 
 // checkUnread reports what the look could not see.

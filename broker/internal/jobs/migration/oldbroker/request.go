@@ -17,7 +17,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
 const (
@@ -79,7 +79,7 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 	}
 	options := c.api().tls
 	if options == nil && c.HasAMQP() {
-		sameHost := slices.IndexFunc(c.remotes, func(remote links.Remote) bool {
+		sameHost := slices.IndexFunc(c.remotes, func(remote pumps.Remote) bool {
 			name, _, _ := remote.Address()
 			return name == host
 		})

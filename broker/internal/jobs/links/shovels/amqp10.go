@@ -1,0 +1,40 @@
+package shovels
+
+import (
+	"time"
+
+	amqp10 "github.com/Azure/go-amqp"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
+)
+
+// rewriter10 returns a function that changes each AMQP 1.0 message as the shovel's "dest-" keys say.
+func (s *shovel) rewriter10(a *link.Attempt) func(*amqp10.Message) {
+	hop := s.hop(a)
+	return func(m *amqp10.Message) {
+		for name, text := range s.sections10.properties {
+			pumps.Properties10[name](m.Properties, text)
+		}
+		for name, text := range s.sections10.application {
+			m.ApplicationProperties[name] = text
+		}
+		for name, text := range s.sections10.annotations {
+			m.Annotations[name] = text
+		}
+		if s.addForwardHeaders {
+			for _, name := range []string{"shovelled-by", "shovel-type", "shovel-name"} {
+				m.ApplicationProperties[name] = hop[name]
+			}
+		}
+		if s.addTimestamp {
+			m.Properties.CreationTime = new(time.Now())
+		}
+		if len(m.Annotations) == 0 {
+			m.Annotations = nil
+		}
+		if len(m.ApplicationProperties) == 0 {
+			m.ApplicationProperties = nil
+		}
+	}
+}

@@ -1,0 +1,387 @@
+package shovels
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A shovel that reads a stream stores its position in the topology, and its next attempt goes on there,
+// on any broker. The position follows the confirms with a delay. So a failure can repeat messages, but
+// can't skip any.
+
+const (
+	// positionLevel is the format level from which positions are stored. Below it they outlast only a reconnect.
+	positionLevel = 5
+	// PositionPrefix begins the names of the positions, which are hidden parameters beside the moves.
+	PositionPrefix = "mirrormq-position-"
+	// positionInterval is the shortest time between two commits of one shovel.
+	positionInterval = time.Second
+	// clockMargin is how far the source's clock may be behind this broker's.
+	clockMargin = time.Minute
+	// reachTimeout is how long a stream may take to deliver a message that it has.
+	reachTimeout = 5 * time.Second
+)
+
+// position says where a shovel goes on in a stream. Its JSON is a stored format. The zero value means none.
+type position struct {
+	// Stream names the vhost, the stream and the shovel's x-stream-offset. A position holds for no other.
+	Stream string `json:"stream"`
+	// Revision is the revision of the shovel's parameter.
+	Revision uint64 `json:"revision"`
+	// Since, in Unix seconds, stands in for Offset until the first delivery. AMQP can't ask for the next offset.
+	Since  int64 `json:"since,omitempty"`
+	Offset int64 `json:"offset"`
+	// Before is the checksum of the message before Offset, or 0. It tells the stream from a new one of the same name.
+	Before uint32 `json:"before,omitempty"`
+	// Local says that the stream is in this cluster.
+	Local bool `json:"local,omitempty"`
+}
+
+func positionParameter(id topology.LinkID) topology.Parameter {
+	name := fmt.Sprintf("%s%x", PositionPrefix, sha256.Sum256([]byte(id.Name)))
+	return topology.Parameter{Vhost: id.Vhost, Component: topology.RecordComponent, Name: name}
+}
+
+// storedPosition returns the JSON of a shovel's position, or "".
+func storedPosition(s *topology.State, id topology.LinkID) string {
+	return s.Record(id.Vhost, positionParameter(id).Name).Value
+}
+
+// ShovelsOf returns the offsets at which shovels go on in a stream of this cluster. O(parameters).
+func ShovelsOf(s *topology.State, vhost, stream string) map[topology.LinkID]uint64 {
+	offsets := map[topology.LinkID]uint64{}
+	for _, parameter := range s.Parameters() {
+		if parameter.Component != topology.ShovelComponent {
+			continue
+		}
+		id := topology.LinkID{Vhost: parameter.Vhost, Name: parameter.Name}
+		var p position
+		_ = json.Unmarshal([]byte(storedPosition(s, id)), &p) // The text is empty before the first store.
+		if p.Local && strings.HasPrefix(p.Stream, streamPrefix(vhost, stream)) {
+			offsets[id] = uint64(p.Offset)
+		}
+	}
+	return offsets
+}
+
+func streamPrefix(vhost, stream string) string { return fmt.Sprintf("%q %q ", vhost, stream) }
+
+// AppendDelete appends the ops that delete a parameter. A shovel's position goes with it, or a new shovel of
+// that name could skip messages. Only the first op's result counts.
+func AppendDelete(dst []byte, p topology.Parameter) []byte {
+	p.Value = ""
+	dst = topology.AppendPutParameter(dst, p)
+	if p.Component != topology.ShovelComponent {
+		return dst
+	}
+	return topology.AppendPutParameter(dst, positionParameter(topology.LinkID{Vhost: p.Vhost, Name: p.Name}))
+}
+
+// forgetPosition is a shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
+func forgetPosition(ctx context.Context, a *link.Attempt) error {
+	old := positionParameter(a.ID)
+	var isLeftOver bool
+	a.Config.Metadata.View(func(s *topology.State) {
+		old.Value = storedPosition(s, a.ID)
+		isLeftOver = old.Value != "" && !slices.ContainsFunc(s.Parameters(), func(p topology.Parameter) bool {
+			return p.Vhost == a.ID.Vhost && p.Component == topology.ShovelComponent && p.Name == a.ID.Name
+		})
+	})
+	if !isLeftOver {
+		return nil
+	}
+	// The op names the old value, so a late clean-up keeps the position of a new shovel with this name.
+	_, err := a.Config.Metadata.Change(ctx, topology.AppendSwapRecord(nil, old, ""))
+	return err
+}
+
+// hasFixedStart reports whether x-stream-offset names the same message at any time. Beginning there again
+// skips nothing.
+func (s *shovel) hasFixedStart() bool {
+	start := s.consumerArgs[pumps.StreamOffset]
+	_, isNumber := codec.Integer(start)
+	return isNumber || start == "first"
+}
+
+// streamAt returns the value of position.Stream for the shovel's source.
+func (s *shovel) streamAt(from *pumps.End) string {
+	return streamPrefix(from.Vhost, s.from.queue) + fmt.Sprint(s.consumerArgs[pumps.StreamOffset])
+}
+
+// lastPosition returns the position that earlier attempts have left, on any broker. It may be of another stream.
+func (s *shovelRun) lastPosition(a *link.Attempt) position {
+	p := s.position
+	if p == (position{}) {
+		var stored string
+		a.Config.Metadata.View(func(t *topology.State) { stored = storedPosition(t, a.ID) })
+		_ = json.Unmarshal([]byte(stored), &p) // The text is empty before the first store.
+	}
+	return p
+}
+
+// bookmark keeps the position of one attempt.
+type bookmark struct {
+	run     *shovelRun
+	attempt *link.Attempt
+	from    *pumps.End
+	stream  string // see position.Stream
+	// isStream is false if the source may also be a queue. AMQP does not tell.
+	isStream bool
+	cursor   *pumps.StreamCursor
+
+	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
+	mu longlock.Mutex
+	// beforeFirst is the position while the cursor has none.
+	beforeFirst position
+}
+
+// newBookmark returns nil if the source is certainly no stream. The end is nil for AMQP 1.0.
+func (s *shovelRun) newBookmark(a *link.Attempt, from *pumps.End) *bookmark {
+	if from == nil || s.from.queue == "" {
+		return nil
+	}
+	b := &bookmark{run: s, attempt: a, from: from, isStream: s.consumerArgs[pumps.StreamOffset] != nil}
+	if from.Local {
+		a.Config.Metadata.View(func(t *topology.State) {
+			q := t.Queue(from.Vhost, s.from.queue)
+			b.isStream = q != nil && q.IsStream()
+		})
+		if !b.isStream {
+			return nil
+		}
+	}
+	b.stream = s.streamAt(from)
+	b.cursor = &pumps.StreamCursor{Moved: make(chan struct{}, 1), OnStream: b.markStart}
+	// A filter leaves gaps too, and so do the offsets that RabbitMQ stores in a stream.
+	if from.IsMirrorMQ() && s.consumerArgs["x-stream-filter"] == nil {
+		b.cursor.OnGap = b.warnOfGap
+	}
+	return b
+}
+
+func (b *bookmark) warnOfGap(wanted, next int64) {
+	b.attempt.Config.Logger.Warn("a stream has removed messages before its shovel read them",
+		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "from", wanted, "next", next)
+}
+
+// keepDuring sets the cursor's start, and stores the position while the transfer runs.
+func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error {
+	err := pumps.AtSource(b.findStart(ctx))
+	if err == nil {
+		stop := b.storeWhileMoving(ctx)
+		err = transfer()
+		stop()
+	}
+	if errors.Is(err, pumps.ErrNoStream) { // With the position, each further attempt would fail too.
+		b.beforeFirst = position{}
+	}
+	b.store()
+	return err
+}
+
+// findStart decides where the attempt begins. A queue refuses a consumer's offset, so a source gets a position
+// only once it is known as a stream. For RabbitMQ, see also StreamCursor.recognize.
+func (b *bookmark) findStart(ctx context.Context) error {
+	b.beforeFirst = b.load()
+	hasPosition := b.beforeFirst != position{}
+	b.isStream = b.isStream || hasPosition
+	if !b.isStream && b.from.IsMirrorMQ() {
+		err := b.tryOffset()
+		if err != nil && !errors.Is(err, pumps.ErrNoStream) {
+			return err
+		}
+		b.isStream = err == nil
+	}
+	if !b.isStream {
+		return nil
+	}
+	b.cursor.Follow()
+	if b.beforeFirst.Offset > 0 {
+		if err := b.checkOffset(ctx); err != nil {
+			return err
+		}
+	}
+	switch {
+	case !hasPosition:
+		b.markStart()
+	case b.beforeFirst.Since != 0:
+		b.cursor.Start = time.Unix(b.beforeFirst.Since, 0)
+	default:
+		b.cursor.Resume(b.beforeFirst.Offset, b.beforeFirst.Before)
+	}
+	return nil
+}
+
+// tryOffset returns ErrNoStream if the source is a queue. Every release of MirrorMQ refuses the offset before
+// it delivers anything. Another broker's queue might ignore it, and would then count a delivery.
+func (b *bookmark) tryOffset() error {
+	ch, err := b.from.OpenChannel()
+	if err != nil {
+		return err
+	}
+	defer b.close(ch)
+	_, err = b.peek(ch, "next")
+	return err
+}
+
+// peek starts a consumer at an offset. It gets one message at most.
+func (b *bookmark) peek(ch *pumps.WatchedChannel, offset any) (<-chan amqp091.Delivery, error) {
+	if err := ch.Qos(1, 0, false); err != nil {
+		return nil, ch.Explain(err)
+	}
+	deliveries, err := ch.Consume(b.run.from.queue, "", false, false, false, false, amqp091.Table{pumps.StreamOffset: offset})
+	return deliveries, ch.Explain(err)
+}
+
+// close ignores a failure, because the next call on the end reports it.
+func (b *bookmark) close(ch *pumps.WatchedChannel) {
+	_ = b.from.CloseChannel(ch.Channel, pumps.LastAckTimeout)
+}
+
+// load returns the position that earlier attempts have left, if it still holds.
+func (b *bookmark) load() position {
+	p := b.run.lastPosition(b.attempt)
+	// A shovel that was stored again may be a new one of the same name, which wants all messages. A shovel
+	// that deletes itself counts its messages from its start again.
+	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
+	if p.Stream != b.stream || (beginsAgain && b.run.hasFixedStart()) {
+		return position{}
+	}
+	return p
+}
+
+// checkOffset handles a stream that was deleted and declared again, and so counts from 0. The shovel would
+// skip its messages up to the old offset. So the message before the position must still be the same, unless
+// retention has removed it.
+func (b *bookmark) checkOffset(ctx context.Context) error {
+	ch, err := b.from.OpenChannel()
+	if err != nil {
+		return err
+	}
+	defer b.close(ch)
+	last := b.beforeFirst.Offset - 1
+	deliveries, err := b.peek(ch, last)
+	if err != nil {
+		return err
+	}
+	select {
+	case d, isOpen := <-deliveries:
+		if !isOpen {
+			return ch.Explain(pumps.ErrConnectionLost)
+		}
+		offset, _ := d.Headers[pumps.StreamOffset].(int64)
+		isSame := b.beforeFirst.Before == 0 || b.beforeFirst.Before == pumps.StreamChecksum(&d)
+		if offset > last || (offset == last && isSame) {
+			return nil
+		}
+	case <-time.After(reachTimeout):
+		if err := ch.Qos(1, 0, false); err != nil { // Only the silence of a living broker says anything.
+			return ch.Explain(err)
+		}
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	b.attempt.Config.Logger.Warn("a shovel's stream lacks the last message that has passed, so the shovel begins at its first message",
+		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "offset", last)
+	b.beforeFirst.Offset = 0
+	b.beforeFirst.Before = 0
+	return nil
+}
+
+// markStart stores the time at which the shovel first reads its stream. Otherwise a failure before the first
+// delivery would skip the messages that are published meanwhile. REQUIRES: the attempt has no delivery yet.
+func (b *bookmark) markStart() {
+	since := time.Now().Add(-clockMargin)
+	start, _ := b.run.consumerArgs[pumps.StreamOffset].(string)
+	if age, isAge := topology.ParseAge(start); isAge {
+		since = since.Add(-age)
+	}
+	b.mu.Lock()
+	if b.beforeFirst == (position{}) && !b.run.hasFixedStart() {
+		b.beforeFirst = position{Stream: b.stream, Revision: b.run.revision, Since: max(since.Unix(), 1)}
+	}
+	b.mu.Unlock()
+	b.store()
+}
+
+// storeWhileMoving stores the cursor's positions, until the returned function is called.
+func (b *bookmark) storeWhileMoving(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			select {
+			case <-b.cursor.Moved:
+			case <-ctx.Done():
+				return
+			}
+			b.store()
+			if base.Sleep(ctx, positionInterval) != nil {
+				return
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// store commits the position, unless it is stored already. After a failure the older position stays valid.
+func (b *bookmark) store() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.beforeFirst
+	if offset, before, isKnown := b.cursor.Position(); isKnown {
+		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before, Local: b.from.Local}
+	}
+	b.run.position = p
+	parameter := positionParameter(b.attempt.ID)
+	if p != (position{}) {
+		text, _ := json.Marshal(p) // Strings and numbers can't fail.
+		parameter.Value = string(text)
+	}
+	var ops []byte
+	b.attempt.Config.Metadata.View(func(s *topology.State) { ops = b.opsToStore(s, parameter) })
+	if ops == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), link.RequestTimeout)
+	defer cancel()
+	if _, err := b.attempt.Config.Metadata.Change(ctx, ops); err != nil {
+		b.attempt.Config.Logger.Debug("can't store a shovel's position yet", "name", b.attempt.ID.Name, "err", err)
+		b.cursor.Signal() // The goroutine of storeWhileMoving tries again.
+	}
+}
+
+// opsToStore returns nil if there is nothing to store. A deleted shovel must not bring its position back. So
+// an update names the old value, and only the current revision stores a first position.
+func (b *bookmark) opsToStore(s *topology.State, parameter topology.Parameter) []byte {
+	id := b.attempt.ID
+	old := s.Record(id.Vhost, parameter.Name)
+	switch {
+	case s.FormatLevel() < positionLevel || old.Value == parameter.Value:
+		return nil
+	case old.Value != "":
+		return topology.AppendSwapRecord(nil, old, parameter.Value)
+	case s.Revision(topology.Parameter{Vhost: id.Vhost, Component: topology.ShovelComponent, Name: id.Name}) != b.run.revision:
+		return nil
+	}
+	return topology.AppendPutParameter(nil, parameter)
+}

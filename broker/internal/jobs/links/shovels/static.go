@@ -1,0 +1,156 @@
+package shovels
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A static shovel comes from a broker's configuration, and belongs to no vhost. Each broker keeps a record
+// of each of its static shovels in the topology. The cluster runs one link for each name, by the newest record.
+//
+// Planning from the configuration alone would fail while the brokers' files differ, as in every rolling
+// restart: the leader would assign a link that its broker does not know. With one record for all brokers,
+// a broker without the file would delete the shovel.
+
+const (
+	// staticPrefix begins the names of the records, which are hidden parameters beside the positions.
+	staticPrefix = "mirrormq-static-"
+	// maxStaticShovel limits the JSON of a static shovel, in bytes.
+	maxStaticShovel = 64 << 10
+)
+
+// staticRecord says that a broker's configuration has a shovel. Its JSON is a stored format.
+type staticRecord struct {
+	Broker string `json:"broker"`
+	Name   string `json:"name"`
+	// Value holds the shovel's keys, in JSON.
+	Value string `json:"value"`
+}
+
+func (r staticRecord) parameter() topology.Parameter {
+	name := fmt.Sprintf("%s%x", staticPrefix, sha256.Sum256([]byte(r.Broker+"\x00"+r.Name)))
+	text, _ := json.Marshal(r) // Strings can't fail.
+	return topology.Parameter{Component: topology.RecordComponent, Name: name, Value: string(text), Owner: topology.Operator}
+}
+
+// staticRecords returns the records of all brokers, newest first.
+func staticRecords(s *topology.State) (records []staticRecord) {
+	stored := slices.DeleteFunc(s.Parameters(), func(p topology.Parameter) bool {
+		return p.Vhost != "" || p.Component != topology.RecordComponent || !strings.HasPrefix(p.Name, staticPrefix)
+	})
+	base.SortStable(stored, func(a, b topology.Parameter) int { return cmp.Compare(s.Revision(b), s.Revision(a)) })
+	for _, p := range stored {
+		var r staticRecord
+		if json.Unmarshal([]byte(p.Value), &r) == nil {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+// CheckStatic returns why a static shovel can't run, or "". The text holds no secret.
+func CheckStatic(name, value string) (problem string) { return staticSpec(name, value).Problem }
+
+func staticSpec(name, value string) link.Spec {
+	parsed := &shovel{static: true}
+	problem := parsed.parse(value, true)
+	spec := parsed.spec(topology.Parameter{Name: name, Value: value, Owner: topology.Operator}, problem)
+	spec.CleanUp = forgetStaticPosition
+	switch {
+	case problem != "":
+	case name == "" || len(name) > pumps.MaxName || len(value) > maxStaticShovel:
+		spec.Problem = fmt.Sprintf("a shovel needs a name of up to %d bytes, and keys of up to %d bytes", pumps.MaxName, maxStaticShovel)
+	case spec.Finite:
+		spec.Problem = "a static shovel can't delete itself: remove delete-after, or use mirrormq shovel add"
+	}
+	return spec
+}
+
+// PlanStatic returns a link for each name in the records.
+func PlanStatic(s *topology.State) (specs []link.Spec) {
+	seen := map[string]bool{}
+	for _, r := range staticRecords(s) {
+		if !seen[r.Name] {
+			seen[r.Name] = true
+			specs = append(specs, staticSpec(r.Name, r.Value))
+		}
+	}
+	return specs
+}
+
+// forgetStaticPosition is a static shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
+func forgetStaticPosition(ctx context.Context, a *link.Attempt) error {
+	var exists bool
+	a.Config.Metadata.View(func(s *topology.State) {
+		exists = slices.ContainsFunc(staticRecords(s), func(r staticRecord) bool { return r.Name == a.ID.Name })
+	})
+	if exists {
+		return nil
+	}
+	return forgetPosition(ctx, a)
+}
+
+// Configured holds the static shovels of this broker.
+type Configured struct {
+	Broker string
+	Values map[string]string // by name
+}
+
+// Waiting returns the shovels as stopped links while the cluster can't store their records.
+func (c Configured) Waiting(s *topology.State) (specs []link.Spec) {
+	if s.FormatLevel() >= topology.StaticShovelLevel {
+		return nil
+	}
+	for name, value := range c.Values {
+		spec := staticSpec(name, value)
+		spec.Problem = cmp.Or(spec.Problem, "static shovels run only once all brokers of the cluster have been upgraded")
+		specs = append(specs, spec)
+	}
+	return specs
+}
+
+// Updates returns the ops that make this broker's records equal to its configuration, and that delete
+// the records of former members. The ops need no fence: if a late one deletes a member's record, that member
+// stores the record again.
+func (c Configured) Updates(s *topology.State) (ops []byte) {
+	if s.FormatLevel() < topology.StaticShovelLevel || !isMember(s, c.Broker) {
+		return nil
+	}
+	records := staticRecords(s)
+	for _, r := range records {
+		_, isConfigured := c.Values[r.Name]
+		if isMember(s, r.Broker) && (r.Broker != c.Broker || isConfigured) {
+			continue
+		}
+		ops = AppendDelete(ops, r.parameter())
+		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
+		if !isConfigured && !isShared { // The shovel may not run anywhere, and then gets no clean-up.
+			ops = topology.AppendSwapRecord(ops, s.Record("", positionParameter(topology.LinkID{Name: r.Name}).Name), "")
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Values)) {
+		p := staticRecord{Broker: c.Broker, Name: name, Value: c.Values[name]}.parameter()
+		if s.Record("", p.Name).Value != p.Value {
+			ops = topology.AppendPutOwnedParameter(ops, p, s.FormatLevel())
+		}
+	}
+	return ops
+}
+
+func isMember(s *topology.State, broker string) bool {
+	members := s.Members()
+	return members != nil && slices.ContainsFunc(members.Brokers, func(m topology.Member) bool {
+		return m.Name == broker && m.State != topology.Removed
+	})
+}
