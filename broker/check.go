@@ -100,8 +100,8 @@ func (o *Outlook) checkData() error {
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}
-	o.Copies, o.Groups = layout.Copies(), max(layout.Groups(), c.Groups)
-	return c.validateCopies(o.Copies)
+	o.Copies, o.Groups = layout.Replicas(), max(layout.Groups(), c.Groups)
+	return c.validateReplicas(o.Copies)
 }
 
 // usableDirectory checks that the broker can use or create a directory. It returns the longest

@@ -279,7 +279,7 @@ func (c Config) layout() cluster.LayoutConfig {
 	if c.beginsAlone() {
 		return cluster.LayoutConfig{Self: c.Name}
 	}
-	return cluster.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Copies: c.Copies, Groups: c.Groups}
+	return cluster.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Replicas: c.Copies, Groups: c.Groups}
 }
 
 // clustered reports whether the broker is configured as part of a cluster.

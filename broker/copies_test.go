@@ -38,7 +38,7 @@ func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {
 		p.Publish("", "q", fmt.Sprint("again ", i))
 	}
 	expectAll(p, publishes, func(i int) string { return fmt.Sprint("again ", i) })
-	if next := c.Leader(bt.FirstGroup, leader); !c.Brokers[next].Layout().HasCopy(next, bt.FirstGroup) {
+	if next := c.Leader(bt.FirstGroup, leader); !c.Brokers[next].Layout().HasReplica(next, bt.FirstGroup) {
 		t.Errorf("%s leads without a copy of the group", next)
 	}
 }

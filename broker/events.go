@@ -108,7 +108,7 @@ func (b events) OnMembers(m *topology.Members) {
 	b.member.SetMembers(m)
 	b.checkMajoritySoon()   // A new member may be unreachable from the beginning.
 	if b.messaging != nil { // The topology's lock guards the field: see serve.
-		b.messaging.SetCopies(b.layout.PresentCopies())
+		b.messaging.SetReplicas(b.layout.PresentReplicas())
 	}
 }
 

@@ -71,22 +71,22 @@ func (b *Broker) AMQPConfig() amqp091server.Config {
 	return config
 }
 
-// BeforeDroppingCopy makes the broker call the given function before it drops a replica of a group.
+// BeforeDroppingReplica makes the broker call the given function before it drops a replica of a group.
 // If the function returns an error, the drop fails.
-func (b *Broker) BeforeDroppingCopy(check func() error) {
-	b.member.Copies = checkedCopies{b.member.Copies, check}
+func (b *Broker) BeforeDroppingReplica(check func() error) {
+	b.member.Replicas = checkedReplicas{b.member.Replicas, check}
 }
 
-type checkedCopies struct {
-	membership.Copies
+type checkedReplicas struct {
+	membership.Replicas
 	check func() error
 }
 
-func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
+func (c checkedReplicas) Forget(g entry.GroupID, reached entry.Position) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	return c.Copies.Forget(g, reached)
+	return c.Replicas.Forget(g, reached)
 }
 
 // Source returns a source for the HTTP API, no matter how the broker was started.

@@ -39,7 +39,7 @@ func newFront(m messaging.Metadata, c frontConfig) front {
 // testFrontConfig returns the configuration that most tests use.
 func testFrontConfig(b *broker.Broker) frontConfig {
 	c := frontConfig{b.MessagingConfig(), b.AMQPConfig()}
-	c.Name, c.AMQP.Version, c.Copies = "test", "0", 1
+	c.Name, c.AMQP.Version, c.Replicas = "test", "0", 1
 	c.MaxMessageSize, c.AMQP.ChannelMax, c.AMQP.FrameMax, c.AMQP.Heartbeat = 16<<20, 2047, 131072, time.Minute
 	c.Slots = 1 // There is only one slot, so if a goroutine waits while holding it, all others are blocked.
 	return c

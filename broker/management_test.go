@@ -265,15 +265,15 @@ func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	b.SetReady()
 	s := b.Source()
-	if err := s.Transfer(t.Context(), 1, b.Config().Name); !errors.Is(err, apitypes.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
-		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneCopy", err)
+	if err := s.Transfer(t.Context(), 1, b.Config().Name); !errors.Is(err, apitypes.ErrRefused) || !errors.Is(err, gateway.ErrOneReplica) {
+		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneReplica", err)
 	}
 	testsupport.ExpectError(t, "a transfer of an unknown group", s.Transfer(t.Context(), 7, b.Config().Name), apitypes.ErrNotFound)
 	testsupport.ExpectError(t, "a transfer to an unknown broker", s.Transfer(t.Context(), 1, "b9"), apitypes.ErrRefused)
 	// The leader also refuses a gateway that asks it directly.
 	var refused gateway.RemoteError
-	if err := b.Gateways().Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneCopy.Error() {
-		t.Errorf("a transfer through the gateway returned %v, want ErrOneCopy", err)
+	if err := b.Gateways().Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneReplica.Error() {
+		t.Errorf("a transfer through the gateway returned %v, want ErrOneReplica", err)
 	}
 }
 

@@ -104,8 +104,8 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	c.Configs["b3"] = config
 	c.Start("b3")
 	b := c.Brokers["b3"]
-	if names := b.Layout().Names(); !slices.Equal(names, c.Names) || b.Layout().Copies() != 3 || b.Config().Cluster["b2"] != c.Configs["b2"].Cluster["b2"] {
-		t.Errorf("the layout has the brokers %q at %v and %d copies; want the stored members and 3 copies", names, b.Config().Cluster, b.Layout().Copies())
+	if names := b.Layout().Names(); !slices.Equal(names, c.Names) || b.Layout().Replicas() != 3 || b.Config().Cluster["b2"] != c.Configs["b2"].Cluster["b2"] {
+		t.Errorf("the layout has the brokers %q at %v and %d copies; want the stored members and 3 copies", names, b.Config().Cluster, b.Layout().Replicas())
 	}
 	c.Eventually("the stored members to be restored", func() bool { m := b.Metadata().Members(); return m != nil && m.Cluster == before.Cluster })
 	for i, m := range b.Metadata().Members().Brokers {
@@ -128,8 +128,8 @@ func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	if err := b.WhyFailed(); err != nil {
 		t.Errorf("the broker failed with %v, want it to keep running", err)
 	}
-	if copies := b.Layout().PresentCopies(); copies != 1 {
-		t.Errorf("ack quorums assume %d copies, want 1", copies)
+	if replicas := b.Layout().PresentReplicas(); replicas != 1 {
+		t.Errorf("ack quorums assume %d copies, want 1", replicas)
 	}
 }
 

@@ -92,9 +92,9 @@ func (b *Broker) clusterConfig(layout *cluster.Layout, link *membership.Link, pa
 	}
 }
 
-func (b *Broker) newMember(store *metadata.Store, copies membership.Copies, keep func(*topology.Members) error) *membership.Member {
+func (b *Broker) newMember(store *metadata.Store, replicas membership.Replicas, keep func(*topology.Members) error) *membership.Member {
 	return membership.New(membership.Config{
-		Life: b.life, Link: b.link, Layout: b.layout, Cluster: b.cluster, Metadata: store, Copies: copies, KeepMembers: keep,
+		Life: b.life, Link: b.link, Layout: b.layout, Cluster: b.cluster, Metadata: store, Replicas: replicas, KeepMembers: keep,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Logger: b.logger, MemoryQueueGrace: b.config.MemoryQueueGrace,
 	})
 }
@@ -163,7 +163,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	c.Tap, c.Spawn = &b.tap, b.life.Spawn
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {
-		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.MostCopies(), 1)) }
+		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.MostReplicas(), 1)) }
 	}
 	g := queuegroup.New(c)
 	b.groups.Put(id, g)

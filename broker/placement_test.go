@@ -24,9 +24,9 @@ type moveTest struct {
 	sent uint64
 }
 
-func newMoveTest(t *testing.T, brokers, copies int, change ...func(*broker.Config)) *moveTest {
+func newMoveTest(t *testing.T, brokers, replicas int, change ...func(*broker.Config)) *moveTest {
 	t.Helper()
-	return &moveTest{testCluster: startFormedCluster(t, brokers, append(change, func(c *broker.Config) { c.Copies = copies })...)}
+	return &moveTest{testCluster: startFormedCluster(t, brokers, append(change, func(c *broker.Config) { c.Copies = replicas })...)}
 }
 
 // placed returns the brokers that have a replica of the group, and the brokers that have none.
@@ -85,9 +85,9 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 	c.publishNext(1, 100)
 	c.Stop(brokerName(z))
 	c.place(x, y, v)
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 	c.place(x, v, w)
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 	c.publishNext(101, 100)
 	c.Stop(brokerName(v), brokerName(w))
 	c.Start(brokerName(z))
@@ -106,7 +106,7 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 		}
 	}
 	c.Start(brokerName(v), brokerName(w))
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 	c.connect(brokerName(x))
 	c.publishNext(1, 100)
 	c.allThere(brokerName(y))
@@ -157,10 +157,10 @@ func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 		return slices.ContainsFunc(mirrors, func(m apitypes.Mirror) bool { return m.Name == comes && !m.Heard })
 	})
 	c.publishNext(301, 100)
-	if !votes(goes) || !c.HasCopy(goes, bt.FirstGroup) {
+	if !votes(goes) || !c.HasReplica(goes, bt.FirstGroup) {
 		t.Fatalf("%s has lost its vote or its copy, want both kept while %s is unreachable", goes, comes)
 	}
 	c.dropped.Clear()
-	wait.For(t, "the old copy to be dropped", func() bool { return !c.HasCopy(goes, bt.FirstGroup) })
+	wait.For(t, "the old copy to be dropped", func() bool { return !c.HasReplica(goes, bt.FirstGroup) })
 	c.allThere(comes)
 }

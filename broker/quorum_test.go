@@ -19,12 +19,12 @@ const (
 	atAll      = replicate.QuorumAll
 )
 
-// fiveCopies makes an AMQP server assume five replicas.
-func fiveCopies(c *frontConfig) { c.Copies = 5 }
+// fiveReplicas makes an AMQP server assume five replicas.
+func fiveReplicas(c *frontConfig) { c.Replicas = 5 }
 
 func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 	t.Parallel()
-	_, address := serveFront(t, broker.StartInMemory(t, 1), fiveCopies)
+	_, address := serveFront(t, broker.StartInMemory(t, 1), fiveReplicas)
 	c := bt.OpenChannelRaw(t, address)
 	declare := func(q any, change ...func(*amqp.QueueDeclare)) {
 		m := &amqp.QueueDeclare{Queue: "q"}
@@ -76,7 +76,7 @@ func TestASubmissionHasOneQuorum(t *testing.T) {
 	var quorums []replicate.Quorum
 	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g messaging.Group) messaging.Group {
 		return quorumRecorder{g, &mu, &quorums}
-	}), fiveCopies)
+	}), fiveReplicas)
 	c := bt.OpenChannelRaw(t, address)
 	for name, q := range map[string]any{"weak": "leader", "two": 2, "usual": "majority"} {
 		c.Declare(name, bt.AckQuorum(q))

@@ -51,7 +51,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	// Groups may have been added or rebalanced while this broker was away.
 	brief, cancelAlign := context.WithTimeout(ctx, leaderTimeout)
 	defer cancelAlign()
-	if err := b.member.AlignCopies(brief); err != nil && b.life.Failure() == nil {
+	if err := b.member.AlignReplicas(brief); err != nil && b.life.Failure() == nil {
 		b.member.Wake() // b.member retries the alignment in the background.
 	}
 	if err := b.awaitLeaders(ctx); err != nil {

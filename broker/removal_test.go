@@ -95,9 +95,9 @@ func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	for _, b := range c.Brokers {
-		b.BeforeDroppingCopy(func() error { return errors.New("killed here") })
+		b.BeforeDroppingReplica(func() error { return errors.New("killed here") })
 	}
-	c.changeMembers("b1", func(m *topology.Members) { m.Copies = 1 })
+	c.changeMembers("b1", func(m *topology.Members) { m.Replicas = 1 })
 	c.Eventually("the group to have one copy", func() bool {
 		p := c.Brokers["b1"].Layout().Members().Groups[bt.FirstGroup]
 		return len(p.Brokers) == 1 && len(p.Before) == 0
@@ -126,7 +126,7 @@ func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	c.changeMembers("b1", func(m *topology.Members) {
 		m.Groups[bt.FirstGroup].Brokers, m.Groups[bt.FirstGroup].Before = []uint64{2, 5, 1}, m.Groups[bt.FirstGroup].Brokers
 	})
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 	c.Stop("b2")
 	c.Eventually("b2 to become unreachable", func() bool { return !c.Reaches("b1", "b2") })
 	c.changeMembers("b1", func(m *topology.Members) {
@@ -145,7 +145,7 @@ func TestDroppingACopyIsRetriedAfterDiskError(t *testing.T) {
 	c := startFormedCluster(t, 3)
 	for _, b := range c.Brokers {
 		failed := false
-		b.BeforeDroppingCopy(func() error {
+		b.BeforeDroppingReplica(func() error {
 			if !failed {
 				failed = true
 				return errors.New("no room")
@@ -153,7 +153,7 @@ func TestDroppingACopyIsRetriedAfterDiskError(t *testing.T) {
 			return nil
 		})
 	}
-	c.changeMembers("b1", func(m *topology.Members) { m.Copies = 1 })
+	c.changeMembers("b1", func(m *topology.Members) { m.Replicas = 1 })
 	c.awaitOneLog()
 	p := bt.Confirming(t, c.Address("b1"))
 	p.Declare("q", bt.DurableQueue)

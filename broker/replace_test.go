@@ -132,8 +132,8 @@ func TestReplacementAdoptsCopyAndGroupCounts(t *testing.T) {
 	c.Configs[c.away] = config
 	started := c.loseData()
 	c.approve(started)
-	if m := c.Brokers[c.away].Layout(); m.Copies() != 5 || m.Groups() != 2 {
-		t.Errorf("the replacement's layout has %d copies and %d groups, want 5 and 2", m.Copies(), m.Groups())
+	if m := c.Brokers[c.away].Layout(); m.Replicas() != 5 || m.Groups() != 2 {
+		t.Errorf("the replacement's layout has %d copies and %d groups, want 5 and 2", m.Replicas(), m.Groups())
 	}
 	// The replacement restarts with its original flags, which are now ignored.
 	c.Stop(c.away)

@@ -101,7 +101,7 @@ func (b *Broker) newMessages() *backlog.Store {
 
 func (b *Broker) newDefinitions() *definitions.Store {
 	return definitions.New(definitions.Config{
-		Metadata: b.metadata, Copies: b.layout.PresentCopies, DefaultQueueType: b.config.DefaultQueueType, Logger: b.logger,
+		Metadata: b.metadata, Replicas: b.layout.PresentReplicas, DefaultQueueType: b.config.DefaultQueueType, Logger: b.logger,
 	})
 }
 
@@ -114,7 +114,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
 		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause},
 		Stream: streamserver.Server{
-			Advertised: b.cluster.Advertised, Copies: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
+			Advertised: b.cluster.Advertised, Replicas: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
 		},
 	})
@@ -158,7 +158,7 @@ func (b *Broker) amqpConfig() amqp091server.Config {
 func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.Config {
 	largest, histories := b.config.largestMessage(memory), b.newMessages()
 	return messaging.Config{
-		Name: b.config.Name, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
+		Name: b.config.Name, Replicas: b.layout.PresentReplicas(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate,
 		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Cluster: b.cluster, SyncsAlways: b.config.Fsync == "always",

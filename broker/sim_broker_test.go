@@ -154,7 +154,7 @@ func (p *simProcess) open() error {
 		}
 	}
 	b := newBroker(context.Background(), Config{
-		Name: p.of.name, Data: simData, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
+		Name: p.of.name, Data: simData, Cluster: names, Groups: s.plan.groups, Copies: s.plan.replicas, AckQuorum: s.plan.usual,
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
 		Machine: Machine{Files: p.of.files, Scale: Scale{
 			CheckpointBytes: s.plan.checkpoint, RetainBytes: s.plan.keep, RetainReachableBytes: s.plan.keep, KeepRelocated: shortKeep,
@@ -196,7 +196,7 @@ func (p *simProcess) openGroups() error {
 	}
 	b.makeTopology(p.loopConfig(entry.Topology), state)
 	b.metadata.Observer = simObserver{events{b}, p}
-	b.member = b.newMember(b.metadata, simCopies{p, log}, p.keepMembers)
+	b.member = b.newMember(b.metadata, simReplicas{p, log}, p.keepMembers)
 	p.drive(b.metadata.Loop())
 	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, log, from)
 	if err != nil {
@@ -208,7 +208,7 @@ func (p *simProcess) openGroups() error {
 		events{b}.OnMembers(m)
 	}
 	for id := range s.groups() {
-		if left := simLogOf(p.of.disk.seen, id).last().Index > 0; !left && !b.layout.HasCopy(p.of.name, id) {
+		if left := simLogOf(p.of.disk.seen, id).last().Index > 0; !left && !b.layout.HasReplica(p.of.name, id) {
 			continue
 		}
 		if err := p.openGroup(id, log); err != nil {

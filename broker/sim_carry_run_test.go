@@ -14,7 +14,7 @@ import (
 func TestSimulatedRelocationsCarryDelayedMessages(t *testing.T) {
 	testsupport.Long(t)
 	plan := simPlan{
-		name: "delays, rehomes", brokers: 3, copies: 3, founders: 3, queues: 3, groups: 2, rehomes: 20,
+		name: "delays, rehomes", brokers: 3, replicas: 3, founders: 3, queues: 3, groups: 2, rehomes: 20,
 		slow: 20 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, least: 10 * time.Second, priorities: 2,
 		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}

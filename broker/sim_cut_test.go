@@ -17,7 +17,7 @@ func TestOneCutLinkStopsNoClient(t *testing.T) {
 	testsupport.Long(t)
 	for seed := range uint64(2) {
 		plan := simPlan{
-			name: "a link is cut", brokers: 3 + 2*int(seed%2), queues: 3, groups: 3, copies: 3 + 2*int(seed%2), founders: 5, slow: 2 * time.Millisecond,
+			name: "a link is cut", brokers: 3 + 2*int(seed%2), queues: 3, groups: 3, replicas: 3 + 2*int(seed%2), founders: 5, slow: 2 * time.Millisecond,
 			checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority, replicate.QuorumAll},
 		}
 		t.Run(fmt.Sprintf("seed %d, %d brokers", seed, plan.brokers), func(t *testing.T) {

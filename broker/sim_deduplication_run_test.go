@@ -16,7 +16,7 @@ func TestSimulatedClustersEnqueueEachKeyOnce(t *testing.T) {
 	testsupport.Long(t)
 	seed := cmp.Or(*simSeed, 1)
 	plan := simPlan{
-		name: "deduplication", brokers: 3, copies: 3, founders: 3, queues: 3, groups: 2, crash: 3, transfer: 4, rehomes: 2,
+		name: "deduplication", brokers: 3, replicas: 3, founders: 3, queues: 3, groups: 2, crash: 3, transfer: 4, rehomes: 2,
 		slow: 2 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork,
 		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}

@@ -241,7 +241,7 @@ func TestSimulatedDevicesKeepThePromise(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			brokers := 3 + 2*int(seed%4/3)
 			plan := simPlan{
-				name: "devices", brokers: brokers, founders: brokers, copies: 3, groups: 2, slow: 2 * time.Millisecond,
+				name: "devices", brokers: brokers, founders: brokers, replicas: 3, groups: 2, slow: 2 * time.Millisecond,
 				checkpoint: 16 << 10, keep: 1, usual: "majority", timeout: 30 * time.Second,
 			}
 			inBubble(t, seed, plan, func(s *simulation) { s.playDevices(4) })

@@ -29,7 +29,7 @@ func TestAShortRunPlaysTheFaultOfItsName(t *testing.T) {
 
 func TestARunThatCanPlayNoFaultIsRefused(t *testing.T) {
 	alone := simPlan{
-		name: "cuts", brokers: 1, founders: 1, copies: 1, groups: 1, queues: 1, cut: 1, slow: time.Millisecond, work: simWork,
+		name: "cuts", brokers: 1, founders: 1, replicas: 1, groups: 1, queues: 1, cut: 1, slow: time.Millisecond, work: simWork,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
 	inBubble(t, 1, alone, func(s *simulation) {

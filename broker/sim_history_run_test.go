@@ -20,7 +20,7 @@ func TestSimulatedLateQueuesGetTheRecentHistory(t *testing.T) {
 	for _, seed := range scaledSeeds(simSeedsPerHistoryRun) {
 		brokers := 3 + 2*int(seed%4/3) // With five brokers, some must fetch the history from others.
 		plan := simPlan{
-			name: "recent history", brokers: brokers, founders: brokers, copies: 3, groups: 1 + int(seed%2), crash: 3, stop: 6, transfer: 6,
+			name: "recent history", brokers: brokers, founders: brokers, replicas: 3, groups: 1 + int(seed%2), crash: 3, stop: 6, transfer: 6,
 			slow: 2 * time.Millisecond, checkpoint: 8 << 10, keep: 1, size: 1 << 10, usual: "majority",
 		}
 		if seed%12 == 3 {

@@ -268,9 +268,9 @@ func (c *simRecentHistory) delete(q *topology.Queue) {
 	}, func(error) {})
 }
 
-// checkCopies checks that a queue got nothing but recent messages, oldest first. Only a message that was
+// checkReplicas checks that a queue got nothing but recent messages, oldest first. Only a message that was
 // also routed to the queue may be out of order, or arrive twice.
-func (c *simRecentHistory) checkCopies(b *simBind) {
+func (c *simRecentHistory) checkReplicas(b *simBind) {
 	last, times := b.before-c.length-1, make(map[*simNewsItem]int)
 	for _, m := range c.enqueued[b.queue.ID] {
 		times[m]++
@@ -307,7 +307,7 @@ func (c *simRecentHistory) check() {
 		}
 	}
 	for _, b := range c.binds {
-		c.checkCopies(b)
+		c.checkReplicas(b)
 		if b.ended && b.err == nil {
 			c.checkComplete(b)
 		}

@@ -17,7 +17,7 @@ import (
 // learns of its removal when it reconnects. Changes that it requested while cut off never take effect.
 func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 	plan := simPlan{
-		name: "a cut-off broker is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
+		name: "a cut-off broker is removed", brokers: 5, founders: 5, replicas: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
 	for _, seed := range []uint64{1, 2, 0}[:min(3, 1+*simSeeds/100)] { // The shortest run comes first. Only `make sim` runs all three.

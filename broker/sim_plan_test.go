@@ -14,9 +14,9 @@ import (
 // simPlan describes a run's faults and client behaviour. Odds of n mean about one time in n, and
 // odds of 0 mean never.
 type simPlan struct {
-	name    string
-	brokers int
-	copies  int // the number of replicas of each group
+	name     string
+	brokers  int
+	replicas int // the number of replicas of each group
 	// founders is the number of initial brokers. The others join later.
 	founders int
 	queues   int
@@ -95,11 +95,11 @@ func drawPlan(seed uint64) simPlan {
 	if r.IntN(4) == 0 {
 		p.brokers = 5
 	}
-	p.copies = p.brokers
+	p.replicas = p.brokers
 	if p.brokers == 5 && r.IntN(2) == 0 {
-		p.copies, p.moves = 3, 2
+		p.replicas, p.moves = 3, 2
 		if r.IntN(4) == 0 {
-			p.copies = 1
+			p.replicas = 1
 		}
 	}
 	p.founders = p.brokers
@@ -108,7 +108,7 @@ func drawPlan(seed uint64) simPlan {
 	}
 	large := seed%simLargeEvery == 0
 	if large {
-		p.brokers, p.copies = 9, 3
+		p.brokers, p.replicas = 9, 3
 		p.founders = []int{3, 6, 9, 9}[r.IntN(4)]
 		p.moves = 6
 		// Nine brokers would use up the steps before they have met many faults. So the run lasts longer, and
@@ -119,7 +119,7 @@ func drawPlan(seed uint64) simPlan {
 	p.slow = []time.Duration{500 * time.Microsecond, 2 * time.Millisecond, 20 * time.Millisecond}[r.IntN(3)]
 	p.usual = "majority"
 	p.quorums = []replicate.Quorum{replicate.QuorumMajority, replicate.QuorumMajority, replicate.QuorumLeader, replicate.QuorumAll}
-	if p.copies == 5 {
+	if p.replicas == 5 {
 		p.quorums = append(p.quorums, 4)
 		if r.IntN(2) == 0 {
 			p.usual, p.quorums = "2", append(p.quorums, 2, 2, 2)

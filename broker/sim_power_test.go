@@ -42,7 +42,7 @@ const simSeedsPerPowerRun = 10
 func TestASimulatedPowerFailureBreaksNoPromise(t *testing.T) {
 	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerPowerRun) {
-		plan := simPlan{name: "power", brokers: 1, founders: 1, copies: 1, groups: 1 + int(seed%2), checkpoint: 32 << 10, usual: "majority"}
+		plan := simPlan{name: "power", brokers: 1, founders: 1, replicas: 1, groups: 1 + int(seed%2), checkpoint: 32 << 10, usual: "majority"}
 		plan.linger = raftgroup.AckLinger * time.Duration(seed/2%2)
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, seed, plan, func(s *simulation) {

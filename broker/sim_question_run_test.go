@@ -16,7 +16,7 @@ import (
 // notices nothing, and its clients keep asking.
 func TestNoLeaseOutlastsAnElectionWithoutTimeout(t *testing.T) {
 	plan := simPlan{
-		name: "the mirrors lose the leader", brokers: 3, queues: 3, groups: 1, copies: 3, founders: 3, slow: 60 * time.Microsecond,
+		name: "the mirrors lose the leader", brokers: 3, queues: 3, groups: 1, replicas: 3, founders: 3, slow: 60 * time.Microsecond,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 		readLease: 40 * time.Millisecond, // With the simulated disks, an election takes longer than the real lease.
 	}

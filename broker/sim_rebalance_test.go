@@ -101,27 +101,27 @@ func (p *simProcess) played(what string, do func() error) error {
 
 var errSimBusy = errors.New("earlier writes are not on the disk yet")
 
-// simCopies opens and drops replicas on the simulated disk.
-type simCopies struct {
+// simReplicas opens and drops replicas on the simulated disk.
+type simReplicas struct {
 	*simProcess
 	stores stores
 }
 
-func (p simCopies) Open(id entry.GroupID) error {
+func (p simReplicas) Open(id entry.GroupID) error {
 	return p.played(fmt.Sprint("opens ", id), func() error {
 		p.s.tell("%s opens group %d", p.of.name, id)
 		return p.openGroup(id, p.stores)
 	})
 }
 
-func (p simCopies) Run(l *raftgroup.Loop) {
+func (p simReplicas) Run(l *raftgroup.Loop) {
 	_ = p.played("runs "+l.Name(), func() error {
 		p.run(p.loops[slices.IndexFunc(p.loops, func(s *simLoop) bool { return s.Loop == l })])
 		return nil
 	})
 }
 
-func (p simCopies) Forget(id entry.GroupID, reached entry.Position) error {
+func (p simReplicas) Forget(id entry.GroupID, reached entry.Position) error {
 	for {
 		err := p.played(fmt.Sprint("forgets ", id), func() error { return p.forget(id, reached) })
 		if !errors.Is(err, errSimBusy) {
@@ -173,7 +173,7 @@ func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 // settled describes a misplaced replica, or returns "" if there is none.
 func (p *simProcess) settled() string {
 	for g := range p.s.groups() {
-		if has, wanted := p.groups[g] != nil, p.broker.layout.HasCopy(p.of.name, g); has != wanted {
+		if has, wanted := p.groups[g] != nil, p.broker.layout.HasReplica(p.of.name, g); has != wanted {
 			return fmt.Sprintf("broker %s: has a copy of group %d = %v, want %v", p.of.name, g, has, wanted)
 		}
 		if members := p.broker.layout.Members(); len(members.Groups[g].Before) > 0 {

@@ -26,7 +26,7 @@ func TestSimulatedRetriesAreNeverEarly(t *testing.T) {
 func TestSimulatedRelocationsCarryPauses(t *testing.T) {
 	testsupport.Long(t)
 	plan := simPlan{
-		name: "retries, rehomes", brokers: 3, copies: 3, founders: 3, queues: 3, groups: 2, rehomes: 20, retries: true, returns: 3,
+		name: "retries, rehomes", brokers: 3, replicas: 3, founders: 3, queues: 3, groups: 2, rehomes: 20, retries: true, returns: 3,
 		slow: 2 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, least: 6 * time.Second,
 		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}

@@ -25,7 +25,7 @@ const simSeedsPerShovelRun = 50
 // withShovels plays a run without clients. The callback gets a cluster in which all shovels run.
 // Afterwards all faults end, and each shovel must be running on exactly one broker.
 func withShovels(t *testing.T, seed uint64, brokers int, play func(*simulation)) {
-	plan := simPlan{name: "shovels", brokers: brokers, founders: brokers, copies: 3, groups: 1, slow: 2 * time.Millisecond, checkpoint: 2 << 10, keep: 1, usual: "majority"}
+	plan := simPlan{name: "shovels", brokers: brokers, founders: brokers, replicas: 3, groups: 1, slow: 2 * time.Millisecond, checkpoint: 2 << 10, keep: 1, usual: "majority"}
 	inBubble(t, seed, plan, func(s *simulation) {
 		s.processor.hold()
 		defer s.processor.end()

@@ -41,7 +41,7 @@ func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (o
 		if err = p.damageStreams(id, checkpoint.Streams()); err == nil {
 			config := streamfiles.Config{
 				Files: p.of.files, Data: simData, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
-				Probe: b.bodies.ProbeCopies,
+				Probe: b.bodies.ProbeReplicas,
 			}
 			opened, err = streamfiles.Open(config, checkpoint.Streams(), checkpoint.Applied())
 		}

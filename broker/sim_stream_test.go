@@ -42,7 +42,7 @@ func TestSimulatedStreamsKeepTheirMessages(t *testing.T) {
 // playStreams returns the hash of the run's history.
 func playStreams(t *testing.T, seed uint64) (hash uint64) {
 	plan := simPlan{
-		name: "streams", streams: true, brokers: 3, founders: 3, copies: 3, groups: 1, crash: 3, pause: 10, cut: 5, stop: 10, stall: 10, transfer: 6,
+		name: "streams", streams: true, brokers: 3, founders: 3, replicas: 3, groups: 1, crash: 3, pause: 10, cut: 5, stop: 10, stall: 10, transfer: 6,
 		lose: 2000, slow: 2 * time.Millisecond, checkpoint: 96 << 10, keep: 1, size: 4 << 10, usual: "majority",
 	}
 	if seed%2 == 1 { // One broker has no replica, and the replicas move.
@@ -290,9 +290,9 @@ func (r *simStreams) compareFiles() (why string) {
 				}
 				got = append(got, fmt.Sprintf("%s %d %x", path[len(simData):], len(content), hashOf(content)))
 			}
-			if hasCopy := b.process.groups[1] != nil; hasCopy && want == nil {
+			if hasReplica := b.process.groups[1] != nil; hasReplica && want == nil {
 				want = got
-			} else if hasCopy && !slices.Equal(got, want) {
+			} else if hasReplica && !slices.Equal(got, want) {
 				why = fmt.Sprintf("%s has the files %q, and another copy has %q", b.name, got, want)
 			}
 		}

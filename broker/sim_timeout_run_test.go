@@ -16,7 +16,7 @@ const simSeedsPerTimeoutRun = 125
 func TestSimulatedConsumersTimeOutNeitherEarlyNorLate(t *testing.T) {
 	for _, seed := range scaledSeeds(simSeedsPerTimeoutRun) {
 		plan := simPlan{
-			name: "consumer timeout", brokers: 3, copies: 3, founders: 3, queues: 2, groups: 1 + int(seed%2), crash: 3, stop: 6, transfer: 6,
+			name: "consumer timeout", brokers: 3, replicas: 3, founders: 3, queues: 2, groups: 1 + int(seed%2), crash: 3, stop: 6, transfer: 6,
 			slow: 2 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, returns: 30, gets: 4, single: seed%4 == 0,
 			usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 			consumerTimeout: []time.Duration{300 * time.Millisecond, 700 * time.Millisecond, 1500 * time.Millisecond}[(seed+2)%3],

@@ -153,7 +153,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.metadata.View(func(s *topology.State) {
 		b.messaging = service
 		b.tap.SetFirehoses(s.TracingVhosts())
-		service.SetCopies(b.layout.PresentCopies())
+		service.SetReplicas(b.layout.PresentReplicas())
 	})
 	b.operations.Traces.Begin()
 	b.startServers(set, limits)

@@ -48,7 +48,7 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 	if err != nil {
 		return nil, setting.AboutFlag("data", err)
 	}
-	return layout, b.config.validateCopies(layout.Copies())
+	return layout, b.config.validateReplicas(layout.Replicas())
 }
 
 // trustShadows lets the shadows of the data directory's small files count, once the format level allows it.
@@ -68,22 +68,22 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	if err != nil {
 		return err
 	}
-	copies := diskCopies{b, store, stores{raftgroup.Storage{Log: store}, store, promises}}
+	replicas := diskReplicas{b, store, stores{raftgroup.Storage{Log: store}, store, promises}}
 	if b.tuning.wrapLog != nil {
-		copies.entries = b.tuning.wrapLog(raftgroup.Storage{Log: store})
+		replicas.entries = b.tuning.wrapLog(raftgroup.Storage{Log: store})
 	}
 	b.openGateways(layout.Members())
-	if err := copies.openTopology(); err != nil {
+	if err := replicas.openTopology(); err != nil {
 		return err
 	}
-	b.member = b.newMember(b.metadata, copies, cluster.NewMembersKeeper(b.config.dataDirectory(), layout).Keep)
+	b.member = b.newMember(b.metadata, replicas, cluster.NewMembersKeeper(b.config.dataDirectory(), layout).Keep)
 	if m := b.metadata.Members(); m != nil { // After a crash, the data directory's list of members may be stale.
 		events{b}.OnMembers(m)
 	}
 	logged := store.Groups()
 	for id := range layout.QueueGroups() {
-		if layout.HasCopy(b.config.Name, id) || slices.Contains(logged, id) { // A leftover replica is opened now and dropped later.
-			if err := copies.Open(id); err != nil {
+		if layout.HasReplica(b.config.Name, id) || slices.Contains(logged, id) { // A leftover replica is opened now and dropped later.
+			if err := replicas.Open(id); err != nil {
 				return err
 			}
 		}
@@ -112,14 +112,14 @@ func (b *Broker) flushStreams() error {
 	return nil
 }
 
-// diskCopies implements membership.Copies with the broker's log.
-type diskCopies struct {
+// diskReplicas implements membership.Copies with the broker's log.
+type diskReplicas struct {
 	broker *Broker
 	log    *log.Log
 	stores
 }
 
-func (d diskCopies) openTopology() error {
+func (d diskReplicas) openTopology() error {
 	state, from, err := raftgroup.Restore(d.log, entry.Topology, topology.New, topology.Restore)
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (d diskCopies) openTopology() error {
 	return nil
 }
 
-func (d diskCopies) Open(id entry.GroupID) error {
+func (d diskReplicas) Open(id entry.GroupID) error {
 	state, from, err := raftgroup.Restore(d.log, id, queue.NewMachine, queue.Restore)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (d diskCopies) Open(id entry.GroupID) error {
 	b := d.broker
 	streams, err := streamfiles.Open(streamfiles.Config{
 		Files: b.config.files(), Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
-		Probe: b.bodies.ProbeCopies, OnDamage: func() { b.counters.StreamDamage.Add(1) },
+		Probe: b.bodies.ProbeReplicas, OnDamage: func() { b.counters.StreamDamage.Add(1) },
 	}, state.Streams(), state.Applied())
 	if err != nil {
 		return err
@@ -159,9 +159,9 @@ func (d diskCopies) Open(id entry.GroupID) error {
 	return nil
 }
 
-func (diskCopies) Run(l *raftgroup.Loop) { go l.Run() }
+func (diskReplicas) Run(l *raftgroup.Loop) { go l.Run() }
 
-func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
+func (d diskReplicas) Forget(id entry.GroupID, reached entry.Position) error {
 	if err := d.promises.Keep(id, reached); err != nil {
 		return err
 	}

@@ -195,10 +195,10 @@ func validAckQuorum(quorum string) error {
 	return nil
 }
 
-// validateCopies checks that the cluster has enough replicas for the ack quorum.
-func (c Config) validateCopies(copies int) error {
-	if n, _ := strconv.Atoi(c.AckQuorum); n > copies {
-		return setting.Errorf("ack-quorum", "ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, copies)
+// validateReplicas checks that the cluster has enough replicas for the ack quorum.
+func (c Config) validateReplicas(replicas int) error {
+	if n, _ := strconv.Atoi(c.AckQuorum); n > replicas {
+		return setting.Errorf("ack-quorum", "ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, replicas)
 	}
 	return nil
 }

@@ -53,8 +53,8 @@ func (c *Cluster) Group(at string, id entry.GroupID) (g apitypes.ClusterGroup) {
 	return g
 }
 
-// HasCopy reports whether a broker runs a replica of a group.
-func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
+// HasReplica reports whether a broker runs a replica of a group.
+func (c *Cluster) HasReplica(name string, g entry.GroupID) bool {
 	c.T.Helper()
 	return c.Group(name, g).Role != apitypes.RoleNone
 }
@@ -115,14 +115,14 @@ func (c *Cluster) Post(at, action string, request any, want int) string {
 	return Decode[struct{ Reason string }](c.T, answer).Reason
 }
 
-// AwaitCopies waits until each queue group has the given number of replicas, and these replicas are on
+// AwaitReplicas waits until each queue group has the given number of replicas, and these replicas are on
 // the brokers that the topology assigns to the group.
-func (c *Cluster) AwaitCopies(copies int) {
+func (c *Cluster) AwaitReplicas(replicas int) {
 	c.T.Helper()
-	c.Eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
+	c.Eventually(fmt.Sprint(replicas, " copies of each group"), func() bool {
 		for _, name := range c.Running() {
 			for _, g := range c.Status(name).Groups {
-				if g.Kind == "queues" && (len(g.Members) != copies || g.Rebalance != nil || (g.Role != apitypes.RoleNone) != slices.Contains(g.Members, name)) {
+				if g.Kind == "queues" && (len(g.Members) != replicas || g.Rebalance != nil || (g.Role != apitypes.RoleNone) != slices.Contains(g.Members, name)) {
 					return false
 				}
 			}

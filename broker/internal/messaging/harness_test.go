@@ -19,7 +19,7 @@ import (
 // newTestService returns a service for which every queue belongs to the group g.
 func newTestService(state *topology.State, g Group) *Service {
 	return New(&fakes.Backend{Topology: state}, Config{
-		Name: "test", Copies: 1, MaxMessageSize: 16 << 20, Slots: 1, Cluster: fakes.Standalone{},
+		Name: "test", Replicas: 1, MaxMessageSize: 16 << 20, Slots: 1, Cluster: fakes.Standalone{},
 		Group:  func(entry.GroupID) Group { return g },
 		Bodies: func(context.Context, *slots.Slot) Bodies { return fakes.NamedBodies{} },
 		Unique: func(n uint64) uint64 { return n },

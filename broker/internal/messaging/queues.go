@@ -185,7 +185,7 @@ func (ch *Channel) checkNewQueue(s *topology.State, wanted *topology.Queue) *amq
 	}
 	s.WithPolicies(wanted)
 	if wanted.WantsStorage(s.FormatLevel()) {
-		if refusal := topology.CheckAckQuorum(wanted, c.service.quorums.Load().Copies()); refusal != nil {
+		if refusal := topology.CheckAckQuorum(wanted, c.service.quorums.Load().Replicas()); refusal != nil {
 			return refusal
 		}
 	}

@@ -61,7 +61,7 @@ func newMovingQueue(t *testing.T) *movingQueue {
 	s.metadata = changingTopology{&fakes.Backend{Topology: u.state}}
 	s.config.Group = func(id entry.GroupID) Group { return &u.groups[id] }
 	s.config.SyncsAlways = true
-	s.SetCopies(5)
+	s.SetReplicas(5)
 	var err error
 	u.ch, err = newClient(s, new(bytes.Buffer)).OpenChannel(1, u)
 	testsupport.Must(t, err)

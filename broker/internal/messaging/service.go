@@ -21,7 +21,7 @@ import (
 // Config configures a Service.
 type Config struct {
 	Name             string          // the broker's name
-	Copies           int             // replicas per queue, including this broker's; see SetCopies
+	Replicas         int             // replicas per queue, including this broker's; see SetReplicas
 	AckQuorum        string          // default ack quorum of queues; "" for the majority
 	DefaultQueueType string          // for vhosts that set none; "" for classic
 	MaxMessageSize   int64           // maximum size of a body, in bytes
@@ -116,7 +116,7 @@ func New(metadata Metadata, config Config) *Service {
 		config.Clock = time.Now
 	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
-	s.SetCopies(config.Copies)
+	s.SetReplicas(config.Replicas)
 	s.replays = streams.Replays{Rate: config.ReplayRate, Enqueues: config.Enqueues}
 	s.held.SetLimits(cmp.Or(config.MaxHeld, defaultMaxHeld))
 	s.held.bodies.Budget = &s.held.Outgoing
@@ -124,9 +124,9 @@ func New(metadata Metadata, config Config) *Service {
 	return s
 }
 
-// SetCopies sets the number of replicas of each queue. When that number changes, call SetCopies before
+// SetReplicas sets the number of replicas of each queue. When that number changes, call SetReplicas before
 // the topology's version changes, because connections cache their routes until the next version.
-func (s *Service) SetCopies(n int) {
+func (s *Service) SetReplicas(n int) {
 	quorums := queueargs.NewAckQuorums(n, s.config.AckQuorum)
 	s.quorums.Store(&quorums)
 }

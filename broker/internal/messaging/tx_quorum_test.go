@@ -15,7 +15,7 @@ func TestATransactionWaitsForTheStrongestQuorumOfItsPublishes(t *testing.T) {
 	} {
 		conn := newClient(newTestService(nil, &recordingGroup{}), nil)
 		conn.service.held.SetLimits(1 << 30)
-		conn.service.SetCopies(5)
+		conn.service.SetReplicas(5)
 		tx, ch := &transaction{}, &Channel{conn: conn}
 		ch.incoming.options.MinQuorum = leader // No header asks for more.
 		for _, quorum := range []replicate.Quorum{c.first, c.second} {

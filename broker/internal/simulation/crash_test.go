@@ -49,7 +49,7 @@ func recordCrash(t *testing.T, isBehind bool) *crash {
 		r.playPhases(
 			do((*host).switchOn, r.hosts...), r.awaitHealth,
 			do((*host).wipe, b2), func() error { return r.await("b2 to lack its data", wait.True(func() bool { return r.lacksData(b2) })) },
-			do(r.replace, b2), r.awaitHealth, r.setCopies(1), r.setCopies(3),
+			do(r.replace, b2), r.awaitHealth, r.setReplicas(1), r.setReplicas(3),
 			r.declareCrashQueues, fill, fill, do(stopThird, b3), fill,
 			func() error { return c.older.read(b2.mount(), "/data") },
 			func() error { return c.publish(r, "waiting", lastMessages, 20) },
@@ -62,7 +62,7 @@ func recordCrash(t *testing.T, isBehind bool) *crash {
 	return c
 }
 
-func (r *run) setCopies(n int) func() error {
+func (r *run) setReplicas(n int) func() error {
 	return func() error {
 		r.insist("settings", stage.Object{"copies": n}, func() bool { return false })
 		r.wait(5 * time.Second) // The brokers drop or open their replicas.

@@ -41,7 +41,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	}
 	has := make(map[entry.GroupID]bool)
 	for _, id := range slices.Collect(maps.Values(group)) {
-		has[id] = c.HasCopy("b1", id)
+		has[id] = c.HasReplica("b1", id)
 	}
 	if len(has) != 3 || (!has[1] && !has[2] && !has[3]) || (has[1] && has[2] && has[3]) {
 		t.Fatalf("b1's copies by group are %v; want copies of some but not all of the 3 groups", has)
@@ -77,7 +77,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	at, secret := c.Configs["b1"].Cluster["b1"], c.Configs["b1"].ClusterSecret
 	c.JoinAt("b4", secret, at)
 	c.JoinAt("b5", secret, at)
-	c.AwaitCopies(2)
+	c.AwaitReplicas(2)
 	c.Stop("b1")
 	s := bt.OpenSurvivor(t, c.Configs["b1"].Data) // b1 must know from its own data that b4 and b5 have joined.
 	if err := s.Close(); err != nil || s.Broker != "b1" || s.Cluster != "b1,b4,b5" {

@@ -38,19 +38,19 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	c.Join("b5")
 	awaitRebalance(c, "every broker to get its share of copies and leaders", func() bool {
 		return !slices.ContainsFunc(c.Names, func(name string) bool {
-			copies, leads := 0, 0
+			replicas, leads := 0, 0
 			for _, g := range c.Status(name).Groups {
 				if g.Kind == "queues" && g.Role != "none" {
-					copies++
+					replicas++
 				}
 				if g.Kind == "queues" && g.Preferred == name {
 					leads++
 				}
 			}
-			return copies != 3 || leads != 1
+			return replicas != 3 || leads != 1
 		})
 	})
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 	publish()
 	for g := range entry.GroupID(groups) {
 		awaitPreferredLeader(c, bt.FirstGroup+g)

@@ -43,20 +43,20 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 		publish()
 		p.ExpectAcks(first, uint64(sent))
 	}
-	hasShare := func(b4 apitypes.Broker) bool { return b4.Copies > 2 }
+	hasShare := func(b4 apitypes.Broker) bool { return b4.Replicas > 2 }
 	isRemoved := func(b4 apitypes.Broker) bool { return b4.State == "" }
 	change := func(action string) func() {
 		return func() { c.Post("b2", action, apitypes.Member{Broker: "b4"}, 200) }
 	}
 
 	under("b4 to join and get its share", func() { c.Join("b4") }, hasShare)
-	under("b4 to be drained", change("drain"), func(b4 apitypes.Broker) bool { return b4.MayStop && b4.Copies == 0 && b4.Leads == 0 })
+	under("b4 to be drained", change("drain"), func(b4 apitypes.Broker) bool { return b4.MayStop && b4.Replicas == 0 && b4.Leads == 0 })
 	c.Stop("b4")
-	under("the stopped b4 to have no copies", func() {}, func(b4 apitypes.Broker) bool { return b4.Copies == 0 })
+	under("the stopped b4 to have no copies", func() {}, func(b4 apitypes.Broker) bool { return b4.Replicas == 0 })
 	c.Start("b4")
 	under("b4 to get its share back after the undrain", change("undrain"), hasShare)
 	place := func() { c.Post("b2", "place", apitypes.GroupPlace{Group: 2, Brokers: []string{"b4", "b3", "b1"}}, 200) }
-	under("the copy of group 2 to move from b2 to b4", place, func(apitypes.Broker) bool { return !c.HasCopy("b2", 2) && c.HasCopy("b4", 2) })
+	under("the copy of group 2 to move from b2 to b4", place, func(apitypes.Broker) bool { return !c.HasReplica("b2", 2) && c.HasReplica("b4", 2) })
 	removed := c.Brokers["b4"]
 	under("b4 to be removed", change("remove"), isRemoved)
 	if err := <-removed.Failed(); !errors.Is(err, broker.ErrRemoved) {
@@ -95,7 +95,7 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 	for q := range 12 {
 		name := fmt.Sprint("q", q)
 		p.Declare(name, bt.DurableQueue)
-		if c.HasCopy("b3", bt.GroupOf(t, c.Brokers["b1"], name)) {
+		if c.HasReplica("b3", bt.GroupOf(t, c.Brokers["b1"], name)) {
 			lost = append(lost, fmt.Sprintf("%q in %q", name, "/"))
 		}
 	}
@@ -131,11 +131,11 @@ func TestADrainedBrokerGetsACopyOfANewGroupThatNeedsIt(t *testing.T) {
 	c := bt.StartFormedCluster(t, 3)
 	c.Post("b1", "drain", apitypes.Member{Broker: "b3"}, 200)
 	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
-	before := c.Member("b1", "b3").Copies
+	before := c.Member("b1", "b3").Replicas
 	c.Post("b1", "settings", map[string]int{"groups": 2}, 200)
 	c.Eventually("b3 to have one more copy, and to be safe to stop", func() bool {
 		b3 := c.Member("b1", "b3")
-		return b3.Copies == before+1 && b3.Leads == 0 && b3.MayStop
+		return b3.Replicas == before+1 && b3.Leads == 0 && b3.MayStop
 	})
 }
 

@@ -46,7 +46,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 		t.Errorf("b3 has %d groups, and the queues are in the groups %v; want 4 groups, all used", groups("b3"), used)
 	}
 	for id := range used {
-		if !c.HasCopy("b3", id) {
+		if !c.HasReplica("b3", id) {
 			t.Errorf("the broker has not opened group %d", id)
 		}
 	}
@@ -69,7 +69,7 @@ func TestSingleCopyMovesAwayAndBack(t *testing.T) {
 	}
 	place := func(name string) {
 		c.Post("b1", "place", apitypes.GroupPlace{Group: 1, Brokers: []string{name}}, 200)
-		c.AwaitCopies(1)
+		c.AwaitReplicas(1)
 	}
 	publish(0, 300)
 	place(others[0])
@@ -94,14 +94,14 @@ func TestCopiesMoveUnderLoad(t *testing.T) {
 	}
 	sent := 0
 	for round := range rounds {
-		copies := 3 - (round+1)%2*2 // alternates between 1 and 3
-		c.Post(c.Names[round%3], "settings", apitypes.ClusterSettings{Copies: copies}, 200)
+		replicas := 3 - (round+1)%2*2 // alternates between 1 and 3
+		c.Post(c.Names[round%3], "settings", apitypes.ClusterSettings{Replicas: replicas}, 200)
 		for n := range each {
 			for _, name := range c.Names {
 				clients[name].Publish("", "q "+name, fmt.Sprint(sent+n))
 			}
 		}
-		c.AwaitCopies(copies)
+		c.AwaitReplicas(replicas)
 		for _, name := range c.Names {
 			clients[name].ExpectAcks(uint64(sent)+1, uint64(sent+each))
 		}

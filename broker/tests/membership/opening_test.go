@@ -38,7 +38,7 @@ func TestStandaloneBrokerBecomesACluster(t *testing.T) {
 	c.JoinAt("b2", secret, at)
 	publish()
 	c.JoinAt("b3", secret, at)
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 	publish()
 	if groups := len(c.Status("b3").Groups) - 1; groups != 3 {
 		t.Errorf("there are %d groups, want 3", groups)
@@ -68,10 +68,10 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 		{apitypes.Opening{Backbone: "b1", Secret: secret}, "write HOST:PORT"},
 		{apitypes.Opening{Backbone: "0.0.0.0:6222", Secret: secret}, "at which other brokers reach this one"},
 		{apitypes.Opening{Backbone: at, Secret: "short"}, "needs 16"},
-		{apitypes.Opening{Backbone: at, Secret: secret, Copies: 99}, "99 copies"},
+		{apitypes.Opening{Backbone: at, Secret: secret, Replicas: 99}, "99 copies"},
 		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
 		{apitypes.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
-		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 2, Copies: 1}, ""},
+		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 2, Replicas: 1}, ""},
 		{apitypes.Opening{Backbone: at, Secret: secret}, "already in a cluster"},
 	} {
 		if r.says == "" {
@@ -80,7 +80,7 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 			t.Errorf("the open request %+v was refused with the reason %q, want the reason to contain %q", r.o, reason, r.says)
 		}
 	}
-	if m := c.Status("b1"); m.Copies != 1 || len(m.Groups) != 3 || m.Brokers[0].Address != at {
+	if m := c.Status("b1"); m.Replicas != 1 || len(m.Groups) != 3 || m.Brokers[0].Address != at {
 		t.Errorf("the cluster's status is %+v, want 1 copy, 3 groups and the new backbone address", m)
 	}
 	c.Stop("b1")

@@ -27,7 +27,7 @@ func TestADeadBrokerIsRemovedAfterAnotherHasJoined(t *testing.T) {
 	c.Stop("b3")
 	c.Join("b4")
 	c.Remove("b3")
-	c.AwaitCopies(3)
+	c.AwaitReplicas(3)
 }
 
 func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {

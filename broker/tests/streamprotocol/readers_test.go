@@ -46,7 +46,7 @@ func (b served) awaitSeries(listener string, series ...string) {
 func TestEachBrokerListsAllReadersWithTheirLag(t *testing.T) {
 	t.Parallel()
 	cluster := bt.StartFormedCluster(t, 2, listen, func(c *broker.Config) { c.Copies = 1 })
-	cluster.AwaitCopies(1)
+	cluster.AwaitReplicas(1)
 	outside := served{cluster.Brokers[cluster.Outsider(bt.FirstGroup)], t}
 	leader := served{cluster.Brokers[cluster.Leader(bt.FirstGroup)], t}
 	p, slow := leader.publisher(), outside.login("guest")

@@ -192,9 +192,9 @@ func TestTheOnlyGoodChunkOutlivesFewerCopies(t *testing.T) {
 	t.Parallel()
 	c := damagedButAtB3(t)
 	c.Start(c.Names...)
-	c.Post("b1", "settings", apitypes.ClusterSettings{Copies: 1}, 200)
-	c.AwaitCopies(1)
-	if c.HasCopy("b3", 1) {
+	c.Post("b1", "settings", apitypes.ClusterSettings{Replicas: 1}, 200)
+	c.AwaitReplicas(1)
+	if c.HasReplica("b3", 1) {
 		t.Fatal("b3 has kept its copy, so the test proves nothing")
 	}
 	readFrom(t, c.Brokers["b3"], "first").expect(0, 199)

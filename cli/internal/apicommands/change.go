@@ -192,7 +192,7 @@ func rebalancingLeft(v *apitypes.Cluster) string {
 // isDrained reports whether a draining broker may be stopped, because it has handed over as many
 // leader roles and replicas as it can.
 func isDrained(v *apitypes.Cluster, b *apitypes.Broker) bool {
-	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop && drainedToo(v, b) == ""
+	return b.State == "draining" && !b.Leaves && b.Replicas <= b.ReplicasAhead && b.MayStop && drainedToo(v, b) == ""
 }
 
 // describeChanges describes the cluster changes in progress, or returns "".
@@ -231,7 +231,7 @@ func leftOn(v *apitypes.Cluster, b *apitypes.Broker) string {
 	if b.Leads > 0 {
 		parts = append(parts, "leads "+ui.Plural(b.Leads, "group"))
 	}
-	if n := b.Copies - b.CopiesAhead; n > 0 {
+	if n := b.Replicas - b.ReplicasAhead; n > 0 {
 		parts = append(parts, "has "+ui.Plural(n, "queue group")+" to give away")
 	}
 	if len(parts) == 0 {

@@ -52,7 +52,7 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 // viewOf returns a cluster of b1 and the given brokers. moves is the number of pending
 // moves. If that number is positive, a group's replica is moving from b4 to b1.
 func viewOf(moves int, brokers ...apitypes.Broker) apitypes.Cluster {
-	v := apitypes.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]apitypes.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
+	v := apitypes.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]apitypes.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Replicas: 3, ReplicasAhead: 3}}, brokers...)}
 	g := apitypes.ClusterGroup{Kind: "queues", Members: []string{"b1", "b2", "b3"}}
 	g.ID, g.Leader = 2, "b1"
 	if moves > 0 {
@@ -72,16 +72,16 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 		return b
 	}
 	leaves := func(b *apitypes.Broker) { b.Leaves = true }
-	busy := func(b *apitypes.Broker) { b.Leads, b.Copies = 1, 2 }
+	busy := func(b *apitypes.Broker) { b.Leads, b.Replicas = 1, 2 }
 	mayStop := func(b *apitypes.Broker) { b.MayStop = true }
-	keeps := func(b *apitypes.Broker) { b.Copies, b.CopiesAhead, b.MayStop = 3, 3, true }
+	keeps := func(b *apitypes.Broker) { b.Replicas, b.ReplicasAhead, b.MayStop = 3, 3, true }
 	four := viewOf(0)
 	four.Groups[0].Members = []string{"b1", "b2", "b3", "b4"}
 	placed := viewOf(0)
 	placed.Groups[0].Members = []string{"b3", "b1", "b2"}
-	copies := func(moves, n int) apitypes.Cluster {
+	replicas := func(moves, n int) apitypes.Cluster {
 		v := viewOf(moves)
-		v.Copies = n
+		v.Replicas = n
 		return v
 	}
 	spreading := apitypes.Cluster{Name: "b1", Spreading: true, QueuesToSpread: 3}
@@ -104,8 +104,8 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 		{"remove b4", []apitypes.Cluster{viewOf(0), viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("active"))}, exit.Refused, "b4 stays a member", `remove {"broker":"b4"}`},
 		{"remove b1", []apitypes.Cluster{viewOf(0)}, exit.Refused, "it stops when it is removed", ""},
 		{"set copies 4", []apitypes.Cluster{viewOf(3), viewOf(0), four}, exit.OK, "each queue group is on 4 brokers", `settings {"copies":4}`},
-		{"set copies 2", []apitypes.Cluster{copies(0, 3), copies(1, 2), copies(0, 3)}, exit.Refused, "set to 3, not 2: a later change has overtaken", `settings {"copies":2}`},
-		{"set copies 4", []apitypes.Cluster{copies(0, 4)}, exit.Refused, "only 1 active broker for 4 copies", `settings {"copies":4}`},
+		{"set copies 2", []apitypes.Cluster{replicas(0, 3), replicas(1, 2), replicas(0, 3)}, exit.Refused, "set to 3, not 2: a later change has overtaken", `settings {"copies":2}`},
+		{"set copies 4", []apitypes.Cluster{replicas(0, 4)}, exit.Refused, "only 1 active broker for 4 copies", `settings {"copies":4}`},
 		{"move group 2 b1 b2 b3", []apitypes.Cluster{viewOf(0), viewOf(1), placed}, exit.Refused, "group 2 goes to b3, b1, b2: a later change", `place {"group":2,"brokers":["b1","b2","b3"]}`},
 		{"drain b4", []apitypes.Cluster{viewOf(2, b4("draining", leaves, busy))}, exit.Failure, "b4 is being removed", `drain {"broker":"b4"}`},
 		{"set groups 6", []apitypes.Cluster{viewOf(1), viewOf(0)}, exit.OK, "there are 6 queue groups", `settings {"groups":6}`},
@@ -174,7 +174,7 @@ func TestChangesOfTheClusterAsJSON(t *testing.T) {
 
 func TestAClusterChangeOutlivesAnInterruptedCommand(t *testing.T) {
 	t.Parallel()
-	f := &changingCluster{views: []apitypes.Cluster{viewOf(2, apitypes.Broker{Name: "b4", Number: 4, State: "draining", Leaves: true, Copies: 2})}}
+	f := &changingCluster{views: []apitypes.Cluster{viewOf(2, apitypes.Broker{Name: "b4", Number: 4, State: "draining", Leaves: true, Replicas: 2})}}
 	asked := make(chan struct{})
 	var once sync.Once
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -197,14 +197,14 @@ func TestAClusterChangeOutlivesAnInterruptedCommand(t *testing.T) {
 
 func TestStatusShowsChangesInProgress(t *testing.T) {
 	broker := func(name, state string, change ...func(*apitypes.Broker)) apitypes.Broker {
-		b := apitypes.Broker{Name: name, Number: 9, State: state, Running: true, Copies: 1}
+		b := apitypes.Broker{Name: name, Number: 9, State: state, Running: true, Replicas: 1}
 		for _, f := range change {
 			f(&b)
 		}
 		return b
 	}
 	down := func(b *apitypes.Broker) { b.Running = false }
-	drained := func(b *apitypes.Broker) { b.Copies, b.MayStop = 0, true }
+	drained := func(b *apitypes.Broker) { b.Replicas, b.MayStop = 0, true }
 	for _, c := range []struct {
 		view apitypes.Cluster
 		want string

@@ -50,9 +50,9 @@ func drain(c *cli.Context, name string) error {
 		return noSuchBroker(name, err)
 	}
 	b := brokerNamed(v, name)
-	if b.Copies > 0 {
+	if b.Replicas > 0 {
 		return ui.Report(c, b, "%s may be stopped: it leads nothing. It keeps its copies of %s, since no other broker can take them",
-			name, ui.Plural(b.Copies, "queue group"))
+			name, ui.Plural(b.Replicas, "queue group"))
 	}
 	return ui.Report(c, b, "%s may be stopped: it leads nothing, and has no copy of a queue", name)
 }

@@ -64,8 +64,8 @@ func leftToRemove(v *apitypes.Cluster, name string) (string, error) {
 	if left := leftOn(v, b); left != "" {
 		return left, nil
 	}
-	if b.Copies > 0 {
-		return name + " has " + ui.Plural(b.Copies, "queue group") + " that no other broker can take: not enough of them are up", nil
+	if b.Replicas > 0 {
+		return name + " has " + ui.Plural(b.Replicas, "queue group") + " that no other broker can take: not enough of them are up", nil
 	}
 	return name + " leaves", nil
 }

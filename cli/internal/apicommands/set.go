@@ -28,7 +28,7 @@ Examples:
    mirrormq set copies 5`,
 				Flags: api.SlowFlags(changeTime),
 				Action: func(c *cli.Context) error {
-					return set(c, "copies", func(s *apitypes.ClusterSettings, n int) { s.Copies = n })
+					return set(c, "copies", func(s *apitypes.ClusterSettings, n int) { s.Replicas = n })
 				},
 			},
 			{
@@ -76,8 +76,8 @@ func set(c *cli.Context, things string, put func(*apitypes.ClusterSettings, int)
 // leftToSet describes what must still happen before the cluster has the requested replicas and
 // groups.
 func leftToSet(v *apitypes.Cluster, wanted apitypes.ClusterSettings) (string, error) {
-	if wanted.Copies > 0 && v.Copies > 0 && v.Copies != wanted.Copies {
-		return "", exit.Errorf(exit.Refused, "", "the number of copies is set to %d, not %d: %w", v.Copies, wanted.Copies, errOvertaken)
+	if wanted.Replicas > 0 && v.Replicas > 0 && v.Replicas != wanted.Replicas {
+		return "", exit.Errorf(exit.Refused, "", "the number of copies is set to %d, not %d: %w", v.Replicas, wanted.Replicas, errOvertaken)
 	}
 	if moves := rebalancingLeft(v); moves != "" {
 		return moves, nil
@@ -87,10 +87,10 @@ func leftToSet(v *apitypes.Cluster, wanted apitypes.ClusterSettings) (string, er
 		switch g := &v.Groups[i]; {
 		case g.Leader == "":
 			return "group " + strconv.Itoa(int(g.ID)) + " has no leader yet", nil
-		case g.Kind != "queues" || wanted.Copies == 0 || len(g.Members) == wanted.Copies:
-		case active < v.Copies:
+		case g.Kind != "queues" || wanted.Replicas == 0 || len(g.Members) == wanted.Replicas:
+		case active < v.Replicas:
 			return "", exit.Errorf(exit.Refused, "the copies are made when a broker joins, or after mirrormq drain BROKER --undo",
-				"the cluster has only %s for %d copies", ui.Plural(active, "active broker"), v.Copies)
+				"the cluster has only %s for %d copies", ui.Plural(active, "active broker"), v.Replicas)
 		default:
 			return "group " + strconv.Itoa(int(g.ID)) + " has " + strconv.Itoa(len(g.Members)) + " copies: not enough brokers are up", nil
 		}

@@ -127,15 +127,15 @@ func hasMajority(v *apitypes.Cluster) bool {
 }
 
 // groupCells holds the table cells of a group.
-type groupCells struct{ id, leader, copies, term, commit, last, here, mirrors string }
+type groupCells struct{ id, leader, replicas, term, commit, last, here, mirrors string }
 
 func groupRow(g *apitypes.ClusterGroup) groupCells {
 	row := groupCells{
-		id: fmt.Sprint(g.ID), leader: g.Leader, copies: orDash(strings.Join(g.Members, " ")),
+		id: fmt.Sprint(g.ID), leader: g.Leader, replicas: orDash(strings.Join(g.Members, " ")),
 		term: fmt.Sprint(g.Term), commit: fmt.Sprint(g.Commit), last: fmt.Sprint(g.Last), here: g.Role,
 	}
 	if g.Fixed {
-		row.copies += " (fixed)"
+		row.replicas += " (fixed)"
 	}
 	switch {
 	case g.Leader == "":
@@ -176,7 +176,7 @@ func printGroups(p *ui.Lines, groups []apitypes.ClusterGroup) {
 	var rows [][]string
 	for i := range groups {
 		row := groupRow(&groups[i])
-		rows = append(rows, []string{row.id, groups[i].Kind, row.leader, row.copies, row.term, row.commit, row.last, row.here, row.mirrors})
+		rows = append(rows, []string{row.id, groups[i].Kind, row.leader, row.replicas, row.term, row.commit, row.last, row.here, row.mirrors})
 	}
 	p.Table([]string{"GROUP", "OF", "LEADER", "COPIES", "TERM", "COMMIT", "LAST", "HERE", "MIRRORS"}, rows)
 }

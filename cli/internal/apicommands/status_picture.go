@@ -168,7 +168,7 @@ func groupsBlock(groups []apitypes.ClusterGroup) block {
 		return 0
 	}) {
 		row := groupRow(&g)
-		b.rows = append(b.rows, []string{row.id, g.Kind, row.leader, row.mirrors, row.here, row.term, row.last, row.copies})
+		b.rows = append(b.rows, []string{row.id, g.Kind, row.leader, row.mirrors, row.here, row.term, row.last, row.replicas})
 	}
 	return b
 }

@@ -64,7 +64,7 @@ func brokerWaits(v *apitypes.Cluster, b *apitypes.Broker) string {
 	if b.State == "joining" && !b.Running {
 		return fmt.Sprintf("%s can't join while it is down: start it, or mirrormq remove %s", b.Name, ui.ShellWord(b.Name))
 	}
-	if b.State == "active" && !b.Running && (isChanging(v) || lacksCopies(v)) {
+	if b.State == "active" && !b.Running && (isChanging(v) || lacksReplicas(v)) {
 		return fmt.Sprintf("the change may need %s, which is down: start it, or mirrormq remove %s", b.Name, ui.ShellWord(b.Name))
 	}
 	if !b.Running && spreadingLeft(v) != "" {
@@ -80,7 +80,7 @@ func brokerWaits(v *apitypes.Cluster, b *apitypes.Broker) string {
 // It returns the name of that other broker, or "". Checking Broker.MayStop isn't enough during an
 // upgrade, because a leader that runs MirrorMQ 0.2.0 counts drained brokers as available.
 func drainedToo(v *apitypes.Cluster, b *apitypes.Broker) string {
-	if b.State != "draining" || b.Leaves || b.Copies > b.CopiesAhead {
+	if b.State != "draining" || b.Leaves || b.Replicas > b.ReplicasAhead {
 		return ""
 	}
 	for _, g := range v.Groups {
@@ -104,9 +104,9 @@ func isChanging(v *apitypes.Cluster) bool {
 	})
 }
 
-// lacksCopies reports whether a group has too few replicas although the cluster has enough brokers.
-func lacksCopies(v *apitypes.Cluster) bool {
-	return slices.ContainsFunc(v.Groups, func(g apitypes.ClusterGroup) bool { return len(g.Members) < min(v.Copies, len(v.Brokers)) })
+// lacksReplicas reports whether a group has too few replicas although the cluster has enough brokers.
+func lacksReplicas(v *apitypes.Cluster) bool {
+	return slices.ContainsFunc(v.Groups, func(g apitypes.ClusterGroup) bool { return len(g.Members) < min(v.Replicas, len(v.Brokers)) })
 }
 
 // brokersWhere returns the names of the brokers that match.

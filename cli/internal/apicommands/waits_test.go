@@ -35,7 +35,7 @@ func TestStatusExplainsBlockedChanges(t *testing.T) {
 			v.Brokers[2].State, v.Brokers[2].Leaves, v.Brokers[1].Running = "draining", true, false
 		},
 		"the change may need b3, which is down: start it": func(v *apitypes.Cluster) {
-			v.Copies, v.Groups[0].Members, v.Brokers[2].Running = 3, []string{"b1", "b2"}, false
+			v.Replicas, v.Groups[0].Members, v.Brokers[2].Running = 3, []string{"b1", "b2"}, false
 		},
 	} {
 		v := threeBrokers("active")

@@ -61,7 +61,7 @@ func streamStatus(ctx context.Context, x *ctl, args []string) error {
 	if q.Type != "stream" {
 		return fail(exitUnavailable, "Cannot get stream status of a %s queue", q.Type)
 	}
-	copies, err := x.fetchOfAllBrokers(ctx, x.pathOf("stream-copies", args[0]))
+	replicas, err := x.fetchOfAllBrokers(ctx, x.pathOf("stream-copies", args[0]))
 	if err != nil && !exit.IsNotFound(err) { // Release 0.4.0 lacks the route.
 		return err
 	}
@@ -72,9 +72,9 @@ func streamStatus(ctx context.Context, x *ctl, args []string) error {
 			role = "writer"
 		}
 		row := object{"role": role, "node": broker}
-		if i := slices.IndexFunc(copies, func(c gjson.Result) bool { return c.Get("node").Str == broker }); i >= 0 {
+		if i := slices.IndexFunc(replicas, func(c gjson.Result) bool { return c.Get("node").Str == broker }); i >= 0 {
 			for _, field := range []string{"epoch", "committed_offset", "first_offset", "readers", "segments"} {
-				row[field] = copies[i].Get(field).Int()
+				row[field] = replicas[i].Get(field).Int()
 			}
 			row["offset"] = row["committed_offset"] // A message gets its offset only when it is committed.
 		}

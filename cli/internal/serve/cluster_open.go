@@ -48,7 +48,7 @@ func openCluster(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	o := apitypes.Opening{Backbone: c.String("backbone"), Secret: secret, Copies: c.Int("copies"), Groups: c.Int("groups")}
+	o := apitypes.Opening{Backbone: c.String("backbone"), Secret: secret, Replicas: c.Int("copies"), Groups: c.Int("groups")}
 	var opened apitypes.Opening
 	if err := api.Call(c, http.MethodPost, "cluster/open", o, &opened); err != nil {
 		return err

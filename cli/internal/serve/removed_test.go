@@ -16,7 +16,7 @@ import (
 func TestARemovedPodStaysUpAndUnready(t *testing.T) {
 	t.Parallel()
 	members, err := json.Marshal(topology.Members{
-		Version: 2, Cluster: 1, Next: 3, Copies: 1, Founders: []string{"mq-0", "mq-1"},
+		Version: 2, Cluster: 1, Next: 3, Replicas: 1, Founders: []string{"mq-0", "mq-1"},
 		Brokers: []topology.Member{
 			{Number: 1, Name: "mq-0", State: topology.Active, RaftIDs: []uint64{1}},
 			{Number: 2, Name: "mq-1", State: topology.Removed, RaftIDs: []uint64{2}},

@@ -16,8 +16,8 @@ type Cluster struct {
 	Groups     []ClusterGroup `json:"groups"`
 	Promotions []Promotion    `json:"promotions"` // newest first
 
-	// Copies is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
-	Copies int `json:"copies,omitempty"`
+	// Replicas is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
+	Replicas int `json:"copies,omitempty"`
 	// RebalancesLeft counts the replicas of queue groups that must still move to balance the cluster.
 	RebalancesLeft int `json:"moves_left"`
 	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
@@ -58,11 +58,11 @@ type Broker struct {
 	Zone string `json:"zone,omitempty"`
 	// The Leaves flag is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
-	// Copies counts the queue groups that the broker has a replica of. CopiesAhead is what that count will be
+	// Replicas counts the queue groups that the broker has a replica of. ReplicasAhead is what that count will be
 	// after rebalancing. Leads counts the groups that the broker leads, including the topology.
-	Copies      int `json:"copies"`
-	CopiesAhead int `json:"copies_ahead"`
-	Leads       int `json:"leads"`
+	Replicas      int `json:"copies"`
+	ReplicasAhead int `json:"copies_ahead"`
+	Leads         int `json:"leads"`
 	// MayStop is set if stopping the broker causes no interruption. For that, the broker must lead no
 	// group. Also, in each of its groups, a majority of the members must be other brokers that are caught
 	// up and not drained.
@@ -153,8 +153,8 @@ type Member struct {
 // ClusterSettings is the request and response of POST /api/cluster/settings. Omitted settings stay
 // unchanged.
 type ClusterSettings struct {
-	Copies int `json:"copies,omitempty"`
-	Groups int `json:"groups,omitempty"`
+	Replicas int `json:"copies,omitempty"`
+	Groups   int `json:"groups,omitempty"`
 }
 
 // GroupPlace is the request and response of POST /api/cluster/place. It assigns a queue group to
@@ -177,6 +177,6 @@ type Relocation struct {
 type Opening struct {
 	Backbone string `json:"backbone"`
 	Secret   string `json:"cluster_secret,omitempty"`
-	Copies   int    `json:"copies,omitempty"`
+	Replicas int    `json:"copies,omitempty"`
 	Groups   int    `json:"groups,omitempty"`
 }

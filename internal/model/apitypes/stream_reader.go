@@ -101,8 +101,8 @@ func (c ChannelDetails) StreamClient() StreamClient {
 	return StreamClient{Name: c.ConnectionName, User: c.User, Node: c.Node, PeerHost: c.PeerHost, PeerPort: c.PeerPort}
 }
 
-// StreamCopy describes one broker's replica of a stream. It is a MirrorMQ extension.
-type StreamCopy struct {
+// StreamReplica describes one broker's replica of a stream. It is a MirrorMQ extension.
+type StreamReplica struct {
 	QueueStream
 	Node    string `json:"node"`
 	Epoch   uint64 `json:"epoch"`   // the term of the group's leader

@@ -201,9 +201,9 @@ func AckQuorum(v any) (string, bool) {
 
 // CheckAckQuorum returns 406 if the queue's numeric ack quorum exceeds its group's number of
 // replicas.
-func CheckAckQuorum(q *Queue, copies int) *amqp.Error {
-	if n, err := strconv.Atoi(q.AckQuorum); err == nil && n > copies {
-		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d copies of its group", n, describe(QueueKind, q.Vhost, q.Name), copies)
+func CheckAckQuorum(q *Queue, replicas int) *amqp.Error {
+	if n, err := strconv.Atoi(q.AckQuorum); err == nil && n > replicas {
+		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d copies of its group", n, describe(QueueKind, q.Vhost, q.Name), replicas)
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ type Members struct {
 	Founders []string `json:"founders"`
 	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`
-	// Copies is how many brokers have a replica of each queue group.
-	Copies uint64 `json:"copies"`
+	// Replicas is how many brokers have a replica of each queue group.
+	Replicas uint64 `json:"copies"`
 	// Brokers is sorted by number. A removed broker stays listed, so that its number and raft ids are
 	// never reused.
 	Brokers []Member `json:"brokers"`
@@ -81,16 +81,16 @@ type Placement struct {
 	Fixed bool `json:"fixed,omitempty"`
 }
 
-// Copies returns the numbers of the brokers that have or are getting a replica, the preferred leader
+// Replicas returns the numbers of the brokers that have or are getting a replica, the preferred leader
 // first.
-func (p *Placement) Copies() []uint64 {
-	copies := slices.Clone(p.Brokers)
+func (p *Placement) Replicas() []uint64 {
+	replicas := slices.Clone(p.Brokers)
 	for _, number := range p.Before {
-		if !slices.Contains(copies, number) {
-			copies = append(copies, number)
+		if !slices.Contains(replicas, number) {
+			replicas = append(replicas, number)
 		}
 	}
-	return copies
+	return replicas
 }
 
 // MemberState is a broker's membership state.
@@ -157,7 +157,7 @@ func (m *Members) Valid() bool {
 			ids[id] = true
 		}
 	}
-	return m.Version > 0 && m.Cluster != 0 && m.Next > last && m.Copies > 0 && len(m.Founders) > 0 && len(m.Brokers) > 0 && len(m.Groups) > 0 &&
+	return m.Version > 0 && m.Cluster != 0 && m.Next > last && m.Replicas > 0 && len(m.Founders) > 0 && len(m.Brokers) > 0 && len(m.Groups) > 0 &&
 		!slices.ContainsFunc(m.Groups, func(p Placement) bool { return !m.validPlacement(p) })
 }
 

@@ -9,7 +9,7 @@ import (
 // sampleMembers returns a cluster of two brokers. Its queue group prefers b2 as leader.
 func sampleMembers(cluster uint64) *Members {
 	return &Members{
-		Version: 1, Cluster: cluster, Founders: []string{"b1", "b2"}, Next: 3, Copies: 2,
+		Version: 1, Cluster: cluster, Founders: []string{"b1", "b2"}, Next: 3, Replicas: 2,
 		Brokers: []Member{
 			{Number: 1, Name: "b1", State: Active, RaftIDs: []uint64{11}, Backbone: "b1:6222"},
 			{Number: 2, Name: "b2", State: Active, RaftIDs: []uint64{12}, AMQP: []string{"amqp://b2:5672"}},
@@ -38,7 +38,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 		{"a new raft id", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 13} })
 		}, OK},
-		{"a change based on an outdated version", func(*Members) []byte { return altered(first, func(m *Members) { m.Copies = 1 }) }, Exists},
+		{"a change based on an outdated version", func(*Members) []byte { return altered(first, func(m *Members) { m.Replicas = 1 }) }, Exists},
 		{"an earlier raft id is forgotten", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{13} })
 		}, Invalid},
@@ -85,7 +85,7 @@ func TestInconsistentMembersAreInvalid(t *testing.T) {
 		"no broker":                   func(m *Members) { m.Brokers = nil },
 		"no group":                    func(m *Members) { m.Groups = nil },
 		"no cluster":                  func(m *Members) { m.Cluster = 0 },
-		"no copies":                   func(m *Members) { m.Copies = 0 },
+		"no copies":                   func(m *Members) { m.Replicas = 0 },
 		"a number not yet assigned":   func(m *Members) { m.Next = 2 },
 		"a duplicate number":          func(m *Members) { m.Brokers[1].Number = 1 },
 		"a duplicate name":            func(m *Members) { m.Brokers[1].Name = "b1" },
@@ -115,19 +115,19 @@ func TestInconsistentMembersAreInvalid(t *testing.T) {
 
 // modelMembers holds the fields of Members that random ops change.
 type modelMembers struct {
-	cluster, version, copies uint64
+	cluster, version, replicas uint64
 }
 
 func modelOf(m *Members) (w modelMembers) {
 	if m != nil {
-		w = modelMembers{m.Cluster, m.Version, m.Copies}
+		w = modelMembers{m.Cluster, m.Version, m.Replicas}
 	}
 	return w
 }
 
 func drawMembers(t *rapid.T) step {
 	wanted := sampleMembers(rapid.Uint64Range(1, 2).Draw(t, "cluster"))
-	wanted.Version, wanted.Copies = rapid.Uint64Range(1, 4).Draw(t, "version"), rapid.Uint64Range(1, 3).Draw(t, "copies")
+	wanted.Version, wanted.Replicas = rapid.Uint64Range(1, 4).Draw(t, "version"), rapid.Uint64Range(1, 3).Draw(t, "copies")
 	return step{AppendPutMembers(nil, wanted), func(m *model) Code {
 		switch known := m.members; {
 		case known.version > 0 && wanted.Version != known.version+1:

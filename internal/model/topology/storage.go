@@ -52,8 +52,8 @@ func (a *Applied) mirrors() bool {
 		return false
 	}
 	mode := a.Definition["ha-mode"]
-	copies, _ := amqp.Integer(a.Definition["ha-params"])
-	return mode == "all" || mode == "nodes" || (mode == "exactly" && copies > 1)
+	replicas, _ := amqp.Integer(a.Definition["ha-params"])
+	return mode == "all" || mode == "nodes" || (mode == "exactly" && replicas > 1)
 }
 
 // IsTemporary reports whether a queue belongs to its present clients, so that a copy in another cluster

@@ -144,7 +144,7 @@ func (b *bed) spread() {
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
 	defer cancel()
 	for _, at := range b.cluster.Brokers {
-		if len(b.cluster.Brokers) <= copies {
+		if len(b.cluster.Brokers) <= replicas {
 			b.must(b.cluster.Lead(ctx, "of "+at.Name, at))
 		}
 	}
@@ -230,7 +230,7 @@ func times(short, full time.Duration) time.Duration {
 
 const (
 	// replicas is the number of replicas of each queue.
-	copies = 3
+	replicas = 3
 	// stands is the longest time that clients may stall. Brokers need under a second to distinguish a
 	// silent link from a slow one; the remaining time is a margin for a loaded machine.
 	stands = 2500 * time.Millisecond

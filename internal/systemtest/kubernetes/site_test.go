@@ -232,7 +232,7 @@ func checkComplete(view apitypes.Cluster, brokers int) error {
 			continue
 		}
 		members++
-		if b.State != "active" || !b.Running || b.Copies == 0 {
+		if b.State != "active" || !b.Running || b.Replicas == 0 {
 			return fmt.Errorf("want an active broker with copies, got %+v", b)
 		}
 	}

@@ -14,7 +14,7 @@ func TestRandomFaults(t *testing.T) {
 	if *chaos == 0 {
 		t.Skip("skipped: runs with -chaos DURATION (make suite NAME=chaos)")
 	}
-	r := start(t, *brokers, quorum("majority"), "--copies", strconv.Itoa(cmp.Or(*copies, *brokers)))
+	r := start(t, *brokers, quorum("majority"), "--copies", strconv.Itoa(cmp.Or(*replicas, *brokers)))
 	until := time.Now().Add(*chaos)
 	for time.Now().Before(until) {
 		r.wait(r.between(50*time.Millisecond, time.Second))

@@ -52,10 +52,10 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 				g.settles(3)
 			})
 			g.phase("two new brokers join", func() { g.grow(3, 2) })
-			for _, copies := range []int{5, 3} {
-				g.phase(fmt.Sprint(copies, " copies"), func() {
-					g.order(g.asked(), "settings", apitypes.ClusterSettings{Copies: copies})
-					g.settles(copies)
+			for _, replicas := range []int{5, 3} {
+				g.phase(fmt.Sprint(replicas, " copies"), func() {
+					g.order(g.asked(), "settings", apitypes.ClusterSettings{Replicas: replicas})
+					g.settles(replicas)
 				})
 			}
 			today := systemtest.Binary(t)
@@ -140,7 +140,7 @@ func (g *growing) order(b *Broker, what string, body any) {
 }
 
 // grow adds brokers, each with its own clients.
-func (g *growing) grow(copies, brokers int) {
+func (g *growing) grow(replicas, brokers int) {
 	g.t.Helper()
 	for range brokers {
 		b, err := g.cluster.Join()
@@ -150,7 +150,7 @@ func (g *growing) grow(copies, brokers int) {
 		g.must(g.load.Join(ctx, b, joinedRate))
 		cancel()
 	}
-	g.settles(copies)
+	g.settles(replicas)
 }
 
 // spreads waits until the first broker's queues have the given number of leaders.
@@ -169,7 +169,7 @@ func (g *growing) spreads(want int) {
 }
 
 // settles waits until each queue group has the given number of replicas, and no replica is moving.
-func (g *growing) settles(copies int) {
+func (g *growing) settles(replicas int) {
 	g.t.Helper()
 	var left string
 	g.until("the copies are balanced", func() bool {
@@ -180,7 +180,7 @@ func (g *growing) settles(copies int) {
 			return false
 		}
 		for _, group := range view.Groups {
-			if group.Kind == "queues" && len(group.Members) != copies {
+			if group.Kind == "queues" && len(group.Members) != replicas {
 				left = fmt.Sprintf("group %d is on %s", group.ID, strings.Join(group.Members, ", "))
 				return false
 			}

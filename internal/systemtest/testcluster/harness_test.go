@@ -26,7 +26,7 @@ var (
 	rounds   = flag.Int("rounds", 3, "how often all brokers are killed at once")
 	chaos    = flag.Duration("chaos", 0, "how long to inject random faults; 0 skips the test")
 	brokers  = flag.Int("brokers", 3, "number of brokers in the test of random faults")
-	copies   = flag.Int("copies", 0, "how many brokers have a copy of the queue; 0: all")
+	replicas = flag.Int("copies", 0, "how many brokers have a copy of the queue; 0: all")
 	measure  = flag.Int("measure", 0, "how often to measure each stall; 0 skips the test")
 	catchUp  = flag.Uint64("catchup", 0, "measure how a mirror catches up after missing this many messages; 0 skips the test")
 	watch    = flag.Bool("watch", false, "log each event of the timeline when it happens")

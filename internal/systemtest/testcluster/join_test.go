@@ -16,8 +16,8 @@ import (
 const (
 	// joinGroups is the number of queue groups that the brokers share. Each group has one queue with
 	// clients and one queue with a backlog.
-	joinGroups = 5
-	joinCopies = 3
+	joinGroups   = 5
+	joinReplicas = 3
 	// joinRate is the total publish rate, per second, on the first three brokers.
 	joinRate = 2000
 	// joinedRate is the rate of each publisher on a broker that has joined.
@@ -95,7 +95,7 @@ func startJoining(t *testing.T) *joining {
 	t.Helper()
 	j := &joining{
 		run: startConfig(t, Config{
-			Dir: directory(t), Brokers: 3, Args: []string{"--groups", fmt.Sprint(joinGroups), "--copies", fmt.Sprint(joinCopies)}, Direct: true,
+			Dir: directory(t), Brokers: 3, Args: []string{"--groups", fmt.Sprint(joinGroups), "--copies", fmt.Sprint(joinReplicas)}, Direct: true,
 		}),
 		each: uint64(times(2000, 20_000)),
 	}
@@ -176,23 +176,23 @@ func (j *joining) settles(b *Broker) {
 // group has all its replicas and is led by its preferred leader. The numbers of replicas per broker
 // differ by at most one.
 func shared(cluster apitypes.Cluster) bool {
-	copies := make(map[string]int)
+	replicas := make(map[string]int)
 	for _, b := range cluster.Brokers {
-		copies[b.Name] = 0
+		replicas[b.Name] = 0
 	}
 	for _, g := range cluster.Groups {
 		if g.Kind == "topology" {
 			continue
 		}
-		if len(g.Members) != joinCopies || g.Leader != g.Preferred {
+		if len(g.Members) != joinReplicas || g.Leader != g.Preferred {
 			return false
 		}
 		for _, name := range g.Members {
-			copies[name]++
+			replicas[name]++
 		}
 	}
 	least, most := joinGroups, 0
-	for _, n := range copies {
+	for _, n := range replicas {
 		least, most = min(least, n), max(most, n)
 	}
 	return most <= least+1
@@ -219,7 +219,7 @@ func (j *joining) moves(to *Broker) (leader *Broker) {
 			return false
 		}
 		for _, g := range view.Groups {
-			if g.Kind == "topology" || len(g.Members) <= joinCopies || !slices.Contains(g.Members, to.Name) {
+			if g.Kind == "topology" || len(g.Members) <= joinReplicas || !slices.Contains(g.Members, to.Name) {
 				continue
 			}
 			for _, b := range j.cluster.Brokers {

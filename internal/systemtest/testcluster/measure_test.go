@@ -86,7 +86,7 @@ func (m measured) stalls(t *testing.T, size int, binary string) string {
 	for range *measure {
 		victim := r.leader()
 		if !m.leader {
-			victim = r.mirrorWithCopy()
+			victim = r.mirrorWithReplica()
 		}
 		o := r.play(m.fault, victim, m.lasts)
 		for i, gap := range []Gap{
@@ -106,8 +106,8 @@ func (m measured) stalls(t *testing.T, size int, binary string) string {
 	return cells.String()
 }
 
-// mirrorWithCopy returns a random broker that has a replica of the clients' queue, and does not lead it.
-func (r *run) mirrorWithCopy() (mirror *Broker) {
+// mirrorWithReplica returns a random broker that has a replica of the clients' queue, and does not lead it.
+func (r *run) mirrorWithReplica() (mirror *Broker) {
 	wait.Until(r.t, "the leader lists a mirror", func() error {
 		leader := r.leader()
 		q, err := leader.queue(r.ctx, r.load.config.Queue)

@@ -37,7 +37,7 @@ type clusterSource interface {
 	Drain(ctx context.Context, broker string) error
 	Undrain(ctx context.Context, broker string) error
 	Remove(ctx context.Context, broker string) error
-	Resize(ctx context.Context, copies, groups int) error
+	Resize(ctx context.Context, replicas, groups int) error
 	Place(ctx context.Context, group uint32, brokers []string) error
 	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
 	// new group.
@@ -139,25 +139,25 @@ func (s *clusterHandlers) onMember(within time.Duration, do func(context.Context
 // committed.
 func (s *clusterHandlers) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {
-		Copies *int `json:"copies"`
-		Groups *int `json:"groups"`
+		Replicas *int `json:"copies"`
+		Groups   *int `json:"groups"`
 	}
 	if !decode(w, r, &request) {
 		return
 	}
 	settings := apitypes.ClusterSettings{}
-	for _, n := range []struct{ given, to *int }{{request.Copies, &settings.Copies}, {request.Groups, &settings.Groups}} {
+	for _, n := range []struct{ given, to *int }{{request.Replicas, &settings.Replicas}, {request.Groups, &settings.Groups}} {
 		if n.given != nil {
 			*n.to = *n.given
 		}
-		if (n.given != nil && *n.given < 1) || (request.Copies == nil && request.Groups == nil) {
+		if (n.given != nil && *n.given < 1) || (request.Replicas == nil && request.Groups == nil) {
 			badRequest(w, `want {"copies": NUMBER, "groups": NUMBER}, or one of them; each number must be at least 1`)
 			return
 		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.source.Resize(ctx, settings.Copies, settings.Groups), settings)
+	s.writeClusterChange(w, r, s.source.Resize(ctx, settings.Replicas, settings.Groups), settings)
 }
 
 // place chooses the brokers of a queue group. It responds once the change is committed.

@@ -28,8 +28,8 @@ type controlSource interface {
 type Control interface {
 	// Clients returns which AMQP clients the broker serves.
 	Clients() apitypes.Clients
-	// CheckNewCopies returns an error while the broker starts, or has a replica of a group that can't vote yet.
-	CheckNewCopies() error
+	// CheckNewReplicas returns an error while the broker starts, or has a replica of a group that can't vote yet.
+	CheckNewReplicas() error
 	// Adjust changes the settings of the running broker. Stop begins a clean shutdown of the broker, and
 	// returns at once. Both methods return ErrRefused if the broker can't carry out the request.
 	Adjust(context.Context, apitypes.Settings) error

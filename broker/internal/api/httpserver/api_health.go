@@ -203,7 +203,7 @@ func (s *healthHandlers) checkSize([]string) object {
 
 // checkInitialSync fails while this broker has a replica that can't vote yet. RabbitMQ has only a command for this.
 func (s *healthHandlers) checkInitialSync([]string) object {
-	if err := s.control.CheckNewCopies(); err != nil {
+	if err := s.control.CheckNewReplicas(); err != nil {
 		return failed(err.Error())
 	}
 	return nil

@@ -20,8 +20,8 @@ type streamClientHandlers struct {
 
 type streamClientSource interface {
 	StreamPublishers() []apitypes.StreamPublisher
-	// StreamCopy describes this broker's replica of a stream. It returns false if there is none.
-	StreamCopy(apitypes.QueueName) (apitypes.StreamCopy, bool)
+	// StreamReplica describes this broker's replica of a stream. It returns false if there is none.
+	StreamReplica(apitypes.QueueName) (apitypes.StreamReplica, bool)
 	StreamReaders(of apitypes.QueueName) []apitypes.StreamReader
 	AddLagAges([]apitypes.StreamReader)
 }
@@ -46,7 +46,7 @@ func (s *streamClientHandlers) streamClientRoutes() []route {
 		{"stream-readers", managing, onGet(s.streamReaders)},
 		{"stream-readers/*", managing, onGet(s.streamReaders)},
 		{"stream-readers/*/*", managing, onGet(s.streamReaders)},
-		{"stream-copies/*/*", managing, onGet(s.streamCopies)},
+		{"stream-copies/*/*", managing, onGet(s.streamReplicas)},
 	}
 }
 
@@ -150,14 +150,14 @@ func (s *streamClientHandlers) ownPublishers() []apitypes.StreamPublisher {
 	return list
 }
 
-func (s *streamClientHandlers) streamCopies(w http.ResponseWriter, r *http.Request, args []string) {
+func (s *streamClientHandlers) streamReplicas(w http.ResponseWriter, r *http.Request, args []string) {
 	stream, ok := s.selectedStreams(w, r, args)
 	if !ok {
 		return
 	}
-	var list []apitypes.StreamCopy
-	if own, has := s.source.StreamCopy(stream); has {
+	var list []apitypes.StreamReplica
+	if own, has := s.source.StreamReplica(stream); has {
 		list = append(list, own)
 	}
-	writeAll(s.peers, w, r, list, func(c *apitypes.StreamCopy) string { return c.Node }, itself, "node")
+	writeAll(s.peers, w, r, list, func(c *apitypes.StreamReplica) string { return c.Node }, itself, "node")
 }

@@ -117,9 +117,9 @@ func TestClusterShowsRebalancingProgress(t *testing.T) {
 	f.cluster.Brokers[2].State, f.cluster.Brokers[2].Leaves = "draining", true
 	f.groups[0].Rebalance, f.cluster.RebalancesLeft = &apitypes.Rebalance{From: []string{"b3"}, To: []string{}}, 4
 	first, third := &f.cluster.Brokers[1], &f.cluster.Brokers[2]
-	first.Copies, first.CopiesAhead, first.Leads, third.Copies, third.MayStop = 2, 3, 1, 1, true
+	first.Replicas, first.ReplicasAhead, first.Leads, third.Replicas, third.MayStop = 2, 3, 1, 1, true
 	v := get[apitypes.Cluster](t, newServer(f), "/api/cluster")
-	if b1, b3 := v.Brokers[0], v.Brokers[2]; b1.Copies != 2 || b1.CopiesAhead != 3 || b1.Leads != 1 || b1.MayStop || b3.Copies != 1 || !b3.MayStop || !b3.Leaves {
+	if b1, b3 := v.Brokers[0], v.Brokers[2]; b1.Replicas != 2 || b1.ReplicasAhead != 3 || b1.Leads != 1 || b1.MayStop || b3.Replicas != 1 || !b3.MayStop || !b3.Leaves {
 		t.Errorf("brokers: %+v, want the fake's counts of copies and leaderships, with b3 leaving and allowed to stop", v.Brokers)
 	}
 	if m := v.Groups[1].Rebalance; v.RebalancesLeft != 4 || v.Groups[0].Rebalance != nil || m == nil || len(m.From) != 1 || m.From[0] != "b3" || m.To == nil || len(m.To) != 0 {

@@ -86,8 +86,8 @@ func (f *fakeSource) Replace(_ context.Context, b string) error { return f.chang
 func (f *fakeSource) Drain(_ context.Context, b string) error   { return f.change("drain", b) }
 func (f *fakeSource) Undrain(_ context.Context, b string) error { return f.change("undrain", b) }
 func (f *fakeSource) Remove(_ context.Context, b string) error  { return f.change("remove", b) }
-func (f *fakeSource) Resize(_ context.Context, copies, groups int) error {
-	return f.change("resize", copies, groups)
+func (f *fakeSource) Resize(_ context.Context, replicas, groups int) error {
+	return f.change("resize", replicas, groups)
 }
 func (f *fakeSource) Place(_ context.Context, group uint32, brokers []string) error {
 	return f.change("place", group, brokers)
@@ -124,11 +124,11 @@ func (f *fakeSource) Totals([]apitypes.Queue) figures.Totals {
 func (f *fakeSource) VhostCounters() map[string]figures.Counters { return f.vhostCounters }
 func (f *fakeSource) ClientCases(time.Time) apitypes.ClientCases { return f.clientCases }
 
-func (*fakeSource) StreamReaders(apitypes.QueueName) []apitypes.StreamReader      { return nil }
-func (*fakeSource) AddLagAges([]apitypes.StreamReader)                            {}
-func (*fakeSource) StreamPublishers() []apitypes.StreamPublisher                  { return nil }
-func (*fakeSource) StreamCopy(apitypes.QueueName) (_ apitypes.StreamCopy, _ bool) { return }
-func (*fakeSource) Protocols() map[string]figures.Protocol                        { return nil }
+func (*fakeSource) StreamReaders(apitypes.QueueName) []apitypes.StreamReader            { return nil }
+func (*fakeSource) AddLagAges([]apitypes.StreamReader)                                  {}
+func (*fakeSource) StreamPublishers() []apitypes.StreamPublisher                        { return nil }
+func (*fakeSource) StreamReplica(apitypes.QueueName) (_ apitypes.StreamReplica, _ bool) { return }
+func (*fakeSource) Protocols() map[string]figures.Protocol                              { return nil }
 
 func (f *fakeSource) LedQueues() []apitypes.Queue {
 	return filter(f.Queues(), func(q *apitypes.Queue) bool { return q.Node == f.node.Name })

@@ -110,7 +110,7 @@ var (
 		values: func(x *exchange) []string { return []string{label(x.Vhost)} },
 	}
 	// replicas lists the groups that this broker has a replica of.
-	copies = groups.without(func(g *group) bool { return g.Role == apitypes.RoleNone })
+	replicas = groups.without(func(g *group) bool { return g.Role == apitypes.RoleNone })
 	// countedQueues lists the queues whose counters could be read.
 	countedQueues = queues.without(func(q *queue) bool { return q.Stale })
 	// keyedQueues lists the queues that are ordered by key.

@@ -36,12 +36,12 @@ var table = []family{
 		{gauge, "", "erlang_uptime_seconds", "Time since the broker's start.", one(func(s *snapshot) float64 { return time.Since(s.node().Started).Seconds() })},
 	}},
 	{standard, "ra_metrics", []metric{
-		{gauge, "group_term", "raft_term_total raft_term", "Term of a replicated group.", each(copies, func(g *group) uint64 { return g.Term })},
-		{gauge, "", "raft_log_snapshot_index", "Index up to which entries are no longer kept.", each(copies, func(g *group) uint64 { return g.Floor })},
-		{gauge, "group_applied_index", "raft_log_last_applied_index", "Index of the last applied entry. It should stay near the commit index.", each(copies, func(g *group) uint64 { return g.Applied })},
-		{gauge, "group_commit_index", "raft_log_commit_index", "Index of the last committed entry.", each(copies, func(g *group) uint64 { return g.Commit })},
-		{gauge, "group_last_index", "raft_log_last_written_index", "Index of the last entry in the log.", each(copies, func(g *group) uint64 { return g.Last })},
-		{gauge, "", "raft_entry_commit_latency_seconds raft_commit_latency_seconds", "Recent latency of entries written by this leader.", each(copies, func(g *group) float64 { return g.Latency.Seconds() }).aggregatedBy(math.Max)},
+		{gauge, "group_term", "raft_term_total raft_term", "Term of a replicated group.", each(replicas, func(g *group) uint64 { return g.Term })},
+		{gauge, "", "raft_log_snapshot_index", "Index up to which entries are no longer kept.", each(replicas, func(g *group) uint64 { return g.Floor })},
+		{gauge, "group_applied_index", "raft_log_last_applied_index", "Index of the last applied entry. It should stay near the commit index.", each(replicas, func(g *group) uint64 { return g.Applied })},
+		{gauge, "group_commit_index", "raft_log_commit_index", "Index of the last committed entry.", each(replicas, func(g *group) uint64 { return g.Commit })},
+		{gauge, "group_last_index", "raft_log_last_written_index", "Index of the last entry in the log.", each(replicas, func(g *group) uint64 { return g.Last })},
+		{gauge, "", "raft_entry_commit_latency_seconds raft_commit_latency_seconds", "Recent latency of entries written by this leader.", each(replicas, func(g *group) float64 { return g.Latency.Seconds() }).aggregatedBy(math.Max)},
 	}},
 	{standard, "queue_coarse_metrics", []metric{
 		{gauge, "queue_messages_ready", "queue_messages_ready", "Messages waiting in the queue.", each(queues, func(q *queue) uint64 { return q.Ready })},
@@ -162,7 +162,7 @@ var table = []family{
 	{ownOnly, "", []metric{
 		{gauge, "group_leader", "", "1 if this broker leads the group.", each(groups, func(g *group) float64 { return boolean(g.Role == "leader") })},
 		{gauge, "group_leader_known", "", "1 if this broker knows the group's leader, which may be itself.", each(groups, func(g *group) float64 { return boolean(g.Leader != "") })},
-		{gauge, "group_lag_entries", "", "Entries by which this broker is behind the leader's last reported index.", each(copies, func(g *group) uint64 { return g.Lag })},
+		{gauge, "group_lag_entries", "", "Entries by which this broker is behind the leader's last reported index.", each(replicas, func(g *group) uint64 { return g.Lag })},
 		{gauge, "mirror_match_index", "", "Last log index on the mirror's disk. Reported by the group's leader.", eachMirror(func(m *apitypes.Mirror) uint64 { return m.Match })},
 		{gauge, "mirror_lag_entries", "", "Entries by which the mirror is behind. Reported by the group's leader.", eachMirror(func(m *apitypes.Mirror) uint64 { return m.Lag })},
 		{gauge, "mirror_heard", "", "1 while the mirror responds. Reported by the group's leader.", eachMirror(func(m *apitypes.Mirror) float64 { return boolean(m.Heard) })},

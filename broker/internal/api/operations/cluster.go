@@ -26,8 +26,8 @@ func (s *Source) Groups() []apitypes.ClusterGroup {
 	if !s.isOpen.Load() {
 		return nil
 	}
-	copies := maps.Collect(s.QueueGroups.All())
-	answers := make(chan apitypes.ClusterGroup, len(copies)+1)
+	replicas := maps.Collect(s.QueueGroups.All())
+	answers := make(chan apitypes.ClusterGroup, len(replicas)+1)
 	waiting := 0
 	ask := func(l *raftgroup.Loop, id entry.GroupID, node *replicate.Node) {
 		if l.Call(func() { answers <- s.describeGroup(id, l, node) }) {
@@ -35,14 +35,14 @@ func (s *Source) Groups() []apitypes.ClusterGroup {
 		}
 	}
 	ask(s.Metadata.Loop(), entry.Topology, s.Metadata.Node())
-	for id, g := range copies {
+	for id, g := range replicas {
 		if g.Node() != nil {
 			ask(g.Loop(), id, g.Node())
 		}
 	}
 	groups := make([]apitypes.ClusterGroup, 0, s.Layout.Groups()+1)
 	for id := range s.Layout.QueueGroups() {
-		if copies[id] == nil {
+		if replicas[id] == nil {
 			leader, term := s.Gateways.Get(id).Known()
 			groups = append(groups, s.withPlacement(apitypes.Group{ID: uint32(id), Role: apitypes.RoleNone, Leader: leader, Term: term}))
 		}
@@ -93,7 +93,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 	if !s.isOpen.Load() {
 		return v
 	}
-	v.FormatLevel, v.Copies = s.Metadata.FormatLevel(), s.Layout.Copies()
+	v.FormatLevel, v.Replicas = s.Metadata.FormatLevel(), s.Layout.Replicas()
 	s.View(func(state *topology.State) {
 		v.QueuesRelocating, v.ClusterName = len(state.Relocating()), cmp.Or(state.ClusterName(), s.Name)
 	})
@@ -167,8 +167,8 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	case !slices.Contains(s.Layout.Names(), to):
 		return apitypes.Refused("no broker %q; the brokers are %q", to, s.Layout.Names())
 	case len(s.Layout.BrokersOf(w.Group)) == 1:
-		return apitypes.Refused("%w", gateway.ErrOneCopy)
-	case !s.Layout.HasCopy(to, w.Group):
+		return apitypes.Refused("%w", gateway.ErrOneReplica)
+	case !s.Layout.HasReplica(to, w.Group):
 		return apitypes.Refused("%s has no copy of group %d; the copies are on %s", to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
 	}
 	err := w.Transfer(ctx, to)
@@ -208,7 +208,7 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 		return apitypes.Refused("%s has data of its own, or has only just started", name)
 	}
 	for g, w := range s.Gateways.All() {
-		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasCopy(name, g) {
+		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasReplica(name, g) {
 			return apitypes.Refused("group %d, which %s had a copy of, has no leader: start the brokers with its other copies first; "+
 				`if most of its copies are lost, see "A majority is lost for good" in the manual`, g, name)
 		}

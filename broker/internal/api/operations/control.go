@@ -20,12 +20,12 @@ func (s *Source) Clients() apitypes.Clients {
 	return cmp.Or(s.clients.state, apitypes.ClientsServed)
 }
 
-func (s *Source) CheckNewCopies() error {
+func (s *Source) CheckNewReplicas() error {
 	if err := s.Serving(); err != nil || s.Membership.Alone() {
 		return err
 	}
 	for g := range s.Gateways.All() {
-		if s.Layout.HasCopy(s.Name, g) && !s.Membership.IsVoter(g) {
+		if s.Layout.HasReplica(s.Name, g) && !s.Membership.IsVoter(g) {
 			return apitypes.NotReady("the new copy of group %d on %s has not caught up yet", g, s.Name)
 		}
 	}

@@ -37,9 +37,9 @@ func (s *Source) Remove(ctx context.Context, name string) error {
 }
 
 // Resize implements httpserver.Source.
-func (s *Source) Resize(ctx context.Context, copies, groups int) error {
+func (s *Source) Resize(ctx context.Context, replicas, groups int) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		return cluster.Resize(m, copies, groups, s.reaches(m))
+		return cluster.Resize(m, replicas, groups, s.reaches(m))
 	})
 }
 
@@ -155,7 +155,7 @@ func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	}
 	var groups []entry.GroupID
 	for group := range s.Layout.QueueGroups() {
-		if s.Layout.HasCopy(name, group) && s.Membership.LacksMajority(group) {
+		if s.Layout.HasReplica(name, group) && s.Membership.LacksMajority(group) {
 			groups = append(groups, group)
 		}
 	}

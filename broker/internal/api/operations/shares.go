@@ -31,12 +31,12 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 			continue
 		}
 		share := &v.Brokers[at]
-		share.Copies, share.CopiesAhead, share.MayStop = copiesOn(members, b.Number), copiesOn(then, b.Number), true
+		share.Replicas, share.ReplicasAhead, share.MayStop = replicasOn(members, b.Number), replicasOn(then, b.Number), true
 		for g, p := range members.Groups {
 			if leaders[g] == b.Name {
 				share.Leads++
 			}
-			if slices.Contains(needed[g], b.Name) || (needed[g] == nil && slices.Contains(p.Copies(), b.Number)) {
+			if slices.Contains(needed[g], b.Name) || (needed[g] == nil && slices.Contains(p.Replicas(), b.Number)) {
 				share.MayStop = false
 			}
 		}
@@ -76,19 +76,19 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	return leaders, needed
 }
 
-// copiesOn counts the queue groups that a broker has a replica of. While a group is being rebalanced,
+// replicasOn counts the queue groups that a broker has a replica of. While a group is being rebalanced,
 // its replicas are counted on the brokers that had them before the rebalance.
-func copiesOn(m *topology.Members, number uint64) (copies int) {
+func replicasOn(m *topology.Members, number uint64) (replicas int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers
 		if len(p.Before) > 0 {
 			has = p.Before
 		}
 		if slices.Contains(has, number) {
-			copies++
+			replicas++
 		}
 	}
-	return copies
+	return replicas
 }
 
 // withPlacement adds the group's members, and the brokers that are gaining or losing a replica.
@@ -107,7 +107,7 @@ func (s *Source) withPlacement(group apitypes.Group) apitypes.ClusterGroup {
 	if len(p.Before) == 0 {
 		return g
 	}
-	for _, number := range p.Copies() {
+	for _, number := range p.Replicas() {
 		name := members.Member(number).Name
 		switch {
 		case !slices.Contains(p.Brokers, number):

@@ -200,14 +200,14 @@ func (s *Source) StreamPublishers() []apitypes.StreamPublisher {
 	return s.messaging.StreamPublishers()
 }
 
-func (s *Source) StreamCopy(name apitypes.QueueName) (apitypes.StreamCopy, bool) {
+func (s *Source) StreamReplica(name apitypes.QueueName) (apitypes.StreamReplica, bool) {
 	q := s.findStream(name)
 	if q == nil || !s.Life.Ready() || s.QueueGroups.Get(q.Group) == nil {
-		return apitypes.StreamCopy{}, false
+		return apitypes.StreamReplica{}, false
 	}
 	counts, _ := s.ownCounts(q.Group, []entry.QueueID{q.ID}, (*queuegroup.Group).Count)
 	active := slices.DeleteFunc(s.messaging.ConsumersOf(q.ID), func(c apitypes.Consumer) bool { return !c.Active })
-	own := apitypes.StreamCopy{QueueStream: *streamOf(&counts[0]), Node: s.Name, Readers: len(active)}
+	own := apitypes.StreamReplica{QueueStream: *streamOf(&counts[0]), Node: s.Name, Readers: len(active)}
 	if leader := s.Gateways.Get(q.Group); leader != nil {
 		_, own.Epoch = leader.Known()
 	}

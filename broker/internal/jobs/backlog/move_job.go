@@ -76,7 +76,7 @@ func (j *moveJob) run() result {
 // publish enqueues the messages in their target queues, and returns the ids that may be removed
 // from the source queue.
 func (j *moveJob) publish() ([]entry.Range, error) {
-	quorums := queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum)
+	quorums := queueargs.NewAckQuorums(j.Layout.PresentReplicas(), j.AckQuorum)
 	p := republish.New(republish.Config{Gateways: j.Gateways, Window: maxBatch, Quorums: &quorums})
 	if err := j.addLetters(p); err != nil {
 		return nil, err

@@ -76,7 +76,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		return done, err
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: apitypes.Restored{Kept: p.kept}}
-	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
+	quorums := queueargs.NewAckQuorums(s.Layout.PresentReplicas(), s.AckQuorum)
 	job.publisher = republish.New(republish.Config{Gateways: s.Gateways, Window: maxSubmissions, NoTimeout: true, Drains: true, Quorums: &quorums})
 	if err := job.run(ctx, r); err != nil {
 		return job.done, stopped(err, job.undo(ctx))

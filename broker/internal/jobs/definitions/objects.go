@@ -174,7 +174,7 @@ func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
 	if refusal != nil || !q.WantsStorage(p.rules.level) {
 		return refusal
 	}
-	return topology.CheckAckQuorum(q, p.copies)
+	return topology.CheckAckQuorum(q, p.replicas)
 }
 
 // queue returns the named queue if it exists or this import declares it, and otherwise nil.

@@ -13,9 +13,9 @@ import (
 
 // plan lists the changes that an import must make.
 type plan struct {
-	now     *topology.State
-	options Options
-	copies  int
+	now      *topology.State
+	options  Options
+	replicas int
 
 	vhosts      map[string]topology.Vhost // all vhosts after the import, by name
 	users       map[string]*topology.User
@@ -46,8 +46,8 @@ type key struct{ vhost, name string }
 
 // newPlan compares the definitions with the current topology. Its error names the first invalid
 // object.
-func newPlan(now *topology.State, d *File, o Options, copies int, level uint64) (*plan, error) {
-	p := &plan{now: now, options: o, copies: copies, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
+func newPlan(now *topology.State, d *File, o Options, replicas int, level uint64) (*plan, error) {
+	p := &plan{now: now, options: o, replicas: replicas, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
 	p.rules.level, p.leftOut = level, slices.Clone(d.LeftOut)
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {

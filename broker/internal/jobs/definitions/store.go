@@ -26,8 +26,8 @@ import (
 // Config holds a Store's dependencies on the rest of the broker.
 type Config struct {
 	Metadata *metadata.Store
-	// Copies returns the current number of copies of each queue group.
-	Copies func() int
+	// Replicas returns the current number of copies of each queue group.
+	Replicas func() int
 	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
 	DefaultQueueType string
 	Logger           *slog.Logger
@@ -67,7 +67,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 	}
 	var p *plan
 	o.queueType = s.DefaultQueueType
-	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Copies(), s.Metadata.FormatLevel()) })
+	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Replicas(), s.Metadata.FormatLevel()) })
 	if err != nil {
 		return done, err
 	}

@@ -44,7 +44,7 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 	synctest.Test(t, func(t *testing.T) {
 		r := &engineRig{t: t, state: topology.New(), changed: make(chan struct{}, 1), guard: make(chan struct{}, 1)}
 		r.apply(topology.AppendPutMembers(topology.AppendRaiseFormatLevel(nil, topology.LinkLevel), &topology.Members{
-			Version: 1, Cluster: 1, Founders: []string{"b1"}, Next: 2, Copies: 1,
+			Version: 1, Cluster: 1, Founders: []string{"b1"}, Next: 2, Replicas: 1,
 			Brokers: []topology.Member{{Number: 1, Name: "b1", State: topology.Active, RaftIDs: []uint64{1}}},
 			Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 		}))

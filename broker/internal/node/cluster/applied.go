@@ -86,7 +86,7 @@ func (c *Cluster) AnnounceApplied(index, flushed uint64, phase Phase) {
 	c.applied.set(c.Layout.self, index, flushed, phase)
 	for _, name := range c.others() {
 		c.SendTo(name, gateway.ToGateway, gateway.NewApplied(gateway.Applied{
-			Index: index, Flushed: flushed, Phase: uint64(phase), FormatLevel: topology.FormatLevel, Copies: c.Layout.Copies(), Groups: c.Layout.Groups(),
+			Index: index, Flushed: flushed, Phase: uint64(phase), FormatLevel: topology.FormatLevel, Replicas: c.Layout.Replicas(), Groups: c.Layout.Groups(),
 		}))
 	}
 }

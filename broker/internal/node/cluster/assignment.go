@@ -19,7 +19,7 @@ const (
 // In a small cluster every broker stores every message, so a few more queues in one group matter little. In a
 // larger one they would leave other brokers without work.
 func (m *Layout) localAdvantage(emptiest int) int {
-	if len(m.Names()) <= defaultCopies {
+	if len(m.Names()) <= defaultReplicas {
 		return maxLocalAdvantage
 	}
 	return min(emptiest/unevenShare, maxLocalAdvantage)
@@ -46,7 +46,7 @@ func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues f
 		if emptiest == 0 || queues(id) < queues(emptiest) {
 			emptiest = id
 		}
-		if queues(id) == queues(emptiest) && !m.HasCopy(m.self, emptiest) && m.HasCopy(m.self, id) {
+		if queues(id) == queues(emptiest) && !m.HasReplica(m.self, emptiest) && m.HasReplica(m.self, id) {
 			emptiest = id
 		}
 		if m.BrokersOf(id)[0] == m.self && (local == 0 || queues(id) < queues(local)) {

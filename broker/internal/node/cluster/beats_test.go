@@ -11,7 +11,7 @@ import (
 )
 
 func TestBrokersWithoutACopyGetFewerBeatsButLearnOfANewLeaderAtOnce(t *testing.T) {
-	layout := NewLayout(LayoutConfig{Self: "b2", Cluster: strings.Fields("b1 b2 b3 b4 b5"), Copies: 3, Groups: 5}, nil, 1)
+	layout := NewLayout(LayoutConfig{Self: "b2", Cluster: strings.Fields("b1 b2 b3 b4 b5"), Replicas: 3, Groups: 5}, nil, 1)
 	beater, now := elect.NewBeater(time.Second), time.Now()
 	var audience beatAudience
 	for _, c := range []struct {

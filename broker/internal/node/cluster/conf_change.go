@@ -59,8 +59,8 @@ func (e *election) membershipVersion() membershipVersion {
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.cluster.Layout
 	e.votes.Store(slices.Contains(m.Voters, layout.id) && !e.node.ReplaysPromised())
-	if copies := layout.countedCopies(e.group); copies > 0 {
-		e.node.SetCopies(copies)
+	if replicas := layout.countedReplicas(e.group); replicas > 0 {
+		e.node.SetCopies(replicas)
 	}
 	voters := e.voterNames(m)
 	e.elector.SetListeners(slices.DeleteFunc(slices.Clone(layout.Names()), func(name string) bool { return slices.Contains(voters, name) }))
@@ -126,7 +126,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
 	for name, replacement := range base.InKeyOrder(replacements) {
-		if wanted[name] != 0 || (layout.Members().Version == 0 && layout.HasCopy(name, e.group)) {
+		if wanted[name] != 0 || (layout.Members().Version == 0 && layout.HasReplica(name, e.group)) {
 			wanted[name] = replacement
 		}
 	}
@@ -149,7 +149,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 			return raftpb.ConfChangeAddNode, l.ID, true
 		}
 	}
-	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newCopiesCaughtUp(wanted) {
+	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return 0, 0, false
 	}
 	for _, id := range slices.Concat(m.Learners, m.Voters) {
@@ -223,9 +223,9 @@ func (e *election) hasWantedMembers(m replicate.Members) bool {
 	return true
 }
 
-// newCopiesCaughtUp reports whether the new replicas of a group have caught up to the last
+// newReplicasCaughtUp reports whether the new replicas of a group have caught up to the last
 // membership change. After that the group no longer needs the old replicas.
-func (e *election) newCopiesCaughtUp(ids map[string]uint64) bool {
+func (e *election) newReplicasCaughtUp(ids map[string]uint64) bool {
 	if _, rebalancing := e.cluster.Layout.placement(e.group); !rebalancing {
 		return true
 	}
@@ -245,7 +245,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 		return
 	}
 	wanted := e.cluster.Layout.wantedIDs(e.group)
-	if !e.awaitedVote(wanted, m) || !e.newCopiesCaughtUp(wanted) {
+	if !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return
 	}
 	for _, id := range slices.Concat(m.Voters, m.Learners) {

@@ -121,17 +121,17 @@ func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
 		case n == 0:
 			made.Cluster = append(made.Cluster, line)
 		case key == "copies":
-			made.Copies = n
+			made.Replicas = n
 		case key == "groups":
 			made.Groups = max(made.Groups, n)
 		}
 	}
-	made.Copies = cmp.Or(made.Copies, len(made.Cluster))
+	made.Replicas = cmp.Or(made.Replicas, len(made.Cluster))
 	if slices.Equal(made.Cluster, []string{"alone"}) {
 		made.Cluster = nil
 	}
 	if logged < 0 {
-		made.Copies, made.Groups = cmp.Or(c.Copies, made.Copies), cmp.Or(c.Groups, made.Groups)
+		made.Replicas, made.Groups = cmp.Or(c.Replicas, made.Replicas), cmp.Or(c.Groups, made.Groups)
 	}
 	return made
 }
@@ -149,8 +149,8 @@ func (c LayoutConfig) check(m *topology.Members, alone bool, logger *slog.Logger
 	if !slices.Equal(names, wanted) {
 		return othersData(names, wanted)
 	}
-	if c.Copies != 0 && c.Copies != int(m.Copies) {
-		warnIgnored(logger, "--copies", c.Copies, m.Copies, "use mirrormq set copies to change the number")
+	if c.Replicas != 0 && c.Replicas != int(m.Replicas) {
+		warnIgnored(logger, "--copies", c.Replicas, m.Replicas, "use mirrormq set copies to change the number")
 	}
 	if groups := len(m.Groups) - 1; c.Groups != 0 && c.Groups < groups {
 		warnIgnored(logger, "--groups", c.Groups, groups, "the number of groups can be raised, but not lowered")
@@ -177,12 +177,12 @@ func othersData(names, wanted []string) error {
 // becomeReplacement makes this broker use its replacement id from the next start on. It stores the
 // member list received from the other brokers. Before format level 1, those brokers send only the
 // numbers of replicas and groups, and the argument members is nil.
-func (m *Layout) becomeReplacement(data Directory, members *topology.Members, copies, groups int) error {
+func (m *Layout) becomeReplacement(data Directory, members *topology.Members, replicas, groups int) error {
 	var err error
 	if members != nil {
 		err = writeMembers(data, members)
-	} else if copies > 0 {
-		its := foundingMembers(LayoutConfig{Self: m.self, Cluster: m.Names(), Copies: copies, Groups: groups}, m.identity)
+	} else if replicas > 0 {
+		its := foundingMembers(LayoutConfig{Self: m.self, Cluster: m.Names(), Replicas: replicas, Groups: groups}, m.identity)
 		err = data.write(membersFile, []byte(fileContent(its, false)))
 	}
 	if err != nil {
@@ -198,5 +198,5 @@ func fileContent(m *topology.Members, alone bool) string {
 	if alone {
 		names = []string{"alone"}
 	}
-	return strings.Join(names, "\n") + fmt.Sprintf("\ncopies %d\ngroups %d\n", m.Copies, len(m.Groups)-1)
+	return strings.Join(names, "\n") + fmt.Sprintf("\ncopies %d\ngroups %d\n", m.Replicas, len(m.Groups)-1)
 }

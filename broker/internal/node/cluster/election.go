@@ -249,9 +249,9 @@ func (c *Cluster) oldestWrite() time.Time {
 	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
 }
 
-// KeepsCopy reports whether this broker will keep its replica of a group. Any goroutine may call
-// KeepsCopy.
-func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
+// KeepsReplica reports whether this broker will keep its replica of a group. Any goroutine may call
+// KeepsReplica.
+func (c *Cluster) KeepsReplica(g entry.GroupID) bool {
 	if g >= entry.Volatile || c.Layout.Members().Version == 0 {
 		return true
 	}

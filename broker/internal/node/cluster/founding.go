@@ -16,13 +16,13 @@ func foundingMembers(c LayoutConfig, identity uint64) *topology.Members {
 	if len(c.Cluster) > 0 {
 		names, groups = c.Cluster, defaultGroups(len(c.Cluster))
 	}
-	copies := cmp.Or(c.Copies, min(len(names), defaultCopies))
-	m := &topology.Members{Founders: names, Next: uint64(len(names)) + 1, Copies: uint64(copies)}
+	replicas := cmp.Or(c.Replicas, min(len(names), defaultReplicas))
+	m := &topology.Members{Founders: names, Next: uint64(len(names)) + 1, Replicas: uint64(replicas)}
 	everywhere := topology.Placement{}
 	for i, name := range names {
 		id := identity
 		if len(c.Cluster) > 0 {
-			id = initialID(names, copies, name)
+			id = initialID(names, replicas, name)
 		}
 		b := topology.Member{Number: uint64(i) + 1, Name: name, State: topology.Active, RaftIDs: []uint64{id}}
 		m.Brokers = append(m.Brokers, b)
@@ -32,14 +32,14 @@ func foundingMembers(c LayoutConfig, identity uint64) *topology.Members {
 	return withGroups(m, cmp.Or(c.Groups, groups))
 }
 
-func initialID(names []string, copies int, name string) uint64 {
+func initialID(names []string, replicas int, name string) uint64 {
 	h := fnv.New64a()
 	for _, n := range names {
 		h.Write([]byte(n))
 		h.Write([]byte{0})
 	}
-	if copies < len(names) {
-		fmt.Fprintf(h, "%d copies", copies)
+	if replicas < len(names) {
+		fmt.Fprintf(h, "%d copies", replicas)
 		h.Write([]byte{0})
 	}
 	h.Write([]byte(name))
@@ -61,7 +61,7 @@ func withGroups(m *topology.Members, groups int) *topology.Members {
 	}
 	more := *m
 	more.Groups = slices.Clone(m.Groups)
-	for _, chosen := range placeGroups(brokers, min(int(m.Copies), len(brokers)), groups)[have:] {
+	for _, chosen := range placeGroups(brokers, min(int(m.Replicas), len(brokers)), groups)[have:] {
 		var p topology.Placement
 		for _, b := range chosen {
 			p.Brokers = append(p.Brokers, b.Number)

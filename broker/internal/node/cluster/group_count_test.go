@@ -32,7 +32,7 @@ func TestEachBrokerOfAGrowingClusterLeadsOneGroup(t *testing.T) {
 					}
 					canBeEven := !hasZones(m) || n%3 == 0
 					for _, s := range sharesOf(m) {
-						if s.leads != 1 || (canBeEven && s.copies != 3) {
+						if s.leads != 1 || (canBeEven && s.replicas != 3) {
 							t.Fatalf("%d founders, grown to %s: a share is %+v, want 3 copies and 1 group to lead", founders, zones[:n], *s)
 						}
 					}
@@ -44,7 +44,7 @@ func TestEachBrokerOfAGrowingClusterLeadsOneGroup(t *testing.T) {
 
 func TestLeadershipIsPassedOnThroughAThirdBroker(t *testing.T) {
 	m := foundedIn("---", 3)
-	m.Copies = 2
+	m.Replicas = 2
 	m.Groups[1].Brokers, m.Groups[2].Brokers, m.Groups[3].Brokers = []uint64{1, 2}, []uint64{1, 2}, []uint64{2, 3}
 	next := withLeadersPassedOn(m, sharesOf(m))
 	if next == nil || spread(sharesOf(next), func(s *share) int { return s.leads }) != 0 {
@@ -58,7 +58,7 @@ func TestLeadershipIsPassedOnThroughAThirdBroker(t *testing.T) {
 
 func TestWhenAJoiningBrokerAddsGroups(t *testing.T) {
 	chosen, _ := Resize(foundedByDefault("---"), 0, 3, everybody)
-	fewerCopies, _ := Resize(foundedByDefault("---"), 2, 0, everybody)
+	fewerReplicas, _ := Resize(foundedByDefault("---"), 2, 0, everybody)
 	drained, _ := Drain(foundedByDefault("---"), "b3", false)
 	for _, c := range []struct {
 		what       string
@@ -69,7 +69,7 @@ func TestWhenAJoiningBrokerAddsGroups(t *testing.T) {
 		{what: "two brokers", m: foundedByDefault("--"), want: 3},
 		{what: "five brokers", m: foundedByDefault("-----"), want: 6},
 		{what: "after set groups 3", m: chosen, want: 3},
-		{what: "after set copies", m: fewerCopies, want: 4},
+		{what: "after set copies", m: fewerReplicas, want: 4},
 		{what: "a drained broker", m: drained, want: 3},
 		{what: "a dead broker", m: foundedByDefault("---"), dead: 3, want: 3},
 		{what: "the default of 0.4.0", m: foundedIn("-----", 3), want: 6},
@@ -93,14 +93,14 @@ func TestWhenAJoiningBrokerAddsGroups(t *testing.T) {
 
 func TestOneClientsQueuesFillALargeClusterEvenly(t *testing.T) {
 	m := NewLayout(LayoutConfig{Self: "b7"}, foundedByDefault("---------"), 0)
-	if got := m.MostCopies(); got != 3 {
-		t.Errorf("MostCopies = %d, want 3", got)
+	if got := m.MostReplicas(); got != 3 {
+		t.Errorf("MostReplicas = %d, want 3", got)
 	}
 	counts := make([]int, 9)
 	for n := range 200 {
 		g := m.ChooseGroup(nil, ledBelow(10), func(id entry.GroupID) int { return counts[id-1] })
 		counts[g-1]++
-		if (n == 0 && m.BrokersOf(g)[0] != "b7") || (n < 3 && !m.HasCopy("b7", g)) {
+		if (n == 0 && m.BrokersOf(g)[0] != "b7") || (n < 3 && !m.HasReplica("b7", g)) {
 			t.Errorf("queue %d is on %v, want the groups of b7 first", n, m.BrokersOf(g))
 		}
 		least, most := slices.Min(counts), slices.Max(counts)

@@ -69,7 +69,7 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 // votersOf returns a group's voters. It uses raft's list if the local replica is a voter and will stay
 // a voter. If not, it uses the layout, but omits joining brokers, because they have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
-	if c.IsVoter(g) && c.KeepsCopy(g) && g < entry.Volatile {
+	if c.IsVoter(g) && c.KeepsReplica(g) && g < entry.Volatile {
 		return *c.elections.Get(g).known.Load()
 	}
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), c.Layout.joins)

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// defaultCopies lets a queue survive the loss of one broker, like RabbitMQ's quorum queues.
-	defaultCopies = 3
+	// defaultReplicas lets a queue survive the loss of one broker, like RabbitMQ's quorum queues.
+	defaultReplicas = 3
 	// MaxGroups is the maximum number of queue groups.
 	MaxGroups = 256
 )
@@ -21,9 +21,9 @@ type LayoutConfig struct {
 	Self string
 	// Cluster lists the names of all brokers, sorted. It is empty for a standalone broker.
 	Cluster []string
-	// Copies and Groups are the requested numbers. 0 means the stored value, or the default if no
+	// Replicas and Groups are the requested numbers. 0 means the stored value, or the default if no
 	// value is stored.
-	Copies, Groups int
+	Replicas, Groups int
 }
 
 // Layout describes a cluster's brokers, their raft ids, and which groups each broker holds. Its
@@ -70,8 +70,8 @@ type view struct {
 	owners map[uint64]string
 	// placed lists each group's brokers, indexed by group id. The topology comes first.
 	placed [][]string
-	// mostCopies is the highest number of queue groups that are assigned to one broker.
-	mostCopies int
+	// mostReplicas is the highest number of queue groups that are assigned to one broker.
+	mostReplicas int
 }
 
 const (
@@ -138,16 +138,16 @@ func newView(members *topology.Members) *view {
 	}
 	for _, group := range members.Groups {
 		var names []string
-		for _, number := range group.Copies() {
+		for _, number := range group.Replicas() {
 			names = append(names, v.byNumber[number]...)
 		}
 		v.placed = append(v.placed, names)
 	}
-	copies := make(map[uint64]int)
+	replicas := make(map[uint64]int)
 	for _, group := range members.Groups[1:] {
 		for _, number := range group.Brokers {
-			copies[number]++
-			v.mostCopies = max(v.mostCopies, copies[number])
+			replicas[number]++
+			v.mostReplicas = max(v.mostReplicas, replicas[number])
 		}
 	}
 	return v
@@ -188,26 +188,26 @@ func (m *Layout) Self() string { return m.self }
 // Names returns all brokers' names, ordered by number. The caller must not modify the slice.
 func (m *Layout) Names() []string { return m.at.Load().names }
 
-// Copies is how many brokers have a replica of each queue group.
-func (m *Layout) Copies() int { return int(m.Members().Copies) }
+// Replicas is how many brokers have a replica of each queue group.
+func (m *Layout) Replicas() int { return int(m.Members().Replicas) }
 
-// PresentCopies returns the number of replicas that ack quorums are based on: Copies, capped at the
+// PresentReplicas returns the number of replicas that ack quorums are based on: Replicas, capped at the
 // number of brokers. Joining brokers don't count.
-func (m *Layout) PresentCopies() int {
+func (m *Layout) PresentReplicas() int {
 	members, there := m.Members(), 0
 	for i := range members.Brokers {
 		if state := members.Brokers[i].State; state != topology.Removed && state != topology.Joining {
 			there++
 		}
 	}
-	return max(min(int(members.Copies), there), 1)
+	return max(min(int(members.Replicas), there), 1)
 }
 
 // Groups is the number of queue groups.
 func (m *Layout) Groups() int { return len(m.Members().Groups) - 1 }
 
-// MostCopies is the highest number of queue groups that share one broker.
-func (m *Layout) MostCopies() int { return m.at.Load().mostCopies }
+// MostReplicas is the highest number of queue groups that share one broker.
+func (m *Layout) MostReplicas() int { return m.at.Load().mostReplicas }
 
 // ID is this broker's raft id.
 func (m *Layout) ID() uint64 { return m.id }
@@ -243,9 +243,9 @@ func (m *Layout) wantedIDs(g entry.GroupID) map[string]uint64 {
 	return wanted
 }
 
-// countedCopies returns the number of replicas that a group's ack quorums are based on. While the
+// countedReplicas returns the number of replicas that a group's ack quorums are based on. While the
 // group is gaining replicas, the old number applies. It returns 0 before format level 1.
-func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
+func (m *Layout) countedReplicas(g entry.GroupID) (replicas int) {
 	members := m.Members()
 	if members.Version == 0 || int(g) >= len(members.Groups) {
 		return 0
@@ -253,13 +253,13 @@ func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
 	p := &members.Groups[g]
 	for _, number := range p.Brokers {
 		if members.Member(number).State != topology.Joining {
-			copies++
+			replicas++
 		}
 	}
 	if len(p.Before) > 0 {
-		copies = min(copies, len(p.Before))
+		replicas = min(replicas, len(p.Before))
 	}
-	return copies
+	return replicas
 }
 
 // joins reports whether a broker is still joining.
@@ -364,7 +364,7 @@ func (m *Layout) IsDraining(name string) bool {
 	return b != nil && b.State == topology.Draining
 }
 
-// HasCopy reports whether a broker has a replica of a group.
-func (m *Layout) HasCopy(name string, g entry.GroupID) bool {
+// HasReplica reports whether a broker has a replica of a group.
+func (m *Layout) HasReplica(name string, g entry.GroupID) bool {
 	return slices.Contains(m.BrokersOf(g), name)
 }

@@ -78,22 +78,22 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 // Resize returns the member list with new numbers of replicas and queue groups, or nil if nothing
 // changes. An argument of 0 keeps the current number. The callback reports whether a broker is
 // reachable; see WithGroups.
-func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
+func Resize(m *topology.Members, replicas, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
-	if copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active) {
-		return nil, fmt.Errorf("%d copies: must be from 1 to the %d brokers that are active", copies, active)
+	if replicas != 0 && replicas != int(m.Replicas) && (replicas < 1 || replicas > active) {
+		return nil, fmt.Errorf("%d copies: must be from 1 to the %d brokers that are active", replicas, active)
 	}
 	if err := checkGroups(have, groups); err != nil {
 		return nil, err
 	}
 	next := *m
-	if copies != 0 {
-		next.Copies = uint64(copies)
+	if replicas != 0 {
+		next.Replicas = uint64(replicas)
 	}
 	if with := WithChosenGroups(&next, groups, up); with != nil {
 		return with, nil
 	}
-	if next.Copies == m.Copies {
+	if next.Replicas == m.Replicas {
 		return nil, nil
 	}
 	return next.NextVersion(), nil

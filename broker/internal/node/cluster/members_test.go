@@ -72,7 +72,7 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 // The old raft ids of replaced brokers never vote. A new group whose voters included two such ids
 // would never elect a leader.
 func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
-	first := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 3, Groups: 1}, 0).NextVersion()
+	first := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Replicas: 3, Groups: 1}, 0).NextVersion()
 	for i := range first.Brokers {
 		first.Brokers[i].RaftIDs = append(first.Brokers[i].RaftIDs, uint64(i+1))
 	}
@@ -86,8 +86,8 @@ func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 		}
 	}
 	for _, s := range sharesOf(m) {
-		if s.copies < 3 || s.copies > 4 || s.leads < 1 || s.leads > 2 {
-			t.Errorf("broker %d has %d copies and leads %d groups, want it to have 3 or 4 copies and lead 1 or 2 groups", s.number, s.copies, s.leads)
+		if s.replicas < 3 || s.replicas > 4 || s.leads < 1 || s.leads > 2 {
+			t.Errorf("broker %d has %d copies and leads %d groups, want it to have 3 or 4 copies and lead 1 or 2 groups", s.number, s.replicas, s.leads)
 		}
 	}
 	if WithGroups(m, 5, everybody) != nil || WithGroups(m, 1, everybody) != nil || len(first.Groups) != 2 {

@@ -57,7 +57,7 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 // dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)
-	if w == nil || (c.IsVoter(g) && c.Layout.HasCopy(c.Layout.self, g)) || !c.Trusted(from) || !w.IsNewTerm(term) {
+	if w == nil || (c.IsVoter(g) && c.Layout.HasReplica(c.Layout.self, g)) || !c.Trusted(from) || !w.IsNewTerm(term) {
 		return false
 	}
 	w.SetLeader(from, term)
@@ -111,7 +111,7 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 		c.peers.announce(from, a.FormatLevel, a.Groups)
 		c.checkRelease(from, a.FormatLevel, Phase(a.Phase))
 		if !c.peers.wiped(from) {
-			c.checkLayout(from, a.Copies, a.Groups)
+			c.checkLayout(from, a.Replicas, a.Groups)
 		}
 		c.acceptedBy(from, a.Index)
 	case gateway.MsgFetched, gateway.MsgCopied:

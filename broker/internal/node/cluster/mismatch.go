@@ -14,18 +14,18 @@ const mismatchDelay = time.Second
 // checkLayout compares this broker's numbers of replicas and groups with another broker's. Brokers
 // that disagree on the number of replicas compute different raft ids and can't exchange raft
 // messages. In that case this broker stops with an error, unless it already serves clients.
-func (c *Cluster) checkLayout(name string, copies, groups int) {
+func (c *Cluster) checkLayout(name string, replicas, groups int) {
 	own := c.Layout
-	if copies == 0 || (copies == own.Copies() && groups == own.Groups()) || own.Members().Version > 0 {
+	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
 		return // From format level 1 on (Version > 0), the topology decides both numbers.
 	}
 	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, but this broker has %d copies in %d groups: give all brokers the same --copies and --groups",
-		name, copies, groups, own.Copies(), own.Groups())
+		name, replicas, groups, own.Replicas(), own.Groups())
 	if !c.firstMismatch(name) {
 		return
 	}
 	c.Logger.Error("another broker has different numbers of copies or groups", "err", err)
-	if copies != own.Copies() && !c.Broker.Ready() {
+	if replicas != own.Replicas() && !c.Broker.Ready() {
 		c.Spawn(func() {
 			_ = base.Sleep(c.Context, mismatchDelay)
 			c.Broker.Fail(err)

@@ -40,13 +40,13 @@ func KeepOpened(data Directory, address, secret string) error {
 // WithBackbone returns a standalone broker's member list, with the backbone address filled in. The
 // argument replicas is the number of replicas per queue once there are enough brokers, and groups is the
 // number of queue groups. For both, 0 selects the default for a cluster.
-func WithBackbone(m *topology.Members, address string, copies, groups int) (*topology.Members, error) {
+func WithBackbone(m *topology.Members, address string, replicas, groups int) (*topology.Members, error) {
 	have := len(m.Groups) - 1
 	switch {
 	case len(m.Brokers) != 1:
 		return nil, ErrNotAlone
-	case copies < 0 || copies > slots:
-		return nil, fmt.Errorf("%d copies: must be from 1 to %d", copies, slots)
+	case replicas < 0 || replicas > slots:
+		return nil, fmt.Errorf("%d copies: must be from 1 to %d", replicas, slots)
 	}
 	if err := checkGroups(have, groups); err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func WithBackbone(m *topology.Members, address string, copies, groups int) (*top
 	next := *m
 	next.Brokers = slices.Clone(m.Brokers)
 	next.Brokers[0].Backbone = address
-	next.Copies = uint64(cmp.Or(copies, max(int(m.Copies), defaultCopies)))
+	next.Replicas = uint64(cmp.Or(replicas, max(int(m.Replicas), defaultReplicas)))
 	if groups > 0 {
 		next.GroupsBy = topology.ByOperator
 	}

@@ -258,13 +258,13 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 // NextArrival returns a channel that is closed when the next broker becomes reachable and trusted.
 func (c *Cluster) NextArrival() <-chan struct{} { return c.peers.arrived.Next() }
 
-// ReachableCopies returns the other reachable brokers that have a replica of a group.
-func (c *Cluster) ReachableCopies(g entry.GroupID) []string {
+// ReachableReplicas returns the other reachable brokers that have a replica of a group.
+func (c *Cluster) ReachableReplicas(g entry.GroupID) []string {
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return !c.Trusted(name) })
 }
 
-// OtherCopies implements bodies.Peers. It reads the version first, so the brokers are at least as new.
-func (c *Cluster) OtherCopies(g entry.GroupID) (brokers []string, version uint64) {
+// OtherReplicas implements bodies.Peers. It reads the version first, so the brokers are at least as new.
+func (c *Cluster) OtherReplicas(g entry.GroupID) (brokers []string, version uint64) {
 	version = c.Layout.Members().Version
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return name == c.Layout.self }), version
 }

@@ -46,8 +46,8 @@ func Pin(m *topology.Members, g entry.GroupID, names []string, up func(number ui
 
 // placeable returns the named brokers' numbers, or an error if they can't hold a queue group.
 func placeable(m *topology.Members, names []string, up func(uint64) bool) (numbers []uint64, err error) {
-	if copies := min(int(m.Copies), len(sharesOf(m))); len(names) != copies {
-		return nil, fmt.Errorf("%d brokers are named, and each queue group is on %d", len(names), copies)
+	if replicas := min(int(m.Replicas), len(sharesOf(m))); len(names) != replicas {
+		return nil, fmt.Errorf("%d brokers are named, and each queue group is on %d", len(names), replicas)
 	}
 	for _, name := range names {
 		b := m.Named(name)

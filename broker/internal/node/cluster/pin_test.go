@@ -49,7 +49,7 @@ func TestPinnedGroupIsNotRebalanced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if after, _ := settle(t, m); spread(sharesOf(after), func(s *share) int { return s.copies }) > 1 {
+	if after, _ := settle(t, m); spread(sharesOf(after), func(s *share) int { return s.replicas }) > 1 {
 		t.Errorf("the unpinned groups are %+v, want an even spread", after.Groups)
 	}
 }
@@ -79,7 +79,7 @@ func TestPinRejectsInvalidPlacements(t *testing.T) {
 
 // Group 1 gets a fourth replica on b4, which is running but never catches up.
 func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).NextVersion()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Replicas: 4, Groups: 1}, 0).NextVersion()
 	before := []uint64{1, 2, 3}
 	m.Groups[1].Before, m.Groups[1].Brokers = before, []uint64{1, 2, 3, 4}
 	accepted := func(next *topology.Members, err error) *topology.Members {

@@ -12,7 +12,7 @@ import (
 // goes to the broker that must wait longest for its next turn as leader. This
 // spreads replicas and leaders evenly, and adding groups does not affect existing ones. The running
 // time is O(groups · brokers · log brokers).
-func placeGroups[T any](brokers []T, copies, groups int) [][]T {
+func placeGroups[T any](brokers []T, replicas, groups int) [][]T {
 	has := make([]int, len(brokers)) // replicas so far, by broker
 	placed := make([][]T, groups)
 	for g := range placed {
@@ -23,7 +23,7 @@ func placeGroups[T any](brokers []T, copies, groups int) [][]T {
 		chosen := slices.Clone(order)
 		slices.Reverse(chosen[1:])
 		base.SortStable(chosen[1:], func(a, b int) int { return cmp.Compare(has[a], has[b]) })
-		chosen = chosen[:copies]
+		chosen = chosen[:replicas]
 		for _, i := range order {
 			if slices.Contains(chosen, i) {
 				has[i]++

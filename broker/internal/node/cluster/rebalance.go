@@ -37,8 +37,8 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 	}
 	var chosen []*share
 	var taken []uint64
-	for range min(int(m.Copies), len(all)) {
-		better := byZoneThenCopies(m, taken)
+	for range min(int(m.Replicas), len(all)) {
+		better := byZoneThenReplicas(m, taken)
 		best := slices.MinFunc(freeOf(all, taken), func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), better(a, b)) })
 		chosen, taken = append(chosen, best), append(taken, best.number)
 	}
@@ -49,7 +49,7 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 	// With too few replicas, the group might not survive the loss of one disk.
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		if b.State == topology.Draining && !b.Leaves && len(p.Brokers) < int(m.Copies) {
+		if b.State == topology.Draining && !b.Leaves && len(p.Brokers) < int(m.Replicas) {
 			p.Brokers = append(p.Brokers, b.Number)
 		}
 	}
@@ -61,11 +61,11 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 
 // share counts the queue groups that a broker holds and leads.
 type share struct {
-	number        uint64
-	copies, leads int
+	number          uint64
+	replicas, leads int
 }
 
-func byCopies(a, b *share) int { return cmp.Compare(a.copies, b.copies) }
+func byReplicas(a, b *share) int { return cmp.Compare(a.replicas, b.replicas) }
 
 // freeOf returns the shares of all but the given brokers.
 func freeOf(all []*share, brokers []uint64) []*share {
@@ -86,7 +86,7 @@ func sharesOf(m *topology.Members) (all []*share) {
 		s := &share{number: b.Number}
 		for _, p := range m.Groups[1:] {
 			if slices.Contains(p.Brokers, b.Number) {
-				s.copies++
+				s.replicas++
 			}
 			if p.Brokers[0] == b.Number {
 				s.leads++
@@ -136,7 +136,7 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	}
 	active := sharesOf(m)
 	for g := 1; g < len(m.Groups); g++ {
-		if brokers := wantedCopies(m, active, m.Groups[g].Brokers, up); brokers != nil {
+		if brokers := wantedReplicas(m, active, m.Groups[g].Brokers, up); brokers != nil {
 			return withPlacement(m, g, brokers)
 		}
 	}
@@ -146,7 +146,7 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	if next := withZonesSpread(m, active, up); next != nil {
 		return next
 	}
-	if next := withCopiesSpread(m, active, up); next != nil {
+	if next := withReplicasSpread(m, active, up); next != nil {
 		return next
 	}
 	if next := withLeadersSpread(m, active); next != nil {
@@ -155,21 +155,21 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	return withLeadersPassedOn(m, active)
 }
 
-// withCopiesSpread moves one replica from the broker with the most replicas to the reachable broker with the
+// withReplicasSpread moves one replica from the broker with the most replicas to the reachable broker with the
 // fewest. Zones may forbid that, so a cluster with zones also tries the other pairs of brokers. It returns
 // the new member list, or nil if no move helps.
-func withCopiesSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
+func withReplicasSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
 	sources := slices.Clone(active)
-	base.SortStable(sources, func(a, b *share) int { return byCopies(b, a) })
+	base.SortStable(sources, func(a, b *share) int { return byReplicas(b, a) })
 	destinations := slices.DeleteFunc(slices.Clone(active), func(s *share) bool { return !up(s.number) })
-	base.SortStable(destinations, byCopies)
+	base.SortStable(destinations, byReplicas)
 	for _, from := range sources {
 		for _, to := range destinations {
-			if from.copies <= to.copies+1 {
+			if from.replicas <= to.replicas+1 {
 				break
 			}
 			if g := groupToRebalance(m, from, to); g > 0 {
-				return withCopyMoved(m, g, from, to)
+				return withReplicaMoved(m, g, from, to)
 			}
 			if !hasZones(m) {
 				return nil
@@ -183,7 +183,7 @@ func withCopiesSpread(m *topology.Members, active []*share, up func(uint64) bool
 // destination broker is lost or draining, or if an operator has lowered the number of replicas. An
 // operator can thus cancel a step that is stuck.
 func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
-	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
+	return len(p.Brokers) > max(len(p.Before), int(m.Replicas)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
 		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
 	})
 }
@@ -209,9 +209,9 @@ func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *to
 	return then, steps
 }
 
-// wantedCopies returns the next placement of a group that is on the given brokers, or nil if the
+// wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the
 // current placement stays.
-func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
+func wantedReplicas(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
 	}
@@ -225,25 +225,25 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	staying := brokers
 	if leaving >= 0 {
 		staying = withoutBroker(brokers, brokers[leaving])
-	} else if len(brokers) == int(m.Copies) {
+	} else if len(brokers) == int(m.Replicas) {
 		return nil
 	}
 	free := freeOf(active, brokers)
-	next := leastOf(free, up, byZoneThenCopies(m, staying))
+	next := leastOf(free, up, byZoneThenReplicas(m, staying))
 	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
 	wanted := slices.Clone(brokers)
 	switch {
-	case len(brokers) > int(m.Copies) && away >= 0:
+	case len(brokers) > int(m.Replicas) && away >= 0:
 		wanted = slices.Delete(wanted, away, away+1)
-	case leaving >= 0 && len(brokers) > int(m.Copies):
+	case leaving >= 0 && len(brokers) > int(m.Replicas):
 		wanted = slices.Delete(wanted, leaving, leaving+1)
 	case leaving >= 0 && next != nil:
 		wanted[leaving] = next.number
 	case leaving >= 0 && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[leaving]).Leaves:
 		wanted = slices.Delete(wanted, leaving, leaving+1)
-	case next != nil && len(brokers) < int(m.Copies):
+	case next != nil && len(brokers) < int(m.Replicas):
 		wanted = append(wanted, next.number)
-	case leaving < 0 && len(brokers) > int(m.Copies):
+	case leaving < 0 && len(brokers) > int(m.Replicas):
 		wanted = withoutBroker(brokers, worstPlaced(m, active, brokers).number)
 	default:
 		return nil
@@ -257,7 +257,7 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 // worstPlaced returns the active broker that should be the first to give up its replica of a group, or nil if none
 // of the group's brokers is active. In the group's fullest zone, it is the last broker with the most replicas.
 func worstPlaced(m *topology.Members, active []*share, brokers []uint64) (worst *share) {
-	compare := byZoneThenCopies(m, brokers)
+	compare := byZoneThenReplicas(m, brokers)
 	for _, number := range brokers {
 		i := slices.IndexFunc(active, func(s *share) bool { return s.number == number })
 		if i >= 0 && (worst == nil || compare(active[i], worst) >= 0) {
@@ -283,8 +283,8 @@ func IsMajority[T any](brokers []T, up func(T) bool) bool {
 func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		hasCopy := func(p topology.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
-		if b.State != topology.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasCopy) {
+		hasReplica := func(p topology.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
+		if b.State != topology.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasReplica) {
 			continue
 		}
 		next := m.NextVersion()
@@ -331,7 +331,7 @@ func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 	return found
 }
 
-func withCopyMoved(m *topology.Members, g int, from, to *share) *topology.Members {
+func withReplicaMoved(m *topology.Members, g int, from, to *share) *topology.Members {
 	brokers := slices.Clone(m.Groups[g].Brokers)
 	brokers[slices.Index(brokers, from.number)] = to.number
 	return withPlacement(m, g, brokers)

@@ -22,7 +22,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 		if next == nil {
 			return m, moves
 		}
-		if !next.Valid() || next.Version != m.Version+1 || moves > 3*len(m.Groups)*int(m.Copies+1) {
+		if !next.Valid() || next.Version != m.Version+1 || moves > 3*len(m.Groups)*int(m.Replicas+1) {
 			t.Fatalf("step %d produced the members %+v from %+v, want a valid next version and a bounded number of steps", moves, next, m)
 		}
 		for g := range next.Groups {
@@ -30,7 +30,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 			if len(p.Before) == 0 {
 				continue
 			}
-			if gone := slices.DeleteFunc(slices.Clone(p.Before), func(n uint64) bool { return slices.Contains(p.Brokers, n) }); len(gone) > 1 || len(p.Copies()) > len(p.Before)+1 {
+			if gone := slices.DeleteFunc(slices.Clone(p.Before), func(n uint64) bool { return slices.Contains(p.Brokers, n) }); len(gone) > 1 || len(p.Replicas()) > len(p.Before)+1 {
 				t.Fatalf("group %d moves from %v to %v in one step, want at most one copy changed", g, p.Before, p.Brokers)
 			}
 			if Rebalance(next, everybody, nobody) != nil {
@@ -65,7 +65,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 				b := next.Member(rapid.SampledFrom(active).Draw(t, "drains").number)
 				b.State, b.Leaves = topology.Draining, rapid.Bool().Draw(t, "leaves")
 			case 2:
-				next.Copies = rapid.Uint64Range(1, 5).Draw(t, "copies")
+				next.Replicas = rapid.Uint64Range(1, 5).Draw(t, "copies")
 			}
 			m, _ = settle(t, next)
 			active = sharesOf(m)
@@ -78,8 +78,8 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 						t.Fatalf("group %d stays on %s, although that broker is leaving", g+1, b.Name)
 					}
 				}
-				if has != min(int(m.Copies), len(active)) || len(p.Brokers) > int(m.Copies) {
-					t.Fatalf("group %d is on the brokers %v, want %d copies, or one per active broker if there are fewer; the brokers are %+v", g+1, p.Brokers, m.Copies, m.Brokers)
+				if has != min(int(m.Replicas), len(active)) || len(p.Brokers) > int(m.Replicas) {
+					t.Fatalf("group %d is on the brokers %v, want %d copies, or one per active broker if there are fewer; the brokers are %+v", g+1, p.Brokers, m.Replicas, m.Brokers)
 				}
 			}
 			for _, b := range m.Brokers {
@@ -87,10 +87,10 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 					t.Fatalf("%s is still a member, want it removed", b.Name)
 				}
 			}
-			copies := func(s *share) int { return s.copies }
+			replicas := func(s *share) int { return s.replicas }
 			leads := func(s *share) int { return s.leads }
-			if spread(active, copies) > 1 || spread(active, leads) > 2 {
-				t.Fatalf("the brokers differ by %d in copies held and by %d in groups led, want at most 1 and 2: %+v", spread(active, copies), spread(active, leads), m.Groups)
+			if spread(active, replicas) > 1 || spread(active, leads) > 2 {
+				t.Fatalf("the brokers differ by %d in copies held and by %d in groups led, want at most 1 and 2: %+v", spread(active, replicas), spread(active, leads), m.Groups)
 			}
 		}
 	})
@@ -112,19 +112,19 @@ func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 	if next := Rebalance(m, func(n uint64) bool { return n != 4 }, nobody); next != nil {
 		t.Errorf("with b4 unreachable, the groups moved to %+v, want no change", next.Groups)
 	}
-	if next := Rebalance(m, func(n uint64) bool { return n != 1 }, nobody); next == nil || !slices.Contains(next.Groups[1].Copies(), 4) {
+	if next := Rebalance(m, func(n uint64) bool { return n != 1 }, nobody); next == nil || !slices.Contains(next.Groups[1].Replicas(), 4) {
 		t.Errorf("with b1 unreachable, the members are %+v, want a copy of group 1 on b4", next)
 	}
 	// If the destination broker is lost, the rebalancing step is reversed.
 	next := Rebalance(m, everybody, nobody)
-	if back := Rebalance(next, everybody, func(n uint64) bool { return n == 4 }); back == nil || slices.Contains(back.Groups[1].Copies(), 4) {
+	if back := Rebalance(next, everybody, func(n uint64) bool { return n == 4 }); back == nil || slices.Contains(back.Groups[1].Replicas(), 4) {
 		t.Errorf("with b4 lost, the members are %+v, want no copy of group 1 on b4", back)
 	}
 }
 
 func TestUnreachableBrokerLosesSurplusCopiesFirst(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 6}, 0).NextVersion()
-	m.Copies = 2
+	m.Replicas = 2
 	for range m.Groups[1:] {
 		next := Rebalance(m, func(number uint64) bool { return number != 2 }, nobody)
 		if next == nil {
@@ -143,7 +143,7 @@ func TestUnreachableBrokerLosesSurplusCopiesFirst(t *testing.T) {
 }
 
 func TestNewGroupsGoToReachableBrokers(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Copies: 2}, 0)
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Replicas: 2}, 0)
 	for g, p := range WithGroups(m, 6, func(number uint64) bool { return number != 3 }).Groups[len(m.Groups):] {
 		if slices.Contains(p.Brokers, 3) {
 			t.Errorf("new group %d is on the brokers %v, want no copy on the unreachable broker 3", g, p.Brokers)
@@ -175,7 +175,7 @@ func TestANewGroupGetsAllItsCopiesWhileABrokerIsDrained(t *testing.T) {
 
 func TestNoCopyIsDroppedWithoutAReachableMajority(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
-	m.Copies = 2
+	m.Replicas = 2
 	if next := Rebalance(m, func(number uint64) bool { return number == 1 }, nobody); next != nil {
 		t.Errorf("with b2 and b3 unreachable, the groups became %+v, want no change", next.Groups)
 	}
@@ -205,8 +205,8 @@ func TestLeavingBrokerStaysWhileNeededForAMajority(t *testing.T) {
 func TestPredictBalancedCountsRemainingSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
-		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Copies: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).NextVersion()
-		m.Cluster, m.Copies = 1, rapid.Uint64Range(1, 5).Draw(t, "copies wanted")
+		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Replicas: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).NextVersion()
+		m.Cluster, m.Replicas = 1, rapid.Uint64Range(1, 5).Draw(t, "copies wanted")
 		m.Brokers[0].State, m.Brokers[0].Leaves = topology.Draining, rapid.Bool().Draw(t, "leaves")
 		away := rapid.Uint64Range(0, 5).Draw(t, "away")
 		up := func(number uint64) bool { return number != away }
@@ -238,11 +238,11 @@ func TestPredictBalancedCountsRemainingSteps(t *testing.T) {
 }
 
 func TestResize(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 3, Copies: 2}, 0)
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 3, Replicas: 2}, 0)
 	for _, c := range []struct {
-		copies, groups int
-		changes        bool
-		refusal        string
+		replicas, groups int
+		changes          bool
+		refusal          string
 	}{
 		{2, 0, false, ""},
 		{2, 3, true, ""}, // The choice of the number of groups is recorded.
@@ -254,12 +254,12 @@ func TestResize(t *testing.T) {
 		{3, 2, false, "2 queue groups: must be from the current 3 to 256"},
 		{3, 257, false, "257 queue groups"},
 	} {
-		next, err := Resize(m, c.copies, c.groups, everybody)
+		next, err := Resize(m, c.replicas, c.groups, everybody)
 		if (err != nil) != (c.refusal != "") || (err != nil && !strings.Contains(err.Error(), c.refusal)) || (next != nil) != c.changes {
-			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want changed = %v and error %q", c.copies, c.groups, next, err, c.changes, c.refusal)
+			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want changed = %v and error %q", c.replicas, c.groups, next, err, c.changes, c.refusal)
 		}
-		if next != nil && (next.Version != m.Version+1 || (c.copies > 0 && int(next.Copies) != c.copies) || (c.groups > 0 && len(next.Groups) != c.groups+1) || m.Copies != 2) {
-			t.Errorf("%d copies, %d groups: Resize = %+v, want a next version with these numbers", c.copies, c.groups, next)
+		if next != nil && (next.Version != m.Version+1 || (c.replicas > 0 && int(next.Replicas) != c.replicas) || (c.groups > 0 && len(next.Groups) != c.groups+1) || m.Replicas != 2) {
+			t.Errorf("%d copies, %d groups: Resize = %+v, want a next version with these numbers", c.replicas, c.groups, next)
 		}
 	}
 	if len(m.Groups) != 4 {

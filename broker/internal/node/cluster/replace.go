@@ -47,7 +47,7 @@ func (c *Cluster) mayReceiveRaft(name string) bool {
 // notifyWiped tells brokers that they have lost their data.
 func (c *Cluster) notifyWiped() {
 	for name, incarnation := range c.peers.toNotify() {
-		c.SendTo(name, gateway.ToGateway, gateway.NewWiped(incarnation, c.Layout.Copies(), c.Layout.Groups(), encodeMembers(c.Layout.Members())))
+		c.SendTo(name, gateway.ToGateway, gateway.NewWiped(incarnation, c.Layout.Replicas(), c.Layout.Groups(), encodeMembers(c.Layout.Members())))
 	}
 }
 
@@ -76,7 +76,7 @@ func (p *peers) toNotify() map[string]uint64 {
 // ignores the message: the sender has not yet learned that the earlier broker of this name was
 // removed.
 func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
-	incarnation, copies, groups, encoded := m.Wiped()
+	incarnation, replicas, groups, encoded := m.Wiped()
 	if c.Layout.replaced || incarnation != c.Layout.incarnation() || c.Layout.joinedIncarnation(c.Layout.self) == incarnation {
 		return
 	}
@@ -90,7 +90,7 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 		return
 	}
 	if err == nil {
-		err = c.rewrite(func() error { return c.Layout.becomeReplacement(c.Data, members, copies, groups) })
+		err = c.rewrite(func() error { return c.Layout.becomeReplacement(c.Data, members, replicas, groups) })
 	}
 	if errors.Is(err, ErrDataLost) {
 		c.Logger.Warn("this broker has lost its data", "reported by", from)
@@ -177,7 +177,7 @@ func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(rep
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()
 	for _, e := range c.elections.All() {
-		shared := func() bool { return c.Layout.HasCopy(c.Layout.self, e.group) && c.Layout.HasCopy(name, e.group) }
+		shared := func() bool { return c.Layout.HasReplica(c.Layout.self, e.group) && c.Layout.HasReplica(name, e.group) }
 		for shared() { // A rebalancing may take either replica away meanwhile.
 			done, err := raftgroup.Ask(ctx, e.loop, func() bool { return wanted(e.node.Members()) })
 			if err != nil && shared() {

@@ -26,7 +26,7 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 		t.Errorf("a broker without data stopped with %v, want ErrDataLost", b2.failure)
 	}
 	again, err := OpenLayout(b2.Data, LayoutConfig{Self: "b2", Cluster: b2.Layout.Names()}, 2, -1, b2.Logger)
-	if err != nil || !IsReplacement(again.ID()) || again.Copies() != 3 || again.Groups() != 2 {
+	if err != nil || !IsReplacement(again.ID()) || again.Replicas() != 3 || again.Groups() != 2 {
 		t.Errorf("the reopened layout is %+v, %v; want a replacement with 3 copies and 2 groups", again, err)
 	}
 }
@@ -54,9 +54,9 @@ func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 // A rebalancing may take a replica away while a replacement waits for its votes. The start must go on.
 func TestAWaitForMembersSkipsACopyThatIsGone(t *testing.T) {
 	b := startNetwork(t, "b1", "b2", "b3", "b4")["b3"]
-	b.Layout = NewLayout(LayoutConfig{Self: "b3", Cluster: b.Layout.Names(), Copies: 3, Groups: 1}, nil, 3)
+	b.Layout = NewLayout(LayoutConfig{Self: "b3", Cluster: b.Layout.Names(), Replicas: 3, Groups: 1}, nil, 3)
 	const group = 1
-	if b.Layout.HasCopy("b3", group) || !b.Layout.HasCopy("b2", group) {
+	if b.Layout.HasReplica("b3", group) || !b.Layout.HasReplica("b2", group) {
 		t.Fatalf("the group is on %v, want it on b2, and not on b3", b.Layout.BrokersOf(group))
 	}
 	ended := raftgroup.New(raftgroup.Config{})

@@ -64,10 +64,10 @@ func zoneGain(m *topology.Members, brokers []uint64, from, to uint64) int {
 	return zoneCost(m, brokers, from) - zoneCost(m, withoutBroker(brokers, from), to)
 }
 
-// byZoneThenCopies orders brokers as places for a replica beside those on the given brokers, the best first.
-func byZoneThenCopies(m *topology.Members, brokers []uint64) func(a, b *share) int {
+// byZoneThenReplicas orders brokers as places for a replica beside those on the given brokers, the best first.
+func byZoneThenReplicas(m *topology.Members, brokers []uint64) func(a, b *share) int {
 	return func(a, b *share) int {
-		return cmp.Or(cmp.Compare(zoneCost(m, brokers, a.number), zoneCost(m, brokers, b.number)), byCopies(a, b))
+		return cmp.Or(cmp.Compare(zoneCost(m, brokers, a.number), zoneCost(m, brokers, b.number)), byReplicas(a, b))
 	}
 }
 
@@ -84,9 +84,9 @@ func withZonesSpread(m *topology.Members, active []*share, up func(uint64) bool)
 		if m.Groups[g].Fixed || slices.ContainsFunc(brokers, func(number uint64) bool { return !up(number) }) {
 			continue
 		}
-		to := leastOf(freeOf(active, brokers), up, byZoneThenCopies(m, withoutBroker(brokers, from.number)))
+		to := leastOf(freeOf(active, brokers), up, byZoneThenReplicas(m, withoutBroker(brokers, from.number)))
 		if to != nil && zoneGain(m, brokers, from.number, to.number) >= sharedZoneCost {
-			return withCopyMoved(m, g, from, to)
+			return withReplicaMoved(m, g, from, to)
 		}
 	}
 	return nil

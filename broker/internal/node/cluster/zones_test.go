@@ -37,21 +37,21 @@ func withBrokerIn(m *topology.Members, zone string) *topology.Members {
 func expectZonesSpread(t *rapid.T, m *topology.Members) {
 	active := sharesOf(m)
 	for g, p := range m.Groups[1:] {
-		copies, most := make(map[string]int), 0
+		replicas, most := make(map[string]int), 0
 		for _, number := range p.Brokers {
 			zone := m.Member(number).Zone
-			copies[zone]++
-			most = max(most, copies[zone])
+			replicas[zone]++
+			most = max(most, replicas[zone])
 		}
 		for _, s := range freeOf(active, p.Brokers) {
-			if copies[m.Member(s.number).Zone]+1 < most {
-				t.Fatalf("group %d has the copies %v, want one on broker %d: %+v", g+1, copies, s.number, m)
+			if replicas[m.Member(s.number).Zone]+1 < most {
+				t.Fatalf("group %d has the copies %v, want one on broker %d: %+v", g+1, replicas, s.number, m)
 			}
 		}
 	}
 	for _, a := range active {
 		for _, b := range active {
-			if m.Member(a.number).Zone == m.Member(b.number).Zone && a.copies > b.copies+1 {
+			if m.Member(a.number).Zone == m.Member(b.number).Zone && a.replicas > b.replicas+1 {
 				t.Fatalf("two brokers of a zone have the shares %+v and %+v, want even ones", a, b)
 			}
 		}
@@ -80,7 +80,7 @@ func TestCopiesAreSpreadOverZonesAfterEveryChange(t *testing.T) {
 					m = next
 				}
 			case 2:
-				m.Copies = rapid.Uint64Range(1, 5).Draw(t, "copies")
+				m.Replicas = rapid.Uint64Range(1, 5).Draw(t, "copies")
 			case 3:
 				m = WithGroups(m, len(m.Groups), everybody)
 			case 4:

@@ -8,7 +8,7 @@
 //	survey.go          asking brokers whether they have a cluster
 //	join.go            the join request, and the answer to it
 //	member.go          reacting to changes of the member list
-//	copies.go          opening and dropping this broker's replicas of queue groups
+//	replicas.go          opening and dropping this broker's replicas of queue groups
 //	lost_queues.go     deleting the in-memory queues of an unreachable broker
 //	removal.go         learning that this broker was removed
 package membership

@@ -196,7 +196,7 @@ func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 
 // PrepareGrowth gives a new cluster of one its address, and a cluster's numbers of replicas and groups. For
 // both numbers, 0 selects the default. REQUIRES: AnnounceAddress has not been called in this run.
-func (m *Member) PrepareGrowth(ctx context.Context, copies, groups int) error {
+func (m *Member) PrepareGrowth(ctx context.Context, replicas, groups int) error {
 	if known := m.Layout.Members(); len(known.Brokers) > 1 || len(known.Brokers[0].Announced) > 0 {
 		return nil
 	}
@@ -210,7 +210,7 @@ func (m *Member) PrepareGrowth(ctx context.Context, copies, groups int) error {
 		groups = max(groups, m.Layout.Groups())
 	}
 	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
-		return cluster.WithBackbone(members, m.Cluster.Address(m.name), copies, groups)
+		return cluster.WithBackbone(members, m.Cluster.Address(m.name), replicas, groups)
 	})
 	if err != nil {
 		return err

@@ -87,7 +87,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	if known == nil {
 		return errors.New("the broker has just begun to write newer formats: try again in a moment")
 	}
-	if _, err := cluster.WithBackbone(known, o.Backbone, o.Copies, o.Groups); err != nil {
+	if _, err := cluster.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil {
 		return err
 	}
 	link := m.Link.Config()
@@ -97,7 +97,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 			return err
 		}
 		err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
-			return cluster.WithBackbone(members, o.Backbone, o.Copies, o.Groups)
+			return cluster.WithBackbone(members, o.Backbone, o.Replicas, o.Groups)
 		})
 		if err == nil {
 			err = m.KeepMembers(m.Metadata.Members())

@@ -31,7 +31,7 @@ type Config struct {
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
-	Copies   Copies
+	Replicas Replicas
 	// KeepMembers persists the member list for the next start.
 	KeepMembers func(*topology.Members) error
 	Logger      *slog.Logger
@@ -101,7 +101,7 @@ func (m *Member) Follow() {
 			m.Logger.Error("can't save the cluster's members", "err", kept)
 		}
 		ctx, cancel := context.WithTimeout(m.Life.Context(), changeTimeout)
-		err := errors.Join(kept, m.AlignCopies(ctx))
+		err := errors.Join(kept, m.AlignReplicas(ctx))
 		cancel()
 		if err != nil {
 			m.Logger.Debug("a change of the members is not fully applied yet; retrying", "err", err)

@@ -87,5 +87,5 @@ func (m *Store) SmallestQuorum(g entry.GroupID) (n int, assumed bool) {
 
 // AckQuorums returns the rules for interpreting ack quorums in this cluster.
 func (m *Store) AckQuorums() queueargs.AckQuorums {
-	return queueargs.NewAckQuorums(m.Layout.PresentCopies(), m.AckQuorum)
+	return queueargs.NewAckQuorums(m.Layout.PresentReplicas(), m.AckQuorum)
 }

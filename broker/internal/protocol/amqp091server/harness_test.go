@@ -23,7 +23,7 @@ func newTestServer(state *topology.State, g messaging.Group) *Server {
 // newLimitedServer is like newTestServer, with limits on connections and sockets.
 func newLimitedServer(state *topology.State, g messaging.Group, connections int, limit *sockets.Limit) *Server {
 	service := messaging.New(&fakes.Backend{Topology: state}, messaging.Config{
-		Name: "test", Copies: 1, MaxMessageSize: 16 << 20, Slots: 1, MaxConnections: connections, Cluster: fakes.Standalone{},
+		Name: "test", Replicas: 1, MaxMessageSize: 16 << 20, Slots: 1, MaxConnections: connections, Cluster: fakes.Standalone{},
 		Group:  func(entry.GroupID) messaging.Group { return g },
 		Bodies: func(context.Context, *slots.Slot) messaging.Bodies { return fakes.NamedBodies{} },
 		Unique: func(n uint64) uint64 { return n },

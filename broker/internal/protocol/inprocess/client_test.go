@@ -41,7 +41,7 @@ func (g *gettingGroup) Content(entry.GroupID, entry.Ref) (entry.Content, error) 
 
 func newService(t *testing.T, g *gettingGroup) *messaging.Service {
 	return messaging.New(&fakes.Backend{Topology: fakes.WithQueue(t, "q")}, messaging.Config{
-		Copies: 1, MaxMessageSize: 1 << 20, Slots: 1, Cluster: fakes.Standalone{},
+		Replicas: 1, MaxMessageSize: 1 << 20, Slots: 1, Cluster: fakes.Standalone{},
 		Group:  func(entry.GroupID) messaging.Group { return g },
 		Bodies: func(context.Context, *slots.Slot) messaging.Bodies { return g },
 		Unique: func(n uint64) uint64 { return n },

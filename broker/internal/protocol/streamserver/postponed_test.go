@@ -27,7 +27,7 @@ func openWithoutLeader(t *testing.T) *streamtest.Client {
 	state := fakes.WithQueue(t, "s")
 	state.Queue("/", "s").Type = "stream"
 	service := messaging.New(&fakes.Backend{Topology: state}, messaging.Config{
-		Copies: 1, Slots: 1, Cluster: fakes.Standalone{},
+		Replicas: 1, Slots: 1, Cluster: fakes.Standalone{},
 		Group:  func(entry.GroupID) messaging.Group { return new(electingGroup) },
 		Bodies: func(context.Context, *slots.Slot) messaging.Bodies { return fakes.NamedBodies{} },
 		Unique: func(n uint64) uint64 { return n },

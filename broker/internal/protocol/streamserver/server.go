@@ -33,7 +33,7 @@ type Server struct {
 	Transport *transport.Server
 	// Advertised returns HOST:PORT of each reachable broker that has a URL with the given scheme, by name.
 	Advertised func(scheme string) map[string]string
-	Copies     func(entry.GroupID) []string // returns the brokers that have a replica of the group
+	Replicas   func(entry.GroupID) []string // returns the brokers that have a replica of the group
 	Leader     func(entry.GroupID) string   // returns "" if the group's leader is unknown
 	IsDrained  func(broker string) bool     // also true while the broker is being drained
 	// Clients choose their features by CompatibleVersion, which is a version of RabbitMQ.

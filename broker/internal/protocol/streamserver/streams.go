@@ -102,9 +102,9 @@ func (c *connection) metadata(ctx context.Context, r *proto.Request) {
 		if addresses[leader] == "" {
 			leader = s.standIn(brokers)
 		}
-		copies := slices.DeleteFunc(slices.Sorted(slices.Values(s.Copies(q.Group))), func(name string) bool { return name == leader || addresses[name] == "" })
-		fields = proto.Append(fields, name, proto.OK, uint16(slices.Index(brokers, leader)), len(copies))
-		for _, name := range copies {
+		replicas := slices.DeleteFunc(slices.Sorted(slices.Values(s.Replicas(q.Group))), func(name string) bool { return name == leader || addresses[name] == "" })
+		fields = proto.Append(fields, name, proto.OK, uint16(slices.Index(brokers, leader)), len(replicas))
+		for _, name := range replicas {
 			fields = proto.Append(fields, uint16(slices.Index(brokers, name)))
 		}
 	}

@@ -20,7 +20,7 @@ type scriptedPeer struct {
 	pieces func(request *gateway.Message) []*gateway.Message
 }
 
-func (scriptedPeer) ReachableCopies(entry.GroupID) []string { return []string{"b2"} }
+func (scriptedPeer) ReachableReplicas(entry.GroupID) []string { return []string{"b2"} }
 
 func (p scriptedPeer) SendTo(to string, _ byte, request *gateway.Message) bool {
 	for _, piece := range p.pieces(request) {

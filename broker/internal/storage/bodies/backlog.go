@@ -73,13 +73,13 @@ func (s *Source) commitBarrier(ctx context.Context, id entry.GroupID) (index uin
 	return o.Index, nil
 }
 
-// ErrNoCopy is returned when this broker has no replica of a group and can't ask another broker.
-var ErrNoCopy = errors.New("no copy on this broker")
+// ErrNoReplica is returned when this broker has no replica of a group and can't ask another broker.
+var ErrNoReplica = errors.New("no copy on this broker")
 
 func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (*localBacklog, error) {
 	g := s.Groups.Get(id)
 	if g == nil {
-		return nil, fmt.Errorf("group %d: %w", id, ErrNoCopy)
+		return nil, fmt.Errorf("group %d: %w", id, ErrNoReplica)
 	}
 	if err := g.AwaitApplied(r.Index); err != nil {
 		return nil, err

@@ -29,8 +29,8 @@ const (
 var (
 	errNoBody = fmt.Errorf("%w: the brokers that have it did not answer in time", gateway.ErrBodyUnavailable)
 	// errLinkBroken is returned when a link is currently unusable.
-	errLinkBroken     = errors.New("broker: the connection to the other broker is broken")
-	errIncompleteCopy = errors.New("broker: this broker has no complete copy of the group")
+	errLinkBroken        = errors.New("broker: the connection to the other broker is broken")
+	errIncompleteReplica = errors.New("broker: this broker has no complete copy of the group")
 )
 
 // fetch gets message bodies from other brokers, in the order of refs. It tries one broker after
@@ -69,15 +69,15 @@ func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) (
 // chooseBroker returns the broker to ask in the given attempt, starting with the leader. It returns
 // "" if no replica is reachable.
 func (s *Source) chooseBroker(g entry.GroupID, attempt int) string {
-	copies := s.Peers.ReachableCopies(g)
-	if len(copies) == 0 {
+	replicas := s.Peers.ReachableReplicas(g)
+	if len(replicas) == 0 {
 		return ""
 	}
 	leader := s.Gateways.Get(g).Leader()
-	if at := slices.Index(copies, leader); at > 0 {
-		copies = slices.Insert(slices.Delete(copies, at, at+1), 0, leader)
+	if at := slices.Index(replicas, leader); at > 0 {
+		replicas = slices.Insert(slices.Delete(replicas, at, at+1), 0, leader)
 	}
-	return copies[attempt%len(copies)]
+	return replicas[attempt%len(replicas)]
 }
 
 func (s *Source) fetchFrom(ctx context.Context, from string, g entry.GroupID, refs []entry.Ref) ([][]byte, error) {

@@ -13,15 +13,15 @@ import (
 
 var errStaleMembers = errors.New("broker: the broker that asks has an outdated list of members")
 
-// ProbeCopies implements streamfiles.Config.Probe. It also asks the brokers that are giving up their replica.
-func (s *Source) ProbeCopies(ctx context.Context, g entry.GroupID, p chunks.Probe) (found []chunks.Finding, silence error) {
+// ProbeReplicas implements streamfiles.Config.Probe. It also asks the brokers that are giving up their replica.
+func (s *Source) ProbeReplicas(ctx context.Context, g entry.GroupID, p chunks.Probe) (found []chunks.Finding, silence error) {
 	if group := s.Groups.Get(g); group == nil || !group.AllowsGaps() {
 		return nil, streamfiles.ErrNoProbes
 	}
 	if s.Peers == nil {
 		return nil, nil
 	}
-	others, version := s.Peers.OtherCopies(g)
+	others, version := s.Peers.OtherReplicas(g)
 	for _, from := range others {
 		finding, err := s.probe(ctx, from, g, gateway.ProbeRequest{Probe: p, Members: version})
 		if err != nil {
@@ -59,9 +59,9 @@ func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gate
 func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeRequest) error {
 	group := s.Groups.Get(m.Group)
 	if group == nil || group.Streams() == nil {
-		return errIncompleteCopy
+		return errIncompleteReplica
 	}
-	if _, version := s.Peers.OtherCopies(m.Group); version > r.Members {
+	if _, version := s.Peers.OtherReplicas(m.Group); version > r.Members {
 		return errStaleMembers
 	}
 	if !s.beginServing() {

@@ -69,7 +69,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 		read = r.readLocal
 	}
 	b, err := read(g, ref)
-	if err != nil && (!r.source.has(g) || errors.Is(err, errIncompleteCopy)) { // The local replica is being dropped, or is gone.
+	if err != nil && (!r.source.has(g) || errors.Is(err, errIncompleteReplica)) { // The local replica is being dropped, or is gone.
 		b, err = r.readRemote(g, ref)
 	}
 	if err != nil {
@@ -157,8 +157,8 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	if group == nil {
 		return noGroup(g)
 	}
-	if group.Applied() < index && r.source.Peers != nil && !r.source.Peers.KeepsCopy(g) {
-		return errIncompleteCopy
+	if group.Applied() < index && r.source.Peers != nil && !r.source.Peers.KeepsReplica(g) {
+		return errIncompleteReplica
 	}
 	if group.Applied() < index {
 		var err error

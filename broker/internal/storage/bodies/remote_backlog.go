@@ -29,7 +29,7 @@ var errBacklogClosed = errors.New("broker: the backlog was closed")
 // asks the leader first.
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
-	for attempt := range s.Peers.ReachableCopies(id) {
+	for attempt := range s.Peers.ReachableReplicas(id) {
 		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.lastCall.Add(1)}
 		b.context, b.cancel = context.WithCancel(ctx)
 		var first *answer

@@ -48,7 +48,7 @@ func (s *Source) endServing() { <-s.serving }
 // sendBodies sends the bodies that a broker asks for, in pieces.
 func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	if !s.has(m.Group) {
-		return errIncompleteCopy
+		return errIncompleteReplica
 	}
 	reader := s.Reader(s.Context, new(slots.Slot))
 	var piece []byte
@@ -65,7 +65,7 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	for _, ref := range refs {
 		body, err := reader.readLocal(m.Group, ref)
 		if err != nil && !s.has(m.Group) {
-			return errIncompleteCopy // Another replica may still have the message.
+			return errIncompleteReplica // Another replica may still have the message.
 		}
 		if err != nil {
 			return err

@@ -35,7 +35,7 @@ func (r *Reader) readHead(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 		if err == nil {
 			return head, nil
 		}
-		if r.source.has(g) && !errors.Is(err, errIncompleteCopy) {
+		if r.source.has(g) && !errors.Is(err, errIncompleteReplica) {
 			return nil, err
 		}
 	}

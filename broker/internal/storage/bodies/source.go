@@ -49,16 +49,16 @@ type Throttle interface {
 // Peers gives access to the other brokers.
 type Peers interface {
 	gateway.Remote
-	// ReachableCopies returns the reachable brokers that have a replica of a group.
-	ReachableCopies(entry.GroupID) []string
-	// OtherCopies returns all other brokers that have a replica of a group, or are getting one. It also returns
+	// ReachableReplicas returns the reachable brokers that have a replica of a group.
+	ReachableReplicas(entry.GroupID) []string
+	// OtherReplicas returns all other brokers that have a replica of a group, or are getting one. It also returns
 	// the version of the member list that says so.
-	OtherCopies(entry.GroupID) (brokers []string, version uint64)
+	OtherReplicas(entry.GroupID) (brokers []string, version uint64)
 	// IsVoter reports whether this broker's replica of a group is complete.
 	IsVoter(entry.GroupID) bool
-	// KeepsCopy reports whether this broker will keep its replica of a group. A replica that is being dropped
+	// KeepsReplica reports whether this broker will keep its replica of a group. A replica that is being dropped
 	// gets no new entries.
-	KeepsCopy(entry.GroupID) bool
+	KeepsReplica(entry.GroupID) bool
 	// Trusted reports whether a broker is reachable and takes part in the cluster.
 	Trusted(name string) bool
 }

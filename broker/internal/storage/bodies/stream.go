@@ -69,7 +69,7 @@ func (r *StreamReader) Rewind(offset uint64) { r.query.Offset, r.query.Hint = of
 // local returns this broker's replica, or nil if it has none that gets new entries.
 func (r *StreamReader) local() *streamfiles.Copy {
 	s := r.source
-	if g := s.Groups.Get(r.group); g != nil && s.has(r.group) && (s.Peers == nil || s.Peers.KeepsCopy(r.group)) {
+	if g := s.Groups.Get(r.group); g != nil && s.has(r.group) && (s.Peers == nil || s.Peers.KeepsReplica(r.group)) {
 		return g.Streams()
 	}
 	return nil
@@ -146,7 +146,7 @@ func (r *StreamReader) gapOfAll(failure error) error {
 		return nil
 	}
 	r.gaps++
-	if r.gaps < len(r.source.Peers.ReachableCopies(r.group)) {
+	if r.gaps < len(r.source.Peers.ReachableReplicas(r.group)) {
 		return nil
 	}
 	return failure
@@ -198,7 +198,7 @@ func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Quer
 	if err := s.Context.Err(); err != nil { // A stopping broker waits for a catch-up to end.
 		return chunks.Run{}, err
 	}
-	for attempt := range len(s.Peers.ReachableCopies(g)) {
+	for attempt := range len(s.Peers.ReachableReplicas(g)) {
 		from := s.chooseBroker(g, attempt)
 		switch run, err := s.fetchRun(ctx, from, g, gateway.ChunkRequest{Query: q, Index: index}); {
 		case err != nil:
@@ -218,7 +218,7 @@ func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Quer
 func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkRequest) error {
 	group := s.Groups.Get(m.Group)
 	if group == nil || !s.has(m.Group) || group.Streams() == nil {
-		return errIncompleteCopy
+		return errIncompleteReplica
 	}
 	files := group.Streams()
 	catchesUp := request.Index > 0

@@ -16,7 +16,7 @@ type refusingPeer struct {
 	asked int
 }
 
-func (*refusingPeer) ReachableCopies(entry.GroupID) []string { return []string{"b2"} }
+func (*refusingPeer) ReachableReplicas(entry.GroupID) []string { return []string{"b2"} }
 
 func (p *refusingPeer) SendTo(string, byte, *gateway.Message) bool {
 	p.asked++

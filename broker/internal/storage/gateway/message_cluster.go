@@ -17,17 +17,17 @@ type Applied struct {
 	Index, Flushed uint64
 	// Phase is the broker's cluster.Phase. FormatLevel is the highest format level that it can read.
 	Phase, FormatLevel uint64
-	Copies, Groups     int
+	Replicas, Groups   int
 }
 
 // NewApplied announces the sender's progress.
 func NewApplied(a Applied) *Message {
-	return &Message{Kind: MsgApplied, seq: a.Index, numbers: []uint64{a.Flushed}, Call: a.Phase, code: a.FormatLevel, n: uint64(a.Copies), m: uint64(a.Groups)}
+	return &Message{Kind: MsgApplied, seq: a.Index, numbers: []uint64{a.Flushed}, Call: a.Phase, code: a.FormatLevel, n: uint64(a.Replicas), m: uint64(a.Groups)}
 }
 
 // Applied reads a MsgApplied.
 func (m *Message) Applied() Applied {
-	a := Applied{Index: m.seq, Phase: m.Call, FormatLevel: m.code, Copies: int(m.n), Groups: int(m.m)}
+	a := Applied{Index: m.seq, Phase: m.Call, FormatLevel: m.code, Replicas: int(m.n), Groups: int(m.m)}
 	if len(m.numbers) > 0 {
 		a.Flushed = m.numbers[0]
 	}
@@ -36,12 +36,12 @@ func (m *Message) Applied() Applied {
 
 // NewWiped tells the receiver that the receiver's data is lost. The first argument is the receiver's
 // current incarnation. Below format level 1, the encoded member list is empty.
-func NewWiped(incarnation uint64, copies, groups int, members []byte) *Message {
-	return &Message{Kind: MsgWiped, seq: incarnation, n: uint64(copies), m: uint64(groups), data: members}
+func NewWiped(incarnation uint64, replicas, groups int, members []byte) *Message {
+	return &Message{Kind: MsgWiped, seq: incarnation, n: uint64(replicas), m: uint64(groups), data: members}
 }
 
 // Wiped reads a MsgWiped.
-func (m *Message) Wiped() (incarnation uint64, copies, groups int, members []byte) {
+func (m *Message) Wiped() (incarnation uint64, replicas, groups int, members []byte) {
 	return m.seq, int(m.n), int(m.m), m.data
 }
 

@@ -106,7 +106,7 @@ var examples = map[string]*Message{
 	"copied":               NewPiece(someCopy, 7, 9, someBytes),
 	"copied-size":          NewBacklogSize(someCopy, BacklogSize{Messages: 7, Bytes: 9}),
 	"copied-failed":        NewFailedPiece(someCopy, errors.New("why")),
-	"applied":              NewApplied(Applied{Index: 1, Flushed: 2, Phase: 3, FormatLevel: 4, Copies: 5, Groups: 6}),
+	"applied":              NewApplied(Applied{Index: 1, Flushed: 2, Phase: 3, FormatLevel: 4, Replicas: 5, Groups: 6}),
 	"catch-up":             NewCatchUp(3),
 	"slow-down":            NewSlowDown(3),
 	"wiped":                NewWiped(2, 3, 4, someBytes),

@@ -22,8 +22,8 @@ const (
 	remindAfter = time.Second
 )
 
-// ErrOneCopy is returned for a leadership transfer in a group with only one replica.
-var ErrOneCopy = errors.New("only one broker has the group: no other broker can lead it")
+// ErrOneReplica is returned for a leadership transfer in a group with only one replica.
+var ErrOneReplica = errors.New("only one broker has the group: no other broker can lead it")
 
 // Server serves the Clients of all living brokers, while this broker leads the group.
 // Its methods are called on the group's loop, except for OnLoop.
@@ -62,7 +62,7 @@ type noPeers struct{}
 
 func (noPeers) NeverReached() []string { return nil }
 func (noPeers) Heard(string) time.Time { return time.Time{} }
-func (noPeers) Transfer(string) error  { return ErrOneCopy }
+func (noPeers) Transfer(string) error  { return ErrOneReplica }
 func (noPeers) TellCommits(string)     {}
 func (noPeers) HasMember(uint64) bool  { return false }
 func (noPeers) Needed() []uint64       { return nil }

@@ -16,13 +16,13 @@ const AckQuorumKey = "x-ack-quorum"
 // AckQuorums translates ack quorums into replicate.Quorum values, for a cluster in which each
 // group has the same number of replicas. docs/operating/clusters.md describes the guarantees to users.
 type AckQuorums struct {
-	copies       int
+	replicas     int
 	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
 }
 
 // NewAckQuorums takes the number of replicas and the configured default, where "" means the majority.
-func NewAckQuorums(copies int, defaultValue string) AckQuorums {
-	k := AckQuorums{copies: copies}
+func NewAckQuorums(replicas int, defaultValue string) AckQuorums {
+	k := AckQuorums{replicas: replicas}
 	k.defaultValue = k.parse(defaultValue) // "" gives the zero value, which is replicate.QuorumMajority.
 	return k
 }
@@ -30,7 +30,7 @@ func NewAckQuorums(copies int, defaultValue string) AckQuorums {
 // Default returns the quorum of queues that have no x-ack-quorum.
 func (k AckQuorums) Default() replicate.Quorum { return k.defaultValue }
 
-func (k AckQuorums) majority() int { return k.copies/2 + 1 }
+func (k AckQuorums) majority() int { return k.replicas/2 + 1 }
 
 // Disks returns how many replicas have to be on disk for a quorum.
 func (k AckQuorums) Disks(q replicate.Quorum) int {
@@ -38,7 +38,7 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 	case replicate.QuorumMajority:
 		return k.majority()
 	case replicate.QuorumAll:
-		return k.copies
+		return k.replicas
 	}
 	return int(q)
 }
@@ -46,18 +46,18 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 // beforeCommit reports whether the quorum q lets a publish be confirmed before it is committed.
 func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
-// ofCopies returns the quorum that requires n replicas. Even if n equals the majority, it returns n
+// ofReplicas returns the quorum that requires n replicas. Even if n equals the majority, it returns n
 // instead of QuorumMajority. The reason is that the size of a majority differs between groups while
 // the number of replicas is being changed.
-func (k AckQuorums) ofCopies(n int) replicate.Quorum {
-	if k.copies == 1 {
+func (k AckQuorums) ofReplicas(n int) replicate.Quorum {
+	if k.replicas == 1 {
 		return replicate.QuorumMajority
 	}
 	return replicate.Quorum(n)
 }
 
-// Copies returns how many copies each group has.
-func (k AckQuorums) Copies() int { return k.copies }
+// Replicas returns how many copies each group has.
+func (k AckQuorums) Replicas() int { return k.replicas }
 
 // parse returns the quorum that s means, or the default for "". REQUIRES: s was returned by
 // topology.AckQuorum, which validates it.
@@ -66,19 +66,19 @@ func (k AckQuorums) parse(s string) replicate.Quorum {
 	case "":
 		return k.defaultValue
 	case "leader":
-		return k.ofCopies(1)
+		return k.ofReplicas(1)
 	case "majority":
 		return replicate.QuorumMajority
 	case "all":
 		return replicate.QuorumAll
 	}
 	n, err := strconv.Atoi(s)
-	if err != nil || n > k.copies {
+	if err != nil || n > k.replicas {
 		// The queue was declared when the groups had more replicas. QuorumAll is the strongest quorum
 		// that is still possible.
 		return replicate.QuorumAll
 	}
-	return k.ofCopies(n)
+	return k.ofReplicas(n)
 }
 
 // OfQueue returns the quorum at which publishes to q are confirmed.
@@ -141,13 +141,13 @@ func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
 	}
 	switch {
 	case !ok || n < 1:
-		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.copies)
-	case n > int64(k.copies):
-		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies of the queue", AckQuorumKey, n, k.copies)
+		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.replicas)
+	case n > int64(k.replicas):
+		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies of the queue", AckQuorumKey, n, k.replicas)
 	case n == 1:
-		// With a single replica, ofCopies(1) would return QuorumMajority. Callers rely on QuorumLeader to
+		// With a single replica, ofReplicas(1) would return QuorumMajority. Callers rely on QuorumLeader to
 		// mean that the header does not raise the quorum.
 		return replicate.QuorumLeader, nil
 	}
-	return k.ofCopies(int(n)), nil
+	return k.ofReplicas(int(n)), nil
 }

@@ -16,7 +16,7 @@ const (
 
 func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 	for _, r := range []struct {
-		copies       int
+		replicas     int
 		name         string
 		want         replicate.Quorum
 		disks        int
@@ -29,7 +29,7 @@ func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 		{4, "2", 2, 2, true}, {4, "3", 3, 3, false},
 		{3, "5", atAll, 3, false}, // The queue was declared when there were more replicas.
 	} {
-		k := NewAckQuorums(r.copies, "majority")
+		k := NewAckQuorums(r.replicas, "majority")
 		if q := k.parse(r.name); q != r.want || k.Disks(q) != r.disks || k.beforeCommit(q) != r.beforeCommit {
 			t.Errorf("got quorum %d, %d disks, beforeCommit %v; want %+v", q, k.Disks(q), k.beforeCommit(q), r)
 		}

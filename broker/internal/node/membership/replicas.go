@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Copies stores and runs this broker's replicas of queue groups.
-type Copies interface {
+// Replicas stores and runs this broker's replicas of queue groups.
+type Replicas interface {
 	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
@@ -19,10 +19,10 @@ type Copies interface {
 	Forget(g entry.GroupID, reached entry.Position) error
 }
 
-// AlignCopies opens the replicas of queue groups that are newly placed on this broker, and closes
+// AlignReplicas opens the replicas of queue groups that are newly placed on this broker, and closes
 // the replicas that are no longer placed here. The error names the replicas that could not be closed.
 // If a replica can't be opened, the broker fails.
-func (m *Member) AlignCopies(ctx context.Context) error {
+func (m *Member) AlignReplicas(ctx context.Context) error {
 	select {
 	case m.aligning <- struct{}{}:
 		defer func() { <-m.aligning }()
@@ -31,16 +31,16 @@ func (m *Member) AlignCopies(ctx context.Context) error {
 	}
 	var errs []error
 	for id := range m.Layout.QueueGroups() {
-		has, wanted := m.Groups.Get(id) != nil, m.Layout.HasCopy(m.name, id)
+		has, wanted := m.Groups.Get(id) != nil, m.Layout.HasReplica(m.name, id)
 		switch {
 		case wanted && !has:
-			if err := m.openCopy(id); err != nil {
+			if err := m.openReplica(id); err != nil {
 				m.Life.Fail(err)
 				return err
 			}
 			m.Logger.Info("this broker gets a copy of a queue group", "group", id, "brokers", m.Layout.BrokersOf(id))
 		case has && !wanted:
-			if err := m.closeCopy(ctx, id); err != nil {
+			if err := m.closeReplica(ctx, id); err != nil {
 				errs = append(errs, fmt.Errorf("group %d: %w", id, err))
 			}
 		}
@@ -48,19 +48,19 @@ func (m *Member) AlignCopies(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (m *Member) openCopy(id entry.GroupID) error {
-	err := m.Copies.Open(id)
+func (m *Member) openReplica(id entry.GroupID) error {
+	err := m.Replicas.Open(id)
 	if err == nil {
-		m.Copies.Run(m.Groups.Get(id).Loop())
+		m.Replicas.Run(m.Groups.Get(id).Loop())
 	}
 	return err
 }
 
-// closeCopy drops this broker's replica of a group after another broker has taken the replica over. Dropping
+// closeReplica drops this broker's replica of a group after another broker has taken the replica over. Dropping
 // the replica discards entries that this broker has acked, so the group must no longer depend on it.
-// closeCopy therefore first stops acking entries, and then asks the leader to confirm that this broker
-// is not a member. If the leader does not confirm that, closeCopy reopens the replica.
-func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
+// closeReplica therefore first stops acking entries, and then asks the leader to confirm that this broker
+// is not a member. If the leader does not confirm that, closeReplica reopens the replica.
+func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 	if err := m.persistMembers(); err != nil { // If the old member list stayed on disk, the next start would reopen the replica.
 		return err
 	}
@@ -76,10 +76,10 @@ func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
 	m.Servers.Delete(id)
 	err := m.checkRemoved(ctx, id)
 	if err == nil {
-		err = m.Copies.Forget(id, g.Node().Status().Last)
+		err = m.Replicas.Forget(id, g.Node().Status().Last)
 	}
 	if err != nil { // The caller retries.
-		if again := m.openCopy(id); again != nil {
+		if again := m.openReplica(id); again != nil {
 			m.Life.Fail(again)
 		}
 		return err

@@ -10,17 +10,17 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// fewCopies is a Consensus that commits entries but never confirms them at an ack quorum. This
+// fewReplicas is a Consensus that commits entries but never confirms them at an ack quorum. This
 // happens, for example, when one of four replicas is being replaced and another is down.
-type fewCopies struct{ raftgroup.Consensus }
+type fewReplicas struct{ raftgroup.Consensus }
 
-func (fewCopies) ConfirmedIndex(replicate.Quorum) uint64 { return 0 }
+func (fewReplicas) ConfirmedIndex(replicate.Quorum) uint64 { return 0 }
 
 // Regression: nothing was delivered for up to --publish-timeout, because the ops that precede
 // deliveries waited for the ack quorum.
 func TestDeliveryDoesNotWaitForAckQuorum(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	u.setConsensus(fewCopies{u.consensus})
+	u.setConsensus(fewReplicas{u.consensus})
 	u.peers[1].consume(1)
 	u.publish(1)
 	u.peers[1].expect("1")
@@ -36,7 +36,7 @@ func TestRejectionDoesNotWaitForAckQuorum(t *testing.T) {
 	b2.consume(1)
 	u.publish(1)
 	b2.expect("1")
-	u.setConsensus(fewCopies{u.consensus})
+	u.setConsensus(fewReplicas{u.consensus})
 	b2.DeadLetter(b2.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
 	u.run()
 	worker.taken[0].Done() // The message could not be dead-lettered.
