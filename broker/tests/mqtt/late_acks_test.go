@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 )
 
@@ -85,7 +85,7 @@ func TestALateAcknowledgementSettlesNoMessageOfAnotherSharedSubscription(t *test
 		p.Send(slices.Repeat([]string{"PUBLISH topic=second"}, int(between-1))...)
 		p.Publish("qos=1 topic=second")
 	}
-	b.request("DELETE", "queues/%2f/"+devices.SharedQueue("$share/g/second")+"/contents", "")
+	b.request("DELETE", "queues/%2f/"+mqttstate.SharedQueue("$share/g/second")+"/contents", "")
 	p.Publish("qos=1 topic=second payload=unprocessed")
 
 	s = b.connect(persistent+"c", "present=1")

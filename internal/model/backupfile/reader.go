@@ -94,7 +94,7 @@ func (r *Reader) next() (k kind, payload []byte, err error) {
 		switch k {
 		case kindBCC, kindAMQP10:
 			r.hidden[slices.Index(hiddenKinds[:], k)] = bytes.Clone(payload)
-		case kindDevices:
+		case kindMQTT:
 			if err := r.takeDevices(payload); err != nil {
 				return 0, nil, err
 			}

@@ -34,7 +34,7 @@ const (
 	// kindsToSkip is the lowest kind of the optional sections, which a reader may skip.
 	kindsToSkip kind = 128
 	kindBCC     kind = 128
-	kindDevices kind = 129
+	kindMQTT    kind = 129
 	kindAMQP10  kind = 130
 )
 

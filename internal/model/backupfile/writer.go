@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -30,8 +30,8 @@ type Head struct {
 	Returned uint64 `json:"returned,omitempty"`
 	// LeftOut is the number of queues that the backup omits: exclusive and other in-memory queues.
 	LeftOut int `json:"left_out,omitempty"`
-	// DeviceLimits are the limits of the broker that made the backup. Releases before 0.5.0 don't write them.
-	DeviceLimits devices.Limits `json:"mqtt_limits,omitzero"`
+	// MQTTLimits are the limits of the broker that made the backup. Releases before 0.5.0 don't write them.
+	MQTTLimits mqttstate.Limits `json:"mqtt_limits,omitzero"`
 }
 
 // version returns the oldest format version that can hold the backup. An older release must refuse a

@@ -60,9 +60,9 @@ func (s *State) Snapshot() func(io.Writer) error {
 	var encoded bytes.Buffer
 	first := &checkpointWriter{w: &encoded}
 	s.checkpointTopology(first)
-	var snapshots []devicesSnapshot
+	var snapshots []mqttSnapshot
 	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
-		snapshots = append(snapshots, s.vhosts[name].snapshotDevices())
+		snapshots = append(snapshots, s.vhosts[name].snapshotMQTT())
 	}
 	return func(to io.Writer) error {
 		if first.err != nil {

@@ -35,7 +35,7 @@
 //	op:         code (1 byte) | fields, see the op types
 //	table:      as AMQP encodes it, 4 bytes of length first
 //
-// A submission can also carry fences (fence.go), and the limits on MQTT's state (device_limits.go).
+// A submission can also carry fences (fence.go), and the limits on MQTT's state (mqtt_limits.go).
 //
 // Apply drops a submission if a submission of the same session with an equal or higher sequence number
 // was already applied. An empty payload is an entry without ops, such as a new leader's first entry.

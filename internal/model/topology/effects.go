@@ -33,7 +33,7 @@ const (
 	// too long, an unknown exchange kind, an invalid regular expression).
 	Invalid
 	// Full: the vhost has reached its queue limit, or the op would exceed the limits of its submission
-	// (AppendDeviceLimits). The result's Name holds the error text for the client.
+	// (AppendMQTTLimits). The result's Name holds the error text for the client.
 	Full
 	// Fenced: the epoch of a Fence is over, so the rest of the submission was skipped.
 	Fenced
@@ -122,10 +122,10 @@ type Effects struct {
 	LimitsChanged bool
 	// TracesChanged is set if the parameter or the stream of a trace may have changed.
 	TracesChanged bool
-	// DevicesChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the
+	// MQTTChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the
 	// holders that have lost their sessions.
-	DevicesChanged bool
-	FormerHolders  []uint64
+	MQTTChanged   bool
+	FormerHolders []uint64
 	// Changed is set if anything has changed, except devices and a session's sequence number.
 	Changed bool
 

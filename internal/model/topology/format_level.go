@@ -56,7 +56,7 @@ import (
 //	    the reason queue.Released, and queue.Consumer.OfLink
 //	    read leases, and the wait of a new leader for them (raftgroup.ReadLease)
 //	    owners whose rights are not in the topology (outside_owner.go)
-//	    MQTT sessions and retained messages (devices.go)
+//	    MQTT sessions and retained messages (mqtt.go)
 //	    streams: their ops, settings and files, gateway.MsgStream, gateway.MsgTurn, and chunks in gateway.MsgFetch
 //	    AMQP 1.0: sections in the content of a message (entry.WithSections), and gateway.MsgReclaim
 //	    streams (stream.go)
@@ -81,12 +81,12 @@ import (
 //	    the call gateway.MsgReadIndex
 //	    gateway.MsgCatchUp and MsgSlowDown
 //	    the op queue.KeptLetter
-//	    limits on MQTT's state in a submission (device_limits.go)
+//	    limits on MQTT's state in a submission (mqtt_limits.go)
 //	    turns of the writers of retained messages (retained_turns.go)
 //	    the form of the routing keys of MQTT's topics (topic_keys.go)
 //	    the user in an MQTT will (WillUserLevel)
 //	    offers to be quiet in the backbone's hellos, and its alerts (QuietLevel)
-//	    the login in an MQTT session, and AppendDeleteRetained (DeviceControlLevel)
+//	    the login in an MQTT session, and AppendDeleteRetained (MQTTControlLevel)
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
 //	6   release 0.6.0:
 //	    shadows that overrule the small files of a data directory (ShadowLevel)

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -37,7 +37,7 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendSwapRecord(AppendPutOwnedParameter(b, move, LinkLevel), move, "2")
 	b = AppendPutMigrationValue(AppendSwapMigration(b, "f", "", "{}", "u"), "f", "count", "1")
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
-	b = AppendDeviceLimits(b, devices.Limits{Retained: 1 << 20, Sessions: 1 << 20, Queues: 1 << 20})
+	b = AppendMQTTLimits(b, mqttstate.Limits{Retained: 1 << 20, Sessions: 1 << 20, Queues: 1 << 20})
 	return AppendPutMembers(AppendRaiseFormatLevel(appendSampleDevices(b, "v"), 1), sampleMembers(7))
 }
 

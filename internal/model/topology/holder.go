@@ -42,11 +42,11 @@ func parseIfHolder(r *varint.Reader) op {
 }
 
 func (o ifHolder) apply(s *State, fx *Effects) OpResult {
-	if session := s.Devices(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
+	if session := s.MQTTState(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
 		return OpResult{Code: InUse, Name: o.client}
 	}
-	if c, is := o.then.(changeDevices); is && o.retains {
-		d := s.Devices(c.vhost)
+	if c, is := o.then.(changeMQTT); is && o.retains {
+		d := s.MQTTState(c.vhost)
 		d.Turns().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}
 	return s.carryOut(o.then, fx)

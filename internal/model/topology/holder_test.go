@@ -3,7 +3,7 @@ package topology
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
 func TestOnlyTheHolderOfASessionRetainsAndBinds(t *testing.T) {
@@ -15,14 +15,14 @@ func TestOnlyTheHolderOfASessionRetainsAndBinds(t *testing.T) {
 		return ops
 	}
 	d.apply(must(AppendDeclareQueue(AppendPutVhost(nil, Vhost{Name: "v"}), &Queue{ID: 1, Group: 1, Vhost: "v", Name: "q", Durable: true})))
-	d.apply(AppendChangeSession(nil, "v", &devices.Change{Parts: devices.AllParts, Session: sampleSession}))
+	d.apply(AppendChangeSession(nil, "v", &mqttstate.Change{Parts: mqttstate.AllParts, Session: sampleSession}))
 	binding := &Binding{Vhost: "v", Source: "amq.topic", Destination: "q", RoutingKey: "k"}
 	for _, c := range []struct {
 		name   string
 		op     []byte
 		isDone func() bool
 	}{
-		{"retain", AppendRetain(nil, "v", &devices.Retained{Key: "k", Message: []byte("m")}), func() bool { return d.state.Devices("v").RetainedAt("k") != nil }},
+		{"retain", AppendRetain(nil, "v", &mqttstate.Retained{Key: "k", Message: []byte("m")}), func() bool { return d.state.MQTTState("v").RetainedAt("k") != nil }},
 		{"bind", must(AppendBind(nil, binding)), func() bool { return d.state.HasBinding(binding) }},
 		{"unbind", must(AppendUnbind(nil, binding)), func() bool { return !d.state.HasBinding(binding) }},
 	} {

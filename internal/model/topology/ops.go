@@ -63,7 +63,7 @@ const (
 	opRaiseRepairEpoch   opCode = 52
 	opRelocationStep     opCode = 53
 	opRelocation         opCode = 54 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
-	opDeviceLimits       opCode = 55 // belongs to its whole submission: see AppendDeviceLimits
+	opMQTTLimits         opCode = 55 // belongs to its whole submission: see AppendMQTTLimits
 	opBeginTurn          opCode = 56 // only after opIfHolder, like the next two
 	opEndTurn            opCode = 57
 	opWithdrawRetained   opCode = 58
@@ -180,7 +180,7 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 	case opPutMigrationValue:
 		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
 	case opChangeSession, opRetain, opExpireRetained, opDeleteRetained:
-		return parseDevicesOp(code, r)
+		return parseMQTTOp(code, r)
 	case opSetTopicKeys, opRebindSessions:
 		return parseTopicKeysOp(code, r)
 	case opIfHolder:

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
 // A queue on disk is deleted in its group before its name is free. So a broker with an outdated topology can't
@@ -16,7 +16,7 @@ import (
 // decides the end of a shared subscription, and often that of a queue in memory. No client can declare a
 // reserved name again.
 func (q *Queue) MayOutliveName() bool {
-	return (q.Group >= entry.Volatile && !strings.HasPrefix(q.Name, reservedPrefix)) || devices.IsSharedQueue(q.Name)
+	return (q.Group >= entry.Volatile && !strings.HasPrefix(q.Name, reservedPrefix)) || mqttstate.IsSharedQueue(q.Name)
 }
 
 // QueuesOnDisk returns a vhost's queues that are not in memory, in no order. The fence holds while the vhost has

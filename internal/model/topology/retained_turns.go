@@ -4,11 +4,11 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// TurnsLevel is the format level from which the writers of retained messages take turns: see devices.Turns.
+// TurnsLevel is the format level from which the writers of retained messages take turns: see mqttstate.Turns.
 // Each op of this file must follow AppendIfHolder.
 const TurnsLevel = 5
 
@@ -23,18 +23,18 @@ func AppendEndTurn(dst []byte, number uint64) []byte {
 }
 
 // AppendWithdrawRetained replaces a refused message by the former one of its key, unless a newer one has replaced it.
-func AppendWithdrawRetained(dst []byte, refused, former *devices.Retained) []byte {
+func AppendWithdrawRetained(dst []byte, refused, former *mqttstate.Retained) []byte {
 	return former.Append(varint.AppendBytes(append(dst, byte(opWithdrawRetained)), digestOf(refused)))
 }
 
-func digestOf(m *devices.Retained) string {
+func digestOf(m *mqttstate.Retained) string {
 	sum := sha256.Sum256(m.Message)
 	return string(sum[:])
 }
 
 func parseTurn(code opCode, vhost string, holder uint64, r *varint.Reader) op {
 	number := r.Uvarint()
-	return changeDevices{vhost: vhost, change: func(d *devices.State, _ *Effects) bool {
+	return changeMQTT{vhost: vhost, change: func(d *mqttstate.State, _ *Effects) bool {
 		if code == opBeginTurn {
 			d.Turns().Begin(holder, number)
 		} else {
@@ -45,9 +45,9 @@ func parseTurn(code opCode, vhost string, holder uint64, r *varint.Reader) op {
 }
 
 func parseWithdrawRetained(vhost string, r *varint.Reader) op {
-	digest, former := r.Text(), devices.ParseRetained(r)
-	return changeDevices{vhost: vhost, retained: former, change: func(d *devices.State, _ *Effects) bool {
-		d.Withdraw(func(m *devices.Retained) bool { return m != nil && digestOf(m) == digest }, former)
+	digest, former := r.Text(), mqttstate.ParseRetained(r)
+	return changeMQTT{vhost: vhost, retained: former, change: func(d *mqttstate.State, _ *Effects) bool {
+		d.Withdraw(func(m *mqttstate.Retained) bool { return m != nil && digestOf(m) == digest }, former)
 		return true
 	}}
 }

@@ -3,7 +3,7 @@ package topology
 import (
 	"encoding/binary"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -25,11 +25,11 @@ func (s *State) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 	plain := StripName(client)
 	switch borrower := s.borrowerOf(vhost, plain); {
 	case borrower != "" && client == borrower:
-		return devices.SessionQueues(plain), true
+		return mqttstate.SessionQueues(plain), true
 	case borrower != "" && client == plain:
 		return names, false
 	}
-	return devices.SessionQueues(client), true
+	return mqttstate.SessionQueues(client), true
 }
 
 // NewSessionQueues returns the names of the queues of a session that begins now.
@@ -37,13 +37,13 @@ func (s *State) NewSessionQueues(client string) [2]string {
 	if s.formatLevel < SessionNamesLevel {
 		client = StripName(client)
 	}
-	return devices.SessionQueues(client)
+	return mqttstate.SessionQueues(client)
 }
 
 // borrowerOf returns the id of the session that has the queues of another id from release 0.4.0, or "".
 func (s *State) borrowerOf(vhost, client string) string {
-	hasQueues := func(client string) bool { return len(s.QueuesNamed(vhost, devices.SessionQueues(client))) > 0 }
-	d := s.Devices(vhost)
+	hasQueues := func(client string) bool { return len(s.QueuesNamed(vhost, mqttstate.SessionQueues(client))) > 0 }
+	d := s.MQTTState(vhost)
 	if len(d.Lookalikes(client)) == 0 || d.Session(client) != nil || !hasQueues(client) {
 		return ""
 	}
@@ -66,12 +66,12 @@ func (s *State) QueuesNamed(vhost string, names [2]string) (found []*Queue) {
 }
 
 // HasSession reports whether an MQTT session has the queue.
-func (s *State) HasSession(q *Queue) bool { return s.Devices(q.Vhost).HasQueue(q.Name) }
+func (s *State) HasSession(q *Queue) bool { return s.MQTTState(q.Vhost).HasQueue(q.Name) }
 
 type deleteSharedQueue struct{ deleteQueue }
 
 func (o deleteSharedQueue) apply(s *State, fx *Effects) OpResult {
-	if s.Devices(o.vhost).HasQueue(o.name) {
+	if s.MQTTState(o.vhost).HasQueue(o.name) {
 		return OpResult{Code: InUse, Name: o.name}
 	}
 	return o.deleteQueue.apply(s, fx)

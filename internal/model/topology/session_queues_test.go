@@ -3,16 +3,16 @@ package topology
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // putSession creates or changes a session, so that it has subscriptions to the given filters.
 func (d *driver) putSession(client string, filters ...string) {
 	d.t.Helper()
-	c := devices.Change{Parts: devices.HolderPart | devices.SubscriptionsPart}
+	c := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart}
 	c.Client, c.ID = client, 1
-	if d.state.Devices("/").Session(client) != nil {
+	if d.state.MQTTState("/").Session(client) != nil {
 		c.IfHolder = 1
 	}
 	for _, filter := range filters {
@@ -23,13 +23,13 @@ func (d *driver) putSession(client string, filters ...string) {
 
 func (d *driver) endSession(client string) {
 	d.t.Helper()
-	d.do(AppendChangeSession(nil, "/", &devices.Change{IfHolder: 1, Session: devices.Session{Client: client}}))
+	d.do(AppendChangeSession(nil, "/", &mqttstate.Change{IfHolder: 1, Session: mqttstate.Session{Client: client}}))
 }
 
 func TestALateDeletionSparesASharedQueueThatHasAMember(t *testing.T) {
 	const filter = "$share/g/jobs"
 	d := newDriver(t)
-	q := d.queue(devices.SharedQueue(filter))
+	q := d.queue(mqttstate.SharedQueue(filter))
 	late := AppendDeleteSharedQueue(nil, q)
 	d.putSession("a", "t", filter)
 	d.putSession("b", filter)
@@ -55,7 +55,7 @@ func TestASessionWithALineBreakKeepsItsFormerQueues(t *testing.T) {
 			t.Errorf("%s: %q has the queue %q (%v), want %q", when, client, names[1], ok, want)
 		}
 	}
-	own := func(client string) string { return devices.SessionQueues(client)[1] }
+	own := func(client string) string { return mqttstate.SessionQueues(client)[1] }
 	expect("beside release 0.4.0", "meter\n", former)
 	d.do(AppendRaiseFormatLevel(nil, SessionNamesLevel))
 	q := d.queue(former)

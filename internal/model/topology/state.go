@@ -5,8 +5,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -105,8 +105,8 @@ type submission struct {
 	session  entry.SessionID
 	sequence uint64
 	ops      []op
-	limits   devices.Limits // see AppendDeviceLimits
-	author   Author         // see AppendAuthor
+	limits   mqttstate.Limits // see AppendMQTTLimits
+	author   Author           // see AppendAuthor
 }
 
 func (sub *submission) hasAuthor() bool { return sub.author != Author{} }
@@ -125,8 +125,8 @@ func parseBatch(payload []byte) (now int64, list []submission, err error) {
 		ops := varint.NewReader(r.Bytes())
 		for ops.Len() > 0 {
 			switch code := opCode(ops.Byte()); code {
-			case opDeviceLimits:
-				sub.limits = parseDeviceLimits(&ops)
+			case opMQTTLimits:
+				sub.limits = parseMQTTLimits(&ops)
 			case opAuthor:
 				sub.author = parseAuthor(&ops)
 			default:
@@ -167,7 +167,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	switch o.(type) {
 	case JournalEntry: // It must not outdate any route.
 		return o.apply(s, fx)
-	case changeDevices, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
+	case changeMQTT, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
 		return o.apply(s, fx)
 	}
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -41,7 +41,7 @@ func CheckQueueLevel(level uint64, queues ...*Queue) error {
 // neverStream reports whether the broker itself declares the queue and takes messages out of it, as it does
 // for MQTT's sessions and the aliveness check.
 func neverStream(name string) bool {
-	return name == "aliveness-test" || strings.HasPrefix(name, devices.QueuePrefix)
+	return name == "aliveness-test" || strings.HasPrefix(name, mqttstate.QueuePrefix)
 }
 
 // checkStreamSizes refuses the sizes for which RabbitMQ's text differs from the catalogue's.

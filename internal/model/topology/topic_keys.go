@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -18,7 +18,7 @@ const TopicKeysLevel = 5
 // TopicKeys says how MQTT's topics become routing keys. It holds for the whole cluster: if brokers could differ, the
 // messages of one would miss the bindings of another.
 type TopicKeys struct {
-	Form     devices.KeyForm
+	Form     mqttstate.KeyForm
 	Exchange string // MQTT's exchange, whose topic permissions follow the form
 	// Changed says until when queues may have got keys of another form, in Unix milliseconds; 0 for never.
 	Changed int64
@@ -45,8 +45,8 @@ func parseTopicKeysOp(code opCode, r *varint.Reader) op {
 	if code == opRebindSessions {
 		return rebindSessions{int64(r.Uvarint())}
 	}
-	const highest = uint64(devices.KeyForms - 1)
-	return setTopicKeys{Form: devices.KeyForm(r.AtMost(highest)), Exchange: r.Text(), Changed: int64(r.Uvarint())}
+	const highest = uint64(mqttstate.KeyForms - 1)
+	return setTopicKeys{Form: mqttstate.KeyForm(r.AtMost(highest)), Exchange: r.Text(), Changed: int64(r.Uvarint())}
 }
 
 type setTopicKeys TopicKeys
@@ -65,7 +65,7 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 	}
 	s.topicKeys = TopicKeys(o)
 	s.access++
-	fx.DevicesChanged = true
+	fx.MQTTChanged = true
 	return OpResult{}
 }
 
@@ -86,17 +86,17 @@ func (o rebindSessions) apply(s *State, fx *Effects) OpResult {
 // rekeying holds the changes that bring one vhost to a form.
 type rekeying struct {
 	vhost             *vhost
-	sessions          []*devices.Session
+	sessions          []*mqttstate.Session
 	added, removed    []Binding
-	retained, rekeyed []*devices.Retained
+	retained, rekeyed []*mqttstate.Retained
 }
 
 // planRekeying changes nothing. The obstacle is a topic or a filter that has no key of its own in the form.
-func (s *State) planRekeying(form devices.KeyForm) (plans []*rekeying, obstacle string) {
+func (s *State) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle string) {
 	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
 		h := s.vhosts[name]
 		p := &rekeying{vhost: h, retained: slices.Collect(h.devices.Retained("#"))}
-		p.sessions = base.Sorted(h.devices.Sessions(), func(a, b *devices.Session) int { return strings.Compare(a.Client, b.Client) })
+		p.sessions = base.Sorted(h.devices.Sessions(), func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) })
 		p.rekeyed, obstacle = form.Rekey(p.retained)
 		for _, session := range p.sessions {
 			obstacle = cmp.Or(obstacle, p.planSession(s, session, form))
@@ -109,17 +109,17 @@ func (s *State) planRekeying(form devices.KeyForm) (plans []*rekeying, obstacle 
 	return plans, ""
 }
 
-func (p *rekeying) planSession(s *State, session *devices.Session, form devices.KeyForm) (obstacle string) {
+func (p *rekeying) planSession(s *State, session *mqttstate.Session, form mqttstate.KeyForm) (obstacle string) {
 	type route struct{ queue, key string }
 	needed, successors, queues := map[route]bool{}, map[route][]string{}, map[string]bool{}
 	own, _ := s.SessionQueues(p.vhost.Name, session.Client)
 	for queue, filter := range session.BoundFilters(own) {
 		key := form.Key(filter)
-		if len(key) > devices.MaxKey {
+		if len(key) > mqttstate.MaxKey {
 			return filter
 		}
 		needed[route{queue, key}] = true
-		for other := range devices.KeyForms {
+		for other := range mqttstate.KeyForms {
 			if old := (route{queue, other.Key(filter)}); old.key != key {
 				successors[old] = append(successors[old], key)
 				queues[queue] = true
@@ -153,10 +153,10 @@ func (p *rekeying) rebind(s *State, fx *Effects) {
 
 // moveRetained deletes first, because one message's old key may be another's new key.
 func (p *rekeying) moveRetained() {
-	var moved []*devices.Retained
+	var moved []*mqttstate.Retained
 	for i, old := range p.retained {
 		if p.rekeyed[i] != old {
-			p.vhost.devices.Retain(&devices.Retained{Key: old.Key})
+			p.vhost.devices.Retain(&mqttstate.Retained{Key: old.Key})
 			moved = append(moved, p.rekeyed[i])
 		}
 	}
@@ -170,9 +170,9 @@ func (p *rekeying) disconnect(now int64, fx *Effects) {
 		if old.Broker == "" {
 			continue
 		}
-		c := devices.Change{IfHolder: old.ID, Parts: devices.HolderPart}
+		c := mqttstate.Change{IfHolder: old.ID, Parts: mqttstate.HolderPart}
 		c.Client = old.Client
-		c.Holder = devices.Holder{ID: max(old.ID+1, 1), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)} // as random as the old id
+		c.Holder = mqttstate.Holder{ID: max(old.ID+1, 1), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)} // as random as the old id
 		p.vhost.devices.Apply(&c)
 		fx.FormerHolders = append(fx.FormerHolders, old.ID)
 	}

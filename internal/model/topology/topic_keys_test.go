@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
 func TestACheckpointHasTheTopicKeys(t *testing.T) {
-	s, want := empty(), TopicKeys{Form: devices.LiteralDots | devices.Sparkplug, Exchange: "x", Changed: 5}
+	s, want := empty(), TopicKeys{Form: mqttstate.LiteralDots | mqttstate.Sparkplug, Exchange: "x", Changed: 5}
 	s.carryOut(setTopicKeys(want), new(Effects))
 	var saved bytes.Buffer
 	if err := s.Checkpoint(&saved); err != nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -170,7 +170,7 @@ func (s *State) TopicRule(user string, action Action, vhost, exchange string) fu
 
 // variablesFor returns the variables, each with its value, for which a permission must be compiled again.
 //
-// With devices.LiteralDots, a name stands in a key as it does for an MQTT topic. The user ann.lee would otherwise get
+// With mqttstate.LiteralDots, a name stands in a key as it does for an MQTT topic. The user ann.lee would otherwise get
 // the topics below ann/lee, which are ann's. That holds for the clients of all protocols.
 func (s *State) variablesFor(p *TopicPermission, client string) (pairs []string) {
 	add := func(variable, value string) {
@@ -178,7 +178,7 @@ func (s *State) variablesFor(p *TopicPermission, client string) (pairs []string)
 			pairs = append(pairs, variable, regexp.QuoteMeta(value))
 		}
 	}
-	if s.topicKeys.Form&devices.LiteralDots != 0 && p.Exchange == s.topicKeys.Exchange {
+	if s.topicKeys.Form&mqttstate.LiteralDots != 0 && p.Exchange == s.topicKeys.Exchange {
 		client = swapDots(client)
 		if user := swapDots(p.User); user != p.User {
 			add("{username}", user)
@@ -194,4 +194,6 @@ func (s *State) variablesFor(p *TopicPermission, client string) (pairs []string)
 }
 
 // swapDots swaps dots and slashes. AppendKey would also turn a plus into a wildcard.
-func swapDots(name string) string { return string(devices.LiteralDots.AppendTopic(nil, []byte(name))) }
+func swapDots(name string) string {
+	return string(mqttstate.LiteralDots.AppendTopic(nil, []byte(name)))
+}

@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -24,7 +24,7 @@ type vhost struct {
 	// parameters holds the JSON values that tools and plugins store.
 	parameters map[parameterKey]storedParameter
 	federated  federated
-	devices    devices.State
+	devices    mqttstate.State
 	additions  *stamp // see basis.go
 	size       int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 	// sessionQueuesSize is the memory of the MQTT sessions' queues and their bindings. size doesn't include it.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -25,10 +25,10 @@ type mqttSource interface {
 func (s *mqttHandlers) mqttRoutes() []route {
 	return []route{
 		{"mqtt", monitoring, onGet(s.mqttSummary)},
-		{connectedPath, monitoring, onGet(s.withDevices(s.mqttConnected))},
+		{connectedPath, monitoring, onGet(s.withMQTTState(s.mqttConnected))},
 		{"mqtt/sessions/*/*", monitoring, map[string]handler{
-			http.MethodGet:    s.withDevices(s.mqttSession),
-			http.MethodDelete: only(administrating, s.withDevices(s.deleteMQTTSession)),
+			http.MethodGet:    s.withMQTTState(s.mqttSession),
+			http.MethodDelete: only(administrating, s.withMQTTState(s.deleteMQTTSession)),
 		}},
 	}
 }
@@ -36,9 +36,11 @@ func (s *mqttHandlers) mqttRoutes() []route {
 // mqttSearchRoutes returns the routes whose work grows with the number of devices. They leave the slots for reads
 // to the other views. No broker asks another for them.
 func (s *mqttHandlers) mqttSearchRoutes() []route {
-	search := func(h deviceHandler) handler { return s.limiters.browses.limitAPI(unlessUnchecked(s.withDevices(h))) }
-	deletion := func(preview, remove deviceHandler) map[string]handler {
-		return map[string]handler{http.MethodGet: search(preview), http.MethodPost: s.limiters.moves.limitAPI(s.withDevices(remove))}
+	search := func(h mqttStateHandler) handler {
+		return s.limiters.browses.limitAPI(unlessUnchecked(s.withMQTTState(h)))
+	}
+	deletion := func(preview, remove mqttStateHandler) map[string]handler {
+		return map[string]handler{http.MethodGet: search(preview), http.MethodPost: s.limiters.moves.limitAPI(s.withMQTTState(remove))}
 	}
 	return []route{
 		{"mqtt/sessions", monitoring, onGet(search(s.mqttSessions))},
@@ -53,10 +55,10 @@ func (s *mqttHandlers) mqttSearchRoutes() []route {
 	}
 }
 
-// deviceHandler is a handler that runs only while the broker serves, and if the viewer may access the path's vhost.
-type deviceHandler func(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions)
+// mqttStateHandler is a handler that runs only while the broker serves, and if the viewer may access the path's vhost.
+type mqttStateHandler func(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions)
 
-func (s *mqttHandlers) withDevices(h deviceHandler) handler {
+func (s *mqttHandlers) withMQTTState(h mqttStateHandler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		jobs, err := s.servingJobs()
 		if err != nil {
@@ -73,10 +75,10 @@ func (s *mqttHandlers) mqttSummary(w http.ResponseWriter, _ *http.Request, _ []s
 }
 
 func (s *mqttHandlers) mqttUsage() (apitypes.MQTTUsage, error) {
-	used := read(s.topology, (*topology.State).DevicesUsage)
+	used := read(s.topology, (*topology.State).MQTTUsage)
 	queues := read(s.topology, (*topology.State).SessionQueuesSize)
 	usage := apitypes.MQTTUsage{Sessions: used.Sessions, Retained: used.Retained, Limits: []apitypes.MQTTLimit{}}
-	if used == (devices.Usage{}) && queues == 0 {
+	if used == (mqttstate.Usage{}) && queues == 0 {
 		return usage, nil
 	}
 	jobs, err := s.servingJobs()

@@ -12,14 +12,14 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // A preview names its targets with their versions: the holder of a session, or the digest of a retained message. The
 // caller sends them back, to any broker, and the topology's log compares each version as it deletes. So a deletion
 // takes nothing that has changed or appeared since, and no broker keeps a preview. One digest of the whole selection
-// would be shorter, but would never fit while a device goes on flooding.
+// would be shorter, but would never fit while a client goes on flooding.
 
 const (
 	// A preview has at most maxPreviewed targets, whose names have about maxPreviewedBytes at most.
@@ -78,7 +78,7 @@ func (s *mqttHandlers) deleteTargets(w http.ResponseWriter, r *http.Request, mqt
 	ctx, cancel := context.WithTimeout(r.Context(), deletionTime)
 	defer cancel()
 	var done apitypes.MQTTDeleted
-	err := mqtt.CatchUpOnDevices(ctx) // The preview may be another broker's.
+	err := mqtt.CatchUpOnMQTT(ctx) // The preview may be another broker's.
 	if err == nil {
 		done, err = remove(ctx, body.Targets)
 	}
@@ -103,7 +103,7 @@ func (s *mqttHandlers) previewSessions(w http.ResponseWriter, r *http.Request, a
 		return
 	}
 	base.Sort(list, byClient)
-	var sessions []*devices.Session
+	var sessions []*mqttstate.Session
 	for _, v := range list {
 		switch {
 		case v.Broker != "":
@@ -127,7 +127,7 @@ func (s *mqttHandlers) previewSessions(w http.ResponseWriter, r *http.Request, a
 }
 
 // queuesEndingWith returns the sessions' own queues, and the shared ones that have no other member.
-func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*devices.Session) (names []string) {
+func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*mqttstate.Session) (names []string) {
 	leaving := map[string]int{}
 	for _, session := range sessions {
 		names = append(names, s.ownQueues(vhost, session)...)
@@ -136,7 +136,7 @@ func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*devices.Sessio
 		}
 	}
 	for name, n := range leaving {
-		members := read(s.topology, func(state *topology.State) int { return state.Devices(vhost).Members(name) })
+		members := read(s.topology, func(state *topology.State) int { return state.MQTTState(vhost).Members(name) })
 		if n >= members {
 			names = append(names, name)
 		}
@@ -147,7 +147,7 @@ func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*devices.Sessio
 func (s *mqttHandlers) deleteSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
 	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error) {
-		var unchanged []*devices.Session
+		var unchanged []*mqttstate.Session
 		for _, target := range targets {
 			if session := s.findSession(vhost, target.Name); session != nil && session.ID == target.Version {
 				unchanged = append(unchanged, session)
@@ -213,7 +213,7 @@ func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, a
 func (s *mqttHandlers) deleteRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
 	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done apitypes.MQTTDeleted, err error) {
-		if s.topology.FormatLevel() < topology.DeviceControlLevel {
+		if s.topology.FormatLevel() < topology.MQTTControlLevel {
 			return done, apitypes.Refused("deleting retained messages needs release 0.5.0 on all brokers: until then, publish an empty one")
 		}
 		// The result tells whether a version was right, so a user who can't read could guess values.
@@ -250,7 +250,7 @@ func retainedDeletions(state *topology.State, vhost string, targets []apitypes.M
 		}
 		key := state.TopicKeys().Form.Key(t.Name)
 		ops = topology.AppendDeleteRetained(ops, vhost, key, t.Version)
-		size += state.Devices(vhost).RetainedAt(key).Size()
+		size += state.MQTTState(vhost).RetainedAt(key).Size()
 	}
 	return ops, nil
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -19,7 +19,7 @@ var errSlowSearch = errors.New("the search took too long: use a narrower filter"
 
 // retainedSearch finds the retained messages that a request selects, and that its viewer may read.
 type retainedSearch struct {
-	snapshot    iter.Seq[*devices.Retained]
+	snapshot    iter.Seq[*mqttstate.Retained]
 	rights      *topicRights
 	text        []byte // ?search, in lower case
 	lowered     []byte // a buffer for contains
@@ -36,11 +36,11 @@ func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost,
 		text:        appendLower(nil, []byte(r.URL.Query().Get("search"))),
 		shouldAbort: abortCheck(r),
 	}
-	if !devices.IsFilter(filter) {
+	if !mqttstate.IsFilter(filter) {
 		f.err = apitypes.Invalid("filter: want a topic, in which + may stand for one level, and a final # for the rest")
 		return f
 	}
-	s.topology.View(func(state *topology.State) { f.snapshot = state.Devices(vhost).Matching(f.rights.form, filter) })
+	s.topology.View(func(state *topology.State) { f.snapshot = state.MQTTState(vhost).Matching(f.rights.form, filter) })
 	return f
 }
 
@@ -48,7 +48,7 @@ func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost,
 func (f *retainedSearch) failure() error { return cmp.Or(f.err, f.rights.err) }
 
 // all yields the messages in the order of their topics. The caller must then check failure.
-func (f *retainedSearch) all(yield func(*devices.Retained) bool) {
+func (f *retainedSearch) all(yield func(*mqttstate.Retained) bool) {
 	if f.failure() != nil {
 		return
 	}
@@ -69,7 +69,7 @@ func (f *retainedSearch) all(yield func(*devices.Retained) bool) {
 	}
 }
 
-func (f *retainedSearch) hasText(m *devices.Retained) bool {
+func (f *retainedSearch) hasText(m *mqttstate.Retained) bool {
 	if len(f.text) == 0 {
 		return true
 	}
@@ -113,7 +113,7 @@ func writeFound[T, V any](w http.ResponseWriter, r *http.Request, f *retainedSea
 	}
 }
 
-func retainedExcerpt(m *devices.Retained) apitypes.MQTTMessage {
+func retainedExcerpt(m *mqttstate.Retained) apitypes.MQTTMessage {
 	return mqttserver.DescribeRetained(m, false)
 }
 
@@ -131,7 +131,7 @@ func (s *mqttHandlers) retainedTree(w http.ResponseWriter, r *http.Request, args
 	}
 	f := s.searchRetained(r, mqtt, args[0], under+"+/#")
 	form := f.rights.form
-	writeFound(w, r, f, devices.Branches(f.all, form.Key(under)), func(b devices.Branch) apitypes.MQTTBranch {
+	writeFound(w, r, f, mqttstate.Branches(f.all, form.Key(under)), func(b mqttstate.Branch) apitypes.MQTTBranch {
 		topic := form.AppendTopic(nil, []byte(b.Key+".")) // Sparkplug's first level has its dot only before another level.
 		view := apitypes.MQTTBranch{Topic: string(topic[:len(topic)-1]), Below: b.Below}
 		if b.Own != nil {
@@ -149,7 +149,7 @@ func (s *mqttHandlers) retainedMessage(w http.ResponseWriter, r *http.Request, a
 		return
 	}
 	f := s.searchRetained(r, mqtt, args[0], topic)
-	var found *devices.Retained
+	var found *mqttstate.Retained
 	for m := range f.all {
 		found = m
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -25,7 +25,7 @@ const maxOrigins = 5
 // listedSession is a session in a response.
 type listedSession struct {
 	vhost string
-	*devices.Session
+	*mqttstate.Session
 	// mqttHandlers.countBacklogs sets these fields.
 	connected  *apitypes.MQTTConnected // nil without a connection
 	messages   uint64
@@ -71,7 +71,7 @@ func sessionOrder(field string) func(a, b *listedSession) int {
 }
 
 // sessionFilter returns the test that a request's parameters describe.
-func sessionFilter(q url.Values) (func(*devices.Session) bool, error) {
+func sessionFilter(q url.Values) (func(*mqttstate.Session) bool, error) {
 	hasName, err := nameFilter(q.Get("name"), q.Get("use_regex") == "true")
 	if err != nil {
 		return nil, apitypes.Invalid("name is not a regular expression: %v", err)
@@ -84,11 +84,11 @@ func sessionFilter(q url.Values) (func(*devices.Session) bool, error) {
 	latest := time.Now().UnixMilli() - 1000*int64(seconds)
 	client, user, address, stem := q["client_id"], q["user"], q["address"], q["stem"]
 	fits := func(wanted []string, value string) bool { return wanted == nil || slices.Contains(wanted, value) }
-	return func(s *devices.Session) bool {
+	return func(s *mqttstate.Session) bool {
 		switch {
 		case onlyAway && !s.IsAwaySince(latest):
 			return false
-		case stem != nil && !fits(stem, devices.Stem(s.Client)):
+		case stem != nil && !fits(stem, mqttstate.Stem(s.Client)):
 			return false
 		}
 		return fits(client, s.Client) && fits(user, s.User) && fits(address, s.Address) && hasName(s.Client)
@@ -108,9 +108,9 @@ func (s *mqttHandlers) selectSessions(w http.ResponseWriter, r *http.Request, ar
 		if !isShown(vhost.Name) {
 			continue
 		}
-		sessions := read(s.topology, func(state *topology.State) []*devices.Session {
-			d := state.Devices(vhost.Name)
-			return slices.AppendSeq(make([]*devices.Session, 0, d.Usage().Sessions), d.Sessions())
+		sessions := read(s.topology, func(state *topology.State) []*mqttstate.Session {
+			d := state.MQTTState(vhost.Name)
+			return slices.AppendSeq(make([]*mqttstate.Session, 0, d.Usage().Sessions), d.Sessions())
 		})
 		for _, session := range sessions {
 			if shouldAbort(all) {
@@ -174,7 +174,7 @@ func (s *mqttHandlers) mqttOrigins(w http.ResponseWriter, r *http.Request, args 
 		writeJSON(w, apitypes.MQTTOrigins{
 			Users:     largestOrigins(list, func(v *listedSession) string { return v.User }),
 			Addresses: largestOrigins(list, func(v *listedSession) string { return v.Address }),
-			Stems:     largestOrigins(list, func(v *listedSession) string { return devices.Stem(v.Client) }),
+			Stems:     largestOrigins(list, func(v *listedSession) string { return mqttstate.Stem(v.Client) }),
 		})
 	}
 }
@@ -202,8 +202,8 @@ func largestOrigins(list []*listedSession, nameOf func(*listedSession) string) [
 	return views(origins[:shown], func(o **apitypes.MQTTOrigin) apitypes.MQTTOrigin { return **o })
 }
 
-func (s *mqttHandlers) findSession(vhost, client string) *devices.Session {
-	return read(s.topology, func(state *topology.State) *devices.Session { return state.Devices(vhost).Session(client) })
+func (s *mqttHandlers) findSession(vhost, client string) *mqttstate.Session {
+	return read(s.topology, func(state *topology.State) *mqttstate.Session { return state.MQTTState(vhost).Session(client) })
 }
 
 func (s *mqttHandlers) mqttSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
@@ -237,7 +237,7 @@ func (s *mqttHandlers) mqttSession(w http.ResponseWriter, r *http.Request, args 
 
 // unshared returns a filter without the prefix and the group of a shared subscription.
 func unshared(filter string) string {
-	if rest, isShared := strings.CutPrefix(filter, devices.SharePrefix); isShared {
+	if rest, isShared := strings.CutPrefix(filter, mqttstate.SharePrefix); isShared {
 		_, filter, _ = strings.Cut(rest, "/")
 	}
 	return filter

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -51,12 +51,12 @@ type Backups interface {
 // MQTTSessions is the broker's side of the routes for MQTT. Packages mqttsteward and mqttserver document the methods.
 type MQTTSessions interface {
 	EndMQTTSession(ctx context.Context, vhost, client string) error
-	EndMQTTSessions(ctx context.Context, vhost string, sessions []*devices.Session) (ended []*devices.Session, err error)
+	EndMQTTSessions(ctx context.Context, vhost string, sessions []*mqttstate.Session) (ended []*mqttstate.Session, err error)
 	MQTTConnected(holders []uint64, details bool) map[uint64]apitypes.MQTTConnected
 	MQTTExchange() string
-	MQTTLimits() devices.Limits
-	// CatchUpOnDevices returns when this broker has applied all committed changes.
-	CatchUpOnDevices(ctx context.Context) error
+	MQTTLimits() mqttstate.Limits
+	// CatchUpOnMQTT returns when this broker has applied all committed changes.
+	CatchUpOnMQTT(ctx context.Context) error
 }
 
 // Life is the part of lifecycle.State that limits how long a call to a job may take.

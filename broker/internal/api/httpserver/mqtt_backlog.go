@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -90,7 +90,7 @@ func (s *mqttHandlers) addConnected(w http.ResponseWriter, r *http.Request, mqtt
 }
 
 // ownQueues returns the names of those of a session's own queues that exist.
-func (s *mqttHandlers) ownQueues(vhost string, session *devices.Session) (found []string) {
+func (s *mqttHandlers) ownQueues(vhost string, session *mqttstate.Session) (found []string) {
 	s.topology.View(func(state *topology.State) {
 		if names, ok := state.SessionQueues(vhost, session.Client); ok {
 			for _, q := range state.QueuesNamed(vhost, names) {

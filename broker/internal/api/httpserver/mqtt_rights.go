@@ -6,7 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -15,7 +15,7 @@ const maxTopicQuestions = 1000
 
 // topicRights says which topics of MQTT's exchange a viewer may read, or write. It serves one request.
 type topicRights struct {
-	form devices.KeyForm
+	form mqttstate.KeyForm
 	rule func(key string) bool
 	// err is set if the viewer lacks the right on the exchange, or once a backend has not answered. From then
 	// on, no topic is allowed.

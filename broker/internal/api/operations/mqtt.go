@@ -5,7 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/mqttsteward"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
 // The methods of this file implement httpserver.MQTTSessions. REQUIRES: Serving has returned nil.
@@ -14,7 +14,7 @@ func (s *Source) EndMQTTSession(ctx context.Context, vhost, client string) error
 	return mqttsteward.End(ctx, s.steward(), vhost, client)
 }
 
-func (s *Source) EndMQTTSessions(ctx context.Context, vhost string, sessions []*devices.Session) ([]*devices.Session, error) {
+func (s *Source) EndMQTTSessions(ctx context.Context, vhost string, sessions []*mqttstate.Session) ([]*mqttstate.Session, error) {
 	return mqttsteward.EndAll(ctx, s.steward(), vhost, sessions)
 }
 
@@ -24,9 +24,9 @@ func (s *Source) MQTTConnected(holders []uint64, details bool) map[uint64]apityp
 
 func (s *Source) MQTTExchange() string { return s.servers.MQTT.Exchange }
 
-func (s *Source) MQTTLimits() devices.Limits { return s.Metadata.DeviceLimits() }
+func (s *Source) MQTTLimits() mqttstate.Limits { return s.Metadata.MQTTLimits() }
 
-func (s *Source) CatchUpOnDevices(ctx context.Context) error { return s.Metadata.CatchUp(ctx) }
+func (s *Source) CatchUpOnMQTT(ctx context.Context) error { return s.Metadata.CatchUp(ctx) }
 
 func (s *Source) steward() *mqttsteward.Config {
 	server := s.servers.MQTT

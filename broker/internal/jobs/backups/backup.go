@@ -65,7 +65,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	}
 	head := backupfile.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
 	head.Vhost, head.Queue = apitypes.OrNull(selected.Vhost), apitypes.OrNull(selected.Queue)
-	head.DeviceLimits = s.Metadata.DeviceLimits()
+	head.MQTTLimits = s.Metadata.MQTTLimits()
 	var state *topology.State
 	var leftOut []*topology.Queue
 	var devices map[string]backupfile.Devices
@@ -85,7 +85,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	}
 	out, err := backupfile.NewWriter(w, head, state)
 	if err == nil {
-		err = out.Devices(devices)
+		err = out.MQTTState(devices)
 	}
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -28,7 +28,7 @@ type plan struct {
 	permissions []topology.Permission
 	rules       rules
 	devices     map[string]backupfile.Devices // by vhost
-	limits      devices.Limits                // see limitsFor
+	limits      mqttstate.Limits              // see limitsFor
 	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
 	// has no guest, but has another user that can manage users.
 	dropsGuest bool

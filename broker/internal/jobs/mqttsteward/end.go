@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // The functions of this file end sessions for an operator, at any broker. They take the steps of an expiry, so a
 // pending will is published, and a steward finishes the work after a failure.
 
-// errMigration protects the messages of a device that has continued its session at the old broker.
+// errMigration protects the messages of a client that has continued its session at the old broker.
 var errMigration = apitypes.Refused("a migration is under way, so a device may use its session at the old broker: finish the migration first")
 
 // End ends a session, and deletes its queues with their messages. It returns apitypes.ErrNotFound if there is no
@@ -35,7 +35,7 @@ func End(ctx context.Context, config *Config, vhost, client string) error {
 
 // EndAll ends those of the given sessions that are unused, and still have the same holders. They run together, and
 // so share their commits. It returns the ended ones, even after an error.
-func EndAll(ctx context.Context, config *Config, vhost string, sessions []*devices.Session) (ended []*devices.Session, err error) {
+func EndAll(ctx context.Context, config *Config, vhost string, sessions []*mqttstate.Session) (ended []*mqttstate.Session, err error) {
 	results := make([]error, len(sessions))
 	var tasks sync.WaitGroup
 	for i := range results {
@@ -55,7 +55,7 @@ func EndAll(ctx context.Context, config *Config, vhost string, sessions []*devic
 }
 
 // end returns errOvertaken, and changes nothing, if the session is in use or has changed its holder.
-func end(ctx context.Context, config *Config, vhost string, session *devices.Session) error {
+func end(ctx context.Context, config *Config, vhost string, session *mqttstate.Session) error {
 	if session.Broker != "" {
 		return errOvertaken
 	}

@@ -23,7 +23,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -54,7 +54,7 @@ type Config struct {
 	Store    Store
 	Sessions *mqttsessions.Registry
 	// PublishWill is the method of mqttserver.Server, which owns the format of a will.
-	PublishWill func(ctx context.Context, vhost string, held *devices.Session) error
+	PublishWill func(ctx context.Context, vhost string, held *mqttstate.Session) error
 	// CutOff returns an error while this broker has no majority.
 	CutOff func() error
 	Logger *slog.Logger
@@ -95,7 +95,7 @@ func Run(ctx context.Context, config Config) {
 
 // work starts the tasks that are due. It returns the timer for the next call.
 func (s *steward) work(ctx context.Context, now time.Time) <-chan time.Time {
-	if s.Sessions.Usage() == (devices.Usage{}) {
+	if s.Sessions.Usage() == (mqttstate.Usage{}) {
 		return nil // A broker without devices needs no timer.
 	}
 	if s.CutOff() != nil { // Each task would fail.
@@ -121,9 +121,9 @@ func (s *steward) servingIfLeader() []string {
 
 // lookAtSessions starts a task for each session that is due, and notes when the next one will be.
 func (s *steward) lookAtSessions(ctx context.Context, now time.Time) {
-	sessions := map[string][]*devices.Session{}
+	sessions := map[string][]*mqttstate.Session{}
 	s.Store.View(func(t *topology.State) {
-		for vhost, d := range t.AllDevices() {
+		for vhost, d := range t.AllMQTTStates() {
 			sessions[vhost] = slices.Collect(d.Sessions())
 		}
 	})
@@ -142,7 +142,7 @@ func (s *steward) lookAtSessions(ctx context.Context, now time.Time) {
 }
 
 // dueOf returns when this broker has to work on a session, in Unix milliseconds. It notes the brokers that are absent.
-func (s *steward) dueOf(session *devices.Session, now time.Time, absent map[string]time.Time) int64 {
+func (s *steward) dueOf(session *mqttstate.Session, now time.Time, absent map[string]time.Time) int64 {
 	switch {
 	case session.Broker == s.Broker && s.Sessions.IsRunning(session.ID):
 		return never
@@ -163,7 +163,7 @@ func (s *steward) dueOf(session *devices.Session, now time.Time, absent map[stri
 }
 
 // startTask tidies a session in the background, unless a task does so already. It waits while maxTasks run.
-func (s *steward) startTask(ctx context.Context, vhost string, session *devices.Session) {
+func (s *steward) startTask(ctx context.Context, vhost string, session *mqttstate.Session) {
 	_, hasTask := s.working.LoadOrStore(session.ID, nil)
 	if hasTask {
 		return
@@ -191,9 +191,9 @@ func (s *steward) sweepRetained(ctx context.Context, now time.Time) {
 		return
 	}
 	s.swept = now
-	retained := map[string]iter.Seq[*devices.Retained]{}
+	retained := map[string]iter.Seq[*mqttstate.Retained]{}
 	s.Store.View(func(t *topology.State) {
-		for vhost, d := range t.AllDevices() {
+		for vhost, d := range t.AllMQTTStates() {
 			retained[vhost] = d.Retained("#")
 		}
 	})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -51,10 +51,10 @@ var errOvertaken = errors.New("the session has another holder")
 
 // plan holds all that tidy decides before its first step.
 type plan struct {
-	old     *devices.Session // as the steward has found it
-	left    int64            // when its client left, in Unix milliseconds
+	old     *mqttstate.Session // as the steward has found it
+	left    int64              // when its client left, in Unix milliseconds
 	expired bool
-	// keepsQueues is set during a migration, because the device may have continued its session at the old broker.
+	// keepsQueues is set during a migration, because the client may have continued its session at the old broker.
 	// The session's own queues then wait for their x-expires.
 	keepsQueues bool
 	// queues are the own queues that end with the session. They are looked up before take. Later, the client may
@@ -62,7 +62,7 @@ type plan struct {
 	queues []*topology.Queue
 }
 
-func planFor(t *topology.State, vhost string, old *devices.Session, now int64) plan {
+func planFor(t *topology.State, vhost string, old *mqttstate.Session, now int64) plan {
 	p := plan{
 		old:         old,
 		left:        cmp.Or(old.Left, now),
@@ -94,12 +94,12 @@ type task struct {
 	*Config
 	plan
 	vhost  string
-	holder uint64           // the id under which the task holds the session
-	held   *devices.Session // the session after take
+	holder uint64             // the id under which the task holds the session
+	held   *mqttstate.Session // the session after take
 }
 
 // tidy does all that is due for a session. After an error, the session may still have the given holder.
-func tidy(ctx context.Context, config *Config, vhost string, old *devices.Session, holder uint64) error {
+func tidy(ctx context.Context, config *Config, vhost string, old *mqttstate.Session, holder uint64) error {
 	t := task{Config: config, vhost: vhost, holder: holder}
 	now := time.Now().UnixMilli()
 	t.Store.View(func(state *topology.State) { t.plan = planFor(state, vhost, old, now) })
@@ -127,15 +127,15 @@ func failureOf(err error) error {
 func (t *task) do(ctx context.Context, s step) error {
 	switch s {
 	case disconnect:
-		return t.change(ctx, t.old.Holder.ID, devices.HolderPart)
+		return t.change(ctx, t.old.Holder.ID, mqttstate.HolderPart)
 	case take:
 		return t.take(ctx)
 	case publishWill:
 		return t.PublishWill(ctx, t.vhost, t.held)
 	case release:
-		return t.change(ctx, t.holder, devices.HolderPart|devices.WillPart)
+		return t.change(ctx, t.holder, mqttstate.HolderPart|mqttstate.WillPart)
 	case forgetWill:
-		_ = t.change(ctx, t.holder, devices.WillPart) // If the next steps succeed, they end the will too.
+		_ = t.change(ctx, t.holder, mqttstate.WillPart) // If the next steps succeed, they end the will too.
 	case deleteQueues:
 		return t.Sessions.DeleteQueues(ctx, t.vhost, t.queues, t.old.SharedQueues())
 	case deleteSession:
@@ -146,19 +146,19 @@ func (t *task) do(ctx context.Context, s step) error {
 
 // change resets the given parts: HolderPart lets the session wait for its client, and WillPart deletes the will.
 // It has no effect unless the session's holder has the id ifHolder.
-func (t *task) change(ctx context.Context, ifHolder uint64, parts devices.Parts) error {
-	c := devices.Change{IfHolder: ifHolder, Parts: parts}
+func (t *task) change(ctx context.Context, ifHolder uint64, parts mqttstate.Parts) error {
+	c := mqttstate.Change{IfHolder: ifHolder, Parts: parts}
 	c.Client = t.old.Client
-	c.Holder = devices.Holder{ID: base.RandomID(), Expiry: t.old.Expiry, Left: t.left}
+	c.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: t.old.Expiry, Left: t.left}
 	return t.Sessions.Change(ctx, t.vhost, &c)
 }
 
 func (t *task) take(ctx context.Context) (err error) {
-	c := devices.Change{IfHolder: t.old.Holder.ID, Parts: devices.HolderPart}
+	c := mqttstate.Change{IfHolder: t.old.Holder.ID, Parts: mqttstate.HolderPart}
 	c.Client = t.old.Client
-	c.Holder = devices.Holder{ID: t.holder, Broker: t.Broker, Tidying: true, Expiry: t.old.Expiry, Left: t.left}
+	c.Holder = mqttstate.Holder{ID: t.holder, Broker: t.Broker, Tidying: true, Expiry: t.old.Expiry, Left: t.left}
 	if t.expired {
-		c.Parts |= devices.SubscriptionsPart // Without its subscriptions, the session no longer keeps a shared queue.
+		c.Parts |= mqttstate.SubscriptionsPart // Without its subscriptions, the session no longer keeps a shared queue.
 	}
 	// With the expiry 0, the session has ended for a CONNECT too, whatever that broker's clock says. The client would
 	// otherwise adopt queues that deleteQueues is about to delete. If the queues stay, the expiry must stay too,
@@ -166,7 +166,7 @@ func (t *task) take(ctx context.Context) (err error) {
 	if t.expired && !t.keepsQueues {
 		c.Expiry = 0
 	}
-	t.held, err = t.Sessions.Take(ctx, devices.Limits{}, t.vhost, &c)
+	t.held, err = t.Sessions.Take(ctx, mqttstate.Limits{}, t.vhost, &c)
 	if err == nil && t.held == nil {
 		return errOvertaken
 	}

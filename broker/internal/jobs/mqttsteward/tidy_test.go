@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -33,16 +33,16 @@ type cluster struct {
 }
 
 // newCluster returns a cluster with the session "c", which has a will and a queue.
-func newCluster(t *testing.T, holder devices.Holder) *cluster {
+func newCluster(t *testing.T, holder mqttstate.Holder) *cluster {
 	c := &cluster{t: t, state: topology.New(), writesLeft: -1}
 	c.declare(1)
-	session := devices.Session{Client: "c", Holder: holder, Will: []byte("will")}
-	c.apply(topology.AppendChangeSession(nil, "/", &devices.Change{Parts: devices.AllParts, Session: session}))
+	session := mqttstate.Session{Client: "c", Holder: holder, Will: []byte("will")}
+	c.apply(topology.AppendChangeSession(nil, "/", &mqttstate.Change{Parts: mqttstate.AllParts, Session: session}))
 	return c
 }
 
 func (c *cluster) declare(id entry.QueueID) {
-	q := topology.Queue{ID: id, Group: 1, Vhost: "/", Name: devices.SessionQueues("c")[1], Durable: true}
+	q := topology.Queue{ID: id, Group: 1, Vhost: "/", Name: mqttstate.SessionQueues("c")[1], Durable: true}
 	ops, err := topology.AppendDeclareQueue(nil, &q)
 	testsupport.Must(c.t, err)
 	c.apply(ops)
@@ -78,8 +78,8 @@ func (c *cluster) Record(_ context.Context, ops []byte) error {
 	return c.write(func() { c.apply(ops) })
 }
 
-func (c *cluster) RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error) {
-	if limits != (devices.Limits{}) {
+func (c *cluster) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
+	if limits != (mqttstate.Limits{}) {
 		c.t.Errorf("the steward's change has the limits %+v, want none", limits)
 	}
 	return nil, c.Record(ctx, ops)
@@ -100,7 +100,7 @@ func (c *cluster) boot() Config {
 	c.sessions = mqttsessions.New(mqttsessions.Config{Store: c, Queues: c, CallContext: context.WithCancel})
 	return Config{
 		Broker: "b1", Store: c, Sessions: c.sessions, CutOff: func() error { return nil }, Logger: slog.New(slog.DiscardHandler),
-		PublishWill: func(_ context.Context, _ string, held *devices.Session) error {
+		PublishWill: func(_ context.Context, _ string, held *mqttstate.Session) error {
 			if len(held.Will) == 0 {
 				return nil
 			}
@@ -116,14 +116,14 @@ func (c *cluster) runFor(d time.Duration) {
 	Run(ctx, c.boot())
 }
 
-func (c *cluster) session() *devices.Session { return c.state.Devices("/").Session("c") }
+func (c *cluster) session() *mqttstate.Session { return c.state.MQTTState("/").Session("c") }
 
 func (c *cluster) queues() []*topology.Queue {
-	return c.state.QueuesNamed("/", devices.SessionQueues("c"))
+	return c.state.QueuesNamed("/", mqttstate.SessionQueues("c"))
 }
 
-func leftAMinuteAgo(expiry uint32) devices.Holder {
-	return devices.Holder{ID: 7, Expiry: expiry, Left: time.Now().Add(-time.Minute).UnixMilli()}
+func leftAMinuteAgo(expiry uint32) mqttstate.Holder {
+	return mqttstate.Holder{ID: 7, Expiry: expiry, Left: time.Now().Add(-time.Minute).UnixMilli()}
 }
 
 func TestTheNextRunFinishesAfterACrashBetweenAnyTwoSteps(t *testing.T) {
@@ -160,7 +160,7 @@ func TestTheNextRunFinishesAfterACrashBetweenAnyTwoSteps(t *testing.T) {
 func TestTheSessionOfAnUnreachableBrokerEndsOnlyAfterTheLostTime(t *testing.T) {
 	for wait, wantWills := range map[time.Duration]int{mqttsessions.LostTime - time.Second: 0, mqttsessions.LostTime + time.Second: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, devices.Holder{ID: 7, Broker: "b2"})
+			c := newCluster(t, mqttstate.Holder{ID: 7, Broker: "b2"})
 			c.runFor(wait)
 			if c.wills != wantWills {
 				t.Errorf("after %v the will came %d times, want %d", wait, c.wills, wantWills)
@@ -172,9 +172,9 @@ func TestTheSessionOfAnUnreachableBrokerEndsOnlyAfterTheLostTime(t *testing.T) {
 func TestAClientThatReturnsDuringTheStepsKeepsItsSessionAndItsNewQueue(t *testing.T) {
 	c := newCluster(t, leftAMinuteAgo(30))
 	config := c.boot()
-	client := devices.Session{Client: "c", Holder: devices.Holder{ID: 9, Broker: "b2", Expiry: 30}, Will: []byte("new will")}
-	config.PublishWill = func(_ context.Context, _ string, held *devices.Session) error {
-		c.apply(topology.AppendChangeSession(nil, "/", &devices.Change{IfHolder: held.ID, Parts: devices.AllParts, Session: client}))
+	client := mqttstate.Session{Client: "c", Holder: mqttstate.Holder{ID: 9, Broker: "b2", Expiry: 30}, Will: []byte("new will")}
+	config.PublishWill = func(_ context.Context, _ string, held *mqttstate.Session) error {
+		c.apply(topology.AppendChangeSession(nil, "/", &mqttstate.Change{IfHolder: held.ID, Parts: mqttstate.AllParts, Session: client}))
 		c.apply(topology.AppendDeleteQueue(nil, "/", c.queues()[0].Name, 1))
 		c.declare(2)
 		return nil
@@ -206,8 +206,8 @@ func TestTheStewardFinishesAnOperatorsDeletionAfterACrash(t *testing.T) {
 func TestAnOperatorsDeletionSparesAClientThatHasReturned(t *testing.T) {
 	c := newCluster(t, leftAMinuteAgo(3600))
 	config, selected := c.boot(), c.session()
-	client := devices.Session{Client: "c", Holder: devices.Holder{ID: 9, Broker: "b2", Expiry: 3600}}
-	c.apply(topology.AppendChangeSession(nil, "/", &devices.Change{IfHolder: selected.ID, Parts: devices.HolderPart, Session: client}))
+	client := mqttstate.Session{Client: "c", Holder: mqttstate.Holder{ID: 9, Broker: "b2", Expiry: 3600}}
+	c.apply(topology.AppendChangeSession(nil, "/", &mqttstate.Change{IfHolder: selected.ID, Parts: mqttstate.HolderPart, Session: client}))
 	if err := end(t.Context(), &config, "/", selected); err != errOvertaken || c.session().Holder != client.Holder || len(c.queues()) != 1 {
 		t.Errorf("got %v, %+v and %d queues, want errOvertaken, and the client's session with its queue", err, c.session(), len(c.queues()))
 	}

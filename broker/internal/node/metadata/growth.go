@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -38,11 +38,11 @@ func (m *Store) SetMemoryAlarm(on bool) {
 // Add is like Change, for ops that create objects. It fails if the topology has reached
 // MaxTopology, or if a memory alarm doesn't end in time.
 func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	return m.AddWithin(ctx, m.DeviceLimits(), ops)
+	return m.AddWithin(ctx, m.MQTTLimits(), ops)
 }
 
 // AddWithin is like Add, with other limits on MQTT's state than this broker's.
-func (m *Store) AddWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error) {
+func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	if err := m.awaitRoom(ctx, topology.Growth{}); err != nil {
 		raftgroup.GiveOps(ops)
 		return nil, err
@@ -53,7 +53,7 @@ func (m *Store) AddWithin(ctx context.Context, limits devices.Limits, ops []byte
 // checkRoom returns an error unless the topology may grow.
 func (m *Store) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
 	size := s.Size() + more.Topology
-	if s.FormatLevel() < topology.DeviceLimitsLevel { // No submission carries the limit of the sessions' queues yet.
+	if s.FormatLevel() < topology.MQTTLimitsLevel { // No submission carries the limit of the sessions' queues yet.
 		size += s.SessionQueuesSize() + more.SessionQueues
 	}
 	if size > m.MaxTopology {
@@ -62,7 +62,7 @@ func (m *Store) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
 	if more.SessionQueues == 0 {
 		return nil
 	}
-	return s.CheckSessionQueuesLimit(more.SessionQueues, m.DeviceLimits().Queues).Refusal("")
+	return s.CheckSessionQueuesLimit(more.SessionQueues, m.MQTTLimits().Queues).Refusal("")
 }
 
 // awaitRoom waits until the topology may grow by the given number of bytes, or returns an error.

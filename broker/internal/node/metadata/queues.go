@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -24,11 +24,11 @@ import (
 // queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
 // of those runs have found it. A fence keeps a late registration from following that removal.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
-	return m.DeclareQueueWithin(ctx, m.DeviceLimits(), wanted)
+	return m.DeclareQueueWithin(ctx, m.MQTTLimits(), wanted)
 }
 
 // DeclareQueueWithin is like DeclareQueue, with other limits on MQTT's state than this broker's.
-func (m *Store) DeclareQueueWithin(ctx context.Context, limits devices.Limits, wanted topology.Queue) (*topology.Queue, bool, error) {
+func (m *Store) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limits, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
 	}
@@ -75,7 +75,7 @@ func (m *Store) DeclareQueueWithin(ctx context.Context, limits devices.Limits, w
 }
 
 // register enters a queue into the topology.
-func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits devices.Limits) (topology.OpResult, error) {
+func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits mqttstate.Limits) (topology.OpResult, error) {
 	ops, err := topology.AppendDeclareQueue(m.fencedOps(fence), wanted)
 	if err != nil {
 		return topology.OpResult{}, err

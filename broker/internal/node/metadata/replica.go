@@ -199,8 +199,8 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
 		r.store.applyPolicies(fx.QueuesConfigured)
 	}
-	if fx.DevicesChanged {
-		r.store.devicesChanged(fx.FormerHolders, false)
+	if fx.MQTTChanged {
+		r.store.mqttChanged(fx.FormerHolders, false)
 	}
 	if fx.TracesChanged || len(fx.VhostsDeleted) > 0 {
 		r.store.tracesChanged()
@@ -345,7 +345,7 @@ func (r *replica) adopt(state *topology.State) {
 	}
 	r.store.Observer.OnDeleted(nil, nil)
 	r.store.Observer.OnQueuesDeleted(deleted)
-	r.store.devicesChanged(nil, true)
+	r.store.mqttChanged(nil, true)
 	r.store.tracesChanged()
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }

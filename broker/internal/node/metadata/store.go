@@ -29,7 +29,7 @@ type Config struct {
 	// MaxTopology is the topology's size limit in bytes, as measured by topology.State.Size; 0 means
 	// no limit.
 	MaxTopology int64
-	// MaxRetained bounds the memory of all retained messages, in bytes; 0 selects the default of DeviceLimits.
+	// MaxRetained bounds the memory of all retained messages, in bytes; 0 selects the default of MQTTLimits.
 	MaxRetained int64
 	// Gateways holds the gateway to every group. Groups holds this broker's replicas of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
@@ -81,9 +81,9 @@ type Store struct {
 	removals  removals
 	refreshes refreshes
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
-	relocating     chan struct{}
-	devicesWatcher atomic.Pointer[DevicesWatcher]
-	tracesWatcher  atomic.Pointer[func()]
+	relocating    chan struct{}
+	mqttWatcher   atomic.Pointer[MQTTWatcher]
+	tracesWatcher atomic.Pointer[func()]
 }
 
 // New returns a store with the given initial state. The caller must run the store's loop.

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// A device may leave and return during an alarm. Its last messages and its will must precede its new messages, so
+// A client may leave and return during an alarm. Its last messages and its will must precede its new messages, so
 // they pass the alarm. A few messages pass when it leaves, and more only when it returns.
 
 // blockedLeaveTime replaces leaveTime during an alarm. A blocked connection looks at its socket once a second.

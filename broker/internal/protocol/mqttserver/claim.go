@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -15,15 +15,15 @@ var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 
 // predecessor is what a CONNECT finds under its client id.
 type predecessor struct {
-	devices.Session                   // its ID is 0 if there is no session
-	names           [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
-	newNames        [2]string         // for a session that replaces it; they differ only for 0.4.0's ids with CR or LF
-	own, shared     []*topology.Queue // the queues that exist
+	mqttstate.Session                   // its ID is 0 if there is no session
+	names             [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
+	newNames          [2]string         // for a session that replaces it; they differ only for 0.4.0's ids with CR or LF
+	own, shared       []*topology.Queue // the queues that exist
 }
 
 // claim makes the connection the holder of its session, and reports whether the former session goes on. It returns
 // the session as it was right after the change of its holder. It tries again while other holders get ahead of it.
-func (c *connection) claim(ctx context.Context, mine devices.Session, cleanStart bool) (held *devices.Session, present bool, err error) {
+func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanStart bool) (held *mqttstate.Session, present bool, err error) {
 	began := time.Now()
 	for {
 		old, err := c.admitClaim(ctx, began)
@@ -89,7 +89,7 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 		return predecessor{}, errBorrowedQueues
 	}
 	old := predecessor{names: names, newNames: t.NewSessionQueues(client), own: t.QueuesNamed(vhost, names)}
-	if found := t.Devices(vhost).Session(client); found != nil {
+	if found := t.MQTTState(vhost).Session(client); found != nil {
 		old.Session = *found
 	}
 	for _, name := range old.SharedQueues() {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -25,11 +25,11 @@ type connection struct {
 	server        *Server
 	vhost, client string
 	queues        [2]string // the names of the session's queues: for QoS 0, and for the others
-	holder        uint64    // see devices.Holder
+	holder        uint64    // see mqttstate.Holder
 	origin        uint64    // see message.origin
 	mechanism     string
 	willUser      string // "" unless the topology has the user's rights
-	form          devices.KeyForm
+	form          mqttstate.KeyForm
 	hasOldKeys    bool // see mayQueueOtherForms
 	isBridge      bool // see subscription.isNoLocal
 	version       mqtt.Version
@@ -64,7 +64,7 @@ type connection struct {
 // batch collects the changes for which the packets of one read have asked, so that they share a commit.
 type batch struct {
 	ops        []byte
-	parts      devices.Parts   // the parts of the session that have changed
+	parts      mqttstate.Parts // the parts of the session that have changed
 	retained   int64           // by how many bytes the ops grow the retained messages
 	retains    []pendingRetain // in the order of their ops
 	turn       *turn           // nil without retained messages
@@ -203,7 +203,7 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 	}
 	c.expiry = min(expiry, c.server.MaxExpiry)
 	if s := c.server.Sessions.Session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
-		c.batch.parts |= devices.WillPart
+		c.batch.parts |= mqttstate.WillPart
 	}
 	return errDisconnect
 }
@@ -215,7 +215,7 @@ func (c *connection) commit(ctx context.Context) error {
 	chores := c.sender.takeChores()
 	chores.settle()
 	if chores.mustSave {
-		b.parts |= devices.FlightsPart
+		b.parts |= mqttstate.FlightsPart
 	}
 	var refusal error
 	if !b.isEmpty() || b.catchesUp {

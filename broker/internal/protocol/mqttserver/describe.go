@@ -7,14 +7,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
 // login returns the user and address for the connection's session, if all brokers can store them.
-func (c *connection) login() (l devices.Login) {
-	if c.server.Store.FormatLevel() >= topology.DeviceControlLevel {
+func (c *connection) login() (l mqttstate.Login) {
+	if c.server.Store.FormatLevel() >= topology.MQTTControlLevel {
 		_, l.User = c.ListedAs()
 		l.Address, _, _ = net.SplitHostPort(c.Socket.Conn.RemoteAddr().String())
 	}
@@ -70,7 +70,7 @@ func (s *sender) countUnqueued() (n uint64) {
 const excerptSize = 200
 
 // DescribeWill returns a session's will, or nil.
-func DescribeWill(s *devices.Session) *apitypes.MQTTMessage {
+func DescribeWill(s *mqttstate.Session) *apitypes.MQTTMessage {
 	if w := decodeWill(s.Will); w.message != nil {
 		return new(w.describe(true))
 	}
@@ -78,7 +78,7 @@ func DescribeWill(s *devices.Session) *apitypes.MQTTMessage {
 }
 
 // DescribeRetained returns a retained message: either whole, or shortened for a list.
-func DescribeRetained(r *devices.Retained, whole bool) apitypes.MQTTMessage {
+func DescribeRetained(r *mqttstate.Retained, whole bool) apitypes.MQTTMessage {
 	m := parseMessage(r.Message)
 	if m == nil {
 		return apitypes.MQTTMessage{Topic: r.Topic()}

@@ -23,7 +23,7 @@
 // All messages pass a topic exchange. A persistent session has RabbitMQ's durable queues, one for its
 // subscriptions of QoS 0 and one for the others. A shared subscription has one queue for all its members.
 // Clean sessions have none: each broker has one queue for all of them, the hub, and matches their filters itself.
-// Package devices names the queues, and knows which of them a session has. Their x-expires waits for that session.
+// Package mqttstate names the queues, and knows which of them a session has. Their x-expires waits for that session.
 //
 // # The holder of a session
 //

@@ -3,7 +3,7 @@ package mqttserver
 import (
 	"context"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -21,7 +21,7 @@ func (s *Server) appendFence(dst []byte, vhost, client string, holder uint64) []
 }
 
 // retainAs appends the op that retains a message, unless its session has another holder by then.
-func (s *Server) retainAs(dst []byte, vhost, client string, holder uint64, r *devices.Retained) []byte {
+func (s *Server) retainAs(dst []byte, vhost, client string, holder uint64, r *mqttstate.Retained) []byte {
 	return topology.AppendRetain(s.appendFence(dst, vhost, client, holder), vhost, r)
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -28,7 +28,7 @@ var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean se
 type hub struct {
 	server  *Server
 	vhost   string
-	form    devices.KeyForm
+	form    mqttstate.KeyForm
 	queue   string
 	ready   chan struct{}
 	unused  chan struct{}        // the last member closes it
@@ -102,7 +102,7 @@ func (c *connection) leaveHub(ctx context.Context) {
 }
 
 // startHub starts a vhost's hub. REQUIRES: the server's mutex is held.
-func (s *Server) startHub(vhost string, form devices.KeyForm) *hub {
+func (s *Server) startHub(vhost string, form mqttstate.KeyForm) *hub {
 	h := &hub{
 		server: s, vhost: vhost, form: form, queue: "mqtt-hub-" + rand.Text(),
 		ready: make(chan struct{}), unused: make(chan struct{}), members: map[*connection]bool{},

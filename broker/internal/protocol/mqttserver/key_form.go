@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -26,18 +26,18 @@ func (s *Server) topicKeys() (k topology.TopicKeys) {
 }
 
 // wantedForm returns a form as this broker's settings change it.
-func (s *Server) wantedForm(form devices.KeyForm) devices.KeyForm {
-	set := func(flag devices.KeyForm, on bool) {
+func (s *Server) wantedForm(form mqttstate.KeyForm) mqttstate.KeyForm {
+	set := func(flag mqttstate.KeyForm, on bool) {
 		form &^= flag
 		if on {
 			form |= flag
 		}
 	}
 	if s.DotsSeparate != nil {
-		set(devices.LiteralDots, !*s.DotsSeparate)
+		set(mqttstate.LiteralDots, !*s.DotsSeparate)
 	}
 	if s.Sparkplug != nil {
-		set(devices.Sparkplug, *s.Sparkplug)
+		set(mqttstate.Sparkplug, *s.Sparkplug)
 	}
 	return form
 }
@@ -71,7 +71,7 @@ func (s *Server) setForm(ctx context.Context) error {
 	return nil
 }
 
-func (s *Server) changeForm(ctx context.Context, form devices.KeyForm) error {
+func (s *Server) changeForm(ctx context.Context, form mqttstate.KeyForm) error {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
 	keys := topology.TopicKeys{Form: form, Exchange: s.Exchange, Changed: time.Now().UnixMilli()}
@@ -79,7 +79,7 @@ func (s *Server) changeForm(ctx context.Context, form devices.KeyForm) error {
 	if err != nil || len(results) == 0 {
 		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored this broker's settings for topics yet")
 	}
-	log := s.Transport.Log.With("mqtt.dots_separate_levels", form&devices.LiteralDots == 0, "mqtt.sparkplug", form&devices.Sparkplug != 0)
+	log := s.Transport.Log.With("mqtt.dots_separate_levels", form&mqttstate.LiteralDots == 0, "mqtt.sparkplug", form&mqttstate.Sparkplug != 0)
 	if results[0].Code != topology.OK {
 		log.Error("the settings for MQTT topics are not applied, because a topic would have no routing key of its own: "+
 			"delete its retained message or subscription, and restart this broker", "topic", results[0].Name)
@@ -110,7 +110,7 @@ func (c *connection) presentKey(d *messaging.Delivery) []byte {
 		return d.RoutingKey
 	}
 	m := parseMessage(envelope.Bytes)
-	for form := range devices.KeyForms {
+	for form := range mqttstate.KeyForms {
 		if m != nil && bytes.Equal(form.AppendKey(nil, m.topic), d.RoutingKey) {
 			return c.form.AppendKey(nil, m.topic)
 		}

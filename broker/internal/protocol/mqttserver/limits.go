@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -16,24 +16,24 @@ const maxSubscriptionSize = 4 << 10
 
 // pendingRetain is a retained message in a batch.
 type pendingRetain struct {
-	*devices.Retained
+	*mqttstate.Retained
 	then   int    // how much of batch.then belongs to earlier packets
 	number uint32 // see answer.retained
 	id     uint16 // the packet id at QoS 2, and otherwise 0
 }
 
 // checkLimit runs one of the topology's checks, and returns its refusal.
-func (s *Server) checkLimit(check func(*topology.State, devices.Limits) topology.OpResult) error {
-	limits := s.Store.DeviceLimits()
+func (s *Server) checkLimit(check func(*topology.State, mqttstate.Limits) topology.OpResult) error {
+	limits := s.Store.MQTTLimits()
 	var result topology.OpResult
 	s.Store.View(func(t *topology.State) { result = check(t, limits) })
 	return mqttsessions.RefusalOf(result)
 }
 
 // growthBy returns by how many bytes a message grows the retained ones. It fails unless that fits beside more bytes.
-func (s *Server) growthBy(vhost string, r *devices.Retained, more int64) (growth int64, err error) {
-	err = s.checkLimit(func(t *topology.State, l devices.Limits) topology.OpResult {
-		growth = t.Devices(vhost).RetainedGrowth(r)
+func (s *Server) growthBy(vhost string, r *mqttstate.Retained, more int64) (growth int64, err error) {
+	err = s.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
+		growth = t.MQTTState(vhost).RetainedGrowth(r)
 		if growth <= 0 {
 			return topology.OpResult{}
 		}
@@ -44,7 +44,7 @@ func (s *Server) growthBy(vhost string, r *devices.Retained, more int64) (growth
 
 // checkRoom returns an error unless sessions of this connection's kind may grow by the given bytes.
 func (c *connection) checkRoom(growth int64) error {
-	return c.server.checkLimit(func(t *topology.State, l devices.Limits) topology.OpResult {
+	return c.server.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		return t.CheckSessionLimit(c.expiry > 0, growth, l)
 	})
 }
@@ -64,12 +64,12 @@ func (c *connection) admitSubscription(s *subscription) bool {
 
 func (c *connection) checkQueueRoom(s *subscription) error {
 	binding := c.bindingOf(s)
-	return c.server.checkLimit(func(t *topology.State, l devices.Limits) topology.OpResult {
+	return c.server.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		switch {
 		case t.HasBinding(&binding):
 			return topology.OpResult{}
 		case s.isShared && c.expiry == 0:
-			return t.CheckSessionQueuesLimit(maxSubscriptionSize, devices.WithReserve(l.Queues))
+			return t.CheckSessionQueuesLimit(maxSubscriptionSize, mqttstate.WithReserve(l.Queues))
 		}
 		return t.CheckSessionQueuesLimit(maxSubscriptionSize, l.Queues)
 	})
@@ -77,8 +77,8 @@ func (c *connection) checkQueueRoom(s *subscription) error {
 
 // limitsOf returns the limits on what a batch adds at the client's wish. The other changes must not fail: the state
 // of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
-func (c *connection) limitsOf(b *batch) (limits devices.Limits) {
-	all := c.server.Store.DeviceLimits()
+func (c *connection) limitsOf(b *batch) (limits mqttstate.Limits) {
+	all := c.server.Store.MQTTLimits()
 	if len(b.retains) > 0 {
 		limits.Retained = all.Retained
 	}
@@ -115,7 +115,7 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 // dropRefused keeps only the given number of a batch's retained messages, and the work that precedes the next one.
 func (c *connection) dropRefused(b *batch, accepted int) {
 	if b.subscribed > 0 {
-		b.parts &^= devices.SubscriptionsPart
+		b.parts &^= mqttstate.SubscriptionsPart
 	}
 	refused := b.retains[accepted:]
 	b.retains = b.retains[:accepted]

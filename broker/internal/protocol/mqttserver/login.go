@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -68,7 +68,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	if err != nil {
 		return nil, err
 	}
-	if c.server.Store.FormatLevel() < topology.DevicesLevel {
+	if c.server.Store.FormatLevel() < topology.MQTTLevel {
 		return nil, errOldBrokers
 	}
 	if err := c.server.setForm(ctx); err != nil {
@@ -97,8 +97,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		return mqtt.Errorf(mqtt.BadAuthMethod, "the broker has no enhanced authentication: send a password or a token")
 	}
 	switch c.client = p.ClientID; {
-	case len(c.client) > devices.MaxClientID:
-		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), devices.MaxClientID)
+	case len(c.client) > mqttstate.MaxClientID:
+		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), mqttstate.MaxClientID)
 	case c.client == "" && !p.CleanStart && c.version < mqtt.V5:
 		return mqtt.Errorf(mqtt.BadClientID, "a persistent session needs a client id")
 	case c.client == "":

@@ -8,7 +8,7 @@ import (
 	"unicode"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -69,8 +69,8 @@ func parseMessage(b []byte) *message {
 }
 
 // retained returns the message as the retained one of its key. Without a payload, that deletes the former.
-func (m *message) retained(form devices.KeyForm) *devices.Retained {
-	r := &devices.Retained{Key: string(form.AppendKey(nil, m.topic))}
+func (m *message) retained(form mqttstate.KeyForm) *mqttstate.Retained {
+	r := &mqttstate.Retained{Key: string(form.AppendKey(nil, m.topic))}
 	if len(m.payload) > 0 {
 		r.Message = append(m.appendEnvelope(nil), m.payload...)
 	}
@@ -84,7 +84,7 @@ func (m *message) retained(form devices.KeyForm) *devices.Retained {
 var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).Append(nil), (&amqp.Properties{DeliveryMode: 2}).Append(nil)}
 
 // encodeProperties returns the message's properties for AMQP. The sequence is 0 unless its sender is idempotent.
-func (m *message) encodeProperties(form devices.KeyForm, producer, sequence uint64) amqp.RawProperties {
+func (m *message) encodeProperties(form mqttstate.KeyForm, producer, sequence uint64) amqp.RawProperties {
 	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && !hasDot(m.topic) {
 		return plainProperties[m.qos]
 	}
@@ -97,7 +97,7 @@ func (m *message) encodeProperties(form devices.KeyForm, producer, sequence uint
 }
 
 // amqpProperties returns the properties that RabbitMQ gives a message.
-func (m *message) amqpProperties(form devices.KeyForm) *amqp.Properties {
+func (m *message) amqpProperties(form mqttstate.KeyForm) *amqp.Properties {
 	p := &amqp.Properties{DeliveryMode: 1 + min(m.qos, 1), Headers: amqp.Table{}}
 	if m.expires {
 		const tenYears = 315_360_000 // the longest expiration
@@ -123,7 +123,7 @@ func (m *message) amqpProperties(form devices.KeyForm) *amqp.Properties {
 
 // messageOf copies a delivery. An envelope counts only if it fits the routing key, so that a message that an
 // AMQP client has passed on has the topic that its rights allowed.
-func messageOf(d *messaging.Delivery, form devices.KeyForm) (m *message) {
+func messageOf(d *messaging.Delivery, form mqttstate.KeyForm) (m *message) {
 	headers, _ := d.Properties.Headers()
 	if envelope, found := headers.Lookup(envelopeHeader); found {
 		m = parseMessage(bytes.Clone(envelope.Bytes))
@@ -142,7 +142,7 @@ func messageOf(d *messaging.Delivery, form devices.KeyForm) (m *message) {
 }
 
 // queuedMessageOf is like messageOf, but leaves a large payload in its queue.
-func queuedMessageOf(d *messaging.Delivery, form devices.KeyForm) *message {
+func queuedMessageOf(d *messaging.Delivery, form mqttstate.KeyForm) *message {
 	if d.LargeBody == nil {
 		return messageOf(d, form)
 	}
@@ -180,7 +180,7 @@ func responseKey(from amqp.RawProperties, exchange []byte) []byte {
 }
 
 // propertiesOf converts the properties of a message that an AMQP client has sent to the exchange.
-func propertiesOf(from amqp.RawProperties, exchange []byte, form devices.KeyForm) (p mqtt.Properties) {
+func propertiesOf(from amqp.RawProperties, exchange []byte, form mqttstate.KeyForm) (p mqtt.Properties) {
 	if kind, _ := from.Text(amqp.FlagType); string(kind) == encodedType {
 		p = p.With(mqtt.ContentType, []byte(encodedContentType))
 	} else if text, found := from.Text(amqp.FlagContentType); found && isPlain(text) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -63,7 +63,7 @@ func (c *connection) openTurn() {
 	if t == nil {
 		return
 	}
-	c.awaitTurns(devices.MaxTurns - 1)
+	c.awaitTurns(mqttstate.MaxTurns - 1)
 	c.batch.turn = t
 	c.batch.ops = append(topology.AppendEndTurn(t.appendFence(nil), c.turns.finished.Swap(0)), begin...)
 }
@@ -87,7 +87,7 @@ func (c *connection) awaitTurns(most int) {
 // routeInTurn does the work that waits for the commit of a batch with retained messages.
 func (c *connection) routeInTurn(ctx context.Context, b *batch) error {
 	t, retains, o := b.turn, b.retains, &c.turns
-	if t.ask((*devices.Turns).MustWait) {
+	if t.ask((*mqttstate.Turns).MustWait) {
 		c.WaitFor(t.await)
 	}
 	if err := c.runWaiting(b); err != nil {
@@ -98,7 +98,7 @@ func (c *connection) routeInTurn(ctx context.Context, b *batch) error {
 	earlier := o.list
 	o.list = append(o.list, open)
 	o.bytes += open.bytes
-	o.stamp = (o.stamp + 1) % devices.MaxTurns
+	o.stamp = (o.stamp + 1) % mqttstate.MaxTurns
 	c.server.tasks.Go(func() {
 		if len(earlier) > 0 {
 			<-earlier[len(earlier)-1].finished
@@ -127,7 +127,7 @@ func (c *connection) finishTurn(ctx context.Context, t *turn, retains []pendingR
 // endTurn commits the end of a finished turn, unless a later turn does that.
 func (c *connection) endTurn(ctx context.Context, t *turn) {
 	pause := lingerTime
-	if t.ask((*devices.Turns).IsAwaited) {
+	if t.ask((*mqttstate.Turns).IsAwaited) {
 		pause = 0
 	}
 	for base.Sleep(ctx, pause) == nil && c.turns.finished.Load() == t.number && t.end(ctx) != nil {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -157,7 +157,7 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 		if in.producer == 0 {
 			in.producer = base.RandomID()
 		}
-		c.batch.parts |= devices.FlightsPart
+		c.batch.parts |= mqttstate.FlightsPart
 	}
 	base.Put(&in.sequences, id, in.last)
 	return in.last, nil
@@ -185,7 +185,7 @@ func (c *connection) release(id uint16) {
 	if _, found := c.inbound.sequences[id]; found {
 		reason = mqtt.Success
 		if c.persistent {
-			c.batch.parts |= devices.FlightsPart
+			c.batch.parts |= mqttstate.FlightsPart
 		}
 		delete(c.inbound.sequences, id)
 	}

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -29,8 +29,8 @@ type retainedList struct {
 
 // appendRetained appends the messages that are retained for a subscription now.
 func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing {
-	var snapshot iter.Seq[*devices.Retained]
-	c.server.Store.View(func(t *topology.State) { snapshot = t.Devices(c.vhost).Retained(s.key) })
+	var snapshot iter.Seq[*mqttstate.Retained]
+	c.server.Store.View(func(t *topology.State) { snapshot = t.MQTTState(c.vhost).Retained(s.key) })
 	counted := 0
 	for range snapshot {
 		counted++
@@ -46,7 +46,7 @@ func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing
 }
 
 // copiesFor yields what a subscription gets of some retained messages.
-func copiesFor(s *subscription, retained iter.Seq[*devices.Retained]) iter.Seq[outgoing] {
+func copiesFor(s *subscription, retained iter.Seq[*mqttstate.Retained]) iter.Seq[outgoing] {
 	matched := []*subscription{s}
 	return func(yield func(outgoing) bool) {
 		for r := range retained {

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -23,9 +23,9 @@ import (
 type Store interface {
 	mqttsessions.Store
 	FormatLevel() uint64
-	DeviceLimits() devices.Limits
+	MQTTLimits() mqttstate.Limits
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	WatchDevices(func(formerHolders []uint64, unknown bool))
+	WatchMQTT(func(formerHolders []uint64, unknown bool))
 }
 
 // Config configures a Server.
@@ -72,7 +72,7 @@ func New(config Config) *Server {
 	s.mu.holders = map[uint64]*connection{}
 	s.mu.hubs = map[string]*hub{}
 	s.isFormSet.Store(s.DotsSeparate == nil && s.Sparkplug == nil)
-	s.Store.WatchDevices(s.devicesChanged)
+	s.Store.WatchMQTT(s.mqttChanged)
 	return s
 }
 
@@ -91,7 +91,7 @@ func (l listener) ServeConn(ctx context.Context, socket net.Conn) {
 
 // Figures returns the server's figures.
 func (s *Server) Figures() (f figures.MQTT) {
-	u, limits := s.Sessions.Usage(), s.Store.DeviceLimits()
+	u, limits := s.Sessions.Usage(), s.Store.MQTTLimits()
 	f = figures.MQTT{
 		Sessions: u.Sessions, SessionBytes: u.SessionBytes, Retained: u.Retained, RetainedBytes: u.RetainedBytes,
 		MaxBytes: limits.Sessions, MaxRetainedBytes: limits.Retained, MaxQueueBytes: limits.Queues,
@@ -124,8 +124,8 @@ func (s *Server) forgetHolder(id uint64, err error) {
 
 var errTakenOver = mqtt.Errorf(mqtt.TakenOver, "another connection has this client id, or the cluster had lost this broker")
 
-// devicesChanged closes the connections that have lost their sessions, and tells the steward.
-func (s *Server) devicesChanged(formerHolders []uint64, unknown bool) {
+// mqttChanged closes the connections that have lost their sessions, and tells the steward.
+func (s *Server) mqttChanged(formerHolders []uint64, unknown bool) {
 	var suspects []*connection
 	s.changed.Notify()
 	s.mu.Lock()

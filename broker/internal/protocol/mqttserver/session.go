@@ -8,7 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -24,7 +24,7 @@ const (
 
 // takeSession makes the connection the holder of its session. It reports whether the session goes on.
 func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
-	mine := devices.Session{Client: c.client, Login: c.login()}
+	mine := mqttstate.Session{Client: c.client, Login: c.login()}
 	if p.Will != nil {
 		if mine.Will, err = c.encodeWill(p.Will); err != nil {
 			return false, err
@@ -55,20 +55,20 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 
 // resume continues a session, and starts the consumers of its queues. Queues without a session come from
 // RabbitMQ or from a backup; their bindings are the subscriptions.
-func (c *connection) resume(ctx context.Context, session *devices.Session, present bool) (bool, error) {
+func (c *connection) resume(ctx context.Context, session *mqttstate.Session, present bool) (bool, error) {
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.QueuesNamed(c.vhost, c.queues) })
 	list := parseSubscriptions(c, session.Subscriptions)
 	c.persistent = c.expiry > 0 || present || len(queues) > 0
 	if !present && len(queues) > 0 {
 		list, present = c.subscriptionsOf(queues), true
-		c.batch.parts |= devices.SubscriptionsPart
+		c.batch.parts |= mqttstate.SubscriptionsPart
 	}
 	for _, s := range list {
 		name := s.queue()
 		if !s.isShared && !slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Name == name }) {
 			present = false // Somebody has deleted the queue, so the client must subscribe again.
-			c.batch.parts |= devices.SubscriptionsPart | devices.FlightsPart
+			c.batch.parts |= mqttstate.SubscriptionsPart | mqttstate.FlightsPart
 			continue
 		}
 		c.list(s)
@@ -114,16 +114,16 @@ func (c *connection) holdsSession() bool {
 }
 
 // changeOf returns the change that saves some parts of the session. WillPart deletes the will.
-func (c *connection) changeOf(parts devices.Parts) *devices.Change {
-	change := &devices.Change{IfHolder: c.holder, Parts: parts, Session: devices.Session{Client: c.client}}
-	if parts&devices.SubscriptionsPart != 0 {
+func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
+	change := &mqttstate.Change{IfHolder: c.holder, Parts: parts, Session: mqttstate.Session{Client: c.client}}
+	if parts&mqttstate.SubscriptionsPart != 0 {
 		for _, filter := range slices.Sorted(maps.Keys(c.subscriptions)) {
 			if s := c.subscriptions[filter]; c.persistent || s.isShared {
 				change.Subscriptions = appendSubscription(change.Subscriptions, s)
 			}
 		}
 	}
-	if parts&devices.FlightsPart != 0 {
+	if parts&mqttstate.FlightsPart != 0 {
 		change.Flights = c.appendFlights(nil)
 	}
 	return change
@@ -142,13 +142,13 @@ func (c *connection) leaveSession(ctx context.Context) {
 		return
 	}
 	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
-		change.Parts = devices.HolderPart
-		change.Holder = devices.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
+		change.Parts = mqttstate.HolderPart
+		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 	}
 	// PUBCOMP saves nothing, so the next connection would keep those flights as orphans. After a failure,
 	// the flights may be ahead of the changes that belong to them.
 	if c.persistent && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
-		change.Parts |= devices.FlightsPart
+		change.Parts |= mqttstate.FlightsPart
 		change.Flights = c.appendFlights(nil)
 	}
 	err := c.server.Sessions.Change(ctx, c.vhost, change)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -43,7 +43,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 		c.unlist(s)
 		ended = append(ended, s)
 		if c.persistent || s.isShared {
-			c.batch.parts |= devices.SubscriptionsPart
+			c.batch.parts |= mqttstate.SubscriptionsPart
 		}
 		if err := c.unbind(ctx, s); err != nil {
 			return err
@@ -114,7 +114,7 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	}
 	c.list(s)
 	if s.isShared { // Save it first: the last member of a shared subscription deletes its queue.
-		c.batch.parts |= devices.SubscriptionsPart
+		c.batch.parts |= mqttstate.SubscriptionsPart
 		if old == nil {
 			if err := c.commit(ctx); err != nil {
 				return err
@@ -124,7 +124,7 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	}
 	var err error
 	if c.persistent {
-		c.batch.parts |= devices.SubscriptionsPart
+		c.batch.parts |= mqttstate.SubscriptionsPart
 		c.sender.add(s)
 		err = c.bind(ctx, s)
 	} else {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -42,7 +42,7 @@ var errOvertaken = errors.New("the session has another holder")
 type takeover struct {
 	conn *connection
 	old  predecessor
-	mine devices.Session // the holder and the will that the CONNECT asks for
+	mine mqttstate.Session // the holder and the will that the CONNECT asks for
 
 	endsOld   bool // the client asks for a clean start, or the old session has expired
 	willIsDue bool // the old will is due; otherwise the client is back in time, and the new will just replaces it
@@ -51,16 +51,16 @@ type takeover struct {
 	// and our late deletion would take its messages.
 	withholdsExpiry bool
 
-	held *devices.Session // the session after replaceHolder
+	held *mqttstate.Session // the session after replaceHolder
 }
 
 // planTakeover decides all that follows from the predecessor. It gives the connection its holder's id, and the
 // names of its queues.
-func (c *connection) planTakeover(old predecessor, mine devices.Session, cleanStart bool) *takeover {
+func (c *connection) planTakeover(old predecessor, mine mqttstate.Session, cleanStart bool) *takeover {
 	if c.holder == 0 {
 		c.holder = c.server.Sessions.NewHolder()
 	}
-	mine.Holder = devices.Holder{ID: c.holder, Broker: c.server.Broker, Expiry: c.expiry}
+	mine.Holder = mqttstate.Holder{ID: c.holder, Broker: c.server.Broker, Expiry: c.expiry}
 
 	now := time.Now().UnixMilli()
 	hasExpired := old.ID != 0 && mqttsessions.EndOf(&old.Session, now) <= now
@@ -121,21 +121,21 @@ func (t *takeover) do(ctx context.Context, s takeoverStep) error {
 	case deleteOldQueues:
 		return t.deleteOldQueues(ctx)
 	case grantExpiry:
-		return t.saveMine(ctx, devices.HolderPart)
+		return t.saveMine(ctx, mqttstate.HolderPart)
 	}
 	return nil
 }
 
 func (t *takeover) replaceHolder(ctx context.Context) (err error) {
-	change := devices.Change{IfHolder: t.old.Holder.ID, Parts: devices.HolderPart, Session: t.mine}
-	if t.mine.Login != (devices.Login{}) {
-		change.Parts |= devices.LoginPart
+	change := mqttstate.Change{IfHolder: t.old.Holder.ID, Parts: mqttstate.HolderPart, Session: t.mine}
+	if t.mine.Login != (mqttstate.Login{}) {
+		change.Parts |= mqttstate.LoginPart
 	}
 	if !t.willIsDue {
-		change.Parts |= devices.WillPart
+		change.Parts |= mqttstate.WillPart
 	}
 	if t.endsOld {
-		change.Parts |= devices.SubscriptionsPart | devices.FlightsPart // This empties them.
+		change.Parts |= mqttstate.SubscriptionsPart | mqttstate.FlightsPart // This empties them.
 	}
 	if t.withholdsExpiry {
 		change.Expiry = 0
@@ -148,26 +148,26 @@ func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 }
 
 // saveMine sets a part of the session as the CONNECT asks, unless the session has another holder by then.
-func (t *takeover) saveMine(ctx context.Context, part devices.Parts) error {
-	change := devices.Change{IfHolder: t.mine.Holder.ID, Parts: part, Session: t.mine}
+func (t *takeover) saveMine(ctx context.Context, part mqttstate.Parts) error {
+	change := mqttstate.Change{IfHolder: t.mine.Holder.ID, Parts: part, Session: t.mine}
 	return t.conn.server.Sessions.ChangeWithin(ctx, t.limits(), t.conn.vhost, &change)
 }
 
 // storeNewWill deletes the old will even if the new one doesn't fit. The steward would otherwise publish it again.
 func (t *takeover) storeNewWill(ctx context.Context) error {
-	err := t.saveMine(ctx, devices.WillPart)
+	err := t.saveMine(ctx, mqttstate.WillPart)
 	if mqttsessions.IsRefusal(err) {
 		c := t.conn
-		return cmp.Or(c.server.Sessions.Change(ctx, c.vhost, c.changeOf(devices.WillPart)), err)
+		return cmp.Or(c.server.Sessions.Change(ctx, c.vhost, c.changeOf(mqttstate.WillPart)), err)
 	}
 	return err
 }
 
-// limits gives a device that returns the reserve, because its session has no will while it is away.
-func (t *takeover) limits() devices.Limits {
-	limits := t.conn.server.Store.DeviceLimits()
+// limits gives a client that returns the reserve, because its session has no will while it is away.
+func (t *takeover) limits() mqttstate.Limits {
+	limits := t.conn.server.Store.MQTTLimits()
 	if t.old.IsPersistent() {
-		limits.Sessions = devices.WithReserve(limits.Sessions)
+		limits.Sessions = mqttstate.WithReserve(limits.Sessions)
 	}
 	return limits
 }
@@ -178,7 +178,7 @@ func (t *takeover) deleteOldQueues(ctx context.Context) error {
 	c := t.conn
 	var own []*topology.Queue
 	c.server.Store.View(func(state *topology.State) {
-		if now := state.Devices(c.vhost).Session(c.client); now != nil && now.Holder.ID == c.holder {
+		if now := state.MQTTState(c.vhost).Session(c.client); now != nil && now.Holder.ID == c.holder {
 			own = state.QueuesNamed(c.vhost, t.old.names)
 		}
 	})

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -18,9 +18,9 @@ type localStore struct {
 
 func (s localStore) View(look func(*topology.State)) { look(s.state) }
 func (s localStore) FormatLevel() uint64             { return s.state.FormatLevel() }
-func (localStore) DeviceLimits() devices.Limits      { return devices.Limits{} }
+func (localStore) MQTTLimits() mqttstate.Limits      { return mqttstate.Limits{} }
 
-func (s localStore) RecordWithin(_ context.Context, _ devices.Limits, ops []byte) ([]topology.OpResult, error) {
+func (s localStore) RecordWithin(_ context.Context, _ mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	var fx topology.Effects
 	index := s.state.Applied() + 1
 	if err := s.state.Apply(index, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, index, ops), &fx); err != nil {
@@ -52,7 +52,7 @@ func (u *takeoverTest) DeleteSessionQueue(context.Context, *topology.Queue) erro
 }
 
 func (u *takeoverTest) apply(ops []byte) {
-	_, err := u.store.RecordWithin(u.t.Context(), devices.Limits{}, ops)
+	_, err := u.store.RecordWithin(u.t.Context(), mqttstate.Limits{}, ops)
 	testsupport.Must(u.t, err)
 }
 
@@ -61,7 +61,7 @@ func (u *takeoverTest) begin(cleanStart bool) *takeover {
 	old, err := findPredecessor(u.store.state, "/", "c")
 	testsupport.Must(u.t, err)
 	c := &connection{server: u.server, vhost: "/", client: "c", expiry: 3600}
-	plan := c.planTakeover(old, devices.Session{Client: "c"}, cleanStart)
+	plan := c.planTakeover(old, mqttstate.Session{Client: "c"}, cleanStart)
 	testsupport.Must(u.t, plan.do(u.t.Context(), replaceHolder))
 	return plan
 }
@@ -80,7 +80,7 @@ func TestAReplacedCleanStartDeletesNoQueue(t *testing.T) {
 	u := newTakeoverTest(t)
 	u.begin(false)
 	late, successor := u.begin(true), u.begin(true)
-	q := &topology.Queue{ID: 7, Vhost: "/", Name: devices.SessionQueues("c")[1], Durable: true, Group: 1}
+	q := &topology.Queue{ID: 7, Vhost: "/", Name: mqttstate.SessionQueues("c")[1], Durable: true, Group: 1}
 	ops, err := topology.AppendDeclareQueue(nil, q)
 	testsupport.Must(t, err)
 	u.apply(ops)
@@ -99,8 +99,8 @@ func TestAReplacedConnectionRetainsNothing(t *testing.T) {
 	u := newTakeoverTest(t)
 	former, holder := u.begin(false).conn.holder, u.begin(false).conn.holder
 	for _, by := range []uint64{former, holder} {
-		u.apply(u.server.retainAs(nil, "/", "c", by, &devices.Retained{Key: "k", Message: []byte("m")}))
-		if retained := u.store.state.Devices("/").RetainedAt("k") != nil; retained != (by == holder) {
+		u.apply(u.server.retainAs(nil, "/", "c", by, &mqttstate.Retained{Key: "k", Message: []byte("m")}))
+		if retained := u.store.state.MQTTState("/").RetainedAt("k") != nil; retained != (by == holder) {
 			t.Fatalf("connection %d has retained a message: %t, want that only of the holder %d", by, retained, holder)
 		}
 	}

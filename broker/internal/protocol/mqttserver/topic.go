@@ -5,13 +5,13 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-const maxKey = devices.MaxKey
+const maxKey = mqttstate.MaxKey
 
 // filterOf returns the filter of a binding's pattern.
 func (c *connection) filterOf(pattern string) string {
@@ -30,7 +30,7 @@ type subscription struct {
 // newSubscription returns nil for a filter that MQTT forbids, or that is too long.
 func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 	s := &subscription{Subscription: given, conn: c, topics: given.Filter}
-	if rest, is := strings.CutPrefix(s.Filter, devices.SharePrefix); is {
+	if rest, is := strings.CutPrefix(s.Filter, mqttstate.SharePrefix); is {
 		group, topics, _ := strings.Cut(rest, "/")
 		s.topics, s.isShared = topics, true
 		if !mqtt.IsTopic([]byte(group)) || len(group) > maxKey || s.Options.NoLocal() {
@@ -39,7 +39,7 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 		// A member's unacknowledged message goes to another member, so it may arrive twice.
 		s.Options = s.Options.WithQoS(min(s.Options.QoS(), 1))
 	}
-	if !devices.IsFilter(s.topics) {
+	if !mqttstate.IsFilter(s.topics) {
 		return nil
 	}
 	if s.key = c.form.Key(s.topics); s.key == "" || len(s.key) > maxKey {
@@ -53,7 +53,7 @@ func (s *subscription) queue() string {
 	if !s.isShared {
 		return s.conn.queues[min(s.Options.QoS(), 1)]
 	}
-	return devices.SharedQueue(s.Filter)
+	return mqttstate.SharedQueue(s.Filter)
 }
 
 // sharedQueues returns the names of the queues of those subscriptions that are shared.
@@ -111,7 +111,7 @@ func parseSubscriptions(c *connection, b []byte) (list []*subscription) {
 
 // index finds the subscriptions whose patterns match a key.
 type index struct {
-	devices.Tree[map[*subscription]struct{}]
+	mqttstate.Tree[map[*subscription]struct{}]
 }
 
 func (x *index) add(s *subscription) {

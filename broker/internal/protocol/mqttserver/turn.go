@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // A message with RETAIN passes two logs: first the topology's, and then those of its queues. Its writer takes a
-// turn for that, so that they agree: see devices.Turns.
+// turn for that, so that they agree: see mqttstate.Turns.
 
 const (
 	// turnTime bounds the wait for earlier writers, whose broker may be lost.
@@ -40,8 +40,8 @@ func (t *turn) appendFence(dst []byte) []byte {
 	return topology.AppendIfHolder(dst, t.vhost, t.client, t.holder)
 }
 
-func (t *turn) ask(question func(*devices.Turns, uint64, uint64) bool) (yes bool) {
-	t.server.Store.View(func(state *topology.State) { yes = question(state.Devices(t.vhost).Turns(), t.holder, t.number) })
+func (t *turn) ask(question func(*mqttstate.Turns, uint64, uint64) bool) (yes bool) {
+	t.server.Store.View(func(state *topology.State) { yes = question(state.MQTTState(t.vhost).Turns(), t.holder, t.number) })
 	return yes
 }
 
@@ -49,7 +49,7 @@ func (t *turn) ask(question func(*devices.Turns, uint64, uint64) bool) (yes bool
 func (t *turn) await() {
 	timeout := time.NewTimer(turnTime)
 	defer timeout.Stop()
-	for changed := t.server.changed.Next(); t.ask((*devices.Turns).MustWait); changed = t.server.changed.Next() {
+	for changed := t.server.changed.Next(); t.ask((*mqttstate.Turns).MustWait); changed = t.server.changed.Next() {
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -66,7 +66,7 @@ func (t *turn) end(ctx context.Context) error {
 // A deletion stands, because
 // the topology can't tell it from another writer's later deletion. refused has the values of answer.retained.
 func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
-	last, accepted := map[string]*devices.Retained{}, map[string]*devices.Retained{}
+	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}
 	for _, r := range retains {
 		last[r.Key] = r.Retained
 		if !refused[r.number] || len(r.Message) == 0 {
@@ -75,7 +75,7 @@ func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused ma
 	}
 	var ops []byte
 	commit := func() error {
-		_, err := t.server.Sessions.RecordWithin(ctx, t.server.Store.DeviceLimits(), ops)
+		_, err := t.server.Sessions.RecordWithin(ctx, t.server.Store.MQTTLimits(), ops)
 		ops = nil
 		return err
 	}
@@ -97,10 +97,10 @@ func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused ma
 }
 
 // replaced returns what a key had before the turn, or nil if this broker has caught up by a checkpoint since.
-func (t *turn) replaced(key string) (former *devices.Retained) {
+func (t *turn) replaced(key string) (former *mqttstate.Retained) {
 	t.server.Store.View(func(state *topology.State) {
-		if m, known := state.Devices(t.vhost).Turns().Replaced(t.holder, t.number, key); known {
-			former = cmp.Or(m, &devices.Retained{Key: key})
+		if m, known := state.MQTTState(t.vhost).Turns().Replaced(t.holder, t.number, key); known {
+			former = cmp.Or(m, &mqttstate.Retained{Key: key})
 		}
 	})
 	return former

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -36,7 +36,7 @@ type will struct {
 	*message
 	vhost, exchange string
 	user            string // "" if the check at CONNECT is the only one
-	form            devices.KeyForm
+	form            mqttstate.KeyForm
 	key             []byte
 
 	isRetained bool // retainWill has stored it
@@ -54,7 +54,7 @@ func decodeWill(stored []byte) *will {
 }
 
 // parseWill returns nil if the session has no will.
-func (s *Server) parseWill(vhost string, held *devices.Session) *will {
+func (s *Server) parseWill(vhost string, held *mqttstate.Session) *will {
 	w := decodeWill(held.Will)
 	if w.message == nil {
 		return nil
@@ -74,7 +74,7 @@ func (c *connection) spareWill(ctx context.Context, rest []byte) {
 		return
 	}
 	c.WaitFor(func() {
-		_ = c.server.Sessions.Change(ctx, c.vhost, c.changeOf(devices.WillPart)) // The DISCONNECT tries again.
+		_ = c.server.Sessions.Change(ctx, c.vhost, c.changeOf(mqttstate.WillPart)) // The DISCONNECT tries again.
 	})
 }
 
@@ -95,7 +95,7 @@ func (c *connection) endsInOrder(input []byte) bool {
 
 // PublishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
 // will, so that it is published again. If the session has another holder by now, the will is left to that holder.
-func (s *Server) PublishWill(ctx context.Context, vhost string, held *devices.Session) error {
+func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.Session) error {
 	w := s.parseWill(vhost, held)
 	if w == nil {
 		return nil
@@ -141,7 +141,7 @@ func (s *Server) refuseWill(w *will, why error) {
 }
 
 // retainWill retains a will that asks for that, and waits for its turn. The turn may be nil.
-func (s *Server) retainWill(ctx context.Context, held *devices.Session, w *will) (*turn, error) {
+func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *will) (*turn, error) {
 	if !w.retain {
 		return nil, nil
 	}
@@ -149,7 +149,7 @@ func (s *Server) retainWill(ctx context.Context, held *devices.Session, w *will)
 	t, ops := s.beginTurn(w.vhost, held.Client, held.ID)
 	_, err := s.growthBy(w.vhost, retained, 0)
 	if err == nil {
-		_, err = s.Sessions.RecordWithin(ctx, s.Store.DeviceLimits(), s.retainAs(ops, w.vhost, held.Client, held.ID, retained))
+		_, err = s.Sessions.RecordWithin(ctx, s.Store.MQTTLimits(), s.retainAs(ops, w.vhost, held.Client, held.ID, retained))
 	}
 	if mqttsessions.IsRefusal(err) {
 		s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
 // LostTime is how long a broker may be unreachable before its clients count as disconnected.
@@ -13,7 +13,7 @@ const LostTime = 10 * time.Second
 // All other times of this file are in Unix milliseconds. A connection that still lasts counts as ending now.
 
 // EndOf returns when a session ends.
-func EndOf(s *devices.Session, now int64) int64 {
+func EndOf(s *mqttstate.Session, now int64) int64 {
 	if s.Expiry == math.MaxUint32 {
 		return math.MaxInt64
 	}
@@ -21,12 +21,12 @@ func EndOf(s *devices.Session, now int64) int64 {
 }
 
 // WillTimeOf returns when a session's will is due. That is never after the session's end.
-func WillTimeOf(s *devices.Session, now int64) int64 {
+func WillTimeOf(s *mqttstate.Session, now int64) int64 {
 	return leftAt(s, now) + 1000*int64(min(s.WillDelay, s.Expiry))
 }
 
 // leftAt returns when a session's last connection ended.
-func leftAt(s *devices.Session, now int64) int64 {
+func leftAt(s *mqttstate.Session, now int64) int64 {
 	if s.Left == 0 {
 		return now
 	}

@@ -6,7 +6,7 @@
 //	when a will is due, and a session ends  deadlines.go
 //	the end of a session's queues           queues.go
 //
-// Each change names the holder that the session must have, and package devices refuses it otherwise. So a
+// Each change names the holder that the session must have, and package mqttstate refuses it otherwise. So a
 // connection and the steward need no lock between them: the one that has replaced the holder last wins.
 package mqttsessions
 
@@ -16,7 +16,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -24,7 +24,7 @@ import (
 // Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
 type Store interface {
 	View(func(*topology.State))
-	RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) ([]topology.OpResult, error)
+	RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error)
 }
 
 // Config configures a Registry.
@@ -54,8 +54,8 @@ func New(config Config) *Registry {
 }
 
 // Session returns a client's session as far as this broker knows it, or nil.
-func (r *Registry) Session(vhost, client string) (found *devices.Session) {
-	r.config.Store.View(func(t *topology.State) { found = t.Devices(vhost).Session(client) })
+func (r *Registry) Session(vhost, client string) (found *mqttstate.Session) {
+	r.config.Store.View(func(t *topology.State) { found = t.MQTTState(vhost).Session(client) })
 	return found
 }
 
@@ -66,20 +66,20 @@ func (r *Registry) Holds(vhost, client string, holder uint64) bool {
 }
 
 // Usage counts the sessions and the retained messages of all vhosts.
-func (r *Registry) Usage() (u devices.Usage) {
-	r.config.Store.View(func(t *topology.State) { u = t.DevicesUsage() })
+func (r *Registry) Usage() (u mqttstate.Usage) {
+	r.config.Store.View(func(t *topology.State) { u = t.MQTTUsage() })
 	return u
 }
 
 // Record commits ops, even if ctx ends because their client has left. After an error they may still be applied.
 func (r *Registry) Record(ctx context.Context, ops []byte) error {
-	_, err := r.RecordWithin(ctx, devices.Limits{}, ops)
+	_, err := r.RecordWithin(ctx, mqttstate.Limits{}, ops)
 	return err
 }
 
 // RecordWithin is like Record, for ops that must keep to limits. If IsRefusal holds for the error, only the
 // given number of ops was applied, and the others never will be.
-func (r *Registry) RecordWithin(ctx context.Context, limits devices.Limits, ops []byte) (accepted int, err error) {
+func (r *Registry) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) (accepted int, err error) {
 	ctx, cancel := r.config.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
 	results, err := r.config.Store.RecordWithin(ctx, limits, ops)
@@ -109,19 +109,19 @@ func IsRefusal(err error) bool {
 }
 
 // Change commits a change, which has no effect unless the session has the holder c.IfHolder.
-func (r *Registry) Change(ctx context.Context, vhost string, c *devices.Change) error {
+func (r *Registry) Change(ctx context.Context, vhost string, c *mqttstate.Change) error {
 	return r.Record(ctx, topology.AppendChangeSession(nil, vhost, c))
 }
 
 // ChangeWithin is like Change, for a change that must keep to limits.
-func (r *Registry) ChangeWithin(ctx context.Context, limits devices.Limits, vhost string, c *devices.Change) error {
+func (r *Registry) ChangeWithin(ctx context.Context, limits mqttstate.Limits, vhost string, c *mqttstate.Change) error {
 	_, err := r.RecordWithin(ctx, limits, topology.AppendChangeSession(nil, vhost, c))
 	return err
 }
 
 // Take is like ChangeWithin, for a change that sets a new holder. It returns the session, or nil if another
 // holder has it.
-func (r *Registry) Take(ctx context.Context, limits devices.Limits, vhost string, c *devices.Change) (*devices.Session, error) {
+func (r *Registry) Take(ctx context.Context, limits mqttstate.Limits, vhost string, c *mqttstate.Change) (*mqttstate.Session, error) {
 	if err := r.ChangeWithin(ctx, limits, vhost, c); err != nil {
 		return nil, err
 	}

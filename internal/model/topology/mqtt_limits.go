@@ -5,66 +5,66 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// DeviceLimitsLevel is the format level from which a submission can carry limits. From then on, the sizes of
+// MQTTLimitsLevel is the format level from which a submission can carry limits. From then on, the sizes of
 // sessions, retained messages, queues and bindings decide what is applied. So other sizes need another level.
-const DeviceLimitsLevel = 5
+const MQTTLimitsLevel = 5
 
 // A submission can carry the limits on MQTT's state. A broker's own check before the commit can't see the
 // submissions that are on their way, and the state machine can't use a setting, which may differ between brokers.
 //
-//	opDeviceLimits | retained | sessions | queues
+//	opMQTTLimits | retained | sessions | queues
 
-// AppendDeviceLimits sets the limits of a submission, at any place in it. It has no result. The first op that
+// AppendMQTTLimits sets the limits of a submission, at any place in it. It has no result. The first op that
 // would exceed a limit has the result Full. The rest of the submission is skipped, and has no results.
-// REQUIRES: the format level is at least DeviceLimitsLevel.
-func AppendDeviceLimits(dst []byte, l devices.Limits) []byte {
-	dst = append(dst, byte(opDeviceLimits))
+// REQUIRES: the format level is at least MQTTLimitsLevel.
+func AppendMQTTLimits(dst []byte, l mqttstate.Limits) []byte {
+	dst = append(dst, byte(opMQTTLimits))
 	for _, limit := range []int64{l.Retained, l.Sessions, l.Queues} {
 		dst = binary.AppendUvarint(dst, uint64(limit))
 	}
 	return dst
 }
 
-func parseDeviceLimits(r *varint.Reader) devices.Limits {
-	return devices.Limits{Retained: int64(r.Uvarint()), Sessions: int64(r.Uvarint()), Queues: int64(r.Uvarint())}
+func parseMQTTLimits(r *varint.Reader) mqttstate.Limits {
+	return mqttstate.Limits{Retained: int64(r.Uvarint()), Sessions: int64(r.Uvarint()), Queues: int64(r.Uvarint())}
 }
 
 // limitedOp is an op that can grow the state of the devices.
 type limitedOp interface {
 	// checkLimits returns Full if the op would exceed a limit. It returns OK for an op that fails anyway.
-	checkLimits(*State, devices.Limits) OpResult
+	checkLimits(*State, mqttstate.Limits) OpResult
 }
 
-func (s *State) checkLimits(o op, l devices.Limits) OpResult {
-	if limited, is := o.(limitedOp); is && l != (devices.Limits{}) {
+func (s *State) checkLimits(o op, l mqttstate.Limits) OpResult {
+	if limited, is := o.(limitedOp); is && l != (mqttstate.Limits{}) {
 		return limited.checkLimits(s, l)
 	}
 	return OpResult{}
 }
 
 func checkFits(what string, used, growth, limit int64) OpResult {
-	if devices.Fits(used, growth, limit) {
+	if mqttstate.Fits(used, growth, limit) {
 		return OpResult{}
 	}
 	return OpResult{Code: Full, Name: fmt.Sprintf("the %s have reached their limit of %d bytes", what, limit)}
 }
 
 // CheckRetainedLimit returns Full unless the retained messages may grow by the given bytes. O(vhosts).
-func (s *State) CheckRetainedLimit(growth int64, l devices.Limits) OpResult {
-	return checkFits("retained messages", s.DevicesUsage().RetainedBytes, growth, l.Retained)
+func (s *State) CheckRetainedLimit(growth int64, l mqttstate.Limits) OpResult {
+	return checkFits("retained messages", s.MQTTUsage().RetainedBytes, growth, l.Retained)
 }
 
 // CheckSessionLimit returns Full unless the persistent or the clean sessions may grow by the given bytes. O(vhosts).
-func (s *State) CheckSessionLimit(persistent bool, growth int64, l devices.Limits) OpResult {
+func (s *State) CheckSessionLimit(persistent bool, growth int64, l mqttstate.Limits) OpResult {
 	what := "clean MQTT sessions"
 	if persistent {
 		what = "persistent MQTT sessions"
 	}
-	return checkFits(what, s.DevicesUsage().BytesOf(persistent), growth, l.Sessions)
+	return checkFits(what, s.MQTTUsage().BytesOf(persistent), growth, l.Sessions)
 }
 
 // CheckSessionQueuesLimit returns Full unless the sessions' queues may grow by the given bytes. O(vhosts).
@@ -72,17 +72,17 @@ func (s *State) CheckSessionQueuesLimit(growth, limit int64) OpResult {
 	return checkFits("queues of MQTT sessions", s.SessionQueuesSize(), growth, limit)
 }
 
-func isSessionQueue(name string) bool { return strings.HasPrefix(name, devices.QueuePrefix) }
+func isSessionQueue(name string) bool { return strings.HasPrefix(name, mqttstate.QueuePrefix) }
 
 // limitOfQueue returns the limit for a session's queue and its bindings. Clean sessions need shared queues too.
-func limitOfQueue(name string, l devices.Limits) int64 {
-	if devices.IsSharedQueue(name) {
-		return devices.WithReserve(l.Queues)
+func limitOfQueue(name string, l mqttstate.Limits) int64 {
+	if mqttstate.IsSharedQueue(name) {
+		return mqttstate.WithReserve(l.Queues)
 	}
 	return l.Queues
 }
 
-func (o changeDevices) checkLimits(s *State, l devices.Limits) OpResult {
+func (o changeMQTT) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	h := s.vhosts[o.vhost]
 	switch {
 	case h == nil:
@@ -95,14 +95,14 @@ func (o changeDevices) checkLimits(s *State, l devices.Limits) OpResult {
 	return OpResult{}
 }
 
-func (o ifHolder) checkLimits(s *State, l devices.Limits) OpResult {
-	if session := s.Devices(o.vhost).Session(o.client); session != nil && session.ID == o.holder {
+func (o ifHolder) checkLimits(s *State, l mqttstate.Limits) OpResult {
+	if session := s.MQTTState(o.vhost).Session(o.client); session != nil && session.ID == o.holder {
 		return s.checkLimits(o.then, l)
 	}
 	return OpResult{}
 }
 
-func (o declareQueue) checkLimits(s *State, l devices.Limits) OpResult {
+func (o declareQueue) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	q := o.queue
 	h := s.vhosts[q.Vhost]
 	if h == nil || !isSessionQueue(q.Name) || h.queues[q.Name] != nil {
@@ -111,7 +111,7 @@ func (o declareQueue) checkLimits(s *State, l devices.Limits) OpResult {
 	return s.CheckSessionQueuesLimit(q.size(), limitOfQueue(q.Name, l))
 }
 
-func (o bind) checkLimits(s *State, l devices.Limits) OpResult {
+func (o bind) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	h := s.vhosts[o.binding.Vhost]
 	if h == nil || o.binding.ToExchange || !isSessionQueue(o.binding.Destination) {
 		return OpResult{}

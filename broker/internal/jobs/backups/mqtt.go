@@ -7,16 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // devicesOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies only pointers.
 func devicesOf(now *topology.State, selected topology.Selection) map[string]backupfile.Devices {
 	byVhost := make(map[string]backupfile.Devices)
-	for vhost, d := range now.AllDevices() {
+	for vhost, d := range now.AllMQTTStates() {
 		if hasDevices(selected, vhost) {
-			persistent := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *devices.Session) bool { return s.Expiry == 0 })
+			persistent := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *mqttstate.Session) bool { return s.Expiry == 0 })
 			byVhost[vhost] = backupfile.Devices{Sessions: persistent, Retained: slices.Collect(d.Retained("#"))}
 		}
 	}
@@ -27,7 +27,7 @@ func hasDevices(selected topology.Selection, vhost string) bool {
 	return selected.Queue == "" && (selected.Vhost == "" || selected.Vhost == vhost)
 }
 
-// deviceBytes has a size for each of devices.Limits.
+// deviceBytes has a size for each of mqttstate.Limits.
 type deviceBytes struct{ retained, sessions, queues int64 }
 
 func (b *deviceBytes) add(d backupfile.Devices) {
@@ -55,43 +55,43 @@ func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.
 		}
 		copy(d.Retained, rekeyed)
 		all.add(d)
-		there, count := now.Devices(vhost), len(d.Sessions)+len(d.Retained)
-		d.Sessions = slices.DeleteFunc(d.Sessions, func(s *devices.Session) bool { return there.Session(s.Client) != nil })
-		d.Retained = slices.DeleteFunc(d.Retained, func(m *devices.Retained) bool { return there.RetainedAt(m.Key) != nil })
+		there, count := now.MQTTState(vhost), len(d.Sessions)+len(d.Retained)
+		d.Sessions = slices.DeleteFunc(d.Sessions, func(s *mqttstate.Session) bool { return there.Session(s.Client) != nil })
+		d.Retained = slices.DeleteFunc(d.Retained, func(m *mqttstate.Retained) bool { return there.RetainedAt(m.Key) != nil })
 		p.kept += count - len(d.Sessions) - len(d.Retained)
 		base.Put(&p.devices, vhost, d)
 		more.add(d)
 	}
-	if more.sessions+more.retained > 0 && now.FormatLevel() < topology.DevicesLevel {
+	if more.sessions+more.retained > 0 && now.FormatLevel() < topology.MQTTLevel {
 		return apitypes.Refused("the backup has MQTT sessions or retained messages: upgrade all brokers first")
 	}
-	p.limits = limitsFor(all, r.Head.DeviceLimits, s.Metadata.DeviceLimits())
-	return checkDeviceLimits(more, p.limits, now)
+	p.limits = limitsFor(all, r.Head.MQTTLimits, s.Metadata.MQTTLimits())
+	return checkMQTTLimits(more, p.limits, now)
 }
 
 // limitsFor returns the limits of a restore. The state of a broker can be above its limits, for example after they
 // were lowered. A broker with equal limits must still take its backup, so the limits then grow to the backup's size.
-func limitsFor(backup deviceBytes, theirs, ours devices.Limits) devices.Limits {
+func limitsFor(backup deviceBytes, theirs, ours mqttstate.Limits) mqttstate.Limits {
 	reaches := func(our, their int64) bool { return our >= their-their/16 } // Equal machines differ a little in memory.
 	isEqual := reaches(ours.Retained, theirs.Retained) && reaches(ours.Sessions, theirs.Sessions) && reaches(ours.Queues, theirs.Queues)
-	if theirs == (devices.Limits{}) || !isEqual {
+	if theirs == (mqttstate.Limits{}) || !isEqual {
 		return ours
 	}
-	return devices.Limits{
+	return mqttstate.Limits{
 		Retained: max(ours.Retained, backup.retained),
 		Sessions: max(ours.Sessions, backup.sessions),
 		Queues:   max(ours.Queues, backup.queues),
 	}
 }
 
-func checkDeviceLimits(more deviceBytes, limits devices.Limits, now *topology.State) error {
+func checkMQTTLimits(more deviceBytes, limits mqttstate.Limits, now *topology.State) error {
 	const refusal = "the %s would exceed their limit of %d bytes: raise %s"
-	switch used := now.DevicesUsage(); {
-	case !devices.Fits(used.RetainedBytes, more.retained, limits.Retained):
+	switch used := now.MQTTUsage(); {
+	case !mqttstate.Fits(used.RetainedBytes, more.retained, limits.Retained):
 		return apitypes.Refused(refusal, "retained messages", limits.Retained, "mqtt.max_retained_bytes")
-	case !devices.Fits(used.PersistentBytes, more.sessions, limits.Sessions):
+	case !mqttstate.Fits(used.PersistentBytes, more.sessions, limits.Sessions):
 		return apitypes.Refused(refusal, "persistent MQTT sessions", limits.Sessions, "the memory watermark")
-	case !devices.Fits(now.SessionQueuesSize(), more.queues, limits.Queues):
+	case !mqttstate.Fits(now.SessionQueuesSize(), more.queues, limits.Queues):
 		return apitypes.Refused(refusal, "queues of MQTT sessions", limits.Queues, "the memory watermark")
 	}
 	return nil
@@ -102,8 +102,8 @@ func (j *restoration) addDevices(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx, allowed: topology.InUse} // A client that has connected meanwhile keeps its session.
 	for vhost, d := range base.InKeyOrder(j.plan.devices) {
 		for _, s := range d.Sessions {
-			change := devices.Change{Parts: devices.HolderPart | devices.SubscriptionsPart, Session: *s}
-			change.Holder = devices.Holder{ID: base.RandomID(), Expiry: s.Expiry, Left: j.Clock().UnixMilli()}
+			change := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart, Session: *s}
+			change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: s.Expiry, Left: j.Clock().UnixMilli()}
 			c.add(topology.AppendChangeSession(c.ops, vhost, &change), nil)
 		}
 		for i, m := range d.Retained {

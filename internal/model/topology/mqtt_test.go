@@ -7,56 +7,56 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-var sampleSession = devices.Session{
-	Client: "c", Holder: devices.Holder{ID: 1, Broker: "b", Tidying: true, Expiry: 2, Left: 3},
+var sampleSession = mqttstate.Session{
+	Client: "c", Holder: mqttstate.Holder{ID: 1, Broker: "b", Tidying: true, Expiry: 2, Left: 3},
 	Will: []byte("will"), WillDelay: 4, Subscriptions: []byte("filters"), Flights: []byte("flights"),
-	Login: devices.Login{User: "u", Address: "::1"},
+	Login: mqttstate.Login{User: "u", Address: "::1"},
 }
 
 func appendSampleDevices(dst []byte, vhost string) []byte {
-	dst = AppendChangeSession(dst, vhost, &devices.Change{Parts: devices.AllParts, Session: sampleSession})
-	dst = AppendRetain(dst, vhost, &devices.Retained{Key: "a.", Expires: 9, Message: []byte("stays")})
-	gone := &devices.Retained{Key: "gone", Message: []byte("deleted")}
+	dst = AppendChangeSession(dst, vhost, &mqttstate.Change{Parts: mqttstate.AllParts, Session: sampleSession})
+	dst = AppendRetain(dst, vhost, &mqttstate.Retained{Key: "a.", Expires: 9, Message: []byte("stays")})
+	gone := &mqttstate.Retained{Key: "gone", Message: []byte("deleted")}
 	dst = AppendDeleteRetained(AppendRetain(dst, vhost, gone), vhost, gone.Key, gone.Version())
-	return AppendExpireRetained(AppendRetain(dst, vhost, &devices.Retained{Key: "a", Expires: 8, Message: []byte("expires")}), vhost, 8)
+	return AppendExpireRetained(AppendRetain(dst, vhost, &mqttstate.Retained{Key: "a", Expires: 8, Message: []byte("expires")}), vhost, 8)
 }
 
 func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 	d := newDriver(t)
 	d.apply(AppendPutVhost(nil, Vhost{Name: "v"}))
-	large := &devices.Retained{Key: "large", Message: bytes.Repeat([]byte("x"), 4<<20)}
+	large := &mqttstate.Retained{Key: "large", Message: bytes.Repeat([]byte("x"), 4<<20)}
 	d.apply(AppendRetain(appendSampleDevices(nil, "v"), "v", large))
-	if d.fx.Changed || !d.fx.DevicesChanged {
+	if d.fx.Changed || !d.fx.MQTTChanged {
 		t.Errorf("got the effects %+v, want a change of the devices that spares the caches of routes", d.fx)
 	}
-	usage := d.state.DevicesUsage()
+	usage := d.state.MQTTUsage()
 	d.restart()
-	restored := d.state.Devices("v")
+	restored := d.state.MQTTState("v")
 	got := fmt.Sprint(*restored.Session("c"), *restored.RetainedAt("a."), restored.RetainedAt("a"), restored.Usage())
-	if want := fmt.Sprint(sampleSession, devices.Retained{Key: "a.", Expires: 9, Message: []byte("stays")}, nil, usage); got != want || usage.Retained != 2 {
+	if want := fmt.Sprint(sampleSession, mqttstate.Retained{Key: "a.", Expires: 9, Message: []byte("stays")}, nil, usage); got != want || usage.Retained != 2 {
 		t.Errorf("got %s, want %s and two retained messages", got, want)
 	}
 
-	takeover := AppendChangeSession(nil, "v", &devices.Change{IfHolder: 1, Parts: devices.HolderPart, Session: devices.Session{Client: "c", Holder: devices.Holder{ID: 2}}})
+	takeover := AppendChangeSession(nil, "v", &mqttstate.Change{IfHolder: 1, Parts: mqttstate.HolderPart, Session: mqttstate.Session{Client: "c", Holder: mqttstate.Holder{ID: 2}}})
 	expectCode(t, "a takeover", d.do(takeover), OK)
 	if !slices.Equal(d.fx.FormerHolders, []uint64{1}) {
 		t.Errorf("the former holders are %v, want 1", d.fx.FormerHolders)
 	}
 	expectCode(t, "a second takeover from the same holder", d.do(takeover), InUse)
 	d.apply(AppendDeleteVhost(nil, "v"))
-	if d.state.DevicesUsage() != (devices.Usage{}) {
-		t.Errorf("the usage is %+v without the vhost, want none", d.state.DevicesUsage())
+	if d.state.MQTTUsage() != (mqttstate.Usage{}) {
+		t.Errorf("the usage is %+v without the vhost, want none", d.state.MQTTUsage())
 	}
 	expectCode(t, "a change without the vhost", d.do(takeover), NoVhost)
 }
 
 func TestACheckpointKeepsTheOldFormatOfASessionWithoutALogin(t *testing.T) {
 	d := newDriver(t)
-	old := AppendChangeSession(nil, "/", &devices.Change{Parts: devices.AllParts &^ devices.LoginPart, Session: sampleSession})
+	old := AppendChangeSession(nil, "/", &mqttstate.Change{Parts: mqttstate.AllParts &^ mqttstate.LoginPart, Session: sampleSession})
 	d.apply(old)
 	var saved bytes.Buffer
 	testsupport.Must(t, d.state.Checkpoint(&saved))
@@ -69,7 +69,7 @@ func TestACheckpointKeepsTheOldFormatOfASessionWithoutALogin(t *testing.T) {
 func TestASnapshotCopiesNoRetainedMessageAndIgnoresLaterChanges(t *testing.T) {
 	d := newDriver(t)
 	d.apply(appendSampleDevices(nil, "/"))
-	d.apply(AppendRetain(nil, "/", &devices.Retained{Key: "large", Message: make([]byte, 4<<20)}))
+	d.apply(AppendRetain(nil, "/", &mqttstate.Retained{Key: "large", Message: make([]byte, 4<<20)}))
 	var want, got bytes.Buffer
 	testsupport.Must(t, d.state.Checkpoint(&want))
 
@@ -81,8 +81,8 @@ func TestASnapshotCopiesNoRetainedMessageAndIgnoresLaterChanges(t *testing.T) {
 		t.Errorf("the snapshot has allocated %d bytes, want far less than the message's 4 MiB", allocated)
 	}
 
-	d.apply(AppendRetain(nil, "/", &devices.Retained{Key: "large"}))
-	d.apply(AppendChangeSession(nil, "/", &devices.Change{IfHolder: 1, Session: sampleSession}))
+	d.apply(AppendRetain(nil, "/", &mqttstate.Retained{Key: "large"}))
+	d.apply(AppendChangeSession(nil, "/", &mqttstate.Change{IfHolder: 1, Session: sampleSession}))
 	d.queue("later")
 	testsupport.Must(t, write(&got))
 	if !bytes.Equal(got.Bytes(), want.Bytes()) {

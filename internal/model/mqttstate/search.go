@@ -1,4 +1,4 @@
-package devices
+package mqttstate
 
 import (
 	"crypto/sha256"
@@ -111,7 +111,7 @@ func Branches(messages iter.Seq[*Retained], prefix string) iter.Seq[Branch] {
 }
 
 // Stem returns a client id without the end that libraries and programs usually generate: a UUID, or else the part
-// after the last separator, or else the final digits. So the sessions of a device with ever new ids have one stem.
+// after the last separator, or else the final digits. So the sessions of a client with ever new ids have one stem.
 func Stem(client string) string {
 	const uuid = len("123e4567-e89b-12d3-a456-426614174000")
 	if at := len(client) - uuid; at >= 0 && client[at+8] == '-' && client[at+23] == '-' && strings.Count(client[at:], "-") == 4 {

@@ -6,18 +6,18 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestDevicesAreReadFromSeveralSections(t *testing.T) {
-	session := &devices.Session{Client: "c", Holder: devices.Holder{Expiry: 60}, Subscriptions: []byte("s")}
-	large := &devices.Retained{Key: "a.b", Expires: 7, Message: make([]byte, sectionBytes)}
-	want := map[string]Devices{"/": {Retained: []*devices.Retained{large, large}}, "shop": {Sessions: []*devices.Session{session}}}
+	session := &mqttstate.Session{Client: "c", Holder: mqttstate.Holder{Expiry: 60}, Subscriptions: []byte("s")}
+	large := &mqttstate.Retained{Key: "a.b", Expires: 7, Message: make([]byte, sectionBytes)}
+	want := map[string]Devices{"/": {Retained: []*mqttstate.Retained{large, large}}, "shop": {Sessions: []*mqttstate.Session{session}}}
 	var out bytes.Buffer
 	w, err := NewWriter(&out, Head{}, withQueues(t, 1))
 	testsupport.Must(t, err)
-	testsupport.Must(t, w.Devices(want))
+	testsupport.Must(t, w.MQTTState(want))
 	testsupport.Must(t, w.End())
 	r, err := NewReader(&out)
 	testsupport.Must(t, err)

@@ -1,4 +1,4 @@
-// Package devices holds what all brokers know about the MQTT clients of one vhost: their sessions, and
+// Package mqttstate holds what all brokers know about the MQTT clients of one vhost: their sessions, and
 // the retained messages. State is a pure state machine. It shares the log of the topology's group, because
 // every broker has a copy of that group, but its changes touch no route and no version of the topology.
 //
@@ -9,7 +9,7 @@
 //	Change    client | IfHolder | parts | the parts that are set, in this order:
 //	          ID | Broker | Tidying (1 byte) | Expiry | Left,  Will | WillDelay,  Subscriptions,  Flights,  User | Address
 //	Retained  Key | Expires | Message
-package devices
+package mqttstate
 
 import (
 	"bytes"
@@ -47,7 +47,7 @@ type Session struct {
 }
 
 // Login describes a session's latest connection, for operators. It is zero if that began below
-// topology.DeviceControlLevel, or if the session comes from a backup.
+// topology.MQTTControlLevel, or if the session comes from a backup.
 type Login struct {
 	User    string
 	Address string // the client's IP address
@@ -62,7 +62,7 @@ const (
 	WillPart
 	SubscriptionsPart
 	FlightsPart
-	LoginPart // only from topology.DeviceControlLevel on
+	LoginPart // only from topology.MQTTControlLevel on
 	AllParts  = 1<<iota - 1
 )
 

@@ -5,23 +5,23 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/devices"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // Devices holds a vhost's MQTT sessions and retained messages.
 type Devices struct {
-	Sessions []*devices.Session // a backup keeps only their client ids, expiries and subscriptions
-	Retained []*devices.Retained
+	Sessions []*mqttstate.Session // a backup keeps only their client ids, expiries and subscriptions
+	Retained []*mqttstate.Retained
 }
 
 // Devices writes the MQTT sessions and retained messages, by vhost. Call it before Messages.
-func (w *Writer) Devices(byVhost map[string]Devices) error {
-	pieces := &pieceWriter{sections: &w.sections, kind: kindDevices}
+func (w *Writer) MQTTState(byVhost map[string]Devices) error {
+	pieces := &pieceWriter{sections: &w.sections, kind: kindMQTT}
 	var record []byte
 	for _, vhost := range slices.Sorted(maps.Keys(byVhost)) {
 		for _, s := range byVhost[vhost].Sessions {
-			c := devices.Change{Parts: devices.HolderPart | devices.SubscriptionsPart}
+			c := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart}
 			c.Client, c.Expiry, c.Subscriptions = s.Client, s.Expiry, s.Subscriptions
 			record = c.Append(varint.AppendFlags(varint.AppendBytes(record[:0], vhost), false))
 			_, _ = pieces.Write(record) // The error is sticky.
@@ -45,9 +45,9 @@ func (r *Reader) takeDevices(payload []byte) error {
 		d := r.Devices[vhost]
 		in.Flags(&isRetained)
 		if isRetained {
-			d.Retained = append(d.Retained, devices.ParseRetained(&in))
+			d.Retained = append(d.Retained, mqttstate.ParseRetained(&in))
 		} else {
-			d.Sessions = append(d.Sessions, new(devices.ParseChange(&in).Session))
+			d.Sessions = append(d.Sessions, new(mqttstate.ParseChange(&in).Session))
 		}
 		r.Devices[vhost] = d
 	}

@@ -1,4 +1,4 @@
-package devices
+package mqttstate
 
 // Limits bounds the memory of the devices of all vhosts, in bytes. 0 means no limit. No kind takes room from another.
 type Limits struct {
@@ -10,7 +10,7 @@ type Limits struct {
 }
 
 // WithReserve returns a limit with its reserve. New persistent sessions can't use the reserve, so those that nobody
-// uses don't lock out a device that returns with a will, or a clean session that shares a subscription.
+// uses don't lock out a client that returns with a will, or a clean session that shares a subscription.
 func WithReserve(limit int64) int64 { return limit + limit/4 }
 
 // Fits reports whether the used bytes may grow. Bytes above the limit may stay, or shrink.

@@ -1,0 +1,150 @@
+package topology
+
+import (
+	"encoding/binary"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// MQTTLevel is the format level from which the topology's log also carries the state of package mqttstate.
+const MQTTLevel = 4
+
+// WillUserLevel is the format level from which an MQTT will names its user.
+const WillUserLevel = 5
+
+// MQTTControlLevel is the format level of mqttstate.LoginPart and of AppendDeleteRetained.
+const MQTTControlLevel = 5
+
+// MQTTState returns a vhost's MQTT sessions and retained messages. The caller must not change them.
+func (s *State) MQTTState(vhost string) *mqttstate.State {
+	if h := s.vhosts[vhost]; h != nil {
+		return &h.devices
+	}
+	return new(mqttstate.State)
+}
+
+// AllMQTTStates returns the result of Devices for each vhost, in no order.
+func (s *State) AllMQTTStates() iter.Seq2[string, *mqttstate.State] {
+	return func(yield func(string, *mqttstate.State) bool) {
+		for name, h := range s.vhosts {
+			if !yield(name, &h.devices) {
+				return
+			}
+		}
+	}
+}
+
+// MQTTUsage sums the usage of all vhosts. O(vhosts).
+func (s *State) MQTTUsage() (sum mqttstate.Usage) {
+	for _, d := range s.AllMQTTStates() {
+		sum.Add(d.Usage())
+	}
+	return sum
+}
+
+// changeMQTT is an op of package mqttstate. It changes nothing else, so carryOut skips its bookkeeping.
+type changeMQTT struct {
+	vhost  string
+	change func(*mqttstate.State, *Effects) (applied bool)
+	// These are the op's arguments, for checkLimits. At most one is set.
+	session  *mqttstate.Change
+	retained *mqttstate.Retained
+}
+
+func (o changeMQTT) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: o.vhost}
+	}
+	if !o.change(&h.devices, fx) {
+		return OpResult{Code: InUse}
+	}
+	fx.MQTTChanged = true
+	return OpResult{}
+}
+
+func parseMQTTOp(code opCode, r *varint.Reader) op {
+	o := changeMQTT{vhost: r.Text()}
+	switch code {
+	case opChangeSession:
+		c := mqttstate.ParseChange(r)
+		o.session = &c
+		o.change = func(d *mqttstate.State, fx *Effects) bool {
+			applied := d.Apply(&c)
+			if now := d.Session(c.Client); applied && c.IfHolder != 0 && (now == nil || now.ID != c.IfHolder) {
+				fx.FormerHolders = append(fx.FormerHolders, c.IfHolder)
+			}
+			return applied
+		}
+	case opRetain:
+		m := mqttstate.ParseRetained(r)
+		o.retained = m
+		o.change = func(d *mqttstate.State, _ *Effects) bool { d.Retain(m); return true }
+	case opDeleteRetained:
+		key, version := r.Text(), r.Uvarint()
+		o.change = func(d *mqttstate.State, _ *Effects) bool {
+			if m := d.RetainedAt(key); m == nil || m.Version() != version {
+				return false
+			}
+			d.Retain(&mqttstate.Retained{Key: key})
+			return true
+		}
+	default:
+		now := int64(r.Uvarint())
+		o.change = func(d *mqttstate.State, _ *Effects) bool {
+			d.Expire(now)
+			return true
+		}
+	}
+	return o
+}
+
+// AppendChangeSession changes an MQTT session. The result is InUse if the session has another holder.
+func AppendChangeSession(dst []byte, vhost string, c *mqttstate.Change) []byte {
+	return c.Append(varint.AppendBytes(append(dst, byte(opChangeSession)), vhost))
+}
+
+// AppendRetain replaces or deletes a retained message.
+func AppendRetain(dst []byte, vhost string, m *mqttstate.Retained) []byte {
+	return m.Append(varint.AppendBytes(append(dst, byte(opRetain)), vhost))
+}
+
+// AppendDeleteRetained deletes a retained message. The result is InUse unless the key has a message of that version.
+// REQUIRES: the format level is at least MQTTControlLevel.
+func AppendDeleteRetained(dst []byte, vhost, key string, version uint64) []byte {
+	return binary.AppendUvarint(appendTexts(append(dst, byte(opDeleteRetained)), vhost, key), version)
+}
+
+// AppendExpireRetained deletes the retained messages that have expired by the given time, in Unix milliseconds.
+func AppendExpireRetained(dst []byte, vhost string, now int64) []byte {
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opExpireRetained)), vhost), uint64(now))
+}
+
+// mqttSnapshot holds a vhost's sessions and retained messages, which are immutable, for a checkpoint.
+type mqttSnapshot struct {
+	vhost    string
+	sessions []*mqttstate.Session
+	retained iter.Seq[*mqttstate.Retained]
+}
+
+func (h *vhost) snapshotMQTT() mqttSnapshot {
+	return mqttSnapshot{h.Name, slices.Collect(h.devices.Sessions()), h.devices.Retained("#")}
+}
+
+func (d *mqttSnapshot) checkpoint(w *checkpointWriter) {
+	byClient := func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) }
+	for _, s := range slices.SortedFunc(slices.Values(d.sessions), byClient) {
+		c := mqttstate.Change{Parts: mqttstate.AllParts, Session: *s}
+		if s.Login == (mqttstate.Login{}) { // Release 0.4.0 can't read that part.
+			c.Parts &^= mqttstate.LoginPart
+		}
+		w.record(AppendChangeSession(w.op, d.vhost, &c))
+	}
+	for m := range d.retained {
+		w.record(AppendRetain(w.op, d.vhost, m))
+	}
+}
