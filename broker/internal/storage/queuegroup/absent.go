@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A leader gives up an unreachable broker within seconds, so that other consumers get its unacked messages. But a
@@ -81,9 +83,20 @@ func (g *Group) endOrphans() {
 		return
 	}
 	for _, q := range g.absence.orphans {
-		if _, there := g.state.Queue(q); there && g.dispatcher.Consumers(q) == 0 {
+		if info, there := g.state.Queue(q); there && g.dispatcher.Consumers(q) == 0 {
+			g.warnOfOrphan(&info)
 			g.config.Metadata.LastConsumerGone(q, func() {})
 		}
 	}
 	g.absence.missed, g.absence.orphans = nil, nil
+}
+
+// warnOfOrphan logs an auto-delete queue that is about to end with messages.
+func (g *Group) warnOfOrphan(info *queue.Info) {
+	var q *topology.Queue
+	g.config.Metadata.View(func(s *topology.State) { q = s.QueueByID(info.ID) })
+	if messages := info.Messages + info.Delayed; q != nil && q.AutoDelete && messages > 0 {
+		g.loop.Logger().Warn("an auto-delete queue ends, because its consumer has not returned with its broker",
+			"vhost", q.Vhost, "queue", q.Name, "messages", messages)
+	}
 }
