@@ -256,8 +256,12 @@ func (e *Elector) step(now time.Time) {
 // Receive handles a message from the named broker.
 func (e *Elector) Receive(now time.Time, from string, m Message) {
 	e.noteInput(now)
+	if from == e.config.Self || m.Group != e.config.Group {
+		return
+	}
 	v := e.voter(from)
-	if v == nil || from == e.config.Self || m.Group != e.config.Group {
+	if v == nil {
+		e.answerUnknown(now, from, m)
 		return
 	}
 	switch m.Kind {

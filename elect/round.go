@@ -100,6 +100,18 @@ func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	}
 }
 
+// answerUnknown sends this broker's position to one that is no voter here, but has the longer log. That log may
+// have made it a voter, and it may need this broker for its majority. Its own position never counts here.
+func (e *Elector) answerUnknown(now time.Time, from string, m Message) {
+	if m.Kind != LeaderMissing || e.round == nil || now.Before(e.staleUntil) || m.Last.Compare(e.local.Last) <= 0 {
+		return
+	}
+	if m.Round > e.round.number {
+		e.renumber(m.Round)
+	}
+	e.send(from, e.positionMessage(now))
+}
+
 // sendLeaderAlive objects to a round, because this broker is still in contact with the leader.
 func (e *Elector) sendLeaderAlive(to string, number uint64) {
 	e.send(to, Message{Kind: LeaderAlive, Term: e.leader.term, Round: number, Name: e.leader.name})

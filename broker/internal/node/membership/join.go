@@ -35,12 +35,23 @@ type joinRequest struct {
 	// clusters that share external NATS servers.
 	At []string `json:"at"`
 	// Member holds the sender's raft id if the sender does not want to join, but only asks whether it
-	// was removed. In that case, all other fields except Name are ignored.
+	// was removed. In that case, all other fields except Name and Next are ignored.
 	Member uint64 `json:"member,omitempty"`
+	// Next is the sender's topology.Members.Next, if it also asks whether it has missed a join. Release 0.5.0 ignores it.
+	Next uint64 `json:"next,omitempty"`
 	// Founders holds the sender's list of brokers if the request is only a survey. It uses Name and Identity.
 	Founders []string `json:"founders,omitempty"`
 	// FoundedBy is set if the request may reach several clusters. Only the one with these founders answers.
 	FoundedBy []string `json:"founded_by,omitempty"`
+}
+
+// hasMissedJoin reports whether the sender is a member, and doesn't know all the others.
+func (r *joinRequest) hasMissedJoin(members *topology.Members) bool {
+	if r.Next == 0 || r.Next >= members.Next {
+		return false
+	}
+	sender := members.OwnerOf(r.Member)
+	return sender != nil && sender.State != topology.Removed && !sender.Lost
 }
 
 type joinAnswer struct {
@@ -127,6 +138,8 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 		answer.Standing = m.answerSurvey(r)
 	case r.FoundedBy != nil && !slices.Equal(r.FoundedBy, m.Layout.Members().Founders):
 		err = errNotForThisBroker
+	case r.hasMissedJoin(m.Layout.Members()):
+		answer.Members = m.Layout.Members()
 	case r.Member != 0:
 		answer, err = m.hasRemoved(ctx, r.Member)
 	default:

@@ -22,12 +22,23 @@ const removalInterval = 3 * time.Second
 // check runs immediately, because otherwise removed brokers that restart together could form a
 // majority of their old cluster and serve clients again. The callback passes a request to
 // Member.Answer on another broker, and returns nil if no broker replies.
+//
+// While the topology has no leader, it also asks for members that have joined meanwhile. Usually the leader brings that
+// news. But such a member may be the only one that can become the leader, and need this broker's vote.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
-	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // A joinRequest always encodes.
+	var lackedLeader bool
 	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {
-		if !starts && m.Life.CutOff() == nil {
+		leader, _ := m.Gateways.Get(entry.Topology).Known()
+		isStuck := lackedLeader && leader == ""
+		lackedLeader = leader == ""
+		if !starts && !isStuck && m.Life.CutOff() == nil {
 			continue
 		}
+		question := joinRequest{Name: m.name, Member: m.Layout.ID()}
+		if isStuck && !m.Cluster.AwaitsFirstEntry() {
+			question.Next = m.Layout.Members().Next
+		}
+		request, _ := json.Marshal(question) // A joinRequest always encodes.
 		var answer joinAnswer
 		switch {
 		case json.Unmarshal(ask(request), &answer) != nil: // No broker has answered.
@@ -37,6 +48,8 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 		case answer.Lost:
 			m.Life.Fail(cluster.ErrLost)
 			return
+		case answer.Members != nil:
+			m.Metadata.AnticipateMembers(answer.Members)
 		}
 	}
 }

@@ -80,6 +80,21 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	})
 }
 
+// AnticipateMembers takes a committed member list from another broker, ahead of the topology's log. A starting
+// broker does the same with its stored list. The voters of each group still follow only that group's log.
+func (m *Store) AnticipateMembers(members *topology.Members) {
+	r := &m.replica
+	r.loop.Call(func() {
+		if known := m.Layout.Members(); members.Cluster != known.Cluster || members.Version <= known.Version {
+			return
+		}
+		m.Logger.Info("brokers have joined while this one was away", "version", members.Version)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		m.Observer.OnMembers(members)
+	})
+}
+
 // noteMembers calls OnMembers if the members have changed. REQUIRES: mu held.
 func (r *replica) noteMembers() {
 	if m := r.mu.state.Members(); m != r.members {
